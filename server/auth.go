@@ -9,11 +9,9 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/auth"
-	"github.com/metasrv/metasrv/internal/health"
 	"github.com/metasrv/metasrv/internal/tokentext"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
@@ -94,14 +92,6 @@ func (s authService) ConfirmTokens(ctx context.Context, req *metasrvpb.ConfirmTo
 		return nil, err
 	}
 	return &metasrvpb.ConfirmTokensResponse{Header: h, Confirmed: result.GetConfirmed()}, nil
-}
-
-// restoredTokenNotices returns a notice if the state has restored tokens that nobody has confirmed.
-func restoredTokenNotices(v state.View) []string {
-	if callers := auth.Unconfirmed(v, time.Now().UnixMilli()); len(callers) > 0 {
-		return []string{health.TokensRestored(seq.Map(callers, auth.Caller.String)).String()}
-	}
-	return nil
 }
 
 // tokenInPlaceOfName returns the error for a request that has a token in place of the token's name.

@@ -2,14 +2,12 @@ package server
 
 import (
 	"context"
-	"time"
 
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
 // clusterService implements the Cluster service. This file has members and sessions. The RPCs for
@@ -20,54 +18,7 @@ type clusterService struct {
 }
 
 func (s clusterService) Status(ctx context.Context, _ *metasrvpb.StatusRequest) (*metasrvpb.StatusResponse, error) {
-	return s.status(ctx), nil
-}
-
-// status returns what this member says about itself, and about the cluster if it leads.
-func (s *services) status(ctx context.Context) *metasrvpb.StatusResponse {
-	status := s.member.Status()
-	resp := &metasrvpb.StatusResponse{
-		Header:         &metasrvpb.ResponseHeader{ClusterId: status.ClusterID, Revision: status.Revision},
-		Member:         &metasrvpb.Member{Id: s.member.ID()},
-		Leader:         s.member.LeaderInfo(),
-		Term:           status.Term,
-		AppliedIndex:   status.AppliedIndex,
-		FlushedIndex:   status.FlushedIndex,
-		ImageBytes:     status.ImageBytes,
-		UptimeMs:       uint64(time.Since(s.started).Milliseconds()),
-		LeaderReady:    s.member.RequireLeader() == nil,
-		ClusterVersion: status.ClusterVersion,
-		Split:          status.Split,
-		Quarantined:    status.Quarantined,
-		WaitsFor:       status.Waiting,
-		ClaimedBy:      status.ClaimedBy,
-		NotReady:       failures(s.readiness()),
-
-		Problems:       s.ownProblems(status),
-		Process:        status.Process,
-		LeaderPriority: &status.LeaderPriority,
-
-		DiskFreeBytes: status.DiskFreeBytes,
-		Security:      s.settings(),
-	}
-	if t := s.member.Tracker(); t != nil && s.member.RequireLeader() == nil {
-		view := s.member.View()
-		resp.FailoverPaused, resp.LeaseWaits = s.member.PauseReason(view), observed.DescribeLeaseWaits(ctx, view, t, s.member.ReplicaCounter())
-		resp.Notices, resp.GroupProblems = s.notices(time.Now()), s.groupProblems(view)
-		if term := s.member.Term(); term != nil {
-			resp.OrphanedTables = term.Restore.Orphaned()
-			resp.Problems = append(resp.Problems, s.clusterProblems(term, status)...)
-		}
-	}
-	if status.DiskFull != nil {
-		resp.DiskFull = status.DiskFull.Error()
-	}
-	for _, m := range s.member.MemberInfos() {
-		if m.GetId() == s.member.ID() {
-			resp.Member = m
-		}
-	}
-	return resp
+	return s.monitor.Status(ctx), nil
 }
 
 func (s clusterService) ListMembers(ctx context.Context, req *metasrvpb.ListMembersRequest) (*metasrvpb.ListMembersResponse, error) {

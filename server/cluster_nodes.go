@@ -1,18 +1,15 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/monitor"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
@@ -83,7 +80,7 @@ func (s *services) showNode(placed observed.Counts, status heartbeat.NodeStatus)
 	}
 	node.Problem = observed.NodeProblem(status, t.Tracker.Config())
 	if node.KeepsLeases {
-		node.LeaseLeftMs = leftOf(t.Tracker.LeaseEnd(status.ID), time.Now())
+		node.LeaseLeftMs = monitor.MillisUntil(t.Tracker.LeaseEnd(status.ID), time.Now())
 	}
 	return node
 }
@@ -117,60 +114,5 @@ func showNodeIn(p observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node 
 }
 
 func (s clusterService) Stats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error) {
-	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
-	if err != nil {
-		return nil, err
-	}
-	defer leave()
-	index, err := s.member.ReplicaCounter().Index(ctx)
-	if err != nil {
-		return nil, err
-	}
-	view.View = index.View
-	cluster, err := s.observe(view, false)
-	if err != nil {
-		return nil, err
-	}
-	statuses, err := cluster.Nodes()
-	if err != nil {
-		return nil, err
-	}
-	counts := catalog.Count(view)
-	regions, fewest := index.Totals()
-	resp := &metasrvpb.StatsResponse{
-		Header: view.Header(), Catalogs: counts.Catalogs, Schemas: counts.Schemas, Tables: counts.PublicTables,
-		Regions: regions,
-	}
-	unserved, route := cluster.Unserved(s.member.PauseReason(view) != ""), &storagepb.RouteRecord{}
-	unserved.AddRest(fewest)
-	for stored, err := range index.Doubtful(cluster, 0) {
-		if err = cmp.Or(err, ctx.Err()); err == nil {
-			err = stored.Decode(route)
-		}
-		if err != nil {
-			return nil, err
-		}
-		unserved.Add(route)
-	}
-	resp.UnservedRegions, resp.LostRegions, resp.ShortRegions = unserved.Regions, unserved.Lost, unserved.Short
-	resp.LostRemedy, resp.UnservedRemedy, resp.ShortRemedy = unserved.ForLost.Best(), unserved.ForWaiting.Best(), unserved.ForShort.Best()
-	if unserved.Fewest >= 0 {
-		resp.DatanodeFailures = proto.Uint32(uint32(max(0, unserved.Fewest-1)))
-	}
-	for _, status := range statuses {
-		switch status.State {
-		case metasrvpb.NodeState_NODE_STATE_LIVE:
-			resp.LiveNodes++
-		case metasrvpb.NodeState_NODE_STATE_SUSPECT:
-			resp.SuspectNodes++
-		case metasrvpb.NodeState_NODE_STATE_DOWN:
-			resp.DownNodes++
-			continue // its latest report says nothing about the present load
-		case metasrvpb.NodeState_NODE_STATE_UNKNOWN:
-			resp.UnknownNodes++
-		}
-		resp.RcusPerSecond += status.Rates.RCUs
-		resp.WcusPerSecond += status.Rates.WCUs
-	}
-	return resp, nil
+	return s.monitor.Totals(ctx, req)
 }

@@ -77,8 +77,8 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 	defer d.member.SetTerm(nil)
 	t.Run(ctx, t.Creations.Run, t.Failover.Run, t.Moves.Run, t.Restore.Run, t.Locks.Run, balancing.Run, t.Capacity.Run, d.backups.Run,
 		func(ctx context.Context) { d.loads.Record(ctx, t.History) },
-		func(ctx context.Context) { d.watchProcedures(ctx, t) },
-		func(ctx context.Context) { d.watchRisks(ctx, t) },
+		func(ctx context.Context) { d.monitor.WatchProcedures(ctx, t) },
+		func(ctx context.Context) { d.monitor.WatchRisks(ctx, t) },
 		func(ctx context.Context) { d.member.Reach().Run(ctx, d.member, isFrontend, t.Log) },
 		func(ctx context.Context) { pause.Run(ctx, begun) },
 		func(ctx context.Context) { groups.Elect(ctx, begun) },

@@ -9,13 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/monitor"
 )
-
-// check is the result of one health check. err is nil if the check has passed.
-type check struct {
-	name string
-	err  error
-}
 
 // scrapesAtOnce is the number of requests for metrics that are answered at a time. Each of them
 // takes about a megabyte. Further ones get 503.
@@ -24,14 +19,14 @@ const scrapesAtOnce = 16
 // Guard wraps the handler of a method, such as "GET /metrics", with access control.
 type Guard func(method string, next http.Handler) http.Handler
 
-// newHTTP returns the server for health checks and metrics. verdict serves healthPath.
-func newHTTP(live, ready func() []check, verdict http.Handler, metrics prometheus.Gatherer, guard Guard) *http.Server {
+// newHTTP returns the server for health checks and metrics. verdict serves HealthPath.
+func newHTTP(live, ready func() []monitor.Check, verdict http.Handler, metrics prometheus.Gatherer, guard Guard) *http.Server {
 	mux := http.NewServeMux()
 	for method, handler := range map[string]http.Handler{
-		"GET /livez":        checkHandler("livez", live),
-		"GET /readyz":       checkHandler("readyz", ready),
-		"GET " + healthPath: verdict,
-		"GET /metrics":      promhttp.HandlerFor(metrics, promhttp.HandlerOpts{MaxRequestsInFlight: scrapesAtOnce}),
+		"GET /livez":                checkHandler("livez", live),
+		"GET /readyz":               checkHandler("readyz", ready),
+		"GET " + monitor.HealthPath: verdict,
+		"GET /metrics":              promhttp.HandlerFor(metrics, promhttp.HandlerOpts{MaxRequestsInFlight: scrapesAtOnce}),
 	} {
 		mux.Handle(method, guard(method, handler))
 	}
@@ -40,17 +35,17 @@ func newHTTP(live, ready func() []check, verdict http.Handler, metrics prometheu
 
 // checkHandler returns a handler that responds with 200 or 503. The body has one line per check, in
 // the format of Kubernetes.
-func checkHandler(name string, checks func() []check) http.HandlerFunc {
+func checkHandler(name string, checks func() []monitor.Check) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		var body strings.Builder
 		code, verdict := http.StatusOK, "passed"
 		for _, c := range checks() {
-			if c.err == nil {
-				fmt.Fprintf(&body, "[+]%s ok\n", c.name)
+			if c.Err == nil {
+				fmt.Fprintf(&body, "[+]%s ok\n", c.Name)
 				continue
 			}
 			code, verdict = http.StatusServiceUnavailable, "failed"
-			fmt.Fprintf(&body, "[-]%s failed: %s\n", c.name, c.err)
+			fmt.Fprintf(&body, "[-]%s failed: %s\n", c.Name, c.Err)
 		}
 		fmt.Fprintf(&body, "%s check %s\n", name, verdict)
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")

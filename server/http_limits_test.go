@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/metasrv/metasrv/raftfsm/memnet"
+	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
 // httpPort is an HTTP port in simulated time.
@@ -25,7 +26,7 @@ type httpPort struct {
 // onHTTPPort calls use for each HTTP port of a member.
 func onHTTPPort(t *testing.T, use func(t *testing.T, p *httpPort)) {
 	allowAll := func(_ string, next http.Handler) http.Handler { return next }
-	checks := func() []check { return nil }
+	checks := func() []monitor.Check { return nil }
 	for name, s := range map[string]func() *http.Server{
 		"http": func() *http.Server {
 			return newHTTP(checks, checks, http.NotFoundHandler(), prometheus.NewRegistry(), allowAll)

@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/config"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
 // get returns the status and the body of an HTTP endpoint.
@@ -92,7 +93,7 @@ func TestReadinessOfAFollowerThatFallsBehind(t *testing.T) {
 		says string
 	}{
 		{time.Second, nil, http.StatusOK, "[+]disk ok"},
-		{maxBehind + time.Second, nil, http.StatusServiceUnavailable, "[-]state failed: its state was last known to be complete 11s ago"},
+		{monitor.MaxStaleness + time.Second, nil, http.StatusServiceUnavailable, "[-]state failed: its state was last known to be complete 11s ago"},
 		{time.Second, metasrv.ErrDiskFull.With("full"), http.StatusServiceUnavailable, "[-]disk failed: this member can't follow"},
 	} {
 		change(tt.age, tt.disk)

@@ -25,6 +25,7 @@ import (
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/server/internal/hostport"
+	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
 // Restore creates the data folder of a member from a snapshot. The member is then a cluster of its
@@ -195,7 +196,7 @@ func (c *Config) adopting(warnings *[]string) (offline.Member, error) {
 		return o, err
 	}
 	o.Adopters = append(Adopters(c.LongestLease), func(tx state.Tx) error {
-		*warnings = restoredTokenNotices(tx)
+		*warnings = monitor.RestoredTokenNotices(tx)
 		if auth.Required(tx) {
 			*warnings = append(*warnings, "the cluster requires authentication. Start the member with --auth, or it serves no client")
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/metasrv/metasrv/audit"
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/catalog"
@@ -21,6 +23,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
 // openNode opens the replicated node of a member.
@@ -46,8 +49,8 @@ func openNode(s *Server) (Node, error) {
 		Appliers:            Appliers(),
 		Duties:              s.duties.run,
 		AnswerPeer:          s.services.answerPeer,
-		NotReady:            func() string { return failures(s.readiness()) },
-		Notices:             func() []string { return endingCertificates(s.services.certificates, cfg.NodeID, time.Now()) },
+		NotReady:            func() string { return monitor.Failures(s.services.monitor.Readiness()) },
+		Notices:             func() []string { return monitor.CertificateNotices(s.services.certificates, cfg.NodeID, time.Now()) },
 		Report:              s.Report,
 		LeaderPriority:      cfg.LeaderPriority,
 		Network:             opened{Network: cfg.Network, listener: s.listeners.raft},
@@ -98,4 +101,13 @@ func Appliers() []state.Applier {
 		}),
 		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(),
 	}
+}
+
+// newSyncHistogram returns the metric for how long the disk takes to sync the raft log.
+func newSyncHistogram() prometheus.Histogram {
+	return prometheus.NewHistogram(prometheus.HistogramOpts{
+		Name:    "metasrv_disk_sync_duration_seconds",
+		Help:    "Time to write entries to the raft log and to sync them.",
+		Buckets: prometheus.ExponentialBuckets(.0005, 2, 15), // up to 8 s, when the member ends
+	})
 }

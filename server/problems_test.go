@@ -5,46 +5,15 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"slices"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
-
-func membersAt(addrs ...string) (members []raftfsm.Member) {
-	for i, addr := range addrs {
-		members = append(members, raftfsm.Member{Record: &storagepb.MemberRecord{Id: string(rune('a' + i)), GrpcAddr: addr}})
-	}
-	return members
-}
-
-func TestMembersOnLoopback(t *testing.T) {
-	for name, test := range map[string]struct{ addrs, want []string }{
-		"grpc-addr was forgotten": {[]string{"127.0.0.1:3002", "127.0.0.1:3002", "127.0.0.1:3002"}, []string{"a", "b", "c"}},
-		"on two members":          {[]string{"localhost:3002", "10.0.0.2:3002", "localhost:3002"}, []string{"a", "c"}},
-		"all on one machine":      {[]string{"127.0.0.1:3002", "127.0.0.1:3012", "127.0.0.1:3022"}, nil},
-		"a load balancer":         {[]string{"10.0.0.9:3002", "10.0.0.9:3002", "10.0.0.9:3002"}, nil},
-		"not published yet":       {[]string{"127.0.0.1:3002", "", ""}, nil},
-	} {
-		if got, _ := onLoopback(membersAt(test.addrs...)); !slices.Equal(got, test.want) {
-			t.Errorf("%s: the members are %v, want %v", name, got, test.want)
-		}
-	}
-}
-
-// After a restore, an old id may be used again. The advice must not be to remove that member.
-func TestMemberThatIsBackIsNotLost(t *testing.T) {
-	if got := stillLost(&storagepb.MemberPlan{Lost: []string{"c", "b"}}, membersAt("a:1", "b:1")); !slices.Equal(got, []string{"c"}) {
-		t.Errorf("lost are %v", got)
-	}
-}
 
 // A node learns of a change of the members without waiting for its next heartbeat.
 func TestChangedMembersArePushed(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
@@ -13,7 +12,6 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/observed"
-	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
@@ -34,7 +32,7 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 		}
 		view.View = index.View
 	}
-	cluster, err := s.observe(view, req.GetPageToken() != "")
+	cluster, err := s.monitor.Observe(view, req.GetPageToken() != "")
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +71,7 @@ func (s clusterService) GetRegion(ctx context.Context, req *metasrvpb.GetRegionR
 		return nil, router.MissingRegion(view, id)
 	}
 	t := s.member.Term()
-	cluster, err := s.observe(view, false)
+	cluster, err := s.monitor.Observe(view, false)
 	if err != nil {
 		return nil, err
 	}
@@ -113,34 +111,6 @@ type regionList struct {
 
 func (s *services) regionList(c *observed.Cluster) *regionList {
 	return &regionList{Cluster: c, problems: c.Problems(s.member.PauseReason(c.View))}
-}
-
-// observationLasts is how long further pages of a list reuse the observation of an earlier page.
-const observationLasts = 250 * time.Millisecond
-
-// observe returns an observation of the cluster. With many nodes, observing them costs more than a
-// page of regions. So further pages reuse what an earlier page has observed of the nodes.
-func (s *services) observe(view member.Reading, further bool) (*observed.Cluster, error) {
-	t, now := s.member.Term(), time.Now()
-	if t == nil {
-		c := observed.New(view.View, nil, nil, now)
-		if _, err := c.Nodes(); err != nil {
-			return nil, err
-		}
-		c.Remember()
-		return c, nil
-	}
-	c := t.Observation.Load()
-	if !further || c == nil || now.Sub(c.Now) >= observationLasts {
-		c = observed.New(view.View, t.Tracker, nil, now)
-		if _, err := c.Nodes(); err != nil {
-			return nil, err
-		}
-		c.Impatient()
-		c.Remember()
-		t.Observation.Store(c.With(nil)) // a stored view would keep the old value of each later change in memory
-	}
-	return c.With(view.View), nil
 }
 
 // routes returns the routes after an id that may match the filters. index is nil without filters.

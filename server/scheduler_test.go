@@ -87,7 +87,7 @@ func (fakeLoop) Stays(id metasrv.RegionID) []string {
 func TestFlappingDatanodesAreANotice(t *testing.T) {
 	m := startLeader(t)
 	m.services.member.Term().Scheduler = fakeLoop{}
-	if n := m.services.notices(time.Now()); len(n) != 1 || !contains(n[0], "node 3 has come back", "1 more node", "metactl node drain 3") {
+	if n := m.services.monitor.Notices(time.Now()); len(n) != 1 || !contains(n[0], "node 3 has come back", "1 more node", "metactl node drain 3") {
 		t.Errorf("the notices are %q", n)
 	}
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/certs"
-	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -42,16 +41,4 @@ func digestOfCAs(store *certs.Store) string {
 	slices.Sort(cas)
 	sum := sha256.Sum256([]byte(strings.Join(slices.Compact(cas), "")))
 	return hex.EncodeToString(sum[:4])
-}
-
-// memberSettings returns the settings of the members that report them. Only the metasrv leader
-// knows the settings of other members.
-func (s *services) memberSettings() health.MemberSettings {
-	all := health.MemberSettings{s.member.ID(): s.settings()}
-	for _, m := range s.member.Members() {
-		if set := m.Report.GetSecurity(); set != nil {
-			all[m.Record.GetId()] = set
-		}
-	}
-	return all
 }

@@ -7,12 +7,13 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"regexp"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	_ "google.golang.org/grpc/encoding/gzip" // accepts compressed requests. MaxRecvMsgSize limits their decompressed size
@@ -31,6 +32,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/monitor"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/watch"
 )
@@ -64,11 +66,8 @@ type Server struct {
 	pprof    *http.Server
 	health   *health.Server
 	registry *prometheus.Registry
-	judge    *judge
 	// synced measures how long the disk takes to sync the raft log.
 	synced prometheus.Histogram
-	// ready is set while the node serves requests.
-	ready atomic.Bool
 	// background runs the parts of the server. Its context failed ends when a part has failed or
 	// the member stops.
 	background *errgroup.Group
@@ -91,9 +90,8 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, services: &services{member: member.New(cfg.NodeID, cfg.Logger), started: time.Now(), routes: newEncoder(), resumeTime: resumeTime}}
+	s := &Server{cfg: cfg, services: &services{member: member.New(cfg.NodeID, cfg.Logger), routes: newEncoder(), resumeTime: resumeTime}}
 	s.services.loads = loadhistory.New(s.services.member, cfg.MinFreeDisk)
-	s.services.readiness = s.readiness
 	s.services.answers = respond.NewBudget(&s.services.conns)
 	s.services.conns.Files = admit.OpenFileBudget()
 	s.services.answers.Slow.OnClose = func(client netip.Addr) {
@@ -152,8 +150,11 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	if cfg.Auth || auditLog != nil {
 		s.services.auditor = access.StartAuditor(s.services.member, auditLog, s.services.certificates, s.registry)
 	}
-	s.judge, s.synced = &judge{services: s.services, ready: s.ready.Load}, newSyncHistogram()
-	s.http = newHTTP(s.live, s.readiness, s.judge, s.registry, s.services.protect)
+	s.services.monitor = monitor.New(s.services.member, monitor.Sources{
+		Authorizer: s.services.gate, Conns: &s.services.conns, Backups: s.services.backups, Certificates: s.services.certificates, Settings: s.securitySettings,
+	})
+	s.synced = newSyncHistogram()
+	s.http = newHTTP(s.services.monitor.Liveness, s.services.monitor.Readiness, s.services.monitor.HealthHandler(), s.registry, s.services.protect)
 	s.background.Go(func() error { return serving("HTTP", s.security.Serve(s.http, s.listeners.http)) })
 
 	if s.listeners.pprof != nil {
@@ -175,23 +176,27 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 func (s *Server) serve() {
 	s.services.hub = watch.NewHub(s.services.member)
 	s.services.gate.Refresh()
-	s.registry.MustRegister(newNodeCollector(s.services.member, func() bool { return passed(s.readiness()) }),
-		certificateCollector(s.services.certificates), s.synced, s.duties.metrics, s.duties.load, s.duties.backups, s.judge)
+	s.registry.MustRegister(s.synced, s.duties.metrics, s.duties.load, s.duties.backups)
 	s.services.beats.register(s.registry)
-	s.registry.MustRegister(schedulerCollector{s.services}, securityCollector{s.services})
+	s.services.monitor.Register(s.registry)
 	s.health = health.NewServer()
 	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
 	s.health.SetServingStatus(leaderService, healthpb.HealthCheckResponse_NOT_SERVING)
 	s.services.member.AnnounceMembers()
 	s.grpc = s.newGRPC()
-	s.ready.Store(true)
+	s.services.monitor.SetServing(true)
 	s.background.Go(func() error {
 		return serving("gRPC", s.grpc.serve())
 	})
 	s.background.Go(func() error { return s.services.hub.Run(s.failed) })
 	s.background.Go(func() error { return s.watchHealth(s.failed) })
 	s.background.Go(func() error { return s.compareFlags(s.failed) })
-	s.background.Go(func() error { return s.probePeers(s.failed) })
+	s.background.Go(func() error {
+		if peers, encrypts := s.cfg.Network.(*peernet.TLS); encrypts {
+			s.services.monitor.ProbePeers(s.failed, peers)
+		}
+		return nil
+	})
 	s.background.Go(func() error { return s.watchNode(s.failed) })
 	s.background.Go(func() error { return s.services.loads.Follow(s.failed) })
 	s.background.Go(func() error {
@@ -259,7 +264,7 @@ func (s *Server) Close() error {
 func (s *Server) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.ShutdownTimeout)
 	defer cancel()
-	s.ready.Store(false)
+	s.services.monitor.SetServing(false)
 	s.health.Shutdown()
 	s.services.member.Shutdown().Run(metasrv.ErrNotReady.With("member %s is stopping", s.cfg.NodeID), s.handOver)
 	s.drain(ctx)
@@ -355,4 +360,15 @@ func serving(what string, err error) error {
 		return nil
 	}
 	return fmt.Errorf("serve %s: %w", what, err)
+}
+
+// newRegistry returns a registry with the metrics of the process. It doesn't use Prometheus's
+// global registry.
+func newRegistry() *prometheus.Registry {
+	r := prometheus.NewRegistry()
+	// This metric shows how long goroutines wait for a processor. With long waits, raft misses its
+	// timeouts.
+	latencies := collectors.WithGoCollectorRuntimeMetrics(collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/sched/latencies:seconds$`)})
+	r.MustRegister(collectors.NewGoCollector(latencies), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return r
 }

@@ -3,7 +3,6 @@ package server
 import (
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -13,26 +12,23 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/control"
-	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/monitor"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
 // services has the data that the gRPC services of a member share.
 type services struct {
+	monitor *monitor.Monitor
 	member  *member.Member
-	started time.Time
-	// readiness returns the checks for /readyz.
-	readiness func() []check
-	flags     control.Flags
-	loads     *loadhistory.Keeper
+	flags   control.Flags
+	loads   *loadhistory.Keeper
 	// resumed has the last claimWait of each resumable claim, by its holder.
 	resumed sync.Map
 	// resumeTime is how long the claim of an ended request keeps its place. Tests change it.
@@ -62,13 +58,6 @@ type services struct {
 	backups *backup.Schedule
 	// certificates has the certificates of this member, by the port that uses them.
 	certificates map[string]*certs.Store
-	// progress, violations and risks are the latest results of the checks that the metasrv leader
-	// runs. Each is nil until it is known in the current term.
-	progress   atomic.Pointer[progress]
-	violations atomic.Pointer[violations]
-	risks      atomic.Pointer[observed.Risks]
-	// failedProbes is the latest result of probePeers, or nil.
-	failedProbes atomic.Pointer[[]raftfsm.TLSFailure]
 	// forwarder forwards requests of early clients to the metasrv leader.
 	forwarder forwarder
 	// blankRoutes is a pool of reusable RouteRecords.

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server/internal/member"
 )
@@ -27,3 +28,7 @@ type Duties func(ctx context.Context, l raftfsm.Leadership) error
 func StartOn(cfg Config, open func(duties Duties) (Node, error)) (*Server, error) {
 	return start(cfg, func(s *Server) (Node, error) { return open(s.duties.run) })
 }
+
+// Report adds what the services know to the report that the metasrv leader gets of this member. The
+// node of StartOn may call it.
+func (s *Server) Report(r *peerpb.MemberReport) { s.services.monitor.Report(r) }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -10,8 +11,10 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/server/internal/access"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 func (c *Config) validateTLS() error {
@@ -108,4 +111,33 @@ func (c *Config) peerNetwork(plain peernet.Network) (peernet.Network, error) {
 	encrypted := &peernet.TLS{Network: plain, Certs: store, AllowPlaintext: c.AllowPlaintext, Logger: c.Logger}
 	encrypted.Allow(c.PeerAllowed)
 	return encrypted, nil
+}
+
+// peerAddrs returns the raft addresses of the other members, or of --initial-cluster while this
+// member has no cluster. It waits until the node is open.
+func (s *Server) peerAddrs(ctx context.Context) (addrs []string) {
+	select {
+	case <-s.services.member.Opened():
+	case <-ctx.Done():
+		return nil
+	}
+	status := s.services.member.Status()
+	addrs = seq.Map(status.Peers, func(p raftfsm.Server) string { return p.RaftAddr })
+	// This member may have been down while the present metasrv leader joined or moved.
+	addrs = append(addrs, status.ReportedAddrs...)
+	slices.Sort(addrs)
+	return slices.Compact(addrs)
+}
+
+// certificatesOf returns the certificates that a member uses, by the port that uses them: client or
+// peer.
+func certificatesOf(clients *access.TLS, peers peernet.Network) map[string]*certs.Store {
+	stores := map[string]*certs.Store{}
+	if clients != nil {
+		stores["client"] = clients.Certs
+	}
+	if encrypted, is := peers.(*peernet.TLS); is {
+		stores["peer"] = encrypted.Certs
+	}
+	return stores
 }

@@ -15,12 +15,13 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/moves"
+	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
 // verdict asks a member for the health of the cluster. It follows redirects.
 func (m *testMemberServer) verdict(t *testing.T) (status int, v health.Verdict) {
 	t.Helper()
-	r, err := http.Get("http://" + m.HTTPAddr() + healthPath)
+	r, err := http.Get("http://" + m.HTTPAddr() + monitor.HealthPath)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +81,7 @@ func TestVerdictNamesFollowers(t *testing.T) {
 func TestOldBackupsAreANotice(t *testing.T) {
 	to := filepath.Join(t.TempDir(), "not-mounted")
 	m := startLeader(t, func(c *Config) { c.Backups = Backups{To: to, Interval: time.Minute, Retain: 2} })
-	eventually(t, "a backup has failed", func() bool { return len(m.services.notices(time.Now())) == 1 })
+	eventually(t, "a backup has failed", func() bool { return len(m.services.monitor.Notices(time.Now())) == 1 })
 	if _, v := m.verdict(t); v.State != health.Healthy || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl backup list "+to) {
 		t.Errorf("%+v", v)
 	}
@@ -89,8 +90,8 @@ func TestOldBackupsAreANotice(t *testing.T) {
 // A procedure that makes no progress is a notice, without any scrape of the metrics.
 func TestStandingProcedureIsANotice(t *testing.T) {
 	m := startLeader(t)
-	eventually(t, "procedures are watched", func() bool { return m.services.progress.Load() != nil })
-	m.services.progress.Store(&progress{1, moves.Standstill{ProcedureID: 5, For: time.Hour}})
+	eventually(t, "procedures are watched", func() bool { return m.services.monitor.Progress.Load() != nil })
+	m.services.monitor.Progress.Store(&monitor.ProcedureProgress{Running: 1, LongestStall: moves.Standstill{ProcedureID: 5, For: time.Hour}})
 	if _, v := m.verdict(t); v.State != health.Healthy || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl procedure get 5") {
 		t.Errorf("%+v", v)
 	}
@@ -106,16 +107,16 @@ func TestEndingCertificatesAreNotices(t *testing.T) {
 	}
 	ofM1, ofM2 := stores("m1"), stores("m2")
 	own, _ := ofM1["client"].Validity()
-	if got := endingCertificates(ofM1, "m1", own.From); len(got) != 0 {
+	if got := monitor.CertificateNotices(ofM1, "m1", own.From); len(got) != 0 {
 		t.Errorf("new certificates: %q", got)
 	}
 	late := own.Until.Add(-time.Second)
 	m := startLeader(t)
-	m.services.certificates = ofM1
+	m.services.monitor.Certificates = ofM1
 	m.node.mu.Lock()
-	m.node.otherNotices = endingCertificates(ofM2, "m2", late)
+	m.node.otherNotices = monitor.CertificateNotices(ofM2, "m2", late)
 	m.node.mu.Unlock()
-	ending := m.services.notices(late)
+	ending := m.services.monitor.Notices(late)
 	if len(ending) != 3 || !strings.HasPrefix(ending[0], "the certificate of member m1 for its client and peer ports ends at ") ||
 		!strings.Contains(ending[0], "metactl cert create-member m1 --renew") ||
 		!strings.HasPrefix(ending[1], "the CA for the client and peer ports of the members ends at ") ||

@@ -1,25 +1,10 @@
-package server
+package monitor
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/metasrv/metasrv/certs"
-	"github.com/metasrv/metasrv/raftfsm/peernet"
-	"github.com/metasrv/metasrv/server/internal/access"
 )
-
-// certificatesOf returns the certificates that a member uses, by the port that uses them: client or
-// peer.
-func certificatesOf(clients *access.TLS, peers peernet.Network) map[string]*certs.Store {
-	stores := map[string]*certs.Store{}
-	if clients != nil {
-		stores["client"] = clients.Certs
-	}
-	if encrypted, is := peers.(*peernet.TLS); is {
-		stores["peer"] = encrypted.Certs
-	}
-	return stores
-}
 
 // certificateCollector exports when the certificates of a member are valid. The key is the port
 // that uses them.

@@ -1,69 +1,14 @@
-package server
+package monitor
 
 import (
-	"regexp"
-	"sync"
-	"time"
-
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"google.golang.org/grpc/codes"
 
 	"github.com/metasrv/metasrv/raftfsm"
-	"github.com/metasrv/metasrv/server/internal/member"
 )
-
-// newRegistry returns a registry with the metrics of the process. It doesn't use Prometheus's
-// global registry.
-func newRegistry() *prometheus.Registry {
-	r := prometheus.NewRegistry()
-	// This metric shows how long goroutines wait for a processor. With long waits, raft misses its
-	// timeouts.
-	latencies := collectors.WithGoCollectorRuntimeMetrics(collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/sched/latencies:seconds$`)})
-	r.MustRegister(collectors.NewGoCollector(latencies), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	return r
-}
-
-// rpcMetrics has the metrics of the gRPC services.
-type rpcMetrics struct {
-	duration *prometheus.HistogramVec
-	// answered caches the observers for requests without an error. The key is the method.
-	answered    sync.Map
-	openStreams *prometheus.GaugeVec
-}
-
-func newRPCMetrics(r prometheus.Registerer) *rpcMetrics {
-	m := &rpcMetrics{
-		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name:    "metasrv_grpc_request_duration_seconds",
-			Help:    "Time from the arrival of a request to its answer; of a stream, its life.",
-			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10},
-		}, []string{"method", "code"}),
-		openStreams: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "metasrv_grpc_open_streams",
-			Help: "Streams that are open now.",
-		}, []string{"method"}),
-	}
-	r.MustRegister(m.duration, m.openStreams)
-	return m
-}
-
-// observe records an answered request.
-func (m *rpcMetrics) observe(method string, code codes.Code, elapsed time.Duration) {
-	if code != codes.OK {
-		m.duration.WithLabelValues(method, code.String()).Observe(elapsed.Seconds())
-		return
-	}
-	observer, known := m.answered.Load(method)
-	if !known {
-		observer, _ = m.answered.LoadOrStore(method, m.duration.WithLabelValues(method, code.String()))
-	}
-	observer.(prometheus.Observer).Observe(elapsed.Seconds())
-}
 
 // nodeCollector exports the status of a node as metrics.
 type nodeCollector struct {
-	node member.Node
+	node Member
 	// ready reports whether clients may be sent to the member.
 	ready   func() bool
 	metrics []nodeMetric
@@ -74,7 +19,7 @@ type nodeMetric struct {
 	value func(raftfsm.Status) float64
 }
 
-func newNodeCollector(node member.Node, ready func() bool) *nodeCollector {
+func newNodeCollector(node Member, ready func() bool) *nodeCollector {
 	metric := func(name, help string, value func(raftfsm.Status) float64) nodeMetric {
 		return nodeMetric{prometheus.NewDesc("metasrv_"+name, help, nil, nil), value}
 	}
@@ -119,15 +64,6 @@ var (
 	stateAgeDesc = prometheus.NewDesc("metasrv_state_age_seconds",
 		"How long ago the member's state was last known to be complete. Absent if the member has reached no metasrv leader since its start.", nil, nil)
 )
-
-// newSyncHistogram returns the metric for how long the disk takes to sync the raft log.
-func newSyncHistogram() prometheus.Histogram {
-	return prometheus.NewHistogram(prometheus.HistogramOpts{
-		Name:    "metasrv_disk_sync_duration_seconds",
-		Help:    "Time to write entries to the raft log and to sync them.",
-		Buckets: prometheus.ExponentialBuckets(.0005, 2, 15), // up to 8 s, when the member ends
-	})
-}
 
 // Describe implements prometheus.Collector.
 func (c *nodeCollector) Describe(out chan<- *prometheus.Desc) {

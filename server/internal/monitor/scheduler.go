@@ -1,4 +1,4 @@
-package server
+package monitor
 
 import (
 	"strings"
@@ -45,7 +45,7 @@ var (
 
 // schedulerCollector exports the settings of the scheduler and the wanted number of datanodes, on
 // the metasrv leader.
-type schedulerCollector struct{ *services }
+type schedulerCollector struct{ *Monitor }
 
 // Describe implements prometheus.Collector.
 func (schedulerCollector) Describe(out chan<- *prometheus.Desc) {

@@ -1,4 +1,4 @@
-package server
+package monitor
 
 import (
 	"slices"
@@ -17,60 +17,59 @@ import (
 	"github.com/metasrv/metasrv/server/internal/reach"
 )
 
-// Report adds what the services know to the report that the metasrv leader gets of this member. The
-// node of StartOn may call it.
-func (s *Server) Report(r *peerpb.MemberReport) {
-	if !s.ready.Load() {
+// Report adds the findings of this member to its report for the metasrv leader.
+func (m *Monitor) Report(r *peerpb.MemberReport) {
+	if !m.serving.Load() {
 		return
 	}
-	v := s.services.member.Reach()
-	r.Problems, r.Unreachable = s.services.ownProblems(s.services.member.Status()), len(v.Stranded()) > 0
-	r.Security, r.Expiries = s.securitySettings(), access.ExpiringSoon(s.services.gate.CallerCredentials(time.Now()), time.Now())
-	if s.security != nil {
-		r.Certificate = s.security.Certs.Certificate().Raw
+	v := m.member.Reach()
+	r.Problems, r.Unreachable = m.ownProblems(m.member.Status()), len(v.Stranded()) > 0
+	r.Security, r.Expiries = m.Settings(), access.ExpiringSoon(m.Authorizer.CallerCredentials(time.Now()), time.Now())
+	if store := m.Certificates["client"]; store != nil {
+		r.Certificate = store.Certificate().Raw
 	}
-	if _, leads := s.services.member.Leadership(); !leads {
+	if _, leads := m.member.Leadership(); !leads {
 		r.SearchingNodeIds = v.Searching(time.Now())
 	}
 }
 
 // ownProblems returns what this member finds wrong with itself, and with the addresses of the
 // others.
-func (s *services) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Problem) {
-	add := func(kind string, p health.Problem) { problems = append(problems, p.Of(kind, s.member.ID())) }
+func (m *Monitor) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Problem) {
+	add := func(kind string, p health.Problem) { problems = append(problems, p.Of(kind, m.member.ID())) }
 	if status.Conflict != nil {
-		add(health.KindLostEntries, health.EntriesLost(s.member.ID(), status.Conflict))
+		add(health.KindLostEntries, health.EntriesLost(m.member.ID(), status.Conflict))
 	}
 	if status.Twin != "" {
-		add(health.KindCopiedMember, health.MemberCopied(s.member.ID(), "a second time, with the raft address "+status.Twin))
+		add(health.KindCopiedMember, health.MemberCopied(m.member.ID(), "a second time, with the raft address "+status.Twin))
 	}
 	for _, other := range status.Strangers {
 		problems = append(problems, health.OtherAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster).Of(health.KindWrongAddress, other.At.ID))
 	}
-	problems = append(problems, s.tlsProblems(status.TLSFailures)...)
-	if s.gate.CheckServing() != nil {
-		add(health.KindAuthMissing, health.AuthMissing(s.member.ID()))
+	problems = append(problems, m.tlsProblems(status.TLSFailures)...)
+	if m.Authorizer.CheckServing() != nil {
+		add(health.KindAuthMissing, health.AuthMissing(m.member.ID()))
 	}
-	switch missing := s.member.Reach().Stranded(); {
+	switch missing := m.member.Reach().Stranded(); {
 	case len(missing) == 0:
 	case len(reach.WithoutClients(missing)) == 0:
-		add(health.KindUnreachable, health.ClientsMissMember(s.member.ID(), s.clientAddr()))
+		add(health.KindUnreachable, health.ClientsMissMember(m.member.ID(), m.clientAddr()))
 	default:
-		add(health.KindUnreachable, health.NodesMissMember(s.member.ID(), s.clientAddr(), reach.WithoutClients(missing)))
+		add(health.KindUnreachable, health.NodesMissMember(m.member.ID(), m.clientAddr(), reach.WithoutClients(missing)))
 	}
-	if limit, most := s.conns.Exceeded(); limit == admit.OpenFilesLimit {
-		add(health.KindConnections, health.OutOfFiles(s.member.ID(), most, s.conns.Files.Limit))
+	if limit, connections := m.Conns.Exceeded(); limit == admit.OpenFilesLimit {
+		add(health.KindConnections, health.OutOfFiles(m.member.ID(), connections, m.Conns.Files.Limit))
 	} else if limit != "" {
-		add(health.KindConnections, health.OutOfConnections(s.member.ID(), most))
+		add(health.KindConnections, health.OutOfConnections(m.member.ID(), connections))
 	}
 	return problems
 }
 
 // clientAddr returns the client address that this member has published.
-func (s *services) clientAddr() string {
-	for _, m := range s.member.Members() {
-		if m.Record.GetId() == s.member.ID() {
-			return m.Record.GetGrpcAddr()
+func (m *Monitor) clientAddr() string {
+	for _, other := range m.member.Members() {
+		if other.Record.GetId() == m.member.ID() {
+			return other.Record.GetGrpcAddr()
 		}
 	}
 	return ""
@@ -78,21 +77,21 @@ func (s *services) clientAddr() string {
 
 // clusterProblems returns the problems of the other members, and of the cluster. Only the metasrv
 // leader knows them.
-func (s *services) clusterProblems(t *member.Term, status raftfsm.Status) (problems []*metasrvpb.Problem) {
-	members := s.member.Members()
-	for _, m := range members {
-		problems = append(problems, m.Report.GetProblems()...)
-		if id := m.Record.GetId(); m.SlowWrites > 0 {
-			problems = append(problems, health.DiskSlow(id, m.SlowWrites).Of(health.KindSlowDisk, id))
+func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (problems []*metasrvpb.Problem) {
+	members := m.member.Members()
+	for _, other := range members {
+		problems = append(problems, other.Report.GetProblems()...)
+		if id := other.Record.GetId(); other.SlowWrites > 0 {
+			problems = append(problems, health.DiskSlow(id, other.SlowWrites).Of(health.KindSlowDisk, id))
 		}
 	}
 	if ids, addr := onLoopback(members); len(ids) > 0 {
 		problems = append(problems, health.MembersOnLoopback(ids, addr).Of(health.KindAddresses, ""))
 	}
-	view := s.member.View()
+	view := m.member.View()
 	plan := machine.Plan(view)
-	for _, m := range members {
-		if id := m.Record.GetId(); !m.Voter && slices.Contains(plan.GetPromote(), id) {
+	for _, other := range members {
+		if id := other.Record.GetId(); !other.Voter && slices.Contains(plan.GetPromote(), id) {
 			problems = append(problems, health.PromotionDue(id).Of(health.KindPromotion, id))
 		}
 	}
@@ -106,7 +105,7 @@ func (s *services) clusterProblems(t *member.Term, status raftfsm.Status) (probl
 		w := all[0]
 		problems = append(problems, health.OtherAtNodeAddress(w.Node, w.Addr, w.Down, w.Caller, w.Refusal, len(all)-1).Of(health.KindNodeAddress, ""))
 	}
-	return append(problems, s.violations.Load().problems(view, time.Now())...)
+	return append(problems, m.violations.Load().problems(view, time.Now())...)
 }
 
 // stillLost returns the lost members of a plan, without those whose ids are in use again.

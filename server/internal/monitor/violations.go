@@ -1,4 +1,4 @@
-package server
+package monitor
 
 import (
 	"context"
@@ -22,7 +22,7 @@ type violations struct {
 
 // findViolations updates s.violations. It does nothing until each datanode is heard or down,
 // because a rule would seem impossible to follow.
-func (s *services) findViolations(ctx context.Context, index *observed.Index, nodes []heartbeat.NodeStatus) error {
+func (m *Monitor) findViolations(ctx context.Context, index *observed.Index, nodes []heartbeat.NodeStatus) error {
 	if slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool {
 		return n.Role != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && n.State == metasrvpb.NodeState_NODE_STATE_UNKNOWN
 	}) {
@@ -32,7 +32,7 @@ func (s *services) findViolations(ctx context.Context, index *observed.Index, no
 	if err != nil {
 		return err
 	}
-	counts, err := s.member.ReplicaCounter().At(ctx, index.View)
+	counts, err := m.member.ReplicaCounter().At(ctx, index.View)
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (s *services) findViolations(ctx context.Context, index *observed.Index, no
 	if found.rules, err = index.Violations(ctx, loads, set.Rules); err != nil {
 		return err
 	}
-	s.violations.Store(found)
+	m.violations.Store(found)
 	return nil
 }
 

@@ -1,4 +1,4 @@
-package server
+package monitor
 
 import (
 	"context"
@@ -12,10 +12,10 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// figures has what the metrics show of the cluster. Scrapes share it with the verdict, because the
-// totals need a scan of all regions.
-type figures struct {
-	stats   *metasrvpb.StatsResponse
+// clusterStats has what the metrics show of the cluster. Scrapes share it with the verdict, because
+// the totals need a scan of all regions.
+type clusterStats struct {
+	totals  *metasrvpb.StatsResponse
 	members []*metasrvpb.Member
 	// nodes counts the registered nodes.
 	nodes map[nodeKind]int
@@ -25,7 +25,7 @@ type figures struct {
 	leaseWaits []observed.NodeLeaseWait
 	at         time.Time
 	// procedures is nil until it is known.
-	procedures *progress
+	procedures *ProcedureProgress
 }
 
 type nodeKind struct {
@@ -33,17 +33,17 @@ type nodeKind struct {
 	state metasrvpb.NodeState
 }
 
-// figures collects the figures of the metrics. Only the metasrv leader can do it.
-func (s *services) figures(ctx context.Context) (f figures, err error) {
-	if f.stats, err = (clusterService{services: s}).Stats(ctx, &metasrvpb.StatsRequest{}); err != nil {
+// collectStats collects the figures of the metrics. Only the metasrv leader can do it.
+func (m *Monitor) collectStats(ctx context.Context) (f clusterStats, err error) {
+	if f.totals, err = m.Totals(ctx, &metasrvpb.StatsRequest{}); err != nil {
 		return f, err
 	}
-	t := s.member.Term()
+	t := m.member.Term()
 	if t == nil {
-		return f, s.member.NotLeaderError()
+		return f, m.member.NotLeaderError()
 	}
-	f.members, f.nodes, f.at = s.member.MemberInfos(), map[nodeKind]int{}, time.Now()
-	view := s.member.View()
+	f.members, f.nodes, f.at = m.member.MemberInfos(), map[nodeKind]int{}, time.Now()
+	view := m.member.View()
 	nodes, err := t.Tracker.Nodes(view, f.at)
 	if err != nil {
 		return f, err
@@ -55,10 +55,10 @@ func (s *services) figures(ctx context.Context) (f figures, err error) {
 			f.missing++
 		}
 	}
-	if f.leaseWaits, err = observed.LeaseWaits(ctx, view, t.Tracker, s.member.ReplicaCounter(), f.at); err != nil {
+	if f.leaseWaits, err = observed.LeaseWaits(ctx, view, t.Tracker, m.member.ReplicaCounter(), f.at); err != nil {
 		return f, err
 	}
-	f.procedures = s.progress.Load()
+	f.procedures = m.Progress.Load()
 	return f, nil
 }
 
@@ -88,23 +88,23 @@ var (
 	leaseEndDesc = clusterDesc("lease_wait_end_timestamp_seconds",
 		"Time at which the last lease ends for which regions wait. Absent if no region waits.")
 	proceduresDesc = clusterDesc("procedures_running", "Procedures that have not ended.")
-	standstillDesc = clusterDesc("procedure_standstill_seconds", "Longest time for which a running procedure has made no progress.")
+	stallDesc      = clusterDesc("procedure_standstill_seconds", "Longest time for which a running procedure has made no progress.")
 )
 
 // Describe implements prometheus.Collector.
-func (j *judge) Describe(out chan<- *prometheus.Desc) {
+func (h *healthCache) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		clusterHealthDesc, memberFailuresDesc, datanodeFailuresDesc, problemsDesc, problemDesc, noticesDesc, memberSilentDesc,
 		nodesDesc, missingDesc, tablesDesc, regionsDesc,
-		unservedRegionsDesc, lostRegionsDesc, shortRegionsDesc, waitingRegionsDesc, leaseEndDesc, proceduresDesc, standstillDesc,
+		unservedRegionsDesc, lostRegionsDesc, shortRegionsDesc, waitingRegionsDesc, leaseEndDesc, proceduresDesc, stallDesc,
 	} {
 		out <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (j *judge) Collect(out chan<- prometheus.Metric) {
-	found, err := j.get()
+func (h *healthCache) Collect(out chan<- prometheus.Metric) {
+	found, err := h.get()
 	if err != nil {
 		return
 	}
@@ -127,10 +127,10 @@ func (j *judge) Collect(out chan<- prometheus.Metric) {
 		gauge(problemDesc, 1, p.GetKind(), p.GetMember())
 	}
 	gauge(noticesDesc, float64(len(found.Notices)))
-	found.figures.collect(gauge)
+	found.stats.collect(gauge)
 }
 
-func (f *figures) collect(gauge func(desc *prometheus.Desc, value float64, labels ...string)) {
+func (f *clusterStats) collect(gauge func(desc *prometheus.Desc, value float64, labels ...string)) {
 	for _, m := range f.members {
 		gauge(memberSilentDesc, float64(m.GetSilentMs())/1000, m.GetId())
 	}
@@ -144,11 +144,11 @@ func (f *figures) collect(gauge func(desc *prometheus.Desc, value float64, label
 		}
 	}
 	gauge(missingDesc, float64(f.missing))
-	gauge(tablesDesc, float64(f.stats.GetTables()))
-	gauge(regionsDesc, float64(f.stats.GetRegions()))
-	gauge(unservedRegionsDesc, float64(f.stats.GetUnservedRegions()))
-	gauge(lostRegionsDesc, float64(f.stats.GetLostRegions()))
-	gauge(shortRegionsDesc, float64(f.stats.GetShortRegions()))
+	gauge(tablesDesc, float64(f.totals.GetTables()))
+	gauge(regionsDesc, float64(f.totals.GetRegions()))
+	gauge(unservedRegionsDesc, float64(f.totals.GetUnservedRegions()))
+	gauge(lostRegionsDesc, float64(f.totals.GetLostRegions()))
+	gauge(shortRegionsDesc, float64(f.totals.GetShortRegions()))
 	waiting, last := 0, f.at
 	for _, w := range f.leaseWaits {
 		waiting += w.Regions
@@ -162,7 +162,7 @@ func (f *figures) collect(gauge func(desc *prometheus.Desc, value float64, label
 		gauge(leaseEndDesc, float64(time.Now().Add(time.Until(last)).UnixMilli())/1000)
 	}
 	if f.procedures != nil {
-		gauge(proceduresDesc, float64(f.procedures.running))
-		gauge(standstillDesc, f.procedures.longest.For.Seconds())
+		gauge(proceduresDesc, float64(f.procedures.Running))
+		gauge(stallDesc, f.procedures.LongestStall.For.Seconds())
 	}
 }

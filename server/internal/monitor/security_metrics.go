@@ -1,4 +1,4 @@
-package server
+package monitor
 
 import (
 	"time"
@@ -10,7 +10,7 @@ import (
 
 // securityCollector exports when the credentials of callers expire, and which security settings
 // differ between the members.
-type securityCollector struct{ *services }
+type securityCollector struct{ *Monitor }
 
 var (
 	callerExpiryDesc = prometheus.NewDesc("metasrv_caller_credential_not_after_timestamp_seconds",
@@ -33,7 +33,7 @@ func (c securityCollector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, label)
 	}
 	now, seen, expiring := time.Now(), map[string]bool{}, map[string]float64{}
-	for _, cred := range c.gate.CallerCredentials(now) {
+	for _, cred := range c.Authorizer.CallerCredentials(now) {
 		if !seen[cred.Kind] {
 			seen[cred.Kind] = true
 			gauge(callerExpiryDesc, float64(cred.Until.Unix()), cred.Kind)

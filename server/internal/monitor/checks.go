@@ -1,0 +1,78 @@
+package monitor
+
+import (
+	"context"
+	"time"
+
+	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/scheduler/moves"
+	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/member"
+)
+
+const (
+	// A procedure without progress for stallThreshold is a notice. stallCheckPeriod is the time
+	// between two looks.
+	stallThreshold   = 30 * time.Minute
+	stallCheckPeriod = 15 * time.Second
+	// The search for risks pauses for riskPeriod, or for riskCostFactor times as long as it took,
+	// if that is longer.
+	riskPeriod     = 15 * time.Second
+	riskCostFactor = 50
+)
+
+// ProcedureProgress says how the running procedures get on.
+type ProcedureProgress struct {
+	Running int
+	// LongestStall is the longest standstill of one of them.
+	LongestStall moves.Standstill
+}
+
+// WatchProcedures looks regularly for procedures that make no progress, until ctx ends.
+func (m *Monitor) WatchProcedures(ctx context.Context, t *member.Term) {
+	defer m.Progress.Store(nil)
+	ticker := time.NewTicker(stallCheckPeriod)
+	defer ticker.Stop()
+	for {
+		if running, longest, err := t.Moves.Standstill(ctx, m.member.View(), time.Now()); err == nil {
+			m.Progress.Store(&ProcedureProgress{running, longest})
+		} else if ctx.Err() == nil {
+			m.member.Log().Warn("the progress of procedures can't be read", "error", err)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+	}
+}
+
+// WatchRisks looks regularly for risks and violations, until ctx ends.
+func (m *Monitor) WatchRisks(ctx context.Context, t *member.Term) {
+	defer m.risks.Store(nil)
+	defer m.violations.Store(nil)
+	for pause := riskPeriod; control.Pause(ctx, pause); {
+		began := time.Now()
+		if risks, err := m.findRisks(ctx, t); err == nil {
+			m.risks.Store(&risks)
+		} else if ctx.Err() == nil {
+			m.member.Log().Warn("the zones of regions and the dropped tables can't be read", "error", err)
+		}
+		pause = max(riskPeriod, riskCostFactor*time.Since(began))
+	}
+}
+
+func (m *Monitor) findRisks(ctx context.Context, t *member.Term) (observed.Risks, error) {
+	index, err := m.member.ReplicaCounter().Index(ctx)
+	if err != nil {
+		return observed.Risks{}, err
+	}
+	nodes, err := t.Tracker.Nodes(index.View, time.Now())
+	if err != nil {
+		return observed.Risks{}, err
+	}
+	if err := m.findViolations(ctx, index, nodes); err != nil && ctx.Err() == nil {
+		m.member.Log().Warn("the placement of regions can't be checked", "error", err)
+	}
+	return index.Risks(ctx, nodes)
+}

@@ -1,0 +1,85 @@
+package monitor
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/member"
+)
+
+// GroupInfo returns a group in the form of the API. On the metasrv leader it includes what the
+// heartbeats of the group's nodes have reported.
+func (m *Monitor) GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrvpb.GroupInfo, error) {
+	t := m.member.Term()
+	if t == nil {
+		return &metasrvpb.GroupInfo{Status: heartbeat.GroupView{Group: g}.Status(view)}, nil
+	}
+	now := time.Now()
+	seen, err := t.Tracker.GroupView(view, g, now)
+	if err != nil {
+		return nil, err
+	}
+	seen.Paused = m.member.PauseReason(view)
+	plan := seen.Plan(t.Tracker.Config())
+	info := &metasrvpb.GroupInfo{Status: seen.Status(view), Writing: seen.Writing(), Problem: plan.Problem}
+	if plan.Waits != "" {
+		info.Problem = fmt.Sprintf("%s; it waits until %s for the last lease of that node",
+			plan.Waits, observed.ClockTime(t.Tracker.LeaseEnd(metasrv.NodeID(g.WriterNodeId)), now))
+	}
+	if info.Problem == "" && g.Restored && g.Epoch == 0 && machine.Quarantined(view) != nil {
+		info.Problem = "it gets its first writer when the quarantine ends, because a node with writes may still report; see: metactl quarantine show"
+	}
+	if g.SuccessorNodeId != 0 {
+		info.Successor = &metasrvpb.Peer{Id: g.SuccessorNodeId, Addr: member.NodeAddresses(view)(metasrv.NodeID(g.SuccessorNodeId))}
+	}
+	if g.WriterNodeId != 0 {
+		info.LeaseLeftMs = MillisUntil(t.Tracker.LeaseEnd(metasrv.NodeID(g.WriterNodeId)), now)
+	}
+	return info, nil
+}
+
+// maxGroupProblems is the highest number of groups that the status names.
+const maxGroupProblems = 10
+
+// groupProblems returns a text for each group that can't be written, or that has nodes out of sync.
+// Groups whose nodes keep no leases have no elections, and are left out.
+func (m *Monitor) groupProblems(view state.View) (problems []string) {
+	for g, err := range heartbeat.Groups(view) {
+		if err != nil || len(problems) == maxGroupProblems {
+			break
+		}
+		if g.Epoch == 0 && !g.Restored || len(g.Members) == 0 {
+			continue
+		}
+		info, err := m.GroupInfo(view, g)
+		var behind []uint64
+		for _, other := range g.Members {
+			if !other.InSync {
+				behind = append(behind, other.NodeId)
+			}
+		}
+		switch {
+		case err != nil:
+		case info.Problem != "":
+			problems = append(problems, fmt.Sprintf("group %s can't be written: %s", g.Name, info.Problem))
+		case g.Epoch == 0:
+		case !info.Writing:
+			problems = append(problems, fmt.Sprintf("group %s can't be written: its writer, node %d, has not begun to write", g.Name, g.WriterNodeId))
+		case len(behind) > 0:
+			problems = append(problems, fmt.Sprintf("nodes %v of group %s are not in sync", behind, g.Name))
+		}
+	}
+	return problems
+}
+
+// MillisUntil returns the milliseconds from now until end, or 0 if end has passed.
+func MillisUntil(end, now time.Time) uint64 {
+	return uint64(max(0, end.Sub(now).Milliseconds()))
+}

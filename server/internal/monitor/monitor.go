@@ -1,0 +1,101 @@
+package monitor
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/metasrv/metasrv/backup"
+	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/access"
+	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/reach"
+)
+
+// Member is what a Monitor needs of the member. See member.Member.
+type Member interface {
+	Age() (time.Duration, bool)
+	Done() <-chan struct{}
+	Err() error
+	ID() string
+	Leader() (*storagepb.MemberRecord, bool)
+	LeaderInfo() *metasrvpb.Member
+	Leadership() (raftfsm.Leadership, bool)
+	Log() *slog.Logger
+	MemberInfos() []*metasrvpb.Member
+	Members() []raftfsm.Member
+	NotLeaderError() error
+	PauseReason(view state.View) string
+	Reach() *reach.Tracker
+	ReplicaCounter() *observed.Counter
+	RequireLeader() error
+	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.Reading, release func(), err error)
+	Status() raftfsm.Status
+	Term() *member.Term
+	Tracker() *heartbeat.Tracker
+	View() state.View
+}
+
+// Authorizer is the access control of the member. See access.Authorizer.
+type Authorizer interface {
+	CheckServing() error
+	CallerCredentials(now time.Time) []access.CallerCredential
+}
+
+// Sources has the other parts of a member that a Monitor inspects.
+type Sources struct {
+	Authorizer Authorizer
+	Conns      *admit.ConnTracker
+	Backups    *backup.Schedule
+	// Certificates has the member's certificates by their port: client or peer.
+	Certificates map[string]*certs.Store
+	// Settings returns the member's current security settings.
+	Settings func() *metasrvpb.SecuritySettings
+}
+
+// Monitor finds the problems of a member. On the metasrv leader, it also finds the problems of the
+// cluster.
+type Monitor struct {
+	Sources
+	member  Member
+	started time.Time
+	serving atomic.Bool
+	health  healthCache
+	// failedProbes is the latest result of ProbePeers, or nil.
+	failedProbes atomic.Pointer[[]raftfsm.TLSFailure]
+	// Progress, violations and risks are the latest results of the metasrv leader's checks. Each is
+	// nil until it is known in the current term.
+	Progress   atomic.Pointer[ProcedureProgress]
+	violations atomic.Pointer[violations]
+	risks      atomic.Pointer[observed.Risks]
+}
+
+// New returns a monitor of a member that doesn't serve yet.
+func New(of Member, sources Sources) *Monitor {
+	m := &Monitor{Sources: sources, member: of, started: time.Now()}
+	m.health.monitor = m
+	return m
+}
+
+// SetServing records whether the member serves requests. It is false during start and shutdown.
+func (m *Monitor) SetServing(serving bool) { m.serving.Store(serving) }
+
+// HealthHandler returns the handler of HealthPath.
+func (m *Monitor) HealthHandler() http.Handler { return &m.health }
+
+// Register registers the metrics of the member and the cluster. The member must be open.
+func (m *Monitor) Register(r prometheus.Registerer) {
+	r.MustRegister(newNodeCollector(m.member, func() bool { return Passed(m.Readiness()) }),
+		certificateCollector(m.Certificates), &m.health, schedulerCollector{m}, securityCollector{m})
+}

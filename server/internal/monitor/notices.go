@@ -1,0 +1,150 @@
+package monitor
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/health"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/access"
+	"github.com/metasrv/metasrv/server/internal/seq"
+)
+
+// Notices says what somebody should look at although the cluster works. Only the metasrv leader
+// knows it.
+func (m *Monitor) Notices(now time.Time) (notices []string) {
+	if last, overdue := m.Backups.Overdue(now); overdue {
+		notices = append(notices, health.BackupOld(m.Backups.Store.String(), last).String())
+	}
+	if t := m.member.Term(); t != nil {
+		if names := t.Restore.Renamed(m.member.View()); len(names) > 0 {
+			notices = append(notices, health.TablesRenamed(names).String())
+		}
+		if r := m.risks.Load(); r != nil {
+			notices = append(notices, riskNotices(r, m.member.View(), now)...)
+		}
+		nodes, _ := t.Tracker.Nodes(m.member.View(), now) // a damaged record fails each list of nodes
+		if store := m.Certificates["client"]; store != nil && slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.State != metasrvpb.NodeState_NODE_STATE_LIVE }) {
+			if refusal := store.LastRefusal(); refusal != "" {
+				notices = append(notices, health.NodesMayBeRefused(m.member.ID(), refusal).String())
+			}
+		}
+		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
+			notices = append(notices, health.ReportsImplausible(nodes[0].ID, nodes[0].Implausible, len(nodes)-1).String())
+		}
+		if flapping := t.Scheduler.Flapping(); len(flapping) > 0 {
+			notices = append(notices, health.NodesFlap(flapping[0], len(flapping)-1).String())
+		}
+		if p := m.Progress.Load(); p != nil && p.LongestStall.For > stallThreshold {
+			notices = append(notices, health.ProcedureStandsStill(p.LongestStall.ProcedureID, p.LongestStall.For).String())
+		}
+	}
+	notices = append(notices, schedulerNotices(m.member.View(), now)...)
+	// A backup may be restored in order to look at it, so here missing members are no problem.
+	plan := machine.Plan(m.member.View())
+	if lost, missing := stillLost(plan, m.member.Members()), m.member.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
+		notices = append(notices, health.MembersMissing(missing, lost, "restore").String())
+	}
+	notices = slices.Concat(notices, m.memberSettings().Notices(), RestoredTokenNotices(m.member.View()), m.expiryNotices(now))
+	reported := CertificateNotices(m.Certificates, m.member.ID(), now)
+	for _, other := range m.member.Members() {
+		reported = append(reported, other.Notices...)
+	}
+	for _, notice := range reported {
+		if !slices.Contains(notices, notice) { // all members have the same CA
+			notices = append(notices, notice)
+		}
+	}
+	return notices
+}
+
+// CertificateNotices returns a notice for each certificate that a member should renew. stores has
+// the certificates by the port that uses them. Ports whose certificates end at the same time share
+// a notice.
+func CertificateNotices(stores map[string]*certs.Store, memberID string, now time.Time) (notices []string) {
+	own, cas := map[time.Time][]string{}, map[time.Time][]string{}
+	for _, port := range slices.Sorted(maps.Keys(stores)) {
+		cert, ca := stores[port].Validity()
+		if cert.EndsSoon(now) {
+			own[cert.Until] = append(own[cert.Until], port)
+		}
+		if ca.EndsSoon(now) {
+			cas[ca.Until] = append(cas[ca.Until], port)
+		}
+	}
+	for _, end := range slices.SortedFunc(maps.Keys(own), time.Time.Compare) {
+		notices = append(notices, health.CertificateEnds(memberID, own[end], end).String())
+	}
+	for _, end := range slices.SortedFunc(maps.Keys(cas), time.Time.Compare) {
+		notices = append(notices, health.CAEnds(cas[end], end).String())
+	}
+	return notices
+}
+
+// riskNotices returns the risks as notices, with remedies for the present settings.
+func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []string) {
+	if set, err := decision.SettingsOf(view); r.OneZone > 0 && err == nil { // the loops log the error
+		c := correctionOf(r.Table, set, now)
+		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To, c).String())
+	}
+	if r.Undropped > 0 {
+		notices = append(notices, health.DropsWait(r.Undropped, r.Node).String())
+	}
+	return notices
+}
+
+// expiryNotices returns a notice for each kind of credential that expires soon at any member.
+func (m *Monitor) expiryNotices(now time.Time) (notices []string) {
+	all := access.ExpiringSoon(m.Authorizer.CallerCredentials(now), now)
+	for _, other := range m.member.Members() {
+		all = append(all, other.Report.GetExpiries()...)
+	}
+	slices.SortStableFunc(all, func(a, b *peerpb.Expiry) int { return cmp.Compare(a.GetExpiresMs(), b.GetExpiresMs()) })
+	for _, kind := range health.CredentialKinds() {
+		var e health.Expiry
+		for _, c := range all {
+			switch {
+			case c.GetKind() != kind:
+			case e.Kind == "":
+				e = health.Expiry{Kind: kind, Name: c.GetName(), At: time.UnixMilli(c.GetExpiresMs()), Role: auth.NameOf(c.GetRole()), Node: c.GetNodeId()}
+				e.TTL = time.Duration(c.GetTtlMs()) * time.Millisecond
+			case c.GetName() != e.Name && !slices.Contains(e.Others, c.GetName()):
+				e.Others = append(e.Others, c.GetName())
+			}
+		}
+		if e.Kind != "" {
+			notices = append(notices, health.CredentialExpires(e, now).String())
+		}
+	}
+	return notices
+}
+
+// RestoredTokenNotices returns a notice if the state has restored tokens that nobody has confirmed.
+func RestoredTokenNotices(v state.View) []string {
+	if callers := auth.Unconfirmed(v, time.Now().UnixMilli()); len(callers) > 0 {
+		return []string{health.TokensRestored(seq.Map(callers, auth.Caller.String)).String()}
+	}
+	return nil
+}
+
+// memberSettings returns the settings of the members that report them. Only the metasrv leader
+// knows the settings of other members.
+func (m *Monitor) memberSettings() health.MemberSettings {
+	all := health.MemberSettings{m.member.ID(): m.Settings()}
+	for _, other := range m.member.Members() {
+		if set := other.Report.GetSecurity(); set != nil {
+			all[other.Record.GetId()] = set
+		}
+	}
+	return all
+}

@@ -1,0 +1,102 @@
+package monitor
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/metasrv/metasrv/raftfsm"
+)
+
+// Check is the result of one health check. err is nil if the check has passed.
+type Check struct {
+	Name string
+	Err  error
+}
+
+// Liveness returns the checks for /livez. If one fails, the process must be restarted.
+func (m *Monitor) Liveness() []Check {
+	return []Check{{"process", m.failure()}}
+}
+
+// failure returns the error that stopped the node, or nil while the node runs.
+func (m *Monitor) failure() error {
+	if !m.serving.Load() {
+		return nil
+	}
+	select {
+	case <-m.member.Done():
+		return m.member.Err()
+	default:
+		return nil
+	}
+}
+
+// Readiness returns the checks for /readyz. If one fails, clients should use another member.
+func (m *Monitor) Readiness() []Check {
+	if !m.serving.Load() {
+		return []Check{{"node", errNotStarted}}
+	}
+	status := m.member.Status()
+	age, known := m.member.Age()
+	_, leads := m.member.Leadership()
+	checks := []Check{{"node", m.failure()}, {Name: "state"}, {Name: "leader"}, {"disk", checkDisk(status, leads)}}
+	if known && age > MaxStaleness {
+		checks[1].Err = fmt.Errorf("its state was last known to be complete %s ago: it does not keep up with the metasrv leader, or does not reach it",
+			age.Round(time.Second))
+	}
+	if status.ClusterID == 0 {
+		checks[1].Err = errors.New("no entry of the cluster's log has been applied since this member started: that waits for a metasrv leader, " +
+			"which a majority of the members elects")
+	}
+	if status.Waiting != "" {
+		checks[1].Err = errors.New("the member waits for " + status.Waiting)
+	}
+	if status.ClusterID != 0 && !status.CaughtUp && !leads {
+		checks[1].Err = fmt.Errorf("has applied %d entries of the log, and is still behind what the metasrv leader had at the start", status.AppliedIndex)
+	}
+	if status.Conflict != nil {
+		checks[1].Err = status.Conflict
+	}
+	switch _, ok := m.member.Leader(); {
+	case ok:
+	case status.Waiting != "":
+		checks[2].Err = errors.New("no metasrv leader is known yet: the member waits for " + status.Waiting)
+	default:
+		checks[2].Err = fmt.Errorf("no metasrv leader is known (raft is %s in term %d); a majority of the members must reach each other",
+			status.State, status.Term)
+	}
+	if err := m.Authorizer.CheckServing(); err != nil {
+		checks = append(checks, Check{"auth", err})
+	}
+	return checks
+}
+
+// MaxStaleness is the largest age of the state at which a member is ready for clients.
+const MaxStaleness = 10 * time.Second
+
+// checkDisk returns an error if the member can't follow the metasrv leader because its disk is
+// full. The metasrv leader itself passes the check. It would have handed over if another member
+// could lead, so no member answers reads better.
+func checkDisk(status raftfsm.Status, leads bool) error {
+	// DiskOut and DiskFull are read one after the other. If the disk has just got free space,
+	// DiskFull is nil.
+	if !status.DiskOut || status.DiskFull == nil || leads {
+		return nil
+	}
+	return fmt.Errorf("this member can't follow the metasrv leader: %w", status.DiskFull)
+}
+
+func Passed(checks []Check) bool { return Failures(checks) == "" }
+
+// Failures returns the errors of the checks that fail, or "" if all pass.
+func Failures(checks []Check) string {
+	var failed []string
+	for _, c := range checks {
+		if c.Err != nil {
+			failed = append(failed, c.Err.Error())
+		}
+	}
+	return strings.Join(failed, "; ")
+}

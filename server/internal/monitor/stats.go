@@ -1,0 +1,103 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv/catalog"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/member"
+)
+
+// Totals counts the tables, regions and nodes of the cluster, and the regions with problems.
+func (m *Monitor) Totals(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error) {
+	view, leave, err := m.member.ScanAsLeader(ctx, req.GetHeader())
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	index, err := m.member.ReplicaCounter().Index(ctx)
+	if err != nil {
+		return nil, err
+	}
+	view.View = index.View
+	cluster, err := m.Observe(view, false)
+	if err != nil {
+		return nil, err
+	}
+	statuses, err := cluster.Nodes()
+	if err != nil {
+		return nil, err
+	}
+	counts := catalog.Count(view)
+	regions, fewest := index.Totals()
+	resp := &metasrvpb.StatsResponse{
+		Header: view.Header(), Catalogs: counts.Catalogs, Schemas: counts.Schemas, Tables: counts.PublicTables,
+		Regions: regions,
+	}
+	unserved, route := cluster.Unserved(m.member.PauseReason(view) != ""), &storagepb.RouteRecord{}
+	unserved.AddRest(fewest)
+	for stored, err := range index.Doubtful(cluster, 0) {
+		if err = cmp.Or(err, ctx.Err()); err == nil {
+			err = stored.Decode(route)
+		}
+		if err != nil {
+			return nil, err
+		}
+		unserved.Add(route)
+	}
+	resp.UnservedRegions, resp.LostRegions, resp.ShortRegions = unserved.Regions, unserved.Lost, unserved.Short
+	resp.LostRemedy, resp.UnservedRemedy, resp.ShortRemedy = unserved.ForLost.Best(), unserved.ForWaiting.Best(), unserved.ForShort.Best()
+	if unserved.Fewest >= 0 {
+		resp.DatanodeFailures = proto.Uint32(uint32(max(0, unserved.Fewest-1)))
+	}
+	for _, status := range statuses {
+		switch status.State {
+		case metasrvpb.NodeState_NODE_STATE_LIVE:
+			resp.LiveNodes++
+		case metasrvpb.NodeState_NODE_STATE_SUSPECT:
+			resp.SuspectNodes++
+		case metasrvpb.NodeState_NODE_STATE_DOWN:
+			resp.DownNodes++
+			continue // its latest report says nothing about the present load
+		case metasrvpb.NodeState_NODE_STATE_UNKNOWN:
+			resp.UnknownNodes++
+		}
+		resp.RcusPerSecond += status.Rates.RCUs
+		resp.WcusPerSecond += status.Rates.WCUs
+	}
+	return resp, nil
+}
+
+// observationTTL is how long further pages of a list reuse the observation of an earlier page.
+const observationTTL = 250 * time.Millisecond
+
+// Observe returns an observation of the cluster. With many nodes, observing them costs more than a
+// page of regions. So further pages reuse what an earlier page has observed of the nodes.
+func (m *Monitor) Observe(view member.Reading, nextPage bool) (*observed.Cluster, error) {
+	t, now := m.member.Term(), time.Now()
+	if t == nil {
+		c := observed.New(view.View, nil, nil, now)
+		if _, err := c.Nodes(); err != nil {
+			return nil, err
+		}
+		c.Remember()
+		return c, nil
+	}
+	c := t.Observation.Load()
+	if !nextPage || c == nil || now.Sub(c.Now) >= observationTTL {
+		c = observed.New(view.View, t.Tracker, nil, now)
+		if _, err := c.Nodes(); err != nil {
+			return nil, err
+		}
+		c.Impatient()
+		c.Remember()
+		t.Observation.Store(c.With(nil)) // a stored view would keep the old value of each later change in memory
+	}
+	return c.With(view.View), nil
+}

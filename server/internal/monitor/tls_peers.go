@@ -1,0 +1,47 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/raftfsm/peernet"
+	"github.com/metasrv/metasrv/scheduler/control"
+)
+
+// probePeriod is the time between two probes of the other members.
+const probePeriod = 3 * time.Second
+
+// ProbePeers regularly opens a new connection to each other member, until ctx ends. Open
+// connections would hide an expired or a wrongly renewed certificate until the next restart.
+func (m *Monitor) ProbePeers(ctx context.Context, peers *peernet.TLS) {
+	for control.Pause(ctx, probePeriod) {
+		var failures []raftfsm.TLSFailure
+		for _, other := range m.member.Status().Peers {
+			if other.ID == "" {
+				continue
+			}
+			if err := peers.Probe(ctx, other.RaftAddr); err != nil {
+				failures = append(failures, raftfsm.TLSFailure{Member: other, Err: err})
+			}
+		}
+		m.failedProbes.Store(&failures)
+	}
+}
+
+// tlsProblems returns a problem for each member to which requests or probes fail because of TLS.
+func (m *Monitor) tlsProblems(failures []raftfsm.TLSFailure) (problems []*metasrvpb.Problem) {
+	if probed := m.failedProbes.Load(); probed != nil {
+		failures = slices.Concat(failures, *probed)
+	}
+	for _, f := range failures {
+		if other := cmp.Or(f.Member.ID, f.Member.RaftAddr); !health.Explains(problems, other) {
+			problems = append(problems, health.PeerTLSFails(m.member.ID(), other, f.Err).Of(health.KindPeerTLS, other))
+		}
+	}
+	return problems
+}

@@ -1,0 +1,46 @@
+package server
+
+import (
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/codes"
+)
+
+// rpcMetrics has the metrics of the gRPC services.
+type rpcMetrics struct {
+	duration *prometheus.HistogramVec
+	// answered caches the observers for requests without an error. The key is the method.
+	answered    sync.Map
+	openStreams *prometheus.GaugeVec
+}
+
+func newRPCMetrics(r prometheus.Registerer) *rpcMetrics {
+	m := &rpcMetrics{
+		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name:    "metasrv_grpc_request_duration_seconds",
+			Help:    "Time from the arrival of a request to its answer; of a stream, its life.",
+			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10},
+		}, []string{"method", "code"}),
+		openStreams: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "metasrv_grpc_open_streams",
+			Help: "Streams that are open now.",
+		}, []string{"method"}),
+	}
+	r.MustRegister(m.duration, m.openStreams)
+	return m
+}
+
+// observe records an answered request.
+func (m *rpcMetrics) observe(method string, code codes.Code, elapsed time.Duration) {
+	if code != codes.OK {
+		m.duration.WithLabelValues(method, code.String()).Observe(elapsed.Seconds())
+		return
+	}
+	observer, known := m.answered.Load(method)
+	if !known {
+		observer, _ = m.answered.LoadOrStore(method, m.duration.WithLabelValues(method, code.String()))
+	}
+	observer.(prometheus.Observer).Observe(elapsed.Seconds())
+}
