@@ -112,7 +112,7 @@ func registerEarly(r grpc.ServiceRegistrar, s *services) {
 	r.RegisterService(earlyDesc("Heartbeat", metasrvpb.Heartbeat_ServiceDesc), heartbeatService{services: s})
 	r.RegisterService(earlyDesc("Router", metasrvpb.Router_ServiceDesc), earlyRouter{routerService{services: s, early: true}})
 	r.RegisterService(earlyDesc("Lock", metasrvpb.Lock_ServiceDesc), earlyLock{lockService{services: s}})
-	r.RegisterService(earlyDesc("Store", metasrvpb.Store_ServiceDesc), storeService{services: s})
+	r.RegisterService(earlyDesc("Store", metasrvpb.Store_ServiceDesc), s.store)
 }
 
 // earlyDesc returns the description of a service under its early name. It has only the RPCs that

@@ -183,6 +183,7 @@ func (s *Server) serve() {
 	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
 	s.health.SetServingStatus(leaderService, healthpb.HealthCheckResponse_NOT_SERVING)
 	s.services.member.AnnounceMembers()
+	s.services.create()
 	s.grpc = s.newGRPC()
 	s.services.monitor.SetServing(true)
 	s.background.Go(func() error {

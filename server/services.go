@@ -16,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/api/store"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/monitor"
@@ -25,6 +26,7 @@ import (
 
 // services has the data that the gRPC services of a member share.
 type services struct {
+	store   *store.Service
 	monitor *monitor.Monitor
 	member  *member.Member
 	flags   control.Flags
@@ -69,7 +71,7 @@ func (s *services) register(r grpc.ServiceRegistrar) {
 	metasrvpb.RegisterHeartbeatServer(r, heartbeatService{services: s})
 	metasrvpb.RegisterRouterServer(r, routerService{services: s})
 	metasrvpb.RegisterCatalogServer(r, catalogService{services: s})
-	metasrvpb.RegisterStoreServer(r, storeService{services: s})
+	metasrvpb.RegisterStoreServer(r, s.store)
 	metasrvpb.RegisterLockServer(r, lockService{services: s})
 	metasrvpb.RegisterElectionServer(r, electionService{services: s})
 	metasrvpb.RegisterClusterServer(r, clusterService{services: s})
@@ -94,4 +96,9 @@ func (s *services) answerPeer(request *peerpb.Request) *peerpb.Response {
 		return access.StoreForPeer(s.member, r.GetRecord())
 	}
 	return nil
+}
+
+// create creates the gRPC services. The member must be open.
+func (s *services) create() {
+	s.store = store.New(s.member, s.answers, s.hub)
 }

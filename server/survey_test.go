@@ -15,6 +15,7 @@ import (
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/api/store"
 )
 
 // Each call that looks at the whole cluster must wait while others of its method run. It must not
@@ -24,7 +25,7 @@ func TestSurveysWaitForTheirMethod(t *testing.T) {
 	m := startPrepared(t, func(*services) {})
 	m.lead(t)
 	many := &metasrvpb.BatchPutRequest{}
-	for i := range fewKeys + 1 {
+	for i := range store.ScanThreshold + 1 {
 		many.Kvs = append(many.Kvs, &metasrvpb.KeyValue{Key: fmt.Append(nil, "k", i)})
 	}
 	if _, err := m.store().BatchPut(timeout(t), many); err != nil {

@@ -1,4 +1,4 @@
-package server
+package store
 
 import (
 	"iter"
@@ -12,7 +12,7 @@ import (
 )
 
 // Watch streams the changes of a range of keys.
-func (s storeService) Watch(req *metasrvpb.WatchRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchResponse]) error {
+func (s *Service) Watch(req *metasrvpb.WatchRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchResponse]) error {
 	r := kv.Range{Key: req.GetKey(), End: req.GetRangeEnd()}
 	if err := r.Validate(); err != nil {
 		return err
@@ -36,13 +36,13 @@ func storeTopic(req *metasrvpb.WatchRequest, r kv.Range) watch.Topic[metasrvpb.W
 		},
 	}
 	if !req.GetChangesOnly() {
-		t.Initial = func(view state.View) iter.Seq2[*metasrvpb.WatchEvent, error] { return presentPairs(view, r) }
+		t.Initial = func(view state.View) iter.Seq2[*metasrvpb.WatchEvent, error] { return initialEvents(view, r) }
 	}
 	return t
 }
 
-// presentPairs returns an event for each pair in a range.
-func presentPairs(view state.View, r kv.Range) iter.Seq2[*metasrvpb.WatchEvent, error] {
+// initialEvents returns an event for each pair in a range.
+func initialEvents(view state.View, r kv.Range) iter.Seq2[*metasrvpb.WatchEvent, error] {
 	return func(yield func(*metasrvpb.WatchEvent, error) bool) {
 		for pair, err := range kv.Scan(view, r) {
 			if !yield(&metasrvpb.WatchEvent{Type: metasrvpb.WatchEvent_TYPE_PRESENT, Kv: pairOf(&pair)}, err) {

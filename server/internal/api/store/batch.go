@@ -1,4 +1,4 @@
-package server
+package store
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-func (s storeService) BatchGet(ctx context.Context, req *metasrvpb.BatchGetRequest) (*metasrvpb.BatchGetResponse, error) {
+func (s *Service) BatchGet(ctx context.Context, req *metasrvpb.BatchGetRequest) (*metasrvpb.BatchGetResponse, error) {
 	if err := kv.ValidateKeys(req.GetKeys()); err != nil {
 		return nil, err
 	}
@@ -19,7 +19,7 @@ func (s storeService) BatchGet(ctx context.Context, req *metasrvpb.BatchGetReque
 	if err != nil {
 		return nil, err
 	}
-	page := s.answers.NewPage(ctx, 0)
+	page := s.budget.NewPage(ctx, 0)
 	defer page.Close()
 	resp, size := &metasrvpb.BatchGetResponse{Header: view.Header()}, 0
 	for _, key := range req.GetKeys() {
@@ -41,7 +41,7 @@ func (s storeService) BatchGet(ctx context.Context, req *metasrvpb.BatchGetReque
 	return resp, nil
 }
 
-func (s storeService) BatchPut(ctx context.Context, req *metasrvpb.BatchPutRequest) (*metasrvpb.BatchPutResponse, error) {
+func (s *Service) BatchPut(ctx context.Context, req *metasrvpb.BatchPutRequest) (*metasrvpb.BatchPutResponse, error) {
 	command := &storagepb.BatchPut{PrevKv: req.GetPrevKv(), Pairs: seq.Map(req.GetKvs(), func(p *metasrvpb.KeyValue) *storagepb.KvPair {
 		return &storagepb.KvPair{Key: p.GetKey(), Value: p.GetValue()}
 	})}
@@ -56,7 +56,7 @@ func (s storeService) BatchPut(ctx context.Context, req *metasrvpb.BatchPutReque
 	return &metasrvpb.BatchPutResponse{Header: h, PrevKvs: keyValues(result.GetPrev())}, nil
 }
 
-func (s storeService) BatchDelete(ctx context.Context, req *metasrvpb.BatchDeleteRequest) (*metasrvpb.BatchDeleteResponse, error) {
+func (s *Service) BatchDelete(ctx context.Context, req *metasrvpb.BatchDeleteRequest) (*metasrvpb.BatchDeleteResponse, error) {
 	if err := kv.ValidateKeys(req.GetKeys()); err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (s storeService) BatchDelete(ctx context.Context, req *metasrvpb.BatchDelet
 	return &metasrvpb.BatchDeleteResponse{Header: h, PrevKvs: keyValues(result.GetPrev())}, nil
 }
 
-func (s storeService) MoveValue(ctx context.Context, req *metasrvpb.MoveValueRequest) (*metasrvpb.MoveValueResponse, error) {
+func (s *Service) MoveValue(ctx context.Context, req *metasrvpb.MoveValueRequest) (*metasrvpb.MoveValueResponse, error) {
 	command := &storagepb.MoveValue{FromKey: req.GetFromKey(), ToKey: req.GetToKey()}
 	if err := kv.ValidateMove(command); err != nil {
 		return nil, err
@@ -79,5 +79,5 @@ func (s storeService) MoveValue(ctx context.Context, req *metasrvpb.MoveValueReq
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.MoveValueResponse{Header: h, Kv: first(result.GetPrev())}, nil
+	return &metasrvpb.MoveValueResponse{Header: h, Kv: firstPair(result.GetPrev())}, nil
 }

@@ -1,25 +1,44 @@
-package server
+package store
 
 import (
 	"context"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/seq"
+	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
-// storeService implements the Store service with package kv. Batches are in store_batch.go,
-// transactions in store_txn.go, and the watch is in store_watch.go.
-type storeService struct {
-	metasrvpb.UnimplementedStoreServer
-	*services
+// Backend is what this package needs of the member. See member.Member.
+type Backend interface {
+	AdmitWrite(h *metasrvpb.RequestHeader) error
+	BeginScan(ctx context.Context, view *member.Reading) (release func(), err error)
+	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
+	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
+	Submit(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command proto.Message) (state.Result, error)
 }
 
-func (s storeService) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*metasrvpb.RangeResponse, error) {
+// Service implements the Store service with package kv.
+type Service struct {
+	metasrvpb.UnimplementedStoreServer
+	member Backend
+	budget *respond.Budget
+	hub    *watch.Hub
+}
+
+// New returns the Store service.
+func New(m Backend, budget *respond.Budget, hub *watch.Hub) *Service {
+	return &Service{member: m, budget: budget, hub: hub}
+}
+
+func (s *Service) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*metasrvpb.RangeResponse, error) {
 	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
@@ -29,11 +48,11 @@ func (s storeService) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*
 		if err := r.Validate(); err != nil {
 			return nil, err
 		}
-		leave, err := s.surveyKeys(ctx, &view, r)
+		release, err := s.beginScanIfLarge(ctx, &view, r)
 		if err != nil {
 			return nil, err
 		}
-		defer leave()
+		defer release()
 		return &metasrvpb.RangeResponse{Header: view.Header(), Count: kv.Count(view, r)}, nil
 	}
 	o := kv.Options{Limit: req.GetLimit(), KeysOnly: req.GetKeysOnly(), PageBytes: req.GetPageBytes(), MaxBytes: respond.MaxRangeBytes}
@@ -50,12 +69,12 @@ func (s storeService) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*
 	return &metasrvpb.RangeResponse{Header: view.Header(), Kvs: pairsOf(pairs), More: more, Count: int64(len(pairs))}, nil
 }
 
-// fewKeys is the number of keys that a request may look at without being a survey.
-const fewKeys = 1000
+// ScanThreshold is the number of keys that a request may look at without being a survey.
+const ScanThreshold = 1000
 
-// surveyKeys is like BeginScan, but it waits only if the ranges have many keys.
-func (s storeService) surveyKeys(ctx context.Context, view *member.Reading, ranges ...kv.Range) (leave func(), err error) {
-	if !kv.HaveMore(view, fewKeys, ranges...) {
+// beginScanIfLarge is like BeginScan, but it waits only if the ranges have many keys.
+func (s *Service) beginScanIfLarge(ctx context.Context, view *member.Reading, ranges ...kv.Range) (release func(), err error) {
+	if !kv.HaveMore(view, ScanThreshold, ranges...) {
 		return func() {}, nil
 	}
 	return s.member.BeginScan(ctx, view)
@@ -63,17 +82,17 @@ func (s storeService) surveyKeys(ctx context.Context, view *member.Reading, rang
 
 // rangeOf returns the response for a range of keys. It encodes each pair at once, because small
 // pairs take ten times their size as messages.
-func (s storeService) rangeOf(ctx context.Context, view member.Reading, r kv.Range, o kv.Options) (*metasrvpb.RangeResponse, error) {
-	page := s.answers.NewPage(ctx, 0)
+func (s *Service) rangeOf(ctx context.Context, view member.Reading, r kv.Range, o kv.Options) (*metasrvpb.RangeResponse, error) {
+	page := s.budget.NewPage(ctx, 0)
 	defer page.Close()
 	page.Advice = "read it in pages: set limit, and go on behind the last key while there is more"
-	shown := &metasrvpb.KeyValue{}
+	pair := &metasrvpb.KeyValue{}
 	more, err := kv.Each(view, r, o, func(p kv.Pair) error {
 		if err := page.CheckContext(); err != nil {
 			return err
 		}
-		shown.Key, shown.Value, shown.CreateRevision, shown.ModRevision, shown.Version = p.Key, p.Value, p.CreateRevision, p.ModRevision, p.Version
-		return page.Add(shown)
+		pair.Key, pair.Value, pair.CreateRevision, pair.ModRevision, pair.Version = p.Key, p.Value, p.CreateRevision, p.ModRevision, p.Version
+		return page.Add(pair)
 	})
 	if err != nil {
 		return nil, err
@@ -83,7 +102,7 @@ func (s storeService) rangeOf(ctx context.Context, view member.Reading, r kv.Ran
 	return resp, nil
 }
 
-func (s storeService) Put(ctx context.Context, req *metasrvpb.PutRequest) (*metasrvpb.PutResponse, error) {
+func (s *Service) Put(ctx context.Context, req *metasrvpb.PutRequest) (*metasrvpb.PutResponse, error) {
 	if err := kv.ValidatePair(req.GetKey(), req.GetValue()); err != nil {
 		return nil, err
 	}
@@ -100,11 +119,11 @@ func (s storeService) Put(ctx context.Context, req *metasrvpb.PutRequest) (*meta
 	if err := r.Decode(&result); err != nil {
 		return nil, metasrv.ErrInternal.With("result of a put: %v", err)
 	}
-	resp.PrevKv = first(result.GetPrev())
+	resp.PrevKv = firstPair(result.GetPrev())
 	return resp, nil
 }
 
-func (s storeService) CompareAndPut(
+func (s *Service) CompareAndPut(
 	ctx context.Context, req *metasrvpb.CompareAndPutRequest,
 ) (*metasrvpb.CompareAndPutResponse, error) {
 	if err := kv.ValidatePair(req.GetKey(), req.GetValue()); err != nil {
@@ -116,10 +135,10 @@ func (s storeService) CompareAndPut(
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.CompareAndPutResponse{Header: h, Success: result.GetSuccess(), PrevKv: first(result.GetPrev())}, nil
+	return &metasrvpb.CompareAndPutResponse{Header: h, Success: result.GetSuccess(), PrevKv: firstPair(result.GetPrev())}, nil
 }
 
-func (s storeService) DeleteRange(ctx context.Context, req *metasrvpb.DeleteRangeRequest) (*metasrvpb.DeleteRangeResponse, error) {
+func (s *Service) DeleteRange(ctx context.Context, req *metasrvpb.DeleteRangeRequest) (*metasrvpb.DeleteRangeResponse, error) {
 	if err := (kv.Range{Key: req.GetKey(), End: req.GetRangeEnd()}).Validate(); err != nil {
 		return nil, err
 	}
@@ -160,8 +179,8 @@ func keyValue(p *storagepb.KvPair) *metasrvpb.KeyValue {
 
 func keyValues(pairs []*storagepb.KvPair) []*metasrvpb.KeyValue { return seq.Map(pairs, keyValue) }
 
-// first returns the first pair, or nil if there is none.
-func first(pairs []*storagepb.KvPair) *metasrvpb.KeyValue {
+// firstPair returns the first pair, or nil if there is none.
+func firstPair(pairs []*storagepb.KvPair) *metasrvpb.KeyValue {
 	if len(pairs) == 0 {
 		return nil
 	}

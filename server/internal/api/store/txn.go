@@ -1,4 +1,4 @@
-package server
+package store
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 
 // Txn executes a transaction. A transaction that only reads doesn't go through the log. It is
 // answered in the same way as Range.
-func (s storeService) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*metasrvpb.TxnResponse, error) {
+func (s *Service) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*metasrvpb.TxnResponse, error) {
 	command := &storagepb.Txn{Compares: req.GetCompare()}
 	var err error
 	if command.Success, err = txnOps("success", req.GetSuccess()); err != nil {
@@ -46,16 +46,16 @@ func (s storeService) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*meta
 const responsesField = 3
 
 // readTxn answers a transaction that only reads. The results are sent like a list.
-func (s storeService) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, command *storagepb.Txn) (*metasrvpb.TxnResponse, error) {
+func (s *Service) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, command *storagepb.Txn) (*metasrvpb.TxnResponse, error) {
 	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	leave, err := s.surveyKeys(ctx, &view, rangesOf(command)...)
+	release, err := s.beginScanIfLarge(ctx, &view, rangesOf(command)...)
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer release()
 	result, err := kv.ReadTxn(view, command)
 	if err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (s storeService) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, co
 	if err != nil {
 		return nil, err
 	}
-	page := s.answers.NewPage(ctx, 0).InScan(leave)
+	page := s.budget.NewPage(ctx, 0).InScan(release)
 	defer page.Close()
 	page.Field, page.Advice = responsesField, "read fewer keys in one transaction"
 	for _, r := range resp.GetResponses() {
@@ -96,23 +96,23 @@ func rangesOf(command *storagepb.Txn) (ranges []kv.Range) {
 func txnOps(list string, ops []*metasrvpb.TxnOp) ([]*storagepb.TxnOp, error) {
 	out := make([]*storagepb.TxnOp, len(ops))
 	for i, op := range ops {
-		place := func(field string) string { return fmt.Sprintf("%s[%d].%s", list, i, field) }
+		path := func(field string) string { return fmt.Sprintf("%s[%d].%s", list, i, field) }
 		out[i] = &storagepb.TxnOp{}
 		switch op := op.GetOp().(type) {
 		case *metasrvpb.TxnOp_Range:
 			r := op.Range
 			if r.GetHeader() != nil {
-				return nil, nestedHeader(place("range.header"))
+				return nil, nestedHeader(path("range.header"))
 			}
 			if r.GetPageBytes() != 0 {
-				return nil, metasrv.InvalidArgument(place("range.page_bytes"), "can't be in a transaction; use limit")
+				return nil, metasrv.InvalidArgument(path("range.page_bytes"), "can't be in a transaction; use limit")
 			}
 			out[i].Op = &storagepb.TxnOp_Range{Range: &storagepb.TxnRange{
 				Key: r.GetKey(), RangeEnd: r.GetRangeEnd(), Limit: r.GetLimit(), KeysOnly: r.GetKeysOnly(), CountOnly: r.GetCountOnly(),
 			}}
 		case *metasrvpb.TxnOp_Put:
 			if op.Put.GetHeader() != nil {
-				return nil, nestedHeader(place("put.header"))
+				return nil, nestedHeader(path("put.header"))
 			}
 			out[i].Op = &storagepb.TxnOp_Put{Put: &storagepb.Put{
 				Key: op.Put.GetKey(), Value: op.Put.GetValue(), PrevKv: op.Put.GetPrevKv(),
@@ -120,7 +120,7 @@ func txnOps(list string, ops []*metasrvpb.TxnOp) ([]*storagepb.TxnOp, error) {
 		case *metasrvpb.TxnOp_DeleteRange:
 			d := op.DeleteRange
 			if d.GetHeader() != nil {
-				return nil, nestedHeader(place("delete_range.header"))
+				return nil, nestedHeader(path("delete_range.header"))
 			}
 			out[i].Op = &storagepb.TxnOp_DeleteRange{DeleteRange: &storagepb.DeleteRange{
 				Key: d.GetKey(), RangeEnd: d.GetRangeEnd(), PrevKv: d.GetPrevKv(),
@@ -146,20 +146,20 @@ func txnResponse(h *metasrvpb.ResponseHeader, req *metasrvpb.TxnRequest, result 
 	}
 	resp := &metasrvpb.TxnResponse{Header: h, Succeeded: result.GetSucceeded()}
 	for i, r := range result.GetResults() {
-		answer := &metasrvpb.TxnOpResponse{}
+		opResponse := &metasrvpb.TxnOpResponse{}
 		switch ops[i].GetOp().(type) {
 		case *metasrvpb.TxnOp_Range:
-			answer.Response = &metasrvpb.TxnOpResponse_Range{Range: &metasrvpb.RangeResponse{
+			opResponse.Response = &metasrvpb.TxnOpResponse_Range{Range: &metasrvpb.RangeResponse{
 				Kvs: keyValues(r.GetPairs()), More: r.GetMore(), Count: r.GetCount(),
 			}}
 		case *metasrvpb.TxnOp_Put:
-			answer.Response = &metasrvpb.TxnOpResponse_Put{Put: &metasrvpb.PutResponse{PrevKv: first(r.GetPairs())}}
+			opResponse.Response = &metasrvpb.TxnOpResponse_Put{Put: &metasrvpb.PutResponse{PrevKv: firstPair(r.GetPairs())}}
 		case *metasrvpb.TxnOp_DeleteRange:
-			answer.Response = &metasrvpb.TxnOpResponse_DeleteRange{DeleteRange: &metasrvpb.DeleteRangeResponse{
+			opResponse.Response = &metasrvpb.TxnOpResponse_DeleteRange{DeleteRange: &metasrvpb.DeleteRangeResponse{
 				Deleted: r.GetCount(), PrevKvs: keyValues(r.GetPairs()),
 			}}
 		}
-		resp.Responses = append(resp.Responses, answer)
+		resp.Responses = append(resp.Responses, opResponse)
 	}
 	return resp, nil
 }
