@@ -57,7 +57,7 @@ func createWide(t *testing.T, m *testMemberServer, name string) *metasrvpb.Table
 	t.Helper()
 	m.addDatanode(t, 1)
 	req := &metasrvpb.CreateRequest{TableName: tableName(name), TableInfo: make([]byte, 16*respond.MaxCopiedBytes), Partitions: []*metasrvpb.Partition{{}}}
-	if _, err := (routerService{services: m.services, early: true}).Create(timeout(t), req); err != nil {
+	if _, err := m.services.router.CreatePublic(timeout(t), req); err != nil {
 		t.Fatal(err)
 	}
 	return req.GetTableName()

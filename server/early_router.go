@@ -12,29 +12,33 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/api/tables"
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 // earlyRouter is the Router service for frontends of the early public protocol. These frontends
 // create regions only on the leaders of a route. They use the id of a region as its number in the
 // table. They store catalogs and schemas under their own keys.
-type earlyRouter struct{ routerService }
+type earlyRouter struct {
+	*tables.RouterService
+	services *services
+}
 
 // Create also creates the catalog and the schema of the table if they don't exist.
 func (s earlyRouter) Create(ctx context.Context, req *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error) {
 	req.Replicas = 1
-	resp, err := s.routerService.Create(ctx, req)
+	resp, err := s.RouterService.CreatePublic(ctx, req)
 	if errors.Is(err, metasrv.ErrCatalogNotFound) || errors.Is(err, metasrv.ErrSchemaNotFound) {
 		if err := s.createSchema(ctx, req.GetTableName()); err != nil {
 			return nil, err
 		}
-		resp, err = s.routerService.Create(ctx, req)
+		resp, err = s.RouterService.CreatePublic(ctx, req)
 	}
 	return s.earlyRoutes(resp, err)
 }
 
 func (s earlyRouter) createSchema(ctx context.Context, name *metasrvpb.TableName) error {
-	c := catalogService{services: s.services}
+	c := s.services.catalog
 	_, err := c.CreateCatalog(ctx, &metasrvpb.CreateCatalogRequest{CatalogName: name.GetCatalogName(), IfNotExists: true})
 	if err != nil {
 		return err
@@ -47,23 +51,23 @@ func (s earlyRouter) createSchema(ctx context.Context, name *metasrvpb.TableName
 
 // Route omits tables that don't exist.
 func (s earlyRouter) Route(ctx context.Context, req *metasrvpb.RouteRequest) (*metasrvpb.RouteResponse, error) {
-	view, err := s.member.ReadState(ctx, req.GetHeader())
+	view, err := s.services.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
 	req.TableNames = slices.DeleteFunc(req.GetTableNames(), func(name *metasrvpb.TableName) bool {
 		id, _, exists := catalog.NamedTable(view, catalog.NameOf(name))
-		return !exists || !isPublic(view, id)
+		return !exists || !tables.IsPublic(view, id)
 	})
 	if len(req.GetTableNames())+len(req.GetTableIds()) == 0 {
 		return &metasrvpb.RouteResponse{Header: view.Header()}, nil
 	}
-	return s.earlyRoutes(s.routerService.Route(ctx, req))
+	return s.earlyRoutes(s.RouterService.Route(ctx, req))
 }
 
 // Delete implements metasrvpb.RouterServer.
 func (s earlyRouter) Delete(ctx context.Context, req *metasrvpb.DeleteRequest) (*metasrvpb.RouteResponse, error) {
-	return s.earlyRoutes(s.routerService.Delete(ctx, req))
+	return s.earlyRoutes(s.RouterService.Delete(ctx, req))
 }
 
 // earlyRoutes converts the routes in a response to the form of the early public protocol.
@@ -74,7 +78,7 @@ func (s earlyRouter) earlyRoutes(resp *metasrvpb.RouteResponse, err error) (*met
 	makeEarly(resp)
 	encoded, err := makeEncodedEarly(resp.ProtoReflect().GetUnknown())
 	if err != nil || len(encoded) <= respond.MaxCopiedBytes { // gRPC won't get the buffer
-		s.answers.Drop(resp)
+		s.services.answers.Drop(resp)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("convert routes for the early protocol: %w", err)

@@ -137,7 +137,7 @@ func TestLargeEarlyRouteKeepsItsTurn(t *testing.T) {
 		m.createTable(t, fmt.Sprint("t", i), a, b)
 		req.TableNames = append(req.TableNames, tableName(fmt.Sprint("t", i)))
 	}
-	unsent, err := earlyRouter{routerService{services: m.services, early: true}}.Route(t.Context(), req)
+	unsent, err := earlyRouter{m.services.router, m.services}.Route(t.Context(), req)
 	if err != nil {
 		t.Fatal(err)
 	}

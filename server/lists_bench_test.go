@@ -19,6 +19,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/server/internal/api/tables"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
@@ -122,21 +123,21 @@ var benchLists = []struct {
 	ask  benchList
 }{
 	{"ListTables", func(ctx context.Context, m *testMemberServer, limit uint32, token string) (proto.Message, string, error) {
-		r, err := catalogService{services: m.services}.ListTables(ctx, &metasrvpb.ListTablesRequest{Limit: limit, PageToken: token})
+		r, err := m.services.catalog.ListTables(ctx, &metasrvpb.ListTablesRequest{Limit: limit, PageToken: token})
 		return r, r.GetNextPageToken(), err
 	}},
 	{"ListTables/by-name", func(ctx context.Context, m *testMemberServer, limit uint32, token string) (proto.Message, string, error) {
-		r, err := catalogService{services: m.services}.ListTables(ctx, &metasrvpb.ListTablesRequest{Limit: limit, PageToken: token, ByName: true})
+		r, err := m.services.catalog.ListTables(ctx, &metasrvpb.ListTablesRequest{Limit: limit, PageToken: token, ByName: true})
 		return r, r.GetNextPageToken(), err
 	}},
 	{"ListTables/summary", func(ctx context.Context, m *testMemberServer, limit uint32, token string) (proto.Message, string, error) {
-		r, err := catalogService{services: m.services}.ListTables(ctx, &metasrvpb.ListTablesRequest{
+		r, err := m.services.catalog.ListTables(ctx, &metasrvpb.ListTablesRequest{
 			Limit: limit, PageToken: token, View: metasrvpb.TableView_TABLE_VIEW_SUMMARY,
 		})
 		return r, r.GetNextPageToken(), err
 	}},
 	{"ListTables/names", func(ctx context.Context, m *testMemberServer, limit uint32, token string) (proto.Message, string, error) {
-		r, err := catalogService{services: m.services}.ListTables(ctx, &metasrvpb.ListTablesRequest{
+		r, err := m.services.catalog.ListTables(ctx, &metasrvpb.ListTablesRequest{
 			Limit: limit, PageToken: token, View: metasrvpb.TableView_TABLE_VIEW_NAME,
 		})
 		return r, r.GetNextPageToken(), err
@@ -174,7 +175,7 @@ var benchLists = []struct {
 // Otherwise the small clusters would be measured with cached routes, and the large one without.
 func routePage(ctx context.Context, m *testMemberServer, limit uint32, token string) (proto.Message, string, error) {
 	if token == "" {
-		m.services.routes = newEncoder()
+		m.services.router = tables.NewRouter(m.services.member, m.services.answers, m.services.hub)
 	}
 	req, next := &metasrvpb.RouteRequest{}, ""
 	after, err := respond.AfterID(&metasrvpb.ListTablesRequest{PageToken: token})
@@ -188,7 +189,7 @@ func routePage(ctx context.Context, m *testMemberServer, limit uint32, token str
 		}
 		req.TableIds = append(req.TableIds, uint64(table.ID))
 	}
-	r, err := routerService{services: m.services}.Route(ctx, req)
+	r, err := m.services.router.Route(ctx, req)
 	return r, next, err
 }
 

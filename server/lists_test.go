@@ -241,7 +241,7 @@ func TestListsEndWithTheirContext(t *testing.T) {
 	}
 	for name, list := range map[string]func(context.Context) error{
 		"tables": func(ctx context.Context) error {
-			_, err := catalogService{services: m.services}.ListTables(ctx, &metasrvpb.ListTablesRequest{})
+			_, err := m.services.catalog.ListTables(ctx, &metasrvpb.ListTablesRequest{})
 			return err
 		},
 		"regions": func(ctx context.Context) error {

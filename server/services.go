@@ -12,11 +12,11 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/api/store"
+	"github.com/metasrv/metasrv/server/internal/api/tables"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/monitor"
@@ -26,6 +26,8 @@ import (
 
 // services has the data that the gRPC services of a member share.
 type services struct {
+	router  *tables.RouterService
+	catalog *tables.CatalogService
 	store   *store.Service
 	monitor *monitor.Monitor
 	member  *member.Member
@@ -41,11 +43,6 @@ type services struct {
 	turns *heartbeat.Slots
 	// hub distributes the changes of the state to watches.
 	hub *watch.Hub
-	// routeWatches and catalogWatches have the data that watches of the same kind share.
-	routeWatches   watch.Shared[routeChange]
-	catalogWatches watch.Shared[*metasrvpb.CatalogEvent]
-	// routes caches the encoded routes of tables.
-	routes *router.Encoder
 	// answers limits the memory for responses with many entries.
 	answers *respond.Budget
 	conns   admit.ConnTracker
@@ -62,15 +59,13 @@ type services struct {
 	certificates map[string]*certs.Store
 	// forwarder forwards requests of early clients to the metasrv leader.
 	forwarder forwarder
-	// blankRoutes is a pool of reusable RouteRecords.
-	blankRoutes sync.Pool
 }
 
 // register registers all services. Some have a second name in the early public protocol.
 func (s *services) register(r grpc.ServiceRegistrar) {
 	metasrvpb.RegisterHeartbeatServer(r, heartbeatService{services: s})
-	metasrvpb.RegisterRouterServer(r, routerService{services: s})
-	metasrvpb.RegisterCatalogServer(r, catalogService{services: s})
+	metasrvpb.RegisterRouterServer(r, s.router)
+	metasrvpb.RegisterCatalogServer(r, s.catalog)
 	metasrvpb.RegisterStoreServer(r, s.store)
 	metasrvpb.RegisterLockServer(r, lockService{services: s})
 	metasrvpb.RegisterElectionServer(r, electionService{services: s})
@@ -101,4 +96,6 @@ func (s *services) answerPeer(request *peerpb.Request) *peerpb.Response {
 // create creates the gRPC services. The member must be open.
 func (s *services) create() {
 	s.store = store.New(s.member, s.answers, s.hub)
+	s.catalog = tables.NewCatalog(s.member, s.answers, s.hub)
+	s.router = tables.NewRouter(s.member, s.answers, s.hub)
 }

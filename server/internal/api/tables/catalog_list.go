@@ -1,4 +1,4 @@
-package server
+package tables
 
 import (
 	"context"
@@ -11,8 +11,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-func (s catalogService) ListTables(ctx context.Context, req *metasrvpb.ListTablesRequest) (*metasrvpb.ListTablesResponse, error) {
-	after, err := placeBehind(req)
+func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTablesRequest) (*metasrvpb.ListTablesResponse, error) {
+	after, err := afterTable(req)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +32,7 @@ func (s catalogService) ListTables(ctx context.Context, req *metasrvpb.ListTable
 	if req.GetByName() {
 		resp.ByName = proto.Bool(true)
 	}
-	page := s.answers.NewPage(ctx, req.GetLimit())
+	page := s.budget.NewPage(ctx, req.GetLimit())
 	page.MaxScanned = catalog.MaxScanned
 	resp.NextPageToken, err = respond.Paginate(page, resp, tables, func(t catalog.StoredTable) error {
 		if !filter.Takes(t) {
@@ -43,9 +43,9 @@ func (s catalogService) ListTables(ctx context.Context, req *metasrvpb.ListTable
 	return resp, err
 }
 
-// placeBehind returns the place after which a page begins. If the request doesn't sort by name,
+// afterTable returns the place after which a page begins. If the request doesn't sort by name,
 // only the id of the place is set.
-func placeBehind(req *metasrvpb.ListTablesRequest) (catalog.Place, error) {
+func afterTable(req *metasrvpb.ListTablesRequest) (catalog.Place, error) {
 	if !req.GetByName() {
 		id, err := respond.AfterID(req)
 		return catalog.Place{ID: metasrv.TableID(id)}, err

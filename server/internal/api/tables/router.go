@@ -1,8 +1,9 @@
-package server
+package tables
 
 import (
 	"context"
 	"errors"
+	"sync"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
@@ -11,6 +12,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/respond"
+	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
 const (
@@ -19,19 +22,37 @@ const (
 	maxPlans = 4
 )
 
-// routerService implements the Router service with packages router and scheduler. Watch is in
+// RouterService implements the Router service with packages router and scheduler. Watch is in
 // router_watch.go.
-type routerService struct {
+type RouterService struct {
 	metasrvpb.UnimplementedRouterServer
-	*services
-	// early is set for callers of the early public protocol. That protocol has no commit, so their
-	// tables are PUBLIC at once.
-	early bool
+	member  Backend
+	budget  *respond.Budget
+	hub     *watch.Hub
+	watches watch.Shared[routeChange]
+	// routes caches the encoded routes of tables.
+	routes *router.Encoder
+	// routePool has reusable RouteRecords.
+	routePool sync.Pool
+}
+
+// NewRouter returns the Router service.
+func NewRouter(m Backend, budget *respond.Budget, hub *watch.Hub) *RouterService {
+	return &RouterService{member: m, budget: budget, hub: hub, routes: newEncoder()}
 }
 
 // Create gets a plan for a table, and reserves everything in one command. The response is made from
 // the command's result. If the request is a retry, that is the result of the first attempt.
-func (s routerService) Create(ctx context.Context, req *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error) {
+func (s *RouterService) Create(ctx context.Context, req *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error) {
+	return s.create(ctx, req, false)
+}
+
+// CreatePublic is like Create for protocols without a commit: the table is PUBLIC at once.
+func (s *RouterService) CreatePublic(ctx context.Context, req *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error) {
+	return s.create(ctx, req, true)
+}
+
+func (s *RouterService) create(ctx context.Context, req *metasrvpb.CreateRequest, public bool) (*metasrvpb.RouteResponse, error) {
 	t := s.member.Term()
 	if t == nil {
 		return nil, s.member.NotLeaderError()
@@ -40,21 +61,21 @@ func (s routerService) Create(ctx context.Context, req *metasrvpb.CreateRequest)
 		return nil, err
 	}
 	// The response copies all it needs from the route, so the record can be reused.
-	blank, _ := s.blankRoutes.Get().(*storagepb.RouteRecord)
+	blank, _ := s.routePool.Get().(*storagepb.RouteRecord)
 	if blank == nil {
 		blank = &storagepb.RouteRecord{}
 	}
-	defer s.blankRoutes.Put(blank)
+	defer s.routePool.Put(blank)
 	for plans := 1; ; plans++ {
 		view := s.member.View()
 		result := storagepb.TableResult{Route: blank}
-		command, done, err := t.Creations.Plan(ctx, view, req, s.early)
+		command, done, err := t.Creations.Plan(ctx, view, req, public)
 		if err != nil {
 			h, err := s.member.ResultOfRetry(ctx, req.GetHeader(), err, &result)
 			if err != nil {
 				return nil, err
 			}
-			return s.created(h, t, &result), nil
+			return s.createResponse(h, t, &result), nil
 		}
 		h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command, &result)
 		done(h.GetRevision())
@@ -66,12 +87,12 @@ func (s routerService) Create(ctx context.Context, req *metasrvpb.CreateRequest)
 		if err != nil {
 			return nil, err
 		}
-		return s.created(h, t, &result), nil
+		return s.createResponse(h, t, &result), nil
 	}
 }
 
-// created returns the response to a creation.
-func (s routerService) created(h *metasrvpb.ResponseHeader, t *member.Term, result *storagepb.TableResult) *metasrvpb.RouteResponse {
+// createResponse returns the response to a creation.
+func (s *RouterService) createResponse(h *metasrvpb.ResponseHeader, t *member.Term, result *storagepb.TableResult) *metasrvpb.RouteResponse {
 	resp := &metasrvpb.RouteResponse{Header: h}
 	record := router.Record{Table: result.GetTable(), Route: result.GetRoute()}
 	// The route is encoded already. Unknown fields are sent unchanged, as in Route.
@@ -87,24 +108,24 @@ func newEncoder() *router.Encoder {
 }
 
 // Route returns the routes of tables. Each version of a route is encoded once and then cached.
-func (s routerService) Route(ctx context.Context, req *metasrvpb.RouteRequest) (*metasrvpb.RouteResponse, error) {
+func (s *RouterService) Route(ctx context.Context, req *metasrvpb.RouteRequest) (*metasrvpb.RouteResponse, error) {
 	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	size := s.answers.NewPage(ctx, 0)
-	defer size.Close()
-	size.Advice = "ask for the routes of fewer tables at a time"
-	routes, err := s.routes.EncodeWithin(ctx, view.View, req.GetTableNames(), req.GetTableIds(), size.Reserve)
+	page := s.budget.NewPage(ctx, 0)
+	defer page.Close()
+	page.Advice = "ask for the routes of fewer tables at a time"
+	routes, err := s.routes.EncodeWithin(ctx, view.View, req.GetTableNames(), req.GetTableIds(), page.Reserve)
 	if err != nil {
 		return nil, err
 	}
 	resp := &metasrvpb.RouteResponse{Header: view.Header()}
-	size.AttachEncoded(resp, routes)
+	page.AttachEncoded(resp, routes)
 	return resp, nil
 }
 
-func (s routerService) Delete(ctx context.Context, req *metasrvpb.DeleteRequest) (*metasrvpb.RouteResponse, error) {
+func (s *RouterService) Delete(ctx context.Context, req *metasrvpb.DeleteRequest) (*metasrvpb.RouteResponse, error) {
 	if err := catalog.NameOf(req.GetTableName()).Validate(); err != nil {
 		return nil, inField("table_name", err)
 	}

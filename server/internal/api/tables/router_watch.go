@@ -1,4 +1,4 @@
-package server
+package tables
 
 import (
 	"iter"
@@ -17,22 +17,22 @@ import (
 )
 
 // Watch streams the changes of routes.
-func (s routerService) Watch(req *metasrvpb.WatchRoutesRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchRoutesResponse]) error {
+func (s *RouterService) Watch(req *metasrvpb.WatchRoutesRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchRoutesResponse]) error {
 	if err := watch.ValidateStart(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
 		return err
 	}
 	t := watch.Topic[metasrvpb.WatchRoutesResponse, routeChange]{
 		WantsView: true,
 		Ranges:    []watch.KeyRange{watch.PrefixRange(catalog.TablePrefix), watch.PrefixRange(router.RoutePrefix), watch.PrefixRange(heartbeat.NodePrefix)},
-		Lists:     &s.routeWatches.Listings,
+		Lists:     &s.watches.Listings,
 		Changed: func(view state.View, r state.Revision) ([]routeChange, error) {
-			return s.routeWatches.Cache.Events(view, r, routeChanges)
+			return s.watches.Cache.Events(view, r, routeChanges)
 		},
 		Size:    routeChange.size,
 		Message: routesMessage,
 	}
 	if !req.GetChangesOnly() {
-		t.Initial = presentRoutes
+		t.Initial = initialRoutes
 	}
 	return watch.Serve(s.hub, stream, req.GetHeader(), req.GetStartRevision(), t)
 }
@@ -53,7 +53,7 @@ func (c routeChange) size() int {
 	return proto.Size(c.moved)
 }
 
-func presentRoutes(view state.View) iter.Seq2[routeChange, error] {
+func initialRoutes(view state.View) iter.Seq2[routeChange, error] {
 	return func(yield func(routeChange, error) bool) {
 		for record, err := range router.Tables(view) {
 			if err == nil && record.Table.GetState() != metasrvpb.TableState_TABLE_STATE_PUBLIC {

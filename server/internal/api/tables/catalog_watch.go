@@ -1,4 +1,4 @@
-package server
+package tables
 
 import (
 	"google.golang.org/grpc"
@@ -12,15 +12,15 @@ import (
 )
 
 // Watch streams the changes of catalogs, schemas and tables.
-func (s catalogService) Watch(req *metasrvpb.WatchCatalogRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchCatalogResponse]) error {
+func (s *CatalogService) Watch(req *metasrvpb.WatchCatalogRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchCatalogResponse]) error {
 	if err := watch.ValidateStart(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
 		return err
 	}
 	t := watch.Topic[metasrvpb.WatchCatalogResponse, *metasrvpb.CatalogEvent]{
 		Ranges: seq.Map(catalog.Prefixes(), watch.PrefixRange),
-		Lists:  &s.catalogWatches.Listings,
+		Lists:  &s.watches.Listings,
 		Changed: func(view state.View, r state.Revision) ([]*metasrvpb.CatalogEvent, error) {
-			return s.catalogWatches.Cache.Events(view, r, catalogEvents)
+			return s.watches.Cache.Events(view, r, catalogEvents)
 		},
 		Size: func(e *metasrvpb.CatalogEvent) int { return proto.Size(e) },
 		Message: func(_ state.View, h *metasrvpb.ResponseHeader, events []*metasrvpb.CatalogEvent, resume uint64) *metasrvpb.WatchCatalogResponse {

@@ -1,25 +1,48 @@
-package server
+package tables
 
 import (
 	"context"
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
+	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
-// catalogService implements the Catalog service with package catalog. Package router owns the life
-// cycle of tables.
-type catalogService struct {
-	metasrvpb.UnimplementedCatalogServer
-	*services
+// Backend is what this package needs of the member. See member.Member.
+type Backend interface {
+	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
+	NotLeaderError() error
+	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
+	ResultOfRetry(ctx context.Context, h *metasrvpb.RequestHeader, refusal error, result proto.Message) (*metasrvpb.ResponseHeader, error)
+	Term() *member.Term
+	View() state.View
 }
 
-func (s catalogService) CreateCatalog(
+// CatalogService implements the Catalog service with package catalog. Package router owns the life
+// cycle of tables.
+type CatalogService struct {
+	metasrvpb.UnimplementedCatalogServer
+	member  Backend
+	budget  *respond.Budget
+	hub     *watch.Hub
+	watches watch.Shared[*metasrvpb.CatalogEvent]
+}
+
+// NewCatalog returns the Catalog service.
+func NewCatalog(m Backend, budget *respond.Budget, hub *watch.Hub) *CatalogService {
+	return &CatalogService{member: m, budget: budget, hub: hub}
+}
+
+func (s *CatalogService) CreateCatalog(
 	ctx context.Context, req *metasrvpb.CreateCatalogRequest,
 ) (*metasrvpb.CreateCatalogResponse, error) {
 	if err := metasrv.ValidateName("catalog_name", req.GetCatalogName()); err != nil {
@@ -35,7 +58,7 @@ func (s catalogService) CreateCatalog(
 	return &metasrvpb.CreateCatalogResponse{Header: h, Catalog: catalog.ToCatalogInfo(&result)}, nil
 }
 
-func (s catalogService) GetCatalog(ctx context.Context, req *metasrvpb.GetCatalogRequest) (*metasrvpb.GetCatalogResponse, error) {
+func (s *CatalogService) GetCatalog(ctx context.Context, req *metasrvpb.GetCatalogRequest) (*metasrvpb.GetCatalogResponse, error) {
 	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
@@ -47,7 +70,7 @@ func (s catalogService) GetCatalog(ctx context.Context, req *metasrvpb.GetCatalo
 	return &metasrvpb.GetCatalogResponse{Header: view.Header(), Catalog: catalog.ToCatalogInfo(record)}, nil
 }
 
-func (s catalogService) ListCatalogs(
+func (s *CatalogService) ListCatalogs(
 	ctx context.Context, req *metasrvpb.ListCatalogsRequest,
 ) (*metasrvpb.ListCatalogsResponse, error) {
 	after, err := respond.AfterName(req)
@@ -58,7 +81,7 @@ func (s catalogService) ListCatalogs(
 	if err != nil {
 		return nil, err
 	}
-	page := s.answers.NewPage(ctx, req.GetLimit())
+	page := s.budget.NewPage(ctx, req.GetLimit())
 	resp := &metasrvpb.ListCatalogsResponse{Header: view.Header()}
 	resp.NextPageToken, err = respond.Paginate(page, resp, catalog.CatalogsBehind(view, after),
 		func(r *storagepb.CatalogRecord) error { return page.Add(catalog.ToCatalogInfo(r)) },
@@ -66,7 +89,7 @@ func (s catalogService) ListCatalogs(
 	return resp, err
 }
 
-func (s catalogService) DropCatalog(ctx context.Context, req *metasrvpb.DropCatalogRequest) (*metasrvpb.DropCatalogResponse, error) {
+func (s *CatalogService) DropCatalog(ctx context.Context, req *metasrvpb.DropCatalogRequest) (*metasrvpb.DropCatalogResponse, error) {
 	if err := metasrv.ValidateName("catalog_name", req.GetCatalogName()); err != nil {
 		return nil, err
 	}
@@ -78,7 +101,7 @@ func (s catalogService) DropCatalog(ctx context.Context, req *metasrvpb.DropCata
 	return &metasrvpb.DropCatalogResponse{Header: h}, nil
 }
 
-func (s catalogService) CreateSchema(
+func (s *CatalogService) CreateSchema(
 	ctx context.Context, req *metasrvpb.CreateSchemaRequest,
 ) (*metasrvpb.CreateSchemaResponse, error) {
 	if err := validateSchemaName(req.GetCatalogName(), req.GetSchemaName()); err != nil {
@@ -94,7 +117,7 @@ func (s catalogService) CreateSchema(
 	return &metasrvpb.CreateSchemaResponse{Header: h, Schema: catalog.ToSchemaInfo(&result)}, nil
 }
 
-func (s catalogService) GetSchema(ctx context.Context, req *metasrvpb.GetSchemaRequest) (*metasrvpb.GetSchemaResponse, error) {
+func (s *CatalogService) GetSchema(ctx context.Context, req *metasrvpb.GetSchemaRequest) (*metasrvpb.GetSchemaResponse, error) {
 	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
@@ -106,7 +129,7 @@ func (s catalogService) GetSchema(ctx context.Context, req *metasrvpb.GetSchemaR
 	return &metasrvpb.GetSchemaResponse{Header: view.Header(), Schema: catalog.ToSchemaInfo(record)}, nil
 }
 
-func (s catalogService) ListSchemas(ctx context.Context, req *metasrvpb.ListSchemasRequest) (*metasrvpb.ListSchemasResponse, error) {
+func (s *CatalogService) ListSchemas(ctx context.Context, req *metasrvpb.ListSchemasRequest) (*metasrvpb.ListSchemasResponse, error) {
 	after, err := respond.AfterName(req)
 	if err != nil {
 		return nil, err
@@ -115,7 +138,7 @@ func (s catalogService) ListSchemas(ctx context.Context, req *metasrvpb.ListSche
 	if err != nil {
 		return nil, err
 	}
-	page := s.answers.NewPage(ctx, req.GetLimit())
+	page := s.budget.NewPage(ctx, req.GetLimit())
 	resp := &metasrvpb.ListSchemasResponse{Header: view.Header()}
 	catalogName, schemaName, _ := strings.Cut(after, "/")
 	resp.NextPageToken, err = respond.Paginate(page, resp, catalog.SchemasBehind(view, req.GetCatalogName(), catalogName, schemaName),
@@ -124,7 +147,7 @@ func (s catalogService) ListSchemas(ctx context.Context, req *metasrvpb.ListSche
 	return resp, err
 }
 
-func (s catalogService) DropSchema(ctx context.Context, req *metasrvpb.DropSchemaRequest) (*metasrvpb.DropSchemaResponse, error) {
+func (s *CatalogService) DropSchema(ctx context.Context, req *metasrvpb.DropSchemaRequest) (*metasrvpb.DropSchemaResponse, error) {
 	if err := validateSchemaName(req.GetCatalogName(), req.GetSchemaName()); err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package server
+package tables
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-func (s catalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableRequest) (*metasrvpb.GetTableResponse, error) {
+func (s *CatalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableRequest) (*metasrvpb.GetTableResponse, error) {
 	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
@@ -22,7 +22,7 @@ func (s catalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableReq
 		return nil, err
 	}
 	// A table may be as large as a request, so it is sent like a list, without being decoded.
-	page := s.answers.NewPage(ctx, 0)
+	page := s.budget.NewPage(ctx, 0)
 	defer page.Close()
 	if err := page.Reserve(len(catalog.TableValue(view, id))); err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func publicTable(view state.View, req *metasrvpb.GetTableRequest) (id metasrv.Ta
 		id, _, _ = catalog.NamedTable(view, name)
 	}
 	switch {
-	case isPublic(view, id):
+	case IsPublic(view, id):
 	case req.GetTableName() != nil:
 		_, err = catalog.FindTable(view, name)
 	default:
@@ -56,12 +56,12 @@ func publicTable(view state.View, req *metasrvpb.GetTableRequest) (id metasrv.Ta
 	return id, err
 }
 
-// isPublic reports whether a table exists and is PUBLIC. It doesn't decode the table.
-func isPublic(view state.View, id metasrv.TableID) bool {
+// IsPublic reports whether a table exists and is PUBLIC. It doesn't decode the table.
+func IsPublic(view state.View, id metasrv.TableID) bool {
 	return catalog.StateIn(catalog.TableValue(view, id)) == metasrvpb.TableState_TABLE_STATE_PUBLIC
 }
 
-func (s catalogService) AlterTable(ctx context.Context, req *metasrvpb.AlterTableRequest) (*metasrvpb.AlterTableResponse, error) {
+func (s *CatalogService) AlterTable(ctx context.Context, req *metasrvpb.AlterTableRequest) (*metasrvpb.AlterTableResponse, error) {
 	if err := catalog.ValidateAltered("schema", req.GetSchema()); err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func (s catalogService) AlterTable(ctx context.Context, req *metasrvpb.AlterTabl
 // reserve checks that the datanodes of a table have enough capacity left for what a new schema
 // reserves. The caller must call done with the revision of the change, or with 0 if it has failed.
 // Only the metasrv leader can check that, and only it can change tables.
-func (s catalogService) reserve(ctx context.Context, table uint64, schema *metasrvpb.TableSchema) (done func(uint64), err error) {
+func (s *CatalogService) reserve(ctx context.Context, table uint64, schema *metasrvpb.TableSchema) (done func(uint64), err error) {
 	t := s.member.Term()
 	if t == nil || schema == nil {
 		return func(uint64) {}, nil
@@ -95,7 +95,7 @@ func (s catalogService) reserve(ctx context.Context, table uint64, schema *metas
 	return t.Creations.Reserve(ctx, metasrv.TableID(table), schema)
 }
 
-func (s catalogService) RenameTable(ctx context.Context, req *metasrvpb.RenameTableRequest) (*metasrvpb.RenameTableResponse, error) {
+func (s *CatalogService) RenameTable(ctx context.Context, req *metasrvpb.RenameTableRequest) (*metasrvpb.RenameTableResponse, error) {
 	if err := catalog.NameOf(req.GetTableName()).Validate(); err != nil {
 		return nil, err
 	}
@@ -111,13 +111,13 @@ func (s catalogService) RenameTable(ctx context.Context, req *metasrvpb.RenameTa
 	return &metasrvpb.RenameTableResponse{Header: h, Table: catalog.ToTable(result.GetTable())}, nil
 }
 
-func (s catalogService) CommitTable(ctx context.Context, req *metasrvpb.CommitTableRequest) (*metasrvpb.CommitTableResponse, error) {
+func (s *CatalogService) CommitTable(ctx context.Context, req *metasrvpb.CommitTableRequest) (*metasrvpb.CommitTableResponse, error) {
 	if err := router.ValidateCommit(req); err != nil {
 		return nil, err
 	}
 	// A table can have many replicas, so they share one allocation.
-	var room wire.Slab[storagepb.CommittedReplica]
-	replicas := room.Take(nil, len(req.GetReplicas()), 1)
+	var slab wire.Slab[storagepb.CommittedReplica]
+	replicas := slab.Take(nil, len(req.GetReplicas()), 1)
 	for i, r := range req.GetReplicas() {
 		to := replicas[i]
 		to.RegionId, to.ReplicaId, to.NodeId, to.Incarnation = r.GetRegionId(), r.GetReplicaId(), r.GetNodeId(), r.GetIncarnation()
@@ -141,7 +141,7 @@ func (s catalogService) CommitTable(ctx context.Context, req *metasrvpb.CommitTa
 	return &metasrvpb.CommitTableResponse{Header: h, Table: catalog.ToTable(result.GetTable())}, nil
 }
 
-func (s catalogService) AbortTable(ctx context.Context, req *metasrvpb.AbortTableRequest) (*metasrvpb.AbortTableResponse, error) {
+func (s *CatalogService) AbortTable(ctx context.Context, req *metasrvpb.AbortTableRequest) (*metasrvpb.AbortTableResponse, error) {
 	if err := router.ValidateAbort(req); err != nil {
 		return nil, err
 	}
