@@ -39,9 +39,9 @@ func TestRevokedCallerWaitsInVain(t *testing.T) {
 		// holder.
 		left int
 	}{
-		"lock":     {lockKind, lockFor, lockFor, 1},
-		"election": {electionKind, campaign, campaign, 1},
-		"lock without a holder": {lockKind, lockFor, func(ctx context.Context, name string, _ uint64) error {
+		"lock":     {storagepb.ClaimKind_CLAIM_KIND_LOCK, lockFor, lockFor, 1},
+		"election": {storagepb.ClaimKind_CLAIM_KIND_ELECTION, campaign, campaign, 1},
+		"lock without a holder": {storagepb.ClaimKind_CLAIM_KIND_LOCK, lockFor, func(ctx context.Context, name string, _ uint64) error {
 			_, err := m.locks().Lock(ctx, &metasrvpb.LockRequest{Name: []byte(name), ExpireSecs: 3600})
 			return err
 		}, 0},

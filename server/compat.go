@@ -111,7 +111,7 @@ var earlyServices = map[string][]string{
 func registerEarly(r grpc.ServiceRegistrar, s *services) {
 	r.RegisterService(earlyDesc("Heartbeat", metasrvpb.Heartbeat_ServiceDesc), heartbeatService{services: s})
 	r.RegisterService(earlyDesc("Router", metasrvpb.Router_ServiceDesc), earlyRouter{s.router, s})
-	r.RegisterService(earlyDesc("Lock", metasrvpb.Lock_ServiceDesc), earlyLock{lockService{services: s}})
+	r.RegisterService(earlyDesc("Lock", metasrvpb.Lock_ServiceDesc), earlyLock{s.lock})
 	r.RegisterService(earlyDesc("Store", metasrvpb.Store_ServiceDesc), s.store)
 }
 

@@ -50,7 +50,7 @@ func TestUnlockWakesTheNextInLine(t *testing.T) {
 		})
 	}
 	eventually(t, "all are in line", func() bool { return len(m.claims(t, "x")) == inLine+1 })
-	reads := m.countReads(lock.Key(lockKind, name))
+	reads := m.countReads(lock.Key(storagepb.ClaimKind_CLAIM_KIND_LOCK, name))
 	if _, err := m.locks().Unlock(ctx, &metasrvpb.UnlockRequest{Name: name, Holder: first}); err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +90,7 @@ func TestCandidatesWakeNoObservers(t *testing.T) {
 	hear("1")
 
 	var candidates sync.WaitGroup
-	reads := m.countReads(lock.Key(electionKind, name))
+	reads := m.countReads(lock.Key(storagepb.ClaimKind_CLAIM_KIND_ELECTION, name))
 	for range inLine {
 		holder := m.openHolder(t, "")
 		candidates.Go(func() {
@@ -98,7 +98,7 @@ func TestCandidatesWakeNoObservers(t *testing.T) {
 		})
 	}
 	claims := func() int {
-		claims, err := lock.Claims(m.node.Node.View(), electionKind, name)
+		claims, err := lock.Claims(m.node.Node.View(), storagepb.ClaimKind_CLAIM_KIND_ELECTION, name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -130,7 +130,7 @@ func TestCandidatesOfOneElectionAreBounded(t *testing.T) {
 	ctx, end := context.WithCancel(timeout(t))
 	var candidates sync.WaitGroup
 	size := func() int {
-		claims, _ := m.node.Node.View().Get(lock.Key(electionKind, []byte("x")))
+		claims, _ := m.node.Node.View().Get(lock.Key(storagepb.ClaimKind_CLAIM_KIND_ELECTION, []byte("x")))
 		return len(claims)
 	}
 	for size()+len(value) <= lock.MaxNameClaimsBytes {
@@ -185,7 +185,7 @@ func TestClaimsOfDeadCandidatesAreWaitedFor(t *testing.T) {
 // candidates returns the claims in an election.
 func (m *testMemberServer) candidates(t *testing.T, name string) []*storagepb.ClaimRecord {
 	t.Helper()
-	claims, err := lock.Claims(m.node.Node.View(), electionKind, []byte(name))
+	claims, err := lock.Claims(m.node.Node.View(), storagepb.ClaimKind_CLAIM_KIND_ELECTION, []byte(name))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,11 +20,12 @@ type repeatedLock struct {
 }
 
 // startLocks starts a metasrv leader with a lock x that is held. A claim without a holder keeps its
-// place for resumeTime. The key is that of the lock.
+// place for ResumeTimeout. The key is that of the lock.
 func startLocks(t *testing.T, resumeTime time.Duration) (l *repeatedLock, key []byte) {
 	t.Helper()
 	_, on := withAuth(t)
-	m := startPrepared(t, func(s *services) { s.resumeTime = resumeTime }, on)
+	m := startMember(t, on)
+	m.services.lock.ResumeTimeout = resumeTime
 	m.lead(t)
 	m.createToken(t, "old", auth.Frontend, 0)
 	m.createToken(t, "new", auth.Frontend, 0)

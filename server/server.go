@@ -90,7 +90,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, services: &services{member: member.New(cfg.NodeID, cfg.Logger), resumeTime: resumeTime}}
+	s := &Server{cfg: cfg, services: &services{member: member.New(cfg.NodeID, cfg.Logger)}}
 	s.services.loads = loadhistory.New(s.services.member, cfg.MinFreeDisk)
 	s.services.answers = respond.NewBudget(&s.services.conns)
 	s.services.conns.Files = admit.OpenFileBudget()

@@ -2,8 +2,6 @@ package server
 
 import (
 	"net/http"
-	"sync"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -15,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/api/locks"
 	"github.com/metasrv/metasrv/server/internal/api/store"
 	"github.com/metasrv/metasrv/server/internal/api/tables"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
@@ -26,17 +25,15 @@ import (
 
 // services has the data that the gRPC services of a member share.
 type services struct {
-	router  *tables.RouterService
-	catalog *tables.CatalogService
-	store   *store.Service
-	monitor *monitor.Monitor
-	member  *member.Member
-	flags   control.Flags
-	loads   *loadhistory.Keeper
-	// resumed has the last claimWait of each resumable claim, by its holder.
-	resumed sync.Map
-	// resumeTime is how long the claim of an ended request keeps its place. Tests change it.
-	resumeTime time.Duration
+	election *locks.ElectionService
+	lock     *locks.LockService
+	router   *tables.RouterService
+	catalog  *tables.CatalogService
+	store    *store.Service
+	monitor  *monitor.Monitor
+	member   *member.Member
+	flags    control.Flags
+	loads    *loadhistory.Keeper
 	// beats has the metrics of heartbeats and leases.
 	beats heartbeatMetrics
 	// turns limits how many heartbeats are handled at the same time.
@@ -67,8 +64,8 @@ func (s *services) register(r grpc.ServiceRegistrar) {
 	metasrvpb.RegisterRouterServer(r, s.router)
 	metasrvpb.RegisterCatalogServer(r, s.catalog)
 	metasrvpb.RegisterStoreServer(r, s.store)
-	metasrvpb.RegisterLockServer(r, lockService{services: s})
-	metasrvpb.RegisterElectionServer(r, electionService{services: s})
+	metasrvpb.RegisterLockServer(r, s.lock)
+	metasrvpb.RegisterElectionServer(r, s.election)
 	metasrvpb.RegisterClusterServer(r, clusterService{services: s})
 	metasrvpb.RegisterMaintenanceServer(r, maintenanceService{services: s})
 	metasrvpb.RegisterSchedulerServer(r, schedulerService{services: s})
@@ -98,4 +95,7 @@ func (s *services) create() {
 	s.store = store.New(s.member, s.answers, s.hub)
 	s.catalog = tables.NewCatalog(s.member, s.answers, s.hub)
 	s.router = tables.NewRouter(s.member, s.answers, s.hub)
+	shared := locks.NewClaims(s.member, s.hub, s.gate)
+	s.lock = locks.NewLock(shared, s.answers)
+	s.election = locks.NewElection(shared)
 }

@@ -1,4 +1,4 @@
-package server
+package locks
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 // still holds when the command is applied.
 
 // newOwner returns the owner for a holder that the caller opens, or nil if there can be none.
-func (s *services) newOwner(ctx context.Context) *storagepb.Owner {
+func (s *Claims) newOwner(ctx context.Context) *storagepb.Owner {
 	c := access.CallOf(ctx)
 	if c == nil || s.member.View().ClusterVersion() < lock.OwnersSince {
 		return nil
@@ -38,7 +38,7 @@ const (
 
 // checkOwner returns ErrPermissionDenied if the caller may not do an action with a holder. It
 // returns ErrHolderNotFound for a future id, which another caller could get before the command.
-func (s *services) checkOwner(ctx context.Context, holder uint64, action holderAction) (err error) {
+func (s *Claims) checkOwner(ctx context.Context, holder uint64, action holderAction) (err error) {
 	c := access.CallOf(ctx)
 	if c == nil {
 		return nil
@@ -68,7 +68,7 @@ func (s *services) checkOwner(ctx context.Context, holder uint64, action holderA
 }
 
 // withdraw removes a claim for a caller. If there is no such claim, it does nothing.
-func (s *services) withdraw(ctx context.Context, h *metasrvpb.RequestHeader, command *storagepb.Withdraw) (*metasrvpb.ResponseHeader, error) {
+func (s *Claims) withdraw(ctx context.Context, h *metasrvpb.RequestHeader, command *storagepb.Withdraw) (*metasrvpb.ResponseHeader, error) {
 	if err := s.checkOwner(ctx, command.GetHolder(), usesHolder); err != nil {
 		return member.HeaderAt(s.member.View()), ignoreUnknownHolder(err)
 	}

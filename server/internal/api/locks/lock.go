@@ -1,4 +1,4 @@
-package server
+package locks
 
 import (
 	"cmp"
@@ -20,17 +20,23 @@ const (
 	// withdrawTimeout limits how long it may take to withdraw the claim of a caller that has gone.
 	// If that fails, the claim expires.
 	withdrawTimeout = time.Second
-	// listedLocks is the number of names in a response if the request has no limit.
-	listedLocks = 1000
+	// defaultListLimit is the number of names in a response if the request has no limit.
+	defaultListLimit = 1000
 )
 
-// lockService implements the Lock service with package lock.
-type lockService struct {
+// LockService implements the Lock service with package lock.
+type LockService struct {
 	metasrvpb.UnimplementedLockServer
-	*services
+	*Claims
+	budget *respond.Budget
 }
 
-func (s lockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*metasrvpb.LockResponse, error) {
+// NewLock returns the Lock service.
+func NewLock(claims *Claims, budget *respond.Budget) *LockService {
+	return &LockService{Claims: claims, budget: budget}
+}
+
+func (s *LockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*metasrvpb.LockResponse, error) {
 	command, err := claimOfLock(req)
 	if err != nil {
 		return nil, err
@@ -48,17 +54,17 @@ func (s lockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*met
 	claim := result.GetClaim()
 	holder := claim.GetHolder()
 	if result.GetAhead() > 0 {
-		wait := &claimWait{services: s.services, kind: lockKind, name: req.GetName(), holder: holder, until: s.member.Shutdown().Ending}
+		wait := &claimWait{Claims: s.Claims, kind: lockKind, name: req.GetName(), holder: holder, stopping: s.member.Shutdown().Ending}
 		if command.GetHolder() == 0 {
 			if wait.resumable = req.GetHeader().GetRequestId() != nil; wait.resumable {
 				s.resumed.Store(holder, wait)
 			} else {
-				wait.until = s.member.Shutdown().Resigning
+				wait.stopping = s.member.Shutdown().Resigning
 				if s.member.Shutdown().Join() {
 					defer s.member.Shutdown().Leave()
 				}
 			}
-			wait.renew = time.Duration(command.GetTtlMs()) * time.Millisecond / 3
+			wait.renewPeriod = time.Duration(command.GetTtlMs()) * time.Millisecond / 3
 			defer wait.end(ctx)
 		}
 		if claim, err = wait.untilHeld(ctx); err != nil {
@@ -87,7 +93,7 @@ func claimOfLock(req *metasrvpb.LockRequest) (*storagepb.Claim, error) {
 	return command, nil
 }
 
-func (s lockService) Unlock(ctx context.Context, req *metasrvpb.UnlockRequest) (*metasrvpb.UnlockResponse, error) {
+func (s *LockService) Unlock(ctx context.Context, req *metasrvpb.UnlockRequest) (*metasrvpb.UnlockResponse, error) {
 	holder, name, err := lock.ClaimToUnlock(req)
 	if err != nil {
 		return nil, err
@@ -99,7 +105,7 @@ func (s lockService) Unlock(ctx context.Context, req *metasrvpb.UnlockRequest) (
 	return &metasrvpb.UnlockResponse{Header: h}, nil
 }
 
-func (s lockService) OpenHolder(ctx context.Context, req *metasrvpb.OpenHolderRequest) (*metasrvpb.OpenHolderResponse, error) {
+func (s *LockService) OpenHolder(ctx context.Context, req *metasrvpb.OpenHolderRequest) (*metasrvpb.OpenHolderResponse, error) {
 	if err := lock.ValidateTTL(req.GetTtlMs()); err != nil {
 		return nil, err
 	}
@@ -112,7 +118,7 @@ func (s lockService) OpenHolder(ctx context.Context, req *metasrvpb.OpenHolderRe
 	return &metasrvpb.OpenHolderResponse{Header: h, Holder: result.GetHolder()}, nil
 }
 
-func (s lockService) KeepHolder(ctx context.Context, req *metasrvpb.KeepHolderRequest) (*metasrvpb.KeepHolderResponse, error) {
+func (s *LockService) KeepHolder(ctx context.Context, req *metasrvpb.KeepHolderRequest) (*metasrvpb.KeepHolderResponse, error) {
 	if err := s.checkOwner(ctx, req.GetHolder(), renewsHolder); err != nil {
 		return nil, err
 	}
@@ -123,7 +129,7 @@ func (s lockService) KeepHolder(ctx context.Context, req *metasrvpb.KeepHolderRe
 	return &metasrvpb.KeepHolderResponse{Header: h, TtlMs: record.GetTtlMs()}, nil
 }
 
-func (s lockService) CloseHolder(ctx context.Context, req *metasrvpb.CloseHolderRequest) (*metasrvpb.CloseHolderResponse, error) {
+func (s *LockService) CloseHolder(ctx context.Context, req *metasrvpb.CloseHolderRequest) (*metasrvpb.CloseHolderResponse, error) {
 	if err := s.checkOwner(ctx, req.GetHolder(), closesHolder); err != nil {
 		return &metasrvpb.CloseHolderResponse{Header: member.HeaderAt(s.member.View())}, ignoreUnknownHolder(err)
 	}
@@ -135,7 +141,7 @@ func (s lockService) CloseHolder(ctx context.Context, req *metasrvpb.CloseHolder
 	return &metasrvpb.CloseHolderResponse{Header: h}, nil
 }
 
-func (s lockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksRequest) (*metasrvpb.ListLocksResponse, error) {
+func (s *LockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksRequest) (*metasrvpb.ListLocksResponse, error) {
 	after, err := respond.AfterName(req)
 	if err != nil {
 		return nil, err
@@ -148,7 +154,7 @@ func (s lockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksRequ
 	if req.GetElections() {
 		kind = electionKind
 	}
-	page := s.answers.NewPage(ctx, cmp.Or(req.GetLimit(), listedLocks))
+	page := s.budget.NewPage(ctx, cmp.Or(req.GetLimit(), defaultListLimit))
 	resp := &metasrvpb.ListLocksResponse{Header: view.Header()}
 	resp.NextPageToken, err = respond.Paginate(page, resp, lock.AllBehind(view, kind, req.GetPrefix(), []byte(after)),
 		func(n lock.Named) error { return page.Add(s.namedClaims(view, n)) },
@@ -159,22 +165,22 @@ func (s lockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksRequ
 
 // namedClaims returns the claims on a name in the form of the API. Only the metasrv leader knows
 // the age of claims, because it has the leader time.
-func (s lockService) namedClaims(view member.Reading, named lock.Named) *metasrvpb.NamedClaims {
+func (s *LockService) namedClaims(view member.Reading, named lock.Named) *metasrvpb.NamedClaims {
 	claims := &metasrvpb.NamedClaims{Name: named.Name}
 	leadership, leads := s.member.Leadership()
 	for _, c := range named.Claims {
-		shown := &metasrvpb.HolderClaim{Holder: c.GetHolder(), FencingToken: c.GetFencingToken(), Value: c.GetValue()}
+		claim := &metasrvpb.HolderClaim{Holder: c.GetHolder(), FencingToken: c.GetFencingToken(), Value: c.GetValue()}
 		if holder, err := lock.Holder(view, c.GetHolder()); err == nil {
-			shown.HolderName, shown.TtlMs = holder.GetName(), holder.GetTtlMs()
+			claim.HolderName, claim.TtlMs = holder.GetName(), holder.GetTtlMs()
 			if owner := holder.GetOwner(); owner != nil {
-				shown.Owner = &owner.Name
+				claim.Owner = &owner.Name
 			}
 		}
 		if leads {
 			now := uint64(leadership.Now())
-			shown.AgeMs = now - min(now, c.GetClaimedAtMs())
+			claim.AgeMs = now - min(now, c.GetClaimedAtMs())
 		}
-		claims.Claims = append(claims.Claims, shown)
+		claims.Claims = append(claims.Claims, claim)
 	}
 	return claims
 }

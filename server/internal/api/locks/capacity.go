@@ -1,4 +1,4 @@
-package server
+package locks
 
 import (
 	"context"
@@ -9,17 +9,18 @@ import (
 	"github.com/metasrv/metasrv/scheduler/locks"
 )
 
-// awaitRoom waits until there is room for another claim on a name. When many candidates have died
-// together, their claims take up the room until they expire. awaitRoom returns ErrTooManyClaims if
-// there is no room, and every holder with a claim was renewed after the call began.
-func (s *services) awaitRoom(ctx context.Context, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
+// awaitCapacity waits until there is room for another claim on a name. When many candidates have
+// died together, their claims take up the room until they expire. awaitCapacity returns
+// ErrTooManyClaims if there is no room, and every holder with a claim was renewed after the call
+// began.
+func (s *Claims) awaitCapacity(ctx context.Context, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
 	t := s.member.Term()
 	err := lock.CheckRoom(s.member.View(), kind, name, holder, value)
 	if err == nil || t == nil {
 		return err
 	}
 	if deadline, limited := ctx.Deadline(); limited {
-		bounded, cancel := context.WithTimeout(ctx, time.Until(deadline)*(answerShare-1)/answerShare)
+		bounded, cancel := context.WithTimeout(ctx, time.Until(deadline)*(deadlineParts-1)/deadlineParts)
 		defer cancel()
 		ctx = bounded
 	}
@@ -36,7 +37,7 @@ func (s *services) awaitRoom(ctx context.Context, kind storagepb.ClaimKind, name
 		case <-s.member.Shutdown().Ending.Done():
 			return context.Cause(s.member.Shutdown().Ending)
 		}
-		if err := s.gate.Reauthorize(ctx); err != nil {
+		if err := s.authorizer.Reauthorize(ctx); err != nil {
 			return err
 		}
 		err = lock.CheckRoom(s.member.View(), kind, name, holder, value)

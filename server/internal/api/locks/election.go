@@ -1,4 +1,4 @@
-package server
+package locks
 
 import (
 	"context"
@@ -17,13 +17,18 @@ import (
 	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
-// electionService implements the Election service with package lock.
-type electionService struct {
+// ElectionService implements the Election service with package lock.
+type ElectionService struct {
 	metasrvpb.UnimplementedElectionServer
-	*services
+	*Claims
 }
 
-func (s electionService) Campaign(ctx context.Context, req *metasrvpb.CampaignRequest) (*metasrvpb.CampaignResponse, error) {
+// NewElection returns the Election service.
+func NewElection(claims *Claims) *ElectionService {
+	return &ElectionService{Claims: claims}
+}
+
+func (s *ElectionService) Campaign(ctx context.Context, req *metasrvpb.CampaignRequest) (*metasrvpb.CampaignResponse, error) {
 	if err := lock.ValidateName(req.GetName()); err != nil {
 		return nil, err
 	}
@@ -33,7 +38,7 @@ func (s electionService) Campaign(ctx context.Context, req *metasrvpb.CampaignRe
 	if err := s.checkOwner(ctx, req.GetHolder(), claimsWithHolder); err != nil {
 		return nil, err
 	}
-	if err := s.awaitRoom(ctx, electionKind, req.GetName(), req.GetHolder(), req.GetValue()); err != nil {
+	if err := s.awaitCapacity(ctx, electionKind, req.GetName(), req.GetHolder(), req.GetValue()); err != nil {
 		return nil, err
 	}
 	var result storagepb.ClaimResult
@@ -45,7 +50,7 @@ func (s electionService) Campaign(ctx context.Context, req *metasrvpb.CampaignRe
 	}
 	claim := result.GetClaim()
 	if result.GetAhead() > 0 {
-		wait := claimWait{services: s.services, kind: electionKind, name: req.GetName(), holder: req.GetHolder(), until: s.member.Shutdown().Ending}
+		wait := claimWait{Claims: s.Claims, kind: electionKind, name: req.GetName(), holder: req.GetHolder(), stopping: s.member.Shutdown().Ending}
 		if claim, err = wait.untilHeld(ctx); err != nil {
 			return nil, err
 		}
@@ -54,7 +59,7 @@ func (s electionService) Campaign(ctx context.Context, req *metasrvpb.CampaignRe
 	return &metasrvpb.CampaignResponse{Header: h, Elected: elected(s.member.View(), claim)}, nil
 }
 
-func (s electionService) Proclaim(ctx context.Context, req *metasrvpb.ProclaimRequest) (*metasrvpb.ProclaimResponse, error) {
+func (s *ElectionService) Proclaim(ctx context.Context, req *metasrvpb.ProclaimRequest) (*metasrvpb.ProclaimResponse, error) {
 	if err := s.checkOwner(ctx, req.GetHolder(), usesHolder); err != nil {
 		return nil, err
 	}
@@ -67,7 +72,7 @@ func (s electionService) Proclaim(ctx context.Context, req *metasrvpb.ProclaimRe
 	return &metasrvpb.ProclaimResponse{Header: h}, nil
 }
 
-func (s electionService) Resign(ctx context.Context, req *metasrvpb.ResignRequest) (*metasrvpb.ResignResponse, error) {
+func (s *ElectionService) Resign(ctx context.Context, req *metasrvpb.ResignRequest) (*metasrvpb.ResignResponse, error) {
 	h, err := s.withdraw(ctx, req.GetHeader(), &storagepb.Withdraw{Kind: electionKind, Name: req.GetName(), Holder: req.GetHolder()})
 	if err != nil {
 		return nil, err
@@ -75,7 +80,7 @@ func (s electionService) Resign(ctx context.Context, req *metasrvpb.ResignReques
 	return &metasrvpb.ResignResponse{Header: h}, nil
 }
 
-func (s electionService) Leader(ctx context.Context, req *metasrvpb.LeaderRequest) (*metasrvpb.LeaderResponse, error) {
+func (s *ElectionService) Leader(ctx context.Context, req *metasrvpb.LeaderRequest) (*metasrvpb.LeaderResponse, error) {
 	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
@@ -90,7 +95,7 @@ func (s electionService) Leader(ctx context.Context, req *metasrvpb.LeaderReques
 	return &metasrvpb.LeaderResponse{Header: view.Header(), Elected: e}, nil
 }
 
-func (s electionService) Observe(req *metasrvpb.LeaderRequest, stream grpc.ServerStreamingServer[metasrvpb.LeaderResponse]) error {
+func (s *ElectionService) Observe(req *metasrvpb.LeaderRequest, stream grpc.ServerStreamingServer[metasrvpb.LeaderResponse]) error {
 	if err := lock.ValidateName(req.GetName()); err != nil {
 		return err
 	}
@@ -123,7 +128,7 @@ func (s electionService) Observe(req *metasrvpb.LeaderRequest, stream grpc.Serve
 
 // untilElected waits for a change of the elected candidate. At each tick of contact it checks
 // whether this member still learns of changes. If not, it returns ErrNotReady.
-func (s electionService) untilElected(ctx context.Context, changes *watch.KeyWatcher, contact <-chan time.Time) error {
+func (s *ElectionService) untilElected(ctx context.Context, changes *watch.KeyWatcher, contact <-chan time.Time) error {
 	for {
 		changed, err := changes.Next(ctx, contact)
 		if err != nil || changed {

@@ -1,4 +1,4 @@
-package server
+package locks
 
 import (
 	"context"
@@ -13,32 +13,32 @@ import (
 
 // claimWait waits until a claim is the first on its name.
 type claimWait struct {
-	*services
+	*Claims
 	kind   storagepb.ClaimKind
 	name   []byte
 	holder uint64
-	// renew is the time between two renewals of the holder while it waits. 0 means that the caller
-	// renews the holder.
-	renew time.Duration
-	// until is the phase of the orderly stop that ends this wait.
-	until context.Context
+	// renewPeriod is the time between two renewals of the holder while it waits. 0 means that the
+	// caller renews the holder.
+	renewPeriod time.Duration
+	// stopping is the phase of the orderly stop that ends this wait.
+	stopping context.Context
 	// resumable is set if the caller can repeat the request, at this or another member. The member
 	// finds the claim by the request id.
 	resumable bool
 	held      bool
 }
 
-// answerShare divides the time until the caller's deadline. One part is reserved for the response,
-// so that a caller with a waiting claim still gets one.
-const answerShare = 4
+// deadlineParts divides the time until the caller's deadline. One part is reserved for the
+// response, so that a caller with a waiting claim still gets one.
+const deadlineParts = 4
 
 const (
-	// resumeTime is how long a resumable claim keeps its place after its request has ended. It is
-	// longer than the pauses of the client library.
-	resumeTime = 3 * time.Second
-	// newHolder is an age in milliseconds. If the holder is older, the caller has repeated its
-	// request.
-	newHolder = 100
+	// defaultResumeTimeout is how long a resumable claim keeps its place after its request has
+	// ended. It is longer than the pauses of the client library.
+	defaultResumeTimeout = 3 * time.Second
+	// maxNewHolderAgeMs is an age in milliseconds. If the holder is older, the caller has repeated
+	// its request.
+	maxNewHolderAgeMs = 100
 )
 
 // untilHeld waits until the claim holds its name, and returns the claim. Its errors are:
@@ -49,21 +49,21 @@ const (
 //   - ErrUnauthenticated or ErrPermissionDenied: the caller has lost its rights while it waited.
 //   - ErrStillWaiting: the caller's deadline is near. The claim keeps its place.
 func (w *claimWait) untilHeld(ctx context.Context) (*storagepb.ClaimRecord, error) {
-	ctx, cancel := member.CancelWith(ctx, w.until)
+	ctx, cancel := member.CancelWith(ctx, w.stopping)
 	defer cancel()
-	claim, err := w.untilAnswerIsDue(ctx)
-	if err != nil && w.until.Err() != nil {
-		return nil, context.Cause(w.until)
+	claim, err := w.awaitBeforeDeadline(ctx)
+	if err != nil && w.stopping.Err() != nil {
+		return nil, context.Cause(w.stopping)
 	}
 	return claim, err
 }
 
-func (w *claimWait) untilAnswerIsDue(ctx context.Context) (*storagepb.ClaimRecord, error) {
+func (w *claimWait) awaitBeforeDeadline(ctx context.Context) (*storagepb.ClaimRecord, error) {
 	deadline, limited := ctx.Deadline()
-	if w.renew > 0 && !w.resumable || !limited {
+	if w.renewPeriod > 0 && !w.resumable || !limited {
 		return w.await(ctx)
 	}
-	bounded, cancel := context.WithTimeout(ctx, time.Until(deadline)*(answerShare-1)/answerShare)
+	bounded, cancel := context.WithTimeout(ctx, time.Until(deadline)*(deadlineParts-1)/deadlineParts)
 	defer cancel()
 	claim, err := w.await(bounded)
 	if err != nil && bounded.Err() != nil && ctx.Err() == nil {
@@ -79,8 +79,8 @@ func (w *claimWait) await(ctx context.Context) (*storagepb.ClaimRecord, error) {
 		return nil, err
 	}
 	var renewal <-chan time.Time
-	if w.renew > 0 {
-		ticker := time.NewTicker(w.renew)
+	if w.renewPeriod > 0 {
+		ticker := time.NewTicker(w.renewPeriod)
 		defer ticker.Stop()
 		renewal = ticker.C
 	}
@@ -91,7 +91,7 @@ func (w *claimWait) await(ctx context.Context) (*storagepb.ClaimRecord, error) {
 			return nil, err
 		}
 		if place.Before == 0 {
-			if err := w.gate.Reauthorize(ctx); err != nil {
+			if err := w.authorizer.Reauthorize(ctx); err != nil {
 				return nil, err
 			}
 			w.held = true
@@ -112,10 +112,10 @@ func (w *claimWait) resume(ctx context.Context) error {
 		return nil
 	}
 	record, err := lock.Holder(w.member.View(), w.holder)
-	if err != nil || uint64(leadership.Now()) <= record.GetRenewedAtMs()+newHolder {
+	if err != nil || uint64(leadership.Now()) <= record.GetRenewedAtMs()+maxNewHolderAgeMs {
 		return err
 	}
-	return w.keep(ctx)
+	return w.keepAlive(ctx)
 }
 
 // untilChanged waits until the claim ends, or the claim of the holder before. Both claims exist in
@@ -128,15 +128,15 @@ func (w *claimWait) untilChanged(ctx context.Context, view state.View, before ui
 		if err != nil || changed {
 			return err
 		}
-		if err := w.keep(ctx); err != nil {
+		if err := w.keepAlive(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// keep renews the holder for its caller.
-func (w *claimWait) keep(ctx context.Context) error {
-	if err := w.gate.Reauthorize(ctx); err != nil {
+// keepAlive renews the holder for its caller.
+func (w *claimWait) keepAlive(ctx context.Context) error {
+	if err := w.authorizer.Reauthorize(ctx); err != nil {
 		return err
 	}
 	_, _, err := w.renewHolder(ctx, nil, w.holder)
@@ -144,7 +144,7 @@ func (w *claimWait) keep(ctx context.Context) error {
 }
 
 // end withdraws the claim if its caller has stopped waiting without getting the lock. The caller of
-// a resumable claim may repeat the request, so that claim is withdrawn only after resumeTime.
+// a resumable claim may repeat the request, so that claim is withdrawn only after ResumeTimeout.
 func (w *claimWait) end(ctx context.Context) {
 	switch {
 	case w.held:
@@ -154,8 +154,8 @@ func (w *claimWait) end(ctx context.Context) {
 	default:
 		w.member.Go(func() {
 			select {
-			case <-w.until.Done(): // the claim keeps its place at the next metasrv leader
-			case <-time.After(w.resumeTime):
+			case <-w.stopping.Done(): // the claim keeps its place at the next metasrv leader
+			case <-time.After(w.ResumeTimeout):
 				if w.resumed.CompareAndDelete(w.holder, w) {
 					w.withdraw(ctx)
 				}
