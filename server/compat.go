@@ -109,7 +109,7 @@ var earlyServices = map[string][]string{
 
 // registerEarly registers the services under their names in the early public protocol.
 func registerEarly(r grpc.ServiceRegistrar, s *services) {
-	r.RegisterService(earlyDesc("Heartbeat", metasrvpb.Heartbeat_ServiceDesc), heartbeatService{services: s})
+	r.RegisterService(earlyDesc("Heartbeat", metasrvpb.Heartbeat_ServiceDesc), s.heartbeat.WithHandshake())
 	r.RegisterService(earlyDesc("Router", metasrvpb.Router_ServiceDesc), earlyRouter{s.router, s})
 	r.RegisterService(earlyDesc("Lock", metasrvpb.Lock_ServiceDesc), earlyLock{s.lock})
 	r.RegisterService(earlyDesc("Store", metasrvpb.Store_ServiceDesc), s.store)

@@ -30,6 +30,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/failover"
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/api/nodes"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/monitor"
@@ -98,7 +99,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 		cfg.Logger.Warn("closing the connection of a client that does not read its answers, because they take too much memory", "client", client)
 	}
 	s.services.flags = control.Flags{Beats: cfg.heartbeats(), RepairAfter: cfg.RepairAfter, LoadWindow: cfg.LoadWindow}
-	s.services.beats.duration = newAnswerHistogram()
+	s.services.beats = nodes.NewMetrics()
 	s.services.turns = heartbeat.NewSlots(heartbeat.DefaultSlots())
 	s.duties = &duties{services: s.services, metrics: failover.NewMetrics(), load: autoadmin.NewMetrics()}
 	if s.duties.platform, err = cfg.platform(); err != nil {
@@ -177,7 +178,7 @@ func (s *Server) serve() {
 	s.services.hub = watch.NewHub(s.services.member)
 	s.services.gate.Refresh()
 	s.registry.MustRegister(s.synced, s.duties.metrics, s.duties.load, s.duties.backups)
-	s.services.beats.register(s.registry)
+	s.services.beats.Register(s.registry)
 	s.services.monitor.Register(s.registry)
 	s.health = health.NewServer()
 	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)

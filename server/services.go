@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/api/locks"
+	"github.com/metasrv/metasrv/server/internal/api/nodes"
 	"github.com/metasrv/metasrv/server/internal/api/store"
 	"github.com/metasrv/metasrv/server/internal/api/tables"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
@@ -25,17 +26,18 @@ import (
 
 // services has the data that the gRPC services of a member share.
 type services struct {
-	election *locks.ElectionService
-	lock     *locks.LockService
-	router   *tables.RouterService
-	catalog  *tables.CatalogService
-	store    *store.Service
-	monitor  *monitor.Monitor
-	member   *member.Member
-	flags    control.Flags
-	loads    *loadhistory.Keeper
+	heartbeat *nodes.Service
+	election  *locks.ElectionService
+	lock      *locks.LockService
+	router    *tables.RouterService
+	catalog   *tables.CatalogService
+	store     *store.Service
+	monitor   *monitor.Monitor
+	member    *member.Member
+	flags     control.Flags
+	loads     *loadhistory.Keeper
 	// beats has the metrics of heartbeats and leases.
-	beats heartbeatMetrics
+	beats *nodes.Metrics
 	// turns limits how many heartbeats are handled at the same time.
 	turns *heartbeat.Slots
 	// hub distributes the changes of the state to watches.
@@ -60,7 +62,7 @@ type services struct {
 
 // register registers all services. Some have a second name in the early public protocol.
 func (s *services) register(r grpc.ServiceRegistrar) {
-	metasrvpb.RegisterHeartbeatServer(r, heartbeatService{services: s})
+	metasrvpb.RegisterHeartbeatServer(r, s.heartbeat)
 	metasrvpb.RegisterRouterServer(r, s.router)
 	metasrvpb.RegisterCatalogServer(r, s.catalog)
 	metasrvpb.RegisterStoreServer(r, s.store)
@@ -98,4 +100,5 @@ func (s *services) create() {
 	shared := locks.NewClaims(s.member, s.hub, s.gate)
 	s.lock = locks.NewLock(shared, s.answers)
 	s.election = locks.NewElection(shared)
+	s.heartbeat = nodes.New(s.member, s.turns, s.beats)
 }

@@ -1,4 +1,4 @@
-package server
+package nodes
 
 import (
 	"strings"
@@ -33,7 +33,7 @@ func TestHeartbeatInboxIsBounded(t *testing.T) {
 					if ahead := int(read.Load()) - taken; ahead < 2 || ahead > c.fit+1 {
 						t.Fatalf("after %d requests, %d are read ahead, want 2 to %d", taken, ahead, c.fit+1)
 					}
-					in.taken(<-in.queue)
+					in.release(<-in.queue)
 					synctest.Wait()
 				}
 			})

@@ -1,11 +1,11 @@
-package server
+package nodes
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"io"
-	"strings"
+	"log/slog"
 	"time"
 
 	"google.golang.org/grpc"
@@ -13,19 +13,51 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/reach"
 )
 
-// heartbeatService implements the Heartbeat service with the sessions of package heartbeat.
-type heartbeatService struct {
+// Backend is what this package needs of the member. See member.Member.
+type Backend interface {
+	state.Proposer
+	state.Viewer
+	state.Barrier
+	Go(f func())
+	Leader() (*storagepb.MemberRecord, bool)
+	Log() *slog.Logger
+	MembersChanged() <-chan struct{}
+	NotLeaderError() error
+	Reach() *reach.Tracker
+	Term() *member.Term
+}
+
+// Service implements the Heartbeat service with the sessions of package heartbeat.
+type Service struct {
 	metasrvpb.UnimplementedHeartbeatServer
-	*services
+	member  Backend
+	slots   *heartbeat.Slots
+	metrics *Metrics
+	// expectsHandshake is true if nodes may send requests before they name themselves.
+	expectsHandshake bool
+}
+
+// New returns the Heartbeat service.
+func New(m Backend, slots *heartbeat.Slots, metrics *Metrics) *Service {
+	return &Service{member: m, slots: slots, metrics: metrics}
+}
+
+// WithHandshake returns a copy of the service for nodes of the GreptimeDB protocol.
+func (s *Service) WithHandshake() *Service {
+	c := *s
+	c.expectsHandshake = true
+	return &c
 }
 
 // AskLeader returns the client address of the metasrv leader. Every member answers it.
-func (s heartbeatService) AskLeader(_ context.Context, req *metasrvpb.AskLeaderRequest) (*metasrvpb.AskLeaderResponse, error) {
+func (s *Service) AskLeader(_ context.Context, req *metasrvpb.AskLeaderRequest) (*metasrvpb.AskLeaderResponse, error) {
 	s.member.Reach().RecordCall(req.GetHeader().GetMemberId(), 0)
 	resp := &metasrvpb.AskLeaderResponse{Header: member.HeaderAt(s.member.View())}
 	if record, ok := s.member.Leader(); ok && record.GetGrpcAddr() != "" {
@@ -36,7 +68,7 @@ func (s heartbeatService) AskLeader(_ context.Context, req *metasrvpb.AskLeaderR
 
 // Heartbeat serves one node. It returns when the stream ends, when the node opens another stream,
 // or when the term ends.
-func (s heartbeatService) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]) error {
+func (s *Service) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]) error {
 	req, err := stream.Recv()
 	if err != nil {
 		return streamEnd(err)
@@ -45,7 +77,7 @@ func (s heartbeatService) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.He
 	if t == nil {
 		return s.member.NotLeaderError()
 	}
-	if method, _ := grpc.Method(stream.Context()); strings.HasPrefix(method, earlyPackage) {
+	if s.expectsHandshake {
 		if req, err = s.handshake(stream, req); err != nil {
 			return streamEnd(err)
 		}
@@ -57,10 +89,10 @@ func (s heartbeatService) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.He
 	inbox := newHeartbeatInbox()
 	session := heartbeat.NewSession(heartbeat.SessionConfig{
 		Tracker: t.Tracker, Proposer: s.member, Viewer: s.member, Barrier: s.member, Dispatcher: t.Dispatcher, Logger: s.member.Log(),
-		Turns: s.turns, Newer: inbox.hasRequest,
+		Turns: s.slots, Newer: inbox.hasRequest,
 	})
 	defer session.Close()
-	n := nodeStream{heartbeatService: s, term: t, session: session, stream: stream}
+	n := nodeStream{Service: s, term: t, session: session, stream: stream}
 	s.member.Go(func() { inbox.fill(ctx, stream.Recv) })
 	err = n.serve(ctx, req, inbox)
 	if err != nil && ctx.Err() != nil {
@@ -71,7 +103,7 @@ func (s heartbeatService) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.He
 
 // handshake answers all requests before the first request that names a node, and returns that
 // request. Nodes of the early public protocol first send a header alone, and wait for the response.
-func (s heartbeatService) handshake(
+func (s *Service) handshake(
 	stream grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse], req *metasrvpb.HeartbeatRequest,
 ) (*metasrvpb.HeartbeatRequest, error) {
 	for req.GetPeer() == nil {
@@ -86,13 +118,13 @@ func (s heartbeatService) handshake(
 	return req, nil
 }
 
-// pushPause is the shortest time between two pushed responses. Changes in between are sent
+// minPushInterval is the shortest time between two pushed responses. Changes in between are sent
 // together.
-const pushPause = 50 * time.Millisecond
+const minPushInterval = 50 * time.Millisecond
 
 // nodeStream is the heartbeat stream of one node.
 type nodeStream struct {
-	heartbeatService
+	*Service
 	term    *member.Term
 	session *heartbeat.Session
 	stream  grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]
@@ -101,9 +133,9 @@ type nodeStream struct {
 // serve answers the requests of the node, beginning with first. Between requests it pushes new
 // instructions and leases.
 func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatRequest, inbox *heartbeatInbox) error {
-	var pause <-chan time.Time // set for pushPause after a push
+	var pause <-chan time.Time // set for minPushInterval after a push
 	members := n.member.MembersChanged()
-	err := n.beat(ctx, first)
+	err := n.handle(ctx, first)
 	for err == nil {
 		wake := n.session.Wake()
 		if pause != nil {
@@ -114,11 +146,11 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 			if r.err != nil {
 				return streamEnd(r.err)
 			}
-			inbox.taken(r)
-			err = n.beat(ctx, r.request)
+			inbox.release(r)
+			err = n.handle(ctx, r.request)
 		case <-wake:
 			err = n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.Push(ctx) })
-			pause = time.After(pushPause)
+			pause = time.After(minPushInterval)
 		case <-members:
 			members = n.member.MembersChanged()
 			err = n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.Repeat(), nil })
@@ -133,9 +165,9 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 	return err
 }
 
-// beat answers one request.
-func (n *nodeStream) beat(ctx context.Context, req *metasrvpb.HeartbeatRequest) error {
-	defer n.beats.answered(time.Now())
+// handle answers one request.
+func (n *nodeStream) handle(ctx context.Context, req *metasrvpb.HeartbeatRequest) error {
+	defer n.metrics.observe(time.Now())
 	node := cmp.Or(uint64(n.session.NodeID()), req.GetPeer().GetId())
 	n.member.Reach().RecordCall(node, 1)
 	defer n.member.Reach().RecordCall(node, -1)
@@ -146,17 +178,17 @@ func (n *nodeStream) beat(ctx context.Context, req *metasrvpb.HeartbeatRequest) 
 
 // respond makes a response as part of the term, and sends it unless it is nil. The term doesn't
 // wait for sending. Otherwise a node that doesn't read could keep this member from leading again.
-func (n *nodeStream) respond(answer func() (*metasrvpb.HeartbeatResponse, error)) error {
+func (n *nodeStream) respond(build func() (*metasrvpb.HeartbeatResponse, error)) error {
 	if !n.term.Join() {
 		return n.member.NotLeaderError()
 	}
-	resp, err := answer()
+	resp, err := build()
 	n.term.Leave()
 	if err != nil || resp == nil {
 		return err
 	}
 	if resp.GetFullReportWanted() {
-		n.beats.FullAsked.Add(1)
+		n.metrics.FullAsked.Add(1)
 	}
 	resp.Header = member.HeaderAt(n.member.View())
 	return n.stream.Send(resp)

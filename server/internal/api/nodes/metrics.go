@@ -1,4 +1,4 @@
-package server
+package nodes
 
 import (
 	"sync/atomic"
@@ -9,26 +9,28 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 )
 
-// heartbeatMetrics counts heartbeats and leases in all terms of this member.
-type heartbeatMetrics struct {
+// Metrics counts heartbeats and leases in all terms of this member.
+type Metrics struct {
 	heartbeat.Counters
 	duration prometheus.Histogram
 }
 
-func newAnswerHistogram() prometheus.Histogram {
-	return prometheus.NewHistogram(prometheus.HistogramOpts{
+// NewMetrics returns metrics that are not registered yet.
+func NewMetrics() *Metrics {
+	return &Metrics{duration: prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name:    "metasrv_heartbeat_answer_duration_seconds",
 		Help:    "Time from the arrival of a heartbeat to its answer.",
 		Buckets: []float64{.00005, .0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1},
-	})
+	})}
 }
 
-// answered records how long a heartbeat took from its arrival until now.
-func (m *heartbeatMetrics) answered(arrived time.Time) {
+// observe records how long a heartbeat took from its arrival until now.
+func (m *Metrics) observe(arrived time.Time) {
 	m.duration.Observe(time.Since(arrived).Seconds())
 }
 
-func (m *heartbeatMetrics) register(r prometheus.Registerer) {
+// Register registers the metrics.
+func (m *Metrics) Register(r prometheus.Registerer) {
 	r.MustRegister(m.duration)
 	for _, c := range []struct {
 		name, help string

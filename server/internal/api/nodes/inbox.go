@@ -1,4 +1,4 @@
-package server
+package nodes
 
 import (
 	"context"
@@ -68,8 +68,8 @@ func (in *heartbeatInbox) fill(ctx context.Context, recv func() (*metasrvpb.Hear
 	}
 }
 
-// taken must be called with each request from the queue.
-func (in *heartbeatInbox) taken(r received) {
+// release must be called with each request from the queue.
+func (in *heartbeatInbox) release(r received) {
 	in.waiting.Add(-1)
 	in.budget.Release(r.size)
 }
