@@ -29,7 +29,7 @@ func TestOneLargeAnswerAtATime(t *testing.T) {
 	for i := range 20 {
 		m.createTable(t, fmt.Sprint("t", i), a, b)
 	}
-	service := clusterService{services: m.services}
+	service := m.services.cluster
 	list := func(ctx context.Context) (*metasrvpb.ListRegionsResponse, error) {
 		return service.ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
 	}

@@ -143,27 +143,27 @@ var benchLists = []struct {
 		return r, r.GetNextPageToken(), err
 	}},
 	{"ListRegions", func(ctx context.Context, m *testMemberServer, limit uint32, token string) (proto.Message, string, error) {
-		r, err := clusterService{services: m.services}.ListRegions(ctx, &metasrvpb.ListRegionsRequest{Limit: limit, PageToken: token})
+		r, err := m.services.cluster.ListRegions(ctx, &metasrvpb.ListRegionsRequest{Limit: limit, PageToken: token})
 		return r, r.GetNextPageToken(), err
 	}},
 	{"ListRegions/node", func(ctx context.Context, m *testMemberServer, limit uint32, token string) (proto.Message, string, error) {
-		r, err := clusterService{services: m.services}.ListRegions(ctx, &metasrvpb.ListRegionsRequest{Limit: limit, PageToken: token, NodeId: 1})
+		r, err := m.services.cluster.ListRegions(ctx, &metasrvpb.ListRegionsRequest{Limit: limit, PageToken: token, NodeId: 1})
 		return r, r.GetNextPageToken(), err
 	}},
 	{"ListRegions/problem", func(ctx context.Context, m *testMemberServer, limit uint32, token string) (proto.Message, string, error) {
-		r, err := clusterService{services: m.services}.ListRegions(ctx, &metasrvpb.ListRegionsRequest{Limit: limit, PageToken: token, OnlyProblems: true})
+		r, err := m.services.cluster.ListRegions(ctx, &metasrvpb.ListRegionsRequest{Limit: limit, PageToken: token, OnlyProblems: true})
 		return r, r.GetNextPageToken(), err
 	}},
 	{"ListLoads", func(ctx context.Context, m *testMemberServer, limit uint32, token string) (proto.Message, string, error) {
-		r, err := clusterService{services: m.services}.ListLoads(ctx, &metasrvpb.ListLoadsRequest{Limit: limit, PageToken: token})
+		r, err := m.services.cluster.ListLoads(ctx, &metasrvpb.ListLoadsRequest{Limit: limit, PageToken: token})
 		return r, r.GetNextPageToken(), err
 	}},
 	{"ListNodes", func(ctx context.Context, m *testMemberServer, limit uint32, token string) (proto.Message, string, error) {
-		r, err := clusterService{services: m.services}.ListNodes(ctx, &metasrvpb.ListNodesRequest{Limit: limit, PageToken: token})
+		r, err := m.services.cluster.ListNodes(ctx, &metasrvpb.ListNodesRequest{Limit: limit, PageToken: token})
 		return r, r.GetNextPageToken(), err
 	}},
 	{"Stats", func(ctx context.Context, m *testMemberServer, _ uint32, _ string) (proto.Message, string, error) {
-		r, err := clusterService{services: m.services}.Stats(ctx, &metasrvpb.StatsRequest{})
+		r, err := m.services.cluster.Stats(ctx, &metasrvpb.StatsRequest{})
 		return r, "", err
 	}},
 	{"Route", func(ctx context.Context, m *testMemberServer, limit uint32, token string) (proto.Message, string, error) {

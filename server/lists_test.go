@@ -245,7 +245,7 @@ func TestListsEndWithTheirContext(t *testing.T) {
 			return err
 		},
 		"regions": func(ctx context.Context) error {
-			_, err := clusterService{services: m.services}.ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
+			_, err := m.services.cluster.ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
 			return err
 		},
 	} {

@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/api/cluster"
 	"github.com/metasrv/metasrv/server/internal/api/locks"
 	"github.com/metasrv/metasrv/server/internal/api/nodes"
 	"github.com/metasrv/metasrv/server/internal/api/store"
@@ -26,6 +27,7 @@ import (
 
 // services has the data that the gRPC services of a member share.
 type services struct {
+	cluster   *cluster.Service
 	heartbeat *nodes.Service
 	election  *locks.ElectionService
 	lock      *locks.LockService
@@ -68,7 +70,7 @@ func (s *services) register(r grpc.ServiceRegistrar) {
 	metasrvpb.RegisterStoreServer(r, s.store)
 	metasrvpb.RegisterLockServer(r, s.lock)
 	metasrvpb.RegisterElectionServer(r, s.election)
-	metasrvpb.RegisterClusterServer(r, clusterService{services: s})
+	metasrvpb.RegisterClusterServer(r, s.cluster)
 	metasrvpb.RegisterMaintenanceServer(r, maintenanceService{services: s})
 	metasrvpb.RegisterSchedulerServer(r, schedulerService{services: s})
 	metasrvpb.RegisterAuthServer(r, authService{services: s})
@@ -101,4 +103,5 @@ func (s *services) create() {
 	s.lock = locks.NewLock(shared, s.answers)
 	s.election = locks.NewElection(shared)
 	s.heartbeat = nodes.New(s.member, s.turns, s.beats)
+	s.cluster = cluster.New(s.member, s.answers, s.hub, s.monitor, s.loads.Store, s.flags)
 }

@@ -179,7 +179,7 @@ func TestSettingsAreRecordedWhenAllMembersKnowThem(t *testing.T) {
 	if set := m.services.member.Term().Settings(); set.Recorded || set.Lease != 4*time.Second {
 		t.Errorf("before, %+v counts", set)
 	}
-	if _, err := (clusterService{services: m.services}).Configure(timeout(t), setLease(5*time.Second)); !errors.Is(err, metasrv.ErrNotReady) {
+	if _, err := m.services.cluster.Configure(timeout(t), setLease(5*time.Second)); !errors.Is(err, metasrv.ErrNotReady) {
 		t.Errorf("a lease is set before the present one is recorded: %v", err)
 	}
 	for _, p := range []state.Proposal{

@@ -1,4 +1,4 @@
-package server
+package cluster
 
 import (
 	"context"
@@ -14,41 +14,41 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-func (s clusterService) ListNodes(ctx context.Context, req *metasrvpb.ListNodesRequest) (*metasrvpb.ListNodesResponse, error) {
+func (s *Service) ListNodes(ctx context.Context, req *metasrvpb.ListNodesRequest) (*metasrvpb.ListNodesResponse, error) {
 	after, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
 	}
-	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer release()
 	statuses, err := observed.Nodes(view, s.member.Tracker(), time.Now())
 	if err != nil {
 		return nil, err
 	}
-	placed, err := s.member.ReplicaCounter().At(ctx, view)
+	counts, err := s.member.ReplicaCounter().At(ctx, view)
 	if err != nil {
 		return nil, err
 	}
-	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
 	resp := &metasrvpb.ListNodesResponse{Header: view.Header()}
 	wanted := seq.Filter(seq.Of(statuses), func(n heartbeat.NodeStatus) bool {
 		return uint64(n.ID) > after && (req.GetRole() == metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED || req.GetRole() == n.Role)
 	})
 	resp.NextPageToken, err = respond.Paginate(page, resp, wanted,
-		func(n heartbeat.NodeStatus) error { return page.Add(s.showNode(placed, n)) },
+		func(n heartbeat.NodeStatus) error { return page.Add(s.nodeInfo(counts, n)) },
 		func(n heartbeat.NodeStatus) string { return respond.IDToken(uint64(n.ID)) })
 	return resp, err
 }
 
-func (s clusterService) GetNode(ctx context.Context, req *metasrvpb.GetNodeRequest) (*metasrvpb.GetNodeResponse, error) {
-	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+func (s *Service) GetNode(ctx context.Context, req *metasrvpb.GetNodeRequest) (*metasrvpb.GetNodeResponse, error) {
+	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer release()
 	id := metasrv.NodeID(req.GetNodeId())
 	var status heartbeat.NodeStatus
 	if t := s.member.Term(); t != nil {
@@ -61,19 +61,19 @@ func (s clusterService) GetNode(ctx context.Context, req *metasrvpb.GetNodeReque
 	if err != nil {
 		return nil, err
 	}
-	placed, err := s.member.ReplicaCounter().At(ctx, view)
+	counts, err := s.member.ReplicaCounter().At(ctx, view)
 	if err != nil {
 		return nil, err
 	}
-	node := s.showNode(placed, status)
+	node := s.nodeInfo(counts, status)
 	node.LostReplicas, err = observed.LostReplicas(ctx, view, status.Record)
 	return &metasrvpb.GetNodeResponse{Header: view.Header(), Node: node}, err
 }
 
-// showNode returns a node in the form of the API. On the metasrv leader it includes the node's
+// nodeInfo returns a node in the form of the API. On the metasrv leader it includes the node's
 // problem and its lease.
-func (s *services) showNode(placed observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node {
-	node := showNodeIn(placed, status)
+func (s *Service) nodeInfo(counts observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node {
+	node := toNode(counts, status)
 	t := s.member.Term()
 	if t == nil {
 		return node
@@ -85,8 +85,8 @@ func (s *services) showNode(placed observed.Counts, status heartbeat.NodeStatus)
 	return node
 }
 
-// showNodeIn returns a node in the form of the API. p has the number of replicas on each node.
-func showNodeIn(p observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node {
+// toNode returns a node in the form of the API. p has the number of replicas on each node.
+func toNode(p observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node {
 	node := &metasrvpb.Node{
 		Peer:               status.Record.GetPeer(),
 		Info:               status.Record.GetInfo(),
@@ -113,6 +113,6 @@ func showNodeIn(p observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node 
 	return node
 }
 
-func (s clusterService) Stats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error) {
+func (s *Service) Stats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error) {
 	return s.monitor.Totals(ctx, req)
 }

@@ -1,4 +1,4 @@
-package server
+package cluster
 
 import (
 	"context"
@@ -12,17 +12,17 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-func (s clusterService) ListGroups(ctx context.Context, req *metasrvpb.ListGroupsRequest) (*metasrvpb.ListGroupsResponse, error) {
+func (s *Service) ListGroups(ctx context.Context, req *metasrvpb.ListGroupsRequest) (*metasrvpb.ListGroupsResponse, error) {
 	after, err := respond.AfterName(req)
 	if err != nil {
 		return nil, err
 	}
-	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
-	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	defer release()
+	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
 	resp := &metasrvpb.ListGroupsResponse{Header: view.Header()}
 	rest := seq.Filter(heartbeat.Groups(view), func(g *storagepb.GroupRecord) bool { return g.Name > after })
 	resp.NextPageToken, err = respond.Paginate(page, resp, rest,
@@ -39,7 +39,7 @@ func (s clusterService) ListGroups(ctx context.Context, req *metasrvpb.ListGroup
 
 // ElectGroupWriter gives a group another writer. It may return before the new writer writes. The
 // metasrv leader then completes the change, even if another member becomes metasrv leader.
-func (s clusterService) ElectGroupWriter(
+func (s *Service) ElectGroupWriter(
 	ctx context.Context, req *metasrvpb.ElectGroupWriterRequest,
 ) (*metasrvpb.ElectGroupWriterResponse, error) {
 	t := s.member.Term()

@@ -1,4 +1,4 @@
-package server
+package cluster
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 
 // GetConfig returns the settings of the cluster. On the metasrv leader, the response also has the
 // status of failover.
-func (s clusterService) GetConfig(ctx context.Context, req *metasrvpb.GetConfigRequest) (*metasrvpb.GetConfigResponse, error) {
+func (s *Service) GetConfig(ctx context.Context, req *metasrvpb.GetConfigRequest) (*metasrvpb.GetConfigResponse, error) {
 	view, err := s.member.ReadAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
@@ -38,7 +38,7 @@ func (s clusterService) GetConfig(ctx context.Context, req *metasrvpb.GetConfigR
 }
 
 // Configure changes one setting of the cluster.
-func (s clusterService) Configure(ctx context.Context, req *metasrvpb.ConfigureRequest) (*metasrvpb.ConfigureResponse, error) {
+func (s *Service) Configure(ctx context.Context, req *metasrvpb.ConfigureRequest) (*metasrvpb.ConfigureResponse, error) {
 	command := &storagepb.ConfigureCluster{}
 	switch change := req.GetChange().(type) {
 	case *metasrvpb.ConfigureRequest_BeginMaintenance:
@@ -73,15 +73,15 @@ func (s clusterService) Configure(ctx context.Context, req *metasrvpb.ConfigureR
 
 // configOf returns the settings of the whole cluster. For a setting that is not recorded yet, it
 // returns the default or this member's flag.
-func (s clusterService) configOf(c *storagepb.ClusterConfig) *metasrvpb.ClusterConfig {
+func (s *Service) configOf(c *storagepb.ClusterConfig) *metasrvpb.ClusterConfig {
 	set := s.flags.SettingsOf(c)
-	shown := &metasrvpb.ClusterConfig{
+	out := &metasrvpb.ClusterConfig{
 		MaxFailedPercent: cmp.Or(c.GetMaxFailedPercent(), config.DefaultMaxFailedPercent),
 		LeaseMs:          control.InMilliseconds(set.Lease), LongestLeaseMs: c.GetLongestLeaseMs(),
 		RepairAfterMs: control.InMilliseconds(set.RepairAfter),
 	}
 	if m := c.GetMaintenance(); m != nil {
-		shown.Maintenance = &metasrvpb.MaintenanceMode{Reason: m.GetReason(), SinceMs: m.GetSinceMs()}
+		out.Maintenance = &metasrvpb.MaintenanceMode{Reason: m.GetReason(), SinceMs: m.GetSinceMs()}
 	}
-	return shown
+	return out
 }

@@ -1,4 +1,4 @@
-package server
+package cluster
 
 import (
 	"iter"
@@ -15,7 +15,7 @@ import (
 )
 
 // WatchNodes streams the registrations of nodes.
-func (s clusterService) WatchNodes(req *metasrvpb.WatchNodesRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchNodesResponse]) error {
+func (s *Service) WatchNodes(req *metasrvpb.WatchNodesRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchNodesResponse]) error {
 	if err := watch.ValidateStart(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func (s clusterService) WatchNodes(req *metasrvpb.WatchNodesRequest, stream grpc
 		},
 	}
 	if !req.GetChangesOnly() {
-		t.Initial = func(view state.View) iter.Seq2[*metasrvpb.NodeEvent, error] { return presentNodes(view, req.GetRole()) }
+		t.Initial = func(view state.View) iter.Seq2[*metasrvpb.NodeEvent, error] { return initialNodes(view, req.GetRole()) }
 	}
 	return watch.Serve(s.hub, stream, req.GetHeader(), req.GetStartRevision(), t)
 }
@@ -42,7 +42,7 @@ func hasRole(record *storagepb.NodeRecord, role metasrvpb.NodeRole) bool {
 	return role == metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED || heartbeat.RoleOf(record) == role
 }
 
-func presentNodes(view state.View, role metasrvpb.NodeRole) iter.Seq2[*metasrvpb.NodeEvent, error] {
+func initialNodes(view state.View, role metasrvpb.NodeRole) iter.Seq2[*metasrvpb.NodeEvent, error] {
 	return func(yield func(*metasrvpb.NodeEvent, error) bool) {
 		for record, err := range heartbeat.EachNode(view) {
 			if err != nil {

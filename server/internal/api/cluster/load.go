@@ -1,4 +1,4 @@
-package server
+package cluster
 
 import (
 	"cmp"
@@ -18,12 +18,12 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-func (s clusterService) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*metasrvpb.GetLoadResponse, error) {
-	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+func (s *Service) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*metasrvpb.GetLoadResponse, error) {
+	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer release()
 	var (
 		now    = time.Now()
 		report func(*history.Store) history.Report
@@ -51,22 +51,22 @@ func (s clusterService) GetLoad(ctx context.Context, req *metasrvpb.GetLoadReque
 	default:
 		return nil, metasrv.InvalidArgument("subject", "is missing: name a node, a region or a table")
 	}
-	known := report(s.loads.Store)
+	known := report(s.loads)
 	resp := &metasrvpb.GetLoadResponse{Header: view.Header(), KnownSinceMs: known.Since * 1000}
 	if req.FromMs != nil || req.UntilMs != nil || req.ResolutionMs != nil {
-		if resp.Intervals, err = showSpans(known, req, now); err != nil {
+		if resp.Intervals, err = requestedIntervals(known, req, now); err != nil {
 			return nil, err
 		}
 		known.Minutes, known.Hours, known.Samples = nil, nil, nil
 	} else if req.GetRegionId() != 0 {
 		known.Minutes, known.Hours = nil, nil // callers expect them of datanodes only
 	}
-	showLoad(resp, known)
+	addReport(resp, known)
 	return resp, nil
 }
 
-// showSpans returns the part of the past that a request names.
-func showSpans(known history.Report, req *metasrvpb.GetLoadRequest, now time.Time) ([]*metasrvpb.LoadInterval, error) {
+// requestedIntervals returns the part of the past that a request names.
+func requestedIntervals(known history.Report, req *metasrvpb.GetLoadRequest, now time.Time) ([]*metasrvpb.LoadInterval, error) {
 	begin, end := req.GetFromMs(), now.UnixMilli()
 	if req.UntilMs != nil {
 		end = min(end, req.GetUntilMs())
@@ -74,43 +74,43 @@ func showSpans(known history.Report, req *metasrvpb.GetLoadRequest, now time.Tim
 	if req.FromMs != nil && req.UntilMs != nil && req.GetFromMs() > req.GetUntilMs() {
 		return nil, metasrv.InvalidArgument("until_ms", "is %d, before from_ms %d", req.GetUntilMs(), req.GetFromMs())
 	}
-	resolution := min(req.GetResolutionMs(), uint64(longestInterval.Milliseconds()))
-	var shown []*metasrvpb.LoadInterval
+	resolution := min(req.GetResolutionMs(), uint64(maxResolution.Milliseconds()))
+	var out []*metasrvpb.LoadInterval
 	for _, s := range known.Spans(begin/1000, (end+999)/1000, int64(resolution/1000)) {
-		i := &metasrvpb.LoadInterval{StartMs: s.Start * 1000, Mean: showRate(s.Mean), LengthMs: uint64(s.Length) * 1000}
+		i := &metasrvpb.LoadInterval{StartMs: s.Start * 1000, Mean: toRate(s.Mean), LengthMs: uint64(s.Length) * 1000}
 		if s.Peaked {
-			i.Peak = showRate(s.Peak)
+			i.Peak = toRate(s.Peak)
 		}
-		shown = append(shown, i)
+		out = append(out, i)
 	}
-	return shown, nil
+	return out, nil
 }
 
-// longestInterval is longer than the past.
-const longestInterval = 28 * 24 * time.Hour
+// maxResolution is longer than the past.
+const maxResolution = 28 * 24 * time.Hour
 
-func (s clusterService) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsRequest) (*metasrvpb.ListLoadsResponse, error) {
+func (s *Service) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsRequest) (*metasrvpb.ListLoadsResponse, error) {
 	after, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
 	}
-	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
-	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	defer release()
+	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
 	type table struct {
 		id      metasrv.TableID
 		regions []history.RegionPast
 	}
-	tables := seq.FromPairs(s.loads.Store.Past(metasrv.TableID(after), time.Now()),
+	tables := seq.FromPairs(s.loads.Past(metasrv.TableID(after), time.Now()),
 		func(id metasrv.TableID, regions []history.RegionPast) table { return table{id, regions} })
 	resp := &metasrvpb.ListLoadsResponse{Header: view.Header()}
 	resp.NextPageToken, err = respond.Paginate(page, resp, tables,
 		func(t table) error {
 			for _, r := range t.regions {
-				if err := cmp.Or(page.CheckContext(), page.Add(showPast(r))); err != nil {
+				if err := cmp.Or(page.CheckContext(), page.Add(toRegionLoads(r))); err != nil {
 					return err
 				}
 			}
@@ -120,31 +120,31 @@ func (s clusterService) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsR
 	return resp, err
 }
 
-func showPast(r history.RegionPast) *metasrvpb.RegionLoads {
-	shown := &metasrvpb.RegionLoads{
+func toRegionLoads(r history.RegionPast) *metasrvpb.RegionLoads {
+	out := &metasrvpb.RegionLoads{
 		RegionId: uint64(r.Region), StartMs: r.Start * 1000,
 		StepMs: uint64(r.Step) * 1000, LengthMs: uint64(r.Length) * 1000,
 	}
 	for _, l := range r.Means {
-		shown.RcusPerSecond = append(shown.RcusPerSecond, l.Read)
-		shown.WcusPerSecond = append(shown.WcusPerSecond, l.Write)
+		out.RcusPerSecond = append(out.RcusPerSecond, l.Read)
+		out.WcusPerSecond = append(out.WcusPerSecond, l.Write)
 	}
-	return shown
+	return out
 }
 
-// showLoad adds a report to a response.
-func showLoad(resp *metasrvpb.GetLoadResponse, r history.Report) {
-	resp.Minutes, resp.Hours = showIntervals(r.Minutes), showIntervals(r.Hours)
+// addReport adds a report to a response.
+func addReport(resp *metasrvpb.GetLoadResponse, r history.Report) {
+	resp.Minutes, resp.Hours = toIntervals(r.Minutes), toIntervals(r.Hours)
 	for _, s := range r.Samples {
-		resp.Samples = append(resp.Samples, &metasrvpb.LoadInterval{StartMs: s.Start * 1000, Mean: showRate(s.Load)})
+		resp.Samples = append(resp.Samples, &metasrvpb.LoadInterval{StartMs: s.Start * 1000, Mean: toRate(s.Load)})
 	}
 	if r.Known {
-		resp.Present = showRate(r.Present)
+		resp.Present = toRate(r.Present)
 	}
 	for _, f := range r.Forecasts {
 		forecast := &metasrvpb.LoadForecast{
 			AheadMs: uint64(f.Ahead.Milliseconds()),
-			Load:    showRate(f.Load), DailyPattern: f.Pattern,
+			Load:    toRate(f.Load), DailyPattern: f.Pattern,
 		}
 		if f.Tested {
 			forecast.Error = proto.Float64(f.Error)
@@ -153,14 +153,14 @@ func showLoad(resp *metasrvpb.GetLoadResponse, r history.Report) {
 	}
 }
 
-func showIntervals(intervals []history.Interval) []*metasrvpb.LoadInterval {
-	var shown []*metasrvpb.LoadInterval
+func toIntervals(intervals []history.Interval) []*metasrvpb.LoadInterval {
+	var out []*metasrvpb.LoadInterval
 	for _, i := range intervals {
-		shown = append(shown, &metasrvpb.LoadInterval{StartMs: i.Start * 1000, Mean: showRate(i.Mean), Peak: showRate(i.Peak)})
+		out = append(out, &metasrvpb.LoadInterval{StartMs: i.Start * 1000, Mean: toRate(i.Mean), Peak: toRate(i.Peak)})
 	}
-	return shown
+	return out
 }
 
-func showRate(l load.Load) *metasrvpb.LoadRate {
+func toRate(l load.Load) *metasrvpb.LoadRate {
 	return &metasrvpb.LoadRate{RcusPerSecond: float64(l.Read), WcusPerSecond: float64(l.Write)}
 }

@@ -1,4 +1,4 @@
-package server
+package cluster
 
 import (
 	"context"
@@ -15,16 +15,16 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsRequest) (*metasrvpb.ListRegionsResponse, error) {
+func (s *Service) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsRequest) (*metasrvpb.ListRegionsResponse, error) {
 	after, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
 	}
-	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer release()
 	var index *observed.Index
 	if req.GetTableName() == nil && (req.GetNodeId() != 0 || req.GetOnlyProblems()) {
 		if index, err = s.member.ReplicaCounter().Index(ctx); err != nil {
@@ -38,7 +38,7 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 	}
 	regions := s.regionList(cluster)
 	regions.node, regions.onlyProblems = req.GetNodeId(), req.GetOnlyProblems()
-	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
 	defer page.Close()
 	resp := &metasrvpb.ListRegionsResponse{Header: view.Header()}
 	if req.GetTableName() == nil {
@@ -59,12 +59,12 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 	return resp, nil
 }
 
-func (s clusterService) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest) (*metasrvpb.GetRegionResponse, error) {
-	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+func (s *Service) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest) (*metasrvpb.GetRegionResponse, error) {
+	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer release()
 	id := metasrv.RegionID(req.GetRegionId())
 	record, err := router.Outline(view, id.Table())
 	if err != nil {
@@ -86,7 +86,7 @@ func (s clusterService) GetRegion(ctx context.Context, req *metasrvpb.GetRegionR
 			if err != nil {
 				return nil, err
 			}
-			if resp.Procedure, err = showProcedure(ctx, t, view.View, r); err != nil {
+			if resp.Procedure, err = procedureWithProgress(ctx, t, view.View, r); err != nil {
 				return nil, err
 			}
 		}
@@ -104,12 +104,12 @@ type regionList struct {
 	onlyProblems bool
 	// route is reused for each table.
 	route storagepb.RouteRecord
-	// shown and replicas are reused for each region of the response.
-	shown    metasrvpb.RegionInfo
-	replicas []*shownReplica
+	// region and replicas are reused for each region of the response.
+	region   metasrvpb.RegionInfo
+	replicas []*replicaBuffer
 }
 
-func (s *services) regionList(c *observed.Cluster) *regionList {
+func (s *Service) regionList(c *observed.Cluster) *regionList {
 	return &regionList{Cluster: c, problems: c.Problems(s.member.PauseReason(c.View))}
 }
 
@@ -162,7 +162,7 @@ func (l *regionList) add(page *respond.Page, r router.Record) error {
 // info returns a region in the form of the API. The next call overwrites the result, so the caller
 // must encode it first.
 func (l *regionList) info(r router.Record, region *storagepb.RegionRecord, problem string) *metasrvpb.RegionInfo {
-	info := &l.shown
+	info := &l.region
 	info.RegionId = region.GetRegionId()
 	info.TableName = r.Table.GetName()
 	info.TableState = r.Table.GetState()
@@ -174,41 +174,41 @@ func (l *regionList) info(r router.Record, region *storagepb.RegionRecord, probl
 	info.Replicas = info.Replicas[:0]
 	for i, replica := range region.GetReplicas() {
 		if i == len(l.replicas) {
-			l.replicas = append(l.replicas, &shownReplica{})
+			l.replicas = append(l.replicas, &replicaBuffer{})
 		}
 		info.Replicas = append(info.Replicas, l.replica(l.replicas[i], region, replica))
 	}
 	return info
 }
 
-// shownReplica is a replica in a response, together with the memory for its statistics.
-type shownReplica struct {
+// replicaBuffer is a replica in a response, together with the memory for its statistics.
+type replicaBuffer struct {
 	metasrvpb.Replica
 	stat metasrvpb.RegionStat
 }
 
 // replica fills shown with a replica, and returns it. It overwrites all fields of the earlier
 // replica.
-func (l *regionList) replica(shown *shownReplica, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) *metasrvpb.Replica {
+func (l *regionList) replica(out *replicaBuffer, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) *metasrvpb.Replica {
 	node := metasrv.NodeID(r.GetNodeId())
-	shown.ReplicaId = r.GetReplicaId()
-	shown.Peer = l.Peer(node)
-	shown.InSync = r.GetInSync()
-	shown.Lost = l.Lost(r)
-	shown.Stat = nil
+	out.ReplicaId = r.GetReplicaId()
+	out.Peer = l.Peer(node)
+	out.InSync = r.GetInSync()
+	out.Lost = l.Lost(r)
+	out.Stat = nil
 	switch {
 	case r.GetReplicaId() == region.GetLeaderReplicaId():
-		shown.Role = metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER
+		out.Role = metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER
 	case r.GetLearner():
-		shown.Role = metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
+		out.Role = metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
 	default:
-		shown.Role = metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER
+		out.Role = metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER
 	}
 	if l.Tracker != nil {
 		if report, ok := l.Tracker.Region(node, metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(r.GetReplicaId())); ok {
-			report.SetStat(&shown.stat)
-			shown.Stat = &shown.stat
+			report.SetStat(&out.stat)
+			out.Stat = &out.stat
 		}
 	}
-	return &shown.Replica
+	return &out.Replica
 }

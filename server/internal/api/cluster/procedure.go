@@ -1,4 +1,4 @@
-package server
+package cluster
 
 import (
 	"cmp"
@@ -22,18 +22,18 @@ import (
 
 // StartProcedure checks the request, chooses a node if the request names none, and creates the
 // procedure. Each step checks again what may have changed since.
-func (s clusterService) StartProcedure(ctx context.Context, req *metasrvpb.StartProcedureRequest) (*metasrvpb.StartProcedureResponse, error) {
+func (s *Service) StartProcedure(ctx context.Context, req *metasrvpb.StartProcedureRequest) (*metasrvpb.StartProcedureResponse, error) {
 	t := s.member.Term()
 	if t == nil {
 		return nil, s.member.NotLeaderError()
 	}
-	leave, err := s.member.AcquireScanSlot(ctx, admit.MaxScans())
+	release, err := s.member.AcquireScanSlot(ctx, admit.MaxScans())
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer release()
 	command, err := t.Moves.Start(ctx, req)
-	leave()
+	release()
 	var result storagepb.ProcedureResult
 	var h *metasrvpb.ResponseHeader
 	if err != nil {
@@ -44,31 +44,31 @@ func (s clusterService) StartProcedure(ctx context.Context, req *metasrvpb.Start
 	if err != nil {
 		return nil, err
 	}
-	shown, err := showProcedure(ctx, t, s.member.View(), result.GetProcedure())
-	return &metasrvpb.StartProcedureResponse{Header: h, Procedure: shown}, err
+	out, err := procedureWithProgress(ctx, t, s.member.View(), result.GetProcedure())
+	return &metasrvpb.StartProcedureResponse{Header: h, Procedure: out}, err
 }
 
-func (s clusterService) ListProcedures(ctx context.Context, req *metasrvpb.ListProceduresRequest) (*metasrvpb.ListProceduresResponse, error) {
+func (s *Service) ListProcedures(ctx context.Context, req *metasrvpb.ListProceduresRequest) (*metasrvpb.ListProceduresResponse, error) {
 	after, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
 	}
-	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
-	list, err := proceduresBehind(view, req, after)
+	defer release()
+	list, err := proceduresAfter(view, req, after)
 	if err != nil {
 		return nil, err
 	}
-	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
 	t := s.member.Term()
-	show := procedureShower(ctx, t, view.View)
+	convert := procedureConverter(ctx, t, view.View)
 	resp := &metasrvpb.ListProceduresResponse{Header: view.Header()}
 	resp.NextPageToken, err = respond.Paginate(page, resp, seq.Of(list),
 		func(r *storagepb.ProcedureRecord) error {
-			info, err := show(r)
+			info, err := convert(r)
 			if err != nil {
 				return err
 			}
@@ -78,8 +78,8 @@ func (s clusterService) ListProcedures(ctx context.Context, req *metasrvpb.ListP
 	return resp, err
 }
 
-// proceduresBehind returns the requested procedures with an id above after, sorted by id.
-func proceduresBehind(view member.Reading, req *metasrvpb.ListProceduresRequest, after uint64) ([]*storagepb.ProcedureRecord, error) {
+// proceduresAfter returns the requested procedures with an id above after, sorted by id.
+func proceduresAfter(view member.Reading, req *metasrvpb.ListProceduresRequest, after uint64) ([]*storagepb.ProcedureRecord, error) {
 	known := []iter.Seq2[*storagepb.ProcedureRecord, error]{procedure.Running(view)}
 	if req.GetEnded() {
 		known = append(known, procedure.Ended(view))
@@ -105,33 +105,33 @@ func wantedProcedure(req *metasrvpb.ListProceduresRequest, r *storagepb.Procedur
 		(req.GetParentId() == 0 || req.GetParentId() == r.Spec.ParentId)
 }
 
-func (s clusterService) GetProcedure(ctx context.Context, req *metasrvpb.GetProcedureRequest) (*metasrvpb.GetProcedureResponse, error) {
-	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+func (s *Service) GetProcedure(ctx context.Context, req *metasrvpb.GetProcedureRequest) (*metasrvpb.GetProcedureResponse, error) {
+	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer release()
 	r, err := procedure.Get(view, req.GetProcedureId())
 	if err != nil {
 		return nil, err
 	}
-	shown, err := showProcedure(ctx, s.member.Term(), view.View, r)
-	return &metasrvpb.GetProcedureResponse{Header: view.Header(), Procedure: shown}, err
+	out, err := procedureWithProgress(ctx, s.member.Term(), view.View, r)
+	return &metasrvpb.GetProcedureResponse{Header: view.Header(), Procedure: out}, err
 }
 
-func (s clusterService) CancelProcedure(ctx context.Context, req *metasrvpb.CancelProcedureRequest) (*metasrvpb.CancelProcedureResponse, error) {
+func (s *Service) CancelProcedure(ctx context.Context, req *metasrvpb.CancelProcedureRequest) (*metasrvpb.CancelProcedureResponse, error) {
 	var result storagepb.ProcedureResult
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CANCEL_PROCEDURE,
 		&storagepb.CancelProcedure{Id: req.GetProcedureId(), Reason: req.GetReason(), WallTimeMs: time.Now().UnixMilli()}, &result)
 	if err != nil {
 		return nil, err
 	}
-	shown, err := showProcedure(ctx, s.member.Term(), s.member.View(), result.GetProcedure())
-	return &metasrvpb.CancelProcedureResponse{Header: h, Procedure: shown}, err
+	out, err := procedureWithProgress(ctx, s.member.Term(), s.member.View(), result.GetProcedure())
+	return &metasrvpb.CancelProcedureResponse{Header: h, Procedure: out}, err
 }
 
 // UndrainNode lets a drained node get replicas again.
-func (s clusterService) UndrainNode(ctx context.Context, req *metasrvpb.UndrainNodeRequest) (*metasrvpb.UndrainNodeResponse, error) {
+func (s *Service) UndrainNode(ctx context.Context, req *metasrvpb.UndrainNodeRequest) (*metasrvpb.UndrainNodeResponse, error) {
 	kind, command, err := moves.Undrain(s.member.View(), metasrv.NodeID(req.GetNodeId()))
 	if err != nil {
 		return nil, err
@@ -143,14 +143,15 @@ func (s clusterService) UndrainNode(ctx context.Context, req *metasrvpb.UndrainN
 	return &metasrvpb.UndrainNodeResponse{Header: &metasrvpb.ResponseHeader{Revision: r.Revision}}, nil
 }
 
-// showProcedure returns a procedure in the form of the API. Only the metasrv leader knows its
-// progress.
-func showProcedure(ctx context.Context, t *member.Term, view state.View, r *storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) {
-	return procedureShower(ctx, t, view)(r)
+// procedureWithProgress returns a procedure in the form of the API. Only the metasrv leader knows
+// its progress.
+func procedureWithProgress(ctx context.Context, t *member.Term, view state.View, r *storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) {
+	return procedureConverter(ctx, t, view)(r)
 }
 
-// procedureShower returns a function that converts the procedures of a view to the form of the API.
-func procedureShower(ctx context.Context, t *member.Term, view state.View) func(*storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) {
+// procedureConverter returns a function that converts the procedures of a view to the form of the
+// API.
+func procedureConverter(ctx context.Context, t *member.Term, view state.View) func(*storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) {
 	if t == nil {
 		return func(r *storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) { return procedureInfo(view, r), nil }
 	}

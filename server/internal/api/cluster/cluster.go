@@ -1,0 +1,104 @@
+package cluster
+
+import (
+	"context"
+	"log/slog"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/scheduler/history"
+	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/respond"
+	"github.com/metasrv/metasrv/server/internal/watch"
+)
+
+// Backend is what this package needs of the member. See member.Member.
+type Backend interface {
+	AcquireScanSlot(ctx context.Context, limit int) (release func(), err error)
+	Barrier(ctx context.Context) (state.View, error)
+	Control() *control.Term
+	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
+	Log() *slog.Logger
+	MemberInfos() []*metasrvpb.Member
+	NotLeaderError() error
+	PauseReason(view state.View) string
+	ReadAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
+	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
+	ReplicaCounter() *observed.Counter
+	ResultOfRetry(ctx context.Context, h *metasrvpb.RequestHeader, refusal error, result proto.Message) (*metasrvpb.ResponseHeader, error)
+	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.Reading, release func(), err error)
+	Status() raftfsm.Status
+	Submit(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command proto.Message) (state.Result, error)
+	Term() *member.Term
+	Tracker() *heartbeat.Tracker
+	View() state.View
+}
+
+// Monitor knows how the cluster is doing. See monitor.Monitor.
+type Monitor interface {
+	Status(ctx context.Context) *metasrvpb.StatusResponse
+	Totals(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error)
+	Observe(view member.Reading, nextPage bool) (*observed.Cluster, error)
+	GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrvpb.GroupInfo, error)
+}
+
+// Service implements the Cluster service.
+type Service struct {
+	metasrvpb.UnimplementedClusterServer
+	member  Backend
+	budget  *respond.Budget
+	hub     *watch.Hub
+	monitor Monitor
+	loads   *history.Store
+	flags   control.Flags
+}
+
+// New returns the Cluster service.
+func New(m Backend, budget *respond.Budget, hub *watch.Hub, monitor Monitor, loads *history.Store, flags control.Flags) *Service {
+	return &Service{member: m, budget: budget, hub: hub, monitor: monitor, loads: loads, flags: flags}
+}
+
+func (s *Service) Status(ctx context.Context, _ *metasrvpb.StatusRequest) (*metasrvpb.StatusResponse, error) {
+	return s.monitor.Status(ctx), nil
+}
+
+func (s *Service) ListMembers(ctx context.Context, req *metasrvpb.ListMembersRequest) (*metasrvpb.ListMembersResponse, error) {
+	// After the read, raft on this member knows every configuration up to the index of the state.
+	r, err := s.member.ReadState(ctx, req.GetHeader())
+	if err != nil {
+		return nil, err
+	}
+	return &metasrvpb.ListMembersResponse{
+		Header: r.Header(), Members: s.member.MemberInfos(), ConfigurationIndex: s.member.Status().ConfigurationIndex,
+	}, nil
+}
+
+func (s *Service) OpenSession(ctx context.Context, req *metasrvpb.OpenSessionRequest) (*metasrvpb.OpenSessionResponse, error) {
+	var result storagepb.OpenSessionResult
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_OPEN_SESSION, &storagepb.OpenSession{}, &result)
+	if err != nil {
+		return nil, err
+	}
+	return &metasrvpb.OpenSessionResponse{Header: h, Session: result.GetSession()}, nil
+}
+
+func (s *Service) CloseSession(ctx context.Context, req *metasrvpb.CloseSessionRequest) (*metasrvpb.CloseSessionResponse, error) {
+	if req.GetSession() == 0 {
+		return nil, metasrv.InvalidArgument("session", "is 0")
+	}
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CLOSE_SESSION,
+		&storagepb.CloseSession{Session: req.GetSession()}, &emptypb.Empty{})
+	if err != nil {
+		return nil, err
+	}
+	return &metasrvpb.CloseSessionResponse{Header: h}, nil
+}
