@@ -179,7 +179,7 @@ func TestDecisionsOfAnOlderCluster(t *testing.T) {
 	if err := m.WaitReady(timeout(t)); err != nil {
 		t.Fatal(err)
 	}
-	s := schedulerService{services: m.services}
+	s := m.services.scheduler
 	_, get := s.GetScheduler(timeout(t), &metasrvpb.GetSchedulerRequest{})
 	_, list := s.ListDecisions(timeout(t), &metasrvpb.ListDecisionsRequest{})
 	_, one := s.GetDecision(timeout(t), &metasrvpb.GetDecisionRequest{DecisionId: 1})

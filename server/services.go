@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/api/cluster"
+	"github.com/metasrv/metasrv/server/internal/api/decisions"
 	"github.com/metasrv/metasrv/server/internal/api/locks"
 	"github.com/metasrv/metasrv/server/internal/api/nodes"
 	"github.com/metasrv/metasrv/server/internal/api/store"
@@ -27,6 +28,7 @@ import (
 
 // services has the data that the gRPC services of a member share.
 type services struct {
+	scheduler *decisions.Service
 	cluster   *cluster.Service
 	heartbeat *nodes.Service
 	election  *locks.ElectionService
@@ -72,7 +74,7 @@ func (s *services) register(r grpc.ServiceRegistrar) {
 	metasrvpb.RegisterElectionServer(r, s.election)
 	metasrvpb.RegisterClusterServer(r, s.cluster)
 	metasrvpb.RegisterMaintenanceServer(r, maintenanceService{services: s})
-	metasrvpb.RegisterSchedulerServer(r, schedulerService{services: s})
+	metasrvpb.RegisterSchedulerServer(r, s.scheduler)
 	metasrvpb.RegisterAuthServer(r, authService{services: s})
 	metasrvpb.RegisterAuditServer(r, auditService{services: s})
 	registerEarly(r, s)
@@ -104,4 +106,5 @@ func (s *services) create() {
 	s.election = locks.NewElection(shared)
 	s.heartbeat = nodes.New(s.member, s.turns, s.beats)
 	s.cluster = cluster.New(s.member, s.answers, s.hub, s.monitor, s.loads.Store, s.flags)
+	s.scheduler = decisions.New(s.member, s.answers)
 }

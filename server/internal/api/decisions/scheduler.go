@@ -1,8 +1,10 @@
-package server
+// Package decisions is the gRPC service Scheduler: the balancer's settings and decisions.
+package decisions
 
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/capacity"
@@ -20,21 +23,40 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-// schedulerService implements the Scheduler service.
-type schedulerService struct {
+// Backend is what this package needs of the member. See member.Member.
+type Backend interface {
+	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
+	ID() string
+	Log() *slog.Logger
+	Members() []raftfsm.Member
+	PauseReason(view state.View) string
+	ReadAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
+	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
+	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.Reading, release func(), err error)
+	Term() *member.Term
+}
+
+// Service implements the Scheduler service.
+type Service struct {
 	metasrvpb.UnimplementedSchedulerServer
-	*services
+	member Backend
+	budget *respond.Budget
+}
+
+// New returns the Scheduler service.
+func New(m Backend, budget *respond.Budget) *Service {
+	return &Service{member: m, budget: budget}
 }
 
 // SchedulerLoop returns the loop that makes decisions, or nil if it doesn't run on this member.
-func (s *services) schedulerLoop() member.SchedulerLoop {
+func (s *Service) schedulerLoop() member.SchedulerLoop {
 	if t := s.member.Term(); t != nil {
 		return t.Scheduler
 	}
 	return nil
 }
 
-func (s schedulerService) GetScheduler(ctx context.Context, req *metasrvpb.GetSchedulerRequest) (*metasrvpb.GetSchedulerResponse, error) {
+func (s *Service) GetScheduler(ctx context.Context, req *metasrvpb.GetSchedulerRequest) (*metasrvpb.GetSchedulerResponse, error) {
 	view, err := s.member.ReadAsLeader(ctx, req.GetHeader())
 	if err == nil {
 		err = s.requireDecisions(view)
@@ -73,7 +95,7 @@ func (s schedulerService) GetScheduler(ctx context.Context, req *metasrvpb.GetSc
 	return resp, nil
 }
 
-func (s schedulerService) ConfigureScheduler(
+func (s *Service) ConfigureScheduler(
 	ctx context.Context, req *metasrvpb.ConfigureSchedulerRequest,
 ) (*metasrvpb.ConfigureSchedulerResponse, error) {
 	command := &storagepb.ConfigureScheduler{}
@@ -111,7 +133,7 @@ func (s schedulerService) ConfigureScheduler(
 	return &metasrvpb.ConfigureSchedulerResponse{Header: h, Settings: settings}, nil
 }
 
-func (s schedulerService) ListDecisions(ctx context.Context, req *metasrvpb.ListDecisionsRequest) (*metasrvpb.ListDecisionsResponse, error) {
+func (s *Service) ListDecisions(ctx context.Context, req *metasrvpb.ListDecisionsRequest) (*metasrvpb.ListDecisionsResponse, error) {
 	before, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
@@ -123,7 +145,7 @@ func (s schedulerService) ListDecisions(ctx context.Context, req *metasrvpb.List
 	if err != nil {
 		return nil, err
 	}
-	page := s.answers.NewPage(ctx, req.GetLimit())
+	page := s.budget.NewPage(ctx, req.GetLimit())
 	resp := &metasrvpb.ListDecisionsResponse{Header: view.Header()}
 	filter := decision.Filter{
 		Policy: req.GetPolicy(), State: req.GetState(), Region: metasrv.RegionID(req.GetRegionId()), Node: metasrv.NodeID(req.GetNodeId()),
@@ -134,7 +156,7 @@ func (s schedulerService) ListDecisions(ctx context.Context, req *metasrvpb.List
 	return resp, err
 }
 
-func (s schedulerService) GetDecision(ctx context.Context, req *metasrvpb.GetDecisionRequest) (*metasrvpb.GetDecisionResponse, error) {
+func (s *Service) GetDecision(ctx context.Context, req *metasrvpb.GetDecisionRequest) (*metasrvpb.GetDecisionResponse, error) {
 	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err == nil {
 		err = s.requireDecisions(view)
@@ -146,7 +168,7 @@ func (s schedulerService) GetDecision(ctx context.Context, req *metasrvpb.GetDec
 	return &metasrvpb.GetDecisionResponse{Header: view.Header(), Decision: d}, err
 }
 
-func (s schedulerService) ReviewDecision(ctx context.Context, req *metasrvpb.ReviewDecisionRequest) (*metasrvpb.ReviewDecisionResponse, error) {
+func (s *Service) ReviewDecision(ctx context.Context, req *metasrvpb.ReviewDecisionRequest) (*metasrvpb.ReviewDecisionResponse, error) {
 	result := &storagepb.RecordDecisionsResult{}
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{
 		DecisionId: req.GetDecisionId(), Approve: req.GetApprove(), Reviewer: req.GetReviewer(), Review: req.GetReview(), WallTimeMs: time.Now().UnixMilli(),
@@ -159,7 +181,7 @@ func (s schedulerService) ReviewDecision(ctx context.Context, req *metasrvpb.Rev
 
 // ReportDecision takes what the platform reports. A repeated report changes nothing, so it needs no
 // request id.
-func (s schedulerService) ReportDecision(ctx context.Context, req *metasrvpb.ReportDecisionRequest) (*metasrvpb.ReportDecisionResponse, error) {
+func (s *Service) ReportDecision(ctx context.Context, req *metasrvpb.ReportDecisionRequest) (*metasrvpb.ReportDecisionResponse, error) {
 	for {
 		view, err := s.member.ReadState(ctx, nil)
 		if err == nil {
@@ -173,8 +195,8 @@ func (s schedulerService) ReportDecision(ctx context.Context, req *metasrvpb.Rep
 			return nil, err
 		}
 		stored := proto.CloneOf(d)
-		news, err := capacity.Report(d, req, time.Now())
-		if err != nil || !news {
+		changed, err := capacity.Report(d, req, time.Now())
+		if err != nil || !changed {
 			return &metasrvpb.ReportDecisionResponse{Header: view.Header(), Decision: d}, err
 		}
 		if req.GetOutcome() == metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED {
@@ -199,7 +221,7 @@ func (s schedulerService) ReportDecision(ctx context.Context, req *metasrvpb.Rep
 }
 
 // confirm checks advice again before the platform begins. See capacity.Loop.Confirm.
-func (s schedulerService) confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bool, err error) {
+func (s *Service) confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bool, err error) {
 	t := s.member.Term()
 	if t == nil {
 		return false, metasrv.ErrNotLeader.With("member %s is not the metasrv leader, and can't check decision %d", s.member.ID(), d.DecisionId)
@@ -208,12 +230,12 @@ func (s schedulerService) confirm(ctx context.Context, d *metasrvpb.Decision) (w
 }
 
 // ExplainRegion also works in clusters whose version has no decisions yet.
-func (s schedulerService) ExplainRegion(ctx context.Context, req *metasrvpb.ExplainRegionRequest) (*metasrvpb.ExplainRegionResponse, error) {
-	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
+func (s *Service) ExplainRegion(ctx context.Context, req *metasrvpb.ExplainRegionRequest) (*metasrvpb.ExplainRegionResponse, error) {
+	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer release()
 	id := metasrv.RegionID(req.GetRegionId())
 	region, err := explain.Of(view, id, time.Now())
 	if err != nil {
@@ -244,7 +266,7 @@ func (s schedulerService) ExplainRegion(ctx context.Context, req *metasrvpb.Expl
 
 // requireDecisions returns an error if the cluster version is too low for decisions. The error
 // names the members that must be upgraded.
-func (s *services) requireDecisions(view state.View) error {
+func (s *Service) requireDecisions(view state.View) error {
 	if view.ClusterVersion() >= decision.Since {
 		return nil
 	}
