@@ -35,7 +35,7 @@ func (c *Config) validateFolder() error {
 	return c.clusterStateNeeded()
 }
 
-// dataDir is a data folder that this process has locked.
+// DataDir is a data folder that this process has locked.
 type dataDir struct {
 	path string
 	lock *os.File

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/api/admin"
 )
 
 func TestSessionsAreShownAndConfigured(t *testing.T) {
@@ -23,7 +24,7 @@ func TestSessionsAreShownAndConfigured(t *testing.T) {
 		}
 		return resp
 	}
-	for _, ttl := range []time.Duration{0, minSessionTTL - 1, maxSessionTTL + time.Second} {
+	for _, ttl := range []time.Duration{0, admin.MinSessionTTL - 1, admin.MaxSessionTTL + time.Second} {
 		wantRefusal(t, configure(ttl), refusal{Code: codes.InvalidArgument, Reason: "INVALID_ARGUMENT", Field: "ttl_ms"})
 	}
 	for _, ttl := range []time.Duration{time.Minute, 20 * time.Second} {

@@ -30,6 +30,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/failover"
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/api/admin"
 	"github.com/metasrv/metasrv/server/internal/api/nodes"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
@@ -146,7 +147,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	s.background, s.failed = errgroup.WithContext(ctx)
 
 	s.registry = newRegistry()
-	s.services.debugged = &debugged{logLines: cfg.LogLines, settings: cfg.Settings, metrics: s.registry, dataDir: cfg.DataDir}
+	s.services.debugged = &admin.DebugSources{LogLines: cfg.LogLines, Settings: cfg.Settings, Metrics: s.registry, DataDir: cfg.DataDir, Timeout: admin.DefaultDebugTimeout}
 	s.services.auditor = &access.Auditor{}
 	if cfg.Auth || auditLog != nil {
 		s.services.auditor = access.StartAuditor(s.services.member, auditLog, s.services.certificates, s.registry)

@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/api/admin"
 	"github.com/metasrv/metasrv/server/internal/api/cluster"
 	"github.com/metasrv/metasrv/server/internal/api/decisions"
 	"github.com/metasrv/metasrv/server/internal/api/locks"
@@ -28,18 +29,21 @@ import (
 
 // services has the data that the gRPC services of a member share.
 type services struct {
-	scheduler *decisions.Service
-	cluster   *cluster.Service
-	heartbeat *nodes.Service
-	election  *locks.ElectionService
-	lock      *locks.LockService
-	router    *tables.RouterService
-	catalog   *tables.CatalogService
-	store     *store.Service
-	monitor   *monitor.Monitor
-	member    *member.Member
-	flags     control.Flags
-	loads     *loadhistory.Keeper
+	maintenance *admin.MaintenanceService
+	audit       *admin.AuditService
+	auth        *admin.AuthService
+	scheduler   *decisions.Service
+	cluster     *cluster.Service
+	heartbeat   *nodes.Service
+	election    *locks.ElectionService
+	lock        *locks.LockService
+	router      *tables.RouterService
+	catalog     *tables.CatalogService
+	store       *store.Service
+	monitor     *monitor.Monitor
+	member      *member.Member
+	flags       control.Flags
+	loads       *loadhistory.Keeper
 	// beats has the metrics of heartbeats and leases.
 	beats *nodes.Metrics
 	// turns limits how many heartbeats are handled at the same time.
@@ -55,7 +59,7 @@ type services struct {
 	settings func() *metasrvpb.SecuritySettings
 	auditor  *access.Auditor
 	// debugged is for Maintenance.Debug.
-	debugged *debugged
+	debugged *admin.DebugSources
 	// backups saves backups while this member leads.
 	backups *backup.Schedule
 	// certificates has the certificates of this member, by the port that uses them.
@@ -73,10 +77,10 @@ func (s *services) register(r grpc.ServiceRegistrar) {
 	metasrvpb.RegisterLockServer(r, s.lock)
 	metasrvpb.RegisterElectionServer(r, s.election)
 	metasrvpb.RegisterClusterServer(r, s.cluster)
-	metasrvpb.RegisterMaintenanceServer(r, maintenanceService{services: s})
+	metasrvpb.RegisterMaintenanceServer(r, s.maintenance)
 	metasrvpb.RegisterSchedulerServer(r, s.scheduler)
-	metasrvpb.RegisterAuthServer(r, authService{services: s})
-	metasrvpb.RegisterAuditServer(r, auditService{services: s})
+	metasrvpb.RegisterAuthServer(r, s.auth)
+	metasrvpb.RegisterAuditServer(r, s.audit)
 	registerEarly(r, s)
 }
 
@@ -107,4 +111,7 @@ func (s *services) create() {
 	s.heartbeat = nodes.New(s.member, s.turns, s.beats)
 	s.cluster = cluster.New(s.member, s.answers, s.hub, s.monitor, s.loads.Store, s.flags)
 	s.scheduler = decisions.New(s.member, s.answers)
+	s.auth = admin.NewAuth(s.member, s.answers, s.gate.Enabled())
+	s.audit = admin.NewAudit(s.member, s.answers)
+	s.maintenance = admin.NewMaintenance(s.member, s.answers, s.debugged)
 }

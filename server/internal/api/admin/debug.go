@@ -1,4 +1,4 @@
-package server
+package admin
 
 import (
 	"bytes"
@@ -21,40 +21,41 @@ import (
 // maxProfile is the longest time for which a member records what it does.
 const maxProfile = 5 * time.Minute
 
-// debugPatience limits how long a member tries to make a file. A member that hangs can still send
-// the others. Tests change it.
-var debugPatience = 3 * time.Second
+// DefaultDebugTimeout is the usual value of DebugSources.Timeout.
+const DefaultDebugTimeout = 3 * time.Second
 
-// debugged has what Maintenance.Debug shows of a member beyond its process.
-type debugged struct {
-	// logLines and settings may be nil.
-	logLines, settings func() []byte
-	metrics            prometheus.Gatherer
-	dataDir            string
+// DebugSources has what Maintenance.Debug shows of a member beyond its process.
+type DebugSources struct {
+	// LogLines and Settings may be nil.
+	LogLines, Settings func() []byte
+	Metrics            prometheus.Gatherer
+	DataDir            string
+	// Timeout limits the time for one file. A member that hangs can still send the other files.
+	Timeout time.Duration
 }
 
 // debugFile is a file of Maintenance.Debug.
 type debugFile struct {
-	name string
-	make func(w io.Writer) error
+	name  string
+	write func(w io.Writer) error
 }
 
 // files returns the files that can be made at once. Those that need nothing from the node come
 // first.
-func (d *debugged) files() []debugFile {
+func (d *DebugSources) files() []debugFile {
 	profile := func(name string) func(io.Writer) error {
 		return func(w io.Writer) error { return diagnosis.Profile(w, name) }
 	}
 	files := []debugFile{
-		{"log.txt", optional(d.logLines, "the program that runs this member remembers no log lines")},
-		{"config.toml", optional(d.settings, "the program that runs this member doesn't tell its settings")},
+		{"log.txt", optional(d.LogLines, "the program that runs this member remembers no log lines")},
+		{"config.toml", optional(d.Settings, "the program that runs this member doesn't tell its settings")},
 		{"goroutines.txt", diagnosis.Stacks},
 		{"goroutines.pprof", profile("goroutine")},
 		{"heap.pprof", profile("heap")},
 		{"system.json", func(w io.Writer) error {
 			e := json.NewEncoder(w)
 			e.SetIndent("", "  ")
-			return e.Encode(diagnosis.Look(d.dataDir))
+			return e.Encode(diagnosis.Look(d.DataDir))
 		}},
 		{"metrics.txt", d.writeMetrics},
 	}
@@ -76,8 +77,8 @@ func optional(text func() []byte, missing string) func(io.Writer) error {
 
 // writeMetrics writes the metrics as /metrics has them. If some can't be read, it writes the
 // others.
-func (d *debugged) writeMetrics(w io.Writer) error {
-	families, err := d.metrics.Gather()
+func (d *DebugSources) writeMetrics(w io.Writer) error {
+	families, err := d.Metrics.Gather()
 	e := expfmt.NewEncoder(w, expfmt.NewFormat(expfmt.TypeTextPlain))
 	for _, f := range families {
 		if err := e.Encode(f); err != nil {
@@ -88,38 +89,38 @@ func (d *debugged) writeMetrics(w io.Writer) error {
 }
 
 // Debug sends one file after the other, and the profiles that take time at the end.
-func (s maintenanceService) Debug(req *metasrvpb.DebugRequest, stream grpc.ServerStreamingServer[metasrvpb.DebugResponse]) error {
+func (s *MaintenanceService) Debug(req *metasrvpb.DebugRequest, stream grpc.ServerStreamingServer[metasrvpb.DebugResponse]) error {
 	if ms := req.GetProfileMs(); ms > uint64(maxProfile.Milliseconds()) {
 		return metasrv.InvalidArgument("profile_ms", "is %d; a profile takes at most %s", ms, maxProfile)
 	}
-	long := time.Duration(req.GetProfileMs()) * time.Millisecond
-	leave, err := s.member.AcquireScanSlot(stream.Context(), admit.MaxDownloads)
+	duration := time.Duration(req.GetProfileMs()) * time.Millisecond
+	release, err := s.member.AcquireScanSlot(stream.Context(), admit.MaxDownloads)
 	if err != nil {
 		return err
 	}
-	defer leave()
-	for _, f := range s.debugged.files() {
-		content, err := makeInTime(stream.Context(), f.make)
+	defer release()
+	for _, f := range s.debug.files() {
+		content, err := writeWithTimeout(stream.Context(), s.debug.Timeout, f.write)
 		if err := sendFile(stream, f.name, content, err); err != nil {
 			return err
 		}
 	}
-	if long == 0 {
+	if duration == 0 {
 		return nil
 	}
-	watched, err := diagnosis.Watch(stream.Context(), long)
+	profiles, err := diagnosis.Watch(stream.Context(), duration)
 	if ended := stream.Context().Err(); ended != nil {
 		return context.Cause(stream.Context())
 	}
-	if err := sendFile(stream, "cpu.pprof", watched.CPU, err); err != nil {
+	if err := sendFile(stream, "cpu.pprof", profiles.CPU, err); err != nil {
 		return err
 	}
-	return sendFile(stream, "mutex.pprof", watched.Mutex, err)
+	return sendFile(stream, "mutex.pprof", profiles.Mutex, err)
 }
 
-// makeInTime returns the content of a file. If that takes too long, it returns an error, and what
-// is written later is lost.
-func makeInTime(ctx context.Context, write func(io.Writer) error) ([]byte, error) {
+// writeWithTimeout returns the content of a file. If that takes too long, it returns an error, and
+// what is written later is lost.
+func writeWithTimeout(ctx context.Context, timeout time.Duration, write func(io.Writer) error) ([]byte, error) {
 	type result struct {
 		content []byte
 		err     error
@@ -130,13 +131,13 @@ func makeInTime(ctx context.Context, write func(io.Writer) error) ([]byte, error
 		err := write(&b)
 		made <- result{b.Bytes(), err}
 	}()
-	timer := time.NewTimer(debugPatience)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case r := <-made:
 		return r.content, r.err
 	case <-timer.C:
-		return nil, fmt.Errorf("the member could not make it within %s", debugPatience)
+		return nil, fmt.Errorf("the member could not make it within %s", timeout)
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}

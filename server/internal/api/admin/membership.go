@@ -1,4 +1,4 @@
-package server
+package admin
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 )
 
 // AddMember adds a member as a non-voter.
-func (s maintenanceService) AddMember(ctx context.Context, req *metasrvpb.AddMemberRequest) (*metasrvpb.AddMemberResponse, error) {
+func (s *MaintenanceService) AddMember(ctx context.Context, req *metasrvpb.AddMemberRequest) (*metasrvpb.AddMemberResponse, error) {
 	server, err := serverOf(req.GetId(), req.GetRaftAddr())
 	if err != nil {
 		return nil, err
@@ -26,7 +26,7 @@ func (s maintenanceService) AddMember(ctx context.Context, req *metasrvpb.AddMem
 }
 
 // PromoteMember makes a non-voter a voter.
-func (s maintenanceService) PromoteMember(ctx context.Context, req *metasrvpb.PromoteMemberRequest) (*metasrvpb.PromoteMemberResponse, error) {
+func (s *MaintenanceService) PromoteMember(ctx context.Context, req *metasrvpb.PromoteMemberRequest) (*metasrvpb.PromoteMemberResponse, error) {
 	if err := member.ValidateID(req.GetId()); err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (s maintenanceService) PromoteMember(ctx context.Context, req *metasrvpb.Pr
 }
 
 // RemoveMember removes a member for good.
-func (s maintenanceService) RemoveMember(ctx context.Context, req *metasrvpb.RemoveMemberRequest) (*metasrvpb.RemoveMemberResponse, error) {
+func (s *MaintenanceService) RemoveMember(ctx context.Context, req *metasrvpb.RemoveMemberRequest) (*metasrvpb.RemoveMemberResponse, error) {
 	if err := member.ValidateID(req.GetId()); err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (s maintenanceService) RemoveMember(ctx context.Context, req *metasrvpb.Rem
 }
 
 // UpdateMember changes the raft address of a member.
-func (s maintenanceService) UpdateMember(ctx context.Context, req *metasrvpb.UpdateMemberRequest) (*metasrvpb.UpdateMemberResponse, error) {
+func (s *MaintenanceService) UpdateMember(ctx context.Context, req *metasrvpb.UpdateMemberRequest) (*metasrvpb.UpdateMemberResponse, error) {
 	server, err := serverOf(req.GetId(), req.GetRaftAddr())
 	if err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func (s maintenanceService) UpdateMember(ctx context.Context, req *metasrvpb.Upd
 }
 
 // TransferLeadership makes another voter the metasrv leader. Every member answers it.
-func (s maintenanceService) TransferLeadership(
+func (s *MaintenanceService) TransferLeadership(
 	ctx context.Context, req *metasrvpb.TransferLeadershipRequest,
 ) (*metasrvpb.TransferLeadershipResponse, error) {
 	id, err := s.member.RequestTransfer(ctx, req.GetId())

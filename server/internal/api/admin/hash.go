@@ -1,4 +1,4 @@
-package server
+package admin
 
 import (
 	"context"
@@ -9,7 +9,7 @@ import (
 )
 
 // Hash returns the hashes of this member's state at several indexes.
-func (s maintenanceService) Hash(context.Context, *metasrvpb.HashRequest) (*metasrvpb.HashResponse, error) {
+func (s *MaintenanceService) Hash(context.Context, *metasrvpb.HashRequest) (*metasrvpb.HashResponse, error) {
 	status, hashes := s.member.Status(), s.member.Hashes()
 	resp := &metasrvpb.HashResponse{
 		Header:        &metasrvpb.ResponseHeader{Revision: status.Revision},

@@ -1,4 +1,4 @@
-package server
+package admin
 
 import (
 	"cmp"
@@ -16,13 +16,20 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-// authService implements the Auth service with package auth.
-type authService struct {
+// AuthService implements the Auth service with package auth.
+type AuthService struct {
 	metasrvpb.UnimplementedAuthServer
-	*services
+	member      Backend
+	budget      *respond.Budget
+	authEnabled bool
 }
 
-func (s authService) CreateToken(ctx context.Context, req *metasrvpb.CreateTokenRequest) (*metasrvpb.CreateTokenResponse, error) {
+// NewAuth returns the Auth service.
+func NewAuth(m Backend, budget *respond.Budget, authEnabled bool) *AuthService {
+	return &AuthService{member: m, budget: budget, authEnabled: authEnabled}
+}
+
+func (s *AuthService) CreateToken(ctx context.Context, req *metasrvpb.CreateTokenRequest) (*metasrvpb.CreateTokenResponse, error) {
 	if tokentext.Find(req.GetName()) != "" {
 		return nil, metasrv.InvalidArgument("name", "is a token, but names are not secret; choose a name for the caller, such as ann")
 	}
@@ -49,7 +56,7 @@ func (s authService) CreateToken(ctx context.Context, req *metasrvpb.CreateToken
 	return &metasrvpb.CreateTokenResponse{Header: h, Token: result.GetToken()}, nil
 }
 
-func (s authService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensRequest) (*metasrvpb.ListTokensResponse, error) {
+func (s *AuthService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensRequest) (*metasrvpb.ListTokensResponse, error) {
 	after, err := respond.AfterName(req)
 	if err != nil {
 		return nil, err
@@ -58,12 +65,12 @@ func (s authService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensRe
 	if err != nil {
 		return nil, err
 	}
-	leave, err := s.member.BeginScan(ctx, &view)
+	release, err := s.member.BeginScan(ctx, &view)
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
-	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	defer release()
+	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
 	resp := &metasrvpb.ListTokensResponse{Header: view.Header()}
 	tokens := slices.SortedFunc(auth.Tokens(view), func(a, b *metasrvpb.Token) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	tokens = slices.DeleteFunc(tokens, func(t *metasrvpb.Token) bool { return t.GetName() <= after })
@@ -73,7 +80,7 @@ func (s authService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensRe
 	return resp, err
 }
 
-func (s authService) RevokeToken(ctx context.Context, req *metasrvpb.RevokeTokenRequest) (*metasrvpb.RevokeTokenResponse, error) {
+func (s *AuthService) RevokeToken(ctx context.Context, req *metasrvpb.RevokeTokenRequest) (*metasrvpb.RevokeTokenResponse, error) {
 	if token := tokentext.Find(req.GetName()); token != "" {
 		return nil, s.tokenInPlaceOfName(ctx, token)
 	}
@@ -85,7 +92,7 @@ func (s authService) RevokeToken(ctx context.Context, req *metasrvpb.RevokeToken
 	return &metasrvpb.RevokeTokenResponse{Header: h, Token: result.GetToken()}, nil
 }
 
-func (s authService) ConfirmTokens(ctx context.Context, req *metasrvpb.ConfirmTokensRequest) (*metasrvpb.ConfirmTokensResponse, error) {
+func (s *AuthService) ConfirmTokens(ctx context.Context, req *metasrvpb.ConfirmTokensRequest) (*metasrvpb.ConfirmTokensResponse, error) {
 	var result storagepb.ConfirmTokensResult
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CONFIRM_TOKENS, &storagepb.ConfirmTokens{}, &result)
 	if err != nil {
@@ -96,7 +103,7 @@ func (s authService) ConfirmTokens(ctx context.Context, req *metasrvpb.ConfirmTo
 
 // tokenInPlaceOfName returns the error for a request that has a token in place of the token's name.
 // A command with that name would store the token in the raft log.
-func (s authService) tokenInPlaceOfName(ctx context.Context, token string) error {
+func (s *AuthService) tokenInPlaceOfName(ctx context.Context, token string) error {
 	view, err := s.member.ReadState(ctx, nil)
 	if err != nil {
 		return err
@@ -110,11 +117,11 @@ func (s authService) tokenInPlaceOfName(ctx context.Context, token string) error
 
 // RequireAuth stores whether the cluster requires authentication. Only a metasrv leader with --auth
 // turns that on. So an admin has a working credential, and at least one member serves.
-func (s authService) RequireAuth(ctx context.Context, req *metasrvpb.RequireAuthRequest) (*metasrvpb.RequireAuthResponse, error) {
+func (s *AuthService) RequireAuth(ctx context.Context, req *metasrvpb.RequireAuthRequest) (*metasrvpb.RequireAuthResponse, error) {
 	switch {
 	case req.Required == nil:
 		return nil, metasrv.InvalidArgument("required", "is missing")
-	case req.GetRequired() && !s.gate.Enabled():
+	case req.GetRequired() && !s.authEnabled:
 		return nil, metasrv.ErrAuthDisabled.With("the metasrv leader %s runs without --auth, so it can't know that an admin asks; restart it with --auth first", s.member.ID())
 	}
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_REQUIRE_AUTH, &storagepb.RequireAuth{Required: req.GetRequired()}, &storagepb.RequireAuth{})

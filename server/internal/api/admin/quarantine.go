@@ -1,4 +1,4 @@
-package server
+package admin
 
 import (
 	"context"
@@ -22,16 +22,16 @@ import (
 
 // Quarantine returns whether the state must still be confirmed, and which replicas would then be
 // dropped.
-func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.QuarantineRequest) (*metasrvpb.QuarantineResponse, error) {
+func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.QuarantineRequest) (*metasrvpb.QuarantineResponse, error) {
 	after, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
 	}
-	view, leave, err := s.member.ScanAsLeader(ctx, nil)
+	view, release, err := s.member.ScanAsLeader(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer release()
 	t := s.member.Term()
 	if t == nil {
 		return nil, s.member.NotLeaderError()
@@ -51,7 +51,7 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 	if err != nil {
 		return nil, err
 	}
-	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
 	page.Field = unknownField
 	datanodes := seq.Filter(seq.Of(nodes), func(n heartbeat.NodeStatus) bool {
 		return uint64(n.ID) > after && heartbeat.RoleOf(n.Record) == metasrvpb.NodeRole_NODE_ROLE_DATANODE
@@ -67,7 +67,7 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 		func(n heartbeat.NodeStatus) string { return respond.IDToken(uint64(n.ID)) })
 	if err == nil && resp.NextPageToken == "" {
 		if resp.Report, err = t.Restore.Report(ctx, view, restore.MaxListed); err != nil {
-			s.answers.Drop(resp)
+			s.budget.Drop(resp)
 		}
 	}
 	return resp, err
@@ -97,7 +97,7 @@ func addUnknownOf(ctx context.Context, page *respond.Page, view state.View, t *m
 }
 
 // EndQuarantine confirms a restored or recovered state.
-func (s maintenanceService) EndQuarantine(ctx context.Context, req *metasrvpb.EndQuarantineRequest) (*metasrvpb.EndQuarantineResponse, error) {
+func (s *MaintenanceService) EndQuarantine(ctx context.Context, req *metasrvpb.EndQuarantineRequest) (*metasrvpb.EndQuarantineResponse, error) {
 	view, err := s.member.Barrier(ctx)
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package server
+package admin
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 // Limits of the time after which idle sessions expire. A shorter time could pass between two
 // attempts of the same request.
 const (
-	minSessionTTL = 10 * time.Second
-	maxSessionTTL = 7 * 24 * time.Hour
+	MinSessionTTL = 10 * time.Second
+	MaxSessionTTL = 7 * 24 * time.Hour
 )
 
 // sessionsField is the number of the field with the sessions in SessionsResponse.
@@ -25,7 +25,7 @@ const sessionsField = 5
 
 // Sessions returns the open sessions. Only the metasrv leader answers, because its clock tells how
 // long a session was idle.
-func (s maintenanceService) Sessions(ctx context.Context, req *metasrvpb.SessionsRequest) (*metasrvpb.SessionsResponse, error) {
+func (s *MaintenanceService) Sessions(ctx context.Context, req *metasrvpb.SessionsRequest) (*metasrvpb.SessionsResponse, error) {
 	after, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func (s maintenanceService) Sessions(ctx context.Context, req *metasrvpb.Session
 	if req.GetLimit() == 0 {
 		return resp, nil
 	}
-	page := s.answers.NewPage(ctx, req.GetLimit())
+	page := s.budget.NewPage(ctx, req.GetLimit())
 	page.Field = sessionsField
 	sessions := seq.FromPairs(machine.SessionsBehind(view, after), func(id uint64, r *storagepb.SessionRecord) *metasrvpb.SessionInfo {
 		return &metasrvpb.SessionInfo{Session: id, IdleMs: uint64(now) - min(uint64(now), r.LastUsedMs), Results: r.Results, ResultBytes: r.ResultBytes}
@@ -60,12 +60,12 @@ func (s maintenanceService) Sessions(ctx context.Context, req *metasrvpb.Session
 }
 
 // ConfigureSessions changes the time after which sessions expire.
-func (s maintenanceService) ConfigureSessions(
+func (s *MaintenanceService) ConfigureSessions(
 	ctx context.Context, req *metasrvpb.ConfigureSessionsRequest,
 ) (*metasrvpb.ConfigureSessionsResponse, error) {
-	if ttl := req.GetTtlMs(); ttl < uint64(minSessionTTL.Milliseconds()) || ttl > uint64(maxSessionTTL.Milliseconds()) {
+	if ttl := req.GetTtlMs(); ttl < uint64(MinSessionTTL.Milliseconds()) || ttl > uint64(MaxSessionTTL.Milliseconds()) {
 		return nil, metasrv.InvalidArgument("ttl_ms", "sessions can be forgotten from %s to %s after their last use, not %s",
-			minSessionTTL, maxSessionTTL, time.Duration(ttl)*time.Millisecond)
+			MinSessionTTL, MaxSessionTTL, time.Duration(ttl)*time.Millisecond)
 	}
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SESSIONS,
 		&storagepb.ConfigureSessions{TtlMs: req.GetTtlMs()}, &storagepb.SessionConfig{})

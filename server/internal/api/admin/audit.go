@@ -1,0 +1,63 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/metasrv/metasrv/audit"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/respond"
+)
+
+// AuditService implements the Audit service with package audit.
+type AuditService struct {
+	metasrvpb.UnimplementedAuditServer
+	member Backend
+	budget *respond.Budget
+}
+
+// NewAudit returns the Audit service.
+func NewAudit(m Backend, budget *respond.Budget) *AuditService {
+	return &AuditService{member: m, budget: budget}
+}
+
+// tokenFormat is the format of page tokens: the place of the last call of a page.
+const tokenFormat = "%d.%d"
+
+func callToken(p audit.Place) string { return fmt.Sprintf(tokenFormat, p.TimeMs, p.ID) }
+
+// afterCall returns the place after which a page begins. It is zero for the first page.
+func afterCall(req respond.PageRequest) (audit.Place, error) {
+	var p audit.Place
+	if token := req.GetPageToken(); token != "" {
+		if _, err := fmt.Sscanf(token, tokenFormat, &p.TimeMs, &p.ID); err != nil || callToken(p) != token {
+			return p, respond.InvalidToken(token)
+		}
+	}
+	return p, nil
+}
+
+func (s *AuditService) ListCalls(ctx context.Context, req *metasrvpb.ListCallsRequest) (*metasrvpb.ListCallsResponse, error) {
+	before, err := afterCall(req)
+	if err != nil {
+		return nil, err
+	}
+	view, err := s.member.ReadState(ctx, req.GetHeader())
+	if err != nil {
+		return nil, err
+	}
+	release, err := s.member.BeginScan(ctx, &view)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
+	resp := &metasrvpb.ListCallsResponse{Header: view.Header()}
+	filter := audit.Filter{
+		SinceMs: req.GetSinceMs(), Who: req.GetWho(), Method: req.GetMethod(), Object: req.GetObject(), OnlyFailed: req.GetOnlyFailed(),
+	}
+	resp.NextPageToken, err = respond.Paginate(page, resp, audit.Latest(view, filter, before),
+		func(c *metasrvpb.AuditedCall) error { return page.Add(c) },
+		func(c *metasrvpb.AuditedCall) string { return callToken(audit.PlaceOf(c)) })
+	return resp, err
+}

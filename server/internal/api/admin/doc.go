@@ -1,0 +1,2 @@
+// Package admin has the gRPC services for operators: Auth, Audit and Maintenance.
+package admin
