@@ -75,7 +75,7 @@ func newTestNode(s *Server) *testNode {
 	return &testNode{
 		Node:   memory.New(Appliers()...),
 		self:   &storagepb.MemberRecord{Id: testMember, GrpcAddr: s.GRPCAddr(), HttpAddr: s.HTTPAddr(), RaftAddr: s.RaftAddr(), Version: "test"},
-		duties: s.duties.run,
+		duties: s.duties.Run,
 		failed: make(chan struct{}),
 	}
 }

@@ -47,7 +47,7 @@ func openNode(s *Server) (Node, error) {
 		InitialClusterState: cfg.InitialClusterState,
 		AloneAfter:          aloneAfter(cfg.RaftAddr),
 		Appliers:            Appliers(),
-		Duties:              s.duties.run,
+		Duties:              s.duties.Run,
 		AnswerPeer:          s.services.answerPeer,
 		NotReady:            func() string { return monitor.Failures(s.services.monitor.Readiness()) },
 		Notices:             func() []string { return monitor.CertificateNotices(s.services.certificates, cfg.NodeID, time.Now()) },

@@ -32,6 +32,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/api/admin"
 	"github.com/metasrv/metasrv/server/internal/api/nodes"
+	"github.com/metasrv/metasrv/server/internal/duties"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/monitor"
@@ -57,7 +58,7 @@ const (
 type Server struct {
 	cfg       Config
 	services  *services
-	duties    *duties
+	duties    *duties.Runner
 	security  *access.TLS
 	limiter   *admit.Limiter
 	listeners *listeners
@@ -102,11 +103,11 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	s.services.flags = control.Flags{Beats: cfg.heartbeats(), RepairAfter: cfg.RepairAfter, LoadWindow: cfg.LoadWindow}
 	s.services.beats = nodes.NewMetrics()
 	s.services.turns = heartbeat.NewSlots(heartbeat.DefaultSlots())
-	s.duties = &duties{services: s.services, metrics: failover.NewMetrics(), load: autoadmin.NewMetrics()}
-	if s.duties.platform, err = cfg.platform(); err != nil {
+	s.duties = &duties.Runner{Member: s.services.member, Flags: s.services.flags, Loads: s.services.loads, HeartbeatMetrics: &s.services.beats.Counters, FailoverMetrics: failover.NewMetrics(), BalancerMetrics: autoadmin.NewMetrics()}
+	if s.duties.Platform, err = cfg.platform(); err != nil {
 		return nil, err
 	}
-	if s.duties.backups, err = cfg.schedule(s.services); err != nil {
+	if s.duties.Backups, err = cfg.schedule(s.services); err != nil {
 		return nil, err
 	}
 	if s.security, err = cfg.openTLS(); err != nil {
@@ -153,8 +154,9 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 		s.services.auditor = access.StartAuditor(s.services.member, auditLog, s.services.certificates, s.registry)
 	}
 	s.services.monitor = monitor.New(s.services.member, monitor.Sources{
-		Authorizer: s.services.gate, Conns: &s.services.conns, Backups: s.services.backups, Certificates: s.services.certificates, Settings: s.securitySettings,
+		Authorizer: s.services.gate, Conns: &s.services.conns, Backups: s.duties.Backups, Certificates: s.services.certificates, Settings: s.securitySettings,
 	})
+	s.duties.Authorizer, s.duties.Checks = s.services.gate, s.services.monitor
 	s.synced = newSyncHistogram()
 	s.http = newHTTP(s.services.monitor.Liveness, s.services.monitor.Readiness, s.services.monitor.HealthHandler(), s.registry, s.services.protect)
 	s.background.Go(func() error { return serving("HTTP", s.security.Serve(s.http, s.listeners.http)) })
@@ -178,7 +180,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 func (s *Server) serve() {
 	s.services.hub = watch.NewHub(s.services.member)
 	s.services.gate.Refresh()
-	s.registry.MustRegister(s.synced, s.duties.metrics, s.duties.load, s.duties.backups)
+	s.registry.MustRegister(s.synced, s.duties.FailoverMetrics, s.duties.BalancerMetrics, s.duties.Backups)
 	s.services.beats.Register(s.registry)
 	s.services.monitor.Register(s.registry)
 	s.health = health.NewServer()
@@ -277,7 +279,7 @@ func (s *Server) close() error {
 	closing, done := context.WithTimeout(context.Background(), s.cfg.ShutdownTimeout)
 	defer done()
 	err := s.services.member.Close(closing)
-	s.duties.backups.Wait(backupsEnd)
+	s.duties.Backups.Wait(backupsEnd)
 	return errors.Join(err, auditErr, s.closeEarly())
 }
 

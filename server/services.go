@@ -5,7 +5,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/metasrv/metasrv/backup"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/heartbeat"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
@@ -60,8 +59,6 @@ type services struct {
 	auditor  *access.Auditor
 	// debugged is for Maintenance.Debug.
 	debugged *admin.DebugSources
-	// backups saves backups while this member leads.
-	backups *backup.Schedule
 	// certificates has the certificates of this member, by the port that uses them.
 	certificates map[string]*certs.Store
 	// forwarder forwards requests of early clients to the metasrv leader.

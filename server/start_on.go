@@ -26,7 +26,7 @@ type Duties func(ctx context.Context, l raftfsm.Leadership) error
 // StartOn is like Start, but with a node that the caller opens. Simulations use it to run without a
 // log and a disk. The node must run the duties while its member is the metasrv leader.
 func StartOn(cfg Config, open func(duties Duties) (Node, error)) (*Server, error) {
-	return start(cfg, func(s *Server) (Node, error) { return open(s.duties.run) })
+	return start(cfg, func(s *Server) (Node, error) { return open(s.duties.Run) })
 }
 
 // Report adds what the services know to the report that the metasrv leader gets of this member. The

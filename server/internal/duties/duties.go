@@ -1,0 +1,140 @@
+// Package duties starts the loops of package scheduler when a member becomes the metasrv leader,
+// and stops them when the term ends.
+package duties
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/backup"
+	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/heap"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/scheduler/autoadmin"
+	"github.com/metasrv/metasrv/scheduler/capacity"
+	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/scheduler/creation"
+	"github.com/metasrv/metasrv/scheduler/failover"
+	"github.com/metasrv/metasrv/scheduler/groups"
+	"github.com/metasrv/metasrv/scheduler/history"
+	"github.com/metasrv/metasrv/scheduler/locks"
+	"github.com/metasrv/metasrv/scheduler/moves"
+	"github.com/metasrv/metasrv/scheduler/pause"
+	"github.com/metasrv/metasrv/scheduler/registrations"
+	"github.com/metasrv/metasrv/scheduler/restore"
+	"github.com/metasrv/metasrv/server/internal/loadhistory"
+	"github.com/metasrv/metasrv/server/internal/member"
+)
+
+// Authorizer says whether the member may serve clients. See access.Authorizer.
+type Authorizer interface {
+	Refresh()
+	CheckServing() error
+}
+
+// Checks has the periodic checks of a term. See monitor.Monitor.
+type Checks interface {
+	WatchProcedures(ctx context.Context, t *member.Term)
+	WatchRisks(ctx context.Context, t *member.Term)
+}
+
+// Runner runs the loops of the metasrv leader, in each of its terms.
+type Runner struct {
+	Member     *member.Member
+	Authorizer Authorizer
+	Checks     Checks
+	Flags      control.Flags
+	Loads      *loadhistory.Keeper
+	Backups    *backup.Schedule
+	// Platform runs the datanodes. It is nil if no platform is configured.
+	Platform *capacity.Platform
+
+	// The metrics count over all terms.
+	HeartbeatMetrics *heartbeat.Counters
+	FailoverMetrics  *failover.Metrics
+	BalancerMetrics  *autoadmin.Metrics
+
+	// placer chooses the nodes of new tables.
+	placer     *creation.Placer
+	placerOnce sync.Once
+}
+
+// Run runs the loops of one term until ctx ends. The services answer clients as soon as the term is
+// set. An error means that the member can't lead.
+func (r *Runner) Run(ctx context.Context, l raftfsm.Leadership) error {
+	ctx, cancel := withCause(ctx, metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", r.Member.ID(), l.Term))
+	defer cancel()
+	select {
+	case <-r.Member.Opened(): // the node may win an election before that
+	case <-ctx.Done():
+		return nil
+	}
+	if r.Authorizer.Refresh(); r.Authorizer.CheckServing() != nil {
+		r.stepDown(ctx)
+		return nil
+	}
+	term, err := control.Begin(ctx, control.Config{
+		Node: r.Member.Node, Flags: r.Flags, Placed: r.Member.ReplicaCounter(), Counters: r.HeartbeatMetrics,
+		Logger: r.Member.Log().With("term", l.Term, "member", r.Member.ID()),
+	}, l.Term, l.Now)
+	if term == nil {
+		return err
+	}
+	r.placerOnce.Do(func() { r.placer = creation.NewPlacer(r.Member.ReplicaCounter(), r.Member.Node) })
+	t := &member.Term{
+		Term:      term,
+		Creations: creation.New(term, r.placer), Failover: failover.New(term, r.FailoverMetrics),
+		Moves: moves.New(term), Restore: restore.New(term), Locks: locks.New(term), History: history.New(term, r.Loads.Store),
+	}
+	term.Expected = t.History.Expected
+	balancing := autoadmin.New(term, t.Moves, t.History, r.BalancerMetrics)
+	balancing.MemoryShort = heap.Short
+	t.Scheduler = balancing
+	t.Capacity = capacity.New(term, t.History.Node, r.Platform)
+	isFrontend := func(node uint64) bool {
+		status, err := t.Tracker.Node(r.Member.View(), metasrv.NodeID(node), time.Now())
+		return err == nil && status.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND
+	}
+	r.Member.SetTerm(t)
+	defer t.End()
+	defer r.Member.SetTerm(nil)
+	t.Run(ctx, t.Creations.Run, t.Failover.Run, t.Moves.Run, t.Restore.Run, t.Locks.Run, balancing.Run, t.Capacity.Run, r.Backups.Run,
+		func(ctx context.Context) { r.Loads.Record(ctx, t.History) },
+		func(ctx context.Context) { r.Checks.WatchProcedures(ctx, t) },
+		func(ctx context.Context) { r.Checks.WatchRisks(ctx, t) },
+		func(ctx context.Context) { r.Member.Reach().Run(ctx, r.Member, isFrontend, t.Log) },
+		func(ctx context.Context) { pause.Run(ctx, term) },
+		func(ctx context.Context) { groups.Elect(ctx, term) },
+		func(ctx context.Context) { groups.Follow(ctx, term) },
+		func(ctx context.Context) { registrations.Announce(ctx, term) },
+		func(ctx context.Context) { registrations.Forget(ctx, term) })
+	return nil
+}
+
+// withCause returns a context that ends with parent, but with the given cause.
+func withCause(parent context.Context, cause error) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
+	stop := context.AfterFunc(parent, func() { cancel(cause) })
+	return ctx, func() {
+		stop()
+		cancel(cause)
+	}
+}
+
+// stepDown takes the place of the duties on a metasrv leader that may serve no client. It gets
+// no heartbeats, so the duties would take all nodes for failed. It hands the leadership over to a
+// voter with --auth, and returns when ctx ends.
+func (r *Runner) stepDown(ctx context.Context) {
+	for ok := true; ok; ok = control.Pause(ctx, time.Second) {
+		for _, m := range r.Member.Members() {
+			if m.Leader || !m.Voter || m.Silent > 0 || !r.Member.ReportOf(ctx, m).GetSecurity().GetAuth() || ctx.Err() != nil {
+				continue
+			}
+			r.Member.Log().Warn("this member hands the metasrv leadership over, because it runs without --auth", "to", m.Record.GetId())
+			r.Member.TryTransfer(ctx, r.Member.Log(), m.Record.GetId())
+		}
+	}
+}
