@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv/auth"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/greptime"
 )
 
 // callEmpty sends an empty request to any method, and returns the status of the first answer. In
@@ -29,7 +30,7 @@ func callEmpty(ctx context.Context, conn *grpc.ClientConn, fullMethod string) *s
 	if err := stream.RecvMsg(&resp); err != nil {
 		return status.Convert(err)
 	}
-	if _, early := nativeMethod(fullMethod); !early {
+	if _, early := greptime.NativeMethod(fullMethod); !early {
 		return nil
 	}
 	e := resp.GetHeader().GetError()
@@ -48,7 +49,7 @@ func TestEveryMethodRefusesCallersWithoutItsRole(t *testing.T) {
 	for service, info := range m.grpc.latest().GetServiceInfo() {
 		for _, method := range info.Methods {
 			full := "/" + service + "/" + method.Name
-			native, _ := nativeMethod(full)
+			native, _ := greptime.NativeMethod(full)
 			if auth.Open(native) {
 				continue
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/auth"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server/internal/access"
+	"github.com/metasrv/metasrv/server/internal/greptime"
 )
 
 const testBootstrap = "a-bootstrap-token-for-tests-only"
@@ -52,7 +53,7 @@ func TestEveryRegisteredMethodHasRoles(t *testing.T) {
 	for service, info := range m.grpc.latest().GetServiceInfo() {
 		for _, method := range info.Methods {
 			count++
-			native, _ := nativeMethod("/" + service + "/" + method.Name)
+			native, _ := greptime.NativeMethod("/" + service + "/" + method.Name)
 			if auth.MayCall(native) == 0 {
 				t.Errorf("/%s/%s has no roles in package rpcspec", service, method.Name)
 			}
@@ -113,7 +114,7 @@ func TestRolesOverGRPC(t *testing.T) {
 
 	// Clients of the early public protocol get the refusal in the header of the response.
 	early := &metasrvpb.PutResponse{}
-	if err := m.conn.Invoke(timeout(t), earlyPackage+"Store/Put", &metasrvpb.PutRequest{Key: []byte("k")}, early); err != nil ||
+	if err := m.conn.Invoke(timeout(t), greptime.MethodPrefix+"Store/Put", &metasrvpb.PutRequest{Key: []byte("k")}, early); err != nil ||
 		early.GetHeader().GetError().GetCode() != int32(codes.Unauthenticated) {
 		t.Errorf("early client: %v, %v", early, err)
 	}

@@ -20,6 +20,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/greptime"
 )
 
 // withAuditLog makes a member write an audit log. It returns the path of the file.
@@ -73,7 +74,7 @@ func TestAuditedCalls(t *testing.T) {
 	}
 	// Clients of the early public protocol are audited by the present names.
 	early := &metasrvpb.RouteResponse{}
-	if err := m.conn.Invoke(with(t, "f"), earlyPackage+"Router/Delete", &metasrvpb.DeleteRequest{TableName: tableName("t")}, early); err != nil {
+	if err := m.conn.Invoke(with(t, "f"), greptime.MethodPrefix+"Router/Delete", &metasrvpb.DeleteRequest{TableName: tableName("t")}, early); err != nil {
 		t.Fatal(err)
 	}
 	want := []string{

@@ -9,6 +9,7 @@ import (
 
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/greptime"
 )
 
 // early calls an RPC under its early name.
@@ -24,7 +25,7 @@ func TestEarlyErrorsTravelInHeader(t *testing.T) {
 	m.node.follow(&storagepb.MemberRecord{Id: "m2", GrpcAddr: "127.0.0.1:1"}) // nothing listens on this port
 	var created metasrvpb.RouteResponse
 	m.early(t, "Router/Create", &metasrvpb.CreateRequest{TableName: tableName("t")}, &created)
-	if e := created.GetHeader().GetError(); e.GetCode() != earlyNotLeader || e.GetErrMsg() == "" {
+	if e := created.GetHeader().GetError(); e.GetCode() != greptime.CodeNotLeader || e.GetErrMsg() == "" {
 		t.Errorf("Create on a follower: %v", created.GetHeader())
 	}
 	if created.GetHeader().GetMember() != testMember {

@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv/auth"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/greptime"
 )
 
 // A follower forwards the requests of early clients. The metasrv leader must see the caller, and
@@ -24,7 +25,7 @@ func TestForwardedRequestKeepsItsCaller(t *testing.T) {
 	put := func(token string) *metasrvpb.Error {
 		t.Helper()
 		resp := &metasrvpb.PutResponse{}
-		if err := follower.conn.Invoke(with(t, token), earlyPackage+"Store/Put", &metasrvpb.PutRequest{Key: []byte("k")}, resp); err != nil {
+		if err := follower.conn.Invoke(with(t, token), greptime.MethodPrefix+"Store/Put", &metasrvpb.PutRequest{Key: []byte("k")}, resp); err != nil {
 			t.Fatal(err)
 		}
 		return resp.GetHeader().GetError()

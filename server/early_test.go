@@ -15,6 +15,7 @@ import (
 
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/greptime"
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
@@ -45,8 +46,8 @@ func TestEarlyNodesMakeATable(t *testing.T) {
 	var created, routed metasrvpb.RouteResponse
 	other := &metasrvpb.TableName{CatalogName: "mine", SchemaName: "own", TableName: "t"}
 	m.early(t, "Router/Create", &metasrvpb.CreateRequest{TableName: other}, &created)
-	if code := created.GetHeader().GetError().GetCode(); code != earlyNoActiveDatanodes {
-		t.Errorf("a creation without datanodes: code %d, want %d", code, earlyNoActiveDatanodes)
+	if code := created.GetHeader().GetError().GetCode(); code != greptime.CodeNoActiveDatanodes {
+		t.Errorf("a creation without datanodes: code %d, want %d", code, greptime.CodeNoActiveDatanodes)
 	}
 	for id := range uint64(2) {
 		stream := m.earlyHeartbeat(t)
@@ -99,8 +100,8 @@ func TestEarlyRequestsReachTheLeader(t *testing.T) {
 	// ever.
 	leader.node.follow(&storagepb.MemberRecord{Id: "m2", GrpcAddr: follower.GRPCAddr()})
 	follower.early(t, "Store/Put", &metasrvpb.PutRequest{Key: []byte("k"), Value: []byte("v")}, &put)
-	if e := put.GetHeader().GetError(); e.GetCode() != earlyNotLeader {
-		t.Errorf("a write without a leader: %v, want code %d", e, earlyNotLeader)
+	if e := put.GetHeader().GetError(); e.GetCode() != greptime.CodeNotLeader {
+		t.Errorf("a write without a leader: %v, want code %d", e, greptime.CodeNotLeader)
 	}
 }
 
@@ -137,7 +138,9 @@ func TestLargeEarlyRouteKeepsItsTurn(t *testing.T) {
 		m.createTable(t, fmt.Sprint("t", i), a, b)
 		req.TableNames = append(req.TableNames, tableName(fmt.Sprint("t", i)))
 	}
-	unsent, err := earlyRouter{m.services.router, m.services}.Route(t.Context(), req)
+	registered := serviceRecorder{}
+	m.services.register(registered)
+	unsent, err := registered["greptime.v1.meta.Router"].(metasrvpb.RouterServer).Route(t.Context(), req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,4 +182,11 @@ func TestEarlyRouteDecodesNoTables(t *testing.T) {
 	if each := (after.TotalAlloc - before.TotalAlloc) / times; each > 8*respond.MaxCopiedBytes {
 		t.Errorf("each name took %d bytes, and the table has %d", each, proto.Size(resp))
 	}
+}
+
+// serviceRecorder has the registered services by their names.
+type serviceRecorder map[string]any
+
+func (r serviceRecorder) RegisterService(desc *grpc.ServiceDesc, service any) {
+	r[desc.ServiceName] = service
 }

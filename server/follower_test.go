@@ -85,7 +85,7 @@ func eachMethod(t *testing.T, s *Server, f func(t *testing.T, method string, d p
 		for i := range rpcs.Len() {
 			method := "/" + service + "/" + string(rpcs.Get(i).Name())
 			found++
-			t.Run(strings.TrimPrefix(method, nativePackage), func(t *testing.T) { f(t, method, rpcs.Get(i)) })
+			t.Run(strings.TrimPrefix(method, "/metasrv.v1."), func(t *testing.T) { f(t, method, rpcs.Get(i)) })
 		}
 	}
 	if found < 30 {

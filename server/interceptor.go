@@ -20,6 +20,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/greptime"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
@@ -39,12 +40,12 @@ type interceptor struct {
 
 func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	started := time.Now()
-	method, early := nativeMethod(info.FullMethod)
+	method, early := greptime.NativeMethod(info.FullMethod)
 	ctx = i.gate.WithCall(ctx, method)
 	resp, caller, err := i.answer(ctx, method, early, req, handler)
 	forwarded := early && errors.Is(err, metasrv.ErrNotLeader)
 	if forwarded {
-		resp, err = i.forward(ctx, info.FullMethod, req, err)
+		resp, err = i.forwarder.Forward(ctx, info.FullMethod, req.(proto.Message), err)
 	}
 	err = i.redirect(ctx, method, err)
 	if !forwarded || err != nil { // the metasrv leader audits what it answers
@@ -56,13 +57,13 @@ func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServer
 // respond measures and logs an answered call. It returns the response or the error in the form that
 // the caller understands.
 func (i *interceptor) respond(ctx context.Context, fullMethod string, started time.Time, resp any, err error) (any, error) {
-	method, early := nativeMethod(fullMethod)
+	method, early := greptime.NativeMethod(fullMethod)
 	s := i.finish(ctx, method, started, err)
 	switch {
 	case s == nil:
 		return resp, nil
 	case early:
-		return refusalInHeader(method, s, i.header())
+		return i.forwarder.ErrorResponse(method, s, i.header())
 	}
 	return nil, s.Err()
 }
@@ -114,7 +115,7 @@ func (i *interceptor) admitCaller(ctx context.Context, method string) (auth.Call
 
 func (i *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	started := time.Now()
-	method, early := nativeMethod(info.FullMethod)
+	method, early := greptime.NativeMethod(info.FullMethod)
 	ctx, cancel := member.CancelWith(ss.Context(), i.member.Shutdown().Ending)
 	defer cancel()
 
@@ -151,7 +152,7 @@ func (i *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 	case s == nil:
 		return nil
 	case early:
-		resp, err := refusalInHeader(method, s, i.header())
+		resp, err := i.forwarder.ErrorResponse(method, s, i.header())
 		if err != nil {
 			return err
 		}

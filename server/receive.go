@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/internal/rpcspec"
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/greptime"
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
@@ -90,7 +91,7 @@ func (r *receiver) answerBy(handler grpc.MethodHandler) grpc.StreamHandler {
 
 // receiveFor wraps a generated handler.
 func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.MethodHandler {
-	method, _ := nativeMethod(fullMethod)
+	method, _ := greptime.NativeMethod(fullMethod)
 	return func(service any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
 		in, ok := grpc.ServerTransportStreamFromContext(ctx).(incoming)
 		if !ok {
@@ -138,7 +139,7 @@ func (r *receiver) receive(ctx context.Context, fullMethod string, in incoming, 
 	needed := size
 	if compressed {
 		needed = min(size*deflateRatio, metasrv.MaxRequestBytes)
-		if method, _ := nativeMethod(fullMethod); rpcspec.Of(method).IsExempt() { // these requests are small
+		if method, _ := greptime.NativeMethod(fullMethod); rpcspec.Of(method).IsExempt() { // these requests are small
 			needed = max(size, admit.SmallRequest)
 		}
 	}
@@ -222,7 +223,7 @@ func (r *receiver) read(ctx context.Context, fullMethod string, in incoming, siz
 // admitLarge returns an error if the caller may not call the method now, or if this member can't
 // execute it.
 func (r *receiver) admitLarge(ctx context.Context, fullMethod string) error {
-	method, early := nativeMethod(fullMethod)
+	method, early := greptime.NativeMethod(fullMethod)
 	end, err := r.limiter.Begin(ctx, method, false)
 	if err != nil {
 		return r.elsewhere(err)

@@ -33,6 +33,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/api/admin"
 	"github.com/metasrv/metasrv/server/internal/api/nodes"
 	"github.com/metasrv/metasrv/server/internal/duties"
+	"github.com/metasrv/metasrv/server/internal/greptime"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/monitor"
@@ -41,7 +42,6 @@ import (
 )
 
 const (
-	maxResponseBytes = 256 << 20
 	// auditFlushTimeout limits how long a member that stops still delivers audit records.
 	auditFlushTimeout = 3 * time.Second
 	// streamWorkers is the number of goroutines that serve requests one after the other. A new
@@ -113,13 +113,14 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	if s.security, err = cfg.openTLS(); err != nil {
 		return nil, err
 	}
-	s.services.forwarder.security, s.services.forwarder.tracing = s.security, cfg.tracedCalls()
 	if cfg.Network, err = cfg.peerNetwork(cfg.Network); err != nil {
 		return nil, err
 	}
 	s.cfg.Network = cfg.Network
 	s.services.certificates = certificatesOf(s.security, cfg.Network)
-	s.services.settings = s.securitySettings
+	s.services.forwarder = greptime.New(s.services.member, greptime.Config{
+		TLS: s.security, PeerCerts: s.services.certificates["peer"], Auth: cfg.Auth, HasClientCA: cfg.TLS.TrustedCA != "", DialOptions: cfg.tracedCalls(),
+	})
 	if peers, encrypts := cfg.Network.(*peernet.TLS); encrypts {
 		peers.Members = s.peerAddrs
 	}
@@ -225,7 +226,7 @@ func (s *Server) newGRPC() *grpcServers {
 		grpc.MaxRecvMsgSize(metasrv.MaxRequestBytes),
 		grpc.StaticStreamWindowSize(admit.StreamWindow),
 		grpc.StaticConnWindowSize(connWindow),
-		grpc.MaxSendMsgSize(maxResponseBytes),
+		grpc.MaxSendMsgSize(respond.MaxMessageBytes),
 		grpc.NumStreamWorkers(streamWorkers),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: admit.AckTimeout}),
@@ -237,7 +238,7 @@ func (s *Server) newGRPC() *grpcServers {
 		receiving := &receiver{ServiceRegistrar: g, interceptor: i}
 		s.services.register(receiving)
 		healthpb.RegisterHealthServer(receiving, s.health)
-		registerReflection(g)
+		greptime.RegisterReflection(g)
 		return g
 	})
 }
@@ -316,7 +317,7 @@ func (s *Server) closeEarly() error {
 		httpErr = errors.Join(httpErr, s.pprof.Close())
 	}
 	err := s.background.Wait()
-	return errors.Join(err, httpErr, s.services.forwarder.close(), s.listeners.close(), s.dir.close())
+	return errors.Join(err, httpErr, s.services.forwarder.Close(), s.listeners.close(), s.dir.close())
 }
 
 // WaitReady waits until this member can serve clients, or names a metasrv leader. It can't know

@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/api/nodes"
 	"github.com/metasrv/metasrv/server/internal/api/store"
 	"github.com/metasrv/metasrv/server/internal/api/tables"
+	"github.com/metasrv/metasrv/server/internal/greptime"
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/monitor"
@@ -53,16 +54,14 @@ type services struct {
 	answers *respond.Budget
 	conns   admit.ConnTracker
 	// gate checks the callers.
-	gate *access.Authorizer
-	// settings returns the present security settings of this member.
-	settings func() *metasrvpb.SecuritySettings
-	auditor  *access.Auditor
+	gate    *access.Authorizer
+	auditor *access.Auditor
 	// debugged is for Maintenance.Debug.
 	debugged *admin.DebugSources
 	// certificates has the certificates of this member, by the port that uses them.
 	certificates map[string]*certs.Store
 	// forwarder forwards requests of early clients to the metasrv leader.
-	forwarder forwarder
+	forwarder *greptime.Protocol
 }
 
 // register registers all services. Some have a second name in the early public protocol.
@@ -78,7 +77,9 @@ func (s *services) register(r grpc.ServiceRegistrar) {
 	metasrvpb.RegisterSchedulerServer(r, s.scheduler)
 	metasrvpb.RegisterAuthServer(r, s.auth)
 	metasrvpb.RegisterAuditServer(r, s.audit)
-	registerEarly(r, s)
+	s.forwarder.Register(r, greptime.Services{
+		Heartbeat: s.heartbeat.WithHandshake(), Router: s.router, Catalog: s.catalog, Lock: s.lock, Store: s.store, Budget: s.answers,
+	})
 }
 
 // protect wraps an HTTP handler with authorization and audit.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/rpcspec"
+	"github.com/metasrv/metasrv/server/internal/greptime"
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
@@ -58,7 +59,7 @@ func allCodes() (all []codes.Code) {
 // days, and a span is only sent when it ends. The renewals of nodes and of holders of locks get
 // none either, because there are so many.
 func hasSpan(info *stats.RPCTagInfo) bool {
-	method, _ := nativeMethod(info.FullMethodName)
+	method, _ := greptime.NativeMethod(info.FullMethodName)
 	return rpcspec.Of(method).ServerSpan
 }
 

@@ -14,6 +14,9 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
+// MaxMessageBytes is the size above which gRPC refuses to send a response.
+const MaxMessageBytes = 256 << 20
+
 // encoded is a response with a part that is encoded already. Protobuf merges messages whose
 // encodings are concatenated. So each response can have its own header before a part that many
 // responses share.

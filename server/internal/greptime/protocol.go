@@ -1,4 +1,4 @@
-package server
+package greptime
 
 import (
 	"context"
@@ -19,18 +19,17 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-// The early public protocol has the same messages in another package. It reports an error in the
-// header of a response whose gRPC status is OK.
+// Prefixes of the full method names.
 const (
-	nativePackage = "/metasrv.v1."
-	earlyPackage  = "/greptime.v1.meta."
+	nativePrefix = "/metasrv.v1."
+	MethodPrefix = "/greptime.v1.meta."
 )
 
-// nativeMethod returns the name of a method in metasrv.v1, and whether the caller used the early
+// NativeMethod returns the name of a method in metasrv.v1, and whether the caller used the early
 // name.
-func nativeMethod(fullMethod string) (method string, early bool) {
-	if name, ok := strings.CutPrefix(fullMethod, earlyPackage); ok {
-		return nativePackage + name, true
+func NativeMethod(fullMethod string) (method string, renamed bool) {
+	if name, ok := strings.CutPrefix(fullMethod, MethodPrefix); ok {
+		return nativePrefix + name, true
 	}
 	return fullMethod, false
 }
@@ -63,34 +62,37 @@ func responseOf(method string) (proto.Message, error) {
 	return t.New().Interface(), nil
 }
 
-// refusalInHeader returns an empty response for a method, with the error in its header.
-func refusalInHeader(method string, s *status.Status, h *metasrvpb.ResponseHeader) (proto.Message, error) {
+// NativeMethod implements pipeline.Protocol.
+func (*Protocol) NativeMethod(fullMethod string) (string, bool) { return NativeMethod(fullMethod) }
+
+// ErrorResponse returns an empty response for a method, with the error in its header.
+func (*Protocol) ErrorResponse(method string, s *status.Status, h *metasrvpb.ResponseHeader) (proto.Message, error) {
 	resp, err := responseOf(method)
 	if err != nil {
 		return nil, err
 	}
-	h.Error = &metasrvpb.Error{Code: earlyCode(s), ErrMsg: s.Message()}
+	h.Error = &metasrvpb.Error{Code: errorCode(s), ErrMsg: s.Message()}
 	respond.SetHeader(resp, h)
 	return resp, nil
 }
 
 // Error codes of the early public protocol.
 const (
-	earlyNoActiveDatanodes = 1
-	earlyNotLeader         = 2
+	CodeNoActiveDatanodes = 1
+	CodeNotLeader         = 2
 )
 
-// earlyCode returns the code of an error in the early public protocol. An error without a code in
+// errorCode returns the code of an error in the early public protocol. An error without a code in
 // that protocol gets its gRPC code.
-func earlyCode(s *status.Status) int32 {
+func errorCode(s *status.Status) int32 {
 	for _, d := range s.Details() {
 		info, ok := d.(*errdetails.ErrorInfo)
 		switch {
 		case !ok:
 		case info.GetReason() == metasrv.ErrNoLiveDatanode.Reason:
-			return earlyNoActiveDatanodes
+			return CodeNoActiveDatanodes
 		case info.GetReason() == metasrv.ErrNotLeader.Reason:
-			return earlyNotLeader
+			return CodeNotLeader
 		}
 	}
 	if s.Code() <= codes.Unknown { // the early protocol uses these numbers for other errors
@@ -99,42 +101,60 @@ func earlyCode(s *status.Status) int32 {
 	return int32(s.Code())
 }
 
-// earlyServices lists the RPCs of the early public protocol that metasrv serves.
-var earlyServices = map[string][]string{
+// servedMethods lists the RPCs of the early public protocol that metasrv serves.
+var servedMethods = map[string][]string{
 	"Heartbeat": {"Heartbeat", "AskLeader"},
 	"Router":    {"Create", "Route", "Delete"},
 	"Store":     {"Range", "Put", "BatchGet", "BatchPut", "BatchDelete", "CompareAndPut", "DeleteRange", "MoveValue"},
 	"Lock":      {"Lock", "Unlock"},
 }
 
-// registerEarly registers the services under their names in the early public protocol.
-func registerEarly(r grpc.ServiceRegistrar, s *services) {
-	r.RegisterService(earlyDesc("Heartbeat", metasrvpb.Heartbeat_ServiceDesc), s.heartbeat.WithHandshake())
-	r.RegisterService(earlyDesc("Router", metasrvpb.Router_ServiceDesc), earlyRouter{s.router, s})
-	r.RegisterService(earlyDesc("Lock", metasrvpb.Lock_ServiceDesc), earlyLock{s.lock})
-	r.RegisterService(earlyDesc("Store", metasrvpb.Store_ServiceDesc), s.store)
+// Router is a Router service that can create tables without a commit.
+type Router interface {
+	metasrvpb.RouterServer
+	CreatePublic(ctx context.Context, req *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error)
 }
 
-// earlyDesc returns the description of a service under its early name. It has only the RPCs that
+// Services has the native services that do the work of the protocol.
+type Services struct {
+	// Heartbeat must accept the handshake of GreptimeDB nodes.
+	Heartbeat metasrvpb.HeartbeatServer
+	Router    Router
+	Catalog   metasrvpb.CatalogServer
+	Lock      metasrvpb.LockServer
+	Store     metasrvpb.StoreServer
+	// Budget is the memory budget of their responses.
+	Budget *respond.Budget
+}
+
+// Register registers the services under their GreptimeDB names.
+func (p *Protocol) Register(r grpc.ServiceRegistrar, s Services) {
+	r.RegisterService(serviceDesc("Heartbeat", metasrvpb.Heartbeat_ServiceDesc), s.Heartbeat)
+	r.RegisterService(serviceDesc("Router", metasrvpb.Router_ServiceDesc), routerService{s.Router, s.Catalog, p.member, s.Budget})
+	r.RegisterService(serviceDesc("Lock", metasrvpb.Lock_ServiceDesc), lockService{s.Lock})
+	r.RegisterService(serviceDesc("Store", metasrvpb.Store_ServiceDesc), s.Store)
+}
+
+// serviceDesc returns the description of a service under its early name. It has only the RPCs that
 // the early protocol has.
-func earlyDesc(name string, native grpc.ServiceDesc) *grpc.ServiceDesc {
-	early := native
-	early.ServiceName = strings.Trim(earlyPackage, "/") + name
-	early.Methods, early.Streams = nil, nil
-	known := func(rpc string) bool { return slices.Contains(earlyServices[name], rpc) }
+func serviceDesc(name string, native grpc.ServiceDesc) *grpc.ServiceDesc {
+	renamed := native
+	renamed.ServiceName = strings.Trim(MethodPrefix, "/") + name
+	renamed.Methods, renamed.Streams = nil, nil
+	known := func(rpc string) bool { return slices.Contains(servedMethods[name], rpc) }
 	for _, m := range native.Methods {
 		if known(m.MethodName) {
-			early.Methods = append(early.Methods, grpc.MethodDesc{
-				MethodName: m.MethodName, Handler: calledAs(earlyPackage+name+"/"+m.MethodName, m.Handler),
+			renamed.Methods = append(renamed.Methods, grpc.MethodDesc{
+				MethodName: m.MethodName, Handler: calledAs(MethodPrefix+name+"/"+m.MethodName, m.Handler),
 			})
 		}
 	}
 	for _, stream := range native.Streams {
 		if known(stream.StreamName) {
-			early.Streams = append(early.Streams, stream)
+			renamed.Streams = append(renamed.Streams, stream)
 		}
 	}
-	return &early
+	return &renamed
 }
 
 // calledAs wraps a generated handler, so that interceptors see the name that the caller used.

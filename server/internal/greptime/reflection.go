@@ -1,4 +1,4 @@
-package server
+package greptime
 
 import (
 	"fmt"
@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/reflection"
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
-	earlyreflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
+	reflectionalphapb "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -19,34 +19,34 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// registerReflection registers gRPC's reflection services. They also describe the early public
+// RegisterReflection registers gRPC's reflection services. They also describe the early public
 // protocol.
-func registerReflection(g *grpc.Server) {
-	options := reflection.ServerOptions{Services: g, DescriptorResolver: &describer{early: sync.OnceValues(earlyFiles)}}
+func RegisterReflection(g *grpc.Server) {
+	options := reflection.ServerOptions{Services: g, DescriptorResolver: &descriptorResolver{files: sync.OnceValues(buildFiles)}}
 	reflectionpb.RegisterServerReflectionServer(g, reflection.NewServerV1(options))
-	earlyreflectionpb.RegisterServerReflectionServer(g, reflection.NewServer(options))
+	reflectionalphapb.RegisterServerReflectionServer(g, reflection.NewServer(options))
 }
 
 // Names of packages and folders in descriptors.
 var (
-	nativeName, earlyName     = strings.Trim(nativePackage, "/."), strings.Trim(earlyPackage, "/.")
-	nativeFolder, earlyFolder = folderOf(nativeName), folderOf(earlyName)
+	nativeName, greptimeName     = strings.Trim(nativePrefix, "/."), strings.Trim(MethodPrefix, "/.")
+	nativeFolder, greptimeFolder = folderOf(nativeName), folderOf(greptimeName)
 )
 
 func folderOf(pkg string) string { return strings.ReplaceAll(pkg, ".", "/") + "/" }
 
-// describer finds descriptors. It builds the descriptors of the early public protocol, because the
-// program has no generated code for it.
-type describer struct {
-	early func() (*protoregistry.Files, error)
+// descriptorResolver finds descriptors. It builds the descriptors of the early public protocol,
+// because the program has no generated code for it.
+type descriptorResolver struct {
+	files func() (*protoregistry.Files, error)
 }
 
 // FindFileByPath implements protodesc.Resolver.
-func (d *describer) FindFileByPath(path string) (protoreflect.FileDescriptor, error) {
-	if !strings.HasPrefix(path, earlyFolder) {
+func (d *descriptorResolver) FindFileByPath(path string) (protoreflect.FileDescriptor, error) {
+	if !strings.HasPrefix(path, greptimeFolder) {
 		return protoregistry.GlobalFiles.FindFileByPath(path)
 	}
-	files, err := d.early()
+	files, err := d.files()
 	if err != nil {
 		return nil, err
 	}
@@ -54,37 +54,37 @@ func (d *describer) FindFileByPath(path string) (protoreflect.FileDescriptor, er
 }
 
 // FindDescriptorByName implements protodesc.Resolver.
-func (d *describer) FindDescriptorByName(name protoreflect.FullName) (protoreflect.Descriptor, error) {
-	if !strings.HasPrefix(string(name), earlyName+".") {
+func (d *descriptorResolver) FindDescriptorByName(name protoreflect.FullName) (protoreflect.Descriptor, error) {
+	if !strings.HasPrefix(string(name), greptimeName+".") {
 		return protoregistry.GlobalFiles.FindDescriptorByName(name)
 	}
-	files, err := d.early()
+	files, err := d.files()
 	if err != nil {
 		return nil, err
 	}
 	return files.FindDescriptorByName(name)
 }
 
-// earlyFiles returns the descriptors of the early public protocol, which are derived from
+// buildFiles returns the descriptors of the early public protocol, which are derived from
 // metasrv.v1.
-func earlyFiles() (*protoregistry.Files, error) {
+func buildFiles() (*protoregistry.Files, error) {
 	files := &protoregistry.Files{}
-	resolver := &describer{early: func() (*protoregistry.Files, error) { return files, nil }}
+	resolver := &descriptorResolver{files: func() (*protoregistry.Files, error) { return files, nil }}
 	for _, native := range []protoreflect.FileDescriptor{
 		metasrvpb.File_metasrv_v1_heartbeat_proto, metasrvpb.File_metasrv_v1_router_proto,
 		metasrvpb.File_metasrv_v1_store_proto, metasrvpb.File_metasrv_v1_lock_proto,
 	} {
-		if err := addEarlyFile(files, resolver, native); err != nil {
+		if err := addFile(files, resolver, native); err != nil {
 			return nil, err
 		}
 	}
 	return files, nil
 }
 
-// addEarlyFile adds the early form of a file, after the early forms of its imports.
-func addEarlyFile(files *protoregistry.Files, resolver protodesc.Resolver, native protoreflect.FileDescriptor) error {
+// addFile adds the early form of a file, after the early forms of its imports.
+func addFile(files *protoregistry.Files, resolver protodesc.Resolver, native protoreflect.FileDescriptor) error {
 	file := protodesc.ToFileDescriptorProto(native)
-	file.Name = proto.String(toEarly(file.GetName()))
+	file.Name = proto.String(toGreptime(file.GetName()))
 	if _, err := files.FindFileByPath(file.GetName()); err == nil {
 		return nil
 	}
@@ -93,37 +93,37 @@ func addEarlyFile(files *protoregistry.Files, resolver protodesc.Resolver, nativ
 		if imported.Package() != native.Package() || isSpecFile(imported.Path()) {
 			continue
 		}
-		if err := addEarlyFile(files, resolver, imported.FileDescriptor); err != nil {
+		if err := addFile(files, resolver, imported.FileDescriptor); err != nil {
 			return err
 		}
 	}
 	renameFile(file)
-	early, err := protodesc.NewFile(file, resolver)
+	renamed, err := protodesc.NewFile(file, resolver)
 	if err != nil {
 		return fmt.Errorf("describe %s: %w", file.GetName(), err)
 	}
-	return files.RegisterFile(early)
+	return files.RegisterFile(renamed)
 }
 
 // renameFile gives a file its early names. It removes the services and methods that the early
 // protocol lacks.
 func renameFile(file *descriptorpb.FileDescriptorProto) {
-	file.Package = proto.String(earlyName)
+	file.Package = proto.String(greptimeName)
 	file.Dependency = slices.DeleteFunc(file.GetDependency(), isSpecFile)
 	for i, path := range file.GetDependency() {
-		file.Dependency[i] = toEarly(path)
+		file.Dependency[i] = toGreptime(path)
 	}
 	renameFields(file.GetMessageType())
 	file.Service = slices.DeleteFunc(file.GetService(), func(s *descriptorpb.ServiceDescriptorProto) bool {
-		return earlyServices[s.GetName()] == nil
+		return servedMethods[s.GetName()] == nil
 	})
 	for _, s := range file.GetService() {
 		s.Method = slices.DeleteFunc(s.GetMethod(), func(m *descriptorpb.MethodDescriptorProto) bool {
-			return !slices.Contains(earlyServices[s.GetName()], m.GetName())
+			return !slices.Contains(servedMethods[s.GetName()], m.GetName())
 		})
 		for _, m := range s.GetMethod() {
 			m.Options = nil
-			m.InputType, m.OutputType = proto.String(toEarly(m.GetInputType())), proto.String(toEarly(m.GetOutputType()))
+			m.InputType, m.OutputType = proto.String(toGreptime(m.GetInputType())), proto.String(toGreptime(m.GetOutputType()))
 		}
 	}
 }
@@ -136,21 +136,21 @@ func renameFields(messages []*descriptorpb.DescriptorProto) {
 	for _, m := range messages {
 		for _, f := range m.GetField() {
 			if f.TypeName != nil {
-				f.TypeName = proto.String(toEarly(f.GetTypeName()))
+				f.TypeName = proto.String(toGreptime(f.GetTypeName()))
 			}
 		}
 		renameFields(m.GetNestedType())
 	}
 }
 
-// toEarly returns the early name of a file or a type. It doesn't change the names of other
+// toGreptime returns the early name of a file or a type. It doesn't change the names of other
 // packages.
-func toEarly(name string) string {
+func toGreptime(name string) string {
 	if file, ok := strings.CutPrefix(name, nativeFolder); ok {
-		return earlyFolder + file
+		return greptimeFolder + file
 	}
 	if short, ok := strings.CutPrefix(name, "."+nativeName+"."); ok {
-		return "." + earlyName + "." + short
+		return "." + greptimeName + "." + short
 	}
 	return name
 }

@@ -1,4 +1,4 @@
-package server
+package greptime
 
 import (
 	"context"
@@ -16,29 +16,31 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-// earlyRouter is the Router service for frontends of the early public protocol. These frontends
+// routerService is the Router service for frontends of the early public protocol. These frontends
 // create regions only on the leaders of a route. They use the id of a region as its number in the
 // table. They store catalogs and schemas under their own keys.
-type earlyRouter struct {
-	*tables.RouterService
-	services *services
+type routerService struct {
+	Router
+	catalog metasrvpb.CatalogServer
+	member  Member
+	budget  *respond.Budget
 }
 
 // Create also creates the catalog and the schema of the table if they don't exist.
-func (s earlyRouter) Create(ctx context.Context, req *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error) {
+func (s routerService) Create(ctx context.Context, req *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error) {
 	req.Replicas = 1
-	resp, err := s.RouterService.CreatePublic(ctx, req)
+	resp, err := s.CreatePublic(ctx, req)
 	if errors.Is(err, metasrv.ErrCatalogNotFound) || errors.Is(err, metasrv.ErrSchemaNotFound) {
 		if err := s.createSchema(ctx, req.GetTableName()); err != nil {
 			return nil, err
 		}
-		resp, err = s.RouterService.CreatePublic(ctx, req)
+		resp, err = s.CreatePublic(ctx, req)
 	}
-	return s.earlyRoutes(resp, err)
+	return s.convertResponse(resp, err)
 }
 
-func (s earlyRouter) createSchema(ctx context.Context, name *metasrvpb.TableName) error {
-	c := s.services.catalog
+func (s routerService) createSchema(ctx context.Context, name *metasrvpb.TableName) error {
+	c := s.catalog
 	_, err := c.CreateCatalog(ctx, &metasrvpb.CreateCatalogRequest{CatalogName: name.GetCatalogName(), IfNotExists: true})
 	if err != nil {
 		return err
@@ -50,8 +52,8 @@ func (s earlyRouter) createSchema(ctx context.Context, name *metasrvpb.TableName
 }
 
 // Route omits tables that don't exist.
-func (s earlyRouter) Route(ctx context.Context, req *metasrvpb.RouteRequest) (*metasrvpb.RouteResponse, error) {
-	view, err := s.services.member.ReadState(ctx, req.GetHeader())
+func (s routerService) Route(ctx context.Context, req *metasrvpb.RouteRequest) (*metasrvpb.RouteResponse, error) {
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -62,23 +64,23 @@ func (s earlyRouter) Route(ctx context.Context, req *metasrvpb.RouteRequest) (*m
 	if len(req.GetTableNames())+len(req.GetTableIds()) == 0 {
 		return &metasrvpb.RouteResponse{Header: view.Header()}, nil
 	}
-	return s.earlyRoutes(s.RouterService.Route(ctx, req))
+	return s.convertResponse(s.Router.Route(ctx, req))
 }
 
 // Delete implements metasrvpb.RouterServer.
-func (s earlyRouter) Delete(ctx context.Context, req *metasrvpb.DeleteRequest) (*metasrvpb.RouteResponse, error) {
-	return s.earlyRoutes(s.RouterService.Delete(ctx, req))
+func (s routerService) Delete(ctx context.Context, req *metasrvpb.DeleteRequest) (*metasrvpb.RouteResponse, error) {
+	return s.convertResponse(s.Router.Delete(ctx, req))
 }
 
-// earlyRoutes converts the routes in a response to the form of the early public protocol.
-func (s earlyRouter) earlyRoutes(resp *metasrvpb.RouteResponse, err error) (*metasrvpb.RouteResponse, error) {
+// convertResponse converts the routes in a response to the form of the early public protocol.
+func (s routerService) convertResponse(resp *metasrvpb.RouteResponse, err error) (*metasrvpb.RouteResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	makeEarly(resp)
-	encoded, err := makeEncodedEarly(resp.ProtoReflect().GetUnknown())
+	convertRoutes(resp)
+	encoded, err := convertEncodedRoutes(resp.ProtoReflect().GetUnknown())
 	if err != nil || len(encoded) <= respond.MaxCopiedBytes { // gRPC won't get the buffer
-		s.services.answers.Drop(resp)
+		s.budget.Drop(resp)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("convert routes for the early protocol: %w", err)
@@ -87,10 +89,10 @@ func (s earlyRouter) earlyRoutes(resp *metasrvpb.RouteResponse, err error) (*met
 	return resp, nil
 }
 
-// makeEncodedEarly converts the encoded fields of a RouteResponse. It decodes one route at a time,
-// because a route takes ten times its size as a message. A converted route is never longer. So the
-// routes stay in their buffer, which keeps its turn or its room until it is sent.
-func makeEncodedEarly(encoded []byte) ([]byte, error) {
+// convertEncodedRoutes converts the encoded fields of a RouteResponse. It decodes one route at a
+// time, because a route takes ten times its size as a message. A converted route is never longer.
+// So the routes stay in their buffer, which keeps its turn or its room until it is sent.
+func convertEncodedRoutes(encoded []byte) ([]byte, error) {
 	converted := encoded[:0]
 	for read := 0; read < len(encoded); {
 		_, _, size := protowire.ConsumeField(encoded[read:])
@@ -102,7 +104,7 @@ func makeEncodedEarly(encoded []byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		makeEarly(&part)
+		convertRoutes(&part)
 		if converted, err = (proto.MarshalOptions{}).MarshalAppend(converted, &part); err != nil {
 			return nil, err
 		}
@@ -113,8 +115,8 @@ func makeEncodedEarly(encoded []byte) ([]byte, error) {
 	return converted, nil
 }
 
-// makeEarly numbers the regions of the routes within their tables, and removes the followers.
-func makeEarly(resp *metasrvpb.RouteResponse) {
+// convertRoutes numbers the regions of the routes within their tables, and removes the followers.
+func convertRoutes(resp *metasrvpb.RouteResponse) {
 	for _, table := range resp.GetTableRoutes() {
 		for _, r := range table.GetRegionRoutes() {
 			if r.GetRegion() != nil {

@@ -1,0 +1,174 @@
+package greptime
+
+import (
+	"context"
+	"crypto/x509"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/certs"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/server/internal/access"
+	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/respond"
+)
+
+// Member is what this package needs of the member. See member.Member.
+type Member interface {
+	ID() string
+	Leader() (*storagepb.MemberRecord, bool)
+	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
+	ReportOf(ctx context.Context, other raftfsm.Member) *peerpb.MemberReport
+	Shutdown() *member.Shutdown
+}
+
+const (
+	// forwardedBy is the metadata key with the id of the member that has forwarded a request.
+	forwardedBy = "metasrv-forwarded-by"
+	// leaderTimeout is how long a request waits for a metasrv leader to forward it to.
+	leaderTimeout    = 3 * time.Second
+	leaderPollPeriod = 20 * time.Millisecond
+)
+
+// Config says how a member connects to the gRPC port of the metasrv leader.
+type Config struct {
+	// TLS is nil if members talk in plaintext.
+	TLS *access.TLS
+	// PeerCerts has the certificates of the raft port, or is nil.
+	PeerCerts *certs.Store
+	// Auth is true if callers need a role. HasClientCA is true if a flag names the CA of gRPC
+	// ports.
+	Auth, HasClientCA bool
+	DialOptions       []grpc.DialOption
+}
+
+// Protocol implements pipeline.Protocol. It forwards requests to the metasrv leader, because
+// GreptimeDB clients send all requests to any member, and don't follow redirects.
+type Protocol struct {
+	member Member
+	config Config
+
+	mu   sync.Mutex
+	addr string
+	conn *grpc.ClientConn
+}
+
+// New returns the protocol of a member. The caller must close it.
+func New(m Member, config Config) *Protocol {
+	return &Protocol{member: m, config: config}
+}
+
+// Forward sends a request that this member has refused to the metasrv leader, and returns its
+// response. It returns refusal if no metasrv leader is known, or if another member has forwarded
+// the request already. If the metasrv leader doesn't respond, it returns ErrOutcomeUnknown. The
+// certificate of a caller can't be forwarded, so a caller that needs a role needs a token.
+func (p *Protocol) Forward(ctx context.Context, fullMethod string, request proto.Message, refusal error) (proto.Message, error) {
+	if md, ok := metadata.FromIncomingContext(ctx); ok && len(md.Get(forwardedBy)) > 0 {
+		return nil, refusal
+	}
+	if p.config.Auth && len(access.CredentialOf(ctx).Authorization) == 0 {
+		return nil, metasrv.ErrUnauthenticated.With("member %s forwards this request to the metasrv leader, but can't forward a certificate: send a token", p.member.ID())
+	}
+	method, _ := NativeMethod(fullMethod)
+	resp, err := responseOf(method)
+	if err != nil {
+		return nil, refusal
+	}
+	conn, err := p.leaderConn(ctx)
+	if err != nil {
+		return nil, refusal
+	}
+	ctx = metadata.AppendToOutgoingContext(access.WithToken(ctx), forwardedBy, p.member.ID(), access.ForwardedFor, access.AddressOf(ctx))
+	var leader peer.Peer // set when the request has been sent on a connection
+	err = conn.Invoke(ctx, fullMethod, request, resp, grpc.Peer(&leader))
+	switch {
+	case err == nil:
+		return resp, nil
+	case leader.Addr == nil:
+		return nil, metasrv.ErrNotLeader.With("%v; the request can't be forwarded: %s", refusal, status.Convert(err).Message())
+	}
+	return nil, metasrv.ErrOutcomeUnknown.With("the request may have been executed or not: the metasrv leader at %s gave no answer: %v",
+		leader.Addr, err)
+}
+
+// leaderConn returns a connection to the metasrv leader. It waits up to leaderTimeout for one.
+func (p *Protocol) leaderConn(ctx context.Context) (*grpc.ClientConn, error) {
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	for {
+		record, ok := p.member.Leader()
+		if ok && record.GetId() != p.member.ID() && record.GetGrpcAddr() != "" {
+			return p.connTo(record.GetGrpcAddr())
+		}
+		select {
+		case <-time.After(leaderPollPeriod):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-p.member.Shutdown().Ending.Done():
+			return nil, context.Cause(p.member.Shutdown().Ending)
+		}
+	}
+}
+
+// leaderTrust returns what identifies the gRPC port of the metasrv leader if clients have no
+// certificates, and so no flag names its CA. The leader reports its certificate on the raft port.
+// For leaders of earlier releases, the CAs of the members count, too.
+func (p *Protocol) leaderTrust(ctx context.Context) (trusted []*x509.Certificate) {
+	if p.config.HasClientCA {
+		return nil
+	}
+	if peers := p.config.PeerCerts; peers != nil {
+		trusted = slices.Clone(peers.CAs())
+	}
+	leader, _ := p.member.Leader()
+	if cert, err := x509.ParseCertificate(p.member.ReportOf(ctx, raftfsm.Member{Record: leader}).GetCertificate()); err == nil {
+		trusted = append(trusted, cert)
+	}
+	return trusted
+}
+
+// connTo returns the connection to an address, and closes the connection to any other address.
+func (p *Protocol) connTo(addr string) (*grpc.ClientConn, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.addr == addr {
+		return p.conn, nil
+	}
+	target, options := p.config.TLS.DialMember(addr, p.leaderTrust)
+	conn, err := grpc.NewClient(target, append(append(options, p.config.DialOptions...), grpc.WithNoProxy(),
+		grpc.WithDisableServiceConfig(), // gRPC would ask DNS for a service config
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(respond.MaxMessageBytes)),
+		// If the machine of the metasrv leader fails, the connection is not closed. Early clients
+		// may have no deadline.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}))...)
+	if err != nil {
+		return nil, err
+	}
+	if p.conn != nil {
+		_ = p.conn.Close() // this fails requests to the earlier metasrv leader
+	}
+	p.addr, p.conn = addr, conn
+	return conn, nil
+}
+
+// Close closes the connection to the metasrv leader.
+func (p *Protocol) Close() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.conn == nil {
+		return nil
+	}
+	return p.conn.Close()
+}
