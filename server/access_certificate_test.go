@@ -61,11 +61,9 @@ func TestCertificates(t *testing.T) {
 	serverCert, _ := ca.issue(t, pkix.Name{CommonName: "m1"})
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.cert)
-	i := &interceptor{services: m.services, limiter: m.limiter, metrics: newRPCMetrics(newRegistry())}
-	g := grpc.NewServer(grpc.UnaryInterceptor(i.unary), grpc.StreamInterceptor(i.stream), grpc.Creds(credentials.NewTLS(&tls.Config{
+	g := m.pipeline.NewServer(m.services.register, grpc.Creds(credentials.NewTLS(&tls.Config{
 		Certificates: []tls.Certificate{serverCert}, ClientAuth: tls.VerifyClientCertIfGiven, ClientCAs: roots, MinVersion: tls.VersionTLS13,
 	})))
-	m.services.register(g)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -46,7 +46,7 @@ func TestEveryMethodRefusesCallersWithoutItsRole(t *testing.T) {
 	for _, role := range roles {
 		m.createToken(t, auth.NameOf(role), role, 0)
 	}
-	for service, info := range m.grpc.latest().GetServiceInfo() {
+	for service, info := range m.grpc.Latest().GetServiceInfo() {
 		for _, method := range info.Methods {
 			full := "/" + service + "/" + method.Name
 			native, _ := greptime.NativeMethod(full)

@@ -50,7 +50,7 @@ func (m *testMemberServer) createToken(t testing.TB, name string, role metasrvpb
 func TestEveryRegisteredMethodHasRoles(t *testing.T) {
 	m := startMember(t)
 	count := 0
-	for service, info := range m.grpc.latest().GetServiceInfo() {
+	for service, info := range m.grpc.Latest().GetServiceInfo() {
 		for _, method := range info.Methods {
 			count++
 			native, _ := greptime.NativeMethod("/" + service + "/" + method.Name)

@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,7 +14,6 @@ import (
 
 	"github.com/metasrv/metasrv/internal/semaphore"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
@@ -55,48 +52,6 @@ func TestOneLargeAnswerAtATime(t *testing.T) {
 			t.Fatalf("%d regions, %v", len(r.GetRegions()), err)
 		}
 	}
-}
-
-// droppingStream accepts a response and drops it, as a stream of gRPC does if the client cancels
-// the call at that moment.
-type droppingStream struct {
-	grpc.ServerStream
-	ctx    context.Context
-	cancel context.CancelFunc
-	wire   respond.Codec
-}
-
-func (s droppingStream) Context() context.Context { return s.ctx }
-
-func (s droppingStream) SendMsg(m any) error {
-	_, err := s.wire.Marshal(m)
-	s.cancel()
-	return err
-}
-
-// The turn of a response that gRPC has dropped must be released at once.
-func TestDroppedAnswerGivesTheTurnBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &services{answers: respond.NewBudget(&admit.ConnTracker{})}
-		s.answers.LargeBytes = 1
-		handler := func(_ any, ctx context.Context, _ func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-			e := s.answers.NewPage(ctx, 0)
-			defer e.Close()
-			resp := &metasrvpb.ListNodesResponse{}
-			err := e.Add(&metasrvpb.Node{Problem: strings.Repeat("x", 4<<10)})
-			e.Attach(resp)
-			return resp, err
-		}
-		stream := droppingStream{wire: respond.NewCodec(nil, s.answers)}
-		stream.ctx, stream.cancel = context.WithCancel(t.Context())
-		if err := (&receiver{interceptor: &interceptor{services: s}}).answerBy(handler)(nil, stream); err != nil {
-			t.Fatal(err)
-		}
-		began := time.Now()
-		if err := s.answers.LargeSlot.Acquire(t.Context(), 1); err != nil || time.Since(began) != 0 {
-			t.Errorf("the next large answer began after %s, %v", time.Since(began), err)
-		}
-	})
 }
 
 // Many clients ask for answers that they never read. The answers take a limited amount of memory,

@@ -26,7 +26,7 @@ var reloads = map[string]func(s *Server, next *Config){
 	"peer-cert-allowed-uri":      reloadAllowed,
 	"max-connections":            reloadLimits,
 	"max-connections-per-client": reloadLimits,
-	"max-concurrent-streams":     func(s *Server, next *Config) { s.grpc.setStreams(next.Limits.ConcurrentStreams) },
+	"max-concurrent-streams":     func(s *Server, next *Config) { s.grpc.SetStreams(next.Limits.ConcurrentStreams) },
 	"max-requests-inflight":      reloadLimits,
 	"max-request-memory":         reloadLimits,
 	"max-streams":                reloadLimits,

@@ -19,7 +19,6 @@ import (
 	_ "google.golang.org/grpc/encoding/gzip" // accepts compressed requests. MaxRecvMsgSize limits their decompressed size
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/keepalive"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -37,6 +36,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/monitor"
+	"github.com/metasrv/metasrv/server/internal/pipeline"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/watch"
 )
@@ -44,9 +44,6 @@ import (
 const (
 	// auditFlushTimeout limits how long a member that stops still delivers audit records.
 	auditFlushTimeout = 3 * time.Second
-	// streamWorkers is the number of goroutines that serve requests one after the other. A new
-	// goroutine for each request would have to grow its stack again.
-	streamWorkers = 256
 	// leaderService is the service name in health checks that ask whether this member is the
 	// metasrv leader.
 	leaderService = "metasrv.leader"
@@ -63,7 +60,8 @@ type Server struct {
 	limiter   *admit.Limiter
 	listeners *listeners
 	dir       *dataDir
-	grpc      *grpcServers
+	pipeline  *pipeline.Pipeline
+	grpc      *pipeline.Port
 	http      *http.Server
 	// pprof is nil if the profiler is off.
 	pprof    *http.Server
@@ -192,7 +190,7 @@ func (s *Server) serve() {
 	s.grpc = s.newGRPC()
 	s.services.monitor.SetServing(true)
 	s.background.Go(func() error {
-		return serving("gRPC", s.grpc.serve())
+		return serving("gRPC", s.grpc.Serve())
 	})
 	s.background.Go(func() error { return s.services.hub.Run(s.failed) })
 	s.background.Go(func() error { return s.watchHealth(s.failed) })
@@ -215,29 +213,19 @@ func (s *Server) serve() {
 	})
 }
 
-func (s *Server) newGRPC() *grpcServers {
+func (s *Server) newGRPC() *pipeline.Port {
 	s.limiter = admit.NewLimiter(admit.Limits(s.cfg.Limits), &s.services.conns, s.registry)
 	wire := respond.NewCodec(s.services.turns, s.services.answers)
-	i := &interceptor{services: s.services, metrics: newRPCMetrics(s.registry), limiter: s.limiter, codec: wire}
-	options := slices.Concat(s.security.GRPCOptions(), s.cfg.tracedRequests(), []grpc.ServerOption{
-		grpc.UnaryInterceptor(i.unary),
-		grpc.StreamInterceptor(i.stream),
-		grpc.ForceServerCodecV2(wire),
-		grpc.MaxRecvMsgSize(metasrv.MaxRequestBytes),
-		grpc.StaticStreamWindowSize(admit.StreamWindow),
-		grpc.StaticConnWindowSize(connWindow),
-		grpc.MaxSendMsgSize(respond.MaxMessageBytes),
-		grpc.NumStreamWorkers(streamWorkers),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: admit.AckTimeout}),
-		grpc.WaitForHandlers(true),
-	})
-	port := s.services.conns.Track(s.listeners.grpc)
-	return newGRPCServers(port, s.cfg.Limits.ConcurrentStreams, func(streams uint32) *grpc.Server {
-		g := grpc.NewServer(slices.Concat(options, []grpc.ServerOption{grpc.MaxConcurrentStreams(streams)})...)
-		receiving := &receiver{ServiceRegistrar: g, interceptor: i}
-		s.services.register(receiving)
-		healthpb.RegisterHealthServer(receiving, s.health)
+	s.pipeline = &pipeline.Pipeline{
+		Member: s.services.member, Authorizer: s.services.gate, Auditor: s.services.auditor, Limiter: s.limiter, Budget: s.services.answers,
+		Codec: wire, Metrics: pipeline.NewMetrics(s.registry), Protocols: []pipeline.Protocol{s.services.forwarder},
+	}
+	options := slices.Concat(s.security.GRPCOptions(), s.cfg.tracedRequests())
+	return pipeline.NewPort(s.services.conns.Track(s.listeners.grpc), s.cfg.Limits.ConcurrentStreams, func(streams uint32) *grpc.Server {
+		g := s.pipeline.NewServer(func(r grpc.ServiceRegistrar) {
+			s.services.register(r)
+			healthpb.RegisterHealthServer(r, s.health)
+		}, append(slices.Clip(options), grpc.MaxConcurrentStreams(streams))...)
 		greptime.RegisterReflection(g)
 		return g
 	})
@@ -299,12 +287,12 @@ func (s *Server) drain(ctx context.Context) {
 	drained := make(chan struct{})
 	go func() {
 		defer close(drained)
-		s.grpc.stop(true)
+		s.grpc.Stop(true)
 	}()
 	select {
 	case <-drained:
 	case <-ctx.Done():
-		s.grpc.stop(false)
+		s.grpc.Stop(false)
 		<-drained
 	}
 }

@@ -1,22 +1,14 @@
 package server
 
 import (
-	"context"
-	"errors"
-
 	"go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc"
-	otelcodes "go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/propagation"
-	semconv "go.opentelemetry.io/otel/semconv/v1.45.0"
-	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/stats"
 
-	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/rpcspec"
 	"github.com/metasrv/metasrv/server/internal/greptime"
-	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
 // tracedRequests returns the options that create a span for each request. Without a TracerProvider,
@@ -61,29 +53,4 @@ func allCodes() (all []codes.Code) {
 func hasSpan(info *stats.RPCTagInfo) bool {
 	method, _ := greptime.NativeMethod(info.FullMethodName)
 	return rpcspec.Of(method).ServerSpan
-}
-
-// traceError adds the name of an error to the span of a request. Refusals and redirects don't count
-// as faults of the member.
-func traceError(ctx context.Context, code codes.Code, err error) {
-	span := trace.SpanFromContext(ctx)
-	if !span.IsRecording() {
-		return
-	}
-	reason := code.String()
-	if e, ok := errors.AsType[*metasrv.Error](err); ok {
-		reason = e.Reason
-	}
-	span.SetAttributes(semconv.ErrorTypeKey.String(reason))
-	if rpcerr.IsInternal(code) || code == codes.DeadlineExceeded || code == codes.Unavailable && reason != metasrv.ErrNotLeader.Reason {
-		span.SetStatus(otelcodes.Error, reason)
-	}
-}
-
-// traceOf returns the id of the trace that a request belongs to, or "" if it is not recorded.
-func traceOf(ctx context.Context) string {
-	if c := trace.SpanContextFromContext(ctx); c.IsSampled() {
-		return c.TraceID().String()
-	}
-	return ""
 }

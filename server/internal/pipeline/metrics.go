@@ -1,4 +1,4 @@
-package server
+package pipeline
 
 import (
 	"sync"
@@ -8,16 +8,17 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// rpcMetrics has the metrics of the gRPC services.
-type rpcMetrics struct {
+// Metrics has the metrics of the gRPC services.
+type Metrics struct {
 	duration *prometheus.HistogramVec
-	// answered caches the observers for requests without an error. The key is the method.
-	answered    sync.Map
+	// succeeded caches the observers for requests without an error. The key is the method.
+	succeeded   sync.Map
 	openStreams *prometheus.GaugeVec
 }
 
-func newRPCMetrics(r prometheus.Registerer) *rpcMetrics {
-	m := &rpcMetrics{
+// NewMetrics creates and registers the metrics.
+func NewMetrics(r prometheus.Registerer) *Metrics {
+	m := &Metrics{
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "metasrv_grpc_request_duration_seconds",
 			Help:    "Time from the arrival of a request to its answer; of a stream, its life.",
@@ -33,14 +34,14 @@ func newRPCMetrics(r prometheus.Registerer) *rpcMetrics {
 }
 
 // observe records an answered request.
-func (m *rpcMetrics) observe(method string, code codes.Code, elapsed time.Duration) {
+func (m *Metrics) observe(method string, code codes.Code, elapsed time.Duration) {
 	if code != codes.OK {
 		m.duration.WithLabelValues(method, code.String()).Observe(elapsed.Seconds())
 		return
 	}
-	observer, known := m.answered.Load(method)
+	observer, known := m.succeeded.Load(method)
 	if !known {
-		observer, _ = m.answered.LoadOrStore(method, m.duration.WithLabelValues(method, code.String()))
+		observer, _ = m.succeeded.LoadOrStore(method, m.duration.WithLabelValues(method, code.String()))
 	}
 	observer.(prometheus.Observer).Observe(elapsed.Seconds())
 }

@@ -1,4 +1,4 @@
-package server
+package pipeline
 
 import (
 	"net"
@@ -21,20 +21,20 @@ func TestStopAfterChangeOfStreams(t *testing.T) {
 			port := listenForCallers(t, &admit.ConnTracker{})
 			accepting := make(chan struct{}, 8)
 			port.Listener = plainListener{port.Listener, accepting}
-			g := newGRPCServers(port, 1, func(streams uint32) *grpc.Server { return grpc.NewServer(grpc.MaxConcurrentStreams(streams)) })
+			g := NewPort(port, 1, func(streams uint32) *grpc.Server { return grpc.NewServer(grpc.MaxConcurrentStreams(streams)) })
 			served := make(chan error, 1)
-			go func() { served <- g.serve() }()
+			go func() { served <- g.Serve() }()
 			<-accepting
-			g.setStreams(2)
+			g.SetStreams(2)
 			stopped := make(chan struct{})
 			go func() {
-				g.stop(graceful)
-				g.stop(false)
+				g.Stop(graceful)
+				g.Stop(false)
 				close(stopped)
 			}()
 			select {
 			case <-stopped:
-			case <-time.After(waitLimit):
+			case <-time.After(time.Minute):
 				t.Fatal("the servers don't stop")
 			}
 			if err := <-served; err != nil {
@@ -50,7 +50,7 @@ func TestConnectionAfterChangeOfStreamsGoesToTheNextServer(t *testing.T) {
 	port := listenForCallers(t, &admit.ConnTracker{})
 	accepting := make(chan struct{}, 8)
 	port.Listener = plainListener{port.Listener, accepting}
-	g := newGRPCServers(port, 1, func(streams uint32) *grpc.Server {
+	g := NewPort(port, 1, func(streams uint32) *grpc.Server {
 		server := grpc.NewServer()
 		if streams == 2 {
 			healthpb.RegisterHealthServer(server, health.NewServer())
@@ -58,18 +58,18 @@ func TestConnectionAfterChangeOfStreamsGoesToTheNextServer(t *testing.T) {
 		return server
 	})
 	served := make(chan error, 1)
-	go func() { served <- g.serve() }()
+	go func() { served <- g.Serve() }()
 	<-accepting
-	g.setStreams(2)
+	g.SetStreams(2)
 	conn, err := grpc.NewClient(port.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := healthpb.NewHealthClient(conn).Check(timeout(t), &healthpb.HealthCheckRequest{}); err != nil {
+	if _, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{}); err != nil {
 		t.Errorf("the earlier server has answered: %v", err)
 	}
-	g.stop(false)
+	g.Stop(false)
 	if err := <-served; err != nil {
 		t.Error(err)
 	}

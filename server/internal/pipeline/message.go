@@ -1,0 +1,116 @@
+package pipeline
+
+import (
+	"encoding/binary"
+	"errors"
+	"io"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+)
+
+// messageReader is a request that arrives. The streams of gRPC have these methods, but gRPC doesn't
+// promise them. Without them, requests are received without a limit.
+type messageReader interface {
+	ReadMessageHeader(header []byte) error
+	Read(n int) (mem.BufferSlice, error)
+	RecvCompress() string
+}
+
+// readUnary returns the next size bytes of a request, when the client has ended it.
+func readUnary(in messageReader, size int) (mem.BufferSlice, error) {
+	data, err := in.Read(size)
+	if err != nil {
+		return nil, err
+	}
+	var next [5]byte
+	if err = in.ReadMessageHeader(next[:]); errors.Is(err, io.EOF) {
+		return data, nil
+	}
+	data.Free()
+	if err == nil {
+		err = status.Error(codes.Internal, "the call has more than one request")
+	}
+	return nil, err
+}
+
+// decompress returns a decompressed request with at most this number of bytes, and frees data.
+func decompress(name string, data mem.BufferSlice, limit int) (mem.BufferSlice, error) {
+	defer data.Free()
+	compressor := encoding.GetCompressor(name)
+	if compressor == nil {
+		return nil, status.Errorf(codes.Unimplemented, "requests can't be compressed with %q", name)
+	}
+	source := data.Reader()
+	defer func() { _ = source.Close() }() // frees the unread part of a damaged request
+	reader, err := compressor.Decompress(source)
+	if err != nil {
+		return nil, status.Errorf(codes.Internal, "the request can't be decompressed: %v", err)
+	}
+	if c, ok := reader.(io.Closer); ok {
+		defer c.Close()
+	}
+	plain, err := mem.ReadAll(io.LimitReader(reader, int64(limit)+1), mem.DefaultBufferPool())
+	if err == nil && plain.Len() <= limit {
+		return plain, nil
+	}
+	plain.Free()
+	if err != nil {
+		return nil, status.Errorf(codes.Internal, "the request can't be decompressed: %v", err)
+	}
+	return nil, tooLarge(limit)
+}
+
+// receiveSmall decodes the next request on a stream into m. gRPC would accept large requests on any
+// number of streams. single says that the client sends only one request. After the last request,
+// receiveSmall returns io.EOF.
+func (p *Pipeline) receiveSmall(in messageReader, m any, single bool) error {
+	var header [5]byte
+	if err := in.ReadMessageHeader(header[:]); err != nil {
+		if errors.Is(err, io.EOF) && !single {
+			return io.EOF
+		}
+		return incomplete(err)
+	}
+	size := int(binary.BigEndian.Uint32(header[1:]))
+	if size > maxStreamRequest {
+		return tooLarge(maxStreamRequest)
+	}
+	read := in.Read
+	if single {
+		read = func(n int) (mem.BufferSlice, error) { return readUnary(in, n) }
+	}
+	data, err := read(size)
+	if err != nil {
+		return incomplete(err)
+	}
+	if header[0] != 0 {
+		if data, err = decompress(in.RecvCompress(), data, maxStreamRequest); err != nil {
+			return err
+		}
+	}
+	return p.decode(data, m)
+}
+
+// decode decodes a request into m, and frees data.
+func (p *Pipeline) decode(data mem.BufferSlice, m any) error {
+	defer data.Free()
+	if err := p.Codec.Unmarshal(data, m); err != nil {
+		return status.Errorf(codes.Internal, "the request can't be decoded: %v", err)
+	}
+	return nil
+}
+
+func tooLarge(limit int) error {
+	return status.Errorf(codes.ResourceExhausted, "the request has more than the %d bytes that it can have", limit)
+}
+
+// incomplete returns the error for a request that did not arrive as a whole.
+func incomplete(err error) error {
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return status.Error(codes.Internal, "the request is not complete")
+	}
+	return err
+}

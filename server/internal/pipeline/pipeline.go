@@ -1,0 +1,107 @@
+package pipeline
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/auth"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/access"
+	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/reach"
+	"github.com/metasrv/metasrv/server/internal/respond"
+)
+
+// Member is what the pipeline needs of the member. See member.Member.
+type Member interface {
+	AdmitWrite(h *metasrvpb.RequestHeader) error
+	CheckCluster(h *metasrvpb.RequestHeader) error
+	FillHeader(h *metasrvpb.ResponseHeader)
+	Go(f func())
+	Log() *slog.Logger
+	NotLeaderError() error
+	OtherLeader() *metasrvpb.Member
+	Reach() *reach.Tracker
+	RequireLeader() error
+	Shutdown() *member.Shutdown
+}
+
+// Authorizer checks the callers. See access.Authorizer.
+type Authorizer interface {
+	WithCall(ctx context.Context, method string) context.Context
+	Authorize(ctx context.Context, method string, sent access.Credential) (auth.Caller, error)
+	ServeStream(srv any, ss grpc.ServerStream, method string, handler grpc.StreamHandler) error
+}
+
+// Auditor records calls. See access.Auditor.
+type Auditor interface {
+	Record(ctx context.Context, method string, caller auth.Caller, req any, err error)
+}
+
+// Protocol is another system's API on the gRPC port. Each of its methods has the roles, limits and
+// audit of a native method.
+type Protocol interface {
+	// NativeMethod returns the method of metasrv.v1 that stands for a method. It returns false if
+	// the method is not in this protocol.
+	NativeMethod(fullMethod string) (string, bool)
+	// Forward handles a unary request that this member has refused with ErrNotLeader.
+	Forward(ctx context.Context, fullMethod string, req proto.Message, refusal error) (proto.Message, error)
+	// ErrorResponse returns a failure of a native method in the form that the clients understand.
+	ErrorResponse(method string, s *status.Status, h *metasrvpb.ResponseHeader) (proto.Message, error)
+}
+
+// Pipeline handles each RPC before and after its service.
+type Pipeline struct {
+	Member     Member
+	Authorizer Authorizer
+	Auditor    Auditor
+	Limiter    *admit.Limiter
+	Budget     *respond.Budget
+	Codec      encoding.CodecV2
+	Metrics    *Metrics
+	Protocols  []Protocol
+}
+
+// streamWorkers is the number of goroutines that serve requests one after the other. A new
+// goroutine for each request would have to grow its stack again.
+const streamWorkers = 256
+
+// NewServer returns a gRPC server whose calls pass through the pipeline. Services with unary
+// methods must be registered by register.
+func (p *Pipeline) NewServer(register func(grpc.ServiceRegistrar), options ...grpc.ServerOption) *grpc.Server {
+	server := grpc.NewServer(append([]grpc.ServerOption{
+		grpc.UnaryInterceptor(p.unary),
+		grpc.StreamInterceptor(p.stream),
+		grpc.ForceServerCodecV2(p.Codec),
+		grpc.MaxRecvMsgSize(metasrv.MaxRequestBytes),
+		grpc.StaticStreamWindowSize(admit.StreamWindow),
+		grpc.StaticConnWindowSize(connWindow),
+		grpc.MaxSendMsgSize(respond.MaxMessageBytes),
+		grpc.NumStreamWorkers(streamWorkers),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: admit.AckTimeout}),
+		grpc.WaitForHandlers(true),
+	}, options...)...)
+	register(&receiver{ServiceRegistrar: server, Pipeline: p})
+	return server
+}
+
+// resolve returns the native name of a method, and its protocol. The protocol is nil for metasrv.v1
+// and for gRPC's own services.
+func (p *Pipeline) resolve(fullMethod string) (string, Protocol) {
+	for _, protocol := range p.Protocols {
+		if method, ok := protocol.NativeMethod(fullMethod); ok {
+			return method, protocol
+		}
+	}
+	return fullMethod, nil
+}

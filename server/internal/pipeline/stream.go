@@ -1,0 +1,116 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/internal/rpcspec"
+	"github.com/metasrv/metasrv/server/internal/member"
+)
+
+func (p *Pipeline) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	started := time.Now()
+	method, protocol := p.resolve(info.FullMethod)
+	ctx, cancel := member.CancelWith(ss.Context(), p.Member.Shutdown().Ending)
+	defer cancel()
+
+	open := p.Metrics.openStreams.WithLabelValues(method)
+	open.Inc()
+	defer open.Dec()
+
+	spec := rpcspec.Of(method)
+	caller, err := func() (caller auth.Caller, err error) {
+		defer recoverPanic(&err)
+		end, err := p.Limiter.Begin(ctx, method, true)
+		if err != nil {
+			return caller, p.shedLoad(err)
+		}
+		defer end()
+		if caller, err = p.admitCaller(ctx, method); err != nil {
+			return caller, err
+		}
+		release, err := p.Limiter.AddStream(ctx, method, caller)
+		if err != nil {
+			return caller, p.shedLoad(err)
+		}
+		defer release()
+		admitted := &stream{ServerStream: ss, ctx: ctx, pipeline: p, spec: spec, foreign: protocol != nil, single: !info.IsClientStream}
+		return caller, p.Authorizer.ServeStream(srv, admitted, method, handler)
+	}()
+	if ctx.Err() != nil && (errors.Is(err, context.Canceled) || status.Code(err) == codes.Canceled) {
+		err = context.Cause(ctx)
+	}
+	err = p.redirect(ss.Context(), method, err)
+	p.Auditor.Record(ss.Context(), method, caller, nil, err)
+	s := p.observe(ss.Context(), method, started, err)
+	switch {
+	case s == nil:
+		return nil
+	case protocol != nil:
+		resp, err := protocol.ErrorResponse(method, s, p.header())
+		if err != nil {
+			return err
+		}
+		return ss.SendMsg(resp)
+	}
+	return s.Err()
+}
+
+// stream is a server stream that checks its first request and fills the headers of its responses.
+type stream struct {
+	grpc.ServerStream
+	pipeline *Pipeline
+	ctx      context.Context
+	spec     *rpcspec.Spec
+	foreign  bool
+	admitted bool
+	// single says that the client sends only one request.
+	single bool
+}
+
+// Context returns the context of the stream. It also ends when the member stops.
+func (s *stream) Context() context.Context { return s.ctx }
+
+func (s *stream) RecvMsg(m any) error {
+	if s.admitted {
+		return s.ServerStream.RecvMsg(m)
+	}
+	if err := s.await(m); err != nil || !s.spec.Native { // gRPC's own streams, such as reflection, need no admission
+		return err
+	}
+	s.admitted = true
+	return s.pipeline.checkRequest(s.spec, s.foreign, m)
+}
+
+// await receives a message into m. If the stream's context ends first, await returns the cause at
+// once. gRPC would wait for the client. The receiving goroutine ends after the handler has
+// returned.
+func (s *stream) await(m any) error {
+	received := make(chan error, 1)
+	s.pipeline.Member.Go(func() { received <- s.receive(m) })
+	select {
+	case err := <-received:
+		return err
+	case <-s.ctx.Done():
+		return context.Cause(s.ctx)
+	}
+}
+
+// receive receives a message into m. Heartbeats may be large.
+func (s *stream) receive(m any) error {
+	if in, ok := grpc.ServerTransportStreamFromContext(s.ServerStream.Context()).(messageReader); ok && !s.spec.IsHeartbeat() {
+		return s.pipeline.receiveSmall(in, m, s.single)
+	}
+	return s.ServerStream.RecvMsg(m)
+}
+
+func (s *stream) SendMsg(m any) error {
+	s.pipeline.fillHeader(m)
+	return s.ServerStream.SendMsg(m)
+}
