@@ -1,10 +1,6 @@
 package server
 
 import (
-	"errors"
-	"io"
-	"net"
-	"net/http"
 	"testing"
 	"time"
 
@@ -54,20 +50,5 @@ func TestOpenFilesAreRespected(t *testing.T) {
 	status, err := m.cluster().Status(timeout(t), &metasrvpb.StatusRequest{})
 	if p := status.GetProblems(); len(p) != 1 || !contains(p[0].GetText(), "32 open files", "LimitNOFILE") {
 		t.Errorf("the problems are %v: %v", p, err)
-	}
-}
-
-// Idle connections to the HTTP port must not keep a probe out.
-func TestOldestHTTPConnectionIsClosed(t *testing.T) {
-	open := &httpConns{most: 2}
-	var far []net.Conn
-	for range 3 {
-		near, other := net.Pipe()
-		defer near.Close()
-		far = append(far, other)
-		open.note(near, http.StateNew)
-	}
-	if _, err := far[0].Read(make([]byte, 1)); !errors.Is(err, io.EOF) || open.count() != 2 {
-		t.Errorf("%d connections are open, and the first one has the error %v", open.count(), err)
 	}
 }

@@ -39,6 +39,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/pipeline"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/watch"
+	"github.com/metasrv/metasrv/server/internal/web"
 )
 
 const (
@@ -157,11 +158,11 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	})
 	s.duties.Authorizer, s.duties.Checks = s.services.gate, s.services.monitor
 	s.synced = newSyncHistogram()
-	s.http = newHTTP(s.services.monitor.Liveness, s.services.monitor.Readiness, s.services.monitor.HealthHandler(), s.registry, s.services.protect)
+	s.http = web.NewServer(s.services.monitor.Liveness, s.services.monitor.Readiness, s.services.monitor.HealthHandler(), s.registry, s.services.protect)
 	s.background.Go(func() error { return serving("HTTP", s.security.Serve(s.http, s.listeners.http)) })
 
 	if s.listeners.pprof != nil {
-		s.pprof = newPprof(s.services.protect)
+		s.pprof = web.NewProfiler(s.services.protect)
 		s.background.Go(func() error { return serving("pprof", s.security.ServeProfiler(s.pprof, s.listeners.pprof)) })
 	}
 

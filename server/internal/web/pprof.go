@@ -1,4 +1,4 @@
-package server
+package web
 
 import (
 	"net/http"
@@ -7,9 +7,9 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// newPprof returns the server for Go's profiler. The profiler shows what the process does, and can
-// slow it down. So it has its own port, which is on loopback and off by default.
-func newPprof(guard Guard) *http.Server {
+// NewProfiler returns the server for Go's profiler. The profiler shows what the process does, and
+// can slow it down. So it has its own port, which is on loopback and off by default.
+func NewProfiler(guard Guard) *http.Server {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 	mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)

@@ -1,4 +1,4 @@
-package server
+package web
 
 import (
 	"bufio"
@@ -29,9 +29,9 @@ func onHTTPPort(t *testing.T, use func(t *testing.T, p *httpPort)) {
 	checks := func() []monitor.Check { return nil }
 	for name, s := range map[string]func() *http.Server{
 		"http": func() *http.Server {
-			return newHTTP(checks, checks, http.NotFoundHandler(), prometheus.NewRegistry(), allowAll)
+			return NewServer(checks, checks, http.NotFoundHandler(), prometheus.NewRegistry(), allowAll)
 		},
-		"pprof": func() *http.Server { return newPprof(allowAll) },
+		"pprof": func() *http.Server { return NewProfiler(allowAll) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -119,7 +119,7 @@ func TestIdleHTTPConnectionIsClosed(t *testing.T) {
 func TestHTTPConnectionsAreBounded(t *testing.T) {
 	onHTTPPort(t, func(t *testing.T, p *httpPort) {
 		var conns []net.Conn
-		for range 10 * maxIdleHTTP {
+		for range 10 * maxIdleConns {
 			c := p.dial(t)
 			defer c.Close()
 			ask(t, c, "/livez")
@@ -132,8 +132,23 @@ func TestHTTPConnectionsAreBounded(t *testing.T) {
 				open++
 			}
 		}
-		if open > maxIdleHTTP {
-			t.Errorf("%d connections stay open, want at most %d", open, maxIdleHTTP)
+		if open > maxIdleConns {
+			t.Errorf("%d connections stay open, want at most %d", open, maxIdleConns)
 		}
 	})
+}
+
+// Idle connections to the HTTP port must not keep a probe out.
+func TestOldestHTTPConnectionIsClosed(t *testing.T) {
+	open := &httpConns{maxConns: 2}
+	var far []net.Conn
+	for range 3 {
+		near, other := net.Pipe()
+		defer near.Close()
+		far = append(far, other)
+		open.track(near, http.StateNew)
+	}
+	if _, err := far[0].Read(make([]byte, 1)); !errors.Is(err, io.EOF) || open.count() != 2 {
+		t.Errorf("%d connections are open, and the first one has the error %v", open.count(), err)
+	}
 }

@@ -1,4 +1,4 @@
-package server
+package web
 
 import (
 	"fmt"
@@ -12,25 +12,25 @@ import (
 	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
-// scrapesAtOnce is the number of requests for metrics that are answered at a time. Each of them
+// maxScrapes is the number of requests for metrics that are answered at a time. Each of them
 // takes about a megabyte. Further ones get 503.
-const scrapesAtOnce = 16
+const maxScrapes = 16
 
 // Guard wraps the handler of a method, such as "GET /metrics", with access control.
 type Guard func(method string, next http.Handler) http.Handler
 
-// newHTTP returns the server for health checks and metrics. verdict serves HealthPath.
-func newHTTP(live, ready func() []monitor.Check, verdict http.Handler, metrics prometheus.Gatherer, guard Guard) *http.Server {
+// NewServer returns the server for health checks and metrics. health serves HealthPath.
+func NewServer(live, ready func() []monitor.Check, health http.Handler, metrics prometheus.Gatherer, guard Guard) *http.Server {
 	mux := http.NewServeMux()
 	for method, handler := range map[string]http.Handler{
 		"GET /livez":                checkHandler("livez", live),
 		"GET /readyz":               checkHandler("readyz", ready),
-		"GET " + monitor.HealthPath: verdict,
-		"GET /metrics":              promhttp.HandlerFor(metrics, promhttp.HandlerOpts{MaxRequestsInFlight: scrapesAtOnce}),
+		"GET " + monitor.HealthPath: health,
+		"GET /metrics":              promhttp.HandlerFor(metrics, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes}),
 	} {
 		mux.Handle(method, guard(method, handler))
 	}
-	return limitHTTP(&http.Server{Handler: mux, WriteTimeout: httpAnswerTime, MaxHeaderBytes: 64 << 10}, admit.OpenFileBudget().MaxHTTP())
+	return limitHTTP(&http.Server{Handler: mux, WriteTimeout: writeTimeout, MaxHeaderBytes: 64 << 10}, admit.OpenFileBudget().MaxHTTP())
 }
 
 // checkHandler returns a handler that responds with 200 or 503. The body has one line per check, in
@@ -38,16 +38,16 @@ func newHTTP(live, ready func() []monitor.Check, verdict http.Handler, metrics p
 func checkHandler(name string, checks func() []monitor.Check) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		var body strings.Builder
-		code, verdict := http.StatusOK, "passed"
+		code, result := http.StatusOK, "passed"
 		for _, c := range checks() {
 			if c.Err == nil {
 				fmt.Fprintf(&body, "[+]%s ok\n", c.Name)
 				continue
 			}
-			code, verdict = http.StatusServiceUnavailable, "failed"
+			code, result = http.StatusServiceUnavailable, "failed"
 			fmt.Fprintf(&body, "[-]%s failed: %s\n", c.Name, c.Err)
 		}
-		fmt.Fprintf(&body, "%s check %s\n", name, verdict)
+		fmt.Fprintf(&body, "%s check %s\n", name, result)
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.WriteHeader(code)

@@ -1,4 +1,4 @@
-package server
+package web
 
 import (
 	"net"
@@ -11,28 +11,28 @@ import (
 // Limits of the HTTP ports. Supervisors and scrapers have one or two connections each. They send a
 // request at least every few minutes.
 const (
-	// httpHeaderTime and httpRequestTime limit how long a caller may take to send the header, and
+	// readHeaderTimeout and readTimeout limit how long a caller may take to send the header, and
 	// the whole request.
-	httpHeaderTime, httpRequestTime = 5 * time.Second, 10 * time.Second
-	// httpAnswerTime limits how long a caller may take to read the response.
-	httpAnswerTime = time.Minute
-	// httpIdleTime is how long a connection stays open after its last request.
-	httpIdleTime = 5 * time.Minute
-	// maxIdleHTTP is the number of connections that may stay open between requests. Above it, each
+	readHeaderTimeout, readTimeout = 5 * time.Second, 10 * time.Second
+	// writeTimeout limits how long a caller may take to read the response.
+	writeTimeout = time.Minute
+	// idleTimeout is how long a connection stays open after its last request.
+	idleTimeout = 5 * time.Minute
+	// maxIdleConns is the number of connections that may stay open between requests. Above it, each
 	// connection is closed after its response.
-	maxIdleHTTP = 100
+	maxIdleConns = 100
 )
 
 // limitHTTP limits the time and the idle connections of callers. It never refuses a request,
 // because a supervisor must always get its response. So above most connections, it closes the
 // connection that has been quiet for the longest time.
-func limitHTTP(s *http.Server, most int) *http.Server {
-	s.ReadHeaderTimeout, s.ReadTimeout, s.IdleTimeout = httpHeaderTime, httpRequestTime, httpIdleTime
-	open := &httpConns{most: most}
-	s.ConnState = open.note
+func limitHTTP(s *http.Server, maxConns int) *http.Server {
+	s.ReadHeaderTimeout, s.ReadTimeout, s.IdleTimeout = readHeaderTimeout, readTimeout, idleTimeout
+	open := &httpConns{maxConns: maxConns}
+	s.ConnState = open.track
 	handler := s.Handler
 	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if open.count() > maxIdleHTTP {
+		if open.count() > maxIdleConns {
 			w.Header().Set("Connection", "close")
 		}
 		handler.ServeHTTP(w, r)
@@ -42,13 +42,13 @@ func limitHTTP(s *http.Server, most int) *http.Server {
 
 // httpConns has the open connections of an HTTP port, in the order of their last activity.
 type httpConns struct {
-	most int
+	maxConns int
 
 	mu    sync.Mutex
 	conns []net.Conn
 }
 
-func (h *httpConns) note(conn net.Conn, state http.ConnState) {
+func (h *httpConns) track(conn net.Conn, state http.ConnState) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	i := slices.Index(h.conns, conn)
@@ -58,7 +58,7 @@ func (h *httpConns) note(conn net.Conn, state http.ConnState) {
 	if state == http.StateClosed || state == http.StateHijacked || i < 0 && state != http.StateNew {
 		return
 	}
-	if h.conns = append(h.conns, conn); len(h.conns) > h.most {
+	if h.conns = append(h.conns, conn); len(h.conns) > h.maxConns {
 		_ = h.conns[0].Close()
 		h.conns = slices.Delete(h.conns, 0, 1)
 	}
