@@ -61,7 +61,7 @@ func TestCertificates(t *testing.T) {
 	serverCert, _ := ca.issue(t, pkix.Name{CommonName: "m1"})
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.cert)
-	g := m.pipeline.NewServer(m.services.register, grpc.Creds(credentials.NewTLS(&tls.Config{
+	g := m.pipeline.NewServer(m.registerServices, grpc.Creds(credentials.NewTLS(&tls.Config{
 		Certificates: []tls.Certificate{serverCert}, ClientAuth: tls.VerifyClientCertIfGiven, ClientCAs: roots, MinVersion: tls.VersionTLS13,
 	})))
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -19,7 +19,7 @@ import (
 // A single value, a transaction and a table can be large, too. Their answers must wait for room
 // like lists.
 func TestLargeSingleAnswersNeedRoom(t *testing.T) {
-	m := startPrepared(t, func(*services) {})
+	m := startPrepared(t, func(*Server) {})
 	m.lead(t)
 	key := []byte("large")
 	if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: key, Value: make([]byte, 2*respond.MaxCopiedBytes)}); err != nil {
@@ -36,16 +36,16 @@ func TestLargeSingleAnswersNeedRoom(t *testing.T) {
 			return metasrvpb.NewCatalogClient(m.conn).GetTable(ctx, &metasrvpb.GetTableRequest{TableName: wide})
 		},
 	}
-	room := m.services.answers.Memory.Limits().Capacity
+	room := m.budget.Memory.Limits().Capacity
 	for name, call := range calls {
-		if err := m.services.answers.Memory.Acquire(timeout(t), room); err != nil {
+		if err := m.budget.Memory.Acquire(timeout(t), room); err != nil {
 			t.Fatal(err)
 		}
 		impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		_, err := call(impatient)
 		wantWaited(t, name+" without memory", err)
 		cancel()
-		m.services.answers.Memory.Release(room)
+		m.budget.Memory.Release(room)
 		if resp, err := call(timeout(t)); err != nil || proto.Size(resp) < respond.MaxCopiedBytes || len(resp.ProtoReflect().GetUnknown()) > 0 {
 			t.Errorf("%s with room: %d bytes, %v", name, proto.Size(resp), err)
 		}
@@ -67,7 +67,7 @@ func createWide(t *testing.T, m *testMemberServer, name string) *metasrvpb.Table
 // it, and nothing would count the copy that the client doesn't read.
 func TestCompressedRequestsGetCountedAnswers(t *testing.T) {
 	const size = 256 << 10
-	m := startPrepared(t, func(*services) {})
+	m := startPrepared(t, func(*Server) {})
 	m.lead(t)
 	key := []byte("large")
 	if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: key, Value: make([]byte, size)}); err != nil {

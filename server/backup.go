@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv/backup"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 // backupsEnd is how long a stopping member waits for a backup that it has begun.
@@ -57,7 +58,7 @@ func inside(folder, path string) bool {
 }
 
 // schedule returns the schedule of backups. It does nothing if none are configured.
-func (c *Config) schedule(s *services) (*backup.Schedule, error) {
+func (c *Config) schedule(m *member.Member) (*backup.Schedule, error) {
 	b := backup.NewSchedule()
 	if c.Backups.To == "" {
 		return b, nil
@@ -70,10 +71,10 @@ func (c *Config) schedule(s *services) (*backup.Schedule, error) {
 	b.Log = c.Logger.With("member", c.NodeID)
 	b.State = func(ctx context.Context) (snapshot.Snapshot, error) {
 		// A metasrv leader that was deposed doesn't pass the barrier.
-		if _, err := s.member.Barrier(ctx); err != nil {
+		if _, err := m.Barrier(ctx); err != nil {
 			return snapshot.Snapshot{}, err
 		}
-		return s.member.Snapshot(), nil
+		return m.Snapshot(), nil
 	}
 	return b, nil
 }

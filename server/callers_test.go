@@ -41,7 +41,7 @@ func (c *deafConn) Close() error {
 // A client dies while it receives a large response. The next response must not wait for
 // LargeReadTimeout.
 func TestDeadClientGivesTheTurnBack(t *testing.T) {
-	m := startPrepared(t, func(s *services) { s.answers.LargeBytes = 256 << 10 })
+	m := startPrepared(t, func(s *Server) { s.budget.LargeBytes = 256 << 10 })
 	m.lead(t)
 	for i := range 4 {
 		if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: fmt.Append(nil, "k", i), Value: make([]byte, 512<<10)}); err != nil {

@@ -41,7 +41,7 @@ func TestMetricsOfALaggingMember(t *testing.T) {
 
 func TestMetricsOfAStandingProcedure(t *testing.T) {
 	m := startLeader(t)
-	eventually(t, "procedures are watched", func() bool { return m.services.monitor.Progress.Load() != nil })
-	m.services.monitor.Progress.Store(&monitor.ProcedureProgress{Running: 1, LongestStall: moves.Standstill{ProcedureID: 5, For: time.Hour}})
+	eventually(t, "procedures are watched", func() bool { return m.monitor.Progress.Load() != nil })
+	m.monitor.Progress.Store(&monitor.ProcedureProgress{Running: 1, LongestStall: moves.Standstill{ProcedureID: 5, For: time.Hour}})
 	m.eventuallyMetrics(t, "metasrv_procedures_running 1", "metasrv_procedure_standstill_seconds 3600")
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/scheduler/capacity"
+	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/load"
 	"github.com/metasrv/metasrv/server/internal/hostport"
 )
@@ -201,6 +202,11 @@ func (c *Config) heartbeats() heartbeat.Config {
 		Interval: c.HeartbeatInterval, SuspectAfter: c.SuspectAfter, SuspectPhi: c.SuspectPhi, DownAfter: c.DownAfter, Grace: c.DownAfter,
 		Lease: c.RegionLease,
 	}
+}
+
+// schedulerFlags returns the flags for the loops of the metasrv leader.
+func (c *Config) schedulerFlags() control.Flags {
+	return control.Flags{Beats: c.heartbeats(), RepairAfter: c.RepairAfter, LoadWindow: c.LoadWindow}
 }
 
 // ConfigError is an error in one option. The message says how to correct the option.

@@ -12,7 +12,7 @@ import (
 func TestDebugFiles(t *testing.T) {
 	log := strings.Repeat("level=INFO msg=hello\n", 100_000) // several messages
 	m := startMember(t, func(c *Config) { c.LogLines = func() []byte { return []byte(log) } })
-	m.services.debugged.Timeout = waitLimit // on a busy machine, a file may take long
+	m.services.debug.Timeout = waitLimit // on a busy machine, a file may take long
 	stream, err := metasrvpb.NewMaintenanceClient(m.conn).Debug(timeout(t), &metasrvpb.DebugRequest{ProfileMs: 10})
 	if err != nil {
 		t.Fatal(err)

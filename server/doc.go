@@ -1,9 +1,5 @@
-// Package server is the outer layer of a member. It has the gRPC services, the HTTP endpoints and
-// the life cycle of the process. It connects the domain packages to a node, and maps their errors
-// to gRPC. On the metasrv leader, it starts the loops of package scheduler. It has no rules about
-// catalogs, routes or nodes, and decides nothing about them.
+// Package server runs a member: it has the configuration, connects the parts, and starts and stops
+// them. It also has the operations on a stopped member, such as Restore.
 //
-// Each service has its own file. The services share some files: rpcspec says which member may
-// answer an RPC, and interceptor.go enforces it. read.go finds the state for a read. errors.go maps
-// errors to gRPC status codes.
+// The parts are the packages below server/internal. DESIGN.md shows how a request passes them.
 package server

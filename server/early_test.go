@@ -130,7 +130,7 @@ func TestEarlyRequestWhoseAnswerIsLost(t *testing.T) {
 // any other, and then release it.
 func TestLargeEarlyRouteKeepsItsTurn(t *testing.T) {
 	const tables = 40
-	m := startPrepared(t, func(s *services) { s.answers.LargeBytes = 1 })
+	m := startPrepared(t, func(s *Server) { s.budget.LargeBytes = 1 })
 	m.lead(t)
 	a, b := m.addDatanode(t, 1), m.addDatanode(t, 2)
 	req := &metasrvpb.RouteRequest{}
@@ -139,15 +139,15 @@ func TestLargeEarlyRouteKeepsItsTurn(t *testing.T) {
 		req.TableNames = append(req.TableNames, tableName(fmt.Sprint("t", i)))
 	}
 	registered := serviceRecorder{}
-	m.services.register(registered)
+	m.registerServices(registered)
 	unsent, err := registered["greptime.v1.meta.Router"].(metasrvpb.RouterServer).Route(t.Context(), req)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if m.services.answers.LargeSlot.TryAcquire(1) {
+	if m.budget.LargeSlot.TryAcquire(1) {
 		t.Error("the response has given up its turn before it was sent")
 	}
-	m.services.answers.Drop(unsent)
+	m.budget.Drop(unsent)
 	ctx, cancel := context.WithTimeout(t.Context(), respond.LargeReadTimeout/2)
 	defer cancel()
 	for range 2 {
@@ -168,7 +168,7 @@ func TestLargeEarlyRouteKeepsItsTurn(t *testing.T) {
 // A table that an early frontend names again and again must not be decoded each time.
 func TestEarlyRouteDecodesNoTables(t *testing.T) {
 	const times = 1000
-	m := startPrepared(t, func(*services) {})
+	m := startPrepared(t, func(*Server) {})
 	m.lead(t)
 	names := append(slices.Repeat([]*metasrvpb.TableName{createWide(t, m, "wide")}, times), tableName("missing"))
 	var before, after runtime.MemStats

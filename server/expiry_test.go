@@ -19,7 +19,7 @@ import (
 func (m *testMemberServer) wantNotice(t *testing.T, parts ...string) {
 	t.Helper()
 	synctest.Wait()
-	if got := m.services.monitor.Status(t.Context()).GetNotices(); len(got) != min(1, len(parts)) || !contains(strings.Join(got, ""), parts...) {
+	if got := m.monitor.Status(t.Context()).GetNotices(); len(got) != min(1, len(parts)) || !contains(strings.Join(got, ""), parts...) {
 		t.Errorf("notices %q, want one with %q", got, parts)
 	}
 }

@@ -16,10 +16,10 @@ func (s *Server) compareFlags(ctx context.Context) error {
 	defer ticker.Stop()
 	for {
 		if s.usable() {
-			own := s.services.flags
+			own := s.cfg.schedulerFlags()
 			var set control.Settings
 			var err error
-			s.services.member.Glance(func(v state.View) { set, err = own.Settings(v) })
+			s.member.Glance(func(v state.View) { set, err = own.Settings(v) })
 			if err != nil {
 				return err
 			}

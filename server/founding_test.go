@@ -44,7 +44,7 @@ func TestFounderSaysWhomItWaitsFor(t *testing.T) {
 		status, err := metasrvpb.NewClusterClient(conn).Status(timeout(t), &metasrvpb.StatusRequest{})
 		return err == nil && status.GetWaitsFor() == want
 	})
-	for _, c := range s.services.monitor.Readiness() {
+	for _, c := range s.monitor.Readiness() {
 		if c.Err != nil && (!strings.Contains(c.Err.Error(), want) || strings.Contains(c.Err.Error(), "majority")) {
 			t.Errorf("check %s says %q, want %q", c.Name, c.Err, want)
 		}

@@ -180,7 +180,7 @@ func TestSilentWriterOfAGroup(t *testing.T) {
 			return len(resp.GetRegions()) == len(regions)
 		})
 		eventually(t, "they are counted so", func() bool {
-			leaderless := m.services.member.Term().Failover.Status().Leaderless
+			leaderless := m.member.Term().Failover.Status().Leaderless
 			return len(leaderless) == 1 && leaderless[router.StandstillGroup] == len(regions)
 		})
 	}, shortLeases)

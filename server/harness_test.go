@@ -52,11 +52,11 @@ func testConfig(t testing.TB) Config {
 // startMember starts a member that knows no metasrv leader.
 func startMember(t *testing.T, change ...func(*Config)) *testMemberServer {
 	t.Helper()
-	return startPrepared(t, func(*services) {}, change...)
+	return startPrepared(t, func(*Server) {}, change...)
 }
 
-// startPrepared is like startMember, but first calls prepare with the services of the member.
-func startPrepared(t testing.TB, prepare func(*services), change ...func(*Config)) *testMemberServer {
+// startPrepared is like startMember, but first calls prepare before the member serves.
+func startPrepared(t testing.TB, prepare func(*Server), change ...func(*Config)) *testMemberServer {
 	t.Helper()
 	cfg := testConfig(t)
 	for _, c := range change {
@@ -65,7 +65,7 @@ func startPrepared(t testing.TB, prepare func(*services), change ...func(*Config
 	m := &testMemberServer{}
 	s, err := start(cfg, func(s *Server) (Node, error) {
 		m.node = newTestNode(s)
-		prepare(s.services)
+		prepare(s)
 		return m.node, nil
 	})
 	if err != nil {
@@ -290,6 +290,6 @@ func startReal(t testing.TB, cfg Config) *testMemberServer {
 			t.Error(err)
 		}
 	})
-	eventually(t, "the member leads and is ready", func() bool { return s.services.member.RequireLeader() == nil })
+	eventually(t, "the member leads and is ready", func() bool { return s.member.RequireLeader() == nil })
 	return &testMemberServer{Server: s, conn: conn}
 }

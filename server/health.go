@@ -11,12 +11,12 @@ import (
 
 // usable reports whether this member, or the metasrv leader that it names, answers clients.
 func (s *Server) usable() bool {
-	if !monitor.Passed(s.services.monitor.Readiness()) {
+	if !monitor.Passed(s.monitor.Readiness()) {
 		return false
 	}
-	record, ok := s.services.member.Leader()
+	record, ok := s.member.Leader()
 	if ok && record.GetId() == s.cfg.NodeID {
-		return s.services.member.RequireLeader() == nil
+		return s.member.RequireLeader() == nil
 	}
 	return ok && record.GetGrpcAddr() != ""
 }
@@ -26,10 +26,10 @@ func (s *Server) watchHealth(ctx context.Context) error {
 	ticker := time.NewTicker(healthPeriod)
 	defer ticker.Stop()
 	for {
-		s.services.gate.Refresh()
-		s.services.member.AnnounceMembers()
-		s.health.SetServingStatus("", serves(monitor.Passed(s.services.monitor.Readiness())))
-		s.health.SetServingStatus(leaderService, serves(s.services.member.RequireLeader() == nil))
+		s.authorizer.Refresh()
+		s.member.AnnounceMembers()
+		s.services.health.SetServingStatus("", serves(monitor.Passed(s.monitor.Readiness())))
+		s.services.health.SetServingStatus(leaderService, serves(s.member.RequireLeader() == nil))
 		select {
 		case <-ctx.Done():
 			return nil

@@ -208,7 +208,7 @@ func TestDeafNodeDoesNotHoldTheTerm(t *testing.T) {
 // Rule 4: a command that a duty planned in one term must be refused in the next term.
 func TestDutyOfAnEarlierTermIsRefused(t *testing.T) {
 	m := startLeader(t)
-	earlier := m.services.member.Term()
+	earlier := m.member.Term()
 	m.node.follow(nil)
 	m.lead(t)
 	err := earlier.Propose(timeout(t), storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{Name: "late"})

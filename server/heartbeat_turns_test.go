@@ -13,10 +13,10 @@ func TestBeatsThatPileUp(t *testing.T) {
 	m := startLeader(t, func(c *Config) { c.HeartbeatInterval, c.RegionLease = 20*time.Second, 50*time.Second })
 	d := m.addDatanode(t, 1)
 	eventually(t, "a beat that stays without an answer", func() bool {
-		if err := m.services.turns.Acquire(t.Context()); err != nil {
+		if err := m.services.heartbeatSlots.Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		taken := m.services.beats.Beats.Load()
+		taken := m.heartbeatMetrics.Beats.Load()
 		const beats = 3
 		for range beats {
 			d.sequence++
@@ -24,10 +24,10 @@ func TestBeatsThatPileUp(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if m.services.beats.Beats.Load() != taken {
+		if m.heartbeatMetrics.Beats.Load() != taken {
 			t.Fatal("a beat was taken without a turn")
 		}
-		m.services.turns.Release()
+		m.services.heartbeatSlots.Release()
 		for answered := uint64(0); answered < d.sequence; {
 			resp, err := d.stream.Recv()
 			if err != nil {
@@ -35,6 +35,6 @@ func TestBeatsThatPileUp(t *testing.T) {
 			}
 			answered = resp.GetSequence()
 		}
-		return m.services.beats.Superseded.Load() > 0
+		return m.heartbeatMetrics.Superseded.Load() > 0
 	})
 }

@@ -20,7 +20,7 @@ import (
 // A member must have only one large response in memory until it is sent. Otherwise many callers
 // could fill the memory.
 func TestOneLargeAnswerAtATime(t *testing.T) {
-	m := startPrepared(t, func(s *services) { s.answers.LargeBytes = 4 << 10 })
+	m := startPrepared(t, func(s *Server) { s.budget.LargeBytes = 4 << 10 })
 	m.lead(t)
 	a, b := m.addDatanode(t, 1), m.addDatanode(t, 2)
 	for i := range 20 {
@@ -39,7 +39,7 @@ func TestOneLargeAnswerAtATime(t *testing.T) {
 	if _, err := list(impatient); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("a second large answer was made before the first one was sent: %v", err)
 	}
-	wire := respond.NewCodec(nil, m.services.answers)
+	wire := respond.NewCodec(nil, m.budget)
 	sent, err := wire.Marshal(first)
 	if err != nil {
 		t.Fatal(err)
@@ -58,9 +58,9 @@ func TestOneLargeAnswerAtATime(t *testing.T) {
 // because the connections of these clients are closed, and other clients are served.
 func TestUnreadAnswersTakeLimitedMemory(t *testing.T) {
 	const clients, size = 20, 300 << 10
-	m := startPrepared(t, func(s *services) {
-		s.answers.LargeBytes, s.answers.ReadTimeout = 1<<20, 20*time.Millisecond
-		s.answers.Memory, s.answers.Slow.MaxBytes = semaphore.New(semaphore.Limits{Capacity: 2 << 20}), 2<<20
+	m := startPrepared(t, func(s *Server) {
+		s.budget.LargeBytes, s.budget.ReadTimeout = 1<<20, 20*time.Millisecond
+		s.budget.Memory, s.budget.Slow.MaxBytes = semaphore.New(semaphore.Limits{Capacity: 2 << 20}), 2<<20
 	})
 	m.lead(t)
 	for i := range 3 {
@@ -89,5 +89,5 @@ func TestUnreadAnswersTakeLimitedMemory(t *testing.T) {
 		t.Errorf("a client that reads: %v", err)
 	}
 	most := 4<<20/size + 1 // and the connection of the client that reads
-	eventually(t, "surplus connections are closed", func() bool { return m.services.conns.Count() <= most })
+	eventually(t, "surplus connections are closed", func() bool { return m.conns.Count() <= most })
 }

@@ -28,7 +28,7 @@ func TestLingeringCallsAreBounded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := startLeader(t, func(c *Config) { c.Limits = Limits{Streams: most} })
-			m.limiter.MinPending.Store(0)
+			m.pipeline.Limiter.MinPending.Store(0)
 			conn, err := grpc.NewClient(m.GRPCAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 			if err != nil {
 				t.Fatal(err)

@@ -36,7 +36,7 @@ const (
 func startFull(b *testing.B, tables, columns int) *testMemberServer {
 	b.Helper()
 	// Each node sends only one heartbeat, so leases and silences must be long.
-	m := startPrepared(b, func(*services) {}, func(c *Config) { c.RegionLease, c.SuspectAfter, c.DownAfter = time.Hour, 2*time.Hour, 3*time.Hour })
+	m := startPrepared(b, func(*Server) {}, func(c *Config) { c.RegionLease, c.SuspectAfter, c.DownAfter = time.Hour, 2*time.Hour, 3*time.Hour })
 	m.lead(b)
 	datanodes := make([]*testDatanode, benchNodes)
 	for i := range datanodes {
@@ -81,7 +81,7 @@ func (m *testMemberServer) rememberLoads(b *testing.B) {
 		loads.TableIds, loads.Regions = append(loads.TableIds, uint64(table.ID)), append(loads.Regions, benchRegions)
 		loads.Loads = append(loads.Loads, make([]byte, 4*benchRegions)...)
 	}
-	m.services.loads.Store.CatchUp(b.Context(), func(_ context.Context, req *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
+	m.loads.Store.CatchUp(b.Context(), func(_ context.Context, req *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 		if req.GetAfter() > 0 {
 			return &peerpb.LoadsResponse{}, nil
 		}
@@ -175,7 +175,7 @@ var benchLists = []struct {
 // Otherwise the small clusters would be measured with cached routes, and the large one without.
 func routePage(ctx context.Context, m *testMemberServer, limit uint32, token string) (proto.Message, string, error) {
 	if token == "" {
-		m.services.router = tables.NewRouter(m.services.member, m.services.answers, m.services.hub)
+		m.services.router = tables.NewRouter(m.member, m.budget, m.services.hub)
 	}
 	req, next := &metasrvpb.RouteRequest{}, ""
 	after, err := respond.AfterID(&metasrvpb.ListTablesRequest{PageToken: token})
@@ -257,7 +257,7 @@ func reportWalk(b *testing.B, m *testMemberServer) func() uint64 {
 			}
 		}
 	}
-	tracker := m.services.member.Term().Tracker
+	tracker := m.member.Term().Tracker
 	return func() (sum uint64) {
 		for _, p := range places {
 			report, _ := tracker.Region(p.node, p.region, p.replica)
@@ -301,7 +301,7 @@ func emptyCache(b *testing.B) time.Duration {
 }
 
 func benchmarkList(b *testing.B, m *testMemberServer, ask benchList, limit uint32) {
-	wire := respond.NewCodec(nil, m.services.answers)
+	wire := respond.NewCodec(nil, m.budget)
 	sent, pages := 0, 0
 	var used time.Duration
 	b.ReportAllocs()

@@ -85,7 +85,7 @@ func identity(m protoreflect.Message) string {
 }
 
 // startCrowded starts a metasrv leader with at least three entries in each list.
-func startCrowded(t *testing.T, prepare func(*services)) *testMemberServer {
+func startCrowded(t *testing.T, prepare func(*Server)) *testMemberServer {
 	t.Helper()
 	m := startPrepared(t, prepare)
 	m.lead(t)
@@ -127,7 +127,7 @@ func startCrowded(t *testing.T, prepare func(*services)) *testMemberServer {
 	propose(storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{Name: "x1-"})
 	propose(storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, &storagepb.CreateSchema{CatalogName: "x1-", SchemaName: "s"})
 	m.decide(t, moveOf(1, proposed), moveOf(2, admitted), moveOf(3, proposed))
-	m.services.loads.Store.CatchUp(timeout(t), func(_ context.Context, req *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
+	m.loads.Store.CatchUp(timeout(t), func(_ context.Context, req *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 		if req.GetAfter() > 0 {
 			return &peerpb.LoadsResponse{}, nil
 		}
@@ -145,7 +145,7 @@ func startCrowded(t *testing.T, prepare func(*services)) *testMemberServer {
 
 // All pages of a list together must have the same entries as one response with the whole list.
 func TestEveryListHasPages(t *testing.T) {
-	m := startCrowded(t, func(*services) {})
+	m := startCrowded(t, func(*Server) {})
 	for _, l := range lists() {
 		all, _, err := l.call(t, m, 0, "")
 		if err != nil || len(all) < 3 {
@@ -179,7 +179,7 @@ func TestEveryListHasPages(t *testing.T) {
 // If a list is too large for one response, a request for the whole list must fail. Its pages must
 // still work.
 func TestListsAreBoundedByBytes(t *testing.T) {
-	m := startCrowded(t, func(s *services) { s.answers.MaxBytes, s.answers.PageBytes = 20, 1 })
+	m := startCrowded(t, func(s *Server) { s.budget.MaxBytes, s.budget.PageBytes = 20, 1 })
 	for _, l := range lists() {
 		all, _, err := l.call(t, m, 0, "")
 		if want := (refusal{Code: codes.ResourceExhausted, Reason: "TOO_LARGE"}); !l.always && refusalOf(err) != want {

@@ -17,12 +17,14 @@ import (
 	"github.com/metasrv/metasrv/kv"
 	"github.com/metasrv/metasrv/lock"
 	"github.com/metasrv/metasrv/procedure"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
@@ -48,9 +50,9 @@ func openNode(s *Server) (Node, error) {
 		AloneAfter:          aloneAfter(cfg.RaftAddr),
 		Appliers:            Appliers(),
 		Duties:              s.duties.Run,
-		AnswerPeer:          s.services.answerPeer,
-		NotReady:            func() string { return monitor.Failures(s.services.monitor.Readiness()) },
-		Notices:             func() []string { return monitor.CertificateNotices(s.services.certificates, cfg.NodeID, time.Now()) },
+		AnswerPeer:          s.answerPeer,
+		NotReady:            func() string { return monitor.Failures(s.monitor.Readiness()) },
+		Notices:             func() []string { return monitor.CertificateNotices(s.monitor.Certificates, cfg.NodeID, time.Now()) },
 		Report:              s.Report,
 		LeaderPriority:      cfg.LeaderPriority,
 		Network:             opened{Network: cfg.Network, listener: s.listeners.raft},
@@ -110,4 +112,15 @@ func newSyncHistogram() prometheus.Histogram {
 		Help:    "Time to write entries to the raft log and to sync them.",
 		Buckets: prometheus.ExponentialBuckets(.0005, 2, 15), // up to 8 s, when the member ends
 	})
+}
+
+// answerPeer answers the requests of other members that are not about raft.
+func (s *Server) answerPeer(request *peerpb.Request) *peerpb.Response {
+	if loads := request.GetLoads(); loads != nil {
+		return &peerpb.Response{Loads: s.loads.Store.Answer(loads)}
+	}
+	if r := request.GetAudit(); r != nil {
+		return access.StoreForPeer(s.member, r.GetRecord())
+	}
+	return nil
 }

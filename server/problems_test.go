@@ -18,7 +18,7 @@ func TestChangedMembersArePushed(t *testing.T) {
 		before := d.beat(t).GetHeader().GetMembersDigest()
 		began := time.Now()
 		m.node.otherMoved.Store(true)
-		m.services.member.AnnounceMembers()
+		m.member.AnnounceMembers()
 		pushed, err := d.stream.Recv()
 		if err != nil || before == 0 || pushed.GetHeader().GetMembersDigest() == before || time.Since(began) > 0 || pushed.GetLeaseMs() != 0 {
 			t.Errorf("after %s, the digest %d is followed by %v, %v", time.Since(began), before, pushed, err)
@@ -30,7 +30,7 @@ func TestChangedMembersArePushed(t *testing.T) {
 // refuses them.
 func TestOpenFilesAreRespected(t *testing.T) {
 	budget := admit.FileBudget{Limit: 32}
-	m := startPrepared(t, func(s *services) { s.conns.Files = budget })
+	m := startPrepared(t, func(s *Server) { s.conns.Files = budget })
 	m.lead(t)
 	var conns []*grpc.ClientConn
 	for range 2 * budget.Limit {
@@ -46,7 +46,7 @@ func TestOpenFilesAreRespected(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the reserve is free", func() bool { return m.services.conns.Count() <= budget.Limit/2 })
+	eventually(t, "the reserve is free", func() bool { return m.conns.Count() <= budget.Limit/2 })
 	status, err := m.cluster().Status(timeout(t), &metasrvpb.StatusRequest{})
 	if p := status.GetProblems(); len(p) != 1 || !contains(p[0].GetText(), "32 open files", "LimitNOFILE") {
 		t.Errorf("the problems are %v: %v", p, err)

@@ -16,7 +16,7 @@ func TestReplicaOnANewDiskIsNotLost(t *testing.T) {
 	m := startLeader(t)
 	d := m.addDatanode(t, 1).successor(t, m, "disk")
 	d.beat(t)
-	earlier := observed.New(m.node.View(), m.services.member.Term().Tracker, nil, time.Now())
+	earlier := observed.New(m.node.View(), m.member.Term().Tracker, nil, time.Now())
 	if _, err := earlier.Nodes(); err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestListKeepsNoState(t *testing.T) {
 	if _, err := m.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	if m.services.member.Term().Observation.Load().View != nil {
+	if m.member.Term().Observation.Load().View != nil {
 		t.Error("the list keeps a view")
 	}
 }

@@ -12,13 +12,13 @@ import (
 // function that changes it.
 var reloads = map[string]func(s *Server, next *Config){
 	"min-free-disk": func(s *Server, next *Config) {
-		if node, ok := s.services.member.Node.(*raftfsm.Node); ok { // simulated nodes have no disk
+		if node, ok := s.member.Node.(*raftfsm.Node); ok { // simulated nodes have no disk
 			node.SetMinFreeDisk(next.MinFreeDisk)
-			s.services.loads.SetMinFreeDisk(next.MinFreeDisk)
+			s.loads.SetMinFreeDisk(next.MinFreeDisk)
 		}
 	},
 	"leader-priority": func(s *Server, next *Config) {
-		if node, ok := s.services.member.Node.(*raftfsm.Node); ok {
+		if node, ok := s.member.Node.(*raftfsm.Node); ok {
 			node.SetLeaderPriority(*cmp.Or(next.LeaderPriority, new(uint32(raftfsm.DefaultLeaderPriority))))
 		}
 	},
@@ -34,7 +34,7 @@ var reloads = map[string]func(s *Server, next *Config){
 	"max-request-rate":           reloadLimits,
 }
 
-func reloadLimits(s *Server, next *Config) { s.limiter.Set(admit.Limits(next.Limits)) }
+func reloadLimits(s *Server, next *Config) { s.pipeline.Limiter.Set(admit.Limits(next.Limits)) }
 
 func reloadAllowed(s *Server, next *Config) {
 	if network, ok := s.cfg.Network.(*peernet.TLS); ok {
@@ -72,8 +72,8 @@ func (s *Server) Reloadable(flag string, next *Config) bool {
 // certificate can't be used, it changes nothing and returns a ConfigError.
 func (s *Server) Reload(next *Config) error {
 	var apply []func()
-	if s.security != nil {
-		use, err := s.security.Certs.Reload(next.TLS)
+	if s.tls != nil {
+		use, err := s.tls.Certs.Reload(next.TLS)
 		if err != nil {
 			return wrong("cert-file", "%v", err)
 		}

@@ -23,7 +23,7 @@ func TestReloadChangesAllCertificatesOrNone(t *testing.T) {
 	m := startMember(t, func(c *Config) { c.TLS, c.PeerTLS = before, before })
 	served := func(want certs.Files) {
 		t.Helper()
-		got := m.security.Certs.Server().Certificates[0].Leaf.Subject.CommonName
+		got := m.tls.Certs.Server().Certificates[0].Leaf.Subject.CommonName
 		if name := certstest.Open(t, want).Server().Certificates[0].Leaf.Subject.CommonName; got != name {
 			t.Errorf("the certificate is that of %s, want %s", got, name)
 		}
@@ -55,7 +55,7 @@ func TestReloadableFiles(t *testing.T) {
 			t.Errorf("%s can change: %t, want %t", flag, got, want)
 		}
 	}
-	if err := m.Reload(&next); err != nil || m.security.Certs.Server().ClientCAs == nil {
+	if err := m.Reload(&next); err != nil || m.tls.Certs.Server().ClientCAs == nil {
 		t.Errorf("clients need no certificate any more: %v", err)
 	}
 }

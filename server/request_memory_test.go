@@ -41,7 +41,7 @@ func (c countingConn) Write(b []byte) (int, error) {
 func TestLargeRequestsAreReceivedInTurn(t *testing.T) {
 	const callers, size, room = 12, 256 << 10, 1 << 20
 	m := startLeader(t)
-	m.limiter.Encoded.Set(room, 100*time.Millisecond)
+	m.pipeline.Limiter.Encoded.Set(room, 100*time.Millisecond)
 	handled, written := make(chan struct{}), atomic.Int64{}
 	hold := func(kind storagepb.CommandKind) {
 		if kind == storagepb.CommandKind_COMMAND_KIND_PUT {
@@ -118,8 +118,8 @@ func TestRequestsOnStreamsAreSmall(t *testing.T) {
 // other requests do.
 func TestLargeHealthChecksWaitForMemory(t *testing.T) {
 	m := startMember(t)
-	m.limiter.Encoded.Set(1<<20, 10*time.Millisecond)
-	if _, err := m.limiter.Encoded.Reserve(t.Context(), 1<<20); err != nil {
+	m.pipeline.Limiter.Encoded.Set(1<<20, 10*time.Millisecond)
+	if _, err := m.pipeline.Limiter.Encoded.Reserve(t.Context(), 1<<20); err != nil {
 		t.Fatal(err)
 	}
 	check := func(size int) error {

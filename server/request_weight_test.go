@@ -32,7 +32,7 @@ func emptyEntries(m proto.Message, field string) proto.Message {
 // A request of empty entries takes sixty times its size when it is decoded. The member must refuse
 // it before that, also on the stream of heartbeats.
 func TestRequestsOfEmptyEntriesAreRefused(t *testing.T) {
-	m := startPrepared(t, func(*services) {})
+	m := startPrepared(t, func(*Server) {})
 	m.lead(t)
 	for method, req := range map[string]proto.Message{
 		metasrvpb.Router_Route_FullMethodName:        emptyEntries(&metasrvpb.RouteRequest{}, "table_names"),
@@ -59,7 +59,7 @@ func TestRequestsOfEmptyEntriesAreRefused(t *testing.T) {
 // Requests that grow when they are decoded must wait for that memory. Others must not.
 func TestHeavyRequestsWaitForMemory(t *testing.T) {
 	m := startLeader(t, func(c *Config) { c.Limits = DefaultLimits() })
-	all, err := m.limiter.Decoded.Reserve(t.Context(), int(DefaultLimits().RequestMemory))
+	all, err := m.pipeline.Limiter.Decoded.Reserve(t.Context(), int(DefaultLimits().RequestMemory))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,7 @@ func TestSchedulerNoticesAndMetrics(t *testing.T) {
 				_, err = expfmt.MetricFamilyToText(&text, f)
 			}
 		}
-		all := m.services.monitor.Notices(time.Now())
+		all := m.monitor.Notices(time.Now())
 		if err != nil || len(all) != notices || !contains(text.String()+strings.Join(all, "\n"), parts...) {
 			t.Errorf("%v\n%s%q\nwant %d notices, and %q", err, text.String(), all, notices, parts)
 		}

@@ -86,8 +86,8 @@ func (fakeLoop) Stays(id metasrv.RegionID) []string {
 
 func TestFlappingDatanodesAreANotice(t *testing.T) {
 	m := startLeader(t)
-	m.services.member.Term().Scheduler = fakeLoop{}
-	if n := m.services.monitor.Notices(time.Now()); len(n) != 1 || !contains(n[0], "node 3 has come back", "1 more node", "metactl node drain 3") {
+	m.member.Term().Scheduler = fakeLoop{}
+	if n := m.monitor.Notices(time.Now()); len(n) != 1 || !contains(n[0], "node 3 has come back", "1 more node", "metactl node drain 3") {
 		t.Errorf("the notices are %q", n)
 	}
 }
@@ -96,7 +96,7 @@ func TestFlappingDatanodesAreANotice(t *testing.T) {
 // leader says.
 func TestGetScheduler(t *testing.T) {
 	m := startLeader(t)
-	m.services.member.Term().Scheduler = fakeLoop{}
+	m.member.Term().Scheduler = fakeLoop{}
 	configure := func(req *metasrvpb.ConfigureSchedulerRequest) *metasrvpb.SchedulerSettings {
 		t.Helper()
 		resp, err := m.scheduler().ConfigureScheduler(timeout(t), req)
@@ -149,7 +149,7 @@ func TestExplainRegion(t *testing.T) {
 	if resp := explain(); len(resp.GetReplicas()) != 2 || !resp.GetReplicas()[0].GetLeader() || len(resp.GetStaysBecause()) != 1 {
 		t.Errorf("a new region: %v", resp)
 	}
-	m.services.member.Term().Scheduler = fakeLoop{}
+	m.member.Term().Scheduler = fakeLoop{}
 	m.decide(t, moveOf(region, proposed))
 	resp := explain()
 	if stays := strings.Join(resp.GetStaysBecause(), "\n"); !contains(stays, "metactl decision approve 1", "worth its price") || len(resp.GetDecisions()) != 1 {

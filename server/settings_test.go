@@ -54,7 +54,7 @@ func TestLeaseIsSetForTheCluster(t *testing.T) {
 		}
 		began := time.Now()
 		m.configure(t, setLease(short))
-		tracker := m.services.member.Term().Tracker
+		tracker := m.member.Term().Tracker
 		eventually(t, "the short lease is granted, and the long one waited for", func() bool {
 			cfg := tracker.Config()
 			return cfg.Lease == short && cfg.Longest == long
@@ -62,7 +62,7 @@ func TestLeaseIsSetForTheCluster(t *testing.T) {
 		m.node.follow(otherMember())
 		takeover := time.Now()
 		m.lead(t)
-		tracker = m.services.member.Term().Tracker
+		tracker = m.member.Term().Tracker
 		if end := tracker.LeaseEnd(1); end.Before(takeover.Add(heartbeat.HeldFor(long))) {
 			t.Errorf("leases of before the takeover end %s after it", end.Sub(takeover))
 		}
@@ -77,7 +77,7 @@ func TestLeaseIsSetForTheCluster(t *testing.T) {
 
 		m.node.follow(otherMember())
 		m.lead(t)
-		if end := m.services.member.Term().Tracker.LeaseEnd(1); time.Until(end) > heartbeat.HeldFor(short) {
+		if end := m.member.Term().Tracker.LeaseEnd(1); time.Until(end) > heartbeat.HeldFor(short) {
 			t.Errorf("leases of before the takeover end in %s", time.Until(end))
 		}
 	}, func(c *Config) { c.HeartbeatInterval, c.RegionLease = 50*time.Millisecond, long })
@@ -98,7 +98,7 @@ func TestSettingsThatCannotBe(t *testing.T) {
 	}
 	m.configure(t, setLease(2*time.Second))
 	m.configure(t, setRepairAfter(4*time.Second))
-	eventually(t, "the setting is in force", func() bool { return m.services.member.Term().Settings().RepairAfter == 4*time.Second })
+	eventually(t, "the setting is in force", func() bool { return m.member.Term().Settings().RepairAfter == 4*time.Second })
 	m.configure(t, setRepairAfter(0))
 	if set := m.config(t); set.GetLeaseMs() != 2000 || set.GetRepairAfterMs() != 0 {
 		t.Errorf("set is %v", set)
@@ -143,7 +143,7 @@ func TestFlagsThatDiffer(t *testing.T) {
 	if set := m.config(t); set.GetLeaseMs() != 1000 || set.GetRepairAfterMs() != 90_000 {
 		t.Errorf("set is %v", set)
 	}
-	if cfg := m.services.member.Term().Tracker.Config(); cfg.Lease != time.Second || cfg.Interval != 500*time.Millisecond {
+	if cfg := m.member.Term().Tracker.Config(); cfg.Lease != time.Second || cfg.Interval != 500*time.Millisecond {
 		t.Errorf("leases of %s are granted, nodes beat each %s", cfg.Lease, cfg.Interval)
 	}
 	const line = "flags say something else"
@@ -176,7 +176,7 @@ func TestSettingsAreRecordedWhenAllMembersKnowThem(t *testing.T) {
 	if err := m.WaitReady(timeout(t)); err != nil {
 		t.Fatal(err)
 	}
-	if set := m.services.member.Term().Settings(); set.Recorded || set.Lease != 4*time.Second {
+	if set := m.member.Term().Settings(); set.Recorded || set.Lease != 4*time.Second {
 		t.Errorf("before, %+v counts", set)
 	}
 	if _, err := m.services.cluster.Configure(timeout(t), setLease(5*time.Second)); !errors.Is(err, metasrv.ErrNotReady) {
@@ -193,7 +193,7 @@ func TestSettingsAreRecordedWhenAllMembersKnowThem(t *testing.T) {
 		}
 	}
 	eventually(t, "the settings are recorded", func() bool {
-		set := m.services.member.Term().Settings()
+		set := m.member.Term().Settings()
 		return set.Recorded && set.Lease == 4*time.Second
 	})
 }

@@ -31,4 +31,4 @@ func StartOn(cfg Config, open func(duties Duties) (Node, error)) (*Server, error
 
 // Report adds what the services know to the report that the metasrv leader gets of this member. The
 // node of StartOn may call it.
-func (s *Server) Report(r *peerpb.MemberReport) { s.services.monitor.Report(r) }
+func (s *Server) Report(r *peerpb.MemberReport) { s.monitor.Report(r) }

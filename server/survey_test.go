@@ -22,7 +22,7 @@ import (
 // wait for other methods.
 func TestSurveysWaitForTheirMethod(t *testing.T) {
 	t.Parallel()
-	m := startPrepared(t, func(*services) {})
+	m := startPrepared(t, func(*Server) {})
 	m.lead(t)
 	many := &metasrvpb.BatchPutRequest{}
 	for i := range store.ScanThreshold + 1 {
@@ -61,7 +61,7 @@ func TestSurveysWaitForTheirMethod(t *testing.T) {
 			}
 		}
 		for range admit.MaxScans() {
-			if _, err := m.services.member.Scans.Acquire(timeout(t), method, admit.MaxScans()); err != nil {
+			if _, err := m.member.Scans.Acquire(timeout(t), method, admit.MaxScans()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -80,7 +80,7 @@ func TestSurveysWaitForTheirMethod(t *testing.T) {
 // A backup keeps an old state in memory until the client has read it, and a debug bundle keeps
 // profiles.
 func TestBackupsAndBundlesWaitForOthers(t *testing.T) {
-	m := startPrepared(t, func(*services) {})
+	m := startPrepared(t, func(*Server) {})
 	m.lead(t)
 	for _, method := range []string{metasrvpb.Maintenance_Snapshot_FullMethodName, metasrvpb.Maintenance_Debug_FullMethodName} {
 		first := func(ctx context.Context) error {
@@ -93,7 +93,7 @@ func TestBackupsAndBundlesWaitForOthers(t *testing.T) {
 		var leave func()
 		for range admit.MaxDownloads {
 			var err error
-			if leave, err = m.services.member.Scans.Acquire(timeout(t), method, admit.MaxDownloads); err != nil {
+			if leave, err = m.member.Scans.Acquire(timeout(t), method, admit.MaxDownloads); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -109,13 +109,13 @@ func TestBackupsAndBundlesWaitForOthers(t *testing.T) {
 
 // Whole lists may wait long for the turn. Meanwhile, pages of the same list must be answered.
 func TestPagesPassListsThatWaitForTheTurn(t *testing.T) {
-	m := startPrepared(t, func(s *services) { s.answers.LargeBytes = 4 << 10 })
+	m := startPrepared(t, func(s *Server) { s.budget.LargeBytes = 4 << 10 })
 	m.lead(t)
 	a, b := m.addDatanode(t, 1), m.addDatanode(t, 2)
 	for i := range 20 {
 		m.createTable(t, fmt.Sprint("t", i), a, b)
 	}
-	if err := m.services.answers.LargeSlot.Acquire(t.Context(), 1); err != nil {
+	if err := m.budget.LargeSlot.Acquire(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
 	var listing sync.WaitGroup
@@ -125,7 +125,7 @@ func TestPagesPassListsThatWaitForTheTurn(t *testing.T) {
 	for range admit.MaxScans() {
 		listing.Go(func() { _, _ = m.cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{}) })
 	}
-	eventually(t, "the whole lists wait", func() bool { return int(m.services.answers.LargeSlot.Waiting()) == admit.MaxScans() })
+	eventually(t, "the whole lists wait", func() bool { return int(m.budget.LargeSlot.Waiting()) == admit.MaxScans() })
 	if _, err := m.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{Limit: 1}); err != nil {
 		t.Errorf("a page: %v", err)
 	}

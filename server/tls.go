@@ -117,11 +117,11 @@ func (c *Config) peerNetwork(plain peernet.Network) (peernet.Network, error) {
 // member has no cluster. It waits until the node is open.
 func (s *Server) peerAddrs(ctx context.Context) (addrs []string) {
 	select {
-	case <-s.services.member.Opened():
+	case <-s.member.Opened():
 	case <-ctx.Done():
 		return nil
 	}
-	status := s.services.member.Status()
+	status := s.member.Status()
 	addrs = seq.Map(status.Peers, func(p raftfsm.Server) string { return p.RaftAddr })
 	// This member may have been down while the present metasrv leader joined or moved.
 	addrs = append(addrs, status.ReportedAddrs...)

@@ -81,7 +81,7 @@ func TestVerdictNamesFollowers(t *testing.T) {
 func TestOldBackupsAreANotice(t *testing.T) {
 	to := filepath.Join(t.TempDir(), "not-mounted")
 	m := startLeader(t, func(c *Config) { c.Backups = Backups{To: to, Interval: time.Minute, Retain: 2} })
-	eventually(t, "a backup has failed", func() bool { return len(m.services.monitor.Notices(time.Now())) == 1 })
+	eventually(t, "a backup has failed", func() bool { return len(m.monitor.Notices(time.Now())) == 1 })
 	if _, v := m.verdict(t); v.State != health.Healthy || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl backup list "+to) {
 		t.Errorf("%+v", v)
 	}
@@ -90,8 +90,8 @@ func TestOldBackupsAreANotice(t *testing.T) {
 // A procedure that makes no progress is a notice, without any scrape of the metrics.
 func TestStandingProcedureIsANotice(t *testing.T) {
 	m := startLeader(t)
-	eventually(t, "procedures are watched", func() bool { return m.services.monitor.Progress.Load() != nil })
-	m.services.monitor.Progress.Store(&monitor.ProcedureProgress{Running: 1, LongestStall: moves.Standstill{ProcedureID: 5, For: time.Hour}})
+	eventually(t, "procedures are watched", func() bool { return m.monitor.Progress.Load() != nil })
+	m.monitor.Progress.Store(&monitor.ProcedureProgress{Running: 1, LongestStall: moves.Standstill{ProcedureID: 5, For: time.Hour}})
 	if _, v := m.verdict(t); v.State != health.Healthy || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl procedure get 5") {
 		t.Errorf("%+v", v)
 	}
@@ -112,11 +112,11 @@ func TestEndingCertificatesAreNotices(t *testing.T) {
 	}
 	late := own.Until.Add(-time.Second)
 	m := startLeader(t)
-	m.services.monitor.Certificates = ofM1
+	m.monitor.Certificates = ofM1
 	m.node.mu.Lock()
 	m.node.otherNotices = monitor.CertificateNotices(ofM2, "m2", late)
 	m.node.mu.Unlock()
-	ending := m.services.monitor.Notices(late)
+	ending := m.monitor.Notices(late)
 	if len(ending) != 3 || !strings.HasPrefix(ending[0], "the certificate of member m1 for its client and peer ports ends at ") ||
 		!strings.Contains(ending[0], "metactl cert create-member m1 --renew") ||
 		!strings.HasPrefix(ending[1], "the CA for the client and peer ports of the members ends at ") ||

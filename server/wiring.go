@@ -1,0 +1,155 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"net/netip"
+	"regexp"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"google.golang.org/grpc"
+
+	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/raftfsm/peernet"
+	"github.com/metasrv/metasrv/scheduler/autoadmin"
+	"github.com/metasrv/metasrv/scheduler/failover"
+	"github.com/metasrv/metasrv/server/internal/access"
+	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/api/nodes"
+	"github.com/metasrv/metasrv/server/internal/duties"
+	"github.com/metasrv/metasrv/server/internal/greptime"
+	"github.com/metasrv/metasrv/server/internal/loadhistory"
+	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/monitor"
+	"github.com/metasrv/metasrv/server/internal/pipeline"
+	"github.com/metasrv/metasrv/server/internal/respond"
+	"github.com/metasrv/metasrv/server/internal/web"
+)
+
+// newServer connects the parts that need no node. It reads the files that cfg names, and starts
+// nothing.
+func newServer(cfg Config) (*Server, error) {
+	m := member.New(cfg.NodeID, cfg.Logger)
+	s := &Server{
+		cfg: cfg, member: m, registry: newRegistry(), auditor: &access.Auditor{}, heartbeatMetrics: nodes.NewMetrics(),
+		conns: &admit.ConnTracker{Files: admit.OpenFileBudget()}, loads: loadhistory.New(m, cfg.MinFreeDisk),
+	}
+	s.budget = respond.NewBudget(s.conns)
+	s.budget.Slow.OnClose = func(client netip.Addr) {
+		cfg.Logger.Warn("closing the connection of a client that does not read its answers, because they take too much memory", "client", client)
+	}
+	platform, err := cfg.platform()
+	if err != nil {
+		return nil, err
+	}
+	backups, err := cfg.schedule(m)
+	if err != nil {
+		return nil, err
+	}
+
+	if s.tls, err = cfg.openTLS(); err != nil {
+		return nil, err
+	}
+	if s.cfg.Network, err = cfg.peerNetwork(cfg.Network); err != nil {
+		return nil, err
+	}
+	if peers, encrypts := s.cfg.Network.(*peernet.TLS); encrypts {
+		peers.Members = s.peerAddrs
+	}
+	certificates := certificatesOf(s.tls, s.cfg.Network)
+	if s.authorizer, err = access.NewAuthorizer(m, cfg.Auth, cfg.BootstrapTokenFile, certificates["client"]); err != nil {
+		return nil, wrong("bootstrap-token-file", "%v", err)
+	}
+	m.CheckRead = s.authorizer.CheckRead
+
+	s.monitor = monitor.New(m, monitor.Sources{
+		Authorizer: s.authorizer, Conns: s.conns, Backups: backups, Certificates: certificates, Settings: s.securitySettings,
+	})
+	s.duties = &duties.Runner{
+		Member: m, Authorizer: s.authorizer, Checks: s.monitor, Flags: cfg.schedulerFlags(), Loads: s.loads, Backups: backups, Platform: platform,
+		HeartbeatMetrics: &s.heartbeatMetrics.Counters, FailoverMetrics: failover.NewMetrics(), BalancerMetrics: autoadmin.NewMetrics(),
+	}
+	s.greptime = greptime.New(m, greptime.Config{
+		TLS: s.tls, PeerCerts: certificates["peer"], Auth: cfg.Auth, HasClientCA: cfg.TLS.TrustedCA != "", DialOptions: cfg.tracedCalls(),
+	})
+	s.synced = newSyncHistogram()
+	return s, nil
+}
+
+// serveHTTP starts to serve the HTTP port and the profiler.
+func (s *Server) serveHTTP() {
+	scheme := "http://"
+	if s.tls != nil {
+		scheme = "https://"
+	}
+	if err := s.dir.publish(scheme + s.HTTPAddr()); err != nil {
+		s.cfg.Logger.Warn("metasrv healthcheck can't find this member", "error", err)
+	}
+	guard := func(method string, next http.Handler) http.Handler {
+		return access.Protect(s.authorizer, s.auditor, method, next)
+	}
+	s.http = web.NewServer(s.monitor.Liveness, s.monitor.Readiness, s.monitor.HealthHandler(), s.registry, guard)
+	s.background.Go(func() error { return serving("HTTP", s.tls.Serve(s.http, s.listeners.http)) })
+	if s.listeners.pprof != nil {
+		s.pprof = web.NewProfiler(guard)
+		s.background.Go(func() error { return serving("pprof", s.tls.ServeProfiler(s.pprof, s.listeners.pprof)) })
+	}
+}
+
+// serveGRPC starts to serve the gRPC port, and registers the metrics that need the node.
+func (s *Server) serveGRPC() {
+	s.authorizer.Refresh()
+	s.member.AnnounceMembers()
+	s.registry.MustRegister(s.synced, s.duties.FailoverMetrics, s.duties.BalancerMetrics, s.duties.Backups)
+	s.heartbeatMetrics.Register(s.registry)
+	s.monitor.Register(s.registry)
+
+	s.services = newServices(s)
+	s.pipeline = &pipeline.Pipeline{
+		Member: s.member, Authorizer: s.authorizer, Auditor: s.auditor, Protocols: []pipeline.Protocol{s.greptime},
+		Limiter: admit.NewLimiter(admit.Limits(s.cfg.Limits), s.conns, s.registry), Metrics: pipeline.NewMetrics(s.registry),
+		Budget: s.budget, Codec: respond.NewCodec(s.services.heartbeatSlots, s.budget),
+	}
+	options := slices.Concat(s.tls.GRPCOptions(), s.cfg.tracedRequests())
+	s.grpc = pipeline.NewPort(s.conns.Track(s.listeners.grpc), s.cfg.Limits.ConcurrentStreams, func(streams uint32) *grpc.Server {
+		g := s.pipeline.NewServer(s.registerServices, append(slices.Clip(options), grpc.MaxConcurrentStreams(streams))...)
+		greptime.RegisterReflection(g)
+		return g
+	})
+	s.monitor.SetServing(true)
+	s.background.Go(func() error { return serving("gRPC", s.grpc.Serve()) })
+}
+
+// startLoops starts the loops that each member runs, leader or not.
+func (s *Server) startLoops() {
+	for _, loop := range []func(context.Context) error{s.services.hub.Run, s.watchHealth, s.compareFlags, s.watchNode, s.loads.Follow} {
+		s.background.Go(func() error { return loop(s.failed) })
+	}
+	if peers, encrypts := s.cfg.Network.(*peernet.TLS); encrypts {
+		s.background.Go(func() error {
+			s.monitor.ProbePeers(s.failed, peers)
+			return nil
+		})
+	}
+	dir := s.cfg.DataDir
+	if _, ok := s.Node().(*raftfsm.Node); !ok { // simulated nodes have no disk
+		dir = ""
+	}
+	s.background.Go(func() error {
+		s.loads.Persist(s.failed, dir)
+		return nil
+	})
+}
+
+// newRegistry returns a registry with the metrics of the process. It doesn't use Prometheus's
+// global registry.
+func newRegistry() *prometheus.Registry {
+	r := prometheus.NewRegistry()
+	// This metric shows how long goroutines wait for a processor. With long waits, raft misses its
+	// timeouts.
+	latencies := collectors.WithGoCollectorRuntimeMetrics(collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/sched/latencies:seconds$`)})
+	r.MustRegister(collectors.NewGoCollector(latencies), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return r
+}
