@@ -55,7 +55,7 @@ func (bs *bootstrap) tryCreate(ctx context.Context) (waiting string, err error) 
 		nonces[others[i].ID] = resp.GetNonce()
 	}
 	if len(missing) > 0 {
-		return "all founders of the new cluster: " + strings.Join(missing, "; "), nil
+		return "all initial members of the new cluster: " + strings.Join(missing, "; "), nil
 	}
 	cluster := clusterIDFromNonces(nonces)
 	for i, resp := range responses {

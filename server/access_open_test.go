@@ -57,7 +57,7 @@ const recheckTime = 1100 * time.Millisecond
 // storedCalls returns the audited calls of a method that the state has.
 func (m *testMemberServer) storedCalls(t *testing.T, method string) (calls []*metasrvpb.AuditedCall) {
 	t.Helper()
-	for c, err := range audit.Latest(m.node.View(), audit.Filter{Method: method}, audit.Place{}) {
+	for c, err := range audit.Latest(m.node.View(), audit.Filter{Method: method}, audit.Position{}) {
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -39,7 +39,7 @@ func TestFounderSaysWhomItWaitsFor(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
-	want := "all founders of the new cluster: absent at " + missing + " does not answer"
+	want := "all initial members of the new cluster: absent at " + missing + " does not answer"
 	eventually(t, "the status says it", func() bool {
 		status, err := metasrvpb.NewClusterClient(conn).Status(timeout(t), &metasrvpb.StatusRequest{})
 		return err == nil && status.GetWaitsFor() == want

@@ -74,7 +74,7 @@ func startFull(b *testing.B, tables, columns int) *testMemberServer {
 func (m *testMemberServer) rememberLoads(b *testing.B) {
 	b.Helper()
 	loads := &peerpb.TableLoads{}
-	for table, err := range catalog.StoredBehind(m.node.View(), 0) {
+	for table, err := range catalog.StoredAfter(m.node.View(), 0) {
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -182,7 +182,7 @@ func routePage(ctx context.Context, m *testMemberServer, limit uint32, token str
 	if err != nil {
 		return nil, "", err
 	}
-	for table := range catalog.StoredBehind(m.node.View(), metasrv.TableID(after)) {
+	for table := range catalog.StoredAfter(m.node.View(), metasrv.TableID(after)) {
 		if limit > 0 && len(req.TableIds) == int(limit) {
 			next = respond.IDToken(req.TableIds[limit-1])
 			break

@@ -209,7 +209,7 @@ func (c *Config) adopting(warnings *[]string) (offline.Member, error) {
 // longestLease is Config.LongestLease.
 func Adopters(longestLease time.Duration) []func(state.Tx) error {
 	return []func(state.Tx) error{
-		router.Adopt, catalog.Adopt, heartbeat.Adopt, lock.Adopt, procedure.Adopt, decision.Adopt, audit.Adopt,
-		config.Adopt(longestLease),
+		router.RestoreHook, catalog.RestoreHook, heartbeat.RestoreHook, lock.RestoreHook, procedure.RestoreHook, decision.RestoreHook, audit.RestoreHook,
+		config.RestoreHook(longestLease),
 	}
 }

@@ -117,7 +117,7 @@ func newSyncHistogram() prometheus.Histogram {
 // answerPeer answers the requests of other members that are not about raft.
 func (s *Server) answerPeer(request *peerpb.Request) *peerpb.Response {
 	if loads := request.GetLoads(); loads != nil {
-		return &peerpb.Response{Loads: s.loads.Store.Answer(loads)}
+		return &peerpb.Response{Loads: s.loads.Store.Respond(loads)}
 	}
 	if r := request.GetAudit(); r != nil {
 		return access.StoreForPeer(s.member, r.GetRecord())

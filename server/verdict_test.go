@@ -19,7 +19,7 @@ import (
 )
 
 // verdict asks a member for the health of the cluster. It follows redirects.
-func (m *testMemberServer) verdict(t *testing.T) (status int, v health.Verdict) {
+func (m *testMemberServer) verdict(t *testing.T) (status int, v health.Status) {
 	t.Helper()
 	r, err := http.Get("http://" + m.HTTPAddr() + monitor.HealthPath)
 	if err != nil {

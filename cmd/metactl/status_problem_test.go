@@ -21,7 +21,7 @@ import (
 func exampleProblems() map[string][]health.Problem {
 	const (
 		silent   = "10.0.0.3:3002 does not respond: connection refused"
-		founders = "all founders of the new cluster: m3 at 10.0.0.3:3003 does not respond"
+		founders = "all initial members of the new cluster: m3 at 10.0.0.3:3003 does not respond"
 		add      = "a cluster to add it as member m4. Run: metactl member add m4 --raft-addr 10.0.0.4:3003"
 	)
 	all := map[string][]health.Problem{

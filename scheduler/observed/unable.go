@@ -22,9 +22,9 @@ func failedToLead(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now time.
 	return found
 }
 
-// Impatient also marks replicas as absent or unable whose failover timeout has not expired yet. The
+// IgnoreFailoverTimeouts also marks replicas as absent or unable whose failover timeout has not expired yet. The
 // health status uses it. Nodes must be called first, and Tracker must be set.
-func (c *Cluster) Impatient() {
+func (c *Cluster) IgnoreFailoverTimeouts() {
 	for _, a := range c.Tracker.Unopened() {
 		c.Absent[a.Replica] = a
 	}

@@ -40,7 +40,7 @@ type healthCache struct {
 
 // healthStatus is a verdict with the figures that the metrics show. It expires at the time until.
 type healthStatus struct {
-	health.Verdict
+	health.Status
 	stats clusterStats
 	// reported has the problems of the verdict that have a kind.
 	reported []*metasrvpb.Problem
@@ -81,7 +81,7 @@ func (h *healthCache) evaluate() (*healthStatus, error) {
 	if !cluster.Leader.GetLeaderReady() { // the term has just ended
 		return nil, h.monitor.member.NotLeaderError()
 	}
-	found := &healthStatus{Verdict: health.Judge(cluster), stats: stats, reported: cluster.Reported()}
+	found := &healthStatus{Status: health.Evaluate(cluster), stats: stats, reported: cluster.Reported()}
 	found.until = time.Now().Add(min(maxCacheTTL, max(minCacheTTL, cacheCostFactor*time.Since(began))))
 	h.latest.Store(found)
 	return found, nil
@@ -149,14 +149,14 @@ func (h *healthCache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	var status health.Verdict
+	var status health.Status
 	switch {
 	case err == nil:
-		status = found.Verdict
+		status = found.Status
 	case errors.Is(err, errNotStarted):
-		status = health.Verdict{State: health.Unavailable, Problems: []string{health.Starting().String()}}
+		status = health.Status{State: health.Unavailable, Problems: []string{health.Starting().String()}}
 	default:
-		status = health.Judge(h.monitor.partialHealth(r.Context(), err))
+		status = health.Evaluate(h.monitor.partialHealth(r.Context(), err))
 	}
 	w.Header().Set("Content-Type", "application/json")
 	if status.State == health.Unavailable {

@@ -95,7 +95,7 @@ func (m *Monitor) Observe(view member.Reading, nextPage bool) (*observed.Cluster
 		if _, err := c.Nodes(); err != nil {
 			return nil, err
 		}
-		c.Impatient()
+		c.IgnoreFailoverTimeouts()
 		c.Remember()
 		t.Observation.Store(c.With(nil)) // a stored view would keep the old value of each later change in memory
 	}

@@ -24,11 +24,11 @@ func NewAudit(m Backend, budget *respond.Budget) *AuditService {
 // tokenFormat is the format of page tokens: the place of the last call of a page.
 const tokenFormat = "%d.%d"
 
-func callToken(p audit.Place) string { return fmt.Sprintf(tokenFormat, p.TimeMs, p.ID) }
+func callToken(p audit.Position) string { return fmt.Sprintf(tokenFormat, p.TimeMs, p.ID) }
 
 // afterCall returns the place after which a page begins. It is zero for the first page.
-func afterCall(req respond.PageRequest) (audit.Place, error) {
-	var p audit.Place
+func afterCall(req respond.PageRequest) (audit.Position, error) {
+	var p audit.Position
 	if token := req.GetPageToken(); token != "" {
 		if _, err := fmt.Sscanf(token, tokenFormat, &p.TimeMs, &p.ID); err != nil || callToken(p) != token {
 			return p, respond.InvalidToken(token)
@@ -58,6 +58,6 @@ func (s *AuditService) ListCalls(ctx context.Context, req *metasrvpb.ListCallsRe
 	}
 	resp.NextPageToken, err = respond.Paginate(page, resp, audit.Latest(view, filter, before),
 		func(c *metasrvpb.AuditedCall) error { return page.Add(c) },
-		func(c *metasrvpb.AuditedCall) string { return callToken(audit.PlaceOf(c)) })
+		func(c *metasrvpb.AuditedCall) string { return callToken(audit.PositionOf(c)) })
 	return resp, err
 }

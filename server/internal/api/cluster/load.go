@@ -38,7 +38,7 @@ func (s *Service) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*
 	case *metasrvpb.GetLoadRequest_RegionId:
 		id := metasrv.RegionID(subject.RegionId)
 		record, err := router.Outline(view, id.Table())
-		if err != nil || int(id.Number()) >= len(record.Route.GetRegions()) {
+		if err != nil || router.FindRegion(record.Route, id) == nil {
 			return nil, router.MissingRegion(view, id)
 		}
 		report = func(s *history.Store) history.Report { return s.Region(id, now) }
@@ -102,10 +102,10 @@ func (s *Service) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsRequest
 	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
 	type table struct {
 		id      metasrv.TableID
-		regions []history.RegionPast
+		regions []history.RegionSeries
 	}
-	tables := seq.FromPairs(s.loads.Past(metasrv.TableID(after), time.Now()),
-		func(id metasrv.TableID, regions []history.RegionPast) table { return table{id, regions} })
+	tables := seq.FromPairs(s.loads.Series(metasrv.TableID(after), time.Now()),
+		func(id metasrv.TableID, regions []history.RegionSeries) table { return table{id, regions} })
 	resp := &metasrvpb.ListLoadsResponse{Header: view.Header()}
 	resp.NextPageToken, err = respond.Paginate(page, resp, tables,
 		func(t table) error {
@@ -120,7 +120,7 @@ func (s *Service) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsRequest
 	return resp, err
 }
 
-func toRegionLoads(r history.RegionPast) *metasrvpb.RegionLoads {
+func toRegionLoads(r history.RegionSeries) *metasrvpb.RegionLoads {
 	out := &metasrvpb.RegionLoads{
 		RegionId: uint64(r.Region), StartMs: r.Start * 1000,
 		StepMs: uint64(r.Step) * 1000, LengthMs: uint64(r.Length) * 1000,

@@ -67,7 +67,8 @@ func (s *Service) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest
 	defer release()
 	id := metasrv.RegionID(req.GetRegionId())
 	record, err := router.Outline(view, id.Table())
-	if err != nil {
+	region := router.FindRegion(record.Route, id)
+	if err != nil || region == nil {
 		return nil, router.MissingRegion(view, id)
 	}
 	t := s.member.Term()
@@ -76,23 +77,17 @@ func (s *Service) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest
 		return nil, err
 	}
 	regions := s.regionList(cluster)
-	for _, region := range record.Route.GetRegions() {
-		if region.GetRegionId() != uint64(id) {
-			continue
+	resp := &metasrvpb.GetRegionResponse{Header: view.Header(), Region: regions.info(record, region, regions.problems.Of(record, region))}
+	if running := procedure.OfRegion(view, id); running != 0 {
+		r, err := procedure.Get(view, running)
+		if err != nil {
+			return nil, err
 		}
-		resp := &metasrvpb.GetRegionResponse{Header: view.Header(), Region: regions.info(record, region, regions.problems.Of(record, region))}
-		if running := procedure.OfRegion(view, id); running != 0 {
-			r, err := procedure.Get(view, running)
-			if err != nil {
-				return nil, err
-			}
-			if resp.Procedure, err = procedureWithProgress(ctx, t, view.View, r); err != nil {
-				return nil, err
-			}
+		if resp.Procedure, err = procedureWithProgress(ctx, t, view.View, r); err != nil {
+			return nil, err
 		}
-		return resp, nil
 	}
-	return nil, router.MissingRegion(view, id)
+	return resp, nil
 }
 
 // regionList makes the regions of a response.
@@ -141,7 +136,7 @@ func (l *regionList) addStored(page *respond.Page, stored router.StoredRoute) er
 
 // add adds the regions of a table that match the request.
 func (l *regionList) add(page *respond.Page, r router.Record) error {
-	for _, region := range r.Route.GetRegions() {
+	for _, region := range router.RegionsByID(r.Route) {
 		if err := page.CheckContext(); err != nil {
 			return err
 		}

@@ -15,7 +15,7 @@ import (
 // began.
 func (s *Claims) awaitCapacity(ctx context.Context, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
 	t := s.member.Term()
-	err := lock.CheckRoom(s.member.View(), kind, name, holder, value)
+	err := lock.CheckCapacity(s.member.View(), kind, name, holder, value)
 	if err == nil || t == nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func (s *Claims) awaitCapacity(ctx context.Context, kind storagepb.ClaimKind, na
 	began := t.Now()
 	ticker := time.NewTicker(locks.Period)
 	defer ticker.Stop()
-	for err != nil && lock.AnyUnheard(s.member.View(), kind, name, began) {
+	for err != nil && lock.AnyNotRenewed(s.member.View(), kind, name, began) {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -40,7 +40,7 @@ func (s *Claims) awaitCapacity(ctx context.Context, kind storagepb.ClaimKind, na
 		if err := s.authorizer.Reauthorize(ctx); err != nil {
 			return err
 		}
-		err = lock.CheckRoom(s.member.View(), kind, name, holder, value)
+		err = lock.CheckCapacity(s.member.View(), kind, name, holder, value)
 	}
 	return err
 }

@@ -156,7 +156,7 @@ func (s *LockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksReq
 	}
 	page := s.budget.NewPage(ctx, cmp.Or(req.GetLimit(), defaultListLimit))
 	resp := &metasrvpb.ListLocksResponse{Header: view.Header()}
-	resp.NextPageToken, err = respond.Paginate(page, resp, lock.AllBehind(view, kind, req.GetPrefix(), []byte(after)),
+	resp.NextPageToken, err = respond.Paginate(page, resp, lock.AllAfter(view, kind, req.GetPrefix(), []byte(after)),
 		func(n lock.Named) error { return page.Add(s.namedClaims(view, n)) },
 		func(n lock.Named) string { return respond.NameToken(string(n.Name)) })
 	resp.More = resp.NextPageToken != ""

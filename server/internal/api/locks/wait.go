@@ -86,7 +86,7 @@ func (w *claimWait) await(ctx context.Context) (*storagepb.ClaimRecord, error) {
 	}
 	for {
 		view := w.member.View()
-		place, err := lock.PlaceOf(view, w.kind, w.name, w.holder)
+		place, err := lock.PositionOf(view, w.kind, w.name, w.holder)
 		if err != nil {
 			return nil, err
 		}

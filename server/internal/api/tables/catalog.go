@@ -83,7 +83,7 @@ func (s *CatalogService) ListCatalogs(
 	}
 	page := s.budget.NewPage(ctx, req.GetLimit())
 	resp := &metasrvpb.ListCatalogsResponse{Header: view.Header()}
-	resp.NextPageToken, err = respond.Paginate(page, resp, catalog.CatalogsBehind(view, after),
+	resp.NextPageToken, err = respond.Paginate(page, resp, catalog.CatalogsAfter(view, after),
 		func(r *storagepb.CatalogRecord) error { return page.Add(catalog.ToCatalogInfo(r)) },
 		func(r *storagepb.CatalogRecord) string { return respond.NameToken(r.Name) })
 	return resp, err
@@ -141,7 +141,7 @@ func (s *CatalogService) ListSchemas(ctx context.Context, req *metasrvpb.ListSch
 	page := s.budget.NewPage(ctx, req.GetLimit())
 	resp := &metasrvpb.ListSchemasResponse{Header: view.Header()}
 	catalogName, schemaName, _ := strings.Cut(after, "/")
-	resp.NextPageToken, err = respond.Paginate(page, resp, catalog.SchemasBehind(view, req.GetCatalogName(), catalogName, schemaName),
+	resp.NextPageToken, err = respond.Paginate(page, resp, catalog.SchemasAfter(view, req.GetCatalogName(), catalogName, schemaName),
 		func(r *storagepb.SchemaRecord) error { return page.Add(catalog.ToSchemaInfo(r)) },
 		func(r *storagepb.SchemaRecord) string { return respond.NameToken(r.CatalogName + "/" + r.SchemaName) })
 	return resp, err

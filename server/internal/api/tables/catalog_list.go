@@ -24,9 +24,9 @@ func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTabl
 	if err := filter.Check(view); err != nil {
 		return nil, err
 	}
-	tables, token := catalog.StoredBehind(view, after.ID), func(t catalog.StoredTable) string { return respond.IDToken(uint64(t.ID)) }
+	tables, token := catalog.StoredAfter(view, after.ID), func(t catalog.StoredTable) string { return respond.IDToken(uint64(t.ID)) }
 	if unpaged := req.GetLimit() == 0 && req.GetPageToken() == ""; unpaged || req.GetByName() {
-		tables, token = filter.Behind(view, after), func(t catalog.StoredTable) string { return respond.NameToken(t.Place().String()) }
+		tables, token = filter.After(view, after), func(t catalog.StoredTable) string { return respond.NameToken(t.Position().String()) }
 	}
 	resp := &metasrvpb.ListTablesResponse{Header: view.Header()}
 	if req.GetByName() {
@@ -35,7 +35,7 @@ func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTabl
 	page := s.budget.NewPage(ctx, req.GetLimit())
 	page.MaxScanned = catalog.MaxScanned
 	resp.NextPageToken, err = respond.Paginate(page, resp, tables, func(t catalog.StoredTable) error {
-		if !filter.Takes(t) {
+		if !filter.Matches(t) {
 			return nil
 		}
 		return addTable(page, t, req.GetView())
@@ -45,16 +45,16 @@ func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTabl
 
 // afterTable returns the place after which a page begins. If the request doesn't sort by name,
 // only the id of the place is set.
-func afterTable(req *metasrvpb.ListTablesRequest) (catalog.Place, error) {
+func afterTable(req *metasrvpb.ListTablesRequest) (catalog.Position, error) {
 	if !req.GetByName() {
 		id, err := respond.AfterID(req)
-		return catalog.Place{ID: metasrv.TableID(id)}, err
+		return catalog.Position{ID: metasrv.TableID(id)}, err
 	}
 	name, err := respond.AfterName(req)
 	if err != nil || name == "" {
-		return catalog.Place{}, err
+		return catalog.Position{}, err
 	}
-	place, ok := catalog.ParsePlace(name)
+	place, ok := catalog.ParsePosition(name)
 	if !ok {
 		err = respond.InvalidToken(req.GetPageToken())
 	}

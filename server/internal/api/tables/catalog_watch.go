@@ -28,7 +28,7 @@ func (s *CatalogService) Watch(req *metasrvpb.WatchCatalogRequest, stream grpc.S
 		},
 	}
 	if !req.GetChangesOnly() {
-		t.Initial = catalog.Present
+		t.Initial = catalog.InitialEvents
 	}
 	return watch.Serve(s.hub, stream, req.GetHeader(), req.GetStartRevision(), t)
 }
