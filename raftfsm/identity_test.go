@@ -32,7 +32,7 @@ func TestMembersRestartOnEachOthersAddresses(t *testing.T) {
 			c.start(i)
 		}
 		time.Sleep(10 * time.Second)
-		if got, want := c.nodes[0].Status().Strangers, []Stranger{{At: c.servers[1], ID: "c"}, {At: c.servers[2], ID: "a"}}; !slices.Equal(got, want) {
+		if got, want := c.nodes[0].PeerStatus().Strangers, []Stranger{{At: c.servers[1], ID: "c"}, {At: c.servers[2], ID: "a"}}; !slices.Equal(got, want) {
 			t.Errorf("member a reports %v, want %v", got, want)
 		}
 		for _, r := range resolvers {
@@ -45,7 +45,7 @@ func TestMembersRestartOnEachOthersAddresses(t *testing.T) {
 		for _, n := range c.nodes {
 			eventually(t, "member "+n.cfg.MemberID+" reads, and reports no stranger", func() bool {
 				_, err := n.ReadBarrier(within(t, time.Second))
-				return err == nil && len(n.Status().Strangers) == 0
+				return err == nil && len(n.PeerStatus().Strangers) == 0
 			})
 		}
 		eventually(t, "the metasrv leader has the reports of both followers", func() bool {
@@ -69,7 +69,7 @@ func TestMemberOfAnotherClusterIsAStranger(t *testing.T) {
 		c.nodes = append(c.nodes, other)
 		eventually(t, "member a reports the other cluster", func() bool {
 			id := other.Status().ClusterID
-			return id != 0 && slices.Equal(c.nodes[0].Status().Strangers, []Stranger{{At: c.servers[2], ID: "c", Cluster: id}})
+			return id != 0 && slices.Equal(c.nodes[0].PeerStatus().Strangers, []Stranger{{At: c.servers[2], ID: "c", Cluster: id}})
 		})
 	})
 }

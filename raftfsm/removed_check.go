@@ -119,7 +119,7 @@ func (rc *removedCheck) checkResponse(resp *peerpb.HistoryResponse) error {
 	return nil
 }
 
-// findings returns Status.Strangers and Status.ReportedAddrs.
+// findings returns PeerStatus.Strangers and PeerStatus.ReportedAddrs.
 func (rc *removedCheck) findings() ([]Stranger, []string) {
 	return valueOf(rc.strangers.Load()), valueOf(rc.reportedAddrs.Load())
 }

@@ -52,17 +52,6 @@ type Status struct {
 	// this member, which runs on a copy of its data folder, or empty.
 	Process uint64
 	Twin    string
-	// Strangers are the processes that this member reaches instead of other members. They must not
-	// be modified.
-	Strangers []Stranger
-	// Peers are the other members, at their addresses in the raft configuration. A published record
-	// may have an older address. A member without a cluster knows only addresses, and no ids.
-	Peers []Server
-	// ReportedAddrs are the raft addresses of all members, according to the members that have a
-	// newer state. They must not be modified.
-	ReportedAddrs []string
-	// TLSFailures are the members that this member can't talk to because of TLS.
-	TLSFailures []TLSFailure
 	// LeaderPriority is Config.LeaderPriority.
 	LeaderPriority uint32
 	// MissingVoters is how many voters the cluster lacks since it was restored or recovered.
@@ -110,15 +99,35 @@ func (n *Node) Status() Status {
 	s.RestoredAtMs = state.RestoredAt(&n.fsm.Applied)
 	s.ClaimedBy, s.Conflict = n.handshake.claimedBy(), n.Conflict()
 	s.Process, s.Twin, s.LeaderPriority = n.duplicates.processID, n.duplicates.duplicateAddr(), n.steering.leaderPriority()
-	s.Strangers, s.ReportedAddrs = n.removedCheck.findings()
-	s.Peers = n.bootstrap.knownPeers()
-	s.TLSFailures = n.peers.tlsFailures(s.Peers)
 	s.MissingVoters = missingVoters(machine.Plan(&n.fsm.Applied), n.group.configuration())
 	s.ConfigurationIndex = n.ConfigurationIndex()
 	s.Waiting = n.bootstrap.waitingFor()
 	if s.State != raft.Leader.String() {
 		s.LastContact = n.group.raft.LastContact()
 	}
+	return s
+}
+
+// PeerStatus says where a member finds the other members, and which of them it can't talk to.
+type PeerStatus struct {
+	// Strangers are the processes that this member reaches instead of other members. They must not
+	// be modified.
+	Strangers []Stranger
+	// Peers are the other members, at their addresses in the raft configuration. A published record
+	// may have an older address. A member without a cluster knows only addresses, and no ids.
+	Peers []Server
+	// ReportedAddrs are the raft addresses of all members, according to the members that have a
+	// newer state. They must not be modified.
+	ReportedAddrs []string
+	// TLSFailures are the members that this member can't talk to because of TLS.
+	TLSFailures []TLSFailure
+}
+
+// PeerStatus returns the current status of the connections to the other members.
+func (n *Node) PeerStatus() (s PeerStatus) {
+	s.Strangers, s.ReportedAddrs = n.removedCheck.findings()
+	s.Peers = n.bootstrap.knownPeers()
+	s.TLSFailures = n.peers.tlsFailures(s.Peers)
 	return s
 }
 

@@ -121,7 +121,7 @@ func (s *Server) peerAddrs(ctx context.Context) (addrs []string) {
 	case <-ctx.Done():
 		return nil
 	}
-	status := s.member.Status()
+	status := s.member.PeerStatus()
 	addrs = seq.Map(status.Peers, func(p raftfsm.Server) string { return p.RaftAddr })
 	// This member may have been down while the present metasrv leader joined or moved.
 	addrs = append(addrs, status.ReportedAddrs...)

@@ -56,7 +56,7 @@ func newServer(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	if peers, encrypts := s.cfg.Network.(*peernet.TLS); encrypts {
-		peers.Members = s.peerAddrs
+		peers.SetMemberAddrs(s.peerAddrs)
 	}
 	certificates := certificatesOf(s.tls, s.cfg.Network)
 	if s.authorizer, err = access.NewAuthorizer(m, cfg.Auth, cfg.BootstrapTokenFile, certificates["client"]); err != nil {

@@ -75,14 +75,15 @@ func (t *TLS) checkMember(cert *x509.Certificate) error {
 // servedByMember reports whether the raft address of a member presents a certificate. It dials only
 // the hosts for which the certificate is valid. It dials them together, because one may hang.
 func (t *TLS) servedByMember(cert *x509.Certificate) bool {
-	if t.Members == nil {
+	addrs := t.memberAddrs.Load()
+	if addrs == nil {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), dialBackTimeout)
 	defer cancel()
 	var served atomic.Bool
 	var dials sync.WaitGroup
-	for _, addr := range t.Members(ctx) {
+	for _, addr := range (*addrs)(ctx) {
 		if host, _, err := net.SplitHostPort(addr); err != nil || cert.VerifyHostname(host) != nil {
 			continue
 		}

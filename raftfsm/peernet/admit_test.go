@@ -54,7 +54,7 @@ func TestWhichCertificatesAreMembers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			own := network(test.own)
-			own.Members = func(context.Context) []string { return []string{addrOfM3} }
+			own.SetMemberAddrs(func(context.Context) []string { return []string{addrOfM3} })
 			own.Allow(test.allowed)
 			_, addr := startMux(t, own)
 			from, _ := startMux(t, network(test.peer))

@@ -24,14 +24,17 @@ type TLS struct {
 	// for a running cluster that is switched to TLS member by member.
 	AllowPlaintext bool
 	Logger         *slog.Logger
-	// Members returns the raft addresses of the other members. It may be nil. See checkMember.
-	Members func(ctx context.Context) []string
 
-	allowed atomic.Pointer[Allowed]
+	memberAddrs atomic.Pointer[func(context.Context) []string]
+	allowed     atomic.Pointer[Allowed]
 
 	// lastLogged is when a refused connection was last logged, in Unix nanoseconds.
 	lastLogged atomic.Int64
 }
+
+// SetMemberAddrs sets the function that returns the raft addresses of the other members. A
+// certificate without a role is accepted if one of these addresses serves with it.
+func (t *TLS) SetMemberAddrs(addrs func(context.Context) []string) { t.memberAddrs.Store(&addrs) }
 
 // Listen accepts connections of other members. The handshake happens when a connection is first
 // read.

@@ -63,3 +63,11 @@ func ValidateID(id string) error {
 	}
 	return nil
 }
+
+// PeerStatus returns the status of the raft connections. It is empty for a simulated node.
+func (m *Member) PeerStatus() raftfsm.PeerStatus {
+	if node, ok := m.Node.(interface{ PeerStatus() raftfsm.PeerStatus }); ok {
+		return node.PeerStatus()
+	}
+	return raftfsm.PeerStatus{}
+}

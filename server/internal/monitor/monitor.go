@@ -38,6 +38,7 @@ type Member interface {
 	NotLeaderError() error
 	PauseReason(view state.View) string
 	Reach() *reach.Tracker
+	PeerStatus() raftfsm.PeerStatus
 	ReplicaCounter() *observed.Counter
 	RequireLeader() error
 	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.Reading, release func(), err error)

@@ -43,10 +43,11 @@ func (m *Monitor) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Prob
 	if status.Twin != "" {
 		add(health.KindCopiedMember, health.MemberCopied(m.member.ID(), "a second time, with the raft address "+status.Twin))
 	}
-	for _, other := range status.Strangers {
+	peers := m.member.PeerStatus()
+	for _, other := range peers.Strangers {
 		problems = append(problems, health.OtherAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster).Of(health.KindWrongAddress, other.At.ID))
 	}
-	problems = append(problems, m.tlsProblems(status.TLSFailures)...)
+	problems = append(problems, m.tlsProblems(peers.TLSFailures)...)
 	if m.Authorizer.CheckServing() != nil {
 		add(health.KindAuthMissing, health.AuthMissing(m.member.ID()))
 	}

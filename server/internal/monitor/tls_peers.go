@@ -21,7 +21,7 @@ const probePeriod = 3 * time.Second
 func (m *Monitor) ProbePeers(ctx context.Context, peers *peernet.TLS) {
 	for control.Pause(ctx, probePeriod) {
 		var failures []raftfsm.TLSFailure
-		for _, other := range m.member.Status().Peers {
+		for _, other := range m.member.PeerStatus().Peers {
 			if other.ID == "" {
 				continue
 			}
