@@ -61,10 +61,6 @@ func (c Codec) Marshal(v any) (mem.BufferSlice, error) {
 	case *encoded:
 		SetHeader(m.Message, m.header)
 		return marshalWith(m.Message, mem.SliceBuffer(m.shared))
-	case *metasrvpb.PutResponse:
-		if b, ok := encodePut(m); ok {
-			return mem.BufferSlice{mem.SliceBuffer(b)}, nil
-		}
 	case *metasrvpb.WatchResponse:
 		if b, ok := encodeWatch(m); ok {
 			return b, nil
@@ -93,12 +89,6 @@ func (c Codec) marshal(m proto.Message) (mem.BufferSlice, error) {
 
 // Unmarshal implements encoding.CodecV2.
 func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
-	if m, put := v.(*metasrvpb.PutRequest); put && len(data) == 1 {
-		if decodePut(data[0].ReadOnlyData(), m) {
-			return nil
-		}
-		m.Reset()
-	}
 	if _, beat := v.(*metasrvpb.HeartbeatRequest); beat && data.Len() >= largeHeartbeatBytes {
 		// The wait is short, because holders of a turn only compute.
 		if err := c.slots.Acquire(context.Background()); err != nil {
