@@ -15,8 +15,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/greptime"
 )
 
-// callEmpty sends an empty request to any method, and returns the status of the first answer. In
-// the early public protocol, the status is in the header of the answer.
+// callEmpty sends an empty request to any method, and returns the status of the first response. In
+// the GreptimeDB protocol, the status is in the header of the response.
 func callEmpty(ctx context.Context, conn *grpc.ClientConn, fullMethod string) *status.Status {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

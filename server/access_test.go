@@ -112,11 +112,11 @@ func TestRolesOverGRPC(t *testing.T) {
 		t.Errorf("health check: %v", err)
 	}
 
-	// Clients of the early public protocol get the refusal in the header of the response.
+	// Clients of the GreptimeDB protocol get the refusal in the header of the response.
 	early := &metasrvpb.PutResponse{}
 	if err := m.conn.Invoke(timeout(t), greptime.MethodPrefix+"Store/Put", &metasrvpb.PutRequest{Key: []byte("k")}, early); err != nil ||
 		early.GetHeader().GetError().GetCode() != int32(codes.Unauthenticated) {
-		t.Errorf("early client: %v, %v", early, err)
+		t.Errorf("GreptimeDB client: %v, %v", early, err)
 	}
 }
 

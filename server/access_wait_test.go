@@ -59,9 +59,9 @@ func TestRevokedCallerWaitsInVain(t *testing.T) {
 				}
 				return len(claims)
 			}
-			answer := make(chan error, 1)
+			response := make(chan error, 1)
 			waiting := with(t, name)
-			go func() { answer <- c.wait(waiting, name, second) }()
+			go func() { response <- c.wait(waiting, name, second) }()
 			eventually(t, "the second is in line", func() bool { return inLine() == 2 })
 			if _, err := metasrvpb.NewAuthClient(m.conn).RevokeToken(admin, &metasrvpb.RevokeTokenRequest{Name: name}); err != nil {
 				t.Fatal(err)
@@ -69,7 +69,7 @@ func TestRevokedCallerWaitsInVain(t *testing.T) {
 			if _, err := m.locks().CloseHolder(admin, &metasrvpb.CloseHolderRequest{Holder: first}); err != nil {
 				t.Fatal(err)
 			}
-			wantRefusal(t, <-answer, refusal{Code: codes.Unauthenticated, Reason: "UNAUTHENTICATED"})
+			wantRefusal(t, <-response, refusal{Code: codes.Unauthenticated, Reason: "UNAUTHENTICATED"})
 			if left := inLine(); left != c.left {
 				t.Errorf("%d claims are left, want %d", left, c.left)
 			}

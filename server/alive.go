@@ -13,11 +13,11 @@ import (
 	"strings"
 )
 
-// maxCheckAnswer limits the part of the answer of /livez that CheckAlive reads, in bytes.
-const maxCheckAnswer = 64 << 10
+// maxCheckBytes limits the part of the response of /livez that CheckAlive reads, in bytes.
+const maxCheckBytes = 64 << 10
 
 // CheckAlive asks the member that runs on a data folder for its /livez. It returns an error if the
-// process should be restarted, or if no member answers. A member that has lost contact with the
+// process should be restarted, or if no member responds. A member that has lost contact with the
 // others is alive.
 func CheckAlive(ctx context.Context, dataDir string) error {
 	name := filepath.Join(dataDir, lockName)
@@ -42,16 +42,16 @@ func CheckAlive(ctx context.Context, dataDir string) error {
 	if err != nil {
 		return fmt.Errorf("%s has a wrong address: %w", name, err)
 	}
-	answer, err := transport.RoundTrip(r)
+	response, err := transport.RoundTrip(r)
 	if err != nil {
 		return fmt.Errorf("member %s does not answer at %s: %w", lock.owner, lock.http, err)
 	}
-	defer func() { _ = answer.Body.Close() }()
-	text, err := io.ReadAll(io.LimitReader(answer.Body, maxCheckAnswer))
+	defer func() { _ = response.Body.Close() }()
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxCheckBytes))
 	if err != nil {
 		return fmt.Errorf("member %s does not answer at %s: %w", lock.owner, lock.http, err)
 	}
-	if answer.StatusCode != http.StatusOK {
+	if response.StatusCode != http.StatusOK {
 		return fmt.Errorf("member %s is not alive:\n%s", lock.owner, strings.TrimSpace(string(text)))
 	}
 	return nil

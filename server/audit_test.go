@@ -47,7 +47,7 @@ func (m *testMemberServer) audited(t *testing.T, req *metasrvpb.ListCallsRequest
 	return calls
 }
 
-// Each answered call of an admin is in the state and in the file.
+// Each served call of an admin is in the state and in the file.
 func TestAuditedCalls(t *testing.T) {
 	_, on := withAuth(t)
 	file, logged := withAuditLog(t)
@@ -72,7 +72,7 @@ func TestAuditedCalls(t *testing.T) {
 	for path, token := range map[string]string{"/debug/pprof/cmdline": "ann", "/debug/pprof/symbol": "f"} {
 		get(t, "http://"+m.listeners.pprof.Addr().String()+path, token)
 	}
-	// Clients of the early public protocol are audited by the present names.
+	// Clients of the GreptimeDB protocol are audited by the current names.
 	early := &metasrvpb.RouteResponse{}
 	if err := m.conn.Invoke(with(t, "f"), greptime.MethodPrefix+"Router/Delete", &metasrvpb.DeleteRequest{TableName: tableName("t")}, early); err != nil {
 		t.Fatal(err)
@@ -93,7 +93,7 @@ func TestAuditedCalls(t *testing.T) {
 		t.Errorf("the state has\n%s", strings.Join(got, "\n"))
 	}
 	if got := m.audited(t, &metasrvpb.ListCallsRequest{Who: "ann", Method: "configure"}); len(got) != 1 {
-		t.Errorf("one call is selected, but the answer has %q", got)
+		t.Errorf("one call is selected, but the response has %q", got)
 	}
 	var got []string
 	var text []byte

@@ -11,8 +11,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
-// backupsEnd is how long a stopping member waits for a backup that it has begun.
-const backupsEnd = 2 * time.Second
+// backupWaitTimeout is how long a stopping member waits for a backup that it has begun.
+const backupWaitTimeout = 2 * time.Second
 
 // Backups says where and how often the metasrv leader saves backups.
 type Backups struct {
@@ -33,15 +33,15 @@ func (c *Config) validateBackups() error {
 	case b.To == "":
 		return nil
 	case b.Interval < time.Second:
-		return wrong("backup-interval", "%s is shorter than 1s", b.Interval)
+		return flagError("backup-interval", "%s is shorter than 1s", b.Interval)
 	case b.Retain < 1:
-		return wrong("backup-retain", "is %d; at least one backup has to be kept", b.Retain)
+		return flagError("backup-retain", "is %d; at least one backup has to be kept", b.Retain)
 	}
 	if _, err := backup.Open(b.To, backup.Options{}); err != nil {
-		return wrong("backup-to", "%v", err)
+		return flagError("backup-to", "%v", err)
 	}
 	if !backup.IsRemote(b.To) && inside(c.DataDir, b.To) {
-		return wrong("backup-to", "%s is in the data folder, and would be lost with it; name a folder on another disk", b.To)
+		return flagError("backup-to", "%s is in the data folder, and would be lost with it; name a folder on another disk", b.To)
 	}
 	return nil
 }
@@ -57,15 +57,15 @@ func inside(folder, path string) bool {
 	return err == nil && rel != ".." && !strings.HasPrefix(rel, ".."+string(filepath.Separator))
 }
 
-// schedule returns the schedule of backups. It does nothing if none are configured.
-func (c *Config) schedule(m *member.Member) (*backup.Schedule, error) {
+// backupSchedule returns the schedule of backups. It does nothing if none are configured.
+func (c *Config) backupSchedule(m *member.Member) (*backup.Schedule, error) {
 	b := backup.NewSchedule()
 	if c.Backups.To == "" {
 		return b, nil
 	}
 	var err error
 	if b.Store, err = backup.Open(c.Backups.To, backup.Options{Writer: c.NodeID, MinFree: c.MinFreeDisk, DataDir: c.DataDir}); err != nil {
-		return nil, wrong("backup-to", "%v", err)
+		return nil, flagError("backup-to", "%v", err)
 	}
 	b.Interval, b.Retain = c.Backups.Interval, c.Backups.Retain
 	b.Log = c.Logger.With("member", c.NodeID)

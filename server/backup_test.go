@@ -21,11 +21,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// savedNow waits for a backup that has the present state of a member, and returns its name and
+// savedNow waits for a backup that has the current state of a member, and returns its name and
 // description.
 func savedNow(t *testing.T, store backup.Store, m *testMemberServer) (name backup.Name, info backup.Info) {
 	t.Helper()
-	eventually(t, "a backup has the present state", func() bool {
+	eventually(t, "a backup has the current state", func() bool {
 		files, err := store.List(t.Context())
 		if err != nil {
 			t.Fatal(err)

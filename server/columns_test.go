@@ -14,11 +14,11 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// sealedColumns is a state whose tables have columns that can't be decoded. Reading the columns
+// corruptColumns is a state whose tables have columns that can't be decoded. Reading the columns
 // fails.
-type sealedColumns struct{ state.View }
+type corruptColumns struct{ state.View }
 
-func (v sealedColumns) Get(key string) ([]byte, bool) {
+func (v corruptColumns) Get(key string) ([]byte, bool) {
 	value, ok := v.View.Get(key)
 	if !ok || !strings.HasPrefix(key, catalog.TablePrefix) {
 		return value, ok
@@ -43,12 +43,12 @@ func TestNobodyReadsColumnsInPassing(t *testing.T) {
 	a, b := m.addDatanode(t, 1), m.addDatanode(t, 2)
 	created := m.createTable(t, "t", a, b)
 	id := metasrv.TableID(created.GetTableRoutes()[0].GetTable().GetId())
-	view := sealedColumns{m.node.View()}
+	view := corruptColumns{m.node.View()}
 	if _, err := catalog.GetTable(view, id); err == nil {
 		t.Fatal("the columns were read")
 	}
 
-	m.node.wrapView.Store(new(func(v state.View) state.View { return sealedColumns{v} }))
+	m.node.wrapView.Store(new(func(v state.View) state.View { return corruptColumns{v} }))
 	for name, node := range map[string]uint64{"all": 0, "on a node": 1} {
 		if resp, err := m.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{NodeId: node}); err != nil || len(resp.GetRegions()) != 3 {
 			t.Errorf("regions %s: %d, %v", name, len(resp.GetRegions()), err)

@@ -51,11 +51,11 @@ type Config struct {
 	// others dial the address that the member listens on.
 	AdvertiseGRPCAddr, AdvertiseRaftAddr string
 
-	// InitialCluster has the founding members of a new cluster, including this member. If it is
-	// empty, this member founds a cluster alone. A member that has run before ignores it.
+	// InitialCluster has the initial members of a new cluster, including this member. If it is
+	// empty, this member bootstraps a cluster alone. A member that has run before ignores it.
 	InitialCluster []raftfsm.Server
-	// InitialClusterState applies to a member without data. The member either founds a cluster, or
-	// waits until it is added to one.
+	// InitialClusterState applies to a member without data. The member either bootstraps a cluster,
+	// or waits until it is added to one.
 	InitialClusterState raftfsm.ClusterState
 
 	// LeaderPriority says how much this member should be the metasrv leader. With 0, it leads only
@@ -113,7 +113,7 @@ type Config struct {
 	// datanodes. 0 turns repairs off. RepairAfter and RegionLease are only the initial settings of
 	// a new cluster. Later changes are made for the whole cluster.
 	RepairAfter time.Duration
-	// RegionLease is how long a node may serve its regions after a heartbeat that was answered.
+	// RegionLease is how long a node may serve its regions after a heartbeat that was served.
 	RegionLease time.Duration
 
 	// LoadWindow is the time after which the loads of regions are recorded and balanced. It is 10
@@ -133,7 +133,7 @@ type Config struct {
 	// bearer token. It is read for each attempt. It may be empty.
 	PlatformAuthorizationFile string
 
-	// ShutdownTimeout is how long an orderly stop waits for running requests.
+	// ShutdownTimeout is how long a graceful shutdown waits for running requests.
 	ShutdownTimeout time.Duration
 
 	// Version is the version of the program, for display.
@@ -178,7 +178,7 @@ func Default() Config {
 		DownAfter:           beats.DownAfter,
 		RepairAfter:         10 * time.Minute,
 		RegionLease:         beats.Lease,
-		LoadWindow:          longestLoadWindow,
+		LoadWindow:          maxLoadWindow,
 		MinFreeDisk:         256 << 20,
 		AuditLogMaxSize:     100 << 20,
 		AuditLogMaxFiles:    10,
@@ -193,11 +193,11 @@ func Default() Config {
 }
 
 // The loads of regions are remembered and forecast as means of 10 minutes.
-const shortestLoadWindow, longestLoadWindow = 10 * time.Second, load.Window * time.Second
+const minLoadWindow, maxLoadWindow = 10 * time.Second, load.Window * time.Second
 
-// heartbeats returns the settings for nodes. A new metasrv leader gives each node DownAfter for its
-// first heartbeat, and then counts a silent node as down.
-func (c *Config) heartbeats() heartbeat.Config {
+// heartbeatConfig returns the settings for nodes. A new metasrv leader gives each node DownAfter
+// for its first heartbeat, and then counts a silent node as down.
+func (c *Config) heartbeatConfig() heartbeat.Config {
 	return heartbeat.Config{
 		Interval: c.HeartbeatInterval, SuspectAfter: c.SuspectAfter, SuspectPhi: c.SuspectPhi, DownAfter: c.DownAfter, Grace: c.DownAfter,
 		Lease: c.RegionLease,
@@ -206,7 +206,7 @@ func (c *Config) heartbeats() heartbeat.Config {
 
 // schedulerFlags returns the flags for the loops of the metasrv leader.
 func (c *Config) schedulerFlags() control.Flags {
-	return control.Flags{Beats: c.heartbeats(), RepairAfter: c.RepairAfter, LoadWindow: c.LoadWindow}
+	return control.Flags{Beats: c.heartbeatConfig(), RepairAfter: c.RepairAfter, LoadWindow: c.LoadWindow}
 }
 
 // ConfigError is an error in one option. The message says how to correct the option.
@@ -225,7 +225,7 @@ func EnvName(flag string) string {
 	return "METASRV_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-func wrong(flag, format string, args ...any) error {
+func flagError(flag, format string, args ...any) error {
 	return &ConfigError{Flag: flag, Message: fmt.Sprintf(format, args...)}
 }
 
@@ -236,11 +236,11 @@ func (c *Config) platform() (*capacity.Platform, error) {
 	}
 	text, err := os.ReadFile(c.PlatformSecretFile)
 	if err != nil {
-		return nil, wrong("platform-secret-file", "%v", err)
+		return nil, flagError("platform-secret-file", "%v", err)
 	}
 	secret, err := capacity.ParseSecret(string(text))
 	if err != nil {
-		return nil, wrong("platform-secret-file", "%s %v", c.PlatformSecretFile, err)
+		return nil, flagError("platform-secret-file", "%s %v", c.PlatformSecretFile, err)
 	}
 	p := capacity.NewPlatform(c.PlatformURL, secret)
 	if c.DialPlatform != nil {
@@ -259,11 +259,11 @@ func (c *Config) platform() (*capacity.Platform, error) {
 func readAuthorization(file string) (string, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return "", wrong("platform-authorization-file", "%v", err)
+		return "", flagError("platform-authorization-file", "%v", err)
 	}
 	value, err := capacity.ParseAuthorization(string(text))
 	if err != nil {
-		return "", wrong("platform-authorization-file", "%s %v", file, err)
+		return "", flagError("platform-authorization-file", "%s %v", file, err)
 	}
 	return value, nil
 }
@@ -290,13 +290,13 @@ func parseMembers(flag, s string) ([]raftfsm.Server, error) {
 	for part := range strings.SplitSeq(s, ",") {
 		id, addr, ok := strings.Cut(strings.TrimSpace(part), "=")
 		if !ok || id == "" {
-			return nil, wrong(flag, "%q is not id=host:port", part)
+			return nil, flagError(flag, "%q is not id=host:port", part)
 		}
 		if _, err := hostport.Host(addr); err != nil {
-			return nil, wrong(flag, "address of member %s: %q: %v", id, addr, err)
+			return nil, flagError(flag, "address of member %s: %q: %v", id, addr, err)
 		}
 		if seen[id] {
-			return nil, wrong(flag, "names member %s twice", id)
+			return nil, flagError(flag, "names member %s twice", id)
 		}
 		seen[id] = true
 		peers = append(peers, raftfsm.Server{ID: id, RaftAddr: addr})
@@ -325,7 +325,7 @@ func (c *Config) openAuditLog() (trail.Log, error) {
 	}
 	log, err := trail.OpenFile(trail.FileConfig{Path: c.AuditLog, MaxMiB: int(c.AuditLogMaxSize >> 20), MaxFiles: c.AuditLogMaxFiles})
 	if err != nil {
-		return nil, wrong("audit-log", "%v", err)
+		return nil, flagError("audit-log", "%v", err)
 	}
 	return log, nil
 }

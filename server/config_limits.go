@@ -51,11 +51,11 @@ func (l *Limits) validate() error {
 			if flag == "max-streams-per-caller" {
 				zero = "five sixths of --max-streams"
 			}
-			return wrong(flag, "is %d, but must not be negative; 0 means %s", value, zero)
+			return flagError(flag, "is %d, but must not be negative; 0 means %s", value, zero)
 		}
 	}
 	if bytes := l.RequestMemory; bytes != 0 && (bytes < metasrv.MaxRequestBytes || bytes > math.MaxInt64) {
-		return wrong("max-request-memory", "is %d, but must be at least %d, the size of the largest request; 0 means no limit",
+		return flagError("max-request-memory", "is %d, but must be at least %d, the size of the largest request; 0 means no limit",
 			bytes, metasrv.MaxRequestBytes)
 	}
 	return nil

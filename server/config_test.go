@@ -96,7 +96,7 @@ func TestInitialClusterCountsForANewMemberOnly(t *testing.T) {
 	}
 	cfg.InitialClusterState = raftfsm.ClusterExisting
 	if err := cfg.Validate(); err != nil {
-		t.Errorf("a new member is not to ask the founders: %v", err)
+		t.Errorf("a new member is not to ask the initial members: %v", err)
 	}
 	cfg.InitialClusterState = ""
 	if err := os.WriteFile(filepath.Join(cfg.DataDir, "member.json"), nil, 0o600); err != nil {

@@ -19,7 +19,7 @@ import (
 func (c *Config) Validate() error {
 	errs := []error{c.ValidateSettings(), c.validateFolder()}
 	if !raftfsm.HasMember(c.DataDir) {
-		errs = append(errs, c.ValidateFounding())
+		errs = append(errs, c.ValidateBootstrap())
 	}
 	return errors.Join(errs...)
 }
@@ -32,21 +32,21 @@ func (c *Config) ValidateSettings() error {
 func (c *Config) validateIdentity() error {
 	var errs []error
 	if c.NodeID == "" {
-		errs = append(errs, wrong("member-id", "is required; give each member a name of its own, for example m1"))
+		errs = append(errs, flagError("member-id", "is required; give each member a name of its own, for example m1"))
 	} else if err := member.ValidateID(c.NodeID); err != nil {
-		errs = append(errs, wrong("member-id", "%v", err))
+		errs = append(errs, flagError("member-id", "%v", err))
 	}
 	if c.DataDir == "" {
-		errs = append(errs, wrong("data-dir", "is required; name a folder on a local disk that only this member uses"))
+		errs = append(errs, flagError("data-dir", "is required; name a folder on a local disk that only this member uses"))
 	}
 	if s := c.LogStore; s != "" && s != logstore.Bolt && s != logstore.WAL {
-		errs = append(errs, wrong("log-store", "%q is neither %s nor %s", s, logstore.Bolt, logstore.WAL))
+		errs = append(errs, flagError("log-store", "%q is neither %s nor %s", s, logstore.Bolt, logstore.WAL))
 	}
 	if s := c.InitialClusterState; s != "" && s != raftfsm.ClusterNew && s != raftfsm.ClusterExisting {
-		errs = append(errs, wrong("initial-cluster-state", "%q is neither new nor existing", s))
+		errs = append(errs, flagError("initial-cluster-state", "%q is neither new nor existing", s))
 	}
 	if c.BootstrapTokenFile != "" && !c.Auth {
-		errs = append(errs, wrong("bootstrap-token-file", "has no effect without --auth"))
+		errs = append(errs, flagError("bootstrap-token-file", "has no effect without --auth"))
 	}
 	return errors.Join(errs...)
 }
@@ -54,10 +54,10 @@ func (c *Config) validateIdentity() error {
 func (c *Config) validateAudit() error {
 	var errs []error
 	if size := c.AuditLogMaxSize; c.AuditLog != "" && (size == 0 || size%(1<<20) != 0 || size > 1<<40) {
-		errs = append(errs, wrong("audit-log-max-size", "must be whole MiB, from 1MiB to 1TiB"))
+		errs = append(errs, flagError("audit-log-max-size", "must be whole MiB, from 1MiB to 1TiB"))
 	}
 	if c.AuditLogMaxFiles < 0 {
-		errs = append(errs, wrong("audit-log-max-files", "is %d; it can be 0, which keeps all files, or more", c.AuditLogMaxFiles))
+		errs = append(errs, flagError("audit-log-max-files", "is %d; it can be 0, which keeps all files, or more", c.AuditLogMaxFiles))
 	}
 	return errors.Join(errs...)
 }
@@ -87,7 +87,7 @@ func (c *Config) validatePorts() error {
 	for i, p := range ports {
 		for _, before := range ports[:i] {
 			if p.addr == before.addr && p.addr != "" && !strings.HasSuffix(p.addr, ":0") {
-				return p.taken(before)
+				return p.conflictError(before)
 			}
 		}
 	}
@@ -100,14 +100,14 @@ func (c *Config) validatePorts() error {
 func (c *Config) validateListen(flag, addr, filesPrefix string, authenticates bool) error {
 	host, err := hostport.Host(addr)
 	if err != nil {
-		return wrong(flag, "%q is not an address: %v; write host:port, for example 127.0.0.1:3002", addr, err)
+		return flagError(flag, "%q is not an address: %v; write host:port, for example 127.0.0.1:3002", addr, err)
 	}
 	if !c.Insecure && !authenticates && !hostport.IsLoopback(host) {
 		tokens := ""
 		if filesPrefix == "" { // members have no tokens
 			tokens = " or for tokens with --auth"
 		}
-		return wrong(flag, "%s can be reached from other machines, and whoever reaches it can read and change the metadata. "+
+		return flagError(flag, "%s can be reached from other machines, and whoever reaches it can read and change the metadata. "+
 			"Encrypt it with --%[2]scert-file and --%[2]skey-file, without --allow-plaintext, and ask for certificates with --%[2]strusted-ca-file%[3]s; "+
 			"or add --insecure if that network is trusted; or listen on 127.0.0.1", addr, filesPrefix, tokens)
 	}
@@ -123,9 +123,9 @@ func (c *Config) validatePprof() error {
 	host, err := hostport.Host(c.PprofAddr)
 	switch {
 	case err != nil:
-		return wrong("pprof-addr", "%q is not an address: %v; write host:port, for example 127.0.0.1:3005", c.PprofAddr, err)
+		return flagError("pprof-addr", "%q is not an address: %v; write host:port, for example 127.0.0.1:3005", c.PprofAddr, err)
 	case !hostport.IsLoopback(host):
-		return wrong("pprof-addr", "%s can be reached from other machines, and profiles show what this process does; "+
+		return flagError("pprof-addr", "%s can be reached from other machines, and profiles show what this process does; "+
 			"listen on 127.0.0.1 and reach it through ssh", c.PprofAddr)
 	}
 	return nil
@@ -136,7 +136,7 @@ func (c *Config) validatePprof() error {
 func validateAdvertised(flag, addr, listenFlag, listen string) error {
 	if addr == "" {
 		if host, err := hostport.Host(listen); err == nil && hostport.IsUnspecified(host) {
-			return wrong(flag, "is needed, since others can't dial --%s %s; name the address at which they reach this member",
+			return flagError(flag, "is needed, since others can't dial --%s %s; name the address at which they reach this member",
 				listenFlag, listen)
 		}
 		return nil
@@ -144,15 +144,15 @@ func validateAdvertised(flag, addr, listenFlag, listen string) error {
 	host, err := hostport.Host(addr)
 	switch {
 	case err != nil:
-		return wrong(flag, "%q is not an address: %v; write host:port", addr, err)
+		return flagError(flag, "%q is not an address: %v; write host:port", addr, err)
 	case hostport.IsUnspecified(host):
-		return wrong(flag, "%s can't be dialled; name the address at which others reach this member", addr)
+		return flagError(flag, "%s can't be dialled; name the address at which others reach this member", addr)
 	}
 	return nil
 }
 
-// ValidateFounding returns errors in InitialCluster. Only a member without data reads it.
-func (c *Config) ValidateFounding() error {
+// ValidateBootstrap returns errors in InitialCluster. Only a member without data reads it.
+func (c *Config) ValidateBootstrap() error {
 	if len(c.InitialCluster) == 0 {
 		return nil
 	}
@@ -160,7 +160,7 @@ func (c *Config) ValidateFounding() error {
 	addresses, own := map[string]string{}, false
 	for _, p := range c.InitialCluster {
 		if other, taken := addresses[p.RaftAddr]; taken {
-			errs = append(errs, wrong("initial-cluster", "members %s and %s have the same address %s", other, p.ID, p.RaftAddr))
+			errs = append(errs, flagError("initial-cluster", "members %s and %s have the same address %s", other, p.ID, p.RaftAddr))
 		}
 		addresses[p.RaftAddr] = p.ID
 		if p.ID != c.NodeID {
@@ -168,12 +168,12 @@ func (c *Config) ValidateFounding() error {
 		}
 		own = true
 		if advertised := c.advertisedRaft(); p.RaftAddr != advertised {
-			errs = append(errs, wrong("initial-cluster", "has %s for member %s, but that member is reached at %s; make it the same as "+
+			errs = append(errs, flagError("initial-cluster", "has %s for member %s, but that member is reached at %s; make it the same as "+
 				"--advertise-raft-addr (or --raft-addr)", p.RaftAddr, p.ID, advertised))
 		}
 	}
 	if !own && c.InitialClusterState != raftfsm.ClusterExisting {
-		errs = append(errs, wrong("initial-cluster", "has the members %s, but not this one, --member-id %s: add %s=%s",
+		errs = append(errs, flagError("initial-cluster", "has the members %s, but not this one, --member-id %s: add %s=%s",
 			strings.Join(memberIDs(c.InitialCluster), ", "), c.NodeID, c.NodeID, c.advertisedRaft()))
 	}
 	return errors.Join(errs...)
@@ -181,41 +181,41 @@ func (c *Config) ValidateFounding() error {
 
 // clusterStateNeeded returns the error for a member without data that isn't told what to do.
 func (c *Config) clusterStateNeeded() error {
-	return wrong("initial-cluster-state", "is needed, because %s holds no data of a member yet (if it had some, is its volume mounted?): new founds the cluster that "+
+	return flagError("initial-cluster-state", "is needed, because %s holds no data of a member yet (if it had some, is its volume mounted?): new bootstraps the cluster that "+
 		"--initial-cluster names, existing waits until a cluster takes this member in", c.DataDir)
 }
 
 func (c *Config) validateTimes() error {
 	var errs []error
 	if c.HeartbeatInterval < time.Millisecond {
-		errs = append(errs, wrong("heartbeat-interval", "%s is shorter than 1ms", c.HeartbeatInterval))
+		errs = append(errs, flagError("heartbeat-interval", "%s is shorter than 1ms", c.HeartbeatInterval))
 	}
 	if c.SuspectAfter <= c.HeartbeatInterval {
-		errs = append(errs, wrong("suspect-after", "%s must be longer than --heartbeat-interval %s, or every node is suspect",
+		errs = append(errs, flagError("suspect-after", "%s must be longer than --heartbeat-interval %s, or every node is suspect",
 			c.SuspectAfter, c.HeartbeatInterval))
 	}
 	if c.DownAfter <= c.SuspectAfter {
-		errs = append(errs, wrong("down-after", "%s must be longer than --suspect-after %s", c.DownAfter, c.SuspectAfter))
+		errs = append(errs, flagError("down-after", "%s must be longer than --suspect-after %s", c.DownAfter, c.SuspectAfter))
 	}
 	if c.RepairAfter < 0 || c.RepairAfter > 0 && c.RepairAfter < c.DownAfter {
-		errs = append(errs, wrong("repair-after", "%s is shorter than --down-after %s; 0 means never", c.RepairAfter, c.DownAfter))
+		errs = append(errs, flagError("repair-after", "%s is shorter than --down-after %s; 0 means never", c.RepairAfter, c.DownAfter))
 	}
 	if c.RegionLease > config.MaxLease {
-		errs = append(errs, wrong("region-lease", "%s is longer than %s", c.RegionLease, config.MaxLease))
+		errs = append(errs, flagError("region-lease", "%s is longer than %s", c.RegionLease, config.MaxLease))
 	}
 	if c.RegionLease < control.MinBeats*c.HeartbeatInterval {
-		errs = append(errs, wrong("region-lease", "%s must be at least twice as long as --heartbeat-interval %s, or one lost heartbeat "+
+		errs = append(errs, flagError("region-lease", "%s must be at least twice as long as --heartbeat-interval %s, or one lost heartbeat "+
 			"stops all writes on its node", c.RegionLease, c.HeartbeatInterval))
 	}
-	if w := c.LoadWindow; w != 0 && (w < shortestLoadWindow || longestLoadWindow%w != 0 || w%time.Second != 0) {
-		errs = append(errs, wrong("load-window", "%s can't be used: it can be %s, or a part of that for tests, such as 1m or %s",
-			w, longestLoadWindow, shortestLoadWindow))
+	if w := c.LoadWindow; w != 0 && (w < minLoadWindow || maxLoadWindow%w != 0 || w%time.Second != 0) {
+		errs = append(errs, flagError("load-window", "%s can't be used: it can be %s, or a part of that for tests, such as 1m or %s",
+			w, maxLoadWindow, minLoadWindow))
 	}
 	if t := c.Timing.DiskTimeout; t < 0 || t > 0 && t < time.Second {
-		errs = append(errs, wrong("disk-timeout", "%s is too short for a disk: use 1s or more, or 0 to wait for ever", t))
+		errs = append(errs, flagError("disk-timeout", "%s is too short for a disk: use 1s or more, or 0 to wait for ever", t))
 	}
 	if c.ShutdownTimeout <= 0 {
-		errs = append(errs, wrong("shutdown-timeout", "%s is not a time span above 0", c.ShutdownTimeout))
+		errs = append(errs, flagError("shutdown-timeout", "%s is not a time span above 0", c.ShutdownTimeout))
 	}
 	return errors.Join(errs...)
 }
@@ -223,16 +223,16 @@ func (c *Config) validateTimes() error {
 func (c *Config) validatePlatform() error {
 	switch {
 	case c.PlatformURL == "" && c.PlatformAuthorizationFile != "":
-		return wrong("platform-url", "is needed beside --platform-authorization-file")
+		return flagError("platform-url", "is needed beside --platform-authorization-file")
 	case c.PlatformURL == "" && c.PlatformSecretFile == "":
 		return nil
 	case c.PlatformURL == "":
-		return wrong("platform-url", "is needed beside --platform-secret-file")
+		return flagError("platform-url", "is needed beside --platform-secret-file")
 	case c.PlatformSecretFile == "":
-		return wrong("platform-secret-file", "is needed beside --platform-url, because the platform must know who asks for datanodes")
+		return flagError("platform-secret-file", "is needed beside --platform-url, because the platform must know who asks for datanodes")
 	}
 	if err := capacity.CheckURL(c.PlatformURL); err != nil {
-		return wrong("platform-url", "%v", err)
+		return flagError("platform-url", "%v", err)
 	}
 	return nil
 }

@@ -50,12 +50,12 @@ func openDataDir(path, memberID string) (*dataDir, error) {
 	d := &dataDir{path: path, created: errors.Is(err, fs.ErrNotExist)}
 	for {
 		if err := os.MkdirAll(path, 0o700); err != nil {
-			return nil, wrong("data-dir", "create the folder: %v", err)
+			return nil, flagError("data-dir", "create the folder: %v", err)
 		}
 		name := filepath.Join(path, lockName)
 		d.lock, err = os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
 		if err != nil {
-			return nil, wrong("data-dir", "%s can't be written: %v", path, err)
+			return nil, flagError("data-dir", "%s can't be written: %v", path, err)
 		}
 		if err := takeLock(d.lock, path, memberID); err != nil {
 			return nil, errors.Join(err, d.lock.Close())
@@ -76,28 +76,28 @@ func (d *dataDir) locked() bool {
 	if err != nil {
 		return true
 	}
-	present, err := os.Stat(d.lock.Name())
+	current, err := os.Stat(d.lock.Name())
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
-	return os.SameFile(own, present)
+	return os.SameFile(own, current)
 }
 
 func takeLock(lock *os.File, path, memberID string) error {
 	flockErr := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	content, err := io.ReadAll(lock)
 	if err != nil {
-		return wrong("data-dir", "read %s: %v", lock.Name(), err)
+		return flagError("data-dir", "read %s: %v", lock.Name(), err)
 	}
 	last := parseLock(string(content))
 	switch {
 	case errors.Is(flockErr, syscall.EWOULDBLOCK):
-		return wrong("data-dir", "%s is in use by process %s (member %s), which holds %s; stop it first, or name another folder",
+		return flagError("data-dir", "%s is in use by process %s (member %s), which holds %s; stop it first, or name another folder",
 			path, last.pid, last.owner, lock.Name())
 	case flockErr != nil:
-		return wrong("data-dir", "lock %s: %v; the folder must be on a local disk", lock.Name(), flockErr)
+		return flagError("data-dir", "lock %s: %v; the folder must be on a local disk", lock.Name(), flockErr)
 	case last.owner != "" && last.owner != memberID && raftfsm.HasMember(path):
-		return wrong("data-dir", "%s is the folder of member %s, but --member-id is %s: name that member's own folder, or an empty one",
+		return flagError("data-dir", "%s is the folder of member %s, but --member-id is %s: name that member's own folder, or an empty one",
 			path, last.owner, memberID)
 	}
 	if err := lock.Truncate(0); err != nil {

@@ -15,7 +15,7 @@ func (s *Server) compareFlags(ctx context.Context) error {
 	ticker := time.NewTicker(healthPeriod)
 	defer ticker.Stop()
 	for {
-		if s.usable() {
+		if s.canServe() {
 			own := s.cfg.schedulerFlags()
 			var set control.Settings
 			var err error

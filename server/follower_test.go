@@ -154,7 +154,7 @@ func TestFollowerRedirects(t *testing.T) {
 	})
 }
 
-func TestFollowerAnswersStaleReads(t *testing.T) {
+func TestFollowerServesStaleReads(t *testing.T) {
 	m := startFollower(t)
 	eachMethod(t, m.Server, func(t *testing.T, method string, d protoreflect.MethodDescriptor) {
 		err := call(t, m.conn, method, d, &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE})

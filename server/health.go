@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
-// usable reports whether this member, or the metasrv leader that it names, answers clients.
-func (s *Server) usable() bool {
+// canServe reports whether this member, or the metasrv leader that it names, serves clients.
+func (s *Server) canServe() bool {
 	if !monitor.Passed(s.monitor.Readiness()) {
 		return false
 	}
@@ -28,8 +28,8 @@ func (s *Server) watchHealth(ctx context.Context) error {
 	for {
 		s.authorizer.Refresh()
 		s.member.AnnounceMembers()
-		s.services.health.SetServingStatus("", serves(monitor.Passed(s.monitor.Readiness())))
-		s.services.health.SetServingStatus(leaderService, serves(s.member.RequireLeader() == nil))
+		s.services.health.SetServingStatus("", servingStatus(monitor.Passed(s.monitor.Readiness())))
+		s.services.health.SetServingStatus(leaderService, servingStatus(s.member.RequireLeader() == nil))
 		select {
 		case <-ctx.Done():
 			return nil
@@ -38,7 +38,7 @@ func (s *Server) watchHealth(ctx context.Context) error {
 	}
 }
 
-func serves(ok bool) healthpb.HealthCheckResponse_ServingStatus {
+func servingStatus(ok bool) healthpb.HealthCheckResponse_ServingStatus {
 	if ok {
 		return healthpb.HealthCheckResponse_SERVING
 	}

@@ -25,7 +25,7 @@ func TestHeartbeatRegistersNode(t *testing.T) {
 	before := m.node.View().Revision()
 	resp := d.beat(t)
 	if resp.GetSequence() != 2 || resp.GetIncarnation() != d.incarnation || resp.GetHeader().GetMember() != testMember {
-		t.Errorf("second beat was answered %v", resp)
+		t.Errorf("second beat was served %v", resp)
 	}
 	if after := m.node.View().Revision(); after != before {
 		t.Errorf("a beat changed the state: revision %d, was %d", after, before)
@@ -106,13 +106,13 @@ func TestHeartbeatRefusesOtherStorageOfLiveNode(t *testing.T) {
 	if _, err := first.Recv(); err != nil {
 		t.Fatal(err)
 	}
-	second, answer := open(2, "b"), make(chan error, 1)
+	second, response := open(2, "b"), make(chan error, 1)
 	go func() {
 		_, err := second.Recv()
-		answer <- err
+		response <- err
 	}()
 	sequence := uint64(1)
-	eventually(t, "the second process has its answer", func() bool {
+	eventually(t, "the second process has its response", func() bool {
 		sequence++
 		if err := first.Send(&metasrvpb.HeartbeatRequest{Sequence: sequence}); err != nil {
 			t.Fatal(err)
@@ -120,9 +120,9 @@ func TestHeartbeatRefusesOtherStorageOfLiveNode(t *testing.T) {
 		if _, err := first.Recv(); err != nil {
 			t.Fatalf("the first process was ended: %v", err)
 		}
-		return len(answer) > 0
+		return len(response) > 0
 	})
-	wantRefusal(t, <-answer, refusal{Code: codes.FailedPrecondition, Reason: "NODE_ID_TAKEN"})
+	wantRefusal(t, <-response, refusal{Code: codes.FailedPrecondition, Reason: "NODE_ID_TAKEN"})
 	if err := first.CloseSend(); err != nil {
 		t.Fatal(err)
 	}
@@ -213,6 +213,6 @@ func TestDutyOfAnEarlierTermIsRefused(t *testing.T) {
 	m.lead(t)
 	err := earlier.Propose(timeout(t), storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{Name: "late"})
 	if !errors.Is(err, metasrv.ErrStaleTerm) {
-		t.Errorf("a plan of term %d was answered with %v", earlier.Number, err)
+		t.Errorf("a plan of term %d was served with %v", earlier.Number, err)
 	}
 }

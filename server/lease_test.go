@@ -169,7 +169,7 @@ func TestLeaseMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	if resp := d.receive(); !resp.GetFullReportWanted() {
-		t.Fatalf("answered %v", resp)
+		t.Fatalf("served %v", resp)
 	}
 	_, body := m.get(t, "/metrics")
 	for _, want := range []string{

@@ -53,21 +53,21 @@ func (p port) listenError(before []port, err error) error {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		if i := slices.IndexFunc(before, p.conflicts); i >= 0 {
-			return p.taken(before[i])
+			return p.conflictError(before[i])
 		}
-		return wrong(flag, "%s is in use by another process; stop that one, or choose another address", addr)
+		return flagError(flag, "%s is in use by another process; stop that one, or choose another address", addr)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return wrong(flag, "%s is not an address of this machine; listen on one of its own and name the other one with --advertise-%s",
+		return flagError(flag, "%s is not an address of this machine; listen on one of its own and name the other one with --advertise-%s",
 			addr, flag)
 	case errors.Is(err, syscall.EACCES):
-		return wrong(flag, "%s may not be listened on by this user; ports below 1024 need a privilege", addr)
+		return flagError(flag, "%s may not be listened on by this user; ports below 1024 need a privilege", addr)
 	}
-	return wrong(flag, "listen on %s: %v", addr, err)
+	return flagError(flag, "listen on %s: %v", addr, err)
 }
 
-// taken returns the error for a port that another port of the member has.
-func (p port) taken(by port) error {
-	return wrong(p.flag, "%s has the same port as --%s %s; choose another port for one of them", p.addr, by.flag, by.addr)
+// conflictError returns the error for a port that another port of the member has.
+func (p port) conflictError(by port) error {
+	return flagError(p.flag, "%s has the same port as --%s %s; choose another port for one of them", p.addr, by.flag, by.addr)
 }
 
 // conflicts reports whether p can't be opened because opened is open.
@@ -94,21 +94,21 @@ func (l *listeners) close() error {
 	return errors.Join(errs...)
 }
 
-// opened is a network with one listener, which is open already.
-type opened struct {
+// preopenedNetwork is a network with one listener, which is open already.
+type preopenedNetwork struct {
 	peernet.Network
 	listener net.Listener
 }
 
 // Listen returns the open listener. It ignores the address.
-func (n opened) Listen(string) (net.Listener, error) { return n.listener, nil }
+func (n preopenedNetwork) Listen(string) (net.Listener, error) { return n.listener, nil }
 
 // advertisedRaft returns the address that other members dial. That is the configured address, or
 // else the address that the member listens on. A host name is not resolved here, but at each dial.
 //
 // Clients get the resolved address of --grpc-addr, which the member publishes at each start. Their
 // machines may not know the host name. gRPC also asks DNS for a service config of each name. If no
-// DNS server answers, a connection by name takes ten seconds.
+// DNS server responds, a connection by name takes ten seconds.
 func advertisedRaft(configured, listen string, l net.Listener) string {
 	if configured != "" {
 		return configured

@@ -317,12 +317,12 @@ func benchmarkList(b *testing.B, m *testMemberServer, ask benchList, limit uint3
 				}
 				b.Fatal(err)
 			}
-			answer, err := wire.Marshal(resp)
+			response, err := wire.Marshal(resp)
 			if err != nil {
 				b.Fatal(err)
 			}
-			sent += answer.Len()
-			answer.Free()
+			sent += response.Len()
+			response.Free()
 			pages++
 		}
 		used += cpuTime(b) - began

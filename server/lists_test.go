@@ -84,8 +84,8 @@ func identity(m protoreflect.Message) string {
 	return m.Get(m.Descriptor().Fields().ByNumber(1)).String()
 }
 
-// startCrowded starts a metasrv leader with at least three entries in each list.
-func startCrowded(t *testing.T, prepare func(*Server)) *testMemberServer {
+// startPopulated starts a metasrv leader with at least three entries in each list.
+func startPopulated(t *testing.T, prepare func(*Server)) *testMemberServer {
 	t.Helper()
 	m := startPrepared(t, prepare)
 	m.lead(t)
@@ -145,7 +145,7 @@ func startCrowded(t *testing.T, prepare func(*Server)) *testMemberServer {
 
 // All pages of a list together must have the same entries as one response with the whole list.
 func TestEveryListHasPages(t *testing.T) {
-	m := startCrowded(t, func(*Server) {})
+	m := startPopulated(t, func(*Server) {})
 	for _, l := range lists() {
 		all, _, err := l.call(t, m, 0, "")
 		if err != nil || len(all) < 3 {
@@ -179,7 +179,7 @@ func TestEveryListHasPages(t *testing.T) {
 // If a list is too large for one response, a request for the whole list must fail. Its pages must
 // still work.
 func TestListsAreBoundedByBytes(t *testing.T) {
-	m := startCrowded(t, func(s *Server) { s.budget.MaxBytes, s.budget.PageBytes = 20, 1 })
+	m := startPopulated(t, func(s *Server) { s.budget.MaxBytes, s.budget.PageBytes = 20, 1 })
 	for _, l := range lists() {
 		all, _, err := l.call(t, m, 0, "")
 		if want := (refusal{Code: codes.ResourceExhausted, Reason: "TOO_LARGE"}); !l.always && refusalOf(err) != want {

@@ -14,9 +14,9 @@ import (
 // repeatedLock sends one request for a lock again and again, as the client library does.
 type repeatedLock struct {
 	*testMemberServer
-	t       *testing.T
-	session uint64
-	answer  chan error
+	t        *testing.T
+	session  uint64
+	response chan error
 }
 
 // startLocks starts a metasrv leader with a lock x that is held. A claim without a holder keeps its
@@ -45,7 +45,7 @@ func (l *repeatedLock) ask(ctx context.Context) {
 	_, err := l.locks().Lock(ctx, &metasrvpb.LockRequest{Name: []byte("x"), ExpireSecs: 3600, Header: &metasrvpb.RequestHeader{
 		RequestId: &metasrvpb.RequestId{Session: l.session, Sequence: 1},
 	}})
-	l.answer <- err
+	l.response <- err
 }
 
 // line returns the holders that have or want the lock.
@@ -79,7 +79,7 @@ func (l *repeatedLock) loseOne() uint64 {
 	go l.ask(lost)
 	eventually(l.t, "the second is in line", func() bool { return len(l.line()) == 2 })
 	lose()
-	<-l.answer
+	<-l.response
 	return l.line()[1]
 }
 
@@ -96,11 +96,11 @@ func TestRepeatedLockKeepsItsPlace(t *testing.T) {
 	if _, err := l.locks().Unlock(admin, &metasrvpb.UnlockRequest{Key: key}); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-l.answer; refusalOf(err).Reason != "UNAUTHENTICATED" {
+	if err := <-l.response; refusalOf(err).Reason != "UNAUTHENTICATED" {
 		t.Fatalf("a caller with a revoked token: %v", err)
 	}
 	l.ask(with(t, "new"))
-	if err := <-l.answer; err != nil || !slices.Equal(l.line(), []uint64{holder}) {
+	if err := <-l.response; err != nil || !slices.Equal(l.line(), []uint64{holder}) {
 		t.Fatalf("the request that was repeated with a new token: %v; %v have the lock, want %d", err, l.line(), holder)
 	}
 }
@@ -115,7 +115,7 @@ func TestRepeatedLockLastsItsFullTime(t *testing.T) {
 	}
 	l.node.Advance(time.Minute)
 	l.ask(with(t, "new"))
-	if err := <-l.answer; err != nil || l.renewedAt(holder) != uint64(l.node.Now()) {
+	if err := <-l.response; err != nil || l.renewedAt(holder) != uint64(l.node.Now()) {
 		t.Errorf("%v; the time of the lock began %d ms before its caller got it", err, uint64(l.node.Now())-l.renewedAt(holder))
 	}
 }
@@ -126,6 +126,6 @@ func TestClaimOfACallerThatHasGivenUpIsWithdrawn(t *testing.T) {
 	go l.ask(lost)
 	eventually(t, "the second is in line", func() bool { return len(l.line()) == 2 })
 	lose()
-	<-l.answer
+	<-l.response
 	eventually(t, "the one who gave up is not in line", func() bool { return len(l.line()) == 1 })
 }

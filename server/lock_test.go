@@ -13,7 +13,7 @@ func (m *testMemberServer) election() metasrvpb.ElectionClient {
 	return metasrvpb.NewElectionClient(m.conn)
 }
 
-// Early clients take locks without a holder. The next caller waits for the lock. If it stops
+// GreptimeDB clients take locks without a holder. The next caller waits for the lock. If it stops
 // waiting, its claim is withdrawn.
 func TestLockWithoutHolder(t *testing.T) {
 	simulateLeader(t, func(t *testing.T, m *testMemberServer) {
@@ -22,9 +22,9 @@ func TestLockWithoutHolder(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		impatient, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		shortCtx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 		defer cancel()
-		_, err = m.locks().Lock(impatient, &metasrvpb.LockRequest{Name: []byte("x"), ExpireSecs: 3600})
+		_, err = m.locks().Lock(shortCtx, &metasrvpb.LockRequest{Name: []byte("x"), ExpireSecs: 3600})
 		wantWaited(t, "a second caller", err)
 		eventually(t, "who gave up is not in line any more", func() bool { return len(m.claims(t, "x")) == 1 })
 		if claims := m.claims(t, "x"); claims[0].GetHolderName() != "me" || claims[0].GetFencingToken() != first.GetFencingToken() {
@@ -52,9 +52,9 @@ func TestLockWithoutHolder(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		impatient, cancel = context.WithTimeout(ctx, 100*time.Millisecond)
+		shortCtx, cancel = context.WithTimeout(ctx, 100*time.Millisecond)
 		defer cancel()
-		if _, err := m.locks().Lock(impatient, &metasrvpb.LockRequest{Name: []byte("x"), Holder: third.GetHolder()}); refusalOf(err).Reason != "STILL_WAITING" {
+		if _, err := m.locks().Lock(shortCtx, &metasrvpb.LockRequest{Name: []byte("x"), Holder: third.GetHolder()}); refusalOf(err).Reason != "STILL_WAITING" {
 			t.Fatalf("a third caller: %v", err)
 		}
 		m.unlockByName(t, "x", third.GetHolder())
@@ -115,9 +115,9 @@ func TestHolderKeepsItsPlace(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		impatient, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+		shortCtx, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
 		defer cancel()
-		if _, err := campaign(impatient, holders[1]); refusalOf(err).Reason != "STILL_WAITING" {
+		if _, err := campaign(shortCtx, holders[1]); refusalOf(err).Reason != "STILL_WAITING" {
 			t.Errorf("a candidate whose caller has little time: %v", err)
 		}
 		if _, err := m.election().Resign(ctx, &metasrvpb.ResignRequest{Name: []byte("x"), Holder: holders[0]}); err != nil {

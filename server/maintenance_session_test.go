@@ -47,6 +47,6 @@ func TestSessionsAreShownAndConfigured(t *testing.T) {
 	}
 	_, err := metasrvpb.NewMaintenanceClient(startFollower(t).conn).Sessions(timeout(t), &metasrvpb.SessionsRequest{})
 	if refusalOf(err).Reason != "NOT_LEADER" {
-		t.Errorf("a follower answered %v", err)
+		t.Errorf("a follower served %v", err)
 	}
 }

@@ -30,15 +30,15 @@ func freeNames(t *testing.T, count int) []string {
 func TestMembersAreFoundedByNames(t *testing.T) {
 	t.Parallel()
 	names := freeNames(t, 9)
-	var founders []raftfsm.Server
+	var initial []raftfsm.Server
 	for i := range 3 {
-		founders = append(founders, raftfsm.Server{ID: fmt.Sprintf("m%d", i+1), RaftAddr: names[i]})
+		initial = append(initial, raftfsm.Server{ID: fmt.Sprintf("m%d", i+1), RaftAddr: names[i]})
 	}
 	var members []*Server
-	for i, f := range founders {
+	for i, f := range initial {
 		cfg := testConfig(t)
 		cfg.NodeID, cfg.RaftAddr, cfg.GRPCAddr, cfg.HTTPAddr = f.ID, f.RaftAddr, names[3+i], names[6+i]
-		cfg.InitialCluster, cfg.InitialClusterState = founders, raftfsm.ClusterNew
+		cfg.InitialCluster, cfg.InitialClusterState = initial, raftfsm.ClusterNew
 		if i == 0 {
 			cfg.RaftAddr, cfg.AdvertiseRaftAddr, cfg.AdvertiseGRPCAddr = resolved(names[0]), names[0], names[3]
 		}
@@ -47,7 +47,7 @@ func TestMembersAreFoundedByNames(t *testing.T) {
 	eventually(t, "each member knows the names of all", func() bool {
 		for _, s := range members {
 			known := s.Node().Members()
-			if len(known) != len(founders) {
+			if len(known) != len(initial) {
 				return false
 			}
 			for i, m := range known {
@@ -78,16 +78,16 @@ func resolved(name string) string {
 func TestMembersKnownByAddressAreStartedWithNames(t *testing.T) {
 	t.Parallel()
 	names := freeNames(t, 3)
-	var founders []raftfsm.Server
+	var initial []raftfsm.Server
 	var configs []Config
 	var members []*Server
 	for i, name := range names {
 		_, port, _ := net.SplitHostPort(name)
-		founders = append(founders, raftfsm.Server{ID: fmt.Sprintf("m%d", i+1), RaftAddr: "127.0.0.1:" + port})
+		initial = append(initial, raftfsm.Server{ID: fmt.Sprintf("m%d", i+1), RaftAddr: "127.0.0.1:" + port})
 	}
-	for _, f := range founders {
+	for _, f := range initial {
 		cfg := testConfig(t)
-		cfg.NodeID, cfg.RaftAddr, cfg.InitialCluster, cfg.InitialClusterState = f.ID, f.RaftAddr, founders, raftfsm.ClusterNew
+		cfg.NodeID, cfg.RaftAddr, cfg.InitialCluster, cfg.InitialClusterState = f.ID, f.RaftAddr, initial, raftfsm.ClusterNew
 		configs = append(configs, cfg)
 		members = append(members, startNamed(t, cfg))
 	}

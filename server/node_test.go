@@ -140,10 +140,10 @@ func (n *testNode) Propose(ctx context.Context, p state.Proposal) (state.Result,
 	return n.Node.Propose(ctx, p)
 }
 
-// View returns the present state. If onGet is set, it reports each read to onGet.
+// View returns the current state. If onGet is set, it reports each read to onGet.
 func (n *testNode) View() state.View {
 	if f := n.onGet.Load(); f != nil {
-		return toldView{n.Node.View(), *f}
+		return spyView{n.Node.View(), *f}
 	}
 	if f := n.wrapView.Load(); f != nil {
 		return (*f)(n.Node.View())
@@ -154,13 +154,13 @@ func (n *testNode) View() state.View {
 	return n.Node.View()
 }
 
-// toldView calls get with each key that is read.
-type toldView struct {
+// spyView calls get with each key that is read.
+type spyView struct {
 	state.View
 	get func(key string)
 }
 
-func (v toldView) Get(key string) ([]byte, bool) {
+func (v spyView) Get(key string) ([]byte, bool) {
 	v.get(key)
 	return v.View.Get(key)
 }

@@ -34,7 +34,7 @@ import (
 // cfg needs NodeID, DataDir, and AdvertiseRaftAddr or RaftAddr. If leases were made longer after
 // the snapshot, it also needs LongestLease.
 func Restore(cfg *Config, file string) (found raftfsm.Found, err error) {
-	if err := errors.Join(cfg.validateOffline(), validateLongest(cfg.LongestLease)); err != nil {
+	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err
 	}
 	f, err := backup.OpenFile(context.Background(), file)
@@ -47,15 +47,15 @@ func Restore(cfg *Config, file string) (found raftfsm.Found, err error) {
 
 // RestoreFrom is like Restore, but reads the snapshot from r. file names it for people.
 func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.Found, err error) {
-	if err := errors.Join(cfg.validateOffline(), validateLongest(cfg.LongestLease)); err != nil {
+	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err
 	}
 	var warnings []string
-	adopting, err := cfg.adopting(&warnings)
+	restoring, err := cfg.restoringMember(&warnings)
 	if err != nil {
 		return found, err
 	}
-	found, err = adopting.Restore(r, "restored from "+filepath.Base(file))
+	found, err = restoring.Restore(r, "restored from "+filepath.Base(file))
 	if err != nil {
 		return found, fmt.Errorf("restore %s: %w", file, err)
 	}
@@ -66,15 +66,15 @@ func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.Found, er
 // Rebuild is like Restore for a cluster whose members and backups are all lost. The state has only
 // the id of the cluster. Its tables come back from the datanodes.
 func Rebuild(cfg *Config, clusterID uint64) (found raftfsm.Found, err error) {
-	if err := errors.Join(cfg.validateOffline(), validateLongest(cfg.LongestLease)); err != nil {
+	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err
 	}
 	var warnings []string
-	adopting, err := cfg.adopting(&warnings)
+	restoring, err := cfg.restoringMember(&warnings)
 	if err != nil {
 		return found, err
 	}
-	if found, err = adopting.Rebuild(clusterID, "rebuilt without a backup"); err != nil {
+	if found, err = restoring.Rebuild(clusterID, "rebuilt without a backup"); err != nil {
 		return found, fmt.Errorf("rebuild cluster %d: %w", clusterID, err)
 	}
 	found.Warnings = warnings
@@ -97,11 +97,11 @@ func (c *Config) claimDataDir() error {
 // The member may lack the commands that were acknowledged last. So cfg needs LongestLease as in
 // Restore.
 func Recover(cfg *Config, confirm func(raftfsm.Found) error) (found raftfsm.Found, kept string, err error) {
-	if err := errors.Join(cfg.validateOffline(), validateLongest(cfg.LongestLease)); err != nil {
+	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, "", err
 	}
 	if _, err := os.Stat(cfg.DataDir); err != nil {
-		return found, "", wrong("data-dir", "%v", err)
+		return found, "", flagError("data-dir", "%v", err)
 	}
 	dir, err := openDataDir(cfg.DataDir, cfg.NodeID)
 	if err != nil {
@@ -109,11 +109,11 @@ func Recover(cfg *Config, confirm func(raftfsm.Found) error) (found raftfsm.Foun
 	}
 	defer func() { err = errors.Join(err, dir.close()) }()
 	var warnings []string
-	adopting, err := cfg.adopting(&warnings)
+	restoring, err := cfg.restoringMember(&warnings)
 	if err != nil {
 		return found, "", err
 	}
-	found, kept, err = adopting.Recover("recovered from what member "+cfg.NodeID+" had", confirm)
+	found, kept, err = restoring.Recover("recovered from what member "+cfg.NodeID+" had", confirm)
 	if err != nil {
 		return found, kept, fmt.Errorf("recover member %s in %s: %w", cfg.NodeID, cfg.DataDir, err)
 	}
@@ -130,14 +130,14 @@ func SetAddresses(cfg *Config, members string) (changes []raftfsm.AddressChange,
 		return nil, err
 	}
 	if _, err := os.Stat(cfg.DataDir); err != nil {
-		return nil, wrong("data-dir", "%v", err)
+		return nil, flagError("data-dir", "%v", err)
 	}
 	dir, err := openDataDir(cfg.DataDir, cfg.NodeID)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, dir.close()) }()
-	changes, err = cfg.offline().SetAddresses(servers)
+	changes, err = cfg.offlineMember().SetAddresses(servers)
 	if err != nil {
 		return nil, fmt.Errorf("set the addresses of members for member %s in %s: %w", cfg.NodeID, cfg.DataDir, err)
 	}
@@ -148,16 +148,16 @@ func SetAddresses(cfg *Config, members string) (changes []raftfsm.AddressChange,
 // share.
 func validateMembers(servers []raftfsm.Server) error {
 	if len(servers) == 0 {
-		return wrong("members", "is required; name all members with their new addresses, for example m1=10.1.0.1:3003,m2=10.1.0.2:3003")
+		return flagError("members", "is required; name all members with their new addresses, for example m1=10.1.0.1:3003,m2=10.1.0.2:3003")
 	}
 	var errs []error
 	taken := map[string]string{}
 	for _, s := range servers {
 		if host, _ := hostport.Host(s.RaftAddr); hostport.IsUnspecified(host) || strings.HasSuffix(s.RaftAddr, ":0") {
-			errs = append(errs, wrong("members", "%s can't be dialled; name the address at which the others reach member %s", s.RaftAddr, s.ID))
+			errs = append(errs, flagError("members", "%s can't be dialled; name the address at which the others reach member %s", s.RaftAddr, s.ID))
 		}
 		if other, is := taken[s.RaftAddr]; is {
-			errs = append(errs, wrong("members", "members %s and %s have the same address %s", other, s.ID, s.RaftAddr))
+			errs = append(errs, flagError("members", "members %s and %s have the same address %s", other, s.ID, s.RaftAddr))
 		}
 		taken[s.RaftAddr] = s.ID
 	}
@@ -167,35 +167,35 @@ func validateMembers(servers []raftfsm.Server) error {
 func (c *Config) validateOffline() error {
 	errs := []error{c.validateIdentity(), validateFiles("peer-", c.PeerTLS, false)}
 	if host, err := hostport.Host(c.advertisedRaft()); err != nil {
-		errs = append(errs, wrong("raft-addr", "%q is not host:port", c.advertisedRaft()))
+		errs = append(errs, flagError("raft-addr", "%q is not host:port", c.advertisedRaft()))
 	} else if hostport.IsUnspecified(host) {
-		errs = append(errs, wrong("advertise-raft-addr", "%s can't be dialled; name the address at which other members will reach this one", c.advertisedRaft()))
+		errs = append(errs, flagError("advertise-raft-addr", "%s can't be dialled; name the address at which other members will reach this one", c.advertisedRaft()))
 	}
 	return errors.Join(errs...)
 }
 
-func validateLongest(lease time.Duration) error {
+func validateLongestLease(lease time.Duration) error {
 	if lease != 0 && (lease < config.MinLease || lease > config.MaxLease) {
-		return wrong("longest-lease", "%s is no length of a lease; it can be %s to %s", lease, config.MinLease, config.MaxLease)
+		return flagError("longest-lease", "%s is no length of a lease; it can be %s to %s", lease, config.MinLease, config.MaxLease)
 	}
 	return nil
 }
 
-func (c *Config) offline() offline.Member {
+func (c *Config) offlineMember() offline.Member {
 	return offline.Member{
 		ID: c.NodeID, RaftAddr: c.advertisedRaft(), DataDir: c.DataDir, LogStore: c.LogStore, Appliers: Appliers(),
 	}
 }
 
-// adopting returns the settings to begin a new incarnation of a cluster. Members that still run are
-// asked first, with the certificates of PeerTLS. The last restore hook sets warnings.
-func (c *Config) adopting(warnings *[]string) (offline.Member, error) {
-	o := c.offline()
+// restoringMember returns the settings to begin a new incarnation of a cluster. Members that still
+// run are asked first, with the certificates of PeerTLS. The last restore hook sets warnings.
+func (c *Config) restoringMember(warnings *[]string) (offline.Member, error) {
+	o := c.offlineMember()
 	var err error
 	if o.Network, err = c.peerNetwork(peernet.TCP{}); err != nil {
 		return o, err
 	}
-	o.Adopters = append(Adopters(c.LongestLease), func(tx state.Tx) error {
+	o.Adopters = append(RestoreHooks(c.LongestLease), func(tx state.Tx) error {
 		*warnings = monitor.RestoredTokenNotices(tx)
 		if auth.Required(tx) {
 			*warnings = append(*warnings, "the cluster requires authentication. Start the member with --auth, or it serves no client")
@@ -205,10 +205,10 @@ func (c *Config) adopting(warnings *[]string) (offline.Member, error) {
 	return o, nil
 }
 
-// Adopters returns the functions that prepare a restored or recovered state, in their order.
+// RestoreHooks returns the functions that prepare a restored or recovered state, in their order.
 // longestLease is Config.LongestLease.
-func Adopters(longestLease time.Duration) []func(state.Tx) error {
-	return []func(state.Tx) error{
+func RestoreHooks(longestLease time.Duration) []state.RestoreHook {
+	return []state.RestoreHook{
 		router.RestoreHook, catalog.RestoreHook, heartbeat.RestoreHook, lock.RestoreHook, procedure.RestoreHook, decision.RestoreHook, audit.RestoreHook,
 		config.RestoreHook(longestLease),
 	}

@@ -32,9 +32,9 @@ import (
 func openNode(s *Server) (Node, error) {
 	cfg := &s.cfg
 	raftAddr := advertisedRaft(cfg.AdvertiseRaftAddr, cfg.RaftAddr, s.listeners.raft)
-	founders := cfg.InitialCluster
-	if len(founders) == 0 && cfg.InitialClusterState != raftfsm.ClusterExisting {
-		founders = []raftfsm.Server{{ID: cfg.NodeID, RaftAddr: raftAddr}}
+	initial := cfg.InitialCluster
+	if len(initial) == 0 && cfg.InitialClusterState != raftfsm.ClusterExisting {
+		initial = []raftfsm.Server{{ID: cfg.NodeID, RaftAddr: raftAddr}}
 	}
 	node, err := raftfsm.Open(raftfsm.Config{
 		MemberID: cfg.NodeID,
@@ -45,17 +45,17 @@ func openNode(s *Server) (Node, error) {
 			GrpcAddr: cmp.Or(cfg.AdvertiseGRPCAddr, s.listeners.grpc.Addr().String()),
 			HttpAddr: advertisedHTTP(cfg, s.listeners.http),
 		},
-		InitialCluster:      founders,
+		InitialCluster:      initial,
 		InitialClusterState: cfg.InitialClusterState,
-		AloneAfter:          aloneAfter(cfg.RaftAddr),
+		AloneAfter:          singleBootstrapDelay(cfg.RaftAddr),
 		Appliers:            Appliers(),
 		Duties:              s.duties.Run,
-		AnswerPeer:          s.answerPeer,
+		AnswerPeer:          s.handlePeerRequest,
 		NotReady:            func() string { return monitor.Failures(s.monitor.Readiness()) },
 		Notices:             func() []string { return monitor.CertificateNotices(s.monitor.Certificates, cfg.NodeID, time.Now()) },
 		Report:              s.Report,
 		LeaderPriority:      cfg.LeaderPriority,
-		Network:             opened{Network: cfg.Network, listener: s.listeners.raft},
+		Network:             preopenedNetwork{Network: cfg.Network, listener: s.listeners.raft},
 		Logger:              cfg.Logger,
 		Timing:              cfg.Timing,
 		Log:                 cfg.Log,
@@ -64,17 +64,17 @@ func openNode(s *Server) (Node, error) {
 		SessionTTL:          cfg.SessionTTL,
 		Disk:                cfg.Disk,
 		LogDisk:             cfg.LogDisk,
-		LogSynced:           func(took time.Duration) { s.synced.Observe(took.Seconds()) },
+		LogSynced:           func(took time.Duration) { s.syncDuration.Observe(took.Seconds()) },
 		LogCacheBytes:       cfg.LogCacheBytes,
 	})
 	if errors.Is(err, raftfsm.ErrClusterStateNeeded) {
 		return nil, cfg.clusterStateNeeded()
 	}
-	if founders, ok := errors.AsType[*raftfsm.InitialClusterError](err); ok {
-		return nil, wrong("initial-cluster", "%s", founders.Problem)
+	if initial, ok := errors.AsType[*raftfsm.InitialClusterError](err); ok {
+		return nil, flagError("initial-cluster", "%s", initial.Problem)
 	}
 	if other, ok := errors.AsType[*logstore.KindError](err); ok {
-		return nil, wrong("log-store", "%v", other)
+		return nil, flagError("log-store", "%v", other)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open member %s in %s: %w", cfg.NodeID, cfg.DataDir, err)
@@ -82,10 +82,10 @@ func openNode(s *Server) (Node, error) {
 	return node, nil
 }
 
-// aloneAfter returns how long the founder of a one-member cluster waits for members of an earlier
-// cluster. Such members dial this member more than once in that time. If the system chooses the
-// port, no other member can know it, and there is no wait.
-func aloneAfter(raftAddr string) time.Duration {
+// singleBootstrapDelay returns how long the initial member of a one-member cluster waits for
+// members of an earlier cluster. Such members dial this member more than once in that time. If the
+// system chooses the port, no other member can know it, and there is no wait.
+func singleBootstrapDelay(raftAddr string) time.Duration {
 	if strings.HasSuffix(raftAddr, ":0") {
 		return 0
 	}
@@ -114,8 +114,8 @@ func newSyncHistogram() prometheus.Histogram {
 	})
 }
 
-// answerPeer answers the requests of other members that are not about raft.
-func (s *Server) answerPeer(request *peerpb.Request) *peerpb.Response {
+// handlePeerRequest responds to the requests of other members that are not about raft.
+func (s *Server) handlePeerRequest(request *peerpb.Request) *peerpb.Response {
 	if loads := request.GetLoads(); loads != nil {
 		return &peerpb.Response{Loads: s.loads.Store.Respond(loads)}
 	}

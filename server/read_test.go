@@ -58,7 +58,7 @@ func TestStaleReadsTellTheirAge(t *testing.T) {
 	m.node.setAge(1500*time.Millisecond + time.Nanosecond)
 	for _, h := range []*metasrvpb.RequestHeader{stale, {MinRevision: 1}} {
 		if a := age(h); a == nil || *a != 1501 {
-			t.Errorf("age of the answer to %v is %v, want 1501 ms: it is an upper bound", h, a)
+			t.Errorf("age of the response to %v is %v, want 1501 ms: it is an upper bound", h, a)
 		}
 	}
 	if a := age(nil); a != nil {

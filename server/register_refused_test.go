@@ -37,6 +37,6 @@ func TestRegisteredNodeComesBackWhileWritesAreRefused(t *testing.T) {
 		t.Errorf("a datanode that has restarted is refused: %v", err)
 	}
 	if got := refusalOf(m.register(t, 2, 78)).Reason; got != metasrv.ErrDiskFull.Reason {
-		t.Errorf("a new datanode is answered with %q", got)
+		t.Errorf("a new datanode is served with %q", got)
 	}
 }

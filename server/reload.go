@@ -75,14 +75,14 @@ func (s *Server) Reload(next *Config) error {
 	if s.tls != nil {
 		use, err := s.tls.Certs.Reload(next.TLS)
 		if err != nil {
-			return wrong("cert-file", "%v", err)
+			return flagError("cert-file", "%v", err)
 		}
 		apply = append(apply, use)
 	}
 	if network, ok := s.cfg.Network.(*peernet.TLS); ok {
 		use, err := network.Certs.Reload(next.PeerTLS)
 		if err != nil {
-			return wrong("peer-cert-file", "%v", err)
+			return flagError("peer-cert-file", "%v", err)
 		}
 		apply = append(apply, use)
 	}

@@ -89,8 +89,8 @@ func TestReloadChangesLimits(t *testing.T) {
 // A change of the number of streams on a connection is for new connections. Open ones go on.
 func TestReloadChangesStreamsOfNewConnections(t *testing.T) {
 	m := startLeader(t, func(c *Config) { c.Limits.ConcurrentStreams = 1 })
-	// second reports whether a request is answered in time while a watch is open on the connection.
-	second := func(conn *grpc.ClientConn, patience time.Duration) bool {
+	// second reports whether a request is served in time while a watch is open on the connection.
+	second := func(conn *grpc.ClientConn, timeLimit time.Duration) bool {
 		ctx, cancel := context.WithCancel(timeout(t))
 		defer cancel()
 		watch, err := metasrvpb.NewStoreClient(conn).Watch(ctx, &metasrvpb.WatchRequest{Key: []byte("k")})
@@ -100,7 +100,7 @@ func TestReloadChangesStreamsOfNewConnections(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		limited, end := context.WithTimeout(ctx, patience)
+		limited, end := context.WithTimeout(ctx, timeLimit)
 		defer end()
 		_, err = metasrvpb.NewClusterClient(conn).Status(limited, &metasrvpb.StatusRequest{})
 		return err == nil
@@ -123,11 +123,11 @@ func TestReloadChangesStreamsOfNewConnections(t *testing.T) {
 		if err := m.Reload(&next); err != nil {
 			t.Fatal(err)
 		}
-		patience := waitLimit
+		timeLimit := waitLimit
 		if streams == 1 {
-			patience = brief
+			timeLimit = brief
 		}
-		if two := second(connect(), patience); two != (streams != 1) {
+		if two := second(connect(), timeLimit); two != (streams != 1) {
 			t.Errorf("with a limit of %d streams, a new connection has two: %t", streams, two)
 		}
 	}

@@ -38,10 +38,10 @@ func (c countingConn) Write(b []byte) (int, error) {
 // Many large requests arrive at the same time, while the first ones are still being handled. The
 // member receives only as many as it has memory for, and refuses others before they have arrived.
 // Small requests and heartbeats are served meanwhile, also on the same connections.
-func TestLargeRequestsAreReceivedInTurn(t *testing.T) {
-	const callers, size, room = 12, 256 << 10, 1 << 20
+func TestLargeRequestsAreReceivedWithinTheBudget(t *testing.T) {
+	const callers, size, budget = 12, 256 << 10, 1 << 20
 	m := startLeader(t)
-	m.pipeline.Limiter.Encoded.Set(room, 100*time.Millisecond)
+	m.pipeline.Limiter.Encoded.Set(budget, 100*time.Millisecond)
 	handled, written := make(chan struct{}), atomic.Int64{}
 	hold := func(kind storagepb.CommandKind) {
 		if kind == storagepb.CommandKind_COMMAND_KIND_PUT {
@@ -72,12 +72,12 @@ func TestLargeRequestsAreReceivedInTurn(t *testing.T) {
 			refused <- err
 		})
 	}
-	const served = room / size
+	const served = budget / size
 	for range callers - served {
 		wantOverloaded(t, <-refused, "--max-request-memory")
 	}
-	if most := int64(served*size + (callers-served)*(admit.StreamWindow+1000)); written.Load() > most {
-		t.Errorf("the member received %d bytes, want at most %d", written.Load(), most)
+	if limit := int64(served*size + (callers-served)*(admit.StreamWindow+1000)); written.Load() > limit {
+		t.Errorf("the member received %d bytes, want at most %d", written.Load(), limit)
 	}
 	other := &testMemberServer{conn: conn}
 	if _, err := other.cluster().Status(timeout(t), &metasrvpb.StatusRequest{}); err != nil {

@@ -230,7 +230,7 @@ func TestRetriedCreateReturnsFirstResult(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(first, again, protocmp.Transform()); diff != "" {
-		t.Errorf("the retry was answered differently: %s", diff)
+		t.Errorf("the retry was served differently: %s", diff)
 	}
 	if _, err := m.cluster().CloseSession(timeout(t), &metasrvpb.CloseSessionRequest{Session: session.GetSession()}); err != nil {
 		t.Fatal(err)
@@ -264,7 +264,7 @@ func TestRetriedCreateNeedsNoDatanodes(t *testing.T) {
 			t.Fatalf("the retry was refused: %v", err)
 		}
 		if diff := cmp.Diff(first.GetTableRoutes()[0].GetTable(), again.GetTableRoutes()[0].GetTable(), protocmp.Transform()); diff != "" {
-			t.Errorf("the retry was answered differently: %s", diff)
+			t.Errorf("the retry was served differently: %s", diff)
 		}
 	}, func(c *Config) {
 		c.HeartbeatInterval, c.SuspectAfter, c.DownAfter = time.Millisecond, 500*time.Millisecond, time.Minute

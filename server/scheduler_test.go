@@ -159,7 +159,7 @@ func TestExplainRegion(t *testing.T) {
 	wantRefusal(t, err, refusal{Code: codes.NotFound, Reason: metasrv.ErrRegionNotFound.Reason})
 }
 
-// Until all members know decisions, the answers name the members that don't.
+// Until all members know decisions, the responses name the members that don't.
 func TestDecisionsOfAnOlderCluster(t *testing.T) {
 	var node *testNode
 	m, err := start(testConfig(t), func(s *Server) (Node, error) {

@@ -15,7 +15,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-// securitySettings returns how this member protects its ports at present.
+// securitySettings returns how this member protects its ports currently.
 func (s *Server) securitySettings() *metasrvpb.SecuritySettings {
 	c := &s.cfg
 	set := &metasrvpb.SecuritySettings{

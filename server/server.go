@@ -55,7 +55,7 @@ type Server struct {
 	duties           *duties.Runner
 	greptime         *greptime.Protocol
 	heartbeatMetrics *nodes.Metrics
-	synced           prometheus.Histogram
+	syncDuration     prometheus.Histogram
 	http             *http.Server
 	// pprof is nil if the profiler is off.
 	pprof *http.Server
@@ -111,7 +111,7 @@ func start(cfg Config, open nodeOpener) (*Server, error) {
 
 	node, err := open(s)
 	if err != nil {
-		return nil, errors.Join(err, s.auditor.Close(0), s.closeEarly())
+		return nil, errors.Join(err, s.auditor.Close(0), s.closePorts())
 	}
 	s.member.Open(node)
 	s.serveGRPC()
@@ -156,8 +156,8 @@ func (s *Server) close() error {
 	closing, done := context.WithTimeout(context.Background(), s.cfg.ShutdownTimeout)
 	defer done()
 	err := s.member.Close(closing)
-	s.duties.Backups.Wait(backupsEnd)
-	return errors.Join(err, auditErr, s.closeEarly())
+	s.duties.Backups.Wait(backupWaitTimeout)
+	return errors.Join(err, auditErr, s.closePorts())
 }
 
 // handOver hands the leadership over if this member has it. It takes at most half of
@@ -185,8 +185,8 @@ func (s *Server) drain(ctx context.Context) {
 	}
 }
 
-// closeEarly closes the parts that were opened before the node.
-func (s *Server) closeEarly() error {
+// closePorts closes the parts that were opened before the node.
+func (s *Server) closePorts() error {
 	s.end()
 	httpErr := s.http.Close()
 	if s.pprof != nil {
@@ -202,7 +202,7 @@ func (s *Server) WaitReady(ctx context.Context) error {
 	ticker := time.NewTicker(readyPeriod)
 	defer ticker.Stop()
 	for {
-		if s.usable() {
+		if s.canServe() {
 			return nil
 		}
 		select {
@@ -236,8 +236,8 @@ func (s *Server) watchNode(ctx context.Context) error {
 	}
 }
 
-// serving returns the error that ended a server, or nil if the server was stopped.
-func serving(what string, err error) error {
+// serveError returns the error that ended a server, or nil if the server was stopped.
+func serveError(what string, err error) error {
 	if err == nil || errors.Is(err, http.ErrServerClosed) || errors.Is(err, grpc.ErrServerStopped) || errors.Is(err, net.ErrClosed) {
 		return nil
 	}

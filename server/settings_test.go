@@ -93,7 +93,7 @@ func TestSettingsThatCannotBe(t *testing.T) {
 	} {
 		_, err := m.cluster().Configure(timeout(t), change)
 		if got := refusalOf(err); got.Code != codes.InvalidArgument {
-			t.Errorf("%v is answered with %v", change, err)
+			t.Errorf("%v is served with %v", change, err)
 		}
 	}
 	m.configure(t, setLease(2*time.Second))
@@ -180,7 +180,7 @@ func TestSettingsAreRecordedWhenAllMembersKnowThem(t *testing.T) {
 		t.Errorf("before, %+v counts", set)
 	}
 	if _, err := m.services.cluster.Configure(timeout(t), setLease(5*time.Second)); !errors.Is(err, metasrv.ErrNotReady) {
-		t.Errorf("a lease is set before the present one is recorded: %v", err)
+		t.Errorf("a lease is set before the current one is recorded: %v", err)
 	}
 	for _, p := range []state.Proposal{
 		{Kind: storagepb.CommandKind_COMMAND_KIND_LEADER_ESTABLISHED, Payload: &storagepb.LeaderEstablished{

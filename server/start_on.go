@@ -29,6 +29,6 @@ func StartOn(cfg Config, open func(duties Duties) (Node, error)) (*Server, error
 	return start(cfg, func(s *Server) (Node, error) { return open(s.duties.Run) })
 }
 
-// Report adds what the services know to the report that the metasrv leader gets of this member. The
+// Report adds the problems and settings of this member to the report for the metasrv leader. The
 // node of StartOn may call it.
 func (s *Server) Report(r *peerpb.MemberReport) { s.monitor.Report(r) }

@@ -12,13 +12,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// answered is the result of a call.
+// served is the result of a call.
 type answered struct {
 	name string
 	err  error
 }
 
-// Calls that wait end only once another member leads, and their answers name that member. Claims
+// Calls that wait end only once another member leads, and their responses name that member. Claims
 // keep their places if their callers can continue at the new leader.
 func TestStopHandsOverBeforeCallsEnd(t *testing.T) {
 	m := startLeader(t)

@@ -78,7 +78,7 @@ func TestTxnIsExecutedOnce(t *testing.T) {
 		answers = append(answers, resp)
 	}
 	if diff := cmp.Diff(answers[0], answers[1], protocmp.Transform()); diff != "" || !answers[1].GetSucceeded() {
-		t.Errorf("the retry was answered differently: %s", diff)
+		t.Errorf("the retry was served differently: %s", diff)
 	}
 	// Another transaction with the same id must not get the response of the first one.
 	req.Success = req.Success[:1]

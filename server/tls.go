@@ -24,10 +24,10 @@ func (c *Config) validateTLS() error {
 		c.validateAllowed(),
 	}
 	if c.TLS.CRL != "" && c.TLS.TrustedCA == "" {
-		errs = append(errs, wrong("client-crl-file", "needs --trusted-ca-file; without it, clients have no certificates"))
+		errs = append(errs, flagError("client-crl-file", "needs --trusted-ca-file; without it, clients have no certificates"))
 	}
 	if c.AllowPlaintext && c.TLS.IsZero() && c.PeerTLS.IsZero() {
-		errs = append(errs, wrong("allow-plaintext", "needs --cert-file or --peer-cert-file; without them, all connections are plaintext"))
+		errs = append(errs, flagError("allow-plaintext", "needs --cert-file or --peer-cert-file; without them, all connections are plaintext"))
 	}
 	return errors.Join(errs...)
 }
@@ -37,17 +37,17 @@ func (c *Config) validateAllowed() error {
 	var errs []error
 	check := func(flag string, names []string) {
 		if len(names) > 0 && c.PeerTLS.TrustedCA == "" {
-			errs = append(errs, wrong(flag, "needs --peer-trusted-ca-file; without it, other members have no certificates"))
+			errs = append(errs, flagError(flag, "needs --peer-trusted-ca-file; without it, other members have no certificates"))
 		}
 		if slices.Contains(names, "") {
-			errs = append(errs, wrong(flag, "has an empty name"))
+			errs = append(errs, flagError(flag, "has an empty name"))
 		}
 	}
 	check("peer-cert-allowed-cn", c.PeerAllowed.CommonNames)
 	check("peer-cert-allowed-uri", c.PeerAllowed.URIs)
 	for _, name := range c.PeerAllowed.URIs {
 		if u, err := url.Parse(name); name != "" && (err != nil || u.Scheme == "" || strings.Contains(name, "*")) {
-			errs = append(errs, wrong("peer-cert-allowed-uri", "%q is not a whole URI, such as spiffe://example.org/ns/db/sa/metasrv", name))
+			errs = append(errs, flagError("peer-cert-allowed-uri", "%q is not a whole URI, such as spiffe://example.org/ns/db/sa/metasrv", name))
 		}
 	}
 	return errors.Join(errs...)
@@ -57,13 +57,13 @@ func (c *Config) validateAllowed() error {
 func validateFiles(prefix string, f certs.Files, authenticates bool) error {
 	var errs []error
 	if f.Cert == "" && (f.Key != "" || f.TrustedCA != "" || authenticates) {
-		errs = append(errs, wrong(prefix+"cert-file", "is needed for TLS; name the certificate of this member"))
+		errs = append(errs, flagError(prefix+"cert-file", "is needed for TLS; name the certificate of this member"))
 	}
 	if f.Key == "" && f.Cert != "" {
-		errs = append(errs, wrong(prefix+"key-file", "is needed beside --%scert-file", prefix))
+		errs = append(errs, flagError(prefix+"key-file", "is needed beside --%scert-file", prefix))
 	}
 	if f.TrustedCA == "" && authenticates {
-		errs = append(errs, wrong(prefix+"trusted-ca-file", "is needed beside --%sclient-cert-auth; name the CA that signs the certificates", prefix))
+		errs = append(errs, flagError(prefix+"trusted-ca-file", "is needed beside --%sclient-cert-auth; name the CA that signs the certificates", prefix))
 	}
 	return errors.Join(errs...)
 }
@@ -93,7 +93,7 @@ func (c *Config) openTLS() (*access.TLS, error) {
 	}
 	store, err := certs.OpenChecked(c.TLS, c.checkCertificate, c.Logger)
 	if err != nil {
-		return nil, wrong("cert-file", "%v", err)
+		return nil, flagError("cert-file", "%v", err)
 	}
 	return &access.TLS{Certs: store, ClientCertAuth: c.authenticates(c.TLS), AllowPlaintext: c.AllowPlaintext, Log: c.Logger}, nil
 }
@@ -106,7 +106,7 @@ func (c *Config) peerNetwork(plain peernet.Network) (peernet.Network, error) {
 	}
 	store, err := certs.OpenChecked(c.PeerTLS, c.checkCertificate, c.Logger)
 	if err != nil {
-		return nil, wrong("peer-cert-file", "%v", err)
+		return nil, flagError("peer-cert-file", "%v", err)
 	}
 	encrypted := &peernet.TLS{Network: plain, Certs: store, AllowPlaintext: c.AllowPlaintext, Logger: c.Logger}
 	encrypted.Allow(c.PeerAllowed)
@@ -123,7 +123,7 @@ func (s *Server) peerAddrs(ctx context.Context) (addrs []string) {
 	}
 	status := s.member.PeerStatus()
 	addrs = seq.Map(status.Peers, func(p raftfsm.Server) string { return p.RaftAddr })
-	// This member may have been down while the present metasrv leader joined or moved.
+	// This member may have been down while the current metasrv leader joined or moved.
 	addrs = append(addrs, status.ReportedAddrs...)
 	slices.Sort(addrs)
 	return slices.Compact(addrs)

@@ -125,8 +125,8 @@ func TestRoleOfHTTPClient(t *testing.T) {
 	}
 }
 
-// Members forward requests of early clients, also while only some of them have TLS.
-func TestEarlyRequestsReachTheLeaderOverTLS(t *testing.T) {
+// Members forward requests of GreptimeDB clients, also while only some of them have TLS.
+func TestGreptimeRequestsReachTheLeaderOverTLS(t *testing.T) {
 	files := certstest.New(t).Member("m1")
 	for name, change := range map[string][2]func(*Config){
 		"both encrypt":          {func(c *Config) { c.TLS = files }, func(c *Config) { c.TLS = files }},

@@ -11,18 +11,18 @@ import (
 	"github.com/metasrv/metasrv/server/internal/greptime"
 )
 
-// tracedRequests returns the options that create a span for each request. Without a TracerProvider,
+// serverTracing returns the options that create a span for each request. Without a TracerProvider,
 // it returns none.
-func (c *Config) tracedRequests() []grpc.ServerOption {
+func (c *Config) serverTracing() []grpc.ServerOption {
 	if c.TracerProvider == nil {
 		return nil
 	}
 	return []grpc.ServerOption{grpc.StatsHandler(otelgrpc.NewServerHandler(c.spanOptions()...))}
 }
 
-// tracedCalls returns the options that create a span for each request to another member. Without a
-// TracerProvider, it returns none.
-func (c *Config) tracedCalls() []grpc.DialOption {
+// clientTracing returns the options that create a span for each request to another member. Without
+// a TracerProvider, it returns none.
+func (c *Config) clientTracing() []grpc.DialOption {
 	if c.TracerProvider == nil {
 		return nil
 	}

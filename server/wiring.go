@@ -38,13 +38,13 @@ func newServer(cfg Config) (*Server, error) {
 	}
 	s.budget = respond.NewBudget(s.conns)
 	s.budget.Slow.OnClose = func(client netip.Addr) {
-		cfg.Logger.Warn("closing the connection of a client that does not read its answers, because they take too much memory", "client", client)
+		cfg.Logger.Warn("closing the connection of a client that does not read its responses, because they take too much memory", "client", client)
 	}
 	platform, err := cfg.platform()
 	if err != nil {
 		return nil, err
 	}
-	backups, err := cfg.schedule(m)
+	backups, err := cfg.backupSchedule(m)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func newServer(cfg Config) (*Server, error) {
 	}
 	certificates := certificatesOf(s.tls, s.cfg.Network)
 	if s.authorizer, err = access.NewAuthorizer(m, cfg.Auth, cfg.BootstrapTokenFile, certificates["client"]); err != nil {
-		return nil, wrong("bootstrap-token-file", "%v", err)
+		return nil, flagError("bootstrap-token-file", "%v", err)
 	}
 	m.CheckRead = s.authorizer.CheckRead
 
@@ -72,9 +72,9 @@ func newServer(cfg Config) (*Server, error) {
 		HeartbeatMetrics: &s.heartbeatMetrics.Counters, FailoverMetrics: failover.NewMetrics(), BalancerMetrics: autoadmin.NewMetrics(),
 	}
 	s.greptime = greptime.New(m, greptime.Config{
-		TLS: s.tls, PeerCerts: certificates["peer"], Auth: cfg.Auth, HasClientCA: cfg.TLS.TrustedCA != "", DialOptions: cfg.tracedCalls(),
+		TLS: s.tls, PeerCerts: certificates["peer"], Auth: cfg.Auth, HasClientCA: cfg.TLS.TrustedCA != "", DialOptions: cfg.clientTracing(),
 	})
-	s.synced = newSyncHistogram()
+	s.syncDuration = newSyncHistogram()
 	return s, nil
 }
 
@@ -91,10 +91,10 @@ func (s *Server) serveHTTP() {
 		return access.Protect(s.authorizer, s.auditor, method, next)
 	}
 	s.http = web.NewServer(s.monitor.Liveness, s.monitor.Readiness, s.monitor.HealthHandler(), s.registry, guard)
-	s.background.Go(func() error { return serving("HTTP", s.tls.Serve(s.http, s.listeners.http)) })
+	s.background.Go(func() error { return serveError("HTTP", s.tls.Serve(s.http, s.listeners.http)) })
 	if s.listeners.pprof != nil {
 		s.pprof = web.NewProfiler(guard)
-		s.background.Go(func() error { return serving("pprof", s.tls.ServeProfiler(s.pprof, s.listeners.pprof)) })
+		s.background.Go(func() error { return serveError("pprof", s.tls.ServeProfiler(s.pprof, s.listeners.pprof)) })
 	}
 }
 
@@ -102,7 +102,7 @@ func (s *Server) serveHTTP() {
 func (s *Server) serveGRPC() {
 	s.authorizer.Refresh()
 	s.member.AnnounceMembers()
-	s.registry.MustRegister(s.synced, s.duties.FailoverMetrics, s.duties.BalancerMetrics, s.duties.Backups)
+	s.registry.MustRegister(s.syncDuration, s.duties.FailoverMetrics, s.duties.BalancerMetrics, s.duties.Backups)
 	s.heartbeatMetrics.Register(s.registry)
 	s.monitor.Register(s.registry)
 
@@ -112,14 +112,14 @@ func (s *Server) serveGRPC() {
 		Limiter: admit.NewLimiter(admit.Limits(s.cfg.Limits), s.conns, s.registry), Metrics: pipeline.NewMetrics(s.registry),
 		Budget: s.budget, Codec: respond.NewCodec(s.services.heartbeatSlots, s.budget),
 	}
-	options := slices.Concat(s.tls.GRPCOptions(), s.cfg.tracedRequests())
+	options := slices.Concat(s.tls.GRPCOptions(), s.cfg.serverTracing())
 	s.grpc = pipeline.NewPort(s.conns.Track(s.listeners.grpc), s.cfg.Limits.ConcurrentStreams, func(streams uint32) *grpc.Server {
 		g := s.pipeline.NewServer(s.registerServices, append(slices.Clip(options), grpc.MaxConcurrentStreams(streams))...)
 		greptime.RegisterReflection(g)
 		return g
 	})
 	s.monitor.SetServing(true)
-	s.background.Go(func() error { return serving("gRPC", s.grpc.Serve()) })
+	s.background.Go(func() error { return serveError("gRPC", s.grpc.Serve()) })
 }
 
 // startLoops starts the loops that each member runs, leader or not.

@@ -111,7 +111,7 @@ func inspectConfig(path string) (faults []error, warnings []string, err error) {
 		}
 	}
 	if len(warnings) == 0 {
-		for _, e := range splitErrors(cfg.ValidateFounding()) {
+		for _, e := range splitErrors(cfg.ValidateBootstrap()) {
 			if wrong, ok := errors.AsType[*server.ConfigError](e); ok {
 				warnings = append(warnings, fmt.Sprintf("a member without data would not start: %s %s", wrong.Flag, wrong.Message))
 			}

@@ -41,7 +41,7 @@ func (c *cluster) restore(backup *machine.View, outage time.Duration) {
 	// Simulated time begins in the year 2000, long before any restore.
 	now := time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC).Add(time.Since(c.began))
 	view, err := machine.Restore(backup, machine.RestoreOptions{
-		Incarnation: uint64(now.UnixNano()), Member: "m1", Origin: "restored from a backup", WallTimeMs: now.UnixMilli(), Adopters: server.Adopters(longest),
+		Incarnation: uint64(now.UnixNano()), Member: "m1", Origin: "restored from a backup", WallTimeMs: now.UnixMilli(), Adopters: server.RestoreHooks(longest),
 	})
 	if err != nil {
 		panic(err)

@@ -15,7 +15,7 @@ type httpAddr string
 func (httpAddr) Network() string  { return "tcp" }
 func (a httpAddr) String() string { return string(a) }
 
-// Protect returns a handler that answers only callers with a role for an HTTP method, such as "GET
+// Protect returns a handler that serves only callers with a role for an HTTP method, such as "GET
 // /metrics". Others get 401, 403, or 503 if this member can't check their token now.
 func Protect(authorizer *Authorizer, auditor *Auditor, method string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

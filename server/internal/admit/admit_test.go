@@ -110,8 +110,8 @@ func TestRetriesAreSpread(t *testing.T) {
 	}
 }
 
-// Calls that wait count as requests in flight. Surveys must leave room for other requests.
-func TestWaitingSurveysAreBounded(t *testing.T) {
+// Calls that wait count as requests in flight. Scans must leave memory for other requests.
+func TestWaitingScansAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s ScanLimiter
 		ctx, end := context.WithCancel(t.Context())

@@ -18,9 +18,9 @@ import (
 // ConnTracker tracks the open connections of clients. The context of a call ends when its handler
 // returns. So the context can't tell whether the connection ends while the response is being sent.
 //
-// A connection beyond the limits has no place. The member serves only heartbeats, health checks and
-// renewals of locks on it, until another connection ends. If too many connections have
-// no place, the member closes one without heartbeats for each new connection.
+// A connection is either admitted, or over the limit. A connection over the limit carries only
+// heartbeats, health checks and renewals of locks, until another connection ends. If too many are
+// over the limit, each new connection evicts one without heartbeats.
 type ConnTracker struct {
 	// open has a *Conn for each remote address.
 	open sync.Map
@@ -32,10 +32,10 @@ type ConnTracker struct {
 
 	mu     sync.Mutex
 	limits Limits
-	// perClient has the number of connections with a place, by the address of the client.
+	// perClient has the number of admitted connections, by the address of the client.
 	perClient map[netip.Addr]int
-	// admitted is the number of connections with a place, waiting has those without one. unplaced
-	// is the length of waiting, which requests read without a lock.
+	// admitted is the number of admitted connections, and overLimit has the others. overLimitCount
+	// is the length of overLimit, which requests read without a lock.
 	admitted       int
 	overLimit      map[*Conn]struct{}
 	overLimitCount atomic.Int64
@@ -45,7 +45,7 @@ type ConnTracker struct {
 // connection is closed.
 const AckTimeout = 10 * time.Second
 
-// maxOverLimit is the number of connections without a place above which some are closed.
+// maxOverLimit is the number of connections over the limit above which some are closed.
 const maxOverLimit = 1000
 
 // OpenFilesLimit stands for the limit of open files where other limits have the name of their flag.
@@ -59,10 +59,10 @@ type Conn struct {
 	end     context.CancelFunc
 	// Client is the address of the other side.
 	Client netip.Addr
-	// hasHeartbeats says that a node sends heartbeats on the connection. callers.mu guards it,
+	// hasHeartbeats says that a node sends heartbeats on the connection. tracker.mu guards it,
 	// admitted and closed.
 	hasHeartbeats, admitted, closed bool
-	// extraPending is the number of lingering calls that the connection has beyond the limit.
+	// extraPending is the number of pending calls that the connection has beyond the limit.
 	extraPending atomic.Int64
 }
 
@@ -110,7 +110,7 @@ func (l Listener) Accept() (net.Conn, error) {
 	return conn, nil
 }
 
-// add counts a new connection. If there are too many connections, enter returns an older one,
+// add counts a new connection. If there are too many connections, add returns an older one,
 // which the caller must close. The new connection stays open, because a datanode may need it for
 // heartbeats, unless all files for clients are used by other datanodes.
 func (c *ConnTracker) add(conn *Conn) (surplus *Conn) {
@@ -150,7 +150,7 @@ func (c *ConnTracker) markHeartbeats(call context.Context) {
 	}
 }
 
-// tryAdmit gives a connection a place. Otherwise it returns the flag of the limit that is reached.
+// tryAdmit admits a connection. Otherwise it returns the flag of the limit that is reached.
 // c.mu is held.
 func (c *ConnTracker) tryAdmit(conn *Conn) (flag string) {
 	if flag = c.reachedLimit(); flag != "" {
@@ -180,7 +180,7 @@ func (c *ConnTracker) reachedLimit() (flag string) {
 	return ""
 }
 
-// Exceeded returns the limit because of which clients are refused at present, or "", and the number
+// Exceeded returns the limit because of which clients are refused currently, or "", and the number
 // of connections that it allows.
 func (c *ConnTracker) Exceeded() (flag string, connections int) {
 	c.mu.Lock()
@@ -209,7 +209,7 @@ func (c *ConnTracker) remove(conn *Conn) {
 	}
 }
 
-// removeOverLimit removes a connection from those without a place. c.mu is held.
+// removeOverLimit removes a connection from overLimit. c.mu is held.
 func (c *ConnTracker) removeOverLimit(conn *Conn) {
 	delete(c.overLimit, conn)
 	c.overLimitCount.Add(-1)

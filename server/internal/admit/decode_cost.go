@@ -9,11 +9,11 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// The weight of a request is the memory that it takes beyond its encoded size when it is decoded.
-// An empty message in a list has two bytes, and takes sixty times as much.
+// The decode cost of a request is the memory that it takes beyond its encoded size when it is
+// decoded. An empty message in a list has two bytes, and takes sixty times as much.
 const (
-	// messageCost, stringCost and numberCost are the approximate weights in bytes of a message,
-	// of a string or bytes, and of a number in a list.
+	// messageCost, stringCost and numberCost are the approximate decode costs in bytes of a
+	// message, of a string or bytes, and of a number in a list.
 	messageCost, stringCost, numberCost = 128, 32, 8
 	// MaxDecodeCost is the limit for a request, in bytes. It allows a million messages.
 	MaxDecodeCost = 128 << 20
@@ -23,8 +23,8 @@ const (
 	maxDepth = 32
 )
 
-// DecodeCost returns the weight of an encoded request in bytes, or ErrTooLarge. It replaces data by
-// a single buffer, which decoding needs anyway.
+// DecodeCost returns the decode cost of an encoded request in bytes, or ErrTooLarge. It replaces
+// data by a single buffer, which decoding needs anyway.
 func DecodeCost(data *mem.BufferSlice, request any) (int, error) {
 	m, ok := request.(proto.Message)
 	if !ok {
@@ -40,8 +40,8 @@ func DecodeCost(data *mem.BufferSlice, request any) (int, error) {
 	return cost, nil
 }
 
-// costOf returns the weight of an encoded message. It stops above MaxDecodeCost, and at damaged
-// data, which the decoder will refuse.
+// costOf returns the decode cost of an encoded message. It stops above MaxDecodeCost, and at
+// damaged data, which the decoder will refuse.
 func costOf(b []byte, message protoreflect.MessageDescriptor, depth int) (cost int) {
 	fields := message.Fields()
 	for len(b) > 0 && depth > 0 && cost <= MaxDecodeCost {

@@ -16,7 +16,7 @@ type FileBudget struct {
 // The reserve is an eighth of the limit, within these bounds, but at most half of it.
 const minReservedFiles, maxReservedFiles = 96, 8192
 
-// OpenFileBudget returns the budget for the present limit. Go has raised it to the hard limit.
+// OpenFileBudget returns the budget for the current limit. Go has raised it to the hard limit.
 func OpenFileBudget() FileBudget {
 	var l syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l) != nil || l.Cur > math.MaxInt32 {
@@ -37,11 +37,11 @@ func (b FileBudget) maxGRPC() int {
 	return b.Limit - b.reserve()
 }
 
-// maxOverLimit returns how many of the connections to the gRPC port are for clients without a
-// place.
+// maxOverLimit returns how many of the connections to the gRPC port are for connections over the
+// limit.
 func (b FileBudget) maxOverLimit() int { return min(maxOverLimit, max(1, b.maxGRPC()/8)) }
 
-// MaxAdmitted returns how many of the connections to the gRPC port may have a place.
+// MaxAdmitted returns how many of the connections to the gRPC port may be admitted.
 func (b FileBudget) MaxAdmitted() int { return b.maxGRPC() - b.maxOverLimit() }
 
 // MaxHTTP returns the number of connections to an HTTP port.

@@ -123,7 +123,7 @@ func (l *Limiter) CheckRate(ctx context.Context, method string, caller auth.Call
 	return metasrv.ErrOverloaded.With("%s sends more than %d requests a second, which is the limit (--max-request-rate): try again later", name, limit)
 }
 
-// AddStream counts a stream of a caller that may call the method. The caller must call leave when
+// AddStream counts a stream of a caller that may call the method. The caller must call release when
 // the stream ends. join returns ErrOverloaded if the caller has too many streams. A heartbeat
 // stream protects its connection from being closed for other connections.
 func (l *Limiter) AddStream(ctx context.Context, method string, caller auth.Caller) (release func(), err error) {

@@ -76,7 +76,7 @@ type streamCounts struct {
 	open map[string]int
 }
 
-// add counts a stream, unless the caller has most streams already. 0 means no limit.
+// add counts a stream, unless the caller has reached limit. 0 means no limit.
 func (s *streamCounts) add(name string, limit int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

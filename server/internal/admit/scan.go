@@ -14,8 +14,8 @@ const (
 	// maxWaitingScans is the number of calls of one method that may wait. They count as requests in
 	// flight, so they must stay far below that limit.
 	maxWaitingScans = 512
-	// MaxDownloads is the number of backups, and of debug bundles, that a member sends at a time.
-	// A slow reader keeps its place, so there are more places than for other surveys.
+	// MaxDownloads is the number of backups, and of debug bundles, that a member sends at a time. A
+	// slow reader keeps its slot, so there are more slots than for other scans.
 	MaxDownloads = 8
 )
 
@@ -24,15 +24,15 @@ const (
 func MaxScans() int { return max(2, runtime.GOMAXPROCS(0)) }
 
 // ScanLimiter limits the calls that look at a large part of the state, such as all nodes or all
-// regions. Each of them can take megabytes, although its request and its answer are small. Each
+// regions. Each of them can take megabytes, although its request and its response are small. Each
 // method has its own queue, so that many lists don't delay "metactl status".
 type ScanLimiter struct {
 	// queues has a *semaphore.Semaphore for each method.
 	queues sync.Map
 }
 
-// Acquire waits until fewer than most calls of the method run. It returns ErrOverloaded if too many
-// others wait. Without an error, the caller must call leave, and may do so more than once.
+// Acquire waits until fewer than limit calls of the method run. It returns ErrOverloaded if too
+// many others wait. Without an error, the caller must call release, and may do so more than once.
 func (s *ScanLimiter) Acquire(ctx context.Context, method string, limit int) (release func(), err error) {
 	known, ok := s.queues.Load(method)
 	if !ok {

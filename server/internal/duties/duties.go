@@ -62,7 +62,7 @@ type Runner struct {
 	placerOnce sync.Once
 }
 
-// Run runs the loops of one term until ctx ends. The services answer clients as soon as the term is
+// Run runs the loops of one term until ctx ends. The services serve clients as soon as the term is
 // set. An error means that the member can't lead.
 func (r *Runner) Run(ctx context.Context, l raftfsm.Leadership) error {
 	ctx, cancel := withCause(ctx, metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", r.Member.ID(), l.Term))

@@ -99,7 +99,7 @@ func (p *Protocol) Forward(ctx context.Context, fullMethod string, request proto
 	case leader.Addr == nil:
 		return nil, metasrv.ErrNotLeader.With("%v; the request can't be forwarded: %s", refusal, status.Convert(err).Message())
 	}
-	return nil, metasrv.ErrOutcomeUnknown.With("the request may have been executed or not: the metasrv leader at %s gave no answer: %v",
+	return nil, metasrv.ErrOutcomeUnknown.With("the request may have been executed or not: the metasrv leader at %s did not respond: %v",
 		leader.Addr, err)
 }
 
@@ -150,8 +150,8 @@ func (p *Protocol) connTo(addr string) (*grpc.ClientConn, error) {
 	conn, err := grpc.NewClient(target, append(append(options, p.config.DialOptions...), grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(), // gRPC would ask DNS for a service config
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(respond.MaxMessageBytes)),
-		// If the machine of the metasrv leader fails, the connection is not closed. Early clients
-		// may have no deadline.
+		// If the machine of the metasrv leader fails, the connection is not closed. GreptimeDB
+		// clients may have no deadline.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}))...)
 	if err != nil {
 		return nil, err

@@ -7,10 +7,10 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// defaultLockTTL is how long a lock is held if a client of the early public protocol gives no time.
+// defaultLockTTL is how long a lock is held if a client of the GreptimeDB protocol gives no time.
 const defaultLockTTL = 10 * time.Second
 
-// lockService is the Lock service for clients of the early public protocol.
+// lockService is the Lock service for clients of the GreptimeDB protocol.
 type lockService struct{ metasrvpb.LockServer }
 
 // Lock implements metasrvpb.LockServer.

@@ -25,8 +25,8 @@ const (
 	MethodPrefix = "/greptime.v1.meta."
 )
 
-// NativeMethod returns the name of a method in metasrv.v1, and whether the caller used the early
-// name.
+// NativeMethod returns the name of a method in metasrv.v1, and whether the caller used the
+// GreptimeDB name.
 func NativeMethod(fullMethod string) (method string, renamed bool) {
 	if name, ok := strings.CutPrefix(fullMethod, MethodPrefix); ok {
 		return nativePrefix + name, true
@@ -76,13 +76,13 @@ func (*Protocol) ErrorResponse(method string, s *status.Status, h *metasrvpb.Res
 	return resp, nil
 }
 
-// Error codes of the early public protocol.
+// Error codes of the GreptimeDB protocol.
 const (
 	CodeNoActiveDatanodes = 1
 	CodeNotLeader         = 2
 )
 
-// errorCode returns the code of an error in the early public protocol. An error without a code in
+// errorCode returns the code of an error in the GreptimeDB protocol. An error without a code in
 // that protocol gets its gRPC code.
 func errorCode(s *status.Status) int32 {
 	for _, d := range s.Details() {
@@ -95,13 +95,13 @@ func errorCode(s *status.Status) int32 {
 			return CodeNotLeader
 		}
 	}
-	if s.Code() <= codes.Unknown { // the early protocol uses these numbers for other errors
+	if s.Code() <= codes.Unknown { // the GreptimeDB protocol uses these numbers for other errors
 		return int32(codes.Internal)
 	}
 	return int32(s.Code())
 }
 
-// servedMethods lists the RPCs of the early public protocol that metasrv serves.
+// servedMethods lists the RPCs of the GreptimeDB protocol that metasrv serves.
 var servedMethods = map[string][]string{
 	"Heartbeat": {"Heartbeat", "AskLeader"},
 	"Router":    {"Create", "Route", "Delete"},
@@ -135,8 +135,8 @@ func (p *Protocol) Register(r grpc.ServiceRegistrar, s Services) {
 	r.RegisterService(serviceDesc("Store", metasrvpb.Store_ServiceDesc), s.Store)
 }
 
-// serviceDesc returns the description of a service under its early name. It has only the RPCs that
-// the early protocol has.
+// serviceDesc returns the description of a service under its GreptimeDB name. It has only the RPCs
+// that the GreptimeDB protocol has.
 func serviceDesc(name string, native grpc.ServiceDesc) *grpc.ServiceDesc {
 	renamed := native
 	renamed.ServiceName = strings.Trim(MethodPrefix, "/") + name

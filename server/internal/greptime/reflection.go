@@ -19,7 +19,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// RegisterReflection registers gRPC's reflection services. They also describe the early public
+// RegisterReflection registers gRPC's reflection services. They also describe the GreptimeDB
 // protocol.
 func RegisterReflection(g *grpc.Server) {
 	options := reflection.ServerOptions{Services: g, DescriptorResolver: &descriptorResolver{files: sync.OnceValues(buildFiles)}}
@@ -35,7 +35,7 @@ var (
 
 func folderOf(pkg string) string { return strings.ReplaceAll(pkg, ".", "/") + "/" }
 
-// descriptorResolver finds descriptors. It builds the descriptors of the early public protocol,
+// descriptorResolver finds descriptors. It builds the descriptors of the GreptimeDB protocol,
 // because the program has no generated code for it.
 type descriptorResolver struct {
 	files func() (*protoregistry.Files, error)
@@ -65,8 +65,7 @@ func (d *descriptorResolver) FindDescriptorByName(name protoreflect.FullName) (p
 	return files.FindDescriptorByName(name)
 }
 
-// buildFiles returns the descriptors of the early public protocol, which are derived from
-// metasrv.v1.
+// buildFiles returns the descriptors of the GreptimeDB protocol, which are derived from metasrv.v1.
 func buildFiles() (*protoregistry.Files, error) {
 	files := &protoregistry.Files{}
 	resolver := &descriptorResolver{files: func() (*protoregistry.Files, error) { return files, nil }}
@@ -81,7 +80,7 @@ func buildFiles() (*protoregistry.Files, error) {
 	return files, nil
 }
 
-// addFile adds the early form of a file, after the early forms of its imports.
+// addFile adds the GreptimeDB form of a file, after the GreptimeDB forms of its imports.
 func addFile(files *protoregistry.Files, resolver protodesc.Resolver, native protoreflect.FileDescriptor) error {
 	file := protodesc.ToFileDescriptorProto(native)
 	file.Name = proto.String(toGreptime(file.GetName()))
@@ -105,8 +104,8 @@ func addFile(files *protoregistry.Files, resolver protodesc.Resolver, native pro
 	return files.RegisterFile(renamed)
 }
 
-// renameFile gives a file its early names. It removes the services and methods that the early
-// protocol lacks.
+// renameFile gives a file its GreptimeDB names. It removes the services and methods that the
+// GreptimeDB protocol lacks.
 func renameFile(file *descriptorpb.FileDescriptorProto) {
 	file.Package = proto.String(greptimeName)
 	file.Dependency = slices.DeleteFunc(file.GetDependency(), isSpecFile)
@@ -143,7 +142,7 @@ func renameFields(messages []*descriptorpb.DescriptorProto) {
 	}
 }
 
-// toGreptime returns the early name of a file or a type. It doesn't change the names of other
+// toGreptime returns the GreptimeDB name of a file or a type. It doesn't change the names of other
 // packages.
 func toGreptime(name string) string {
 	if file, ok := strings.CutPrefix(name, nativeFolder); ok {

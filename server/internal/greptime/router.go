@@ -16,7 +16,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-// routerService is the Router service for frontends of the early public protocol. These frontends
+// routerService is the Router service for frontends of the GreptimeDB protocol. These frontends
 // create regions only on the leaders of a route. They use the id of a region as its number in the
 // table. They store catalogs and schemas under their own keys.
 type routerService struct {
@@ -72,7 +72,7 @@ func (s routerService) Delete(ctx context.Context, req *metasrvpb.DeleteRequest)
 	return s.convertResponse(s.Router.Delete(ctx, req))
 }
 
-// convertResponse converts the routes in a response to the form of the early public protocol.
+// convertResponse converts the routes in a response to the form of the GreptimeDB protocol.
 func (s routerService) convertResponse(resp *metasrvpb.RouteResponse, err error) (*metasrvpb.RouteResponse, error) {
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (s routerService) convertResponse(resp *metasrvpb.RouteResponse, err error)
 		s.budget.Drop(resp)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("convert routes for the early protocol: %w", err)
+		return nil, fmt.Errorf("convert routes for the GreptimeDB protocol: %w", err)
 	}
 	resp.ProtoReflect().SetUnknown(encoded)
 	return resp, nil
@@ -91,7 +91,7 @@ func (s routerService) convertResponse(resp *metasrvpb.RouteResponse, err error)
 
 // convertEncodedRoutes converts the encoded fields of a RouteResponse. It decodes one route at a
 // time, because a route takes ten times its size as a message. A converted route is never longer.
-// So the routes stay in their buffer, which keeps its turn or its room until it is sent.
+// So the routes stay in their buffer, which keeps its slot or its memory until it is sent.
 func convertEncodedRoutes(encoded []byte) ([]byte, error) {
 	converted := encoded[:0]
 	for read := 0; read < len(encoded); {

@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	// fileName is the file with the history of loads, and tempName is its unfinished successor.
+	// fileName is the file with the load history, and tempName is its unfinished successor.
 	fileName, tempName = "loads", "loads.part"
 	// The pause between two saves is savePeriod, or longer to keep the mean below meanSaveRate.
 	// saveRate limits one save. Both rates are in bytes per second.
 	savePeriod, meanSaveRate, saveRate = time.Minute, 512 << 10, 16 << 20
-	// syncBytes is the most bytes that a sync of the raft log may have to wait for.
+	// syncBytes is the maximum number of bytes that a sync of the raft log may have to wait for.
 	syncBytes = 2 << 20
 	// pollPeriod is the time between two checks whether the cluster is known.
 	pollPeriod = 100 * time.Millisecond
-	// lastSaveTimeout limits the save at an orderly stop. The previous file stays if it takes
+	// lastSaveTimeout limits the save at a graceful shutdown. The previous file stays if it takes
 	// longer.
 	lastSaveTimeout = time.Second
 )

@@ -66,8 +66,8 @@ func (k *Keeper) askLoads(memberID string) history.Ask {
 	}
 }
 
-// Record records the loads of a term. A member that has just started may become the metasrv
-// leader before it has copied the past, so it asks the other members first.
+// Record records the loads of a term. A member that has just started may become the metasrv leader
+// before it has copied the load history, so it asks the other members first.
 func (k *Keeper) Record(ctx context.Context, l *history.Loop) {
 	if !k.awaitLoaded(ctx) {
 		return

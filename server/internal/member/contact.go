@@ -11,7 +11,7 @@ const (
 	// MaxWatchStaleness is the largest age of the state at which a member may serve watches without
 	// asking the metasrv leader.
 	MaxWatchStaleness = 10 * time.Second
-	// contactTimeout limits how long the member waits for the metasrv leader's answer.
+	// contactTimeout limits how long the member waits for the metasrv leader's response.
 	contactTimeout = 2 * time.Second
 )
 

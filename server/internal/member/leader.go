@@ -39,7 +39,7 @@ func (m *Member) RequireLeader() error {
 	return m.NotLeaderError()
 }
 
-// NotLeaderError returns the error for requests that only the metasrv leader may answer.
+// NotLeaderError returns the error for requests that only the metasrv leader may serve.
 func (m *Member) NotLeaderError() error {
 	record, ok := m.Leader()
 	if !ok || record.GetId() == m.id {

@@ -49,7 +49,7 @@ type Node interface {
 	Age() (time.Duration, bool)
 	// WaitRevision waits until the state of this member has a revision, and returns a view of it.
 	WaitRevision(ctx context.Context, revision uint64) (state.View, error)
-	// Glance calls use with the present state, between two commands. It is for short reads that are
+	// Glance calls use with the current state, between two commands. It is for short reads that are
 	// repeated often. use must return within microseconds, and must not keep anything from the
 	// view.
 	Glance(use func(state.View))
@@ -64,7 +64,7 @@ type Node interface {
 	Hashes() raftfsm.Hashes
 	// Shortage returns ErrDiskFull if so many disks are full that no majority can write.
 	Shortage() error
-	// Snapshot returns the present state for a backup.
+	// Snapshot returns the current state for a backup.
 	Snapshot() snapshot.Snapshot
 	// WhileMapped does nothing.
 	//

@@ -47,7 +47,7 @@ func (m *Member) AskMember(ctx context.Context, id string, request *peerpb.Reque
 }
 
 // ReportOf returns the report of another member, and asks for it if other has none. It returns nil
-// if the member doesn't answer in time.
+// if the member doesn't respond in time.
 func (m *Member) ReportOf(ctx context.Context, other raftfsm.Member) *peerpb.MemberReport {
 	if other.Report != nil {
 		return other.Report

@@ -18,7 +18,7 @@ import (
 // maxRevisionWait limits how long a read waits for its min_revision.
 const maxRevisionWait = 5 * time.Second
 
-// Reading is the state that answers a read.
+// Reading is the state that serves a read.
 type Reading struct {
 	state.View
 	// age is the largest possible age of the state. It is known for some stale reads only.
@@ -107,14 +107,14 @@ func (m *Member) AwaitRevision(ctx context.Context, revision uint64) (state.View
 	return view, err
 }
 
-// AcquireScanSlot waits for a place among the calls of the method that ctx belongs to.
+// AcquireScanSlot waits for a scan slot among the calls of the method that ctx belongs to.
 func (m *Member) AcquireScanSlot(ctx context.Context, limit int) (release func(), err error) {
 	method, _ := grpc.Method(ctx)
 	return m.Scans.Acquire(ctx, method, limit)
 }
 
-// ScanAsLeader is like ReadAsLeader, but it also waits for a place. Without an error, the caller
-// must call leave.
+// ScanAsLeader is like ReadAsLeader, but it also waits for a scan slot. Without an error, the
+// caller must call release.
 func (m *Member) ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view Reading, release func(), err error) {
 	if view, err = m.ReadAsLeader(ctx, h); err == nil {
 		release, err = m.BeginScan(ctx, &view)
@@ -122,8 +122,8 @@ func (m *Member) ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (
 	return view, release, err
 }
 
-// BeginScan waits for a place after a read, so a slow read holds no place. It replaces the view
-// by the present one, because an old view keeps old pages in memory while the call waits.
+// BeginScan waits for a scan slot after a read, so a slow read holds no slot. It replaces the view
+// by the current one, because an old view keeps old pages in memory while the call waits.
 func (m *Member) BeginScan(ctx context.Context, view *Reading) (release func(), err error) {
 	view.View = nil
 	if release, err = m.AcquireScanSlot(ctx, admit.MaxScans()); err != nil {

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// Shutdown tells waiting calls which phase of an orderly stop has begun. The member answers
+// Shutdown tells waiting calls which phase of a graceful shutdown has begun. The member serves
 // other requests in all phases.
 //
 //  1. The member resigns. This ends the calls whose callers can't keep their place at another
@@ -19,7 +19,7 @@ type Shutdown struct {
 	Resigning, Ending context.Context
 	resign, end       context.CancelCauseFunc
 
-	// mu orders join and the end of resigning. No call can join after resigning has ended.
+	// mu orders Join and the end of resigning. No call can join after resigning has ended.
 	mu sync.Mutex
 	// joined counts the calls that must end before the leadership is handed over.
 	joined sync.WaitGroup
@@ -42,7 +42,7 @@ func (o *Shutdown) Run(cause error, handOver func()) {
 	o.end(cause)
 }
 
-// Join adds a call that must end before the leadership is handed over. The call must call leave
+// Join adds a call that must end before the leadership is handed over. The call must call Leave
 // when it ends. join returns false once the member resigns.
 func (o *Shutdown) Join() bool {
 	o.mu.Lock()

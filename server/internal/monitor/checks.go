@@ -12,7 +12,7 @@ import (
 
 const (
 	// A procedure without progress for stallThreshold is a notice. stallCheckPeriod is the time
-	// between two looks.
+	// between two checks.
 	stallThreshold   = 30 * time.Minute
 	stallCheckPeriod = 15 * time.Second
 	// The search for risks pauses for riskPeriod, or for riskCostFactor times as long as it took,
@@ -24,11 +24,11 @@ const (
 // ProcedureProgress says how the running procedures get on.
 type ProcedureProgress struct {
 	Running int
-	// LongestStall is the longest standstill of one of them.
+	// LongestStall is the longest stall of one of them.
 	LongestStall moves.Standstill
 }
 
-// WatchProcedures looks regularly for procedures that make no progress, until ctx ends.
+// WatchProcedures checks periodically for procedures that make no progress, until ctx ends.
 func (m *Monitor) WatchProcedures(ctx context.Context, t *member.Term) {
 	defer m.Progress.Store(nil)
 	ticker := time.NewTicker(stallCheckPeriod)
@@ -47,7 +47,7 @@ func (m *Monitor) WatchProcedures(ctx context.Context, t *member.Term) {
 	}
 }
 
-// WatchRisks looks regularly for risks and violations, until ctx ends.
+// WatchRisks checks periodically for risks and violations, until ctx ends.
 func (m *Monitor) WatchRisks(ctx context.Context, t *member.Term) {
 	defer m.risks.Store(nil)
 	defer m.violations.Store(nil)

@@ -12,8 +12,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// clusterStats has what the metrics show of the cluster. Scrapes share it with the verdict, because
-// the totals need a scan of all regions.
+// clusterStats has what the metrics show of the cluster. Scrapes share it with the health status,
+// because the totals need a scan of all regions.
 type clusterStats struct {
 	totals  *metasrvpb.StatsResponse
 	members []*metasrvpb.Member
@@ -33,7 +33,7 @@ type nodeKind struct {
 	state metasrvpb.NodeState
 }
 
-// collectStats collects the figures of the metrics. Only the metasrv leader can do it.
+// collectStats collects the stats of the metrics. Only the metasrv leader can do it.
 func (m *Monitor) collectStats(ctx context.Context) (f clusterStats, err error) {
 	if f.totals, err = m.Totals(ctx, &metasrvpb.StatsRequest{}); err != nil {
 		return f, err
@@ -74,7 +74,7 @@ var (
 	problemsDesc         = clusterDesc("cluster_problems", "Number of problems that metactl status names.")
 	problemDesc          = clusterDesc("cluster_problem", "1 for each problem of a member that runs, or of the addresses. Absent otherwise.", "kind", "member")
 	noticesDesc          = clusterDesc("cluster_notices", "Number of notices that metactl status shows.")
-	memberSilentDesc     = clusterDesc("member_silent_seconds", "How long a member has not answered the metasrv leader. 0 if it answers.", "member")
+	memberSilentDesc     = clusterDesc("member_silent_seconds", "How long a member has not responded to the metasrv leader. 0 if it responds.", "member")
 	nodesDesc            = clusterDesc("nodes", "Registered nodes, by role and by state.", "role", "state")
 	missingDesc          = clusterDesc("datanodes_missing", "Datanodes that are down, except for drained ones.")
 	tablesDesc           = clusterDesc("tables", "Tables.")
@@ -104,7 +104,7 @@ func (h *healthCache) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (h *healthCache) Collect(out chan<- prometheus.Metric) {
-	found, err := h.get()
+	result, err := h.get()
 	if err != nil {
 		return
 	}
@@ -113,21 +113,21 @@ func (h *healthCache) Collect(out chan<- prometheus.Metric) {
 	}
 	for _, state := range []health.State{health.Healthy, health.Degraded, health.Unavailable} {
 		is := 0.0
-		if found.State == state {
+		if result.State == state {
 			is = 1
 		}
 		gauge(clusterHealthDesc, is, string(state))
 	}
-	gauge(memberFailuresDesc, float64(found.MemberFailures))
-	if found.DatanodeFailures != nil {
-		gauge(datanodeFailuresDesc, float64(*found.DatanodeFailures))
+	gauge(memberFailuresDesc, float64(result.MemberFailures))
+	if result.DatanodeFailures != nil {
+		gauge(datanodeFailuresDesc, float64(*result.DatanodeFailures))
 	}
-	gauge(problemsDesc, float64(len(found.Problems)))
-	for _, p := range found.reported {
+	gauge(problemsDesc, float64(len(result.Problems)))
+	for _, p := range result.reported {
 		gauge(problemDesc, 1, p.GetKind(), p.GetMember())
 	}
-	gauge(noticesDesc, float64(len(found.Notices)))
-	found.stats.collect(gauge)
+	gauge(noticesDesc, float64(len(result.Notices)))
+	result.stats.collect(gauge)
 }
 
 func (f *clusterStats) collect(gauge func(desc *prometheus.Desc, value float64, labels ...string)) {

@@ -16,40 +16,41 @@ import (
 )
 
 const (
-	// HealthPath is the HTTP path of the verdict on the cluster.
+	// HealthPath is the HTTP path of the health status of the cluster.
 	HealthPath = "/v1/health"
-	// evaluationTimeout limits the time to work out one verdict.
+	// evaluationTimeout limits the time to work out one health status.
 	evaluationTimeout = 5 * time.Second
-	// A verdict is cached for minCacheTTL, or for cacheCostFactor times as long as it took to work
-	// out, if that is longer, up to maxCacheTTL. So frequent requests need little of a core, even
-	// if there are a million regions.
+	// A health status is cached for minCacheTTL, or for cacheCostFactor times as long as it took to
+	// work out, if that is longer, up to maxCacheTTL. So frequent requests need little of a core,
+	// even if there are a million regions.
 	minCacheTTL     = time.Second
 	cacheCostFactor = 20
 	maxCacheTTL     = 15 * time.Second
 )
 
-// healthCache gives the verdict on the cluster for HTTP and for the metrics. Only the metasrv
-// leader can judge the cluster.
+// healthCache gives the health status of the cluster for HTTP and for the metrics. Only the metasrv
+// leader can evaluate the cluster.
 type healthCache struct {
 	monitor *Monitor
 
-	// evaluating makes concurrent callers share the work for a verdict, and its error.
+	// evaluating makes concurrent callers share the work for a health status, and its error.
 	evaluating singleflight.Group
 	latest     atomic.Pointer[healthStatus]
 }
 
-// healthStatus is a verdict with the figures that the metrics show. It expires at the time until.
+// healthStatus is a health status with the stats that the metrics show. It expires at the time
+// until.
 type healthStatus struct {
 	health.Status
 	stats clusterStats
-	// reported has the problems of the verdict that have a kind.
+	// reported has the problems of the health status that have a kind.
 	reported []*metasrvpb.Problem
 	until    time.Time
 }
 
 var errNotStarted = errors.New("the member is starting or stopping")
 
-// get returns the verdict. It returns an error if this member isn't the metasrv leader.
+// get returns the health status. It returns an error if this member isn't the metasrv leader.
 func (h *healthCache) get() (*healthStatus, error) {
 	if !h.monitor.serving.Load() {
 		return nil, errNotStarted
@@ -60,14 +61,14 @@ func (h *healthCache) get() (*healthStatus, error) {
 	if latest := h.latest.Load(); latest != nil && time.Now().Before(latest.until) {
 		return latest, nil
 	}
-	found, err, _ := h.evaluating.Do("", func() (any, error) { return h.evaluate() })
+	result, err, _ := h.evaluating.Do("", func() (any, error) { return h.evaluate() })
 	if err != nil {
 		return nil, err
 	}
-	return found.(*healthStatus), nil
+	return result.(*healthStatus), nil
 }
 
-// evaluate works out a new verdict.
+// evaluate works out a new health status.
 func (h *healthCache) evaluate() (*healthStatus, error) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), evaluationTimeout)
@@ -81,10 +82,10 @@ func (h *healthCache) evaluate() (*healthStatus, error) {
 	if !cluster.Leader.GetLeaderReady() { // the term has just ended
 		return nil, h.monitor.member.NotLeaderError()
 	}
-	found := &healthStatus{Status: health.Evaluate(cluster), stats: stats, reported: cluster.Reported()}
-	found.until = time.Now().Add(min(maxCacheTTL, max(minCacheTTL, cacheCostFactor*time.Since(began))))
-	h.latest.Store(found)
-	return found, nil
+	result := &healthStatus{Status: health.Evaluate(cluster), stats: stats, reported: cluster.Reported()}
+	result.until = time.Now().Add(min(maxCacheTTL, max(minCacheTTL, cacheCostFactor*time.Since(began))))
+	h.latest.Store(result)
+	return result, nil
 }
 
 // clusterHealth returns what the metasrv leader knows about the cluster, without the totals.
@@ -112,7 +113,8 @@ func (m *Monitor) clusterHealth(ctx context.Context) health.Cluster {
 	return c
 }
 
-// partialHealth returns what this member knows about the cluster if judge has failed with err.
+// partialHealth returns what this member knows about the cluster if the evaluation has failed with
+// err.
 func (m *Monitor) partialHealth(ctx context.Context, err error) health.Cluster {
 	if m.member.RequireLeader() == nil {
 		c := m.clusterHealth(ctx)
@@ -134,10 +136,10 @@ func (m *Monitor) partialHealth(ctx context.Context, err error) health.Cluster {
 	return c
 }
 
-// ServeHTTP responds with the verdict as JSON. The status is 503 if the cluster is unavailable. A
-// follower redirects to the metasrv leader.
+// ServeHTTP responds with the health status as JSON. The status is 503 if the cluster is
+// unavailable. A follower redirects to the metasrv leader.
 func (h *healthCache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	found, err := h.get()
+	result, err := h.get()
 	if err != nil && !errors.Is(err, errNotStarted) {
 		leader, ok := h.monitor.member.Leader()
 		if ok && leader.GetId() != h.monitor.member.ID() && leader.GetHttpAddr() != "" {
@@ -152,7 +154,7 @@ func (h *healthCache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var status health.Status
 	switch {
 	case err == nil:
-		status = found.Status
+		status = result.Status
 	case errors.Is(err, errNotStarted):
 		status = health.Status{State: health.Unavailable, Problems: []string{health.Starting().String()}}
 	default:

@@ -24,10 +24,10 @@ func newNodeCollector(node Member, ready func() bool) *nodeCollector {
 		return nodeMetric{prometheus.NewDesc("metasrv_"+name, help, nil, nil), value}
 	}
 	return &nodeCollector{node: node, ready: ready, metrics: []nodeMetric{
-		metric("raft_term", "Present raft term.", func(s raftfsm.Status) float64 { return float64(s.Term) }),
+		metric("raft_term", "Current raft term.", func(s raftfsm.Status) float64 { return float64(s.Term) }),
 		metric("raft_applied_index", "Last raft index in the member's state.",
 			func(s raftfsm.Status) float64 { return float64(s.AppliedIndex) }),
-		metric("raft_flushed_index", "Last raft index in the member's durable image.",
+		metric("raft_flushed_index", "Last raft index in the member's checkpoint file (state.db).",
 			func(s raftfsm.Status) float64 { return float64(s.FlushedIndex) }),
 		metric("state_revision", "Revision of the member's state.", func(s raftfsm.Status) float64 { return float64(s.Revision) }),
 		metric("state_compared_index", "Last raft index at which the member found its state to be the same as another member's.",
@@ -42,7 +42,7 @@ func newNodeCollector(node Member, ready func() bool) *nodeCollector {
 		metric("cluster_version", "Command version that every member knows.", func(s raftfsm.Status) float64 { return float64(s.ClusterVersion) }),
 		metric("disk_free_bytes", "Free space on the disk of the member's data folder.",
 			func(s raftfsm.Status) float64 { return float64(s.DiskFreeBytes) }),
-		metric("disk_full", "1 while the member refuses writes for want of disk space, else 0.", func(s raftfsm.Status) float64 {
+		metric("disk_full", "1 while the member refuses writes because its disk is full, else 0.", func(s raftfsm.Status) float64 {
 			if s.DiskFull != nil {
 				return 1
 			}
@@ -54,7 +54,7 @@ func newNodeCollector(node Member, ready func() bool) *nodeCollector {
 			func(s raftfsm.Status) float64 { return float64(s.LogCacheBytes) }),
 		metric("log_cache_entries", "Log entries that the member keeps in memory.",
 			func(s raftfsm.Status) float64 { return float64(s.LogCacheEntries) }),
-		metric("image_bytes", "Size of the member's durable image.", func(s raftfsm.Status) float64 { return float64(s.ImageBytes) }),
+		metric("image_bytes", "Size of the member's checkpoint file (state.db).", func(s raftfsm.Status) float64 { return float64(s.ImageBytes) }),
 	}}
 }
 

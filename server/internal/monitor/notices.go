@@ -91,7 +91,7 @@ func CertificateNotices(stores map[string]*certs.Store, memberID string, now tim
 	return notices
 }
 
-// riskNotices returns the risks as notices, with remedies for the present settings.
+// riskNotices returns the risks as notices, with remedies for the current settings.
 func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []string) {
 	if set, err := decision.SettingsOf(view); r.OneZone > 0 && err == nil { // the loops log the error
 		c := correctionOf(r.Table, set, now)

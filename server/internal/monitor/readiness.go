@@ -78,7 +78,7 @@ const MaxStaleness = 10 * time.Second
 
 // checkDisk returns an error if the member can't follow the metasrv leader because its disk is
 // full. The metasrv leader itself passes the check. It would have handed over if another member
-// could lead, so no member answers reads better.
+// could lead, so no member serves reads better.
 func checkDisk(status raftfsm.Status, leads bool) error {
 	// DiskOut and DiskFull are read one after the other. If the disk has just got free space,
 	// DiskFull is nil.

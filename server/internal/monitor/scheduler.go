@@ -54,7 +54,7 @@ func (schedulerCollector) Describe(out chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector. It leaves out figures that can't be read.
+// Collect implements prometheus.Collector. It leaves out stats that can't be read.
 func (c schedulerCollector) Collect(out chan<- prometheus.Metric) {
 	tracker, view, now := c.member.Tracker(), c.member.View(), time.Now()
 	if tracker == nil {
@@ -72,8 +72,8 @@ func (c schedulerCollector) Collect(out chan<- prometheus.Metric) {
 	for _, p := range set.Policies {
 		gauge(policySetBackDesc, one[p.SetBack], policyName(p.Policy))
 	}
-	if found := c.violations.Load(); found != nil {
-		for _, v := range found.rules {
+	if result := c.violations.Load(); result != nil {
+		for _, v := range result.rules {
 			out <- prometheus.MustNewConstMetric(ruleViolationsDesc, prometheus.GaugeValue, float64(v.Regions), v.Rule)
 		}
 	}

@@ -64,7 +64,7 @@ func (m *Monitor) Totals(ctx context.Context, req *metasrvpb.StatsRequest) (*met
 			resp.SuspectNodes++
 		case metasrvpb.NodeState_NODE_STATE_DOWN:
 			resp.DownNodes++
-			continue // its latest report says nothing about the present load
+			continue // its latest report says nothing about the current load
 		case metasrvpb.NodeState_NODE_STATE_UNKNOWN:
 			resp.UnknownNodes++
 		}

@@ -20,8 +20,8 @@ type violations struct {
 	overbooked []metasrv.NodeID
 }
 
-// findViolations updates s.violations. It does nothing until each datanode is heard or down,
-// because a rule would seem impossible to follow.
+// findViolations updates m.violations. It does nothing until each datanode has sent a heartbeat or
+// is down, because a rule would seem impossible to follow.
 func (m *Monitor) findViolations(ctx context.Context, index *observed.Index, nodes []heartbeat.NodeStatus) error {
 	if slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool {
 		return n.Role != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && n.State == metasrvpb.NodeState_NODE_STATE_UNKNOWN
@@ -36,20 +36,20 @@ func (m *Monitor) findViolations(ctx context.Context, index *observed.Index, nod
 	if err != nil {
 		return err
 	}
-	found, loads := &violations{}, counts.Loads(nodes)
+	result, loads := &violations{}, counts.Loads(nodes)
 	for i := range loads {
 		if n := loads[i].Placement(); n.Available && n.Overbooked() {
-			found.overbooked = append(found.overbooked, loads[i].ID)
+			result.overbooked = append(result.overbooked, loads[i].ID)
 		}
 	}
-	if found.rules, err = index.Violations(ctx, loads, set.Rules); err != nil {
+	if result.rules, err = index.Violations(ctx, loads, set.Rules); err != nil {
 		return err
 	}
-	m.violations.Store(found)
+	m.violations.Store(result)
 	return nil
 }
 
-// problems returns the violations as problems, with remedies for the present settings. v may be
+// problems returns the violations as problems, with remedies for the current settings. v may be
 // nil.
 func (v *violations) problems(view state.View, now time.Time) (problems []*metasrvpb.Problem) {
 	set, err := decision.SettingsOf(view)

@@ -21,7 +21,7 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	m := &Metrics{
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "metasrv_grpc_request_duration_seconds",
-			Help:    "Time from the arrival of a request to its answer; of a stream, its life.",
+			Help:    "Time from the arrival of a request to its response. For a stream, its lifetime.",
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10},
 		}, []string{"method", "code"}),
 		openStreams: prometheus.NewGaugeVec(prometheus.GaugeOpts{
@@ -33,7 +33,7 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	return m
 }
 
-// observe records an answered request.
+// observe records an served request.
 func (m *Metrics) observe(method string, code codes.Code, elapsed time.Duration) {
 	if code != codes.OK {
 		m.duration.WithLabelValues(method, code.String()).Observe(elapsed.Seconds())

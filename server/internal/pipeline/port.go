@@ -24,7 +24,8 @@ type Port struct {
 	// active is the listener of the server that accepts connections.
 	active  *serverListener
 	stopped bool
-	// handoff has a connection that was accepted after the end of a turn. The next turn returns it.
+	// handoff has a connection that was accepted by a replaced listener. The next listener returns
+	// it.
 	handoff chan net.Conn
 }
 
@@ -36,12 +37,12 @@ type serverListener struct {
 	handoff  chan net.Conn
 }
 
-// Accept returns the next connection, or net.ErrClosed if the turn is over.
+// Accept returns the next connection, or net.ErrClosed if the listener was replaced.
 func (t *serverListener) Accept() (net.Conn, error) {
 	if t.replaced.Load() {
 		return nil, net.ErrClosed
 	}
-	if len(t.handoff) > 0 { // only one turn accepts at a time
+	if len(t.handoff) > 0 { // only one listener accepts at a time
 		return <-t.handoff, nil
 	}
 	conn, err := t.Listener.Accept()
@@ -69,7 +70,7 @@ func NewPort(l admit.Listener, streams uint32, build func(streams uint32) *grpc.
 	return p
 }
 
-// listenerFor returns a turn of the server with this number of streams. p.mu is held.
+// listenerFor returns a listener for the server with this number of streams. p.mu is held.
 func (p *Port) listenerFor(streams uint32) *serverListener {
 	if p.servers[streams] == nil {
 		p.servers[streams] = p.build(streams)

@@ -67,7 +67,7 @@ func TestConnectionAfterChangeOfStreamsGoesToTheNextServer(t *testing.T) {
 	}
 	defer conn.Close()
 	if _, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{}); err != nil {
-		t.Errorf("the earlier server has answered: %v", err)
+		t.Errorf("the earlier server has served: %v", err)
 	}
 	g.Stop(false)
 	if err := <-served; err != nil {

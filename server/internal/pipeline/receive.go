@@ -66,7 +66,7 @@ func (r *receiver) asStreamHandler(handler grpc.MethodHandler) grpc.StreamHandle
 		}
 		m, isMessage := resp.(proto.Message)
 		if isMessage && len(m.ProtoReflect().GetUnknown()) > respond.MaxCopiedBytes {
-			// gRPC would compress the answer to a compressed request. Nothing would count the
+			// gRPC would compress the response to a compressed request. Nothing would count the
 			// compressed copy while the client doesn't read it. Only test streams fail here.
 			_ = grpc.SetSendCompressor(stream.Context(), encoding.Identity)
 		}
@@ -109,7 +109,7 @@ func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.M
 	}
 }
 
-// receive decodes a request into m. memory and weight get the memory that is reserved for the
+// receive decodes a request into m. memory and cost get the memory that is reserved for the
 // encoded request, and for decoding it.
 func (r *receiver) receive(ctx context.Context, fullMethod string, in messageReader, m any, memory, cost *admit.Reservation) error {
 	arriving, err := r.Limiter.AddPending(ctx)
@@ -222,18 +222,18 @@ func (r *receiver) await(in messageReader, size int, memory *admit.Reservation) 
 		err  error
 	}
 	arrived := make(chan result, 1)
-	r.Member.Go(func() { // ends when the request is answered
+	r.Member.Go(func() { // ends when the request is served
 		data, err := readUnary(in, size)
 		arrived <- result{data, err}
 	})
-	late := time.NewTicker(receiveTimeout)
-	defer late.Stop()
+	overdue := time.NewTicker(receiveTimeout)
+	defer overdue.Stop()
 	for {
 		select {
 		case got := <-arrived:
 			return got.data, got.err
-		case <-late.C:
-			late.Reset(time.Second)
+		case <-overdue.C:
+			overdue.Reset(time.Second)
 			if memory.Contended() {
 				return nil, metasrv.ErrOverloaded.With("the %d bytes of the request have not arrived within %s, and others wait for their memory: try again later",
 					size, receiveTimeout)

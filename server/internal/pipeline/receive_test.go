@@ -31,8 +31,8 @@ func (s droppingStream) SendMsg(m any) error {
 	return err
 }
 
-// The turn of a response that gRPC has dropped must be released at once.
-func TestDroppedAnswerGivesTheTurnBack(t *testing.T) {
+// The slot of a response that gRPC has dropped must be released at once.
+func TestDroppedResponseReleasesTheSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Pipeline{Budget: respond.NewBudget(&admit.ConnTracker{})}
 		s.Budget.LargeBytes = 1
@@ -51,7 +51,7 @@ func TestDroppedAnswerGivesTheTurnBack(t *testing.T) {
 		}
 		began := time.Now()
 		if err := s.Budget.LargeSlot.Acquire(t.Context(), 1); err != nil || time.Since(began) != 0 {
-			t.Errorf("the next large answer began after %s, %v", time.Since(began), err)
+			t.Errorf("the next large response began after %s, %v", time.Since(began), err)
 		}
 	})
 }

@@ -31,13 +31,13 @@ func (p *Pipeline) unary(ctx context.Context, req any, info *grpc.UnaryServerInf
 		resp, err = protocol.Forward(ctx, info.FullMethod, req.(proto.Message), err)
 	}
 	err = p.redirect(ctx, method, err)
-	if !forwarded || err != nil { // the metasrv leader audits what it answers
+	if !forwarded || err != nil { // the metasrv leader audits the calls that it serves
 		p.Auditor.Record(ctx, method, caller, req, err)
 	}
 	return p.respond(ctx, info.FullMethod, started, resp, err)
 }
 
-// respond measures and logs an answered call. It returns the response or the error in the form that
+// respond measures and logs an served call. It returns the response or the error in the form that
 // the caller understands.
 func (p *Pipeline) respond(ctx context.Context, fullMethod string, started time.Time, resp any, err error) (any, error) {
 	method, protocol := p.resolve(fullMethod)
@@ -96,7 +96,7 @@ func (p *Pipeline) admitCaller(ctx context.Context, method string) (auth.Caller,
 	return caller, err
 }
 
-// checkRequest returns an error if this member must not answer the request. It ignores the cluster
+// checkRequest returns an error if this member must not serve the request. It ignores the cluster
 // id of a foreign request, which came by another Protocol. Such clients take the id from their own
 // configuration, where it doesn't identify this cluster.
 func (p *Pipeline) checkRequest(spec *rpcspec.Spec, foreign bool, req any) error {
@@ -154,7 +154,7 @@ func (p *Pipeline) fillHeader(resp any) {
 	p.Member.FillHeader(h)
 }
 
-// observe measures and logs an answered RPC. It returns the status of err, or nil if err is nil.
+// observe measures and logs an served RPC. It returns the status of err, or nil if err is nil.
 func (p *Pipeline) observe(ctx context.Context, method string, started time.Time, err error) *status.Status {
 	var s *status.Status
 	if err != nil {

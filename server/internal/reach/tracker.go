@@ -31,7 +31,7 @@ type Tracker struct {
 	stranded []uint64
 
 	// These flags spare each write the mutex. written says that a write has arrived since the last
-	// call of present. clientsStranded says that missed has anyClient.
+	// call of connected. clientsStranded says that stranded has anyClient.
 	written, clientsStranded atomic.Bool
 }
 
@@ -81,7 +81,7 @@ func WithoutClients(nodes []uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node uint64) bool { return node == anyClient })
 }
 
-// record is like note, and accepts anyClient.
+// record is like RecordCall, and accepts anyClient.
 func (t *Tracker) record(node uint64, busy int) {
 	now := time.Now()
 	t.mu.Lock()
@@ -144,7 +144,7 @@ func (t *Tracker) setStranded(nodes []uint64) {
 	t.clientsStranded.Store(slices.Contains(nodes, anyClient))
 }
 
-// Stranded returns the nodes of the last call of miss, unless one of them has called since.
+// Stranded returns the nodes of the last call of setStranded, unless one of them has called since.
 func (t *Tracker) Stranded() []uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

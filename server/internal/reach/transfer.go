@@ -14,7 +14,7 @@ import (
 
 const (
 	checkPeriod = time.Second
-	// strandedChecks is the number of looks in a row that must find stranded nodes.
+	// strandedChecks is the number of checks in a row that must find stranded nodes.
 	strandedChecks = 3
 	// retryPause is the pause after a failed attempt to hand over.
 	retryPause = 10 * time.Second
@@ -70,7 +70,7 @@ type Leader interface {
 // Run hands the leadership over if nodes reach only other members, until ctx ends.
 func (t *Tracker) Run(ctx context.Context, leader Leader, isFrontend func(node uint64) bool, log *slog.Logger) {
 	// After a handover, the missed nodes stay until one of them calls. If the term ends otherwise,
-	// the next leader judges anew.
+	// the next leader decides again.
 	handsOver := false
 	defer func() {
 		if !handsOver {

@@ -28,7 +28,7 @@ type Budget struct {
 	// PageBytes is the size in bytes at which a page ends. By default, many gRPC libraries accept
 	// messages of up to 4 MB.
 	PageBytes int
-	// LargeBytes is the size in bytes from which a response needs the turn. A member prepares and
+	// LargeBytes is the size in bytes from which a response needs the slot. A member prepares and
 	// sends one large response at a time.
 	LargeBytes int
 	// LargeSlot is held by the one large response.
@@ -39,10 +39,10 @@ type Budget struct {
 	Memory *semaphore.Semaphore
 	// Slow has the responses that have exceeded their timeout.
 	Slow SlowResponses
-	// ReadTimeout is how long a response keeps its room while its client doesn't read it.
+	// ReadTimeout is how long a response keeps its memory while its client doesn't read it.
 	ReadTimeout time.Duration
-	// unsent has the function that releases the turn or the room. Its key is a weak pointer to the
-	// first byte of the response.
+	// unsent has the function that releases the slot or the memory. Its key is a weak pointer to
+	// the first byte of the response.
 	unsent sync.Map
 	// conns reports connections that end while a response is being sent.
 	conns Conns
@@ -53,7 +53,7 @@ const (
 	// member with little memory. The largest range of keys fits into it, unless its pairs are very
 	// small.
 	maxResponseBytes, minResponseLimit = 128 << 20, MaxRangeBytes + MaxRangeBytes/8
-	// defaultLargeBytes is the default of answers.large.
+	// defaultLargeBytes is the default of responses.large.
 	defaultLargeBytes = 8 << 20
 )
 
@@ -76,21 +76,21 @@ func budgetWithin(limit int64, conns Conns) *Budget {
 const MaxRangeBytes = 64 << 20
 
 const (
-	// budgetBytes is the size in bytes of the answers below answers.large that a member makes and
-	// sends at a time.
+	// budgetBytes is the size in bytes of the responses below Budget.LargeBytes that a member makes
+	// and sends at a time.
 	budgetBytes = 128 << 20
-	// minBudgetedBytes is the size in bytes from which an answer needs room. Its final size is not
-	// known while it is made. So it first gets firstReservation. If it exceeds that, it gets
-	// answers.large, which is enough for each of these answers.
+	// minBudgetedBytes is the size in bytes from which a response needs memory. Its final size is
+	// not known while it is made. So it first gets firstReservation. If it exceeds that, it gets
+	// Budget.LargeBytes, which is enough for each of these responses.
 	minBudgetedBytes, firstReservation = MaxCopiedBytes, 256 << 10
-	// maxWaiting is the number of answers above firstReservation that may wait for more room.
+	// maxWaiting is the number of responses above firstReservation that may wait for more memory.
 	maxWaiting = 256
-	// defaultReadTimeout is how long an answer keeps its room while its client doesn't read it.
+	// defaultReadTimeout is how long a response keeps its memory while its client doesn't read it.
 	defaultReadTimeout = 5 * time.Second
-	// maxSlowBytes limits the size in bytes of the answers whose clients take longer than
+	// maxSlowBytes limits the size in bytes of the responses whose clients take longer than
 	// defaultReadTimeout.
 	maxSlowBytes = 128 << 20
-	// memoryDivisor is the part of the process's memory limit that each kind of answer may have.
+	// memoryDivisor is the part of the process's memory limit that each kind of response may have.
 	// minBudgetBytes is how much each kind has at least.
 	memoryDivisor, minBudgetBytes = 16, 16 << 20
 )
@@ -101,7 +101,7 @@ func scaleToMemory(memory int64, bytes int64) int64 {
 	return min(bytes, max(memory/memoryDivisor, minBudgetBytes))
 }
 
-// reservationFor returns how much room an answer needs while it is made.
+// reservationFor returns how much memory a response needs while it is made.
 func (b *Budget) reservationFor(size int) int64 {
 	switch {
 	case size < minBudgetedBytes:
@@ -112,9 +112,9 @@ func (b *Budget) reservationFor(size int) int64 {
 	return int64(max(b.LargeBytes, firstReservation))
 }
 
-// reserveMemory gets the room that an answer of this size needs. Before it waits, it gives back the
-// room that the answer has, so that answers can't wait for each other. It returns ErrOverloaded if
-// too many others wait.
+// reserveMemory gets the memory that a response of this size needs. Before it waits, it gives back
+// the memory that the response has, so that responses can't wait for each other. It returns
+// ErrOverloaded if too many others wait.
 func (p *Page) reserveMemory(size int) error {
 	need := p.budget.reservationFor(size)
 	if need <= p.reserved {
@@ -127,7 +127,7 @@ func (p *Page) reserveMemory(size int) error {
 	}
 	switch err := acquire(p.ctx, need); {
 	case errors.Is(err, semaphore.ErrBusy):
-		return metasrv.ErrOverloaded.With("%d others wait until clients have read their answers: ask for smaller pages, or later", maxWaiting)
+		return metasrv.ErrOverloaded.With("%d others wait until clients have read their responses: ask for smaller pages, or later", maxWaiting)
 	case err != nil:
 		return err
 	}
@@ -135,7 +135,7 @@ func (p *Page) reserveMemory(size int) error {
 	return nil
 }
 
-// shrinkReservation gives back the room above this number of bytes.
+// shrinkReservation gives back the memory above this number of bytes.
 func (p *Page) shrinkReservation(bytes int64) {
 	if p.reserved > bytes {
 		p.budget.Memory.Release(p.reserved - bytes)

@@ -48,9 +48,9 @@ func acceptCaller(t *testing.T, l admit.Listener) *admit.Conn {
 	return conn.(*admit.Conn)
 }
 
-// When late answers take too much memory, no more connections are closed than necessary. The end of
-// a connection ends all of its answers.
-func TestLateAnswersCloseFewConnections(t *testing.T) {
+// When slow responses take too much memory, no more connections are closed than necessary. The end
+// of a connection ends all of its responses.
+func TestSlowResponsesCloseFewConnections(t *testing.T) {
 	l := listenTracked(t, &admit.ConnTracker{})
 	a, b, c := acceptCaller(t, l), acceptCaller(t, l), acceptCaller(t, l)
 	closings := 0
@@ -62,24 +62,24 @@ func TestLateAnswersCloseFewConnections(t *testing.T) {
 		t.Errorf("%d connections were closed; a: %v, b: %v, c: %v; want only a", closings, a.Closed().Err(), b.Closed().Err(), c.Closed().Err())
 	}
 	if answers.bytes != 9 || len(answers.responses) != 2 {
-		t.Errorf("%d late answers with %d bytes are left, want 2 with 9", len(answers.responses), answers.bytes)
+		t.Errorf("%d slow responses with %d bytes are left, want 2 with 9", len(answers.responses), answers.bytes)
 	}
 }
 
-// A member with little memory may have room for less than one whole list. Its client must still get
-// the list, however slowly it reads.
-func TestSingleLateAnswerMayBeLarge(t *testing.T) {
+// A member with little memory may have memory for less than one whole list. Its client must still
+// get the list, however slowly it reads.
+func TestSingleSlowResponseMayBeLarge(t *testing.T) {
 	conn := acceptCaller(t, listenTracked(t, &admit.ConnTracker{}))
 	answers := SlowResponses{MaxBytes: 10}
 	answers.add(&slowResponse{bytes: 11, conn: conn})
 	if conn.Closed().Err() != nil {
-		t.Error("the connection of the only late answer was closed")
+		t.Error("the connection of the only slow response was closed")
 	}
 }
 
 // gRPC can drop a response without a report while its connection stays open. The member must then
 // forget the response.
-func TestDroppedAnswerIsForgotten(t *testing.T) {
+func TestDroppedResponseIsForgotten(t *testing.T) {
 	a := NewBudget(&admit.ConnTracker{})
 	conn := acceptCaller(t, listenTracked(t, a.conns.(*admit.ConnTracker)))
 	call := peer.NewContext(t.Context(), &peer.Peer{Addr: conn.RemoteAddr()})
@@ -110,8 +110,8 @@ func TestDroppedAnswerIsForgotten(t *testing.T) {
 	}
 }
 
-// A member with little memory has less of it for answers, but enough for two of the largest.
-func TestRoomForAnswersFitsIntoTheMemory(t *testing.T) {
+// A member with little memory has less of it for responses, but enough for two of the largest.
+func TestBudgetForResponsesFitsIntoTheMemory(t *testing.T) {
 	for _, c := range []struct{ limit, want int64 }{
 		{math.MaxInt64, budgetBytes}, {4 << 30, budgetBytes}, {1 << 30, 64 << 20}, {100 << 20, 16 << 20},
 	} {
@@ -119,33 +119,33 @@ func TestRoomForAnswersFitsIntoTheMemory(t *testing.T) {
 		a := NewBudget(&admit.ConnTracker{})
 		debug.SetMemoryLimit(before)
 		if fits, more := a.Memory.TryAcquire(c.want), a.Memory.TryAcquire(1); !fits || more {
-			t.Errorf("with a memory limit of %d MB, there is not room for exactly %d MB of answers", c.limit>>20, c.want>>20)
+			t.Errorf("with a memory limit of %d MB, there is not memory for exactly %d MB of responses", c.limit>>20, c.want>>20)
 		}
 		if got := int64(a.Slow.MaxBytes); got != c.want {
-			t.Errorf("with a memory limit of %d MB, late answers may have %d MB, want %d", c.limit>>20, got>>20, c.want>>20)
+			t.Errorf("with a memory limit of %d MB, slow responses may have %d MB, want %d", c.limit>>20, got>>20, c.want>>20)
 		}
 	}
 }
 
-// A member with little memory makes smaller answers, and lets fewer large ones wait.
-func TestLargeAnswersFitIntoTheMemory(t *testing.T) {
+// A member with little memory makes smaller responses, and lets fewer large ones wait.
+func TestLargeResponsesFitIntoTheMemory(t *testing.T) {
 	for _, c := range []struct {
-		limit   int64
-		most    int
-		waiting int64
+		limit    int64
+		maxBytes int
+		waiting  int64
 	}{
 		{math.MaxInt64, 128 << 20, 32}, {2 << 30, 128 << 20, 16}, {1 << 30, 72 << 20, 8}, {100 << 20, 72 << 20, 2},
 	} {
-		if a := budgetWithin(c.limit, nil); a.MaxBytes != c.most || a.LargeSlot.Limits().MaxWaiting-1 != c.waiting {
-			t.Errorf("with a memory limit of %d MB, an answer may have %d MB and %d may wait, want %d MB and %d",
-				c.limit>>20, a.MaxBytes>>20, a.LargeSlot.Limits().MaxWaiting-1, c.most>>20, c.waiting)
+		if a := budgetWithin(c.limit, nil); a.MaxBytes != c.maxBytes || a.LargeSlot.Limits().MaxWaiting-1 != c.waiting {
+			t.Errorf("with a memory limit of %d MB, a response may have %d MB and %d may wait, want %d MB and %d",
+				c.limit>>20, a.MaxBytes>>20, a.LargeSlot.Limits().MaxWaiting-1, c.maxBytes>>20, c.waiting)
 		}
 	}
 }
 
 // The client's connection has ended before the response is made. The response must not keep the
-// turn.
-func TestAnswerForADeadClientKeepsNoTurn(t *testing.T) {
+// slot.
+func TestResponseForADeadClientKeepsNoSlot(t *testing.T) {
 	a := NewBudget(&admit.ConnTracker{})
 	a.LargeSlot.TryAcquire(1)
 	gone := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}})
@@ -155,8 +155,8 @@ func TestAnswerForADeadClientKeepsNoTurn(t *testing.T) {
 	}
 }
 
-// The turn of a response must be released after a while, even if its connection is broken.
-func TestLostAnswerGivesTheTurnBack(t *testing.T) {
+// The slot of a response must be released after a while, even if its connection is broken.
+func TestLostResponseReleasesTheSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := NewBudget(&admit.ConnTracker{})
 		a.LargeBytes = 1
@@ -173,14 +173,14 @@ func TestLostAnswerGivesTheTurnBack(t *testing.T) {
 		}
 		began := time.Now()
 		if err := a.acquireSlot(t.Context()); err != nil || time.Since(began) != LargeReadTimeout {
-			t.Errorf("the next large answer began after %s, %v", time.Since(began), err)
+			t.Errorf("the next large response began after %s, %v", time.Since(began), err)
 		}
 	})
 }
 
 // The number of callers that wait for a large response must be limited, because each of them takes
 // memory.
-func TestWaitingForLargeAnswersIsBounded(t *testing.T) {
+func TestWaitingForLargeResponsesIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := NewBudget(&admit.ConnTracker{})
 		if err := a.acquireSlot(t.Context()); err != nil {
@@ -203,8 +203,8 @@ func TestWaitingForLargeAnswersIsBounded(t *testing.T) {
 	})
 }
 
-// A member that is short of memory gives up a large answer, and still makes small ones.
-func TestNoLargeAnswerWhileMemoryIsShort(t *testing.T) {
+// A member that is short of memory gives up a large response, and still makes small ones.
+func TestNoLargeResponseWhileMemoryIsShort(t *testing.T) {
 	a, short := NewBudget(&admit.ConnTracker{}), false
 	a.memoryShort = func() bool { return short }
 	large, small := a.NewPage(t.Context(), 0), a.NewPage(t.Context(), 0)
@@ -215,7 +215,7 @@ func TestNoLargeAnswerWhileMemoryIsShort(t *testing.T) {
 	}
 	short = true
 	if err := large.Reserve(2 * a.LargeBytes); !errors.Is(err, metasrv.ErrTooLarge) || !strings.Contains(err.Error(), "pages") {
-		t.Errorf("a large answer: %v, want ErrTooLarge with advice", err)
+		t.Errorf("a large response: %v, want ErrTooLarge with advice", err)
 	}
 	if err := small.Reserve(a.PageBytes); err != nil {
 		t.Errorf("a page: %v", err)

@@ -52,7 +52,7 @@ func NewCodec(slots *heartbeat.Slots, budget *Budget) Codec {
 	return Codec{CodecV2: encoding.GetCodecV2(encodingproto.Name), slots: slots, budget: budget}
 }
 
-// largeHeartbeatBytes is the size in bytes from which decoding a heartbeat needs a turn.
+// largeHeartbeatBytes is the size in bytes from which decoding a heartbeat needs a slot.
 const largeHeartbeatBytes = 4 << 10
 
 // Marshal implements encoding.CodecV2.
@@ -90,7 +90,7 @@ func (c Codec) marshal(m proto.Message) (mem.BufferSlice, error) {
 // Unmarshal implements encoding.CodecV2.
 func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if _, beat := v.(*metasrvpb.HeartbeatRequest); beat && data.Len() >= largeHeartbeatBytes {
-		// The wait is short, because holders of a turn only compute.
+		// The wait is short, because holders of a slot only compute.
 		if err := c.slots.Acquire(context.Background()); err != nil {
 			return err
 		}

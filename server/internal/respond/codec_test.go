@@ -99,8 +99,8 @@ func TestReadValuesAreNotCopied(t *testing.T) {
 	}
 }
 
-// A long report must be decoded in a turn, because decoding takes as much work as comparing it.
-func TestLongListsAreDecodedInTurns(t *testing.T) {
+// A long report must be decoded in a slot, because decoding takes as much work as comparing it.
+func TestLongListsAreDecodedInSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slots := heartbeat.NewSlots(1)
 		c := NewCodec(slots, nil)
@@ -125,7 +125,7 @@ func TestLongListsAreDecodedInTurns(t *testing.T) {
 		}
 		waits, short := decode(long), decode(&metasrvpb.HeartbeatRequest{Sequence: 1})
 		if len(waits) != 0 || len(short) != 1 {
-			t.Errorf("without a turn %d long and %d short lists were decoded", len(waits), len(short))
+			t.Errorf("without a slot %d long and %d short lists were decoded", len(waits), len(short))
 		}
 		slots.Release()
 		if err := <-waits; err != nil {

@@ -17,7 +17,7 @@ const entriesField = 2
 const ContextCheckPeriod = 64
 
 // Page has the encoded entries of a list. Each entry is encoded as soon as it is found, because
-// the encoding takes much less memory than the message. The caller must call close in any case.
+// the encoding takes much less memory than the message. The caller must call Close or Paginate.
 type Page struct {
 	budget *Budget
 	ctx    context.Context
@@ -41,9 +41,9 @@ type Page struct {
 	hasSlot     bool
 	// nextMemoryCheck is the size in bytes at which a large response looks at the memory again.
 	nextMemoryCheck int
-	// releaseScan ends the survey that the list belongs to. It may be nil.
+	// releaseScan ends the scan that the list belongs to. It may be nil.
 	releaseScan func()
-	// reserved is the room in bytes that the response has.
+	// reserved is the memory in bytes that the response has.
 	reserved int64
 }
 
@@ -63,8 +63,8 @@ func (b *Budget) NewPage(ctx context.Context, limit uint32) *Page {
 	return &Page{budget: b, ctx: ctx, Field: entriesField, limit: int(limit), Advice: defaultAdvice}
 }
 
-// InScan sets the function that gives up the place of a survey, and returns p. The list calls the
-// function before it waits for the turn, so that smaller lists go on meanwhile.
+// InScan sets the function that releases the slot of a scan, and returns p. The list calls the
+// function before it waits for the slot, so that smaller lists go on meanwhile.
 func (p *Page) InScan(release func()) *Page {
 	p.releaseScan = release
 	return p
@@ -108,7 +108,7 @@ func (p *Page) AddFunc(appendTo func([]byte) ([]byte, error)) error {
 	return nil
 }
 
-// grow makes room for this number of bytes, and for entries after them.
+// grow makes memory for this number of bytes, and for entries after them.
 func (p *Page) grow(need int) {
 	// append would grow by a quarter only, and allocate five times the response in total.
 	extra := max(len(p.encoded), minBufferBytes)
@@ -130,11 +130,11 @@ func (p *Page) grow(need int) {
 	p.encoded = slices.Grow(p.encoded, max(extra, need))
 }
 
-// Reserve returns an error if size exceeds the limit of a response. It waits until there is room
-// for the response. For a large response it waits for the turn.
+// Reserve returns an error if size exceeds the limit of a response. It waits until there is memory
+// for the response. For a large response it waits for the slot.
 func (p *Page) Reserve(size int) error {
 	if p.limit == 0 && size > p.budget.MaxBytes {
-		return metasrv.ErrTooLarge.With("the answer has more than the %d bytes that it can have; %s", p.budget.MaxBytes, p.Advice)
+		return metasrv.ErrTooLarge.With("the response has more than the %d bytes that it can have; %s", p.budget.MaxBytes, p.Advice)
 	}
 	if size < p.budget.LargeBytes && !p.hasSlot {
 		return p.reserveMemory(size)
@@ -143,7 +143,7 @@ func (p *Page) Reserve(size int) error {
 		p.nextMemoryCheck = size + maxBufferBytes
 		if p.budget.memoryShort() {
 			// Not ErrOverloaded: memory may stay short, and clients would repeat the same request.
-			return metasrv.ErrTooLarge.With("this member is short of memory, and makes no answer above %d bytes now; %s", p.budget.LargeBytes, p.Advice)
+			return metasrv.ErrTooLarge.With("this member is short of memory, and builds no response above %d bytes now; %s", p.budget.LargeBytes, p.Advice)
 		}
 	}
 	if p.hasSlot {
@@ -158,7 +158,7 @@ func (p *Page) Reserve(size int) error {
 	return err
 }
 
-// Close releases the turn and the room, unless a response has taken them over.
+// Close releases the slot and the memory, unless a response has taken them over.
 func (p *Page) Close() {
 	p.shrinkReservation(0)
 	if p.hasSlot {

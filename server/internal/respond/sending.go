@@ -15,34 +15,34 @@ import (
 	"github.com/metasrv/metasrv/internal/semaphore"
 )
 
-// LargeReadTimeout limits how long a large response keeps the turn while it is sent. gRPC reports
-// that a response was sent or given up, but not that its connection has ended. callers reports the
-// end of the connection, which releases the turn at once. The time limit is for clients that don't
+// LargeReadTimeout limits how long a large response keeps the slot while it is sent. gRPC reports
+// that a response was sent or given up, but not that its connection has ended. Conns reports the
+// end of the connection, which releases the slot at once. The time limit is for clients that don't
 // read.
 const LargeReadTimeout = 30 * time.Second
 
-// maxWaitingLargeBytes is the size in bytes of the large responses that may wait for the turn. Each
+// maxWaitingLargeBytes is the size in bytes of the large responses that may wait for the slot. Each
 // of them has its first defaultLargeBytes bytes in memory.
 const maxWaitingLargeBytes = 256 << 20
 
-// acquireSlot waits for the turn of a large response. It returns ErrOverloaded if too many others
+// acquireSlot waits for the slot of a large response. It returns ErrOverloaded if too many others
 // wait.
 func (b *Budget) acquireSlot(ctx context.Context) error {
 	err := b.LargeSlot.Acquire(ctx, 1)
 	if errors.Is(err, semaphore.ErrBusy) {
-		return metasrv.ErrOverloaded.With("%d others wait for a large answer: ask for smaller pages, or later", b.LargeSlot.Limits().MaxWaiting-1)
+		return metasrv.ErrOverloaded.With("%d others wait for a large response: ask for smaller pages, or later", b.LargeSlot.Limits().MaxWaiting-1)
 	}
 	return err
 }
 
-// holdSlot keeps the turn for an encoded response until it is sent, its connection ends, or
+// holdSlot keeps the slot for an encoded response until it is sent, its connection ends, or
 // LargeReadTimeout has passed.
 func (b *Budget) holdSlot(call context.Context, encoded []byte) {
 	b.track(call, encoded, LargeReadTimeout, func() { b.LargeSlot.Release(1) })
 }
 
-// track calls release when an encoded response is sent, when its connection ends, or after
-// patience. A response that takes longer than patience is late.
+// track calls release when an encoded response is sent, when its connection ends, or after timeout.
+// A response that takes longer than timeout is added to b.Slow.
 //
 // A response that is never given to gRPC is forgotten when the garbage collector frees it. So
 // nothing here may refer to encoded.
@@ -77,7 +77,7 @@ func (b *Budget) track(call context.Context, encoded []byte, timeout time.Durati
 	})
 }
 
-// Drop releases the turn or the room of a response that is not sent. It does nothing if the
+// Drop releases the slot or the memory of a response that is not sent. It does nothing if the
 // response has neither.
 func (b *Budget) Drop(resp proto.Message) {
 	encoded := resp.ProtoReflect().GetUnknown()
@@ -89,8 +89,8 @@ func (b *Budget) Drop(resp proto.Message) {
 	}
 }
 
-// buffer returns an encoded response as a buffer for gRPC. When gRPC frees the buffer, the turn or
-// the room of the response is released.
+// buffer returns an encoded response as a buffer for gRPC. When gRPC frees the buffer, the slot or
+// the memory of the response is released.
 func (b *Budget) buffer(encoded []byte) mem.Buffer {
 	if b == nil {
 		return mem.SliceBuffer(encoded)

@@ -8,13 +8,13 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// SlowResponses has the answers that clients take long to read. If they take too much memory, the
+// SlowResponses has the responses that clients take long to read. If they take too much memory, the
 // connection with the oldest one is closed.
 type SlowResponses struct {
 	// MaxBytes is the size limit in bytes.
 	MaxBytes int
 	// OnClose is called with the address of the client before a connection is closed. It is set
-	// before the first answer, and may be nil.
+	// before the first response, and may be nil.
 	OnClose func(client netip.Addr)
 
 	mu        sync.Mutex
@@ -22,15 +22,15 @@ type SlowResponses struct {
 	responses []*slowResponse
 }
 
-// slowResponse is an answer that is being sent. late.mu guards over, which is set when it is sent
-// or given up.
+// slowResponse is a response that is being sent. SlowResponses.mu guards done, which is set when it
+// is sent or given up.
 type slowResponse struct {
 	bytes int
 	conn  *admit.Conn
 	done  bool
 }
 
-// add adds an answer, unless it is over. A connection that is closed ends all of its answers.
+// add adds a response, unless it is over. A connection that is closed ends all of its responses.
 func (l *SlowResponses) add(a *slowResponse) {
 	l.mu.Lock()
 	var surplus []*admit.Conn
@@ -38,7 +38,7 @@ func (l *SlowResponses) add(a *slowResponse) {
 		l.responses = append(l.responses, a)
 		l.bytes += a.bytes
 	}
-	for l.bytes > l.MaxBytes && len(l.responses) > 1 { // a single answer may be larger
+	for l.bytes > l.MaxBytes && len(l.responses) > 1 { // a single response may be larger
 		conn := l.responses[0].conn
 		surplus = append(surplus, conn)
 		l.drop(func(other *slowResponse) bool { return other.conn == conn })
@@ -52,7 +52,7 @@ func (l *SlowResponses) add(a *slowResponse) {
 	}
 }
 
-// end records that an answer is sent or given up.
+// end records that a response is sent or given up.
 func (l *SlowResponses) end(a *slowResponse) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -62,7 +62,7 @@ func (l *SlowResponses) end(a *slowResponse) {
 	}
 }
 
-// drop removes the answers for which isDone returns true. l.mu is held.
+// drop removes the responses for which isDone returns true. l.mu is held.
 func (l *SlowResponses) drop(isDone func(*slowResponse) bool) {
 	l.responses = slices.DeleteFunc(l.responses, func(a *slowResponse) bool {
 		if !isDone(a) {

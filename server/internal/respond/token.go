@@ -45,5 +45,5 @@ func NameToken(last string) string { return base64.RawURLEncoding.EncodeToString
 
 // InvalidToken returns the error for a page token that can't be parsed.
 func InvalidToken(token string) error {
-	return metasrv.InvalidArgument("page_token", "%q is not the next_page_token of an answer", token)
+	return metasrv.InvalidArgument("page_token", "%q is not the next_page_token of a response", token)
 }

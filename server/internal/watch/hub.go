@@ -36,7 +36,7 @@ type Source interface {
 // Hub distributes the changes of the state to watchers. It reads each revision once, for all
 // watchers. A watcher costs nothing while its keys don't change.
 //
-// A watcher is either live or lagging. The hub puts changes into the queue of a live watcher. A
+// A watcher is either synced or lagging. The hub puts changes into the queue of a synced watcher. A
 // lagging watcher reads and filters the feed itself, until it has caught up with the hub. Each
 // watcher begins as lagging, and lags again when its queue is full. So queues are bounded, and a
 // slow watcher delays neither the hub nor other watchers. If the feed has forgotten changes that a
@@ -51,8 +51,8 @@ type Hub struct {
 	index *watchIndex
 	// next is the next revision to distribute.
 	next uint64
-	// done is the latest distributed revision. The live watchers have all changes up to it in their
-	// queues.
+	// done is the latest distributed revision. The synced watchers have all changes up to it in
+	// their queues.
 	done atomic.Uint64
 	// changed counts the bytes of all distributed changes. searched is the value of changed at the
 	// last search for lagging watchers.
@@ -77,8 +77,8 @@ func NewHub(source Source) *Hub {
 // watch adds a watcher of the changes from a revision on. The caller must remove it.
 func (h *Hub) watch(ranges []KeyRange, from uint64) *watcher { return h.watchIf(ranges, nil, from) }
 
-// watchIf adds a watcher like watch, but only for changes for which matters returns true. The hub
-// calls matters for each change in the ranges, so it must be fast.
+// watchIf adds a watcher like watch, but only for changes for which filter returns true. The hub
+// calls filter for each change in the ranges, so it must be fast.
 func (h *Hub) watchIf(ranges []KeyRange, filter func(*state.Change) bool, from uint64) *watcher {
 	w := &watcher{
 		hub: h, ranges: ranges, filter: filter, next: from, lagging: true,

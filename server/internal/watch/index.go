@@ -103,7 +103,7 @@ func newRangeIndex(watchers map[*watcher]struct{}) *rangeIndex {
 	return x
 }
 
-// setMaxEnd sets furthest in the subtree of entries[low:high], and returns the value of the root.
+// setMaxEnd sets maxEnd in the subtree of entries[low:high], and returns the value of the root.
 func (x *rangeIndex) setMaxEnd(low, high int) string {
 	if low >= high {
 		return ""

@@ -13,8 +13,8 @@ type KeyWatcher struct {
 	watcher *watcher
 }
 
-// WatchKeys returns the changes of keys after the view since. If matters is not nil, only changes
-// for which matters returns true count.
+// WatchKeys returns the changes of keys after the view since. If filter is not nil, only changes
+// for which filter returns true count.
 func (h *Hub) WatchKeys(since state.View, filter func(*state.Change) bool, keys ...string) *KeyWatcher {
 	ranges := make([]KeyRange, len(keys))
 	for i, key := range keys {

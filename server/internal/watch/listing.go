@@ -84,8 +84,8 @@ func (l *listing) extend() {
 	if !l.complete {
 		return
 	}
-	// produce and again hold the view in memory. again is still needed if a reader was left behind.
-	// After the last page, no more readers can be left behind.
+	// produce and restart hold the view in memory. restart is still needed if a reader was left
+	// behind. After the last page, no more readers can be left behind.
 	l.produce = nil
 	for r := range l.readers {
 		if r.at < l.first {

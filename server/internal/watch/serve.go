@@ -43,8 +43,8 @@ type Topic[M, E any] struct {
 	Message func(view state.View, h *metasrvpb.ResponseHeader, events []E, revision uint64) *M
 }
 
-// Serve streams the changes of a topic, beginning with revision from. If from is 0, it first
-// sends the present state. Every member can serve a watch from its own state.
+// Serve streams the changes of a topic, beginning with revision from. If from is 0, it first sends
+// the current state. Every member can serve a watch from its own state.
 func Serve[M, E any](
 	h *Hub, stream grpc.ServerStreamingServer[M], header *metasrvpb.RequestHeader, from uint64, t Topic[M, E],
 ) error {
@@ -97,7 +97,7 @@ type batcher[M, E any] struct {
 	sentRevision uint64
 }
 
-// begin sends the present state, if the topic has one, and its revision. A client can resume only
+// begin sends the current state, if the topic has one, and its revision. A client can resume only
 // after the last of these messages.
 func (m *batcher[M, E]) begin(ctx context.Context, view state.View) error {
 	m.sentRevision = view.Revision()
@@ -257,7 +257,7 @@ func newSender(stream grpc.ServerStream, w *watcher) *sender {
 	return o
 }
 
-// close ends the goroutine after the present message is sent or the stream has ended.
+// close ends the goroutine after the current message is sent or the stream has ended.
 func (o *sender) close() {
 	o.stall.Stop()
 	close(o.messages)

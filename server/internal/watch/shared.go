@@ -16,7 +16,7 @@ type Shared[E any] struct {
 	Cache    EventCache[E]
 }
 
-// Listings shares one list of the present state between watches of a topic that begin at about the
+// Listings shares one list of the current state between watches of a topic that begin at about the
 // same time. When a member restarts, all frontends ask for this list at once. Each page is encoded
 // once.
 type Listings struct {
@@ -28,8 +28,8 @@ type Listings struct {
 // the later changes from the feed.
 const maxListingAge = time.Second
 
-// join returns a reader of the present list if the list is young, has its first page, and is at or
-// after revision least. Otherwise it calls begin for a new list. The caller must close the reader.
+// join returns a reader of the current list if the list is young, has its first page, and is at or
+// after revision lowest. Otherwise it calls begin for a new list. The caller must close the reader.
 func (l *Listings) join(lowest uint64, begin func() *listing) *listReader {
 	l.mu.Lock()
 	defer l.mu.Unlock()

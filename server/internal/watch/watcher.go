@@ -112,7 +112,7 @@ func (w *watcher) take(ctx context.Context) (batch, error) {
 }
 
 // takeFromFeed reads the feed for a lagging watcher. If the watcher has caught up with the hub, it
-// becomes live.
+// becomes synced.
 func (w *watcher) takeFromFeed(ctx context.Context, next uint64) (batch, error) {
 	if w.trySync(next) {
 		return batch{upTo: next - 1}, nil
@@ -141,7 +141,7 @@ func (w *watcher) takeFromFeed(ctx context.Context, next uint64) (batch, error) 
 	return batch{revisions: revisions, upTo: next - 1}, w.err
 }
 
-// trySync makes the watcher live if it has caught up with the hub, and reports whether it has.
+// trySync makes the watcher synced if it has caught up with the hub, and reports whether it has.
 func (w *watcher) trySync(next uint64) bool {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()

@@ -24,7 +24,7 @@ const (
 )
 
 // limitHTTP limits the time and the idle connections of callers. It never refuses a request,
-// because a supervisor must always get its response. So above most connections, it closes the
+// because a supervisor must always get its response. So above maxConns connections, it closes the
 // connection that has been quiet for the longest time.
 func limitHTTP(s *http.Server, maxConns int) *http.Server {
 	s.ReadHeaderTimeout, s.ReadTimeout, s.IdleTimeout = readHeaderTimeout, readTimeout, idleTimeout

@@ -115,7 +115,7 @@ func TestIdleHTTPConnectionIsClosed(t *testing.T) {
 	})
 }
 
-// With many connections, a member must answer all requests, but keep only a few connections open.
+// With many connections, a member must serve all requests, but keep only a few connections open.
 func TestHTTPConnectionsAreBounded(t *testing.T) {
 	onHTTPPort(t, func(t *testing.T, p *httpPort) {
 		var conns []net.Conn

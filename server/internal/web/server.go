@@ -12,8 +12,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
-// maxScrapes is the number of requests for metrics that are answered at a time. Each of them
-// takes about a megabyte. Further ones get 503.
+// maxScrapes is the number of requests for metrics that are served at a time. Each of them takes
+// about a megabyte. Further ones get 503.
 const maxScrapes = 16
 
 // Guard wraps the handler of a method, such as "GET /metrics", with access control.

@@ -21,12 +21,12 @@ func NewAudit(m Backend, budget *respond.Budget) *AuditService {
 	return &AuditService{member: m, budget: budget}
 }
 
-// tokenFormat is the format of page tokens: the place of the last call of a page.
+// tokenFormat is the format of page tokens: the position of the last call of a page.
 const tokenFormat = "%d.%d"
 
 func callToken(p audit.Position) string { return fmt.Sprintf(tokenFormat, p.TimeMs, p.ID) }
 
-// afterCall returns the place after which a page begins. It is zero for the first page.
+// afterCall returns the position after which a page begins. It is zero for the first page.
 func afterCall(req respond.PageRequest) (audit.Position, error) {
 	var p audit.Position
 	if token := req.GetPageToken(); token != "" {

@@ -66,7 +66,7 @@ func (s *MaintenanceService) UpdateMember(ctx context.Context, req *metasrvpb.Up
 	return &metasrvpb.UpdateMemberResponse{Header: member.HeaderAt(s.member.View()), ConfigurationIndex: index}, nil
 }
 
-// TransferLeadership makes another voter the metasrv leader. Every member answers it.
+// TransferLeadership makes another voter the metasrv leader. Every member serves it.
 func (s *MaintenanceService) TransferLeadership(
 	ctx context.Context, req *metasrvpb.TransferLeadershipRequest,
 ) (*metasrvpb.TransferLeadershipResponse, error) {

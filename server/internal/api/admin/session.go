@@ -23,8 +23,8 @@ const (
 // sessionsField is the number of the field with the sessions in SessionsResponse.
 const sessionsField = 5
 
-// Sessions returns the open sessions. Only the metasrv leader answers, because its clock tells how
-// long a session was idle.
+// Sessions returns the open sessions. Only the metasrv leader serves it, because its clock tells
+// how long a session was idle.
 func (s *MaintenanceService) Sessions(ctx context.Context, req *metasrvpb.SessionsRequest) (*metasrvpb.SessionsResponse, error) {
 	after, err := respond.AfterID(req)
 	if err != nil {

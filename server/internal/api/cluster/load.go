@@ -65,7 +65,7 @@ func (s *Service) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*
 	return resp, nil
 }
 
-// requestedIntervals returns the part of the past that a request names.
+// requestedIntervals returns the part of the load history that a request names.
 func requestedIntervals(known history.Report, req *metasrvpb.GetLoadRequest, now time.Time) ([]*metasrvpb.LoadInterval, error) {
 	begin, end := req.GetFromMs(), now.UnixMilli()
 	if req.UntilMs != nil {
@@ -86,7 +86,7 @@ func requestedIntervals(known history.Report, req *metasrvpb.GetLoadRequest, now
 	return out, nil
 }
 
-// maxResolution is longer than the past.
+// maxResolution is longer than the load history.
 const maxResolution = 28 * 24 * time.Hour
 
 func (s *Service) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsRequest) (*metasrvpb.ListLoadsResponse, error) {

@@ -25,14 +25,14 @@ func TestShowLoad(t *testing.T) {
 		t.Errorf("the minute is %v", minute)
 	}
 	if sample.StartMs != 600_000 || sample.Mean.WcusPerSecond != 4 || sample.Peak != nil || resp.Present.RcusPerSecond != 5 {
-		t.Errorf("the sample is %v, and the present load %v", sample, resp.Present)
+		t.Errorf("the sample is %v, and the current load %v", sample, resp.Present)
 	}
 	if f := resp.Forecasts; f[0].Error == nil || f[0].AheadMs != 3_600_000 || f[1].Error != nil || f[1].Load.RcusPerSecond != 6 {
 		t.Errorf("the forecasts are %v", f)
 	}
 }
 
-// A caller gets the fields that it knows, unless it asks for a part of the past.
+// A caller gets the fields that it knows, unless it asks for a part of the load history.
 func TestShowSpans(t *testing.T) {
 	known := history.Report{Minutes: []history.Interval{{Start: 60, Mean: load.Load{Read: 1}}, {Start: 120, Mean: load.Load{Read: 3}}}}
 	for _, test := range []struct {

@@ -9,10 +9,10 @@ import (
 	"github.com/metasrv/metasrv/scheduler/locks"
 )
 
-// awaitCapacity waits until there is room for another claim on a name. When many candidates have
-// died together, their claims take up the room until they expire. awaitCapacity returns
-// ErrTooManyClaims if there is no room, and every holder with a claim was renewed after the call
-// began.
+// awaitCapacity waits until there is capacity for another claim on a name. When many candidates
+// have died together, their claims take up the capacity until they expire. awaitCapacity returns
+// ErrTooManyClaims if there is no capacity, and every holder with a claim was renewed after the
+// call began.
 func (s *Claims) awaitCapacity(ctx context.Context, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
 	t := s.member.Term()
 	err := lock.CheckCapacity(s.member.View(), kind, name, holder, value)

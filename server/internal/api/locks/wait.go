@@ -20,7 +20,7 @@ type claimWait struct {
 	// renewPeriod is the time between two renewals of the holder while it waits. 0 means that the
 	// caller renews the holder.
 	renewPeriod time.Duration
-	// stopping is the phase of the orderly stop that ends this wait.
+	// stopping is the phase of the graceful shutdown that ends this wait.
 	stopping context.Context
 	// resumable is set if the caller can repeat the request, at this or another member. The member
 	// finds the claim by the request id.

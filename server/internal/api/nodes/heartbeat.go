@@ -56,7 +56,7 @@ func (s *Service) WithHandshake() *Service {
 	return &c
 }
 
-// AskLeader returns the client address of the metasrv leader. Every member answers it.
+// AskLeader returns the client address of the metasrv leader. Every member serves it.
 func (s *Service) AskLeader(_ context.Context, req *metasrvpb.AskLeaderRequest) (*metasrvpb.AskLeaderResponse, error) {
 	s.member.Reach().RecordCall(req.GetHeader().GetMemberId(), 0)
 	resp := &metasrvpb.AskLeaderResponse{Header: member.HeaderAt(s.member.View())}
@@ -101,8 +101,8 @@ func (s *Service) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.HeartbeatR
 	return err
 }
 
-// handshake answers all requests before the first request that names a node, and returns that
-// request. Nodes of the early public protocol first send a header alone, and wait for the response.
+// handshake responds to all requests before the first request that names a node, and returns that
+// request. Nodes of the GreptimeDB protocol first send a header alone, and wait for the response.
 func (s *Service) handshake(
 	stream grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse], req *metasrvpb.HeartbeatRequest,
 ) (*metasrvpb.HeartbeatRequest, error) {
@@ -130,7 +130,7 @@ type nodeStream struct {
 	stream  grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]
 }
 
-// serve answers the requests of the node, beginning with first. Between requests it pushes new
+// serve responds to the requests of the node, beginning with first. Between requests it pushes new
 // instructions and leases.
 func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatRequest, inbox *heartbeatInbox) error {
 	var pause <-chan time.Time // set for minPushInterval after a push
@@ -165,7 +165,7 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 	return err
 }
 
-// handle answers one request.
+// handle responds to one request.
 func (n *nodeStream) handle(ctx context.Context, req *metasrvpb.HeartbeatRequest) error {
 	defer n.metrics.observe(time.Now())
 	node := cmp.Or(uint64(n.session.NodeID()), req.GetPeer().GetId())

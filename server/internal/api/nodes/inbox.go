@@ -19,10 +19,9 @@ const (
 	inboxBytes = 128 << 10
 )
 
-// heartbeatInbox reads the requests of a stream ahead, while an earlier request is answered. So the
-// session sees which requests have a newer one behind them, and needn't answer those. If it
-// answered each one, a slow metasrv leader would fall ever further behind, and grant its leases too
-// late.
+// heartbeatInbox reads the requests of a stream ahead, while an earlier request is served. So the
+// session sees which requests have a newer one behind them, and skips them. If it served
+// each one, a slow metasrv leader would fall ever further behind, and grant its leases too late.
 type heartbeatInbox struct {
 	queue  chan received
 	budget *semaphore.Weighted

@@ -9,7 +9,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// A node that sends faster than it is answered must not fill the memory of the metasrv leader. One
+// A node that sends faster than it is served must not fill the memory of the metasrv leader. One
 // request more than fits is read, and waits for its place.
 func TestHeartbeatInboxIsBounded(t *testing.T) {
 	for name, c := range map[string]struct{ bytes, fit int }{

@@ -19,7 +19,7 @@ type Metrics struct {
 func NewMetrics() *Metrics {
 	return &Metrics{duration: prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name:    "metasrv_heartbeat_answer_duration_seconds",
-		Help:    "Time from the arrival of a heartbeat to its answer.",
+		Help:    "Time from the arrival of a heartbeat to its response.",
 		Buckets: []float64{.00005, .0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1},
 	})}
 }
@@ -37,12 +37,12 @@ func (m *Metrics) Register(r prometheus.Registerer) {
 		labels     prometheus.Labels
 		value      *atomic.Uint64
 	}{
-		{"heartbeat_requests_total", "Heartbeats that were taken.", nil, &m.Beats},
-		{"heartbeat_requests_superseded_total", "Heartbeats that were left without an answer because a newer one of their node was there.", nil, &m.Superseded},
+		{"heartbeat_requests_total", "Heartbeats that were handled.", nil, &m.Beats},
+		{"heartbeat_requests_superseded_total", "Heartbeats that were skipped because a newer heartbeat of their node had arrived.", nil, &m.Superseded},
 		{"heartbeat_region_reports_total", "Replicas that were reported in heartbeats, each time one was.", nil, &m.Lines},
 		{"heartbeat_digest_mismatches_total", "Heartbeats whose digest was not that of the reports before.", nil, &m.Mismatches},
-		{"heartbeat_implausible_reports_total", "Heartbeats of which implausible figures were dropped.", nil, &m.Implausible},
-		{"heartbeat_full_reports_asked_total", "Answers that asked for a full report.", nil, &m.FullAsked},
+		{"heartbeat_implausible_reports_total", "Heartbeats of which implausible stats were dropped.", nil, &m.Implausible},
+		{"heartbeat_full_reports_asked_total", "Responses that asked for a full report.", nil, &m.FullAsked},
 		{"lease_grants_total", "Leases granted to nodes: by what they report, or by its digest alone.", prometheus.Labels{"by": "report"}, &m.Grants},
 		{"lease_grants_total", "Leases granted to nodes: by what they report, or by its digest alone.", prometheus.Labels{"by": "digest"}, &m.Presumed},
 		{"lease_ungranted_regions_total", "Region leaders that a lease left out, each time: the state says otherwise, or the leadership is being taken away.",

@@ -31,7 +31,7 @@ func (s *Service) BatchGet(ctx context.Context, req *metasrvpb.BatchGetRequest) 
 			continue
 		}
 		if size += len(pair.Key) + len(pair.Value); size > respond.MaxRangeBytes {
-			return nil, metasrv.ErrTooLarge.With("the pairs have more than the %d bytes that one answer can have; ask for fewer keys", respond.MaxRangeBytes)
+			return nil, metasrv.ErrTooLarge.With("the pairs have more than the %d bytes that one response can have; ask for fewer keys", respond.MaxRangeBytes)
 		}
 		if err := page.Add(pairOf(pair)); err != nil {
 			return nil, err

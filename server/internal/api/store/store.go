@@ -63,13 +63,13 @@ func (s *Service) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*meta
 	if err != nil {
 		return nil, err
 	}
-	if len(pairs) > 0 && len(pairs[0].Value) > respond.MaxCopiedBytes { // needs room until the client has read it
+	if len(pairs) > 0 && len(pairs[0].Value) > respond.MaxCopiedBytes { // needs memory until the client has read it
 		return s.rangeOf(ctx, view, r, o)
 	}
 	return &metasrvpb.RangeResponse{Header: view.Header(), Kvs: pairsOf(pairs), More: more, Count: int64(len(pairs))}, nil
 }
 
-// ScanThreshold is the number of keys that a request may look at without being a survey.
+// ScanThreshold is the number of keys that a request may look at without being a scan.
 const ScanThreshold = 1000
 
 // beginScanIfLarge is like BeginScan, but it waits only if the ranges have many keys.

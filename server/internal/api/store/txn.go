@@ -14,7 +14,7 @@ import (
 )
 
 // Txn executes a transaction. A transaction that only reads doesn't go through the log. It is
-// answered in the same way as Range.
+// served in the same way as Range.
 func (s *Service) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*metasrvpb.TxnResponse, error) {
 	command := &storagepb.Txn{Compares: req.GetCompare()}
 	var err error
@@ -45,7 +45,7 @@ func (s *Service) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*metasrvp
 // responsesField is the number of the field with the results in TxnResponse.
 const responsesField = 3
 
-// readTxn answers a transaction that only reads. The results are sent like a list.
+// readTxn responds to a transaction that only reads. The results are sent like a list.
 func (s *Service) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, command *storagepb.Txn) (*metasrvpb.TxnResponse, error) {
 	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {

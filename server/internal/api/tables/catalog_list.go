@@ -43,8 +43,8 @@ func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTabl
 	return resp, err
 }
 
-// afterTable returns the place after which a page begins. If the request doesn't sort by name,
-// only the id of the place is set.
+// afterTable returns the position after which a page begins. If the request doesn't sort by name,
+// only the id of the position is set.
 func afterTable(req *metasrvpb.ListTablesRequest) (catalog.Position, error) {
 	if !req.GetByName() {
 		id, err := respond.AfterID(req)
@@ -54,11 +54,11 @@ func afterTable(req *metasrvpb.ListTablesRequest) (catalog.Position, error) {
 	if err != nil || name == "" {
 		return catalog.Position{}, err
 	}
-	place, ok := catalog.ParsePosition(name)
+	position, ok := catalog.ParsePosition(name)
 	if !ok {
 		err = respond.InvalidToken(req.GetPageToken())
 	}
-	return place, err
+	return position, err
 }
 
 // addTable adds a table to a page, without decoding the table.

@@ -13,8 +13,8 @@ import (
 
 // A client opens calls that cost it nothing, and keeps them open. The member must refuse the
 // surplus, go on serving other connections, and serve this one again when the calls have ended.
-func TestLingeringCallsAreBounded(t *testing.T) {
-	const most = 3
+func TestPendingCallsAreBounded(t *testing.T) {
+	const limit = 3
 	for name, open := range map[string]func(context.Context, *grpc.ClientConn) (grpc.ClientStream, error){
 		"health watches": func(ctx context.Context, conn *grpc.ClientConn) (grpc.ClientStream, error) {
 			return healthpb.NewHealthClient(conn).Watch(ctx, &healthpb.HealthCheckRequest{})
@@ -27,7 +27,7 @@ func TestLingeringCallsAreBounded(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := startLeader(t, func(c *Config) { c.Limits = Limits{Streams: most} })
+			m := startLeader(t, func(c *Config) { c.Limits = Limits{Streams: limit} })
 			m.pipeline.Limiter.MinPending.Store(0)
 			conn, err := grpc.NewClient(m.GRPCAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 			if err != nil {

@@ -22,8 +22,8 @@ func freeAddr(t *testing.T) string {
 	return addrs[0]
 }
 
-// A new cluster needs all its founders. A majority is not enough.
-func TestFounderSaysWhomItWaitsFor(t *testing.T) {
+// A new cluster needs all its initial members. A majority is not enough.
+func TestInitialMemberSaysWhomItWaitsFor(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.RaftAddr = freeAddr(t)
 	missing := freeAddr(t)

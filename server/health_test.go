@@ -18,8 +18,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
-// verdict asks a member for the health of the cluster. It follows redirects.
-func (m *testMemberServer) verdict(t *testing.T) (status int, v health.Status) {
+// healthStatus asks a member for the health of the cluster. It follows redirects.
+func (m *testMemberServer) healthStatus(t *testing.T) (status int, v health.Status) {
 	t.Helper()
 	r, err := http.Get("http://" + m.HTTPAddr() + monitor.HealthPath)
 	if err != nil {
@@ -33,14 +33,14 @@ func (m *testMemberServer) verdict(t *testing.T) (status int, v health.Status) {
 }
 
 // A follower sends callers to the metasrv leader. Without one, the cluster is unavailable.
-func TestVerdictOfAFollower(t *testing.T) {
+func TestHealthStatusOfAFollower(t *testing.T) {
 	leader, follower := startLeader(t), startMember(t)
-	if status, v := follower.verdict(t); status != http.StatusServiceUnavailable || v.State != health.Unavailable ||
+	if status, v := follower.healthStatus(t); status != http.StatusServiceUnavailable || v.State != health.Unavailable ||
 		len(v.Problems) != 1 || !strings.HasSuffix(v.Problems[0], "metasrv recover") {
 		t.Errorf("without a metasrv leader: %d, %+v", status, v)
 	}
 	follower.node.follow(&storagepb.MemberRecord{Id: "m2", GrpcAddr: leader.GRPCAddr(), HttpAddr: leader.HTTPAddr()})
-	if status, v := follower.verdict(t); status != http.StatusOK || v.State != health.Healthy {
+	if status, v := follower.healthStatus(t); status != http.StatusOK || v.State != health.Healthy {
 		t.Errorf("of the metasrv leader: %d, %+v", status, v)
 	}
 }
@@ -58,7 +58,7 @@ func TestStatusSaysWhyAMemberIsNotReady(t *testing.T) {
 }
 
 // The metasrv leader names followers that aren't ready, or whose disks are full.
-func TestVerdictNamesFollowers(t *testing.T) {
+func TestHealthStatusNamesFollowers(t *testing.T) {
 	for want, c := range map[string]struct {
 		full     bool
 		notReady string
@@ -71,7 +71,7 @@ func TestVerdictNamesFollowers(t *testing.T) {
 		m.node.mu.Lock()
 		m.node.otherFull, m.node.otherNotReady = c.full, c.notReady
 		m.node.mu.Unlock()
-		if status, v := m.verdict(t); status != http.StatusOK || v.State != health.Degraded || len(v.Problems) != 1 || !strings.HasPrefix(v.Problems[0], want) {
+		if status, v := m.healthStatus(t); status != http.StatusOK || v.State != health.Degraded || len(v.Problems) != 1 || !strings.HasPrefix(v.Problems[0], want) {
 			t.Errorf("%d, %+v; want %q", status, v, want)
 		}
 	}
@@ -82,7 +82,7 @@ func TestOldBackupsAreANotice(t *testing.T) {
 	to := filepath.Join(t.TempDir(), "not-mounted")
 	m := startLeader(t, func(c *Config) { c.Backups = Backups{To: to, Interval: time.Minute, Retain: 2} })
 	eventually(t, "a backup has failed", func() bool { return len(m.monitor.Notices(time.Now())) == 1 })
-	if _, v := m.verdict(t); v.State != health.Healthy || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl backup list "+to) {
+	if _, v := m.healthStatus(t); v.State != health.Healthy || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl backup list "+to) {
 		t.Errorf("%+v", v)
 	}
 }
@@ -92,7 +92,7 @@ func TestStandingProcedureIsANotice(t *testing.T) {
 	m := startLeader(t)
 	eventually(t, "procedures are watched", func() bool { return m.monitor.Progress.Load() != nil })
 	m.monitor.Progress.Store(&monitor.ProcedureProgress{Running: 1, LongestStall: moves.Standstill{ProcedureID: 5, For: time.Hour}})
-	if _, v := m.verdict(t); v.State != health.Healthy || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl procedure get 5") {
+	if _, v := m.healthStatus(t); v.State != health.Healthy || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl procedure get 5") {
 		t.Errorf("%+v", v)
 	}
 }
@@ -123,7 +123,7 @@ func TestEndingCertificatesAreNotices(t *testing.T) {
 		!strings.HasPrefix(ending[2], "the certificate of member m2 ") {
 		t.Errorf("a second before the end: %q", ending)
 	}
-	if _, v := m.verdict(t); v.State != health.Healthy || !slices.Equal(v.Notices, m.node.otherNotices) {
+	if _, v := m.healthStatus(t); v.State != health.Healthy || !slices.Equal(v.Notices, m.node.otherNotices) {
 		t.Errorf("%+v", v)
 	}
 }

@@ -67,9 +67,9 @@ func TestHeavyRequestsWaitForMemory(t *testing.T) {
 		_, err := metasrvpb.NewRouterClient(m.conn).Route(ctx, &metasrvpb.RouteRequest{TableIds: slices.Repeat([]uint64{7}, 100_000)})
 		return status.Code(err)
 	}
-	impatient, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	shortCtx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
-	if route(impatient) == codes.NotFound {
+	if route(shortCtx) == codes.NotFound {
 		t.Error("100,000 ids were decoded without memory")
 	}
 	if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}); err != nil {

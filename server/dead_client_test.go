@@ -13,18 +13,18 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// deafConn reads some bytes, and then blocks until it is closed.
-type deafConn struct {
+// stalledConn reads some bytes, and then blocks until it is closed.
+type stalledConn struct {
 	net.Conn
-	left   int
-	deaf   chan struct{}
-	closed chan struct{}
-	once   sync.Once
+	left    int
+	stalled chan struct{}
+	closed  chan struct{}
+	once    sync.Once
 }
 
-func (c *deafConn) Read(b []byte) (int, error) {
+func (c *stalledConn) Read(b []byte) (int, error) {
 	if c.left <= 0 {
-		close(c.deaf)
+		close(c.stalled)
 		<-c.closed
 		return 0, net.ErrClosed
 	}
@@ -33,14 +33,14 @@ func (c *deafConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (c *deafConn) Close() error {
+func (c *stalledConn) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }
 
 // A client dies while it receives a large response. The next response must not wait for
 // LargeReadTimeout.
-func TestDeadClientGivesTheTurnBack(t *testing.T) {
+func TestDeadClientReleasesTheSlot(t *testing.T) {
 	m := startPrepared(t, func(s *Server) { s.budget.LargeBytes = 256 << 10 })
 	m.lead(t)
 	for i := range 4 {
@@ -49,7 +49,7 @@ func TestDeadClientGivesTheTurnBack(t *testing.T) {
 		}
 	}
 	all := &metasrvpb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
-	conn := &deafConn{left: 64 << 10, deaf: make(chan struct{}), closed: make(chan struct{})}
+	conn := &stalledConn{left: 64 << 10, stalled: make(chan struct{}), closed: make(chan struct{})}
 	dying, err := grpc.NewClient("passthrough:///"+m.GRPCAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (_ net.Conn, err error) {
@@ -62,14 +62,14 @@ func TestDeadClientGivesTheTurnBack(t *testing.T) {
 	var receiving sync.WaitGroup
 	receiving.Go(func() {
 		if _, err := metasrvpb.NewStoreClient(dying).Range(t.Context(), all); err == nil {
-			t.Error("the client has received the answer")
+			t.Error("the client has received the response")
 		}
 	})
-	<-conn.deaf
+	<-conn.stalled
 	_ = conn.Close()
 	_ = dying.Close()
 	receiving.Wait()
 	if _, err := m.store().Range(timeout(t), all, grpc.MaxCallRecvMsgSize(64<<20)); err != nil {
-		t.Errorf("the next large answer: %v", err)
+		t.Errorf("the next large response: %v", err)
 	}
 }

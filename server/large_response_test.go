@@ -19,7 +19,7 @@ import (
 
 // A member must have only one large response in memory until it is sent. Otherwise many callers
 // could fill the memory.
-func TestOneLargeAnswerAtATime(t *testing.T) {
+func TestOneLargeResponseAtATime(t *testing.T) {
 	m := startPrepared(t, func(s *Server) { s.budget.LargeBytes = 4 << 10 })
 	m.lead(t)
 	a, b := m.addDatanode(t, 1), m.addDatanode(t, 2)
@@ -34,18 +34,18 @@ func TestOneLargeAnswerAtATime(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	shortCtx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := list(impatient); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("a second large answer was made before the first one was sent: %v", err)
+	if _, err := list(shortCtx); !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatalf("a second large response was made before the first one was sent: %v", err)
 	}
 	wire := respond.NewCodec(nil, m.budget)
 	sent, err := wire.Marshal(first)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = list(impatient)
-	wantWaited(t, "a second large answer while the first one is being sent", err)
+	_, err = list(shortCtx)
+	wantWaited(t, "a second large response while the first one is being sent", err)
 	sent.Free()
 	for range 3 { // gRPC sends these responses and frees their buffers
 		if r, err := m.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{}); err != nil || len(r.GetRegions()) != 60 {
@@ -54,9 +54,9 @@ func TestOneLargeAnswerAtATime(t *testing.T) {
 	}
 }
 
-// Many clients ask for answers that they never read. The answers take a limited amount of memory,
-// because the connections of these clients are closed, and other clients are served.
-func TestUnreadAnswersTakeLimitedMemory(t *testing.T) {
+// Many clients ask for responses that they never read. The responses take a limited amount of
+// memory, because the connections of these clients are closed, and other clients are served.
+func TestUnreadResponsesTakeLimitedMemory(t *testing.T) {
 	const clients, size = 20, 300 << 10
 	m := startPrepared(t, func(s *Server) {
 		s.budget.LargeBytes, s.budget.ReadTimeout = 1<<20, 20*time.Millisecond
@@ -72,7 +72,7 @@ func TestUnreadAnswersTakeLimitedMemory(t *testing.T) {
 	var receiving sync.WaitGroup
 	defer receiving.Wait()
 	for range clients {
-		conn := &deafConn{left: 16 << 10, deaf: make(chan struct{}), closed: make(chan struct{})}
+		conn := &stalledConn{left: 16 << 10, stalled: make(chan struct{}), closed: make(chan struct{})}
 		slow, err := grpc.NewClient("passthrough:///"+m.GRPCAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithContextDialer(func(ctx context.Context, addr string) (_ net.Conn, err error) {
 				conn.Conn, err = (&net.Dialer{}).DialContext(ctx, "tcp", addr)
@@ -83,11 +83,11 @@ func TestUnreadAnswersTakeLimitedMemory(t *testing.T) {
 		}
 		receiving.Go(func() { _, _ = metasrvpb.NewStoreClient(slow).Range(t.Context(), all) })
 		defer func() { _ = errors.Join(conn.Close(), slow.Close()) }()
-		<-conn.deaf
+		<-conn.stalled
 	}
 	if _, err := m.store().Range(timeout(t), all); err != nil {
 		t.Errorf("a client that reads: %v", err)
 	}
-	most := 4<<20/size + 1 // and the connection of the client that reads
-	eventually(t, "surplus connections are closed", func() bool { return m.conns.Count() <= most })
+	limit := 4<<20/size + 1 // and the connection of the client that reads
+	eventually(t, "surplus connections are closed", func() bool { return m.conns.Count() <= limit })
 }

@@ -139,7 +139,7 @@ func TestCandidatesOfOneElectionAreBounded(t *testing.T) {
 		eventually(t, "the candidate is in line", func() bool { return size() > before })
 	}
 	if err := campaign(ctx, m.openHolder(t, "")); refusalOf(err).Reason != "TOO_MANY_CLAIMS" {
-		t.Errorf("with %d bytes of claims one more is answered with %v", size(), err)
+		t.Errorf("with %d bytes of claims one more is served with %v", size(), err)
 	}
 	end()
 	candidates.Wait()
@@ -168,15 +168,15 @@ func TestClaimsOfDeadCandidatesAreWaitedFor(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer := make(chan error, 1)
-		go func() { answer <- campaign(t.Context(), next.GetHolder()) }()
+		response := make(chan error, 1)
+		go func() { response <- campaign(t.Context(), next.GetHolder()) }()
 		select {
-		case err := <-answer:
+		case err := <-response:
 			t.Fatalf("while the claims are there: %v", err)
 		case <-time.After(3 * locks.Period):
 		}
 		m.node.Advance(time.Hour)
-		if err := <-answer; err != nil {
+		if err := <-response; err != nil {
 			t.Errorf("after the others have expired: %v", err)
 		}
 	})

@@ -12,9 +12,9 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// earlyMessages has the messages of the early public protocol as it was published. The format of a
+// greptimeMessages has the messages of the GreptimeDB protocol as it was published. The format of a
 // field is name=number:type, with * for a repeated field.
-const earlyMessages = `
+const greptimeMessages = `
 RequestHeader: protocol_version=1:uint64 cluster_id=2:uint64 member_id=3:uint64
 ResponseHeader: protocol_version=1:uint64 cluster_id=2:uint64 error=3:Error
 Error: code=1:int32 err_msg=2:string
@@ -43,11 +43,11 @@ CompareAndPutRequest: header=1:RequestHeader key=2:bytes expect=3:bytes value=4:
 CompareAndPutResponse: header=1:ResponseHeader success=2:bool prev_kv=3:KeyValue
 `
 
-var earlyField = regexp.MustCompile(`^(\w+)=(\d+)(\*?):(\w+)$`)
+var greptimeField = regexp.MustCompile(`^(\w+)=(\d+)(\*?):(\w+)$`)
 
-// earlyTypes returns a function that makes a message from its name, or returns nil if there is no
-// such message. It doesn't use the generated code of this repository.
-func earlyTypes(t *testing.T) func(name string) *dynamicpb.Message {
+// greptimeTypes returns a function that makes a message from its name, or returns nil if there is
+// no such message. It doesn't use the generated code of this repository.
+func greptimeTypes(t *testing.T) func(name string) *dynamicpb.Message {
 	t.Helper()
 	scalars := map[string]descriptorpb.FieldDescriptorProto_Type{
 		"uint64": descriptorpb.FieldDescriptorProto_TYPE_UINT64, "int64": descriptorpb.FieldDescriptorProto_TYPE_INT64,
@@ -57,11 +57,11 @@ func earlyTypes(t *testing.T) func(name string) *dynamicpb.Message {
 	}
 	const pkg = "early"
 	file := &descriptorpb.FileDescriptorProto{Name: proto.String("early.proto"), Package: proto.String(pkg), Syntax: proto.String("proto3")}
-	for line := range strings.Lines(strings.TrimSpace(earlyMessages)) {
+	for line := range strings.Lines(strings.TrimSpace(greptimeMessages)) {
 		name, fields, _ := strings.Cut(line, ":")
 		message := &descriptorpb.DescriptorProto{Name: proto.String(name)}
 		for _, f := range strings.Fields(fields) {
-			parts := earlyField.FindStringSubmatch(f)
+			parts := greptimeField.FindStringSubmatch(f)
 			if parts == nil {
 				t.Fatalf("%s: %q is no field", name, f)
 			}

@@ -19,7 +19,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-func (m *testMemberServer) earlyHeartbeat(t *testing.T) grpc.ClientStream {
+func (m *testMemberServer) greptimeHeartbeat(t *testing.T) grpc.ClientStream {
 	t.Helper()
 	stream, err := m.conn.NewStream(timeout(t), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/greptime.v1.meta.Heartbeat/Heartbeat")
 	if err != nil {
@@ -35,13 +35,13 @@ func exchange(t *testing.T, stream grpc.ClientStream, req *metasrvpb.HeartbeatRe
 		t.Fatal(err)
 	}
 	if err := stream.RecvMsg(resp); err != nil || resp.GetHeader().GetError() != nil {
-		t.Fatalf("the answer to %v: %v, %v", req, resp.GetHeader().GetError(), err)
+		t.Fatalf("the response to %v: %v, %v", req, resp.GetHeader().GetError(), err)
 	}
 }
 
-// Early datanodes begin a stream with a header alone. Early frontends create tables in schemas that
-// metasrv doesn't know, and regions on leaders only.
-func TestEarlyNodesMakeATable(t *testing.T) {
+// GreptimeDB datanodes begin a stream with a header alone. GreptimeDB frontends create tables in
+// schemas that metasrv doesn't know, and regions on leaders only.
+func TestGreptimeNodesMakeATable(t *testing.T) {
 	m := startLeader(t)
 	var created, routed metasrvpb.RouteResponse
 	other := &metasrvpb.TableName{CatalogName: "mine", SchemaName: "own", TableName: "t"}
@@ -50,7 +50,7 @@ func TestEarlyNodesMakeATable(t *testing.T) {
 		t.Errorf("a creation without datanodes: code %d, want %d", code, greptime.CodeNoActiveDatanodes)
 	}
 	for id := range uint64(2) {
-		stream := m.earlyHeartbeat(t)
+		stream := m.greptimeHeartbeat(t)
 		exchange(t, stream, &metasrvpb.HeartbeatRequest{Header: &metasrvpb.RequestHeader{}})
 		exchange(t, stream, &metasrvpb.HeartbeatRequest{Peer: &metasrvpb.Peer{Id: id + 1, Addr: "127.0.0.1:1"}})
 	}
@@ -78,8 +78,8 @@ func TestEarlyNodesMakeATable(t *testing.T) {
 	}
 }
 
-// Clients of the early public protocol send all requests to any member.
-func TestEarlyRequestsReachTheLeader(t *testing.T) {
+// Clients of the GreptimeDB protocol send all requests to any member.
+func TestGreptimeRequestsReachTheLeader(t *testing.T) {
 	leader := startLeader(t)
 	follower := startFollower(t)
 	follower.node.follow(&storagepb.MemberRecord{Id: "m2", GrpcAddr: leader.GRPCAddr()})
@@ -107,7 +107,7 @@ func TestEarlyRequestsReachTheLeader(t *testing.T) {
 
 // The connection to the metasrv leader breaks after it has received a request. The client must
 // learn that the request may have been executed.
-func TestEarlyRequestWhoseAnswerIsLost(t *testing.T) {
+func TestGreptimeRequestWhoseResponseIsLost(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -126,9 +126,9 @@ func TestEarlyRequestWhoseAnswerIsLost(t *testing.T) {
 	}
 }
 
-// A large response is converted for early frontends. It must keep the turn until it is sent, like
-// any other, and then release it.
-func TestLargeEarlyRouteKeepsItsTurn(t *testing.T) {
+// A large response is converted for GreptimeDB frontends. It must keep the slot until it is sent,
+// like any other, and then release it.
+func TestLargeGreptimeRouteKeepsItsSlot(t *testing.T) {
 	const tables = 40
 	m := startPrepared(t, func(s *Server) { s.budget.LargeBytes = 1 })
 	m.lead(t)
@@ -145,7 +145,7 @@ func TestLargeEarlyRouteKeepsItsTurn(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m.budget.LargeSlot.TryAcquire(1) {
-		t.Error("the response has given up its turn before it was sent")
+		t.Error("the response has given up its slot before it was sent")
 	}
 	m.budget.Drop(unsent)
 	ctx, cancel := context.WithTimeout(t.Context(), respond.LargeReadTimeout/2)
@@ -165,8 +165,8 @@ func TestLargeEarlyRouteKeepsItsTurn(t *testing.T) {
 	}
 }
 
-// A table that an early frontend names again and again must not be decoded each time.
-func TestEarlyRouteDecodesNoTables(t *testing.T) {
+// A table that a GreptimeDB frontend names again and again must not be decoded each time.
+func TestGreptimeRouteDecodesNoTables(t *testing.T) {
 	const times = 1000
 	m := startPrepared(t, func(*Server) {})
 	m.lead(t)

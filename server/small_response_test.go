@@ -24,7 +24,7 @@ func TestRangeForClientsOfSmallMessages(t *testing.T) {
 	}
 	request := &metasrvpb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 	if _, err := m.store().Range(timeout(t), request); status.Code(err) != codes.ResourceExhausted {
-		t.Fatalf("all in one answer: %v", err)
+		t.Fatalf("all in one response: %v", err)
 	}
 	request.PageBytes = 1 << 20
 	read := 0
@@ -55,7 +55,7 @@ func TestTablesForClientsOfSmallMessages(t *testing.T) {
 	}
 	request := &metasrvpb.ListTablesRequest{AllStates: true}
 	if _, err := m.catalog().ListTables(timeout(t), request); status.Code(err) != codes.ResourceExhausted {
-		t.Fatalf("all in one answer: %v", err)
+		t.Fatalf("all in one response: %v", err)
 	}
 	request.Limit = 1000
 	names := map[string]bool{}

@@ -24,17 +24,18 @@ import (
 	"github.com/metasrv/metasrv/raftfsm"
 )
 
-// earlyClient is a client of the early public protocol. It knows only the addresses of the members.
-type earlyClient struct {
+// greptimeClient is a client of the GreptimeDB protocol. It knows only the addresses of the
+// members.
+type greptimeClient struct {
 	t       *testing.T
 	message func(name string) *dynamicpb.Message
 	members []*grpc.ClientConn
 	next    int
 }
 
-func newEarlyClient(t *testing.T, addrs ...string) *earlyClient {
+func newGreptimeClient(t *testing.T, addrs ...string) *greptimeClient {
 	t.Helper()
-	c := &earlyClient{t: t, message: earlyTypes(t)}
+	c := &greptimeClient{t: t, message: greptimeTypes(t)}
 	for _, addr := range addrs {
 		conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
@@ -48,7 +49,7 @@ func newEarlyClient(t *testing.T, addrs ...string) *earlyClient {
 
 // call sends a request in prototext to the next running member. The response must not have an error
 // in its header.
-func (c *earlyClient) call(method, text string, args ...any) fields {
+func (c *greptimeClient) call(method, text string, args ...any) fields {
 	c.t.Helper()
 	_, rpc, _ := strings.Cut(method, "/")
 	request, resp := c.request(rpc+"Request", text, args...), c.message(rpc+"Response")
@@ -69,8 +70,8 @@ func (c *earlyClient) call(method, text string, args ...any) fields {
 	return fields{resp}
 }
 
-// request returns a message with the header that early clients send.
-func (c *earlyClient) request(name, text string, args ...any) *dynamicpb.Message {
+// request returns a message with the header that GreptimeDB clients send.
+func (c *greptimeClient) request(name, text string, args ...any) *dynamicpb.Message {
 	c.t.Helper()
 	m := c.message(name)
 	if err := prototext.Unmarshal(fmt.Appendf(nil, "header { protocol_version: 1 cluster_id: 1000 member_id: 7 } "+text, args...), m); err != nil {
@@ -101,10 +102,10 @@ func (f fields) list(path string) []fields {
 	return all
 }
 
-// earlyDatanode is a datanode of the early public protocol. It stores rows under the early names of
-// its regions.
-type earlyDatanode struct {
-	*earlyClient
+// greptimeDatanode is a datanode of the GreptimeDB protocol. It stores rows under the GreptimeDB
+// names of its regions.
+type greptimeDatanode struct {
+	*greptimeClient
 	id   uint64
 	addr string
 
@@ -114,8 +115,8 @@ type earlyDatanode struct {
 	rows map[string][]string
 }
 
-func (c *earlyClient) startDatanode(id uint64) *earlyDatanode {
-	d := &earlyDatanode{earlyClient: c, id: id, rows: map[string][]string{}}
+func (c *greptimeClient) startDatanode(id uint64) *greptimeDatanode {
+	d := &greptimeDatanode{greptimeClient: c, id: id, rows: map[string][]string{}}
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		row, _ := io.ReadAll(r.Body) // a truncated row is found missing at the end of the test
 		d.mu.Lock()
@@ -128,7 +129,7 @@ func (c *earlyClient) startDatanode(id uint64) *earlyDatanode {
 }
 
 // leader returns a connection to the metasrv leader.
-func (c *earlyClient) leader() *grpc.ClientConn {
+func (c *greptimeClient) leader() *grpc.ClientConn {
 	c.t.Helper()
 	var leader *grpc.ClientConn
 	eventually(c.t, "a member names the metasrv leader", func() bool {
@@ -142,10 +143,10 @@ func (c *earlyClient) leader() *grpc.ClientConn {
 	return leader
 }
 
-// heartbeats opens a heartbeat stream to the metasrv leader. As early datanodes do, it first sends
-// a header alone, and then a heartbeat. Each call of beat sends another heartbeat. Real early
-// datanodes send one every 5 s.
-func (d *earlyDatanode) heartbeats() (beat func()) {
+// heartbeats opens a heartbeat stream to the metasrv leader. As GreptimeDB datanodes do, it first
+// sends a header alone, and then a heartbeat. Each call of beat sends another heartbeat. Real
+// GreptimeDB datanodes send one every 5 s.
+func (d *greptimeDatanode) heartbeats() (beat func()) {
 	d.t.Helper()
 	stream, err := d.leader().NewStream(d.t.Context(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true},
 		"/greptime.v1.meta.Heartbeat/Heartbeat")
@@ -159,7 +160,7 @@ func (d *earlyDatanode) heartbeats() (beat func()) {
 			d.t.Fatal(err)
 		}
 		if err := stream.RecvMsg(resp); err != nil || (fields{resp}).get("header.error").Message().IsValid() {
-			d.t.Fatalf("the answer to a heartbeat of node %d: %v, %v", d.id, resp, err)
+			d.t.Fatalf("the response to a heartbeat of node %d: %v, %v", d.id, resp, err)
 		}
 	}
 	exchange("")
@@ -174,9 +175,9 @@ func (d *earlyDatanode) heartbeats() (beat func()) {
 	return beat
 }
 
-// insert writes a row as an early frontend does. It asks any member for the route, and sends the
-// row to the leader of the key's region.
-func (c *earlyClient) insert(table, key string) {
+// insert writes a row as a GreptimeDB frontend does. It asks any member for the route, and sends
+// the row to the leader of the key's region.
+func (c *greptimeClient) insert(table, key string) {
 	c.t.Helper()
 	routes := c.call("Router/Route", "table_names { %s }", table)
 	if len(routes.list("table_routes")) != 1 {
@@ -202,16 +203,16 @@ func (c *earlyClient) insert(table, key string) {
 // startThree starts a cluster of three members. Nodes count as silent after a short time.
 func startThree(t *testing.T) []*Server {
 	t.Helper()
-	var founders []raftfsm.Server
+	var initial []raftfsm.Server
 	for i := range 3 {
-		founders = append(founders, raftfsm.Server{ID: fmt.Sprintf("m%d", i+1), RaftAddr: freeAddr(t)})
+		initial = append(initial, raftfsm.Server{ID: fmt.Sprintf("m%d", i+1), RaftAddr: freeAddr(t)})
 	}
 	var members []*Server
-	for _, f := range founders {
+	for _, f := range initial {
 		cfg := testConfig(t)
-		cfg.NodeID, cfg.RaftAddr, cfg.InitialCluster, cfg.InitialClusterState = f.ID, f.RaftAddr, founders, raftfsm.ClusterNew
+		cfg.NodeID, cfg.RaftAddr, cfg.InitialCluster, cfg.InitialClusterState = f.ID, f.RaftAddr, initial, raftfsm.ClusterNew
 		cfg.HeartbeatInterval, cfg.SuspectAfter, cfg.DownAfter, cfg.SuspectPhi = 50*time.Millisecond, 100*time.Millisecond, 200*time.Millisecond, 0
-		cfg.Timing = cfg.Timing.WithElection(2 * time.Second) // early clients get no retries here, so a busy machine must depose no leader
+		cfg.Timing = cfg.Timing.WithElection(2 * time.Second) // GreptimeDB clients get no retries here, so a busy machine must depose no leader
 		members = append(members, startNamed(t, cfg))
 	}
 	for _, m := range members {
@@ -224,22 +225,22 @@ func startThree(t *testing.T) []*Server {
 
 const metricsTable = `catalog_name: "greptime" schema_name: "monitoring" table_name: "metrics"`
 
-// A database that knows only the early public protocol must be able to register datanodes, create a
+// A database that knows only the GreptimeDB protocol must be able to register datanodes, create a
 // table and write rows. It must still work after the metasrv leader has changed.
-func TestDatabaseOfTheEarlyProtocol(t *testing.T) {
+func TestDatabaseOfTheGreptimeProtocol(t *testing.T) {
 	t.Parallel()
 	members := startThree(t)
 	var addrs []string
 	for _, m := range members {
 		addrs = append(addrs, m.GRPCAddr())
 	}
-	c := newEarlyClient(t, addrs...)
-	nodes := []*earlyDatanode{c.startDatanode(1), c.startDatanode(2)}
+	c := newGreptimeClient(t, addrs...)
+	nodes := []*greptimeDatanode{c.startDatanode(1), c.startDatanode(2)}
 	for _, n := range nodes {
 		n.heartbeats()
 	}
-	// Early datanodes send a heartbeat every 5 s. They must still be live when a node of metasrv.v1
-	// would be down.
+	// GreptimeDB datanodes send a heartbeat every 5 s. They must still be live when a node of
+	// metasrv.v1 would be down.
 	ours := testMemberServer{conn: c.leader()}
 	ours.addDatanode(t, 3)
 	eventually(t, "node 3 is down", func() bool { return ours.nodeState(t, 3) == metasrvpb.NodeState_NODE_STATE_DOWN })
@@ -249,7 +250,7 @@ func TestDatabaseOfTheEarlyProtocol(t *testing.T) {
 		}
 	}
 
-	// Early frontends store catalogs and schemas as keys.
+	// GreptimeDB frontends store catalogs and schemas as keys.
 	for _, key := range []string{"__c-greptime", "__s-greptime-monitoring"} {
 		if !c.call("Store/CompareAndPut", `key: %q value: "{}"`, key).get("success").Bool() {
 			t.Errorf("key %s is not stored", key)

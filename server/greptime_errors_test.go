@@ -12,15 +12,15 @@ import (
 	"github.com/metasrv/metasrv/server/internal/greptime"
 )
 
-// early calls an RPC under its early name.
+// early calls an RPC under its GreptimeDB name.
 func (m *testMemberServer) early(t *testing.T, method string, req, resp proto.Message) {
 	t.Helper()
 	if err := m.conn.Invoke(timeout(t), "/greptime.v1.meta."+method, req, resp); err != nil {
-		t.Fatalf("%s has no status in the early protocol: %v", method, err)
+		t.Fatalf("%s has no status in the GreptimeDB protocol: %v", method, err)
 	}
 }
 
-func TestEarlyErrorsTravelInHeader(t *testing.T) {
+func TestGreptimeErrorsTravelInHeader(t *testing.T) {
 	m := startFollower(t)
 	m.node.follow(&storagepb.MemberRecord{Id: "m2", GrpcAddr: "127.0.0.1:1"}) // nothing listens on this port
 	var created metasrvpb.RouteResponse
@@ -50,12 +50,12 @@ func TestEarlyErrorsTravelInHeader(t *testing.T) {
 	}
 }
 
-func TestEarlyTableIsPublicAtOnce(t *testing.T) {
+func TestGreptimeTableIsPublicAtOnce(t *testing.T) {
 	m := startLeader(t)
 	m.addDatanode(t, 1)
 	partition := &metasrvpb.Partition{ColumnList: [][]byte{[]byte("k")}, ValueList: [][]byte{[]byte("k1")}}
 	var created, routed, again metasrvpb.RouteResponse
-	// Early clients send the cluster id from their own configuration.
+	// GreptimeDB clients send the cluster id from their own configuration.
 	h := &metasrvpb.RequestHeader{ClusterId: 1000, MemberId: 2000}
 	m.early(t, "Router/Create", &metasrvpb.CreateRequest{
 		Header: h, TableName: tableName("t"), Partitions: []*metasrvpb.Partition{partition}, TableInfo: []byte("info"),
@@ -80,7 +80,7 @@ func TestEarlyTableIsPublicAtOnce(t *testing.T) {
 	}
 }
 
-func TestEarlyNamesHaveOnlyTheEarlyRPCs(t *testing.T) {
+func TestGreptimeNamesHaveOnlyTheGreptimeRPCs(t *testing.T) {
 	m := startLeader(t)
 	err := m.conn.Invoke(timeout(t), "/greptime.v1.meta.Catalog/ListCatalogs", &metasrvpb.ListCatalogsRequest{}, &metasrvpb.ListCatalogsResponse{})
 	wantRefusal(t, err, refusal{Code: codes.Unimplemented})

@@ -16,9 +16,9 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-// A single value, a transaction and a table can be large, too. Their answers must wait for room
+// A single value, a transaction and a table can be large, too. Their responses must wait for memory
 // like lists.
-func TestLargeSingleAnswersNeedRoom(t *testing.T) {
+func TestLargeSingleResponsesNeedBudget(t *testing.T) {
 	m := startPrepared(t, func(*Server) {})
 	m.lead(t)
 	key := []byte("large")
@@ -36,18 +36,18 @@ func TestLargeSingleAnswersNeedRoom(t *testing.T) {
 			return metasrvpb.NewCatalogClient(m.conn).GetTable(ctx, &metasrvpb.GetTableRequest{TableName: wide})
 		},
 	}
-	room := m.budget.Memory.Limits().Capacity
+	budget := m.budget.Memory.Limits().Capacity
 	for name, call := range calls {
-		if err := m.budget.Memory.Acquire(timeout(t), room); err != nil {
+		if err := m.budget.Memory.Acquire(timeout(t), budget); err != nil {
 			t.Fatal(err)
 		}
-		impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		_, err := call(impatient)
+		shortCtx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		_, err := call(shortCtx)
 		wantWaited(t, name+" without memory", err)
 		cancel()
-		m.budget.Memory.Release(room)
+		m.budget.Memory.Release(budget)
 		if resp, err := call(timeout(t)); err != nil || proto.Size(resp) < respond.MaxCopiedBytes || len(resp.ProtoReflect().GetUnknown()) > 0 {
-			t.Errorf("%s with room: %d bytes, %v", name, proto.Size(resp), err)
+			t.Errorf("%s with memory: %d bytes, %v", name, proto.Size(resp), err)
 		}
 	}
 }
@@ -63,9 +63,9 @@ func createWide(t *testing.T, m *testMemberServer, name string) *metasrvpb.Table
 	return req.GetTableName()
 }
 
-// The answer to a compressed request is sent as it is. gRPC would free the buffer after compressing
-// it, and nothing would count the copy that the client doesn't read.
-func TestCompressedRequestsGetCountedAnswers(t *testing.T) {
+// The response to a compressed request is sent as it is. gRPC would free the buffer after
+// compressing it, and nothing would count the copy that the client doesn't read.
+func TestCompressedRequestsGetCountedResponses(t *testing.T) {
 	const size = 256 << 10
 	m := startPrepared(t, func(*Server) {})
 	m.lead(t)

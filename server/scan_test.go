@@ -20,7 +20,7 @@ import (
 
 // Each call that looks at the whole cluster must wait while others of its method run. It must not
 // wait for other methods.
-func TestSurveysWaitForTheirMethod(t *testing.T) {
+func TestScansWaitForTheirMethod(t *testing.T) {
 	t.Parallel()
 	m := startPrepared(t, func(*Server) {})
 	m.lead(t)
@@ -65,8 +65,8 @@ func TestSurveysWaitForTheirMethod(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		if !waits(impatient) {
+		shortCtx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		if !waits(shortCtx) {
 			t.Errorf("%s doesn't wait for %d others", method, admit.MaxScans())
 		}
 		cancel()
@@ -97,8 +97,8 @@ func TestBackupsAndBundlesWaitForOthers(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		wantWaited(t, method, first(impatient))
+		shortCtx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		wantWaited(t, method, first(shortCtx))
 		cancel()
 		leave()
 		if err := first(timeout(t)); err != nil {
@@ -107,8 +107,8 @@ func TestBackupsAndBundlesWaitForOthers(t *testing.T) {
 	}
 }
 
-// Whole lists may wait long for the turn. Meanwhile, pages of the same list must be answered.
-func TestPagesPassListsThatWaitForTheTurn(t *testing.T) {
+// Whole lists may wait long for the slot. Meanwhile, pages of the same list must be served.
+func TestPagesPassListsThatWaitForTheSlot(t *testing.T) {
 	m := startPrepared(t, func(s *Server) { s.budget.LargeBytes = 4 << 10 })
 	m.lead(t)
 	a, b := m.addDatanode(t, 1), m.addDatanode(t, 2)

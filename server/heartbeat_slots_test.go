@@ -7,12 +7,12 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// The heartbeats of all streams share the turns of the member. If several heartbeats of one stream
+// The heartbeats of all streams share the slots of the member. If several heartbeats of one stream
 // wait, only the latest needs a response.
 func TestBeatsThatPileUp(t *testing.T) {
 	m := startLeader(t, func(c *Config) { c.HeartbeatInterval, c.RegionLease = 20*time.Second, 50*time.Second })
 	d := m.addDatanode(t, 1)
-	eventually(t, "a beat that stays without an answer", func() bool {
+	eventually(t, "a beat that stays without a response", func() bool {
 		if err := m.services.heartbeatSlots.Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -25,7 +25,7 @@ func TestBeatsThatPileUp(t *testing.T) {
 			}
 		}
 		if m.heartbeatMetrics.Beats.Load() != taken {
-			t.Fatal("a beat was taken without a turn")
+			t.Fatal("a beat was taken without a slot")
 		}
 		m.services.heartbeatSlots.Release()
 		for answered := uint64(0); answered < d.sequence; {

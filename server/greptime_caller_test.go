@@ -12,8 +12,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/greptime"
 )
 
-// A follower forwards the requests of early clients. The metasrv leader must see the caller, and
-// not the member.
+// A follower forwards the requests of GreptimeDB clients. The metasrv leader must see the caller,
+// and not the member.
 func TestForwardedRequestKeepsItsCaller(t *testing.T) {
 	_, on := withAuth(t)
 	leader, follower := startLeader(t, on), startLeader(t, on)
