@@ -372,6 +372,85 @@ linters:
               desc: the server is not its own client
             - pkg: github.com/metasrv/metasrv/cmd
               desc: commands import the server
+        # The layers of server/DESIGN.md.
+        server-layer-1:
+          list-mode: lax
+          files: ["${config-path}/server/internal/{rpcerr,hostport,seq,reach,loadhistory}/**", "!$test"]
+          deny: &server
+            - pkg: github.com/metasrv/metasrv/server
+              desc: against the layers of server/DESIGN.md; declare an interface
+        server-layer-2:
+          list-mode: lax
+          files: ["${config-path}/server/internal/{admit,access}/**", "!$test"]
+          allow:
+            - github.com/metasrv/metasrv/server/internal/rpcerr
+          deny: *server
+        server-layer-3:
+          list-mode: lax
+          files: ["${config-path}/server/internal/{respond,member}/**", "!$test"]
+          allow:
+            - github.com/metasrv/metasrv/server/internal/admit
+            - github.com/metasrv/metasrv/server/internal/reach
+          deny: *server
+        server-layer-4:
+          list-mode: lax
+          files: ["${config-path}/server/internal/{watch,monitor,duties,pipeline}/**", "!$test"]
+          allow:
+            - github.com/metasrv/metasrv/server/internal/access
+            - github.com/metasrv/metasrv/server/internal/admit
+            - github.com/metasrv/metasrv/server/internal/hostport
+            - github.com/metasrv/metasrv/server/internal/loadhistory
+            - github.com/metasrv/metasrv/server/internal/member
+            - github.com/metasrv/metasrv/server/internal/reach
+            - github.com/metasrv/metasrv/server/internal/respond
+            - github.com/metasrv/metasrv/server/internal/rpcerr
+            - github.com/metasrv/metasrv/server/internal/seq
+          deny: *server
+        server-layer-5:
+          list-mode: lax
+          files: ["${config-path}/server/internal/api/**", "!$test"]
+          allow:
+            - github.com/metasrv/metasrv/server/internal/access
+            - github.com/metasrv/metasrv/server/internal/admit
+            - github.com/metasrv/metasrv/server/internal/hostport
+            - github.com/metasrv/metasrv/server/internal/member
+            - github.com/metasrv/metasrv/server/internal/monitor
+            - github.com/metasrv/metasrv/server/internal/reach
+            - github.com/metasrv/metasrv/server/internal/respond
+            - github.com/metasrv/metasrv/server/internal/seq
+            - github.com/metasrv/metasrv/server/internal/watch
+          deny: *server
+        server-layer-6:
+          list-mode: lax
+          files: ["${config-path}/server/internal/{greptime,web}/**", "!$test"]
+          allow:
+            - github.com/metasrv/metasrv/server/internal/access
+            - github.com/metasrv/metasrv/server/internal/admit
+            - github.com/metasrv/metasrv/server/internal/api
+            - github.com/metasrv/metasrv/server/internal/member
+            - github.com/metasrv/metasrv/server/internal/monitor
+            - github.com/metasrv/metasrv/server/internal/respond
+          deny: *server
+        server-wiring:
+          list-mode: lax
+          files: ["${config-path}/server/*.go", "!$test"]
+          deny:
+            - pkg: google.golang.org/protobuf
+              desc: &wiring server only wires; requests are handled below server/internal
+            - pkg: google.golang.org/grpc/metadata
+              desc: *wiring
+            - pkg: google.golang.org/grpc/peer
+              desc: *wiring
+            - pkg: google.golang.org/grpc/status
+              desc: *wiring
+            - pkg: github.com/metasrv/metasrv/server/internal/rpcerr
+              desc: *wiring
+            - pkg: github.com/metasrv/metasrv/internal/health
+              desc: *wiring
+            - pkg: github.com/metasrv/metasrv/raftfsm/machine
+              desc: *wiring
+            - pkg: github.com/metasrv/metasrv/scheduler/observed
+              desc: *wiring
         metactl:
           list-mode: lax
           files: ["${config-path}/cmd/metactl/**", "!$test"]
