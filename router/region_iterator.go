@@ -7,7 +7,6 @@ import (
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // Field numbers of the stored records that regionIterator reads.
@@ -98,73 +97,68 @@ func (it *regionIterator) replicas() []storedReplica { return it.replicaBuffer[:
 
 // nextRecord returns the next encoded RegionRecord without reading its fields.
 func (it *regionIterator) nextRecord() (record []byte, ok bool) {
-	const regionTag = regionsField<<3 | byte(protowire.BytesType)
-	for len(it.rest) > 0 && it.err == nil {
+	var ignored varintFields
+	record, it.rest, ok = it.scan(it.rest, regionsField, &ignored)
+	return record, ok
+}
+
+// decode makes an encoded RegionRecord the current region. It returns false after an error.
+func (it *regionIterator) decode(record []byte) bool {
+	var region varintFields
+	for it.replicaCount = 0; len(record) > 0; it.replicaCount++ {
+		replica, rest, ok := it.scan(record, regionReplicasField, &region)
+		if !ok {
+			break
+		}
+		if it.replicaCount == MaxReplicas {
+			it.err = errCorruptRoute // no command stores more
+			break
+		}
+		var f varintFields
+		it.scan(replica, 0, &f)
+		r := &it.replicaBuffer[it.replicaCount]
+		r.id, r.node, r.storageGeneration = metasrv.ReplicaID(f[replicaIDField]), metasrv.NodeID(f[replicaNodeField]), f[replicaGenerationField]
+		r.inSync, r.dropped, r.learner = f[replicaInSyncField] != 0, f[replicaDroppedField] != 0, f[replicaLearnerField] != 0
+		record = rest
+	}
+	r := &it.region
+	r.id, r.leader = metasrv.RegionID(region[storedRegionIDField]), metasrv.ReplicaID(region[regionLeaderField])
+	r.leaderEpoch, r.confVersion, r.demoting = region[regionEpochField], region[regionConfField], region[regionDemotingField] != 0
+	return it.err == nil
+}
+
+// varintFields has the varint fields of a message, by field number.
+type varintFields [regionDemotingField + 1]uint64
+
+// scan reads an encoded message up to the next nested message with the field number stop, or to its
+// end if stop is 0. It stores the varint fields on the way in varints. It returns the nested
+// message and the bytes after it. ok is false at the end of b, and after an error.
+func (it *regionIterator) scan(b []byte, stop byte, varints *varintFields) (nested, rest []byte, ok bool) {
+	for len(b) > 0 {
 		var size int
-		if ok = it.rest[0] == regionTag; ok {
-			it.rest = it.rest[1:]
-			record, size = protowire.ConsumeBytes(it.rest)
-		} else {
-			_, _, size = protowire.ConsumeField(it.rest)
+		switch field, kind := b[0]>>3, protowire.Type(b[0]&7); {
+		case field == 0:
+			size = -1
+		case kind == protowire.VarintType && int(field) < len(varints):
+			if b = b[1:]; len(b) > 0 && b[0] < 0x80 {
+				varints[field], size = uint64(b[0]), 1
+			} else {
+				varints[field], size = protowire.ConsumeVarint(b)
+			}
+		case kind == protowire.BytesType && field == stop:
+			if nested, size = protowire.ConsumeBytes(b[1:]); size >= 0 {
+				return nested, b[1+size:], true
+			}
+		default:
+			_, _, size = protowire.ConsumeField(b)
 		}
 		if size < 0 {
 			it.err = errCorruptRoute
 			break
 		}
-		if it.rest = it.rest[size:]; ok {
-			return record, true
-		}
+		b = b[size:]
 	}
-	return nil, false
-}
-
-// decode makes an encoded RegionRecord the current region. It returns false after an error.
-func (it *regionIterator) decode(record []byte) bool {
-	it.region, it.replicaCount = storedRegion{}, 0
-	it.err = state.EachField(record, func(field protowire.Number, n uint64, replica []byte) error {
-		switch field {
-		case storedRegionIDField:
-			it.region.id = metasrv.RegionID(n)
-		case regionEpochField:
-			it.region.leaderEpoch = n
-		case regionConfField:
-			it.region.confVersion = n
-		case regionLeaderField:
-			it.region.leader = metasrv.ReplicaID(n)
-		case regionDemotingField:
-			it.region.demoting = n != 0
-		case regionReplicasField:
-			return it.decodeReplica(replica)
-		}
-		return nil
-	})
-	return it.err == nil
-}
-
-func (it *regionIterator) decodeReplica(record []byte) error {
-	if it.replicaCount == MaxReplicas {
-		return errCorruptRoute // no command stores more
-	}
-	r := &it.replicaBuffer[it.replicaCount]
-	*r = storedReplica{}
-	it.replicaCount++
-	return state.EachField(record, func(field protowire.Number, n uint64, _ []byte) error {
-		switch field {
-		case replicaIDField:
-			r.id = metasrv.ReplicaID(n)
-		case replicaNodeField:
-			r.node = metasrv.NodeID(n)
-		case replicaInSyncField:
-			r.inSync = n != 0
-		case replicaDroppedField:
-			r.dropped = n != 0
-		case replicaLearnerField:
-			r.learner = n != 0
-		case replicaGenerationField:
-			r.storageGeneration = n
-		}
-		return nil
-	})
+	return nil, nil, false
 }
 
 // regionIDIn returns the id in an encoded RegionRecord. state.Encode writes it as the first field.

@@ -29,7 +29,9 @@ func FuzzRegionIterator(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(record)
-	f.Add([]byte{})
+	for size := range record {
+		f.Add(record[:size])
+	}
 	f.Add([]byte{0xff})
 	f.Add(state.Encode(&storagepb.RouteRecord{Regions: []*storagepb.RegionRecord{{Replicas: slices.Repeat([]*storagepb.ReplicaRecord{{}}, MaxReplicas+1)}}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
