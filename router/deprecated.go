@@ -33,10 +33,10 @@ const (
 
 // Values returns the stored routes of all tables in any state.
 //
-// Deprecated: Use StoredBehind.
+// Deprecated: Use StoredAfter.
 func Values(v state.View) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		for route := range StoredBehind(v, 0) {
+		for route := range StoredAfter(v, 0) {
 			if !yield(route.Value) {
 				return
 			}
@@ -118,3 +118,17 @@ func (r *Regions) Find(id metasrv.RegionID, replica metasrv.ReplicaID) (region R
 //
 // Deprecated: Use RestoreHook.
 func Adopt(tx state.Tx) error { return RestoreHook(tx) }
+
+// StoredBehind is the former name of StoredAfter.
+//
+// Deprecated: Use StoredAfter.
+func StoredBehind(v state.View, id metasrv.TableID) iter.Seq2[StoredRoute, error] {
+	return StoredAfter(v, id)
+}
+
+// TablesBehind is the former name of TablesAfter.
+//
+// Deprecated: Use TablesAfter.
+func TablesBehind(v state.View, id metasrv.TableID) iter.Seq2[Record, error] {
+	return TablesAfter(v, id)
+}

@@ -16,9 +16,9 @@ type StoredRoute struct {
 	Value []byte
 }
 
-// StoredBehind returns the routes of all tables in any state whose ids are greater than id, in the
+// StoredAfter returns the routes of all tables in any state whose ids are greater than id, in the
 // order of their ids. It ends after an error.
-func StoredBehind(v state.View, id metasrv.TableID) iter.Seq2[StoredRoute, error] {
+func StoredAfter(v state.View, id metasrv.TableID) iter.Seq2[StoredRoute, error] {
 	return func(yield func(StoredRoute, error) bool) {
 		for key, value := range v.Ascend(routeKey(id+1), RouteStop) {
 			table, err := TableOfRoute(key)

@@ -121,10 +121,10 @@ func routesFrom(v state.View, from string) iter.Seq2[*storagepb.RouteRecord, err
 
 // Tables returns all tables in any state with their routes, in the order of their ids. It ends
 // after an error.
-func Tables(v state.View) iter.Seq2[Record, error] { return TablesBehind(v, 0) }
+func Tables(v state.View) iter.Seq2[Record, error] { return TablesAfter(v, 0) }
 
-// TablesBehind is like Tables for the tables whose ids are greater than id.
-func TablesBehind(v state.View, id metasrv.TableID) iter.Seq2[Record, error] {
+// TablesAfter is like Tables for the tables whose ids are greater than id.
+func TablesAfter(v state.View, id metasrv.TableID) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		for route, err := range routesFrom(v, routeKey(id+1)) {
 			record := Record{Route: route}

@@ -121,14 +121,14 @@ var noHistory load.History
 // gather adds the regions of all PUBLIC tables.
 func (c *cluster) gather(ctx context.Context, view state.View, t *heartbeat.Tracker, loadHistory history.Snapshot) error {
 	regions := 0
-	for route, err := range router.StoredBehind(view, 0) {
+	for route, err := range router.StoredAfter(view, 0) {
 		if err != nil {
 			return err
 		}
 		regions += route.Regions()
 	}
 	c.Regions = make([]balance.Region, 0, regions) // a growing slice would need twice the memory
-	for route, err := range router.StoredBehind(view, 0) {
+	for route, err := range router.StoredAfter(view, 0) {
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}

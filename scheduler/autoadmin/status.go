@@ -151,7 +151,7 @@ func (l *Loop) describeGain(view state.View, f *roundStatus, id metasrv.RegionID
 	loadHistory := l.history.Snapshot()
 	defer loadHistory.Release()
 	c := newCluster(f.plan.nodes, f.plan.rules)
-	for route, err := range router.StoredBehind(view, id.Table()-1) {
+	for route, err := range router.StoredAfter(view, id.Table()-1) {
 		if err != nil {
 			return "", err
 		}

@@ -40,7 +40,7 @@ func (l *Loop) whyNeeded(ctx context.Context, set decision.Settings, o observati
 	for _, r := range l.Tracker.AppendRegions(nil, id) {
 		t.sizes[r.Region] = float64(r.Size)
 	}
-	for route, err := range routes(ctx, view, router.StoredBehind(view, 0)) {
+	for route, err := range routes(ctx, view, router.StoredAfter(view, 0)) {
 		if err != nil {
 			return "", err
 		}

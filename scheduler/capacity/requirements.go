@@ -52,7 +52,7 @@ func (l *Loop) addRequirements(ctx context.Context, view state.View, set decisio
 // configured count has no more replicas than there are datanodes, so its regions aren't read.
 func (l *Loop) countReplicas(ctx context.Context) error {
 	view, largest := l.View(), 1
-	for route, err := range routes(ctx, view, router.StoredBehind(view, 0)) {
+	for route, err := range routes(ctx, view, router.StoredAfter(view, 0)) {
 		if err != nil {
 			return err
 		}

@@ -42,7 +42,7 @@ func BenchmarkRecordAMillionRegions(b *testing.B) {
 		at += load.Window
 	}
 	record()
-	size := float64(heap()-before) / tables / regions
+	size := (float64(heap()) - float64(before)) / tables / regions
 	for b.Loop() {
 		record()
 	}

@@ -115,7 +115,7 @@ type registeredNode struct {
 // replica counts each read, so reads are summed.
 func (l *Loop) collectRegionLoads(ctx context.Context, view state.View) (tables map[metasrv.TableID]tableUnits, registered []registeredNode, err error) {
 	tables = map[metasrv.TableID]tableUnits{}
-	for route, err := range router.StoredBehind(view, 0) {
+	for route, err := range router.StoredAfter(view, 0) {
 		if err != nil {
 			return nil, nil, err
 		}

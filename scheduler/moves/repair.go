@@ -97,9 +97,9 @@ func (d *Loop) searchRepairs(obs *observation, limit int) (work []proposal, err 
 		}
 	}
 	scanned := 0
-	behind := d.repairScan.cursor
+	after := d.repairScan.cursor
 	d.repairScan.cursor = 0 // the search begins again after the last table
-	for stored, err := range router.StoredBehind(obs.View, behind) {
+	for stored, err := range router.StoredAfter(obs.View, after) {
 		if err == nil && stored.Table != first {
 			err = visit(stored.Table)
 		}

@@ -218,7 +218,7 @@ func CountAll(v state.View) (Counts, error) {
 
 func countAll(v state.View) (routeCounts, error) {
 	all := routeCounts{reserved: map[metasrv.TableID]Counts{}, summaries: newSummaries()}
-	for route, err := range router.StoredBehind(v, 0) {
+	for route, err := range router.StoredAfter(v, 0) {
 		if err == nil {
 			err = all.summaries.add(route)
 		}

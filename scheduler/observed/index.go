@@ -69,7 +69,7 @@ func (x *Index) Totals() (regions uint64, fewest int) {
 }
 
 // OnNode returns the routes of the tables in any state that may have a replica on a node, even a
-// dropped one. Like router.StoredBehind, it begins after an id.
+// dropped one. Like router.StoredAfter, it begins after an id.
 func (x *Index) OnNode(node metasrv.NodeID, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
 	hash := hashOf(node)
 	return x.routes(after, func(id metasrv.TableID, table summary) bool {
@@ -90,7 +90,7 @@ func (x *Index) OnNodes(nodes []metasrv.NodeID) iter.Seq2[router.StoredRoute, er
 }
 
 // Doubtful returns the routes of the PUBLIC tables whose regions may have a problem in an
-// observation. Like router.StoredBehind, it begins after an id. c.Nodes must be called first.
+// observation. Like router.StoredAfter, it begins after an id. c.Nodes must be called first.
 //
 // In the other PUBLIC tables, each region has a leader and all its replicas. The replicas are in
 // sync, and their nodes serve them.

@@ -42,7 +42,7 @@ func LostReplicas(ctx context.Context, view state.View, record *storagepb.NodeRe
 	current, ok := heartbeat.Registration(view, id)
 	lost := uint32(0)
 	route := &storagepb.RouteRecord{}
-	for stored, err := range router.StoredBehind(view, 0) {
+	for stored, err := range router.StoredAfter(view, 0) {
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return 0, err
 		}

@@ -93,7 +93,7 @@ func (s *scan) noteUnregistered(findings map[metasrv.TableID]*finding) []metasrv
 func (s *scan) states(findings map[metasrv.TableID]*finding) (map[metasrv.TableID]metasrvpb.RestoredTableState, error) {
 	states := map[metasrv.TableID]metasrvpb.RestoredTableState{}
 	if control.Quarantined(s.view) {
-		for route, err := range router.StoredBehind(s.view, 0) {
+		for route, err := range router.StoredAfter(s.view, 0) {
 			if err != nil {
 				return nil, err
 			}
