@@ -196,7 +196,7 @@ func (m *members) nearest() string {
 	return m.rotateLocked("")
 }
 
-// responded records that a member of the cluster responded at addr. It reports whether this is the
+// markResponded records that a cluster member responded at addr. It reports whether this is the
 // first response of the cluster.
 func (m *members) markResponded(addr string) (first bool) {
 	m.mu.Lock()
