@@ -305,7 +305,7 @@ bench-go: ## Run each benchmark of Go once, to show that it works
 
 .PHONY: bench-codecs
 bench-codecs: ## Compare the hand-written codecs with vtprotobuf and package proto
-	internal/codecbench/run -rounds $(or $(ROUNDS),7)
+	internal/codecbench/run -rounds $(or $(CODEC_ROUNDS),7)
 
 .PHONY: docs
 docs: ## Generate the tables of flags and metrics in docs/reference.md
