@@ -72,7 +72,7 @@ func TestAuditedCalls(t *testing.T) {
 	for path, token := range map[string]string{"/debug/pprof/cmdline": "ann", "/debug/pprof/symbol": "f"} {
 		get(t, "http://"+m.listeners.pprof.Addr().String()+path, token)
 	}
-	// Clients of the GreptimeDB protocol are audited by the current names.
+	// Clients of the GreptimeDB protocol are audited by the native method names.
 	early := &metasrvpb.RouteResponse{}
 	if err := m.conn.Invoke(with(t, "f"), greptime.MethodPrefix+"Router/Delete", &metasrvpb.DeleteRequest{TableName: tableName("t")}, early); err != nil {
 		t.Fatal(err)

@@ -40,14 +40,14 @@ func (c *Config) validateBackups() error {
 	if _, err := backup.Open(b.To, backup.Options{}); err != nil {
 		return flagError("backup-to", "%v", err)
 	}
-	if !backup.IsRemote(b.To) && inside(c.DataDir, b.To) {
+	if !backup.IsRemote(b.To) && isInFolder(c.DataDir, b.To) {
 		return flagError("backup-to", "%s is in the data folder, and would be lost with it; name a folder on another disk", b.To)
 	}
 	return nil
 }
 
-// inside reports whether a path is a folder or in it.
-func inside(folder, path string) bool {
+// isInFolder reports whether path is folder itself or lies below it.
+func isInFolder(folder, path string) bool {
 	outer, err1 := filepath.Abs(folder)
 	inner, err2 := filepath.Abs(path)
 	if folder == "" || err1 != nil || err2 != nil {

@@ -38,8 +38,8 @@ type Config struct {
 	NodeID string
 	// DataDir is the folder with the member's log and state.
 	DataDir string
-	// LongestLease is only for Restore and Recover. It is the longest lease that was set after the
-	// state was copied. 0 means that the lease was not made longer since.
+	// LongestLease is only for Restore and Recover. It is the longest region lease that the cluster
+	// has used since the backup. 0 means that the lease was not raised.
 	LongestLease time.Duration
 
 	// GRPCAddr, RaftAddr and HTTPAddr are the addresses to listen on, as host:port.
@@ -58,8 +58,8 @@ type Config struct {
 	// or waits until it is added to one.
 	InitialClusterState raftfsm.ClusterState
 
-	// LeaderPriority says how much this member should be the metasrv leader. With 0, it leads only
-	// if no other member can. nil means raftfsm.DefaultLeaderPriority.
+	// LeaderPriority is this member's priority for the metasrv leadership. With 0, it leads only if
+	// no other member can. nil means raftfsm.DefaultLeaderPriority.
 	LeaderPriority *uint32
 
 	// LogStore is the format of the raft log. An existing data folder keeps its format.
@@ -82,11 +82,11 @@ type Config struct {
 
 	// Auth makes the member check its callers: each needs a token or a certificate with a role.
 	Auth bool
-	// BootstrapTokenFile has a token with the role admin, for the first admin of a cluster. It
-	// counts as long as the file exists.
+	// BootstrapTokenFile has a token with the role admin, for the first admin of a cluster. The
+	// token is valid as long as the file exists.
 	BootstrapTokenFile string
 
-	// Limits has what clients may use.
+	// Limits has the admission limits for clients.
 	Limits Limits
 
 	// AuditLog is the file that gets a line of JSON for each audited call, or "log" for the log of
@@ -140,7 +140,7 @@ type Config struct {
 	Version string
 	Logger  *slog.Logger
 	// LogLines returns the last lines of the log, and Settings the settings of the program without
-	// secrets. Both are for people who look for a fault with Maintenance.Debug. They may be nil.
+	// secrets. Maintenance.Debug includes both in the debug bundle. They may be nil.
 	LogLines, Settings func() []byte
 	// TracerProvider creates the spans of requests. The default is none, which costs nothing.
 	TracerProvider trace.TracerProvider

@@ -7,7 +7,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// Limits has what clients of the gRPC port may use. 0 means no limit, except for StreamsPerCaller.
+// Limits has the admission limits of the gRPC port. 0 means no limit, except for StreamsPerCaller.
 // Heartbeats, health checks and renewals of locks are always served.
 type Limits struct {
 	// Connections is the number of connections of all clients, and ConnectionsPerClient the number

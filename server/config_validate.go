@@ -71,7 +71,7 @@ func (c *Config) validateAddresses() error {
 	}{
 		{"grpc-addr", c.GRPCAddr, "", c.TLS, c.Auth}, {"raft-addr", c.RaftAddr, "peer-", c.PeerTLS, false}, {"http-addr", c.HTTPAddr, "", c.TLS, c.Auth},
 	} {
-		// Without a CA for clients, their tokens say who they are. Others can't read the tokens.
+		// Without a client CA, tokens authenticate the clients. That is safe only with TLS.
 		encrypted := a.files.Cert != "" && !c.AllowPlaintext
 		errs = append(errs, c.validateListen(a.flag, a.addr, a.filesPrefix, c.authenticates(a.files) || encrypted && a.tokens))
 	}
@@ -179,7 +179,7 @@ func (c *Config) ValidateBootstrap() error {
 	return errors.Join(errs...)
 }
 
-// clusterStateNeeded returns the error for a member without data that isn't told what to do.
+// clusterStateNeeded returns the error for a member with neither data nor InitialClusterState.
 func (c *Config) clusterStateNeeded() error {
 	return flagError("initial-cluster-state", "is needed, because %s holds no data of a member yet (if it had some, is its volume mounted?): new bootstraps the cluster that "+
 		"--initial-cluster names, existing waits until a cluster takes this member in", c.DataDir)

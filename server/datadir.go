@@ -16,7 +16,7 @@ import (
 // lockName is the file that locks a data folder. See lockContent.
 const lockName = "metasrv.lock"
 
-// lockContent is what the lock file says.
+// lockContent is the parsed lock file.
 type lockContent struct {
 	// owner is the id of the member that owns the folder. It never changes.
 	owner string
@@ -26,8 +26,8 @@ type lockContent struct {
 	http string
 }
 
-// validateFolder returns an error if a member can't begin in the data folder. It accepts each
-// folder with data of a member, and changes nothing.
+// validateFolder returns an error if the data folder has no member data and InitialClusterState is
+// not set. It changes nothing.
 func (c *Config) validateFolder() error {
 	if c.DataDir == "" || raftfsm.HasMember(c.DataDir) || c.InitialClusterState != "" {
 		return nil
@@ -35,7 +35,7 @@ func (c *Config) validateFolder() error {
 	return c.clusterStateNeeded()
 }
 
-// DataDir is a data folder that this process has locked.
+// dataDir is a data folder that this process has locked.
 type dataDir struct {
 	path string
 	lock *os.File
@@ -124,7 +124,7 @@ func parseLock(content string) (c lockContent) {
 	return c
 }
 
-// publish adds the URL of the HTTP port to the lock file, where Alive finds it.
+// publish adds the URL of the HTTP port to the lock file, where CheckAlive finds it.
 func (d *dataDir) publish(url string) error {
 	info, err := d.lock.Stat()
 	if err == nil {

@@ -16,12 +16,12 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// everyMember lists the RPCs that every member answers, even without a metasrv leader. The other
+// everyMember lists the RPCs that every member serves, even without a metasrv leader. The other
 // RPCs are of three kinds:
 //
-//   - Reads of the state. Every member that reaches the metasrv leader answers them.
-//   - Reads of heartbeat data. Only the metasrv leader answers them, except for stale reads.
-//   - All others. Only the metasrv leader answers them.
+//   - Reads of the state. Every member that reaches the metasrv leader serves them.
+//   - Reads of heartbeat data. Only the metasrv leader serves them, except for stale reads.
+//   - All others. Only the metasrv leader serves them.
 var everyMember = []string{
 	metasrvpb.Maintenance_Hash_FullMethodName, metasrvpb.Maintenance_Debug_FullMethodName,
 	metasrvpb.Heartbeat_AskLeader_FullMethodName,

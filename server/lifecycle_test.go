@@ -102,7 +102,7 @@ func TestReadinessOfAFollowerThatFallsBehind(t *testing.T) {
 		}
 	}
 	change(time.Second, metasrv.ErrDiskFull.With("full"))
-	m.lead(t) // a metasrv leader with a full disk answers reads
+	m.lead(t) // a metasrv leader with a full disk serves reads
 	if code, body := m.get(t, "/readyz"); code != http.StatusOK {
 		t.Errorf("a leader with a full disk: %d\n%s", code, body)
 	}

@@ -23,7 +23,7 @@ func wantOverloaded(t *testing.T, err error, flag string) {
 	}
 }
 
-// On a connection that is one too many, only heartbeats and health checks are served. It gets a
+// On a connection over the limit, only heartbeats and health checks are served. It gets a
 // place when another connection ends.
 func TestTooManyConnections(t *testing.T) {
 	for flag, limits := range map[string]Limits{

@@ -83,7 +83,7 @@ func (l *repeatedLock) loseOne() uint64 {
 	return l.line()[1]
 }
 
-// A caller without a holder repeats its request after a lost answer, or with a new token. Its claim
+// A caller without a holder repeats its request after a lost response or with a new token. Its claim
 // keeps its place for that long.
 func TestRepeatedLockKeepsItsPlace(t *testing.T) {
 	l, key := startLocks(t, time.Hour)

@@ -45,7 +45,7 @@ func Restore(cfg *Config, file string) (found raftfsm.Found, err error) {
 	return RestoreFrom(cfg, f, file)
 }
 
-// RestoreFrom is like Restore, but reads the snapshot from r. file names it for people.
+// RestoreFrom is like Restore, but reads the snapshot from r. file is its name in messages.
 func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.Found, err error) {
 	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err

@@ -65,8 +65,8 @@ type Server struct {
 	pipeline *pipeline.Pipeline
 	grpc     *pipeline.Port
 
-	// background runs the loops of the parts. Its context failed ends when a loop has failed or the
-	// member stops.
+	// background runs the loops of the parts. failed is its context, which ends when a loop has
+	// failed or the member stops.
 	background *errgroup.Group
 	failed     context.Context
 	end        context.CancelFunc
@@ -134,10 +134,10 @@ func (s *Server) RaftAddr() string { return s.listeners.raft.Addr().String() }
 // Node returns the replicated part of the member.
 func (s *Server) Node() Node { return s.member.Node }
 
-// Close stops the member in an orderly way. It hands the leadership over, and ends streams and
-// waiting calls. It waits up to Config.ShutdownTimeout for other requests, then writes the state to
-// disk and closes. If the member has failed, Close returns the reason. Further calls return the
-// same error.
+// Close stops the member gracefully. It hands the leadership over, and ends streams and waiting
+// calls. It waits up to Config.ShutdownTimeout for other requests, then writes the state to disk
+// and closes. If the member has failed, Close returns the reason. Further calls return the same
+// error.
 func (s *Server) Close() error {
 	s.closeOnce.Do(func() { s.closeErr = s.close() })
 	return s.closeErr

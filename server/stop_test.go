@@ -12,8 +12,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// served is the result of a call.
-type answered struct {
+// callResult is the result of a call.
+type callResult struct {
 	name string
 	err  error
 }
@@ -38,11 +38,11 @@ func TestStopHandsOverBeforeCallsEnd(t *testing.T) {
 
 	successor := refusal{Code: codes.FailedPrecondition, Reason: "NOT_LEADER", Leader: otherAddr}
 	elsewhere := refusal{Code: codes.Unavailable, Reason: "NOT_READY", Retry: true}
-	ends := make(chan answered, 10)
+	ends := make(chan callResult, 10)
 	want := map[string]refusal{}
 	begin := func(name string, refused refusal, call func() error) {
 		want[name] = refused
-		go func() { ends <- answered{name, call()} }()
+		go func() { ends <- callResult{name, call()} }()
 	}
 	lock := func(request *metasrvpb.LockRequest) func() error {
 		request.Name = []byte("x")

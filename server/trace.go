@@ -35,7 +35,7 @@ func (c *Config) spanOptions() []otelgrpc.Option {
 		otelgrpc.WithPropagators(propagation.TraceContext{}),
 		otelgrpc.WithFilter(hasSpan),
 		// otelgrpc would copy the messages of errors, which may contain names and keys of clients.
-		// traceError says what has failed.
+		// Package pipeline adds only the reason of an error.
 		otelgrpc.WithNonErrorCodes(allCodes()...),
 	}
 }

@@ -26,7 +26,8 @@ import (
 )
 
 const (
-	// recordWaitTimeout is how long the call of a person waits until its record is stored.
+	// recordWaitTimeout is how long the call of an admin or operator waits until its audit record
+	// is stored.
 	recordWaitTimeout = time.Second
 	// storeTimeout limits an attempt to store records.
 	storeTimeout = 5 * time.Second
@@ -171,7 +172,7 @@ func isRetried(err error) bool {
 	return err != nil && (errors.Is(err, metasrv.ErrNotLeader) || errors.Is(err, metasrv.ErrNotReady) || errors.Is(err, metasrv.ErrOverloaded))
 }
 
-// outcomeOf returns the name of an error that programs compare.
+// outcomeOf returns the machine-readable reason of an error, or else its gRPC code.
 func outcomeOf(err error) string {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		return e.Reason

@@ -76,7 +76,7 @@ func NewAuthorizer(m Tokens, enabled bool, bootstrapFile string, clientCerts *ce
 // Enabled reports whether callers need a role (--auth).
 func (a *Authorizer) Enabled() bool { return a.enabled }
 
-// Credential is what a caller has sent to say who it is.
+// Credential has the token and the TLS state with which a caller authenticates.
 type Credential struct {
 	// Authorization has the values of the authorization header.
 	Authorization []string
@@ -127,7 +127,7 @@ func (a *Authorizer) Reauthorize(ctx context.Context) error {
 	return err
 }
 
-// identify returns who has sent a credential. A token counts more than a certificate.
+// identify authenticates a credential. A token takes precedence over a certificate.
 func (a *Authorizer) identify(ctx context.Context, sent Credential) (auth.Caller, error) {
 	if len(sent.Authorization) > 0 {
 		scheme, token, _ := strings.Cut(sent.Authorization[0], " ")
@@ -207,7 +207,7 @@ func (a *Authorizer) isBootstrap(token string) bool {
 	return want != "" && subtle.ConstantTimeCompare([]byte(want), []byte(token)) == 1
 }
 
-// Call is what the interceptor and the handler of a unary call share.
+// Call is the state that the pipeline and the handler of a unary call share.
 type Call struct {
 	method string
 	Caller auth.Caller

@@ -110,7 +110,7 @@ func TestRetriesAreSpread(t *testing.T) {
 	}
 }
 
-// Calls that wait count as requests in flight. Scans must leave memory for other requests.
+// Calls that wait count as requests in flight. Scans must leave capacity for other requests.
 func TestWaitingScansAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s ScanLimiter

@@ -48,7 +48,8 @@ const AckTimeout = 10 * time.Second
 // maxOverLimit is the number of connections over the limit above which some are closed.
 const maxOverLimit = 1000
 
-// OpenFilesLimit stands for the limit of open files where other limits have the name of their flag.
+// OpenFilesLimit names the limit of open files in metrics and problems. Other limits are named
+// after their flags.
 const OpenFilesLimit = "open-files"
 
 // Conn is a connection with a context that ends when the connection is closed.
@@ -168,7 +169,7 @@ func (c *ConnTracker) tryAdmit(conn *Conn) (flag string) {
 	return ""
 }
 
-// reachedLimit returns the limit for the connections of all clients that is reached, or "". c.mu is
+// reachedLimit returns the name of the member-wide connection limit that is reached, or "". c.mu is
 // held.
 func (c *ConnTracker) reachedLimit() (flag string) {
 	switch {
@@ -180,8 +181,8 @@ func (c *ConnTracker) reachedLimit() (flag string) {
 	return ""
 }
 
-// Exceeded returns the limit because of which clients are refused currently, or "", and the number
-// of connections that it allows.
+// Exceeded returns the name of the limit that currently refuses clients, or "", and the number of
+// admitted connections.
 func (c *ConnTracker) Exceeded() (flag string, connections int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -234,8 +235,8 @@ func (c *ConnTracker) WithHeartbeats() (n int) {
 	return n
 }
 
-// admit returns ErrOverloaded and the flag of the limit if the connection of a call is one too
-// many.
+// admit returns ErrOverloaded and the flag of the limit if the connection of a call is over the
+// limit.
 func (c *ConnTracker) admit(call context.Context) (flag string, err error) {
 	if c.overLimitCount.Load() == 0 {
 		return "", nil

@@ -29,7 +29,7 @@ func (b FileBudget) reserve() int {
 	return min(max(b.Limit/8, minReservedFiles), maxReservedFiles, b.Limit/2)
 }
 
-// maxGRPC returns the number of connections to the gRPC port.
+// maxGRPC returns the maximum number of connections to the gRPC port.
 func (b FileBudget) maxGRPC() int {
 	if b.Limit == 0 {
 		return math.MaxInt
@@ -37,14 +37,13 @@ func (b FileBudget) maxGRPC() int {
 	return b.Limit - b.reserve()
 }
 
-// maxOverLimit returns how many of the connections to the gRPC port are for connections over the
-// limit.
+// maxOverLimit returns the part of maxGRPC that is reserved for connections over the limit.
 func (b FileBudget) maxOverLimit() int { return min(maxOverLimit, max(1, b.maxGRPC()/8)) }
 
 // MaxAdmitted returns how many of the connections to the gRPC port may be admitted.
 func (b FileBudget) MaxAdmitted() int { return b.maxGRPC() - b.maxOverLimit() }
 
-// MaxHTTP returns the number of connections to an HTTP port.
+// MaxHTTP returns the maximum number of connections to an HTTP port.
 func (b FileBudget) MaxHTTP() int {
 	if b.Limit == 0 {
 		return math.MaxInt

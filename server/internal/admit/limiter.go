@@ -31,7 +31,7 @@ func (l *Limits) streamsPerCaller() int {
 	return cmp.Or(l.StreamsPerCaller, l.Streams-l.Streams/6)
 }
 
-// Limiter refuses requests that are too many.
+// Limiter enforces the limits on requests, streams, rates and request memory.
 type Limiter struct {
 	limits            atomic.Pointer[Limits]
 	conns             *ConnTracker
@@ -65,7 +65,7 @@ func NewLimiter(l Limits, c *ConnTracker, r prometheus.Registerer) *Limiter {
 	return m
 }
 
-// Set changes the limits. It ends no connections, streams and requests that are there.
+// Set changes the limits. Existing connections, streams and requests continue.
 func (l *Limiter) Set(limits Limits) {
 	l.limits.Store(&limits)
 	l.Encoded.Set(limits.RequestMemory, memoryTimeout)
@@ -75,7 +75,7 @@ func (l *Limiter) Set(limits Limits) {
 	l.conns.limits = limits
 }
 
-// Begin admits a request or a stream. The caller must call end when it is done. begin returns
+// Begin admits a request or a stream. The caller must call end when it is done. Begin returns
 // ErrOverloaded if a limit is reached.
 func (l *Limiter) Begin(ctx context.Context, method string, stream bool) (end func(), err error) {
 	spec := rpcspec.Of(method)
@@ -115,7 +115,7 @@ func (l *Limiter) CheckRate(ctx context.Context, method string, caller auth.Call
 	if limit == 0 {
 		return nil
 	}
-	name := nameOf(ctx, caller)
+	name := callerName(ctx, caller)
 	if l.rates.allow(name, limit, time.Now()) {
 		return nil
 	}
@@ -124,7 +124,7 @@ func (l *Limiter) CheckRate(ctx context.Context, method string, caller auth.Call
 }
 
 // AddStream counts a stream of a caller that may call the method. The caller must call release when
-// the stream ends. join returns ErrOverloaded if the caller has too many streams. A heartbeat
+// the stream ends. AddStream returns ErrOverloaded if the caller has too many streams. A heartbeat
 // stream protects its connection from being closed for other connections.
 func (l *Limiter) AddStream(ctx context.Context, method string, caller auth.Caller) (release func(), err error) {
 	if rpcspec.Of(method).IsHeartbeat() {
@@ -133,7 +133,7 @@ func (l *Limiter) AddStream(ctx context.Context, method string, caller auth.Call
 	if rpcspec.Of(method).IsExempt() {
 		return func() {}, nil
 	}
-	name, limit := nameOf(ctx, caller), l.limits.Load().streamsPerCaller()
+	name, limit := callerName(ctx, caller), l.limits.Load().streamsPerCaller()
 	if l.callerStreams.add(name, limit) {
 		return func() { l.callerStreams.remove(name) }, nil
 	}

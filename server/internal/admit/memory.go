@@ -84,8 +84,8 @@ func (m *MemoryBudget) Reserve(ctx context.Context, bytes int) (Reservation, err
 		limit>>20))
 }
 
-// retrySchedule spreads the retries of refused requests over time. Each of them costs the member
-// and its client the beginning of a large request.
+// retrySchedule spreads the retries of refused requests over time. Each retry transfers the first
+// StreamWindow bytes again.
 type retrySchedule struct {
 	mu   sync.Mutex
 	last time.Time

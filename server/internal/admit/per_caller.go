@@ -13,16 +13,16 @@ import (
 	"github.com/metasrv/metasrv/auth"
 )
 
-// nameOf returns the name of a caller, or its IP address if callers are not checked.
-func nameOf(ctx context.Context, caller auth.Caller) string {
+// callerName returns the name of a caller, or its IP address if callers are not checked.
+func callerName(ctx context.Context, caller auth.Caller) string {
 	if caller.Name != "" {
 		return caller.Name
 	}
-	return clientOf(ctx).String()
+	return clientIP(ctx).String()
 }
 
-// clientOf returns the IP address of a caller.
-func clientOf(ctx context.Context) netip.Addr {
+// clientIP returns the IP address of a caller.
+func clientIP(ctx context.Context) netip.Addr {
 	p, _ := peer.FromContext(ctx)
 	if p == nil {
 		return netip.Addr{}

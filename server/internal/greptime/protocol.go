@@ -145,7 +145,7 @@ func serviceDesc(name string, native grpc.ServiceDesc) *grpc.ServiceDesc {
 	for _, m := range native.Methods {
 		if known(m.MethodName) {
 			renamed.Methods = append(renamed.Methods, grpc.MethodDesc{
-				MethodName: m.MethodName, Handler: calledAs(MethodPrefix+name+"/"+m.MethodName, m.Handler),
+				MethodName: m.MethodName, Handler: withMethodName(MethodPrefix+name+"/"+m.MethodName, m.Handler),
 			})
 		}
 	}
@@ -157,9 +157,9 @@ func serviceDesc(name string, native grpc.ServiceDesc) *grpc.ServiceDesc {
 	return &renamed
 }
 
-// calledAs wraps a generated handler, so that interceptors see the name that the caller used.
+// withMethodName wraps a generated handler, so that interceptors see the name that the caller used.
 // Generated handlers pass their own name.
-func calledAs(fullMethod string, handler grpc.MethodHandler) grpc.MethodHandler {
+func withMethodName(fullMethod string, handler grpc.MethodHandler) grpc.MethodHandler {
 	return func(srv any, ctx context.Context, dec func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
 		return handler(srv, ctx, dec, func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 			named := *info

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// fileName is the file with the load history, and tempName is its unfinished successor.
+	// fileName is the file with the load history, and tempName is the temporary file of a save.
 	fileName, tempName = "loads", "loads.part"
 	// The pause between two saves is savePeriod, or longer to keep the mean below meanSaveRate.
 	// saveRate limits one save. Both rates are in bytes per second.

@@ -6,7 +6,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// clusterIdentity tells a cluster from other clusters, and from itself before a restore.
+// clusterIdentity distinguishes a cluster from other clusters, and from itself before a restore.
 type clusterIdentity struct{ id, incarnation, generation, restoredAtMs uint64 }
 
 // cluster returns the identity of the cluster. Its id is 0 if this member doesn't know it yet.

@@ -11,8 +11,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/reach"
 )
 
-// Member is a node together with what all services of its process share. Before Open, only ID, Log
-// and Opened may be called.
+// Member is the raft node together with the state that all services share. Before Open, only ID,
+// Log and Opened may be called.
 type Member struct {
 	Node
 	// CheckRead returns an error if clients may not read a state. It must be set before Open.

@@ -43,9 +43,9 @@ type Node interface {
 	// ReadBarrier returns a view with every command that any member acknowledged before the call.
 	// It works on each member that reaches the metasrv leader.
 	ReadBarrier(ctx context.Context) (state.View, error)
-	// Age returns the largest possible age of a view that is taken after the call. The view has
-	// every command that was acknowledged more than that age before the call. It returns false if
-	// the age is not known.
+	// Age returns an upper bound for the staleness of a view that is taken after the call. The view
+	// has every command that was acknowledged more than that age before the call. It returns false
+	// if the age is not known.
 	Age() (time.Duration, bool)
 	// WaitRevision waits until the state of this member has a revision, and returns a view of it.
 	WaitRevision(ctx context.Context, revision uint64) (state.View, error)

@@ -18,10 +18,10 @@ import (
 // maxRevisionWait limits how long a read waits for its min_revision.
 const maxRevisionWait = 5 * time.Second
 
-// Reading is the state that serves a read.
+// Reading is the view from which a read is served, with its staleness.
 type Reading struct {
 	state.View
-	// age is the largest possible age of the state. It is known for some stale reads only.
+	// age is an upper bound for the staleness of the view. It is known for some stale reads only.
 	age      time.Duration
 	ageKnown bool
 }
@@ -91,6 +91,8 @@ func readLevel(h *metasrvpb.RequestHeader) metasrvpb.ReadLevel {
 	return metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE
 }
 
+// AwaitRevision waits until the state has a revision. It returns ErrNotReady after maxRevisionWait,
+// or when the member shuts down.
 func (m *Member) AwaitRevision(ctx context.Context, revision uint64) (state.View, error) {
 	ctx, unlink := CancelWith(ctx, m.shutdown.Ending)
 	defer unlink()

@@ -43,7 +43,7 @@ func (o *Shutdown) Run(cause error, handOver func()) {
 }
 
 // Join adds a call that must end before the leadership is handed over. The call must call Leave
-// when it ends. join returns false once the member resigns.
+// when it ends. Join returns false once the member resigns.
 func (o *Shutdown) Join() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -54,9 +54,10 @@ func (o *Shutdown) Join() bool {
 	return true
 }
 
+// Leave ends a call that Join has added.
 func (o *Shutdown) Leave() { o.joined.Done() }
 
-// CancelWith returns a context that ends with ctx, or when a phase of the stop begins. In the
+// CancelWith returns a context that ends with ctx, or when a phase of the shutdown begins. In the
 // second case it has the cause of the phase.
 func CancelWith(ctx, phase context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -18,7 +18,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/restore"
 )
 
-// Term is one term of this member as the metasrv leader. It has the loops that services ask.
+// Term is one term of this member as the metasrv leader. It has the scheduler loops that the
+// services call.
 type Term struct {
 	*control.Term
 	Creations *creation.Loop
@@ -61,16 +62,16 @@ func (m *Member) Control() *control.Term {
 // the metasrv leader knows whether too many nodes are silent at once.
 func (m *Member) PauseReason(view state.View) string { return m.Control().Paused(view) }
 
-// SchedulerLoop is the loop of the metasrv leader that makes decisions. The services ask it for
-// what the state doesn't have.
+// SchedulerLoop is the loop of the metasrv leader that makes decisions. The services read its
+// in-memory status, which is not replicated.
 type SchedulerLoop interface {
 	// Policies returns the status of each policy in this term. The service adds modes and numbers
 	// of decisions.
 	Policies() []*metasrvpb.PolicyStatus
 	// Balance returns how evenly the datanodes are used, or nil if that is not known yet.
 	Balance() *metasrvpb.LoadBalance
-	// Stays returns what holds a region where it is, for people. It leaves out what package explain
-	// finds in the state.
+	// Stays returns human-readable reasons why a region is not moved. It omits the reasons that
+	// package explain derives from the state.
 	Stays(metasrv.RegionID) []string
 	// Flapping returns the datanodes that have come back several times lately.
 	Flapping() []metasrv.NodeID

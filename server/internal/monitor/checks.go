@@ -21,10 +21,10 @@ const (
 	riskCostFactor = 50
 )
 
-// ProcedureProgress says how the running procedures get on.
+// ProcedureProgress summarizes the progress of the running procedures.
 type ProcedureProgress struct {
 	Running int
-	// LongestStall is the longest stall of one of them.
+	// LongestStall names the procedure that has made no progress for the longest time.
 	LongestStall moves.Standstill
 }
 

@@ -1,4 +1,4 @@
-// Package monitor finds out how a member and its cluster are doing: readiness, problems, notices,
+// Package monitor evaluates the health of a member and its cluster: readiness, problems, notices,
 // totals and the health status. It reports them to Cluster.Status, /v1/health and Prometheus. The
 // texts and fixes of problems are in package internal/health.
 package monitor

@@ -28,7 +28,7 @@ func TestMembersOnLoopback(t *testing.T) {
 		"a load balancer":         {[]string{"10.0.0.9:3002", "10.0.0.9:3002", "10.0.0.9:3002"}, nil},
 		"not published yet":       {[]string{"127.0.0.1:3002", "", ""}, nil},
 	} {
-		if got, _ := onLoopback(membersAt(test.addrs...)); !slices.Equal(got, test.want) {
+		if got, _ := sharedLoopbackAddr(membersAt(test.addrs...)); !slices.Equal(got, test.want) {
 			t.Errorf("%s: the members are %v, want %v", name, got, test.want)
 		}
 	}

@@ -20,8 +20,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-// Notices says what somebody should look at although the cluster works. Only the metasrv leader
-// knows it.
+// Notices returns warnings that don't affect the health status. Only the metasrv leader knows them.
 func (m *Monitor) Notices(now time.Time) (notices []string) {
 	if last, overdue := m.Backups.Overdue(now); overdue {
 		notices = append(notices, health.BackupOld(m.Backups.Store.String(), last).String())

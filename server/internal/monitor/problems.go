@@ -33,8 +33,7 @@ func (m *Monitor) Report(r *peerpb.MemberReport) {
 	}
 }
 
-// ownProblems returns what this member finds wrong with itself, and with the addresses of the
-// others.
+// ownProblems returns the problems of this member, and of its connections to the other members.
 func (m *Monitor) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Problem) {
 	add := func(kind string, p health.Problem) { problems = append(problems, p.Of(kind, m.member.ID())) }
 	if status.Conflict != nil {
@@ -86,7 +85,7 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 			problems = append(problems, health.DiskSlow(id, other.SlowWrites).Of(health.KindSlowDisk, id))
 		}
 	}
-	if ids, addr := onLoopback(members); len(ids) > 0 {
+	if ids, addr := sharedLoopbackAddr(members); len(ids) > 0 {
 		problems = append(problems, health.MembersOnLoopback(ids, addr).Of(health.KindAddresses, ""))
 	}
 	view := m.member.View()
@@ -116,9 +115,9 @@ func stillLost(plan *storagepb.MemberPlan, members []raftfsm.Member) []string {
 	})
 }
 
-// onLoopback returns members that advertise the same loopback address to clients. Clients reach at
-// most one of them there.
-func onLoopback(members []raftfsm.Member) (ids []string, addr string) {
+// sharedLoopbackAddr returns members that advertise the same loopback address to clients. Clients
+// reach at most one of them there.
+func sharedLoopbackAddr(members []raftfsm.Member) (ids []string, addr string) {
 	by := map[string][]string{}
 	for _, m := range members {
 		own := m.Record.GetGrpcAddr()

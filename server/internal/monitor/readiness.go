@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm"
 )
 
-// Check is the result of one health check. err is nil if the check has passed.
+// Check is the result of one health check. Err is nil if the check has passed.
 type Check struct {
 	Name string
 	Err  error
@@ -88,6 +88,7 @@ func checkDisk(status raftfsm.Status, leads bool) error {
 	return fmt.Errorf("this member can't follow the metasrv leader: %w", status.DiskFull)
 }
 
+// Passed reports whether all checks have passed.
 func Passed(checks []Check) bool { return Failures(checks) == "" }
 
 // Failures returns the errors of the checks that fail, or "" if all pass.

@@ -14,7 +14,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// schedulerNotices returns notices for a pause, and for the policies that metasrv has set back.
+// schedulerNotices returns notices for a pause, and for the policies that metasrv has reverted to
+// advise mode.
 func schedulerNotices(view state.View, now time.Time) (notices []string) {
 	set, err := decision.SettingsOf(view)
 	if err != nil {

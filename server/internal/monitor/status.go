@@ -8,7 +8,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// Status returns what this member says about itself, and about the cluster if it leads.
+// Status returns the status of this member. On the metasrv leader, it includes the problems of the
+// cluster.
 func (m *Monitor) Status(ctx context.Context) *metasrvpb.StatusResponse {
 	status := m.member.Status()
 	resp := &metasrvpb.StatusResponse{

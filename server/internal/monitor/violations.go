@@ -79,7 +79,7 @@ func (v *violations) problems(view state.View, now time.Time) (problems []*metas
 	return problems
 }
 
-// correctionOf says whether the policy rules corrects the regions of a table.
+// correctionOf says whether the policy "rules" corrects the regions of a table.
 func correctionOf(table metasrv.TableName, set decision.Settings, now time.Time) health.Correction {
 	if set.Excludes(table) {
 		return health.CorrectionExcluded
@@ -87,7 +87,7 @@ func correctionOf(table metasrv.TableName, set decision.Settings, now time.Time)
 	return correction(set, now)
 }
 
-// correction says whether the policy rules corrects tables that are not excluded.
+// correction says whether the policy "rules" corrects tables that are not excluded.
 func correction(set decision.Settings, now time.Time) health.Correction {
 	switch mode := set.Mode(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES); {
 	case mode == metasrvpb.PolicyMode_POLICY_MODE_OFF:

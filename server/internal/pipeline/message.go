@@ -11,15 +11,16 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// messageReader is a request that arrives. The streams of gRPC have these methods, but gRPC doesn't
-// promise them. Without them, requests are received without a limit.
+// messageReader reads the raw bytes of a request. gRPC's transport streams have these methods, but
+// they are not part of its public API. Without them, requests are received without a limit.
 type messageReader interface {
 	ReadMessageHeader(header []byte) error
 	Read(n int) (mem.BufferSlice, error)
 	RecvCompress() string
 }
 
-// readUnary returns the next size bytes of a request, when the client has ended it.
+// readUnary reads a request of size bytes, and waits until the client has closed its side of the
+// stream.
 func readUnary(in messageReader, size int) (mem.BufferSlice, error) {
 	data, err := in.Read(size)
 	if err != nil {
@@ -60,7 +61,7 @@ func decompress(name string, data mem.BufferSlice, limit int) (mem.BufferSlice, 
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "the request can't be decompressed: %v", err)
 	}
-	return nil, tooLarge(limit)
+	return nil, tooLargeError(limit)
 }
 
 // receiveSmall decodes the next request on a stream into m. gRPC would accept large requests on any
@@ -72,11 +73,11 @@ func (p *Pipeline) receiveSmall(in messageReader, m any, single bool) error {
 		if errors.Is(err, io.EOF) && !single {
 			return io.EOF
 		}
-		return incomplete(err)
+		return incompleteError(err)
 	}
 	size := int(binary.BigEndian.Uint32(header[1:]))
 	if size > maxStreamRequest {
-		return tooLarge(maxStreamRequest)
+		return tooLargeError(maxStreamRequest)
 	}
 	read := in.Read
 	if single {
@@ -84,7 +85,7 @@ func (p *Pipeline) receiveSmall(in messageReader, m any, single bool) error {
 	}
 	data, err := read(size)
 	if err != nil {
-		return incomplete(err)
+		return incompleteError(err)
 	}
 	if header[0] != 0 {
 		if data, err = decompress(in.RecvCompress(), data, maxStreamRequest); err != nil {
@@ -103,12 +104,12 @@ func (p *Pipeline) decode(data mem.BufferSlice, m any) error {
 	return nil
 }
 
-func tooLarge(limit int) error {
+func tooLargeError(limit int) error {
 	return status.Errorf(codes.ResourceExhausted, "the request has more than the %d bytes that it can have", limit)
 }
 
-// incomplete returns the error for a request that did not arrive as a whole.
-func incomplete(err error) error {
+// incompleteError returns the error for a request that did not arrive as a whole.
+func incompleteError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return status.Error(codes.Internal, "the request is not complete")
 	}

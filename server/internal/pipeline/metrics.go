@@ -33,7 +33,7 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	return m
 }
 
-// observe records an served request.
+// observe records a completed request.
 func (m *Metrics) observe(method string, code codes.Code, elapsed time.Duration) {
 	if code != codes.OK {
 		m.duration.WithLabelValues(method, code.String()).Observe(elapsed.Seconds())

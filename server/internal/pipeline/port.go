@@ -63,7 +63,7 @@ func (t *serverListener) Close() error {
 	return t.Listener.Close()
 }
 
-// NewPort returns a port whose servers build creates.
+// NewPort returns a port that calls build to create its servers.
 func NewPort(l admit.Listener, streams uint32, build func(streams uint32) *grpc.Server) *Port {
 	p := &Port{listener: l, build: build, servers: map[uint32]*grpc.Server{}, handoff: make(chan net.Conn, 1)}
 	p.active = p.listenerFor(streams)

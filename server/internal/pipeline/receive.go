@@ -26,7 +26,7 @@ const (
 	// receiveTimeout is how long a large request may take to arrive while others wait for its
 	// memory.
 	receiveTimeout = 10 * time.Second
-	// deflateRatio is the highest ratio of gzip.
+	// deflateRatio is the highest compression ratio of gzip.
 	deflateRatio = 1032
 	// maxStreamRequest is the largest size in bytes of a request on a stream. Each watch keeps its
 	// request in memory. The largest such request has two keys of 4 KiB.
@@ -43,8 +43,8 @@ type receiver struct {
 }
 
 // RegisterService registers a service whose unary requests the receiver receives. gRPC gets them as
-// streams without a direction, for which it calls no stream interceptor. It doesn't promise that.
-// Otherwise, unary requests would count twice.
+// streams without a direction, for which it calls no stream interceptor. This behaviour is
+// undocumented. If it changed, unary requests would be counted twice.
 func (r *receiver) RegisterService(desc *grpc.ServiceDesc, service any) {
 	received := *desc
 	received.Methods, received.Streams = nil, slices.Clone(desc.Streams)
@@ -96,7 +96,7 @@ func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.M
 			if _, ours := errors.AsType[*metasrv.Error](err); ours {
 				refusal = err
 			}
-			if rpcspec.Of(method).IsBlocking() { // for minutes, and the number of claims has its own limit
+			if rpcspec.Of(method).IsBlocking() { // it may wait for minutes; claims have their own limit
 				memory.Shrink(0)
 				cost.Shrink(0)
 			}
@@ -119,11 +119,11 @@ func (r *receiver) receive(ctx context.Context, fullMethod string, in messageRea
 	defer arriving.Add(-1)
 	var header [5]byte // the format of gRPC: a flag for compression, and the size
 	if err := in.ReadMessageHeader(header[:]); err != nil {
-		return incomplete(err)
+		return incompleteError(err)
 	}
 	compressed, size := header[0] != 0, int(binary.BigEndian.Uint32(header[1:]))
 	if size > metasrv.MaxRequestBytes {
-		return tooLarge(metasrv.MaxRequestBytes)
+		return tooLargeError(metasrv.MaxRequestBytes)
 	}
 	needed := size
 	if compressed {
@@ -134,7 +134,7 @@ func (r *receiver) receive(ctx context.Context, fullMethod string, in messageRea
 	}
 	data, err := r.read(ctx, fullMethod, in, size, needed, memory)
 	if err != nil {
-		return incomplete(err)
+		return incompleteError(err)
 	}
 	if compressed {
 		if data, err = decompress(in.RecvCompress(), data, needed); err != nil {

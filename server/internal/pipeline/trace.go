@@ -30,8 +30,8 @@ func traceError(ctx context.Context, code codes.Code, err error) {
 	}
 }
 
-// traceOf returns the id of the trace that a request belongs to, or "" if it is not recorded.
-func traceOf(ctx context.Context) string {
+// traceID returns the id of the trace that a request belongs to, or "" if it is not recorded.
+func traceID(ctx context.Context) string {
 	if c := trace.SpanContextFromContext(ctx); c.IsSampled() {
 		return c.TraceID().String()
 	}

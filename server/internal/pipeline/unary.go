@@ -37,7 +37,7 @@ func (p *Pipeline) unary(ctx context.Context, req any, info *grpc.UnaryServerInf
 	return p.respond(ctx, info.FullMethod, started, resp, err)
 }
 
-// respond measures and logs an served call. It returns the response or the error in the form that
+// respond measures and logs a completed call. It returns the response or the error in the form that
 // the caller understands.
 func (p *Pipeline) respond(ctx context.Context, fullMethod string, started time.Time, resp any, err error) (any, error) {
 	method, protocol := p.resolve(fullMethod)
@@ -77,8 +77,8 @@ func (p *Pipeline) handle(
 	return resp, caller, err
 }
 
-// shedLoad changes the error OVERLOADED of a full follower to NOT_READY. After OVERLOADED, clients
-// ask the same member again. After NOT_READY, they ask another member.
+// shedLoad changes the error OVERLOADED of a follower to NOT_READY. After OVERLOADED, clients ask
+// the same member again. After NOT_READY, they ask another member.
 func (p *Pipeline) shedLoad(err error) error {
 	if p.Member.OtherLeader() == nil {
 		return err
@@ -154,7 +154,7 @@ func (p *Pipeline) fillHeader(resp any) {
 	p.Member.FillHeader(h)
 }
 
-// observe measures and logs an served RPC. It returns the status of err, or nil if err is nil.
+// observe measures and logs a completed RPC. It returns the status of err, or nil if err is nil.
 func (p *Pipeline) observe(ctx context.Context, method string, started time.Time, err error) *status.Status {
 	var s *status.Status
 	if err != nil {
@@ -171,7 +171,7 @@ func (p *Pipeline) observe(ctx context.Context, method string, started time.Time
 	}
 	if s != nil && p.Member.Log().Enabled(ctx, level) {
 		args := []any{"method", method, "code", s.Code().String(), "error", err, "duration", elapsed}
-		if id := traceOf(ctx); id != "" {
+		if id := traceID(ctx); id != "" {
 			args = append(args, "trace_id", id)
 		}
 		if panicked, ok := errors.AsType[*panicError](err); ok {

@@ -30,7 +30,7 @@ type Tracker struct {
 	// does.
 	stranded []uint64
 
-	// These flags spare each write the mutex. written says that a write has arrived since the last
+	// These flags let writes avoid the mutex. written says that a write has arrived since the last
 	// call of connected. clientsStranded says that stranded has anyClient.
 	written, clientsStranded atomic.Bool
 }
@@ -113,7 +113,8 @@ func (t *Tracker) forEachRecent(now time.Time, f func(node uint64, at callSeries
 	}
 }
 
-// Searching returns the nodes that keep calling, sorted.
+// Searching returns the sorted ids of the nodes that keep asking this member for the metasrv
+// leader.
 func (t *Tracker) Searching(now time.Time) (nodes []uint64) {
 	t.forEachRecent(now, func(node uint64, at callSeries) {
 		if calling := at.last.Sub(at.first); calling >= clientsAfter || calling >= searchingAfter && node != anyClient {

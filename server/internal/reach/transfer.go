@@ -69,8 +69,8 @@ type Leader interface {
 
 // Run hands the leadership over if nodes reach only other members, until ctx ends.
 func (t *Tracker) Run(ctx context.Context, leader Leader, isFrontend func(node uint64) bool, log *slog.Logger) {
-	// After a handover, the missed nodes stay until one of them calls. If the term ends otherwise,
-	// the next leader decides again.
+	// After a handover, the stranded nodes are remembered until one of them calls. If the term ends
+	// otherwise, the next leader decides again.
 	handsOver := false
 	defer func() {
 		if !handsOver {

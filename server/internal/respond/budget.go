@@ -28,14 +28,14 @@ type Budget struct {
 	// PageBytes is the size in bytes at which a page ends. By default, many gRPC libraries accept
 	// messages of up to 4 MB.
 	PageBytes int
-	// LargeBytes is the size in bytes from which a response needs the slot. A member prepares and
+	// LargeBytes is the size in bytes from which a response needs LargeSlot. A member prepares and
 	// sends one large response at a time.
 	LargeBytes int
 	// LargeSlot is held by the one large response.
 	LargeSlot *semaphore.Semaphore
 	// memoryShort reports whether the process is short of memory. Large responses are refused then.
 	memoryShort func() bool
-	// Memory has the bytes for responses below LargeBytes.
+	// Memory is the budget in bytes for responses below LargeBytes.
 	Memory *semaphore.Semaphore
 	// Slow has the responses that have exceeded their timeout.
 	Slow SlowResponses
@@ -53,7 +53,7 @@ const (
 	// member with little memory. The largest range of keys fits into it, unless its pairs are very
 	// small.
 	maxResponseBytes, minResponseLimit = 128 << 20, MaxRangeBytes + MaxRangeBytes/8
-	// defaultLargeBytes is the default of responses.large.
+	// defaultLargeBytes is the default of Budget.LargeBytes.
 	defaultLargeBytes = 8 << 20
 )
 
@@ -65,7 +65,7 @@ func budgetWithin(limit int64, conns Conns) *Budget {
 	return &Budget{
 		MaxBytes: int(max(scaleToMemory(limit, maxResponseBytes), minResponseLimit)), PageBytes: 2 << 20,
 		memoryShort: heap.Short, LargeBytes: defaultLargeBytes, conns: conns,
-		// The next holder of the slot waits, too.
+		// The queue has one extra place for the next holder of the slot.
 		LargeSlot: semaphore.New(semaphore.Limits{Capacity: 1, MaxWaiting: scaleToMemory(limit, maxWaitingLargeBytes)/defaultLargeBytes + 1}),
 		Memory:    semaphore.New(semaphore.Limits{Capacity: scaleToMemory(limit, budgetBytes), MaxWaiting: maxWaiting}),
 		Slow:      SlowResponses{MaxBytes: int(scaleToMemory(limit, maxSlowBytes))}, ReadTimeout: defaultReadTimeout,
@@ -79,9 +79,9 @@ const (
 	// budgetBytes is the size in bytes of the responses below Budget.LargeBytes that a member makes
 	// and sends at a time.
 	budgetBytes = 128 << 20
-	// minBudgetedBytes is the size in bytes from which a response needs memory. Its final size is
-	// not known while it is made. So it first gets firstReservation. If it exceeds that, it gets
-	// Budget.LargeBytes, which is enough for each of these responses.
+	// minBudgetedBytes is the size in bytes from which a response must reserve memory. Its final
+	// size is not known while it is made. So it first gets firstReservation. If it exceeds that, it
+	// gets Budget.LargeBytes, which is enough for each of these responses.
 	minBudgetedBytes, firstReservation = MaxCopiedBytes, 256 << 10
 	// maxWaiting is the number of responses above firstReservation that may wait for more memory.
 	maxWaiting = 256
@@ -90,8 +90,8 @@ const (
 	// maxSlowBytes limits the size in bytes of the responses whose clients take longer than
 	// defaultReadTimeout.
 	maxSlowBytes = 128 << 20
-	// memoryDivisor is the part of the process's memory limit that each kind of response may have.
-	// minBudgetBytes is how much each kind has at least.
+	// Each budget is at most 1/memoryDivisor of the process's memory limit, but at least
+	// minBudgetBytes.
 	memoryDivisor, minBudgetBytes = 16, 16 << 20
 )
 

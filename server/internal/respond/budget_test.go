@@ -66,7 +66,7 @@ func TestSlowResponsesCloseFewConnections(t *testing.T) {
 	}
 }
 
-// A member with little memory may have memory for less than one whole list. Its client must still
+// A member with little memory may have a budget below one whole list. Its client must still
 // get the list, however slowly it reads.
 func TestSingleSlowResponseMayBeLarge(t *testing.T) {
 	conn := acceptCaller(t, listenTracked(t, &admit.ConnTracker{}))

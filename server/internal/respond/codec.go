@@ -34,7 +34,7 @@ func Encoded(empty proto.Message, header *metasrvpb.ResponseHeader, shared []byt
 	return &encoded{Message: empty, header: header, shared: shared}
 }
 
-// GetHeader returns the header, so that the interceptor can fill it.
+// GetHeader returns the header, so that the pipeline can fill it.
 func (e *encoded) GetHeader() *metasrvpb.ResponseHeader { return e.header }
 
 // Codec is gRPC's codec for protobuf. It sends encoded parts of responses without encoding them

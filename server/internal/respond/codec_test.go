@@ -17,7 +17,7 @@ import (
 )
 
 // Encoded routes are sent unchanged after the header. Large ones must not be copied, because that
-// costs a fifth of the time to answer for a hundred tables.
+// costs a fifth of the time to route a hundred tables.
 func TestRoutesAreSentAsTheyAre(t *testing.T) {
 	for _, size := range []int{0, 10, 100_000} {
 		routes := protowire.AppendBytes(protowire.AppendTag(nil, 3, protowire.BytesType), make([]byte, size))

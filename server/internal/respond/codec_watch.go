@@ -35,7 +35,7 @@ func encodeWatch(m *metasrvpb.WatchResponse) (mem.BufferSlice, bool) {
 	}
 	w := bufferChain{last: head}
 	for _, e := range m.GetEvents() {
-		kv, prev := fieldsOf(e.GetKv()), fieldsOf(e.GetPrevKv())
+		kv, prev := encodePairPrefix(e.GetKv()), encodePairPrefix(e.GetPrevKv())
 		kind := protowire.AppendVarint(protowire.AppendTag(nil, typeField, protowire.VarintType), uint64(e.GetType()))
 		size := len(kind) + pairLength(kvField, e.GetKv(), kv) + pairLength(prevField, e.GetPrevKv(), prev)
 		w.last = protowire.AppendVarint(protowire.AppendTag(w.last, eventsField, protowire.BytesType), uint64(size))
@@ -47,7 +47,7 @@ func encodeWatch(m *metasrvpb.WatchResponse) (mem.BufferSlice, bool) {
 }
 
 // encodeRange encodes a response with one pair, without a copy of its value. It returns false if
-// the protobuf library can encode the response. Larger responses are encoded by entries.
+// the protobuf library can encode the response. Larger responses are encoded by a Page.
 func encodeRange(m *metasrvpb.RangeResponse) (mem.BufferSlice, bool) {
 	if len(m.GetKvs()) != 1 || len(m.GetKvs()[0].GetValue()) <= MaxCopiedBytes {
 		return nil, false
@@ -57,12 +57,12 @@ func encodeRange(m *metasrvpb.RangeResponse) (mem.BufferSlice, bool) {
 		return nil, false
 	}
 	w, kv := bufferChain{last: head}, m.GetKvs()[0]
-	w.addPair(kvsField, kv, fieldsOf(kv))
+	w.addPair(kvsField, kv, encodePairPrefix(kv))
 	return w.end(), true
 }
 
-// fieldsOf returns the encoding of a pair up to the content of its value, which comes last.
-func fieldsOf(p *metasrvpb.KeyValue) []byte {
+// encodePairPrefix returns the encoding of a pair up to the content of its value, which comes last.
+func encodePairPrefix(p *metasrvpb.KeyValue) []byte {
 	if p == nil {
 		return nil
 	}
@@ -81,7 +81,7 @@ func pairLength(field protowire.Number, p *metasrvpb.KeyValue, fields []byte) in
 	return protowire.SizeTag(field) + protowire.SizeBytes(len(fields)+len(p.GetValue()))
 }
 
-// bufferChain is an encoding that consists of own bytes and of parts that it doesn't copy.
+// bufferChain builds an encoded message as a list of buffers, so that large values are not copied.
 type bufferChain struct {
 	done mem.BufferSlice
 	last []byte

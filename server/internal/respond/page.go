@@ -39,11 +39,12 @@ type Page struct {
 	filledBytes int
 	scratch     []byte
 	hasSlot     bool
-	// nextMemoryCheck is the size in bytes at which a large response looks at the memory again.
+	// nextMemoryCheck is the size in bytes at which a large response checks again for memory
+	// pressure.
 	nextMemoryCheck int
 	// releaseScan ends the scan that the list belongs to. It may be nil.
 	releaseScan func()
-	// reserved is the memory in bytes that the response has.
+	// reserved is the number of bytes that the page holds of Budget.Memory.
 	reserved int64
 }
 
@@ -63,14 +64,14 @@ func (b *Budget) NewPage(ctx context.Context, limit uint32) *Page {
 	return &Page{budget: b, ctx: ctx, Field: entriesField, limit: int(limit), Advice: defaultAdvice}
 }
 
-// InScan sets the function that releases the slot of a scan, and returns p. The list calls the
-// function before it waits for the slot, so that smaller lists go on meanwhile.
+// InScan sets the function that releases the slot of a scan, and returns p. The page calls the
+// function before it waits for Budget.LargeSlot, so that smaller lists go on meanwhile.
 func (p *Page) InScan(release func()) *Page {
 	p.releaseScan = release
 	return p
 }
 
-// defaultAdvice is the default advice.
+// defaultAdvice is the default of Page.Advice.
 const defaultAdvice = "read it in pages: set limit, and ask for the next page with page_token while there is a next_page_token"
 
 // Size returns the size of the entries so far, in bytes.
@@ -108,7 +109,7 @@ func (p *Page) AddFunc(appendTo func([]byte) ([]byte, error)) error {
 	return nil
 }
 
-// grow makes memory for this number of bytes, and for entries after them.
+// grow allocates buffer space for need bytes, and for further entries.
 func (p *Page) grow(need int) {
 	// append would grow by a quarter only, and allocate five times the response in total.
 	extra := max(len(p.encoded), minBufferBytes)
@@ -131,7 +132,7 @@ func (p *Page) grow(need int) {
 }
 
 // Reserve returns an error if size exceeds the limit of a response. It waits until there is memory
-// for the response. For a large response it waits for the slot.
+// for the response. For a large response it waits for Budget.LargeSlot.
 func (p *Page) Reserve(size int) error {
 	if p.limit == 0 && size > p.budget.MaxBytes {
 		return metasrv.ErrTooLarge.With("the response has more than the %d bytes that it can have; %s", p.budget.MaxBytes, p.Advice)

@@ -30,7 +30,8 @@ type slowResponse struct {
 	done  bool
 }
 
-// add adds a response, unless it is over. A connection that is closed ends all of its responses.
+// add adds a response, unless it is done. Above MaxBytes, it closes the connections with the oldest
+// responses.
 func (l *SlowResponses) add(a *slowResponse) {
 	l.mu.Lock()
 	var surplus []*admit.Conn

@@ -60,16 +60,16 @@ type Hub struct {
 	searched uint64
 	// marks has values of changed at earlier revisions, oldest first. It covers the revisions in
 	// the feed.
-	marks []mark
+	marks []revisionOffset
 }
 
-// mark has the value of hub.changed after a revision was distributed.
-type mark struct{ revision, changed uint64 }
+// revisionOffset has the value of hub.changed after a revision was distributed.
+type revisionOffset struct{ revision, changed uint64 }
 
 // NewHub returns a hub at the current revision. It distributes nothing before Run.
 func NewHub(source Source) *Hub {
 	revision := source.View().Revision()
-	h := &Hub{source: source, watchers: make(map[*watcher]struct{}), index: newWatchIndex(), next: revision + 1, marks: []mark{{revision: revision}}}
+	h := &Hub{source: source, watchers: make(map[*watcher]struct{}), index: newWatchIndex(), next: revision + 1, marks: []revisionOffset{{revision: revision}}}
 	h.done.Store(revision)
 	return h
 }
@@ -178,7 +178,7 @@ func (h *Hub) skipTo(revision uint64, reason error) {
 		w.mu.Unlock()
 	}
 	h.next = revision
-	h.marks = []mark{{revision - 1, h.changed.Load()}}
+	h.marks = []revisionOffset{{revision - 1, h.changed.Load()}}
 	h.done.Store(revision - 1)
 }
 
@@ -196,7 +196,7 @@ func (h *Hub) cancelLagging(last uint64) {
 	for len(h.marks) > 1 && h.marks[1].revision < oldest {
 		h.marks = h.marks[1:]
 	}
-	h.marks = append(h.marks, mark{last, changed})
+	h.marks = append(h.marks, revisionOffset{last, changed})
 	for w := range h.watchers {
 		stalled := h.stalled(w, changed)
 		w.mu.Lock()

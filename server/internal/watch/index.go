@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// KeyRange is the range of keys with from <= key < to.
+// KeyRange is the range of keys with From <= key < To.
 type KeyRange struct{ From, To string }
 
 func (r KeyRange) contains(key string) bool { return r.From <= key && key < r.To }
@@ -75,7 +75,7 @@ func (x *watchIndex) find(key string, found func(*watcher)) {
 }
 
 // rangeIndex finds the watchers of a key without looking at all watchers. It is an interval tree: a
-// balanced binary tree of the ranges, sorted by from, in a slice. Each entry has the greatest end
+// balanced binary tree of the ranges, sorted by From, in a slice. Each entry has the greatest end
 // in its subtree.
 type rangeIndex struct {
 	entries []indexEntry
@@ -84,7 +84,7 @@ type rangeIndex struct {
 type indexEntry struct {
 	KeyRange
 	watcher *watcher
-	// maxEnd is the greatest value of to in the entry's subtree.
+	// maxEnd is the greatest value of To in the entry's subtree.
 	maxEnd string
 }
 

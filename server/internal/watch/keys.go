@@ -13,8 +13,8 @@ type KeyWatcher struct {
 	watcher *watcher
 }
 
-// WatchKeys returns the changes of keys after the view since. If filter is not nil, only changes
-// for which filter returns true count.
+// WatchKeys returns a watcher for the changes of keys after the revision of since. If filter is not
+// nil, only changes for which filter returns true count.
 func (h *Hub) WatchKeys(since state.View, filter func(*state.Change) bool, keys ...string) *KeyWatcher {
 	ranges := make([]KeyRange, len(keys))
 	for i, key := range keys {
@@ -25,13 +25,14 @@ func (h *Hub) WatchKeys(since state.View, filter func(*state.Change) bool, keys 
 	return c
 }
 
-// begin starts a watcher. A new watcher lags behind the hub. The token in wake makes next read the
+// begin starts a watcher. A new watcher lags behind the hub. The token in wake makes Next read the
 // feed, so that the watcher catches up with the hub.
 func (c *KeyWatcher) begin(ranges []KeyRange, filter func(*state.Change) bool, since uint64) {
 	c.watcher = c.hub.watchIf(ranges, filter, since+1)
 	c.watcher.wake <- struct{}{}
 }
 
+// Close removes the watcher from its hub.
 func (c *KeyWatcher) Close() { c.hub.remove(c.watcher) }
 
 // Next waits for a change. It returns false if timer fires first.

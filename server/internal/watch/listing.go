@@ -14,8 +14,8 @@ const (
 	slowReaderTimeout = time.Second
 )
 
-// listing is a state as a list of encoded pages, which several watches read. A page is made when
-// the first reader asks for it, and kept until all readers have it.
+// listing is the initial state of a topic as encoded pages, which several watches share. A page is
+// made when the first reader asks for it, and kept until all readers have it.
 //
 // When the list keeps listingBytes, the fastest reader waits for the slowest one. If the slowest
 // reader takes too long, its next page is dropped, and it continues with a list of its own.

@@ -28,13 +28,13 @@ type Topic[M, E any] struct {
 	// Initial returns the events that describe a whole state. It is nil if the watch sends only
 	// changes.
 	Initial func(state.View) iter.Seq2[E, error]
-	// Changed returns the events for the changes of one revision in ranges. The view is at or after
-	// the revision. It is nil unless WantsView is set.
+	// Changed returns the events for the changes of one revision in Ranges. The view is at or after
+	// the revision. The view is nil unless WantsView is set.
 	Changed func(state.View, state.Revision) ([]E, error)
 	// Lists shares the first list of events between watches that begin together. It is nil if each
 	// watch makes its own list.
 	Lists *Listings
-	// WantsView is set if changed needs a view. A view costs copy-on-write pages.
+	// WantsView is set if Changed needs a view. A view costs copy-on-write pages.
 	WantsView bool
 	// Size returns the approximate size of an event in a message, in bytes.
 	Size func(E) int
@@ -85,7 +85,7 @@ func (m *batcher[M, E]) serve(
 	return m.follow(ctx, w)
 }
 
-// batcher makes messages of states and revisions, and sends them.
+// batcher groups the events of a watch into messages, and sends them.
 type batcher[M, E any] struct {
 	Topic[M, E]
 	hub    *Hub

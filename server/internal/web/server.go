@@ -19,7 +19,7 @@ const maxScrapes = 16
 // Guard wraps the handler of a method, such as "GET /metrics", with access control.
 type Guard func(method string, next http.Handler) http.Handler
 
-// NewServer returns the server for health checks and metrics. health serves HealthPath.
+// NewServer returns the server for health checks and metrics. health serves monitor.HealthPath.
 func NewServer(live, ready func() []monitor.Check, health http.Handler, metrics prometheus.Gatherer, guard Guard) *http.Server {
 	mux := http.NewServeMux()
 	for method, handler := range map[string]http.Handler{

@@ -18,13 +18,13 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// maxProfile is the longest time for which a member records what it does.
+// maxProfile is the longest duration of a CPU or mutex profile.
 const maxProfile = 5 * time.Minute
 
 // DefaultDebugTimeout is the usual value of DebugSources.Timeout.
 const DefaultDebugTimeout = 3 * time.Second
 
-// DebugSources has what Maintenance.Debug shows of a member beyond its process.
+// DebugSources has the inputs of a debug bundle that the Go runtime doesn't provide.
 type DebugSources struct {
 	// LogLines and Settings may be nil.
 	LogLines, Settings func() []byte
@@ -40,15 +40,15 @@ type debugFile struct {
 	write func(w io.Writer) error
 }
 
-// files returns the files that can be made at once. Those that need nothing from the node come
+// files returns the files that need no profiling period. Files that don't depend on the node come
 // first.
 func (d *DebugSources) files() []debugFile {
 	profile := func(name string) func(io.Writer) error {
 		return func(w io.Writer) error { return diagnosis.Profile(w, name) }
 	}
 	files := []debugFile{
-		{"log.txt", optional(d.LogLines, "the program that runs this member remembers no log lines")},
-		{"config.toml", optional(d.Settings, "the program that runs this member doesn't tell its settings")},
+		{"log.txt", optionalText(d.LogLines, "the program that runs this member remembers no log lines")},
+		{"config.toml", optionalText(d.Settings, "the program that runs this member doesn't tell its settings")},
 		{"goroutines.txt", diagnosis.Stacks},
 		{"goroutines.pprof", profile("goroutine")},
 		{"heap.pprof", profile("heap")},
@@ -65,7 +65,7 @@ func (d *DebugSources) files() []debugFile {
 	return files
 }
 
-func optional(text func() []byte, missing string) func(io.Writer) error {
+func optionalText(text func() []byte, missing string) func(io.Writer) error {
 	return func(w io.Writer) error {
 		if text == nil {
 			return metasrv.ErrNotReady.With("%s", missing)

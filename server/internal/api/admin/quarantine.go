@@ -62,7 +62,7 @@ func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quar
 				resp.SilentNodes = append(resp.SilentNodes, uint64(n.ID))
 				return nil
 			}
-			return addUnknownOf(ctx, page, view, t, unknown, n.ID)
+			return addUnknownReplicas(ctx, page, view, t, unknown, n.ID)
 		},
 		func(n heartbeat.NodeStatus) string { return respond.IDToken(uint64(n.ID)) })
 	if err == nil && resp.NextPageToken == "" {
@@ -76,8 +76,8 @@ func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quar
 // unknownField is the number of the field with the unknown replicas in QuarantineResponse.
 const unknownField = 5
 
-// addUnknownOf adds the replicas that a node has reported, but that the state doesn't have.
-func addUnknownOf(ctx context.Context, page *respond.Page, view state.View, t *member.Term, unknownOf router.UnknownReplicas, id metasrv.NodeID) error {
+// addUnknownReplicas adds the replicas that a node has reported, but that the state doesn't have.
+func addUnknownReplicas(ctx context.Context, page *respond.Page, view state.View, t *member.Term, unknownOf router.UnknownReplicas, id metasrv.NodeID) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (s *MaintenanceService) EndQuarantine(ctx context.Context, req *metasrvpb.E
 	return &metasrvpb.EndQuarantineResponse{Header: h, Report: report}, nil
 }
 
-// acceptDataLoss goes on without missing replicas, if the request says so.
+// acceptDataLoss stops waiting for missing replicas, if the request sets accept_data_loss.
 func acceptDataLoss(ctx context.Context, t *member.Term, req *metasrvpb.EndQuarantineRequest) error {
 	if !req.GetAcceptDataLoss() {
 		if len(req.GetTableIds()) > 0 {

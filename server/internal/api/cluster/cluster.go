@@ -43,7 +43,7 @@ type Backend interface {
 	View() state.View
 }
 
-// Monitor knows how the cluster is doing. See monitor.Monitor.
+// Monitor reports the status and the stats of the cluster. See monitor.Monitor.
 type Monitor interface {
 	Status(ctx context.Context) *metasrvpb.StatusResponse
 	Totals(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error)

@@ -59,7 +59,7 @@ func (s *Service) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*
 		}
 		known.Minutes, known.Hours, known.Samples = nil, nil, nil
 	} else if req.GetRegionId() != 0 {
-		known.Minutes, known.Hours = nil, nil // callers expect them of datanodes only
+		known.Minutes, known.Hours = nil, nil // clients don't expect them for a region
 	}
 	addReport(resp, known)
 	return resp, nil

@@ -182,7 +182,7 @@ type replicaBuffer struct {
 	stat metasrvpb.RegionStat
 }
 
-// replica fills shown with a replica, and returns it. It overwrites all fields of the earlier
+// replica fills out with a replica, and returns it. It overwrites all fields of the earlier
 // replica.
 func (l *regionList) replica(out *replicaBuffer, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) *metasrvpb.Replica {
 	node := metasrv.NodeID(r.GetNodeId())

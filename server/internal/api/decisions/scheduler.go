@@ -48,7 +48,7 @@ func New(m Backend, budget *respond.Budget) *Service {
 	return &Service{member: m, budget: budget}
 }
 
-// SchedulerLoop returns the loop that makes decisions, or nil if it doesn't run on this member.
+// schedulerLoop returns the loop that makes decisions, or nil if it doesn't run on this member.
 func (s *Service) schedulerLoop() member.SchedulerLoop {
 	if t := s.member.Term(); t != nil {
 		return t.Scheduler
@@ -179,8 +179,8 @@ func (s *Service) ReviewDecision(ctx context.Context, req *metasrvpb.ReviewDecis
 	return &metasrvpb.ReviewDecisionResponse{Header: h, Decision: result.GetDecisions()[0]}, nil
 }
 
-// ReportDecision takes what the platform reports. A repeated report changes nothing, so it needs no
-// request id.
+// ReportDecision records the platform's progress on a decision. A repeated report changes nothing,
+// so it needs no request id.
 func (s *Service) ReportDecision(ctx context.Context, req *metasrvpb.ReportDecisionRequest) (*metasrvpb.ReportDecisionResponse, error) {
 	for {
 		view, err := s.member.ReadState(ctx, nil)

@@ -51,7 +51,7 @@ func (s *ElectionService) Campaign(ctx context.Context, req *metasrvpb.CampaignR
 	claim := result.GetClaim()
 	if result.GetAhead() > 0 {
 		wait := claimWait{Claims: s.Claims, kind: electionKind, name: req.GetName(), holder: req.GetHolder(), stopping: s.member.Shutdown().Ending}
-		if claim, err = wait.untilHeld(ctx); err != nil {
+		if claim, err = wait.awaitHeld(ctx); err != nil {
 			return nil, err
 		}
 		h = member.HeaderAt(s.member.View())
@@ -120,15 +120,15 @@ func (s *ElectionService) Observe(req *metasrvpb.LeaderRequest, stream grpc.Serv
 			}
 			begun, last = true, e
 		}
-		if err := s.untilElected(ctx, changes, contact.C); err != nil {
+		if err := s.awaitLeaderChange(ctx, changes, contact.C); err != nil {
 			return err
 		}
 	}
 }
 
-// untilElected waits for a change of the elected candidate. At each tick of contact it checks
+// awaitLeaderChange waits for a change of the elected candidate. At each tick of contact it checks
 // whether this member still learns of changes. If not, it returns ErrNotReady.
-func (s *ElectionService) untilElected(ctx context.Context, changes *watch.KeyWatcher, contact <-chan time.Time) error {
+func (s *ElectionService) awaitLeaderChange(ctx context.Context, changes *watch.KeyWatcher, contact <-chan time.Time) error {
 	for {
 		changed, err := changes.Next(ctx, contact)
 		if err != nil || changed {

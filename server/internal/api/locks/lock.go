@@ -67,7 +67,7 @@ func (s *LockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*me
 			wait.renewPeriod = time.Duration(command.GetTtlMs()) * time.Millisecond / 3
 			defer wait.end(ctx)
 		}
-		if claim, err = wait.untilHeld(ctx); err != nil {
+		if claim, err = wait.awaitHeld(ctx); err != nil {
 			return nil, err
 		}
 		h = member.HeaderAt(s.member.View())

@@ -41,14 +41,14 @@ const (
 	maxNewHolderAgeMs = 100
 )
 
-// untilHeld waits until the claim holds its name, and returns the claim. Its errors are:
+// awaitHeld waits until the claim holds its name, and returns the claim. Its errors are:
 //
 //   - ErrNotHeld: the claim is gone.
 //   - ErrNotLeader: this member can't renew the holder.
 //   - ErrNotReady: this member stops.
 //   - ErrUnauthenticated or ErrPermissionDenied: the caller has lost its rights while it waited.
 //   - ErrStillWaiting: the caller's deadline is near. The claim keeps its place.
-func (w *claimWait) untilHeld(ctx context.Context) (*storagepb.ClaimRecord, error) {
+func (w *claimWait) awaitHeld(ctx context.Context) (*storagepb.ClaimRecord, error) {
 	ctx, cancel := member.CancelWith(ctx, w.stopping)
 	defer cancel()
 	claim, err := w.awaitBeforeDeadline(ctx)
@@ -97,7 +97,7 @@ func (w *claimWait) await(ctx context.Context) (*storagepb.ClaimRecord, error) {
 			w.held = true
 			return place.Claim, nil
 		}
-		if err := w.untilChanged(ctx, view, place.Before, renewal); err != nil {
+		if err := w.awaitChange(ctx, view, place.Before, renewal); err != nil {
 			return nil, err
 		}
 	}
@@ -118,9 +118,9 @@ func (w *claimWait) resume(ctx context.Context) error {
 	return w.keepAlive(ctx)
 }
 
-// untilChanged waits until the claim ends, or the claim of the holder before. Both claims exist in
-// view.
-func (w *claimWait) untilChanged(ctx context.Context, view state.View, before uint64, renewal <-chan time.Time) error {
+// awaitChange waits until this claim or its predecessor in the queue ends. before is the
+// predecessor's holder. Both claims exist in view.
+func (w *claimWait) awaitChange(ctx context.Context, view state.View, before uint64, renewal <-chan time.Time) error {
 	changes := w.hub.WatchKeys(view, nil, lock.ClaimKey(w.kind, w.name, before), lock.ClaimKey(w.kind, w.name, w.holder))
 	defer changes.Close()
 	for {

@@ -40,7 +40,7 @@ type Service struct {
 	member  Backend
 	slots   *heartbeat.Slots
 	metrics *Metrics
-	// expectsHandshake is true if nodes may send requests before they name themselves.
+	// expectsHandshake is true if nodes may send requests before they send their node id.
 	expectsHandshake bool
 }
 
@@ -176,8 +176,9 @@ func (n *nodeStream) handle(ctx context.Context, req *metasrvpb.HeartbeatRequest
 	return n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.HandleBeat(ctx, req) })
 }
 
-// respond makes a response as part of the term, and sends it unless it is nil. The term doesn't
-// wait for sending. Otherwise a node that doesn't read could keep this member from leading again.
+// respond builds a response, and sends it unless it is nil. The end of the term waits for build,
+// but not for the send. Otherwise a node that doesn't read could keep this member from leading
+// again.
 func (n *nodeStream) respond(build func() (*metasrvpb.HeartbeatResponse, error)) error {
 	if !n.term.Join() {
 		return n.member.NotLeaderError()

@@ -30,7 +30,7 @@ func (s *Service) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*metasrvp
 	if kv.ReadsOnly(command) {
 		return s.readTxn(ctx, req, command)
 	}
-	// The interceptor can't do this check, because it admits Txn as a read.
+	// The pipeline can't do this check, because it admits Txn as a read.
 	if err := s.member.AdmitWrite(req.GetHeader()); err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func txnOps(list string, ops []*metasrvpb.TxnOp) ([]*storagepb.TxnOp, error) {
 		case *metasrvpb.TxnOp_Range:
 			r := op.Range
 			if r.GetHeader() != nil {
-				return nil, nestedHeader(path("range.header"))
+				return nil, nestedHeaderError(path("range.header"))
 			}
 			if r.GetPageBytes() != 0 {
 				return nil, metasrv.InvalidArgument(path("range.page_bytes"), "can't be in a transaction; use limit")
@@ -112,7 +112,7 @@ func txnOps(list string, ops []*metasrvpb.TxnOp) ([]*storagepb.TxnOp, error) {
 			}}
 		case *metasrvpb.TxnOp_Put:
 			if op.Put.GetHeader() != nil {
-				return nil, nestedHeader(path("put.header"))
+				return nil, nestedHeaderError(path("put.header"))
 			}
 			out[i].Op = &storagepb.TxnOp_Put{Put: &storagepb.Put{
 				Key: op.Put.GetKey(), Value: op.Put.GetValue(), PrevKv: op.Put.GetPrevKv(),
@@ -120,7 +120,7 @@ func txnOps(list string, ops []*metasrvpb.TxnOp) ([]*storagepb.TxnOp, error) {
 		case *metasrvpb.TxnOp_DeleteRange:
 			d := op.DeleteRange
 			if d.GetHeader() != nil {
-				return nil, nestedHeader(path("delete_range.header"))
+				return nil, nestedHeaderError(path("delete_range.header"))
 			}
 			out[i].Op = &storagepb.TxnOp_DeleteRange{DeleteRange: &storagepb.DeleteRange{
 				Key: d.GetKey(), RangeEnd: d.GetRangeEnd(), PrevKv: d.GetPrevKv(),
@@ -130,7 +130,7 @@ func txnOps(list string, ops []*metasrvpb.TxnOp) ([]*storagepb.TxnOp, error) {
 	return out, nil
 }
 
-func nestedHeader(field string) error {
+func nestedHeaderError(field string) error {
 	return metasrv.InvalidArgument(field, "can't be in a transaction: the header of the whole request counts")
 }
 
