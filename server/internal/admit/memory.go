@@ -60,8 +60,11 @@ func (r *Reservation) Shrink(bytes int) {
 	}
 }
 
-// Contended reports whether other requests wait for the budget of this reservation.
-func (r *Reservation) Contended() bool { return r.budget != nil && r.budget.Waiting() > 0 }
+// Contended reports whether other requests wait for memory, under the current limit or under the
+// limit at the time of r.
+func (m *MemoryBudget) Contended(r Reservation) bool {
+	return m.bytes.Load().Waiting() > 0 || r.budget != nil && r.budget.Waiting() > 0
+}
 
 // Reserve waits for memory for a request. A request above the limit gets the whole budget. The
 // error is ErrOverloaded if the wait times out, or if too many requests wait.

@@ -234,7 +234,7 @@ func (r *receiver) await(in messageReader, size int, memory *admit.Reservation) 
 			return got.data, got.err
 		case <-overdue.C:
 			overdue.Reset(time.Second)
-			if memory.Contended() {
+			if r.Limiter.Encoded.Contended(*memory) {
 				return nil, metasrv.ErrOverloaded.With("the %d bytes of the request have not arrived within %s, and others wait for their memory: try again later",
 					size, receiveTimeout)
 			}
