@@ -27,8 +27,9 @@ type histories struct {
 	// first table has the id metasrv.FirstTableID.
 	numbers []int
 	tables  [][]int
-	// ids has the id of each region.
-	ids []metasrv.RegionID
+	// ids has the id of each region, by its position in the scenario. positions is its inverse.
+	ids       []metasrv.RegionID
+	positions map[metasrv.RegionID]int
 }
 
 func newHistories(s *Scenario) *histories {
@@ -38,10 +39,12 @@ func newHistories(s *Scenario) *histories {
 		byNumber[r.Table] = append(byNumber[r.Table], i)
 	}
 	m.numbers = slices.Sorted(maps.Keys(byNumber))
+	m.positions = make(map[metasrv.RegionID]int, len(s.Regions))
 	for k, number := range m.numbers {
 		m.tables, sizes[tableID(k)] = append(m.tables, byNumber[number]), len(byNumber[number])
 		for n, i := range byNumber[number] {
 			m.ids[i] = metasrv.NewRegionID(tableID(k), uint32(n))
+			m.positions[m.ids[i]] = i
 		}
 	}
 	m.recorder = history.NewOffline(m.store, sizes)
@@ -65,9 +68,7 @@ func unitOf(s *Scenario) float64 {
 }
 
 // region returns the position of a region in the scenario.
-func (m *histories) region(id metasrv.RegionID) int {
-	return m.tables[id.Table()-metasrv.FirstTableID][id.Number()]
-}
+func (m *histories) region(id metasrv.RegionID) int { return m.positions[id] }
 
 // time converts seconds of the scenario to a time.Time.
 func (m *histories) time(at int64) time.Time { return time.Unix(m.startUnix+at, 0) }
