@@ -6,5 +6,5 @@ package heap
 // memory for each allocated address, used or not.
 type pages struct{}
 
-func (*pages) extend(uint64)     {}
-func (*pages) short(uint64) bool { return false }
+func (*pages) extend(uint64)              {}
+func (*pages) needsExtension(uint64) bool { return false }
