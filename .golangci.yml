@@ -578,6 +578,11 @@ linters:
       # "ErrX: when it is returned" reads better than a sentence.
       - linters: [revive]
         text: should be of the form
+      # An RPC is documented once, in its .proto file.
+      - path: ^server/internal/api/
+        linters: [revive]
+        text: "^exported: exported method"
+        source: \*metasrvpb\.\w+Request\b
       # Nobody imports commands and examples.
       - path: ^(cmd|examples|bench)/
         linters: [revive]

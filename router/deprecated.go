@@ -36,8 +36,8 @@ const (
 // Deprecated: Use StoredAfter.
 func Values(v state.View) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		for route := range StoredAfter(v, 0) {
-			if !yield(route.Value) {
+		for route, err := range StoredAfter(v, 0) {
+			if err != nil || !yield(route.Value) {
 				return
 			}
 		}

@@ -72,7 +72,7 @@ func tableRow(name string, cells ...string) string {
 	for i, cell := range cells {
 		cells[i] = escape.Replace(cell)
 	}
-	return fmt.Sprintf("| `%s` | %s |\n", name, strings.Join(cells, " | "))
+	return fmt.Sprintf("| %#q | %s |\n", name, strings.Join(cells, " | "))
 }
 
 // flagRows returns a table row for each flag of "metasrv server", in the order of its help.

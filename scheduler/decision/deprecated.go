@@ -6,7 +6,7 @@ import "github.com/metasrv/metasrv/raftfsm/state"
 //
 // Deprecated: Use Open.
 func AnyOpen(v state.View) bool {
-	for range Open(v) {
+	for range v.Ascend(openPrefix, openStop) {
 		return true
 	}
 	return false

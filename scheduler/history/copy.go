@@ -70,7 +70,7 @@ func (t *table) encode(id metasrv.TableID) *peerpb.LoadHistory {
 	content = binary.LittleEndian.AppendUint64(append(content, t.samples...), uint64(t.lastWindowEnd))
 	h := historyMessage(peerpb.LoadKind_LOAD_KIND_TABLE, uint64(id), t.lastRecord, t.since, content)
 	if !t.index.IsSequential() {
-		h.Format, h.Content = sparseFormat, append(content, encode(t.index.Numbers())...)
+		h.Format, h.Content = sparseFormat, append(h.Content, encode(t.index.Numbers())...)
 	}
 	return h
 }

@@ -22,8 +22,8 @@ func failedToLead(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now time.
 	return found
 }
 
-// IgnoreFailoverTimeouts also marks replicas as absent or unable whose failover timeout has not expired yet. The
-// health status uses it. Nodes must be called first, and Tracker must be set.
+// IgnoreFailoverTimeouts also marks replicas as absent or unable whose failover timeout has not
+// expired yet. The health status uses it. Nodes must be called first, and Tracker must be set.
 func (c *Cluster) IgnoreFailoverTimeouts() {
 	for _, a := range c.Tracker.Unopened() {
 		c.Absent[a.Replica] = a

@@ -85,7 +85,7 @@ func (f *injector) countFault(name string) {
 	f.injected[name]++
 	f.mu.Unlock()
 	if f.maxFaults > 0 && f.total() >= f.maxFaults {
-		f.chaos.stopFaults()
+		f.stopFaults()
 	}
 }
 

@@ -109,7 +109,7 @@ func TestWhatTakesLongToExecuteIsFlushed(t *testing.T) {
 		{unflushed{bytes: 1000}, true},
 		{unflushed{bytes: 1, cpuTime: time.Second}, true},
 	} {
-		if got := c.unflushed.exceeds(limits); got != c.tooMuch {
+		if got := c.exceeds(limits); got != c.tooMuch {
 			t.Errorf("%+v: %t", c.unflushed, got)
 		}
 	}

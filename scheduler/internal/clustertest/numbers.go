@@ -8,8 +8,8 @@ import (
 )
 
 // RegionID returns the id of the region at a position in the route of a test table. The region
-// numbers are 3, 0, 9, 6 and so on. They have gaps and are out of order, so code that takes a number
-// for a position fails.
+// numbers are 3, 0, 9, 6 and so on. They have gaps and are out of order, so code that takes a
+// number for a position fails.
 func RegionID(table metasrv.TableID, position uint32) metasrv.RegionID {
 	return metasrv.NewRegionID(table, 3*(position^1))
 }

@@ -116,7 +116,7 @@ func (l *regionList) routes(index *observed.Index, after metasrv.TableID) iter.S
 	case l.onlyProblems:
 		return index.Doubtful(l.Cluster, after)
 	}
-	return router.StoredBehind(l.View, after)
+	return router.StoredAfter(l.View, after)
 }
 
 // addStored is like add for an encoded route. It decodes only routes that may match the request.
