@@ -132,8 +132,8 @@ func IsNull(c *tsdbpb.ColumnValues, row int) bool {
 	return row/8 < len(c.GetNulls()) && c.GetNulls()[row/8]&(1<<(row%8)) != 0
 }
 
-// Value returns the value of a column in the given row, or nil for NULL. The column must have
-// passed Check or CheckShape, or come from a Builder.
+// Value returns the value of c in the given row, or nil for NULL. c must come from a Builder, or
+// from a batch that passed Check or CheckShape.
 func Value(c *tsdbpb.ColumnValues, row int) any {
 	if IsNull(c, row) {
 		return nil
@@ -227,8 +227,8 @@ func checkColumn(c *tsdbpb.ColumnValues, column *metasrvpb.Column, schema *metas
 	return nil
 }
 
-// Needed reports whether a column must have a value in every row. That is the case if it isn't
-// nullable or belongs to the primary key.
+// Needed reports whether column must have a value in every row, because it is NOT NULL or part of
+// the primary key.
 func Needed(schema *metasrvpb.TableSchema, column *metasrvpb.Column) bool {
 	return !column.GetNullable() || slices.Contains(schema.GetPrimaryKey(), column.GetName())
 }

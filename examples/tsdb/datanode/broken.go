@@ -2,6 +2,7 @@
 
 package datanode
 
-// broken reports whether this build lacks a fence on purpose. Only builds with the tag "broken" do.
-// They let make chaos show that it detects the faults that the fence prevents.
+// broken reports whether the named safety check is disabled, which is never true in a normal build.
+// "make chaos" disables checks with the build tag "broken", to verify that it detects the resulting
+// bugs.
 func broken(string) bool { return false }

@@ -4,6 +4,6 @@ package datanode
 
 import "os"
 
-// broken reports whether this build lacks a fence. The environment variable TSDB_BROKEN names the
-// missing fence. This build is for make chaos only and must never run in a real cluster.
+// broken reports whether the environment variable TSDB_BROKEN disables the named safety check. This
+// build is only for "make chaos" and must never run in a real cluster.
 func broken(fence string) bool { return os.Getenv("TSDB_BROKEN") == fence }

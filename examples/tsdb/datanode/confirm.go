@@ -15,12 +15,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// confirmTimeout limits how long a query waits for other datanodes before it begins.
+// confirmTimeout limits how long a query waits for other datanodes to confirm that the local
+// replica is up to date.
 const confirmTimeout = time.Second
 
-// confirmUpToDate returns nil if, at some moment after the call, the replica had every acknowledged
-// row. A process that was paused or disconnected must confirm that with the other replicas.
-// Meanwhile its replica may have left the in-sync set, or another replica may lead the region.
+// confirmUpToDate is the read barrier. It returns nil if the replica had every acknowledged row at
+// some point during the call. Local state alone can't show that: during a pause or partition, the
+// replica may have lost its leadership or left the in-sync set.
 func (g *region) confirmUpToDate(ctx context.Context) error {
 	return g.reads.join(ctx, g.service, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
@@ -32,12 +33,12 @@ func (g *region) confirmUpToDate(ctx context.Context) error {
 	})
 }
 
-// confirm returns nil if, at some moment after the call, only this leadership could acknowledge
-// writes. A valid lease guarantees that.
+// confirm returns nil if no other leader could acknowledge writes at some point during the call. A
+// valid lease guarantees that.
 //
-// Without a lease, for example while metasrv is away, the leader asks the other in-sync replicas. A
-// new region leader would be one of them, and it would have a newer epoch. The leader can ask only
-// if it knows the in-sync set.
+// Without a lease, for example while metasrv is down, confirm checks that no other in-sync replica
+// has a newer epoch. That suffices because only in-sync replicas are elected. It fails if the
+// in-sync set is not known yet.
 func (l *leadership) confirm(ctx context.Context) error {
 	r := l.region.replica
 	if err := l.awaitLogEnds(ctx, confirmTimeout); err != nil {
@@ -100,9 +101,9 @@ func (g *region) askLeader(ctx context.Context) error {
 		r.Region(), state.LeaderEpoch), "LEADER_UNKNOWN")
 }
 
-// checkEnd returns an error if the replica lacks a write that may have been acknowledged. There are
-// two possible causes. The replica's disk may be an older copy, and the region leader has not
-// noticed yet. Or a new region leader has not sent the write yet.
+// checkEnd returns an error if the replica's log ends before the sequence number committed. This
+// happens if its disk was restored from an older copy, or if a new region leader has not replicated
+// a write yet.
 func (g *region) checkEnd(committed uint64) error {
 	if stored := g.replica.State().StoredSeq; stored < committed {
 		return withReason(status.Newf(codes.Unavailable, "region %s: the replica on this datanode ends at write %d, and write %d may be "+
@@ -139,8 +140,8 @@ func (s *Service) Confirm(ctx context.Context, request *tsdbpb.ConfirmRequest) (
 	if l == nil || l.epoch != request.GetRoute().GetLeaderEpoch() {
 		return nil, toStatus(errHandedOver(g))
 	}
-	// Check the leadership first, then the in-sync set. Between the checks, the reader can only
-	// join the set.
+	// Confirm the leadership before checking that the reading replica is in sync. This order is
+	// safe, because between the checks the replica can join the in-sync set but not leave it.
 	if err := g.confirmUpToDate(ctx); err != nil {
 		return nil, toStatus(err)
 	}
@@ -150,8 +151,7 @@ func (s *Service) Confirm(ctx context.Context, request *tsdbpb.ConfirmRequest) (
 	return &tsdbpb.ConfirmResponse{CommittedSeq: l.acknowledgedSeq()}, nil
 }
 
-// requires reports whether this leadership acknowledges only writes that the given replica has
-// stored.
+// requires reports whether replica id must store each write before the leader acknowledges it.
 func (l *leadership) requires(id uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -159,8 +159,8 @@ func (l *leadership) requires(id uint64) bool {
 	return l.endErr == nil && f != nil && f.required()
 }
 
-// checkBatcher lets concurrent callers share one check. Each caller gets the result of a round that
-// begins after its call.
+// checkBatcher lets concurrent callers share one run of a check. Unlike singleflight, a caller only
+// receives the result of a run that started after its call.
 type checkBatcher struct {
 	mu      sync.Mutex
 	next    *round
@@ -172,7 +172,7 @@ type round struct {
 	err  error
 }
 
-// join waits for the next round and returns the error of ask.
+// join waits for the next shared run of the check, and returns its result.
 func (r *checkBatcher) join(ctx context.Context, s *Service, ask func(context.Context) error) error {
 	r.mu.Lock()
 	if r.next == nil {

@@ -9,12 +9,12 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxThrottleDelay limits how long the copy rate limit delays one message of the log. A write can't
-// be split, and metasrv gives up a learner that makes no progress.
+// maxThrottleDelay caps how long the copy rate limit may delay one replication message. Without the
+// cap, one large write could wait so long that metasrv abandons the learner as stalled.
 const maxThrottleDelay = 30 * time.Second
 
-// isLimited reports whether the follower is a learner that no write waits for. metasrv's copy rate
-// limit applies only to the backlog of such a replica.
+// isLimited reports whether metasrv's copy rate limit applies to the follower's backlog. It applies
+// only to a learner that writes don't wait for.
 func (f *follower) isLimited() bool {
 	f.l.mu.Lock()
 	defer f.l.mu.Unlock()
@@ -23,16 +23,17 @@ func (f *follower) isLimited() bool {
 	})
 }
 
-// isBacklog reports whether a write was stored before a learner was added. Later writes are
-// replicated without a limit. So the learner gets in sync however fast the region is written.
+// isBacklog reports whether the follower is a rate-limited learner and write seq predates it. Only
+// those writes are throttled, so that the learner can catch up at any write rate.
 func (f *follower) isBacklog(seq uint64) bool { return seq <= f.backlog && f.isLimited() }
 
-// awaitLimit waits until the copy rate limit allows sending the records that belong to the backlog.
+// awaitLimit waits until the copy rate limit allows sending records. Only the records written
+// before the learner was added count against the limit.
 func (f *follower) awaitLimit(records []*tsdbpb.LogRecord) {
 	if end := slices.IndexFunc(records, func(r *tsdbpb.LogRecord) bool { return r.GetSeq() > f.backlog }); end >= 0 {
 		records = records[:end]
 	}
 	ctx, cancel := context.WithTimeout(f.ctx, maxThrottleDelay)
 	defer cancel()
-	_ = f.l.region.service.limiter.Wait(ctx, sizeOf(records)) // if f.ctx has ended, sending fails too
+	_ = f.l.region.service.limiter.Wait(ctx, sizeOf(records)) // cancellation also fails the send
 }

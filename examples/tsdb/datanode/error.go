@@ -24,8 +24,8 @@ var kindCodes = map[metasrv.Kind]codes.Code{
 	metasrv.KindResourceExhausted:  codes.ResourceExhausted,
 }
 
-// storeCodes maps the errors of the store to gRPC status codes and reasons. Callers usually convert
-// ErrNotFound and ErrStaleEpoch to INVALID_ROUTE first, which names the replica.
+// storeCodes maps store errors to gRPC status codes and reasons. ErrNotFound and ErrStaleEpoch
+// rarely reach this table, because callers usually convert them to INVALID_ROUTE first.
 var storeCodes = []struct {
 	err    error
 	code   codes.Code
@@ -41,8 +41,8 @@ var storeCodes = []struct {
 	{context.DeadlineExceeded, codes.DeadlineExceeded, "DEADLINE_EXCEEDED"},
 }
 
-// toStatus converts an error to a gRPC status with ErrorInfo. An error that is in no table, such as
-// a full disk, becomes UNAVAILABLE, because the request may succeed later or on another node.
+// toStatus converts err to a gRPC status with ErrorInfo. An unrecognized error, such as a full
+// disk, becomes UNAVAILABLE, because the request may succeed later or on another node.
 func toStatus(err error) error {
 	if err == nil {
 		return nil

@@ -18,19 +18,20 @@ import (
 )
 
 const (
-	// sendTimeout is how long a follower may take to store the records of one message. The size of
-	// a message is limited by the pace of earlier messages. The timeout may be long, because
-	// keepalive detects a process that hangs, and a slow follower leaves the in-sync set.
+	// sendTimeout is the timeout of one Replicate RPC, whose size adapts to the follower's
+	// throughput. A long timeout is safe, because keepalive detects a hung process, and a slow
+	// follower is removed from the in-sync set.
 	sendTimeout = 2 * time.Minute
 	// minBackoff and maxBackoff are the limits for the retry backoff.
 	minBackoff = 50 * time.Millisecond
 	maxBackoff = time.Second
 )
 
-// errTooFarBehind means that the log no longer has the writes that a replica lacks.
+// errTooFarBehind means that a follower needs writes that were already trimmed from the log.
 var errTooFarBehind = errors.New("it lacks writes that are no longer kept")
 
-// errNotStored means that the leader's stored configuration lacks a replica.
+// errNotStored means that the leader has not been able to persist the region configuration that
+// adds a new replica.
 var errNotStored = errors.New("the region leader can't record the new replica, because its disk takes no writes")
 
 // follower is the region leader's view of another replica. A goroutine sends the log to the
@@ -38,7 +39,7 @@ var errNotStored = errors.New("the region leader can't record the new replica, b
 type follower struct {
 	l  *leadership
 	id uint64
-	// backlog is the end of the log when the leader learned of the replica.
+	// backlog is the leader's last sequence number at the time this follower was added.
 	backlog uint64
 	ctx     context.Context
 	stop    context.CancelFunc
@@ -48,23 +49,23 @@ type follower struct {
 	// inSync means that the replica is in the committed in-sync set. joining means that the leader
 	// has asked metasrv to add the replica, and the outcome is unknown.
 	inSync, joining bool
-	// reportedEnd means that the follower has reported in this leadership where its log ends.
+	// reportedEnd is true once the follower has reported its last log position to this leader.
 	reportedEnd bool
-	// known means that confirmed and position are valid. The follower has the leader's log up to
-	// confirmed. position is the epoch and the sequence number of that record.
+	// known is true if the next two fields are valid. They hold the sequence number and the
+	// position of the last record that the follower is known to share with the leader.
 	known     bool
 	confirmed uint64
 	position  store.Position
 	// err is the error of the last attempt to send, or nil.
 	err error
-	// stalledFor is how long the follower has lacked writes without progress. errorFreeFor is how
-	// long no error has occurred.
+	// stalledFor is how long the follower has lagged without progress. errorFreeFor is the time
+	// since the last replication error.
 	stalledFor, errorFreeFor time.Duration
-	// retainFrom is the first log position that the follower needs after a copy. It is 0 if the
-	// follower needs none.
+	// retainFrom is the first log record that the leader must keep, so that the follower can catch
+	// up after a full copy. 0 means none.
 	retainFrom uint64
 
-	// pace limits the size of the next message to the follower.
+	// pace adapts the message size to the follower's throughput.
 	pace partSizer
 }
 
@@ -74,11 +75,12 @@ func newFollower(l *leadership, id uint64) *follower {
 	return f
 }
 
-// required reports whether a write must be on this replica before it is acknowledged. l.mu is held.
+// required reports whether this follower must store a write before it is acknowledged. The caller
+// must hold l.mu.
 func (f *follower) required() bool { return f.inSync || f.joining }
 
-// isComplete reports whether the replica has every write that may have been acknowledged, also by
-// an earlier leader. l.mu is held.
+// isComplete reports whether the follower has every write that this or an earlier leader may have
+// acknowledged. The caller must hold l.mu.
 func (f *follower) isComplete() bool {
 	return f.known && f.confirmed >= max(f.l.committed, f.l.inherited)
 }
@@ -110,8 +112,8 @@ func (f *follower) run() {
 	}
 }
 
-// recordResult records the result of a step. If the follower has a newer epoch, this leadership
-// ends.
+// recordResult records the outcome of a replication attempt. If err shows that the follower has
+// seen a newer epoch, the leader steps down.
 func (f *follower) recordResult(err error) {
 	l := f.l
 	l.mu.Lock()
@@ -127,8 +129,8 @@ func (f *follower) recordResult(err error) {
 	}
 }
 
-// step does the next action for the follower. It finds the end of the follower's log, sends missing
-// writes, sends a copy of the replica, or waits for new writes.
+// step performs one replication step. It probes the follower's log, sends missing writes, sends a
+// full copy of the replica, or waits for new writes.
 func (f *follower) step() error {
 	f.l.mu.Lock()
 	known, next, last, changed, peer := f.known, f.confirmed+1, f.l.last, f.l.changed, f.peer
@@ -172,14 +174,14 @@ func (f *follower) step() error {
 	return f.applyResponse(f.send(peer, previous, records))
 }
 
-// isStored reports whether the leader's stored configuration has the replica. Until then the
-// replica gets nothing. Otherwise it could take over without a trace on the leader's disk, and a
-// restored metasrv would not wait for it.
+// isStored reports whether the follower is in the region configuration on the leader's disk.
+// Replication must not start earlier, because a metasrv restored from backup finds replicas through
+// these configurations. It would overlook an unlisted follower that has since become leader.
 func (f *follower) isStored() bool {
 	return slices.ContainsFunc(f.l.region.replica.State().Config.GetReplicas(), func(r *metasrvpb.ReplicaConfig) bool { return r.GetReplicaId() == f.id })
 }
 
-// resetProgress makes the leader ask the follower again where its log ends. l.mu is held.
+// resetProgress makes the leader probe the follower's log again. The caller must hold l.mu.
 func (f *follower) resetProgress() {
 	f.known = false
 	f.l.broadcast()
@@ -208,19 +210,20 @@ func (f *follower) findMatch(peer *metasrvpb.Peer) error {
 	}
 }
 
-// sendResult is the response of a follower to a message.
+// sendResult is the outcome of a Replicate RPC.
 type sendResult struct {
 	matched bool
 	// logEnd is the end of the follower's log.
 	logEnd store.Position
-	// end is the position of the last record in the message. Without records, it is the position
-	// before the message.
+	// end is the position of the last record sent, or the request's Previous position if none was
+	// sent.
 	end store.Position
 	// hint is where to search next if the logs didn't match.
 	hint store.Position
 }
 
-// send sends the records after a position to the follower and waits until they are stored.
+// send replicates records, which follow the position previous, and waits until the follower has
+// stored them.
 func (f *follower) send(peer *metasrvpb.Peer, previous store.Position, records []*tsdbpb.LogRecord) (sendResult, error) {
 	c, err := f.l.region.service.peer(peer)
 	if err != nil {
@@ -261,8 +264,8 @@ func (f *follower) route() *tsdbpb.Route {
 	return &tsdbpb.Route{RegionId: uint64(f.l.region.replica.Region()), ReplicaId: f.id, LeaderEpoch: f.l.epoch}
 }
 
-// applyResponse applies a response. If the logs matched, the follower has the log up to the end of
-// the message.
+// applyResponse updates the follower's progress from the result of send, and commits the writes
+// that are fully replicated.
 func (f *follower) applyResponse(resp sendResult, err error) error {
 	if err != nil {
 		return err
@@ -287,7 +290,8 @@ func (f *follower) applyResponse(resp sendResult, err error) error {
 	return nil
 }
 
-// isDiverged reports whether the follower can't undo the writes in which it differs.
+// isDiverged reports whether err means that the follower has conflicting writes that it can't roll
+// back.
 func isDiverged(err error) bool {
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok && info.GetReason() == "DIVERGED" && info.GetDomain() == routing.Domain {

@@ -13,20 +13,21 @@ import (
 )
 
 const (
-	// shrinkAfter is how long an in-sync replica may lack a write without progress before it must
-	// leave the in-sync set. The limit is longer if the leader took long to store the write.
+	// shrinkAfter is how long a follower may lag without progress before it is removed from the
+	// in-sync set. The limit is extended after a write that was slow on the leader.
 	shrinkAfter = 1500 * time.Millisecond
-	// growAfter is how long a replica must have had no error before it may join the in-sync set.
+	// growAfter is how long replication to a follower must be error-free before it may join the
+	// in-sync set.
 	growAfter = 500 * time.Millisecond
 )
 
-// reviewInSync asks metasrv to change the in-sync set if followers have stalled or have caught up.
-// At most one change is pending at a time. passed is the time since the last review.
+// reviewInSync asks metasrv to change the in-sync set if followers have stalled or caught up. At
+// most one change is pending at a time. elapsed is the time since the previous call.
 func (l *leadership) reviewInSync(passed time.Duration) {
-	l.leased() // records a valid lease, so that reads work when metasrv is away later
+	l.leased() // called to set inSyncKnown, which reads need during a later metasrv outage
 	s := l.region.service
-	// Removing a follower doesn't help a leader that can't store writes. The follower stays in the
-	// set, so that it can take over.
+	// If the leader's own disk is failing, keep stalled followers in the in-sync set, so that they
+	// remain eligible to take over.
 	mayShrink := l.advanceTimers(passed) && s.store.TryDisk() == nil
 	change := l.planInSyncChange(mayShrink)
 	if change == nil {
@@ -37,8 +38,8 @@ func (l *leadership) reviewInSync(passed time.Duration) {
 	s.registration.ChangeInSync(change)
 }
 
-// advanceTimers adds the time that has passed to the timers of the followers. It reports whether an
-// in-sync follower has stalled, and no change is pending.
+// advanceTimers adds the elapsed time to each follower's timers. It returns true if an in-sync
+// follower has stalled while no in-sync change is pending.
 func (l *leadership) advanceTimers(passed time.Duration) (stalled bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -54,14 +55,15 @@ func (l *leadership) advanceTimers(passed time.Duration) (stalled bool) {
 	return stalled && l.pendingChange == nil
 }
 
-// hasStalled reports whether an in-sync follower has lacked a write for too long. l.mu is held.
+// hasStalled reports whether f is in the in-sync set but has lagged without progress for too long.
+// The caller must hold l.mu.
 func (l *leadership) hasStalled(f *follower) bool {
 	return f.inSync && f.stalledFor > shrinkAfter+followTime(l.took)
 }
 
-// planInSyncChange returns the change to request, or nil. A replica that is to join is required
-// from now on. It has every acknowledged write. Until the outcome is known, no write is
-// acknowledged that the replica lacks.
+// planInSyncChange returns the in-sync set change to request from metasrv, or nil. Writes
+// immediately start waiting for each joining follower, so that it still has every acknowledged
+// write when metasrv adds it.
 func (l *leadership) planInSyncChange(mayShrink bool) *metasrvpb.InSyncChange {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,12 +95,12 @@ func (l *leadership) planInSyncChange(mayShrink bool) *metasrvpb.InSyncChange {
 	return l.pendingChange
 }
 
-// applyResult applies the outcome of a requested change. It returns the new configuration, or nil
-// if the change was not made.
+// applyResult handles metasrv's response to the pending in-sync change. It returns the new
+// configuration, or nil if the change was not made.
 //
-// A refusal may be the response to a repeated request whose first copy succeeded. So applyResult
-// compares the in-sync set that is in force now. If that is neither the old set nor the requested
-// set, the next instruction of metasrv has the configuration.
+// metasrv may refuse the retry of a change that already succeeded, so only the in-sync set in
+// result counts. If it matches neither the old nor the requested set, the change stays pending
+// until metasrv's next instruction.
 func (l *leadership) applyResult(result *metasrvpb.InSyncResult) *metasrvpb.RegionConfig {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -129,7 +131,8 @@ func (l *leadership) applyResult(result *metasrvpb.InSyncResult) *metasrvpb.Regi
 	return config
 }
 
-// inSyncResult applies the outcome of a change of an in-sync set.
+// inSyncResult handles metasrv's response to an in-sync change, and persists the new configuration
+// in the background.
 func (s *Service) inSyncResult(result *metasrvpb.InSyncResult) {
 	r, err := s.store.Replica(metasrv.RegionID(result.GetRegionId()))
 	if err != nil || uint64(r.ID()) != result.GetReplicaId() {
@@ -157,8 +160,8 @@ func (s *Service) inSyncResult(result *metasrvpb.InSyncResult) {
 	})
 }
 
-// persistConfig makes a configuration durable if the replica leads in the epoch of the
-// configuration, and has no equal or newer configuration.
+// persistConfig writes config to disk, provided that r is the leader in config's epoch and config
+// is newer than the stored one.
 func (s *Service) persistConfig(ctx context.Context, r *store.Replica, config *metasrvpb.RegionConfig) error {
 	return r.Change(ctx, func(state *store.State) error {
 		if state.Leads() && state.LeaderEpoch == config.GetLeaderEpoch() && config.GetConfVersion() > state.ConfVersion {

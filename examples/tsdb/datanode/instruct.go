@@ -16,9 +16,9 @@ const (
 	learnerRole  = metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
 )
 
-// Instruct carries out an instruction of metasrv. The result is durable when Instruct returns.
-// Repeating an instruction does no harm. Instruct refuses an instruction for another replica id. It
-// also refuses an instruction with an older (leader_epoch, conf_version) than the replica's.
+// Instruct executes an instruction from metasrv. It is idempotent, and its effect is durable when
+// it returns. It rejects an instruction with the wrong replica id or a stale (leader_epoch,
+// conf_version).
 func (s *Service) Instruct(ctx context.Context, instruction *metasrvpb.Instruction) error {
 	if err := s.checkOpen(); err != nil {
 		return err
@@ -44,7 +44,8 @@ func (s *Service) Instruct(ctx context.Context, instruction *metasrvpb.Instructi
 	return metasrv.InvalidArgument("instruction", "is none that this datanode knows")
 }
 
-// instructedReplica returns the replica that an instruction names.
+// instructedReplica returns the local replica with the given region and replica ids. A damaged
+// replica is returned together with an error.
 func (s *Service) instructedReplica(region, replica uint64) (*store.Replica, error) {
 	r, err := s.store.Replica(metasrv.RegionID(region))
 	switch {
@@ -56,7 +57,8 @@ func (s *Service) instructedReplica(region, replica uint64) (*store.Replica, err
 	return r, r.Damage()
 }
 
-// checkNotStale returns ErrStaleEpoch if an instruction is older than the state of the replica.
+// checkNotStale returns ErrStaleEpoch if an instruction's leader epoch and conf version are older
+// than those in state.
 func checkNotStale(state *store.State, epoch, conf uint64) error {
 	if state.Older(epoch, conf) {
 		return fmt.Errorf("%w: the instruction names leader_epoch %d, conf_version %d; the replica is at %d, %d",
@@ -65,14 +67,14 @@ func checkNotStale(state *store.State, epoch, conf uint64) error {
 	return nil
 }
 
-// setConfig stores a configuration and its epoch in a replica's state.
+// setConfig copies config, its leader epoch and its conf version into state.
 func setConfig(state *store.State, config *metasrvpb.RegionConfig) {
 	state.LeaderEpoch, state.ConfVersion, state.Config = config.GetLeaderEpoch(), config.GetConfVersion(), config
 }
 
-// promote makes a replica the region leader. The new epoch is durable before the leader does
-// anything in it. The epoch starts after the last write that is stored here. Other replicas undo
-// the writes that they have after that position.
+// promote makes the local replica the region leader. It persists the new epoch before acting as
+// leader. The epoch starts at the end of the local log, and other replicas roll back any writes
+// beyond that point.
 func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error {
 	config := i.GetConfig()
 	r, err := s.instructedReplica(config.GetRegionId(), i.GetReplicaId())
@@ -87,8 +89,8 @@ func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error
 		return err
 	}
 	if l := g.leadership(); l != nil && l.epoch == config.GetLeaderEpoch() {
-		// Apply the configuration before it is reported. When metasrv has seen it in a report, all
-		// writes must follow it.
+		// Apply the configuration before a heartbeat can report it, because metasrv assumes that
+		// all later writes obey a reported configuration.
 		l.configure(config)
 	}
 	g.stopLeading(config.GetLeaderEpoch(), errHandedOver(g))
@@ -119,7 +121,8 @@ func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error
 	return nil
 }
 
-// demote ends a leadership. From then on, no write is acknowledged under it.
+// demote makes the local replica step down as region leader, so that it acknowledges no further
+// writes.
 func (s *Service) demote(ctx context.Context, i *metasrvpb.DemoteRegion) error {
 	config := i.GetConfig()
 	r, err := s.instructedReplica(config.GetRegionId(), i.GetReplicaId())
@@ -152,8 +155,8 @@ func (s *Service) demote(ctx context.Context, i *metasrvpb.DemoteRegion) error {
 	return nil
 }
 
-// setFollowerConfig stores a configuration in a replica's state and makes the replica a follower or
-// a learner.
+// setFollowerConfig copies config into state, and sets the role to follower or learner as config
+// specifies.
 func setFollowerConfig(state *store.State, config *metasrvpb.RegionConfig, replica uint64) {
 	state.Role, state.Demoted = followerRole, false
 	for _, c := range config.GetReplicas() {
@@ -164,8 +167,8 @@ func setFollowerConfig(state *store.State, config *metasrvpb.RegionConfig, repli
 	setConfig(state, config)
 }
 
-// catchUp makes a replica follow the region leader of an epoch. The leader then sends it the
-// missing writes.
+// catchUp makes the local replica follow the leader given in the instruction, which will send it
+// the missing writes.
 func (s *Service) catchUp(ctx context.Context, i *metasrvpb.CatchUpRegion) error {
 	config := i.GetConfig()
 	r, err := s.instructedReplica(config.GetRegionId(), i.GetReplicaId())
@@ -190,11 +193,11 @@ func (s *Service) catchUp(ctx context.Context, i *metasrvpb.CatchUpRegion) error
 	})
 }
 
-// openRegion reports and serves an existing replica again. It never creates a replica.
+// openRegion resumes serving and reporting an existing replica. It never creates one.
 //
-// While the disk accepts no writes, the replica is not reported, and gets no other instruction. So
-// a region leader takes its configuration from this one. It needs the configuration to bring a
-// follower into the in-sync set, which can then take over.
+// A region leader also applies the instruction's configuration, because OpenRegion is the only
+// instruction it receives while its disk is failing. It needs a current configuration to bring a
+// follower in sync as its successor.
 func (s *Service) openRegion(i *metasrvpb.OpenRegion) error {
 	config := i.GetConfig()
 	r, err := s.instructedReplica(config.GetRegionId(), i.GetReplicaId())
@@ -239,8 +242,8 @@ func (s *Service) reopen(r *store.Replica) {
 	g.lead()
 }
 
-// flush moves the writes in SQLite's write-ahead log to the database file. They are already durable
-// in the log.
+// flush checkpoints SQLite's write-ahead log into the database file. Durability doesn't depend on
+// it.
 func (s *Service) flush(ctx context.Context, i *metasrvpb.FlushRegion) error {
 	r, err := s.instructedReplica(i.GetRegionId(), i.GetReplicaId())
 	if err != nil {
@@ -269,11 +272,11 @@ func (s *Service) dropInstructed(ctx context.Context, d *metasrvpb.DropRegion) e
 	return err
 }
 
-// checkAlreadyDropped returns nil if there is no replica of the region that is to be dropped. If
-// another replica of the region exists, absent returns the error other.
+// checkAlreadyDropped returns nil if this node has no replica of d's region. Otherwise it returns
+// lookupErr.
 func (s *Service) checkAlreadyDropped(d *metasrvpb.DropRegion, other error) error {
 	if _, err := s.store.Replica(metasrv.RegionID(d.GetRegionId())); err != nil {
-		return nil // it is gone
+		return nil // already dropped
 	}
 	return other
 }

@@ -21,7 +21,7 @@ import (
 // region leader gets its response. The fields are:
 //
 //   - leader_epoch is the epoch of the lease or of the sending leader. The lines of a replica are
-//     in the order of the events, so leader_epoch never falls.
+//     in the order of the events, so leader_epoch never decreases.
 //   - time is in nanoseconds since 1970. In an ack line, it is from before the last check of the
 //     lease.
 //   - write_id is in hexadecimal.
@@ -32,7 +32,8 @@ type journal struct {
 	file *os.File
 }
 
-// openJournal opens a file for appending. If path is empty, it returns nil, which records nothing.
+// openJournal opens path for appending. For an empty path it returns a nil journal, whose methods
+// are no-ops.
 func openJournal(path string) (*journal, error) {
 	if path == "" {
 		return nil, nil // a nil journal records nothing
@@ -57,7 +58,8 @@ func (j *journal) acknowledge(at time.Time, r *store.Replica, epoch uint64, seqs
 	return j.append(lines.String())
 }
 
-// stored records that all writes up to seq are stored for the leader of an epoch.
+// stored appends a "store" line: follower r has stored all writes up to seq from the leader of
+// epoch.
 func (j *journal) stored(at time.Time, r *store.Replica, epoch, seq uint64) error {
 	if j == nil {
 		return nil

@@ -21,7 +21,7 @@ import (
 type leadership struct {
 	region *region
 	epoch  uint64
-	// start is the last log position before the epoch.
+	// start is the sequence number of the last write before this epoch.
 	start uint64
 	ctx   context.Context
 	stop  context.CancelFunc
@@ -30,27 +30,27 @@ type leadership struct {
 	// changed is closed and replaced when one of the fields below changes.
 	changed chan struct{}
 	config  *metasrvpb.RegionConfig
-	// followers has the other replicas by replica id.
+	// followers maps replica ids to the region's other replicas.
 	followers map[uint64]*follower
-	// last is the last log position that is stored here. committed is the last log position that
-	// all required replicas have stored. Only writes up to committed are acknowledged.
+	// last is the sequence number of the last write stored locally. committed is the last one that
+	// all required followers have stored too. Only committed writes are acknowledged.
 	last, committed uint64
-	// inherited is the last log position that was stored here when the leadership began.
+	// inherited is the sequence number at which the local log ended when this leadership began.
 	inherited uint64
-	// recent has the last stored writes, still in memory. took is how long it took to store them
-	// here.
+	// recent caches the latest batch of writes for replication. recentStoreTime is how long storing
+	// that batch took locally.
 	recent *store.Appended
 	took   time.Duration
-	// pendingChange is the requested change of the in-sync set. It is nil if no outcome is pending.
+	// pendingChange is the in-sync set change that awaits metasrv's response, or nil.
 	pendingChange *metasrvpb.InSyncChange
-	// inSyncKnown means that metasrv has granted a lease to this leadership, or has sent it the
-	// configuration. Before that, the in-sync set is unknown, because an earlier process may have
-	// asked metasrv to add a replica.
+	// inSyncKnown is true once metasrv has granted this leader a lease or sent it the
+	// configuration. Until then the stored in-sync set may be stale, because a change may have been
+	// pending before a restart.
 	inSyncKnown bool
-	// resumed means that an earlier process began the leadership, and some required followers have
-	// not reported yet where their logs end.
+	// resumed is true from a restart of the leader until all required followers have reported their
+	// last log position.
 	resumed bool
-	// endErr is the reason for the end of the leadership. It is nil while the leadership lasts.
+	// endErr is why the leader stepped down, or nil while it still leads.
 	endErr error
 }
 
@@ -63,9 +63,8 @@ func newLeadership(g *region, s store.State) *leadership {
 	return l
 }
 
-// end ends the leadership. Writes in progress fail with err, and the log is no longer kept for
-// followers. The region's mu is held, because the next leadership of the replica may hold the log
-// again.
+// end steps down: it fails in-flight writes with err and releases the log retained for followers.
+// The caller must hold region.mu, so that end can't release what the next leadership has retained.
 func (l *leadership) end(err error) {
 	l.stop()
 	l.mu.Lock()
@@ -84,7 +83,8 @@ func (l *leadership) markInSyncKnown() {
 	l.inSyncKnown = true
 }
 
-// leased reports whether a lease covers the leadership now.
+// leased reports whether the leader holds a valid lease for its epoch. If so, it also marks the
+// in-sync set as known.
 func (l *leadership) leased() bool {
 	w, err := l.region.service.keeper.BeginWrite(l.region.replica.Region())
 	if err != nil || w.Epoch() != l.epoch {
@@ -94,13 +94,14 @@ func (l *leadership) leased() bool {
 	return true
 }
 
-// broadcast wakes all goroutines that wait for a change. l.mu is held.
+// broadcast wakes all goroutines waiting on l.changed. The caller must hold l.mu.
 func (l *leadership) broadcast() {
 	close(l.changed)
 	l.changed = make(chan struct{})
 }
 
-// configure applies a configuration of the region, which has the replicas and the in-sync set.
+// configure applies c unless it is stale. It starts and stops replication to followers, and updates
+// the in-sync set.
 func (l *leadership) configure(c *metasrvpb.RegionConfig) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -108,8 +109,8 @@ func (l *leadership) configure(c *metasrvpb.RegionConfig) {
 		return
 	}
 	l.config = c
-	// A newer configuration settles the pending change. metasrv has either made the change or will
-	// never make it.
+	// Clear the pending in-sync change if c has a newer conf version, because metasrv has either
+	// applied the change or never will.
 	known := l.pendingChange != nil && c.GetConfVersion() > l.pendingChange.GetConfVersion()
 	if known {
 		l.pendingChange = nil
@@ -140,7 +141,8 @@ func (l *leadership) configure(c *metasrvpb.RegionConfig) {
 	l.broadcast()
 }
 
-// commit advances committed to the last log position that all required replicas have. l.mu is held.
+// commit advances l.committed to the last write that all required followers have stored. The caller
+// must hold l.mu.
 func (l *leadership) commit() {
 	lowest := l.last
 	for _, f := range l.followers {
@@ -164,12 +166,12 @@ func (l *leadership) committedSeq() uint64 {
 	return l.committed
 }
 
-// acknowledgedSeq returns the last log position that may have been acknowledged. It includes all
-// writes from before the leadership, because their outcome is unknown.
+// acknowledgedSeq returns the sequence number of the last write that may have been acknowledged.
+// Writes that predate this leadership all count, because their outcome is unknown.
 func (l *leadership) acknowledgedSeq() uint64 { return max(l.committedSeq(), l.inherited) }
 
-// recordStored records that writes were stored here, and how long it took. It returns the last log
-// position of these writes.
+// recordStored publishes locally stored writes for replication, and records how long storing took.
+// It returns the sequence number of the last write.
 func (l *leadership) recordStored(out *store.Appended, took time.Duration) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -182,7 +184,8 @@ func (l *leadership) recordStored(out *store.Appended, took time.Duration) uint6
 	return last
 }
 
-// await waits until all required replicas have stored the log up to seq, or until limit has passed.
+// await waits until all required followers have stored the log up to seq. It fails on timeout or if
+// the leader steps down.
 func (l *leadership) await(ctx context.Context, seq uint64, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -204,7 +207,7 @@ func (l *leadership) await(ctx context.Context, seq uint64, limit time.Duration)
 	}
 }
 
-// laggingError returns an error that names the replicas that a write waits for.
+// laggingError returns an error that lists the required followers that have not stored write seq.
 func (l *leadership) laggingError(seq uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -222,7 +225,7 @@ func (l *leadership) laggingError(seq uint64) error {
 	return withReason(status.Newf(codes.Unavailable, "region %s: %s", l.region.replica.Region(), strings.Join(late, "; ")), "FOLLOWER_FAILED")
 }
 
-// states returns the states of the followers for the heartbeat.
+// states returns each follower's replication progress, for the heartbeat.
 func (l *leadership) states() []*metasrvpb.ReplicaState {
 	l.mu.Lock()
 	defer l.mu.Unlock()

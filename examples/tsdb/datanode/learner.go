@@ -12,9 +12,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// addLearner creates an empty replica, which the region leader then fills. If the replica exists
-// but can't be read, it is created again. That is safe, because no acknowledged write depends on a
-// learner. A removed replica that can't be read is deleted first.
+// addLearner creates an empty replica for the region leader to fill. An existing but unreadable
+// learner is recreated, which is safe because no acknowledged write depends on a learner. An
+// unreadable leftover of a removed replica is deleted first.
 func (s *Service) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error {
 	config := i.GetConfig()
 	region := metasrv.RegionID(config.GetRegionId())
@@ -29,7 +29,7 @@ func (s *Service) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 		}
 	case err == nil && r.Damage() == nil:
 		s.reopen(r)
-		return s.store.Disk() // the replica is not reported while the disk is full
+		return s.store.Disk() // a disk error explains why heartbeats omit the replica
 	case err == nil:
 		if err := checkUnreadable(r, config); err != nil {
 			return err
@@ -56,11 +56,11 @@ func (s *Service) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 	})
 }
 
-// checkLeftover returns an error if another replica of the region must stay although a learner is
-// to be created. It returns nil if the other replica was removed from the region, and can't be
-// read. metasrv can't have such a replica dropped, because it is not reported.
+// checkLeftover returns nil if r may be deleted to make room for a new learner with another replica
+// id. r must be unreadable and already removed from the region. metasrv never drops such a replica,
+// because heartbeats omit it.
 //
-// Replica ids only rise. So an older replica that the configuration doesn't name is never used
+// Replica ids only increase, so a lower id that is missing from the configuration is never used
 // again.
 func checkLeftover(r *store.Replica, i *metasrvpb.AddLearner) error {
 	isNamed := slices.ContainsFunc(i.GetConfig().GetReplicas(), func(c *metasrvpb.ReplicaConfig) bool { return c.GetReplicaId() == uint64(r.ID()) })
@@ -71,11 +71,11 @@ func checkLeftover(r *store.Replica, i *metasrvpb.AddLearner) error {
 	return fmt.Errorf("region %s: replica %s is here: %w", r.Region(), r.ID(), store.ErrExists)
 }
 
-// checkUnreadable returns an error if a damaged replica must not be created again as a learner. If
-// the replica was more than a learner before the damage, the instruction is late.
+// checkUnreadable returns nil if the damaged replica r may be recreated as an empty learner. It
+// fails if r had already become a follower or leader, because the instruction must be outdated.
 //
-// If the file could never be read, the state is unknown. Such a replica was not reported, so
-// metasrv can't have made it more than a learner since. Then checkUnreadable returns nil.
+// If r's file was never readable, its role is unknown. Recreating it is still safe, because metasrv
+// can't have promoted a replica that heartbeats omit.
 func checkUnreadable(r *store.Replica, config *metasrvpb.RegionConfig) error {
 	state := r.State()
 	if state.LeaderEpoch == 0 || state.Role == learnerRole {

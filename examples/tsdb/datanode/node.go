@@ -32,49 +32,49 @@ import (
 // stopTimeout is how long a stopping datanode waits for requests in progress.
 const stopTimeout = 10 * time.Second
 
-// Config has the identity of a datanode, its data folder and its addresses.
+// Config configures a datanode.
 type Config struct {
-	// NodeID is unique in the cluster. A data folder always keeps the same node id.
+	// NodeID must be unique in the cluster, and can't change for an existing data folder.
 	NodeID metasrv.NodeID
 	// Listen is the address of the gRPC port, host:port.
 	Listen string
 	// Advertise is the address that frontends and other datanodes dial. The default is the address
 	// that the datanode listens on.
 	Advertise string
-	// Metasrv has the gRPC addresses of metasrv members.
+	// Metasrv lists the gRPC addresses of metasrv members.
 	Metasrv []string
-	// Client has the certificates and the token for metasrv. The certificates also encrypt the
-	// connections of frontends and other datanodes: see Security.
+	// Client holds the certificates and the token for metasrv. The same certificates secure
+	// connections with frontends and other datanodes; see Security.
 	Client client.Config
-	// AllowPlaintext serves callers that don't encrypt, and calls datanodes that don't. It needs
-	// certificates.
+	// AllowPlaintext permits incoming and outgoing plaintext connections alongside TLS. It is only
+	// valid if certificates are configured.
 	AllowPlaintext bool
 	DataDir        string
 	// Zone is a failure domain. It is sent as the label "zone" unless it is empty.
 	Zone string
-	// OpenReplicas is how many unused replicas keep their file open. 0 means the default of
-	// store.Config.
+	// OpenReplicas is the maximum number of idle replicas whose files stay open. 0 selects the
+	// default of store.Config.
 	OpenReplicas int
-	// Speed is the fraction of a core with which the datanode reads and writes rows. 0 means that
-	// it is as fast as the machine. See package processor.
+	// Speed throttles reads and writes to this fraction of one CPU core. 0 means no throttling. See
+	// package processor.
 	Speed float64
-	// Journal is a file for checks of a cluster. The node appends the writes that it acknowledges,
-	// and the writes that it stores for region leaders. If Journal is empty, there is no journal.
+	// Journal is the path of a file that logs each acknowledged or replicated write, for
+	// consistency checkers. Empty disables the journal.
 	Journal string
-	// Interval is the time between heartbeats until metasrv names another interval. 0 means the
-	// default of the client library.
+	// Interval is the initial heartbeat interval, which metasrv may override. 0 selects the client
+	// library's default.
 	Interval time.Duration
 	Logger   *slog.Logger
-	// Network connects the datanode with others. The default is TCP. A simulated network also needs
-	// Client.DialOptions.
+	// Network replaces TCP for listening and for dialing other datanodes. To reach metasrv over a
+	// simulated network, also set Client.DialOptions.
 	Network Network
-	// LeaseClock replaces the clock of the machine for leases, in simulated time. It may be nil.
+	// LeaseClock, if not nil, replaces the system clock for lease expiry in simulations.
 	LeaseClock func() time.Duration
-	// OnListen is called with the address when the datanode serves requests. It may be nil.
+	// OnListen, if not nil, is called with the listen address once the gRPC server has started.
 	OnListen func(addr string)
 }
 
-// Network opens the port of a datanode, and its connections to other datanodes.
+// Network abstracts listening and dialing, so that a datanode can run on a simulated network.
 type Network interface {
 	Listen(addr string) (net.Listener, error)
 	Dial(ctx context.Context, addr string) (net.Conn, error)
@@ -104,16 +104,16 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// Security returns the certificates of the datanode. They are nil if it does not encrypt.
+// Security loads the datanode's TLS certificates. It returns nil if TLS is off.
 func (c Config) Security() (*security.Node, error) {
-	host, _, _ := net.SplitHostPort(cmp.Or(c.Advertise, c.Listen)) // without a host, any names will do
+	host, _, _ := net.SplitHostPort(cmp.Or(c.Advertise, c.Listen)) // an empty host skips the name check
 	return security.Open(security.Config{
 		Role: security.Datanode, Node: c.NodeID, Host: host, Files: c.Client.TLS, AllowPlaintext: c.AllowPlaintext, Logger: c.Logger,
 	})
 }
 
-// advertisedAddr returns the address that others dial to reach a datanode. A host name stays a
-// name, because it may get another IP address later.
+// advertisedAddr returns the default advertise address, given the configured and the actually bound
+// listen address. A host name is left unresolved, because its IP address may change.
 func advertisedAddr(listen, listensOn string) string {
 	host, _, err := net.SplitHostPort(listen)
 	_, port, failed := net.SplitHostPort(listensOn) // the port that was chosen for port 0
@@ -223,12 +223,12 @@ type node struct {
 	service  *Service
 	task     *client.HeartbeatTask
 	units    *client.UnitCounter
-	// processor is nil if the datanode is as fast as the machine.
+	// processor throttles CPU use. It is nil unless Config.Speed is set.
 	processor *processor.Processor
-	// health serves health checks. The status for the empty service name is always SERVING. The
-	// status for Datanode becomes SERVING when the folder is bound to the cluster.
+	// health is the gRPC health service. The overall status is always SERVING. The Datanode service
+	// becomes SERVING once metasrv has confirmed the cluster id.
 	health *health.Server
-	// bindErr receives the error if the folder can't be bound to the cluster.
+	// bindErr receives the error if the cluster id can't be recorded in the data folder.
 	bindErr chan error
 }
 
@@ -256,7 +256,8 @@ func (n *node) heartbeatConfig(ctx context.Context) client.HeartbeatConfig {
 			return n.service.describe(region, replica)
 		},
 		OnInstruction: func(ctx context.Context, i *metasrvpb.Instruction) error { return n.service.Instruct(ctx, i) },
-		// A failover promotes many regions at once, and each promotion waits for the disk.
+		// Execute instructions in parallel, because a failover promotes many regions at once and
+		// each promotion syncs the disk.
 		InstructionWorkers: 16,
 		Keeper:             n.keeper,
 		OnInSyncResult:     func(result *metasrvpb.InSyncResult) { n.service.inSyncResult(result) },
@@ -264,8 +265,8 @@ func (n *node) heartbeatConfig(ctx context.Context) client.HeartbeatConfig {
 	}
 }
 
-// bind binds the data folder to the cluster that the node is registered with. Then it starts to
-// serve the replicas.
+// bind records metasrv's cluster id in the data folder, or verifies the recorded id, and starts
+// serving the replicas.
 func (n *node) bind() {
 	id := n.task.ClusterID()
 	if id == 0 {
@@ -288,7 +289,8 @@ func (n *node) serve(ctx context.Context, listener net.Listener) error {
 	own := client.Addressee{Cluster: n.task.ClusterID, Node: n.config.NodeID}
 	server := grpc.NewServer(append(slices.Concat(n.security.ServerOptions(), spans.ServerOptions(), own.ServerOptions()),
 		grpc.MaxRecvMsgSize(maxMessage), grpc.MaxSendMsgSize(maxMessage),
-		// A client that hangs during a copy or a query would otherwise keep a file open for ever.
+		// Use keepalive, so that a client that hangs during a copy or query can't hold a file open
+		// forever.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTime / 2}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}))...)
 	tsdbpb.RegisterDatanodeServer(server, n.service)
@@ -316,8 +318,8 @@ func (n *node) serve(ctx context.Context, listener net.Listener) error {
 		}
 	})
 	group.Go(func() error {
-		// Heartbeats continue until the last request has ended, because the node is alive until
-		// then.
+		// Stop heartbeats only after in-flight requests have drained, so that metasrv considers the
+		// node alive meanwhile.
 		<-serving.Done()
 		n.stop(server)
 		endBeats()
@@ -329,14 +331,14 @@ func (n *node) serve(ctx context.Context, listener net.Listener) error {
 	return group.Wait()
 }
 
-// heartbeatError explains what the end of the heartbeats means for this datanode.
+// heartbeatError wraps a fatal error of the heartbeat task with an explanation for the operator.
 func (n *node) heartbeatError(err error) error {
 	switch {
 	case errors.Is(err, metasrv.ErrClusterMismatch):
 		return fmt.Errorf("data folder %s belongs to cluster %d, but %w: use an empty folder (or the metasrv of that cluster). "+
 			"If its members and backups are all lost: metasrv rebuild %d", n.store.Path(), n.store.ClusterID(), err, n.store.ClusterID())
 	case errors.Is(err, metasrv.ErrStaleIncarnation):
-		// The message of metasrv says why.
+		// err already contains metasrv's explanation.
 		return fmt.Errorf("node %s lost its registration: %w", n.config.NodeID, err)
 	case err != nil:
 		return fmt.Errorf("heartbeats: %w", err)

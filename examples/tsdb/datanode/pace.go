@@ -6,44 +6,42 @@ import (
 )
 
 const (
-	// partTime is the target duration of one part: a group of writes, or a replication message.
-	// Other work waits while a part is in progress.
+	// partTime is the target time for processing one batch (a write group or a replication
+	// message). It bounds how long other work is blocked.
 	partTime = 500 * time.Millisecond
-	// minPartBytes and maxPartBytes are the limits for the size of a part, in bytes.
+	// minPartBytes and maxPartBytes bound the adaptive batch size.
 	minPartBytes = 64 << 10
 	maxPartBytes = 8 << 20
 	// initialRate is the assumed throughput before the first measurement, in bytes per second.
 	initialRate = 16 << 20
-	// measuredParts is how many of the latest parts the estimates are based on.
+	// measuredParts is the number of recent batches used to estimate throughput.
 	measuredParts = 8
-	// probeEvery and probeDivisor make every fourth part a quarter as large. Only parts of
-	// different sizes show how much of their time is a fixed cost.
+	// probeEvery and probeDivisor shrink every fourth batch to a quarter of its size. The estimator
+	// needs varying sizes to separate the fixed cost from the per-byte cost.
 	probeEvery   = 4
 	probeDivisor = 4
 )
 
-// partSizer adapts the size of the next part, a write group or a message, to the time that earlier
-// parts took. It assumes that a part costs a fixed time, such as a disk sync, and a time for each
-// byte.
+// partSizer adapts the size of write groups and replication messages to the measured throughput. It
+// models a batch's duration as a fixed cost, such as an fsync, plus a per-byte cost.
 //
-// Both costs are estimated with the Theil-Sen method: the cost of a byte is the median of the
-// slopes between pairs of parts. So a few parts that were delayed by something else hardly matter.
+// It fits the model with the Theil-Sen estimator (the median of pairwise slopes), which is robust
+// against outliers.
 type partSizer struct {
-	// latest is a ring of the latest parts, and parts counts all parts.
+	// samples is a ring buffer of recent measurements. sampleCount is the total number taken.
 	latest [measuredParts]measuredPart
 	parts  int
-	// fixed is the estimated time for a part without bytes, and perByte the time for each byte.
-	// Both are in seconds.
+	// fixedCost and perByteCost are the estimated time per batch and per byte, in seconds.
 	fixed, perByte float64
-	// next is the size of the next part in bytes, unless the next part is a probe.
+	// next is the current batch size in bytes. Every probeEvery-th batch is smaller.
 	next int
 }
 
-// measuredPart has the size of a part and the time that it took, in seconds.
+// measuredPart is the measured size and duration of one batch.
 type measuredPart struct{ bytes, took float64 }
 
-// queueLimit returns how many bytes can be handled within maxQueueTime, in parts of the current
-// size.
+// queueLimit returns how many bytes can be processed within maxQueueTime at the estimated
+// throughput.
 func (p *partSizer) queueLimit() int {
 	if p.parts == 0 {
 		return int(initialRate * maxQueueTime.Seconds())
@@ -52,7 +50,7 @@ func (p *partSizer) queueLimit() int {
 	return int(size / (p.fixed + size*p.perByte) * maxQueueTime.Seconds())
 }
 
-// size returns the maximum size of the next part, in bytes.
+// size returns the maximum size of the next batch, in bytes.
 func (p *partSizer) size() int {
 	switch {
 	case p.parts == 0:
@@ -63,7 +61,7 @@ func (p *partSizer) size() int {
 	return p.next
 }
 
-// observe records how long a part took, and computes the size of the next part.
+// observe records the size and duration of a batch, and recomputes the batch size.
 func (p *partSizer) observe(bytes int, took time.Duration) {
 	if p.parts == 0 {
 		p.perByte, p.next = 1.0/initialRate, maxPartBytes
@@ -76,15 +74,15 @@ func (p *partSizer) observe(bytes int, took time.Duration) {
 	p.parts++
 	p.estimate(part)
 
-	// If the fixed cost takes most of partTime, the bytes may take as long as the fixed cost. With
-	// smaller parts, the throughput would fall, and each part would hardly take less time.
+	// If the fixed cost uses up most of partTime, allow the payload as much time again, up to
+	// partTime. Smaller batches would lower throughput and barely improve latency.
 	target := partTime.Seconds()
 	forBytes := max(target-p.fixed, min(p.fixed, target))
 	p.next = int(min(max(forBytes/p.perByte, minPartBytes), 2*float64(p.next), maxPartBytes))
 }
 
-// estimate updates fixed and perByte after the given part. If all of the latest parts have similar
-// sizes, perByte keeps its value.
+// estimate refits the fixed and per-byte costs to the recent samples, of which last is the newest.
+// If all samples have similar sizes, it reuses the previous per-byte cost.
 func (p *partSizer) estimate(last measuredPart) {
 	latest := p.latest[:min(p.parts, measuredParts)]
 	var slopes, intercepts []float64
@@ -98,7 +96,8 @@ func (p *partSizer) estimate(last measuredPart) {
 	if len(slopes) > 0 {
 		p.perByte = median(slopes)
 	}
-	// The bytes of the last part can't have taken longer than the part itself.
+	// Cap the per-byte cost, so that it doesn't predict more time than the last batch actually
+	// took.
 	const minPerByte = 1e-10
 	p.perByte = min(max(p.perByte, minPerByte), last.took/last.bytes)
 	for _, a := range latest {

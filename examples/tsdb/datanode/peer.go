@@ -29,13 +29,13 @@ func (s *Service) newPeers(c ServiceConfig) *conns.Pool {
 		Cluster:     s.store.ClusterID,
 		OnWrongNode: onWrongNode,
 		Options: append(options,
-			grpc.WithNoProxy(),              // a proxy in the environment is for external servers
-			grpc.WithDisableServiceConfig(), // DNS is used for addresses only
+			grpc.WithNoProxy(),              // ignore HTTPS_PROXY inside the cluster
+			grpc.WithDisableServiceConfig(), // skip DNS service config lookups
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
-			// A datanode that hangs doesn't close its connections. Without keepalive, a copy to it
-			// would occupy one of the maxCopies slots for ever.
+			// Detect hung datanodes with keepalive. Otherwise a copy to one would hold one of the
+			// maxCopies slots forever.
 			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTime / 2}),
-			// Writes fail while a follower is away, so its return must be noticed soon.
+			// Reconnect quickly, because writes fail while an in-sync follower is unreachable.
 			grpc.WithConnectParams(grpc.ConnectParams{
 				Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
 				MinConnectTimeout: 2 * time.Second,
@@ -45,7 +45,7 @@ func (s *Service) newPeers(c ServiceConfig) *conns.Pool {
 	})
 }
 
-// peer returns a client of another datanode.
+// peer returns a gRPC client for the datanode p.
 func (s *Service) peer(p *metasrvpb.Peer) (tsdbpb.DatanodeClient, error) {
 	c, err := s.peers.Get(conns.Of(p))
 	if errors.Is(err, conns.ErrClosed) {
@@ -57,14 +57,14 @@ func (s *Service) peer(p *metasrvpb.Peer) (tsdbpb.DatanodeClient, error) {
 	return tsdbpb.NewDatanodeClient(c), nil
 }
 
-// watchConnection watches a connection. Whenever it is established, the region leaders on this
-// node ask the followers at its other end where their logs end. Their process may have restarted on
-// an older copy of its disk, and in a region without writes nobody would notice.
+// watchConnection makes the local region leaders probe their followers on the remote node whenever
+// c reconnects. That node may have restarted from an older copy of its disk, which would go
+// unnoticed in an idle region.
 func (s *Service) watchConnection(to conns.Node, c *grpc.ClientConn) {
 	for state := c.GetState(); state != connectivity.Shutdown && c.WaitForStateChange(s.ctx, state); {
 		state = c.GetState()
 		switch state {
-		case connectivity.Idle, connectivity.Shutdown: // without a call for a long time
+		case connectivity.Idle, connectivity.Shutdown: // reconnect if followers are there
 			if !s.followersAt(to, func(*follower) {}) {
 				continue
 			}
@@ -77,8 +77,8 @@ func (s *Service) watchConnection(to conns.Node, c *grpc.ClientConn) {
 	}
 }
 
-// followersAt calls fn for each follower on a node to which a region leader on this node
-// replicates. It reports whether there are any.
+// followersAt calls fn for each follower on the given node whose region is led locally. It reports
+// whether there was any.
 func (s *Service) followersAt(to conns.Node, fn func(*follower)) (found bool) {
 	for _, g := range s.allRegions() {
 		l := g.leadership()

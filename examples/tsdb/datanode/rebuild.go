@@ -18,29 +18,30 @@ import (
 )
 
 const (
-	// copyBytes is the size of the parts in which a copy is sent.
+	// copyBytes is the chunk size for streaming a replica's file.
 	copyBytes = 1 << 20
-	// maxCopies is how many copies a node sends at the same time.
+	// maxCopies limits how many full replica copies a node sends concurrently.
 	maxCopies = 2
-	// defaultCopyTimeout is how long a follower may take to accept the next part of a copy.
+	// defaultCopyTimeout is how long a follower may take to accept one chunk of a replica copy.
 	defaultCopyTimeout = 2 * time.Minute
-	// minCheckRate is the lowest rate at which a follower checks a copy, in bytes per second.
+	// minCheckRate is the assumed minimum speed of a follower's integrity check of a received copy,
+	// in bytes per second. It determines the timeout of that check.
 	minCheckRate = 1 << 20
 )
 
-// errCopyStalls means that the follower accepts no more data. Its process responds, but its disk
-// may hang.
+// errCopyStalls means that a reachable follower stopped accepting a replica copy, perhaps because
+// its disk hangs.
 var errCopyStalls = errors.New("the follower takes nothing more of it")
 
-// rebuild replaces the follower's replica by a copy of the leader's replica. why is the reason. A
-// replica in the in-sync set is never replaced, because it has every acknowledged write. It must
-// leave the set first.
+// rebuild replaces the follower's data with a full copy of the leader's replica. cause explains why
+// log replication is not enough. An in-sync or joining follower is never overwritten, because it
+// holds acknowledged writes; rebuild returns cause for it.
 func (f *follower) rebuild(peer *metasrvpb.Peer, why error) error {
 	l := f.l
 	l.mu.Lock()
 	required := f.required()
 	if !required {
-		// Keep the log from here on until the follower has stored the part after the copy.
+		// Retain the log from this point, so that the follower can catch up after the copy.
 		f.retainFrom = l.committed + 1
 		l.retainLog()
 	}
@@ -71,13 +72,13 @@ func (f *follower) rebuild(peer *metasrvpb.Peer, why error) error {
 	}
 	s.logger.Info("replica was rebuilt", "region_id", r.Region(), "replica_id", f.id, "target_node_id", peer.GetId())
 	l.mu.Lock()
-	f.known = false // findMatch locates the end of its log
+	f.known = false // probe the follower's log again
 	l.mu.Unlock()
 	return nil
 }
 
-// retainLog keeps the part of the log that followers need after a copy. It does nothing after the
-// end of the leadership. l.mu is held.
+// retainLog prevents trimming of the log records that followers need to catch up after a full copy.
+// It is a no-op after stepping down. The caller must hold l.mu.
 func (l *leadership) retainLog() {
 	if l.endErr != nil {
 		return
@@ -132,7 +133,8 @@ func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
 			return stream.Send(&tsdbpb.InstallRequest{Data: part})
 		})
 	}
-	// After another error, the stream is cancelled, because the copy is incomplete.
+	// Close the stream normally only after success or io.EOF. Any other error cancels it, so that
+	// the follower discards the partial copy.
 	if err == nil || errors.Is(err, io.EOF) {
 		stalls.Reset(timeout + time.Duration(sent/minCheckRate)*time.Second)
 		_, err = stream.CloseAndRecv() // also returns the reason if the follower stopped receiving
@@ -140,8 +142,8 @@ func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
 	return err
 }
 
-// eachPart reads a file to its end and calls fn for each part. A part has copyBytes, or less under
-// a low limit. eachPart stops at the first error.
+// eachPart calls fn for each chunk of file, and stops at the first error. Chunks are copyBytes
+// long, or shorter if the rate limit is low.
 func eachPart(file io.Reader, limiter *client.CopyLimiter, fn func(part []byte) error) error {
 	buffer := make([]byte, copyBytes)
 	for {
@@ -158,7 +160,7 @@ func eachPart(file io.Reader, limiter *client.CopyLimiter, fn func(part []byte) 
 	}
 }
 
-// Install replaces a replica by a copy of the region leader's replica.
+// Install replaces the local replica with a full copy streamed by the region leader.
 func (s *Service) Install(stream grpc.ClientStreamingServer[tsdbpb.InstallRequest, tsdbpb.InstallResponse]) error {
 	first, err := stream.Recv()
 	if err != nil {

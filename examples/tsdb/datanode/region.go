@@ -10,26 +10,27 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 )
 
-// region is the in-memory state of a replica in the service.
+// region holds the in-memory state of one local replica, such as its write queue and leadership.
 type region struct {
 	service *Service
 	replica *store.Replica
 	// size caches the size of the replica. Only the heartbeat reports use it.
 	size cachedSize
-	// received is the size of an incoming copy. Reports include it, so that metasrv sees progress.
+	// received counts the bytes received of an incoming replica copy. Heartbeats add it to the
+	// replica's size, so that metasrv sees progress.
 	received atomic.Uint64
 
-	// reads lets concurrent queries share one check that the replica is complete.
+	// reads lets concurrent queries share one confirmUpToDate check.
 	reads checkBatcher
 
-	// storing is held while writes of the region leader are stored and written to the journal.
+	// storing is held while replicated writes are stored and journaled, and during a promotion.
 	storing *semaphore.Weighted
 
 	mu sync.Mutex
 	// leading is the current leadership. It is nil if the replica doesn't lead its region.
 	leading *leadership
-	// waiting has the writes that are in no group yet. running reports whether a goroutine handles
-	// them.
+	// queue holds the writes that wait for a group commit. running is true while a goroutine drains
+	// it.
 	waiting      []*pendingWrite
 	waitingBytes int
 	running      bool
@@ -37,23 +38,24 @@ type region struct {
 	pace partSizer
 	// closed means that the replica is neither served nor reported until it is opened again.
 	closed bool
-	// resignedEpoch is the last epoch in which the replica must not lead. resignReason is the
-	// reason.
+	// resignedEpoch is the highest epoch in which this replica resigned as leader. It refuses to
+	// lead up to that epoch, with resignReason.
 	resignedEpoch uint64
 	resignReason  error
 }
 
-// resume continues the leadership of an earlier process, in the same epoch.
+// resume resumes leading the region after a restart, in the same epoch.
 func (g *region) resume() { g.leadAs(true) }
 
-// lead starts the leadership for the epoch in the replica's durable state. If the replica already
-// leads in that epoch, lead only applies the configuration.
+// lead starts leading the region in the replica's persisted epoch. If it already leads in that
+// epoch, it only applies the persisted configuration.
 func (g *region) lead() { g.leadAs(false) }
 
 func (g *region) leadAs(resumed bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	// Read under the lock, so that an older state can't end a newer leadership.
+	// Read the state while holding g.mu. Otherwise a stale state could replace the leadership of a
+	// newer epoch.
 	s := g.replica.State()
 	if !s.Leads() || g.closed || s.LeaderEpoch <= g.resignedEpoch {
 		return
@@ -69,8 +71,8 @@ func (g *region) leadAs(resumed bool) {
 	g.service.keeper.Lead(g.replica.Region(), g.replica.ID(), s.LeaderEpoch)
 }
 
-// stopLeading ends the leadership if its epoch is below the given epoch. Then no more writes are
-// acknowledged under it.
+// stopLeading steps down if the replica leads in an epoch lower than belowEpoch. In-flight writes
+// fail with err.
 func (g *region) stopLeading(below uint64, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -93,8 +95,8 @@ func errHandedOver(g *region) error {
 	return invalidRoute(g.replica.Region(), g.replica, "the replica on this datanode leads the region no longer")
 }
 
-// watch reviews the regions that this node leads. Followers that don't respond leave the in-sync
-// set, and followers that have caught up return to it.
+// watch periodically checks the followers of all locally led regions. It has stalled followers
+// removed from the in-sync set, and caught-up followers added.
 func (s *Service) watch() {
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
@@ -104,7 +106,8 @@ func (s *Service) watch() {
 		case <-s.ctx.Done():
 			return
 		case now := <-ticker.C:
-			// Time for which this process was paused doesn't count against the followers.
+			// Cap the elapsed time, so that a pause of this process doesn't make the followers look
+			// stalled.
 			passed := min(now.Sub(last), 2*watchInterval)
 			last = now
 			for _, g := range s.allRegions() {

@@ -41,12 +41,12 @@ func (s *Service) Write(ctx context.Context, request *tsdbpb.WriteRequest) (*tsd
 	return &tsdbpb.WriteResponse{RepeatedWrite: repeated}, nil
 }
 
-// leadershipWait is how long a write waits until this node leads the region in the write's epoch.
+// leadershipWait is how long a write may wait for this node's pending promotion to region leader.
 const leadershipWait = 500 * time.Millisecond
 
-// awaitLeadership waits up to leadershipWait until this node leads the region in the route's epoch
-// and has a lease. Frontends may learn of an election before the new leader does. If the leader
-// refused their writes, all writers of the region would retry again and again.
+// awaitLeadership waits up to leadershipWait for this node to get a leader lease for the route's
+// epoch. Frontends may learn of an election before the new leader does, and rejecting their writes
+// would cause a retry storm.
 func (s *Service) awaitLeadership(ctx context.Context, route *tsdbpb.Route) {
 	r, err := s.lookUpReplica(route)
 	if err != nil {
@@ -58,12 +58,12 @@ func (s *Service) awaitLeadership(ctx context.Context, route *tsdbpb.Route) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, leadershipWait)
 	defer cancel()
-	// Without a lease, the write is refused later, with the reason.
+	// Ignore the error, because the write path checks the lease again and reports a missing one.
 	_ = s.keeper.AwaitFirstLease(ctx, r.Region(), epoch)
 }
 
-// Replicate stores writes of the region leader on another replica. One transaction compares the
-// leader's epoch, makes a newer epoch durable, and stores the writes.
+// Replicate stores log records sent by the region leader. It checks the leader's epoch, persists it
+// if newer, and stores the records in a single transaction.
 func (s *Service) Replicate(
 	ctx context.Context, request *tsdbpb.ReplicateRequest,
 ) (*tsdbpb.ReplicateResponse, error) {
@@ -77,7 +77,7 @@ func (s *Service) Replicate(
 		}
 	}
 	g := s.region(r)
-	// If the sender has a newer epoch, this replica stops acknowledging writes.
+	// Step down if this replica still leads in an older epoch than the sender's.
 	g.stopLeading(request.GetRoute().GetLeaderEpoch(), errHandedOver(g))
 	matched, hint, err := g.replay(ctx, store.Tail{
 		Epoch: request.GetRoute().GetLeaderEpoch(), EpochStart: request.GetEpochStart(),
@@ -110,8 +110,8 @@ func (g *region) replay(ctx context.Context, t store.Tail) (matched bool, hint s
 	return matched, hint, err
 }
 
-// Query streams rows of a replica that has every acknowledged write. This is the region leader or
-// an in-sync follower.
+// Query streams the rows that match the request. Only the region leader and in-sync followers serve
+// queries, so the result reflects every acknowledged write.
 func (s *Service) Query(request *tsdbpb.QueryRequest, stream grpc.ServerStreamingServer[tsdbpb.QueryResponse]) error {
 	r, err := s.replica(request.GetRoute())
 	if err != nil {
@@ -120,7 +120,8 @@ func (s *Service) Query(request *tsdbpb.QueryRequest, stream grpc.ServerStreamin
 	if err := s.region(r).confirmUpToDate(stream.Context()); err != nil {
 		return toStatus(err)
 	}
-	// The first row may take long. The header shows at once that the query was accepted.
+	// Send the header first to signal that the query was accepted, because the first row may take
+	// long.
 	if err := stream.SendHeader(nil); err != nil {
 		return err
 	}

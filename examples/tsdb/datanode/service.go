@@ -22,7 +22,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Version is the version of the program. Status and registrations include it.
+// Version is the tsdb version, reported by the Status RPC and when registering with metasrv.
 const Version = "0.1.0"
 
 const (
@@ -37,12 +37,13 @@ const (
 // no response within half of that time, the connection is closed.
 const keepaliveTime = 10 * time.Second
 
-// dropTimeout is how long a drop waits for requests that use the replica.
+// dropTimeout is how long dropping a replica waits for in-flight requests on it.
 const dropTimeout = 5 * time.Second
 
-// Registration is the part of the heartbeat task that the service needs.
+// Registration is the subset of client.HeartbeatTask that Service uses.
 type Registration interface {
-	// Incarnation returns the incarnation of the node, or 0 before the node is registered.
+	// Incarnation returns the number that metasrv assigned to this process at registration, or 0
+	// before that.
 	Incarnation() uint64
 	// Beat requests an immediate heartbeat.
 	Beat()
@@ -60,20 +61,20 @@ type Service struct {
 	registration Registration
 	keeper       *client.RegionKeeper
 	journal      *journal
-	// clusterConfirmed reports whether the data is known to belong to the cluster of metasrv.
+	// clusterConfirmed is true once metasrv's cluster id is known to match the data folder's.
 	clusterConfirmed atomic.Bool
 
-	// ctx ends the replication. work counts the replication goroutines.
+	// ctx is cancelled by Close to stop the background goroutines, which wg tracks.
 	ctx  context.Context
 	stop context.CancelFunc
 	work sync.WaitGroup
 	// copySlots limits how many copies of replicas are sent at the same time.
 	copySlots chan struct{}
-	// learnerCopySlots does the same for learners. Their copies are rate-limited, so followers must
-	// not queue behind them.
+	// learnerCopySlots limits concurrent copies to learners. It is separate from copySlots, so that
+	// these rate-limited copies don't block copies to followers.
 	learnerCopySlots chan struct{}
 	limiter          *client.CopyLimiter
-	// copyTimeout is how long a follower may take to accept the next part of a copy.
+	// copyTimeout is how long a follower may take to accept one chunk of a replica copy.
 	copyTimeout time.Duration
 
 	mu      sync.Mutex
@@ -85,25 +86,25 @@ type Service struct {
 	security *security.Node
 }
 
-// ServiceConfig has the dependencies of a service.
+// ServiceConfig holds the dependencies of a Service.
 type ServiceConfig struct {
 	Node metasrv.NodeID
-	// Store is closed by the caller, after the service.
+	// Store holds the replicas. The caller must close it after closing the Service.
 	Store        *store.Store
 	Registration Registration
-	// Keeper has the leases under which the node writes.
+	// Keeper tracks the node's write leases.
 	Keeper *client.RegionKeeper
 	Logger *slog.Logger
-	// Journal is the path of the journal. If it is empty, there is no journal.
+	// Journal is the path of the write journal; see Config.Journal. Empty disables it.
 	Journal string
 	// Security encrypts connections to other datanodes. The default is plaintext.
 	Security *security.Node
 	// Network connects to other datanodes. The default is TCP.
 	Network Network
-	// CopyLimiter limits what is sent to fill learners. The default is no limit.
+	// CopyLimiter rate-limits the initial data transfer to learners. The default is no limit.
 	CopyLimiter *client.CopyLimiter
-	// Client reports to metasrv that the address of a datanode leads to another node. It may be
-	// nil.
+	// Client, if not nil, is used to notify metasrv when the wrong node answers at a datanode's
+	// address.
 	Client *client.Client
 }
 
@@ -123,12 +124,12 @@ func NewService(c ServiceConfig) (*Service, error) {
 	return s, nil
 }
 
-// Open starts to serve the replicas. The caller must know that they belong to the cluster of
-// metasrv. Before Open, requests for replicas are UNAVAILABLE, because in another cluster the same
-// ids mean other rows.
+// Open starts serving the replicas. Call it only after verifying that the store's cluster id
+// matches metasrv's, because another cluster uses the same ids for different data. Before Open,
+// requests fail with UNAVAILABLE.
 //
-// Replicas that led their region continue to lead. They accept writes when metasrv grants a lease
-// for the epoch and the configuration that they remember.
+// Former region leaders resume leading. They accept writes once metasrv grants a lease for their
+// persisted epoch and configuration.
 func (s *Service) Open() {
 	if s.clusterConfirmed.Swap(true) {
 		return
@@ -151,7 +152,7 @@ func (s *Service) checkOpen() error {
 	return metasrv.ErrNotReady.With("node %s has not heard from metasrv yet whether its data belongs to this cluster", s.node)
 }
 
-// Close ends the replication, so writes in progress fail. Then it closes the connections to other
+// Close stops replication, which fails in-flight writes, and closes the connections to other
 // datanodes.
 func (s *Service) Close() error {
 	s.mu.Lock()
@@ -166,8 +167,8 @@ func (s *Service) Close() error {
 func (s *Service) CreateRegion(
 	ctx context.Context, request *tsdbpb.CreateRegionRequest,
 ) (*tsdbpb.CreateRegionResponse, error) {
-	// Read the incarnation before the replica is created. A process that has been replaced must not
-	// respond with the newer incarnation.
+	// Read the incarnation before creating the replica, so that the response can't attribute the
+	// replica to a later registration of this node.
 	incarnation := s.registration.Incarnation()
 	if incarnation == 0 {
 		return nil, toStatus(metasrv.ErrNotReady.With("node %s is not registered with metasrv yet", s.node))
@@ -230,8 +231,8 @@ func (s *Service) drop(
 	return existed, nil
 }
 
-// replica returns the replica that a request names. It returns INVALID_ROUTE if the caller's route
-// doesn't match the replica.
+// replica returns the local replica addressed by route. It returns INVALID_ROUTE if the replica id
+// or leader epoch differs, or if the route version is stale.
 func (s *Service) replica(route *tsdbpb.Route) (*store.Replica, error) {
 	r, err := s.lookUpReplica(route)
 	if err != nil {
@@ -246,7 +247,8 @@ func (s *Service) replica(route *tsdbpb.Route) (*store.Replica, error) {
 	return r, nil
 }
 
-// lookUpReplica returns the replica that a request names, in any epoch.
+// lookUpReplica returns the local replica addressed by route, without checking the leader epoch or
+// route version.
 func (s *Service) lookUpReplica(route *tsdbpb.Route) (*store.Replica, error) {
 	if err := s.checkOpen(); err != nil {
 		return nil, err
@@ -268,8 +270,8 @@ func (s *Service) lookUpReplica(route *tsdbpb.Route) (*store.Replica, error) {
 	return r, nil
 }
 
-// invalidRoute returns an INVALID_ROUTE error. It describes the replica on this node, if there is
-// one.
+// invalidRoute returns an INVALID_ROUTE error. If r is not nil, the error includes r's id, epoch
+// and versions.
 func invalidRoute(id metasrv.RegionID, r *store.Replica, message string) error {
 	e := &routing.Invalid{Message: message, Region: id}
 	if r != nil {
@@ -288,8 +290,8 @@ func (s *Service) isClosed(r *store.Replica) bool {
 	return g.closed
 }
 
-// region returns the in-memory state of a replica. The service keeps the state as long as the store
-// has the replica.
+// region returns the in-memory state of r, creating it if needed. The state is retained only while
+// r is in the store.
 func (s *Service) region(r *store.Replica) *region {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,13 +8,13 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 )
 
-// A region leader may start on an older copy of its folder. Its next writes would then get log
-// positions that its followers have already used for other writes, and nobody would notice. So the
-// leader first asks its followers where their logs end.
+// This file detects a region leader that restarted from an older copy of its data folder. Such a
+// leader would silently reuse sequence numbers that its followers already store. So a restarted
+// leader compares its log with its followers' logs before serving.
 
-// checkNotRolledBack ends the leadership if a follower has a write of this epoch that the leader
-// doesn't have. A leader stores each write before it sends it, so the leader's data folder must be
-// an older copy.
+// checkNotRolledBack resigns and returns an error if a follower is ahead of the leader within the
+// current epoch. A leader stores each write before sending it, so this proves that its data folder
+// was rolled back.
 func (l *leadership) checkNotRolledBack(follower uint64, has store.Position) error {
 	own := l.region.replica.State().StoredSeq
 	if has.Epoch != l.epoch || has.Seq <= own {
@@ -28,8 +28,8 @@ func (l *leadership) checkNotRolledBack(follower uint64, has store.Position) err
 	return err
 }
 
-// resign ends the leadership of an epoch. The replica then refuses to lead in that epoch, and
-// metasrv elects another replica.
+// resign steps down and refuses to lead again in the given epoch, so that metasrv elects another
+// replica.
 func (g *region) resign(epoch uint64, err error) {
 	g.mu.Lock()
 	g.resignedEpoch, g.resignReason = epoch, err
@@ -38,7 +38,7 @@ func (g *region) resign(epoch uint64, err error) {
 	g.service.registration.Beat()
 }
 
-// mayLead returns an error if the replica has given up the leadership of an epoch.
+// mayLead returns an error if the replica has resigned as leader in the given epoch or a later one.
 func (g *region) mayLead(epoch uint64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -48,8 +48,8 @@ func (g *region) mayLead(epoch uint64) error {
 	return nil
 }
 
-// awaitLogEnds waits until all required followers have reported where their logs end. It waits only
-// if an earlier process began the leadership.
+// awaitLogEnds makes a restarted leader wait until all required followers have reported their last
+// log position. For a newly promoted leader it returns immediately.
 func (l *leadership) awaitLogEnds(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

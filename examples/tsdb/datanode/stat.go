@@ -22,11 +22,11 @@ import (
 )
 
 const (
-	// measureTime limits how long one report may measure replicas, because the lease of the node
-	// waits for the report. The next reports measure the remaining replicas.
+	// measureTime is one heartbeat's time budget for reading replica sizes, because a slow
+	// heartbeat delays the lease renewal. Later heartbeats refresh the remaining sizes.
 	measureTime = 100 * time.Millisecond
-	// measureEvery is the minimum time between two measurements of a replica. While roles change,
-	// reports follow each other quickly and must not take long.
+	// measureEvery is how long a replica's size is cached. It keeps the frequent heartbeats during
+	// role changes cheap.
 	measureEvery = 500 * time.Millisecond
 )
 
@@ -36,8 +36,8 @@ type cachedSize struct {
 	size uint64
 }
 
-// countRows counts the rows of all replicas every second. Heartbeats don't wait for it, because
-// counting many rows takes long.
+// countRows refreshes the row counts of all replicas every second. It runs separately from
+// heartbeats, because counting can be slow.
 func (s *Service) countRows() {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
@@ -55,11 +55,10 @@ func (s *Service) countRows() {
 	}
 }
 
-// report returns the state of the replicas. The store counts what they serve.
+// report builds the replica statistics for a heartbeat. Load is counted separately, by the store.
 //
-// Damaged replicas are left out, because the node can't serve them. While the disk accepts no
-// writes, all replicas are left out. Then a region leader could acknowledge nothing, and a newly
-// elected leader could not store its epoch.
+// It omits damaged and closed replicas, which the node can't serve. While the disk rejects writes
+// it omits all replicas, because none could acknowledge a write or persist a new epoch.
 func (s *Service) report() client.HeartbeatReport {
 	tables := map[metasrv.TableID]bool{}
 	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}}
@@ -98,7 +97,8 @@ func (s *Service) report() client.HeartbeatReport {
 	return report
 }
 
-// describe returns what a restored metasrv needs to rebuild the table and the route of a replica.
+// describe returns a replica's table definition and region configuration. metasrv uses them to
+// rebuild tables and routes after a restore.
 func (s *Service) describe(region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
 	r, err := s.instructedReplica(uint64(region), uint64(replica))
 	if err != nil {
@@ -137,7 +137,8 @@ func (s *Service) Status(_ context.Context, _ *tsdbpb.StatusRequest) (*tsdbpb.St
 type hostMetrics struct {
 	folder  string
 	process *process.Process
-	// processor is nil if the datanode uses the processors of the machine.
+	// processor supplies the CPU usage of a throttled datanode. It is nil unless Config.Speed is
+	// set.
 	processor *processor.Processor
 	at        time.Time
 	read      uint64
@@ -185,14 +186,15 @@ func (m *hostMetrics) fill(ctx context.Context, stat *metasrvpb.NodeStat) {
 }
 
 const (
-	// readsPerCore and writesPerCore are how many capacity units a core serves in a second, by
-	// store.BenchmarkUnits. Other machines are faster or slower, but a cluster only compares its
-	// datanodes.
+	// readsPerCore and writesPerCore are the capacity units per second of one core, measured with
+	// store.BenchmarkUnits. They need not fit every machine, because only the ratios between
+	// datanodes matter.
 	readsPerCore  = 5600
 	writesPerCore = 1400
 )
 
-// capacity returns the capacity of the machine. speed is Config.Speed.
+// capacity returns the disk, memory and CPU capacity to register with metasrv. A nonzero speed
+// (Config.Speed) replaces the core count.
 func capacity(ctx context.Context, folder string, speed float64) *metasrvpb.Capacity {
 	c := &metasrvpb.Capacity{}
 	if d, err := disk.UsageWithContext(ctx, folder); err == nil {

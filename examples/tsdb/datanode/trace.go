@@ -11,17 +11,17 @@ import (
 // tracer creates spans for the stages of a write, if the process has a tracer provider.
 var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/datanode")
 
-// stages has the times at which a group of writes reached the stages of a write. The fields of
-// stages that it did not reach are zero.
+// stages holds the timestamps of a write group's stages, for tracing. A stage that was not reached
+// has the zero time.
 type stages struct {
-	// storing and stored are when this region leader began and finished storing the group.
+	// storeStart and storeEnd delimit the local write on the region leader.
 	storing, stored time.Time
-	// replicated is when the wait for the followers ended.
+	// replicated is when the leader stopped waiting for its followers.
 	replicated time.Time
 }
 
-// addTo adds a span for each stage to the trace of a write that was queued at the time waited. All
-// writes of a group get spans with the same times.
+// addTo adds a span for each completed stage to the trace in ctx. enqueuedAt is when the write was
+// queued; the other times are shared by its whole group.
 func (s stages) addTo(ctx context.Context, waited time.Time) {
 	if !trace.SpanFromContext(ctx).IsRecording() {
 		return

@@ -20,19 +20,20 @@ import (
 )
 
 const (
-	// followTimeout is how long a group waits for the followers. The wait is longer if the leader
-	// took long to store the group. followTimeout is shorter than the timeout of a frontend, so the
-	// frontend learns which follower didn't respond.
+	// followTimeout is the base time that a write group waits for the followers; followTime extends
+	// it. It is shorter than the frontend's timeout, so that the frontend receives the error that
+	// identifies the slow follower.
 	followTimeout = 4 * time.Second
-	// followFactor is how many times longer than the leader a follower may take to store a group.
+	// followFactor is how many times slower than the leader a follower may be at storing a write
+	// group.
 	followFactor = 3
-	// maxFollowTime is the limit for this extra time. A slower follower leaves the in-sync set and
-	// returns later.
+	// maxFollowTime caps the result of followTime. A slower follower is removed from the in-sync
+	// set until it catches up.
 	maxFollowTime = 10 * time.Second
-	// maxQueueTime limits the queue of writes by the time that it takes to store them. Further
-	// writes are refused at once. Otherwise their callers would time out in the queue and retry.
+	// maxQueueTime is the maximum estimated delay in a region's write queue. Excess writes are
+	// rejected immediately, because their callers would only time out and retry.
 	maxQueueTime = 2 * time.Second
-	// overloadPause is the retry delay that a refused write gets.
+	// overloadPause is the retry delay suggested in an OVERLOADED error.
 	overloadPause = partTime
 )
 
@@ -51,7 +52,8 @@ type outcome struct {
 	stages   stages
 }
 
-// write stores a write on all in-sync replicas. If ctx ends first, the outcome is unknown.
+// write queues w and waits until all in-sync replicas have stored it. If ctx is done first, the
+// outcome is unknown.
 func (g *region) write(ctx context.Context, w store.Write) (repeated bool, err error) {
 	// Check the lease early, so that a node without a lease refuses writes cheaply.
 	if _, _, err := g.beginWrite(); err != nil {
@@ -110,7 +112,7 @@ func (s *Service) spawn(fn func()) bool {
 	return !s.closed
 }
 
-// run handles the waiting writes in groups until the queue is empty.
+// run commits the queued writes in groups until the queue is empty.
 func (g *region) run() {
 	for {
 		group := g.nextGroup()
@@ -122,7 +124,8 @@ func (g *region) run() {
 		if err != nil && ctx.Err() != nil && status.Code(err) == codes.Unknown {
 			err = withReason(status.Newf(codes.Unavailable, "region %s: %v", g.replica.Region(), err), "WRITE_INTERRUPTED")
 		}
-		// An immediate error says nothing about the speed of storing.
+		// Exclude fast failures from the throughput estimate, because they don't reflect the
+		// storage speed.
 		if took := time.Since(began); err == nil || took >= partTime {
 			g.observeGroup(group, took)
 		}
@@ -142,7 +145,7 @@ func (p *pendingWrite) abandoned() bool {
 	}
 }
 
-// observeGroup records how long a group took. The result limits the size of the next groups.
+// observeGroup feeds the size and duration of a write group into the adaptive batch sizing.
 func (g *region) observeGroup(group []*pendingWrite, took time.Duration) {
 	bytes := 0
 	for _, p := range group {
@@ -153,8 +156,8 @@ func (g *region) observeGroup(group []*pendingWrite, took time.Duration) {
 	g.pace.observe(bytes, took)
 }
 
-// dropAbandoned removes the writes whose callers have stopped waiting. While a follower stalls,
-// callers time out and retry, so the queue would grow with each attempt. g.mu is held.
+// dropAbandoned dequeues the writes whose callers have stopped waiting. Otherwise retries would
+// pile up while a follower stalls. The caller must hold g.mu.
 func (g *region) dropAbandoned() {
 	g.waiting = slices.DeleteFunc(g.waiting, (*pendingWrite).abandoned)
 	g.waitingBytes = 0
@@ -163,8 +166,8 @@ func (g *region) dropAbandoned() {
 	}
 }
 
-// nextGroup removes the next group from the queue. If the queue is empty, it returns an empty group
-// and marks run as ended.
+// nextGroup dequeues the next group of writes. If the queue is empty, it returns no writes and
+// clears g.running.
 func (g *region) nextGroup() []*pendingWrite {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -180,7 +183,7 @@ func (g *region) nextGroup() []*pendingWrite {
 	return group
 }
 
-// beginWrite returns the leadership and the lease under which a write may be stored now.
+// beginWrite checks that the replica may accept a write, and returns its leadership and lease.
 func (g *region) beginWrite() (*leadership, client.Write, error) {
 	l := g.leadership()
 	if l == nil {
@@ -201,12 +204,12 @@ func (g *region) beginWrite() (*leadership, client.Write, error) {
 	return l, w, nil
 }
 
-// handle stores a group. It returns no error if the group may be acknowledged. Then all in-sync
-// replicas have stored the group, and the lease has not ended since.
+// handle stores and replicates a group of writes. A nil error means that they may be acknowledged:
+// all in-sync replicas have stored them, and the lease is still valid.
 //
-// First, all in-sync replicas must have the earlier writes. So at most one group is stored on the
-// leader alone. The leader stores the group before the followers do. Otherwise, after a crash, it
-// might reuse a log position that followers have already filled.
+// It first waits for earlier writes to replicate, so that at most one group exists only on the
+// leader. The leader stores the group before sending it. Otherwise, after a crash, it might reuse
+// sequence numbers that followers already store.
 func (g *region) handle(ctx context.Context, group []*pendingWrite) (_ *store.Appended, reached stages, _ error) {
 	l, lease, err := g.beginWrite()
 	if err != nil {
@@ -246,13 +249,13 @@ func (g *region) handle(ctx context.Context, group []*pendingWrite) (_ *store.Ap
 	return out, reached, nil
 }
 
-// followTime returns the extra time that a follower gets for a group. took is how long the leader
-// took to store the group.
+// followTime returns the extra time allowed for a follower to store a write group, given how long
+// the leader took.
 func followTime(took time.Duration) time.Duration { return min(followFactor*took, maxFollowTime) }
 
-// endWrite checks the lease for the last time and records the acknowledgements in the journal.
+// endWrite verifies that the lease is still valid, and records the acknowledgements in the journal.
 func (g *region) endWrite(lease client.Write, seqs []uint64, writes []store.Write) error {
-	g.mu.Lock() // entries of a later epoch must come later in the journal
+	g.mu.Lock() // keeps the journal entries in epoch order
 	defer g.mu.Unlock()
 	at := time.Now()
 	if err := lease.End(); err != nil && !broken("lease") {

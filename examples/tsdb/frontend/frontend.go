@@ -27,36 +27,39 @@ import (
 // Version is the version of the program.
 const Version = "0.1.0"
 
-// DefaultNodeID is the node id for the only frontend of a cluster. It is high, because datanodes
-// usually count from 1.
+// DefaultNodeID is the default node id of a frontend. It is high to avoid datanode ids, which
+// usually start at 1.
 const DefaultNodeID metasrv.NodeID = 101
 
 // stopTimeout is how long a stopping frontend waits for requests in progress.
 const stopTimeout = 10 * time.Second
 
-// Config has the identity of a frontend and its addresses.
+// Config configures a frontend.
 type Config struct {
 	// NodeID must be unique among all datanodes and frontends.
 	NodeID metasrv.NodeID
 	// MySQLListen and HTTPListen are the addresses to listen on, host:port.
 	MySQLListen, HTTPListen string
-	// Metasrv has the gRPC addresses of metasrv members.
+	// Metasrv lists the gRPC addresses of metasrv members.
 	Metasrv []string
-	// Client has the certificates and the token for metasrv. The certificates also encrypt the
-	// connections of datanodes and clients: see Security. Its other fields are not used.
+	// Client holds the certificates and the token for metasrv. The same certificates secure
+	// connections with datanodes and clients; see Security. Run overwrites its Endpoints and
+	// Logger.
 	Client client.Config
-	// ClientCA is a file with the CA of the MySQL and HTTP clients, which then need a certificate.
+	// ClientCA is the path of a CA file. If it is set, MySQL and HTTP clients must present a
+	// certificate signed by that CA.
 	ClientCA string
-	// AllowPlaintext serves clients that don't encrypt, and calls datanodes that don't. It needs
-	// certificates.
+	// AllowPlaintext permits plaintext connections from clients and to datanodes alongside TLS. It
+	// is only valid if certificates are configured.
 	AllowPlaintext bool
-	// AutoPartitions is the number of regions of tables that line protocol creates. The default is
-	// 1.
+	// AutoPartitions is the region count for tables that line protocol writes create automatically.
+	// The default is 1.
 	AutoPartitions uint32
-	// Timeout limits writes that are not acknowledged. The default is cluster.DefaultTimeout.
+	// Timeout is how long a write may wait for its acknowledgement. The default is
+	// cluster.DefaultTimeout.
 	Timeout time.Duration
 	Logger  *slog.Logger
-	// OnListen is called with the addresses when the frontend serves requests. It may be nil.
+	// OnListen, if not nil, is called with the listen addresses once both ports are open.
 	OnListen func(mysqlAddr, httpAddr string)
 }
 
@@ -80,18 +83,19 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// Security returns the certificates of the frontend. They are nil if it does not encrypt.
+// Security loads the frontend's TLS certificates. It returns nil if TLS is off.
 func (c Config) Security() (*security.Node, error) {
 	return security.Open(security.Config{
 		Role: security.Frontend, Node: c.NodeID, Files: c.Client.TLS, ClientCA: c.ClientCA, AllowPlaintext: c.AllowPlaintext, Logger: c.Logger,
 	})
 }
 
-// Run serves until ctx ends. Then it finishes the HTTP requests in progress, closes the connections
-// of MySQL clients and returns nil.
+// Run serves until ctx is done. It then drains in-flight HTTP requests, closes the MySQL
+// connections and returns nil.
 //
-// Run returns an error if the frontend can't serve. The error may come from Config.Validate or name
-// a port in use. It is metasrv.ErrStaleIncarnation if another process has taken the node id.
+// Run returns an error if the frontend can't serve, for example because c is invalid or a port is
+// in use. It returns metasrv.ErrStaleIncarnation if another process registers with the same node
+// id.
 func Run(ctx context.Context, c Config) (err error) {
 	if err := c.Validate(); err != nil {
 		return err
@@ -157,7 +161,8 @@ type frontend struct {
 // healthPath is the HTTP path for health checks.
 const healthPath = "/health"
 
-// listen listens on an address. Errors name the flag that sets the address.
+// listen opens a TCP listener on addr. flag is the name of the command-line flag, for error
+// messages.
 func listen(ctx context.Context, flag, addr string) (net.Listener, error) {
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
 	switch {

@@ -1,5 +1,5 @@
-// Package load writes rows to a database at a constant rate, to show how a cluster follows its
-// load. The rate is in write capacity units, so it says how busy datanodes are on any machine.
+// Package load generates writes at a constant rate, to demonstrate autoscaling. The rate is given
+// in write capacity units (1 KB each), the machine-independent measure of datanode load.
 package load
 
 import (
@@ -12,34 +12,34 @@ import (
 	"time"
 )
 
-// Table is the table that gets the rows.
+// Table is the name of the table that Write fills.
 const Table = "traffic"
 
 const (
-	// regions is the number of regions of the table. There are more regions than datanodes, so each
-	// datanode can get an equal part of the load.
+	// regions is the table's region count. It exceeds the number of datanodes, so that the load can
+	// be spread evenly.
 	regions = 16
-	// replicas is the number of replicas of each region. Each of them stores every row.
+	// replicas is the table's replication factor.
 	replicas = 2
-	// hosts is the number of hosts in the rows. A host always belongs to the same region.
+	// hosts is the number of distinct values in the host column, which is the partition key.
 	hosts = 16 * regions
-	// rowUnits is the size of a row in write capacity units, which are 1 KB each. The rows are
-	// large, so that few writes to the disk are enough.
+	// rowUnits is the size of a row in write capacity units (1 KB each). Rows are large, so that
+	// the target rate needs few disk writes.
 	rowUnits = 32
-	// maxInFlight is the largest number of writes in progress. If the machine is too busy for more,
-	// the load stays below its rate, and no burst follows.
+	// maxInFlight limits concurrent writes. An overloaded machine falls short of the target rate
+	// rather than building up a backlog.
 	maxInFlight = 16
-	// rampUp is how long the load rises until it has the full rate.
+	// rampUp is the time over which the load increases to the target rate.
 	rampUp = time.Minute
-	// retryPause is the pause after a write that failed.
+	// retryPause is the delay before retrying a failed write.
 	retryPause = time.Second
 )
 
-// padding fills a row. The other columns take less than 192 bytes.
+// padding fills each row up to rowUnits KB, leaving 192 bytes for the other columns.
 var padding = strings.Repeat("x", rowUnits<<10-192)
 
-// Write writes until ctx ends. units is the rate on all datanodes together, in write capacity units
-// for each second. Write returns the number of acknowledged rows, and repeats writes that fail.
+// Write inserts rows until ctx is done, retrying failures, and returns the number acknowledged.
+// units is the target rate across all datanodes, in write capacity units per second.
 func Write(ctx context.Context, db *sql.DB, units float64) (rows int, err error) {
 	if _, err := db.ExecContext(ctx, fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (host VARCHAR(64) NOT NULL, ts TIMESTAMP(6) NOT NULL, note TEXT, "+
 		"PRIMARY KEY (host, ts)) COMMENT 'replicas=%d' PARTITION BY HASH (host) PARTITIONS %d", Table, replicas, regions)); err != nil {
@@ -49,14 +49,14 @@ func Write(ctx context.Context, db *sql.DB, units float64) (rows int, err error)
 		writing sync.WaitGroup
 		slots   = make(chan struct{}, maxInFlight)
 		written atomic.Int64
-		full    = units / replicas / rowUnits // rows for each second
+		full    = units / replicas / rowUnits // rows per second
 		began   = time.Now()
 	)
 	next := began
 	for n := 0; ; n++ {
 		part := max(0.1, min(1, float64(time.Since(began))/float64(rampUp)))
-		// Writes that a busy machine was too slow for are left out. Otherwise, the load would
-		// exceed its rate later.
+		// Skip writes that are more than a second overdue, so that a stall is not followed by a
+		// burst.
 		next = later(next, time.Now().Add(-time.Second)).Add(time.Duration(float64(time.Second) / (full * part)))
 		select {
 		case <-ctx.Done():
@@ -86,8 +86,8 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// write writes a row, and repeats that until it succeeds or ctx ends. The row keeps its primary
-// key, so it is stored once.
+// write retries an INSERT until it succeeds or ctx is done, and reports success. Retries are
+// idempotent, because they use the same primary key.
 func write(ctx context.Context, db *sql.DB, row string) bool {
 	for {
 		if _, err := db.ExecContext(context.WithoutCancel(ctx), row); err == nil {

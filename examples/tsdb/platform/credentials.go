@@ -6,17 +6,18 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// credentials has the files with which a process authenticates to metasrv.
+// credentials holds the paths of the token, certificate and key used to authenticate to metasrv.
 type credentials struct{ tokenFile, cert, key string }
 
-// register adds the flags for a process. The flags of tsdb have the same names, after the prefix.
+// register defines the flags token-file, cert and key with the given prefix. owner describes whose
+// credentials they are, for the help text.
 func (a *credentials) register(prefix, of string) {
 	flag.StringVar(&a.tokenFile, prefix+"token-file", "", "file with the token of "+of+", if the members run with --auth")
 	flag.StringVar(&a.cert, prefix+"cert", "", "certificate of "+of+", if the members ask for one")
 	flag.StringVar(&a.key, prefix+"key", "", "private key of -"+prefix+"cert")
 }
 
-// config returns the configuration of a client with these files.
+// config returns a client configuration that uses these credentials.
 func (a *credentials) config(ca string, allowPlaintextToken bool) client.Config {
 	return client.Config{
 		TLS:       client.TLSFiles{TrustedCA: ca, Cert: a.cert, Key: a.key},
@@ -24,8 +25,8 @@ func (a *credentials) config(ca string, allowPlaintextToken bool) client.Config 
 	}
 }
 
-// environment returns the variables that pass these files to a tsdb process. Empty variables
-// override inherited values.
+// environment returns the TSDB_* variables that pass these credentials to a tsdb process. Unset
+// paths are included as empty variables, to override inherited values.
 func (a *credentials) environment(ca string, allowPlaintextToken bool) []string {
 	variables := []string{"TSDB_CACERT=" + ca, "TSDB_CERT=" + a.cert, "TSDB_KEY=" + a.key, "TSDB_TOKEN_FILE=" + a.tokenFile}
 	if allowPlaintextToken {

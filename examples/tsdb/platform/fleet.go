@@ -16,20 +16,22 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// fleet has the datanodes of this machine.
+// fleet manages the datanode processes on this machine.
 type fleet struct {
 	metasrv metasrvpb.ClusterClient
-	mu      sync.Mutex // guards cluster and live
+	mu      sync.Mutex // guards cluster and supervisedIDs
 	cluster local.Cluster
-	// live has the datanodes that were live once. If one of them ends, it is started again.
+	// live lists the ids of the datanodes that have been live at least once. Only these are
+	// restarted when they exit.
 	live []uint64
-	// environment has variables for the datanodes.
+	// environment lists extra environment variables for the datanode processes.
 	environment []string
-	// speed is the speed of each datanode. See local.Datanode.
+	// speed is the fraction of a CPU core that each datanode may use. 0 means no limit.
 	speed float64
 }
 
-// startAll starts the datanodes of this machine. If there are none, it creates some.
+// startAll restarts this machine's existing datanodes. If there are none, it creates count new
+// ones.
 func (f *fleet) startAll(ctx context.Context, count uint64, log *slog.Logger) error {
 	found, err := f.resume(ctx)
 	if found || err != nil {
@@ -38,9 +40,9 @@ func (f *fleet) startAll(ctx context.Context, count uint64, log *slog.Logger) er
 	return f.create(ctx, count, log)
 }
 
-// resume starts the datanodes that have a data folder, and reports whether there are any. It
-// doesn't wait until they are live: see supervise. It skips datanodes that were removed from
-// metasrv, and keeps their folders.
+// resume starts a datanode for each existing data folder, and reports whether it started any. It
+// doesn't wait for them, because supervise handles failures. Datanodes that were removed from
+// metasrv are skipped, but their folders are kept.
 func (f *fleet) resume(ctx context.Context) (found bool, err error) {
 	folders, err := filepath.Glob(filepath.Join(f.cluster.Dir, "datanode-*[0-9]"))
 	if err != nil {
@@ -86,8 +88,8 @@ func (f *fleet) create(ctx context.Context, count uint64, log *slog.Logger) erro
 	return errors.Join(errs...)
 }
 
-// startAgain starts a datanode that was live under an earlier process of the platform. An error
-// concerns all datanodes, such as a missing program.
+// startAgain starts a datanode left by a previous run of the platform. It fails only for causes
+// that affect all datanodes, such as a missing binary.
 func (f *fleet) startAgain(id uint64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -98,8 +100,7 @@ func (f *fleet) startAgain(id uint64) error {
 	return nil
 }
 
-// add starts the process of a datanode. After an error, the datanode isn't in the fleet. f.mu is
-// held.
+// add starts a datanode process and, on success, adds it to the fleet. The caller must hold f.mu.
 func (f *fleet) add(id uint64) error {
 	d, err := f.cluster.AddDatanode(id)
 	if err != nil {
@@ -113,18 +114,19 @@ func (f *fleet) add(id uint64) error {
 	return nil
 }
 
-// stop stops all datanodes at once.
+// stop stops all datanodes concurrently and waits for them.
 func (f *fleet) stop() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var stopping sync.WaitGroup
 	for _, d := range f.cluster.Datanodes {
-		stopping.Go(func() { _ = d.Process.Stop() }) // after an error, the process has ended too
+		stopping.Go(func() { _ = d.Process.Stop() }) // the process exits even on error
 	}
 	stopping.Wait()
 }
 
-// known reports whether metasrv knows a datanode.
+// known reports whether datanode id is registered with metasrv. It retries errors for up to a
+// minute.
 func (f *fleet) known(ctx context.Context, id uint64) (known bool, err error) {
 	err = poll(ctx, time.Minute, "metasrv responds", func() (bool, error) {
 		_, err := f.metasrv.GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: id})
@@ -134,10 +136,12 @@ func (f *fleet) known(ctx context.Context, id uint64) (known bool, err error) {
 	return known, err
 }
 
-// startTimeout is how long a datanode may take until it is live. It may have much data to read.
+// startTimeout is how long a datanode may take to become live. It is long because startup may read
+// a lot of data.
 const startTimeout = 10 * time.Minute
 
-// start starts a datanode, and waits until it is live. If that fails, the datanode doesn't run.
+// start starts datanode id and waits until metasrv reports it as live. A new datanode that fails to
+// become live is stopped again.
 func (f *fleet) start(ctx context.Context, id uint64) error {
 	f.mu.Lock()
 	if f.position(id) < 0 {
@@ -161,13 +165,13 @@ func (f *fleet) start(ctx context.Context, id uint64) error {
 	case err == nil:
 		f.live = append(f.live, id)
 	case i >= 0 && ctx.Err() == nil:
-		_ = f.cluster.Datanodes[i].Process.Stop() // after an error, the process has ended too
+		_ = f.cluster.Datanodes[i].Process.Stop() // the process exits even on error
 		f.cluster.Datanodes = slices.Delete(f.cluster.Datanodes, i, i+1)
 	}
 	return err
 }
 
-// failed returns an error if a datanode has ended before it was live.
+// failed returns an error if datanode id exited before it ever became live.
 func (f *fleet) failed(id uint64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -178,15 +182,15 @@ func (f *fleet) failed(id uint64) error {
 	return f.cluster.Datanodes[i].Process.Running()
 }
 
-// remove drains a datanode, stops its process, and removes it from metasrv and from the disk. It
-// goes on where an earlier process of the platform has stopped.
+// remove drains a datanode, stops it, removes it from metasrv and deletes its data. It can resume a
+// removal that a platform restart interrupted.
 func (f *fleet) remove(ctx context.Context, id uint64, why string) error {
 	if !f.has(id) {
 		known, err := f.known(ctx, id)
 		if known {
 			return fmt.Errorf("datanode %d doesn't run on this machine", id)
 		}
-		return err // nil: it was removed
+		return err // nil if the datanode was already removed
 	}
 	if err := f.runProcedure(ctx, id, metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, &metasrvpb.StartProcedureRequest{
 		Reason: why, Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: id}},
@@ -204,12 +208,14 @@ func (f *fleet) remove(ctx context.Context, id uint64, why string) error {
 	return os.RemoveAll(f.retiredDir(id))
 }
 
-// retiredDir returns the folder of a datanode that is drained and must not start again.
+// retiredDir returns the path to which a drained datanode's folder is renamed, so that the datanode
+// is not restarted.
 func (f *fleet) retiredDir(id uint64) string {
 	return filepath.Join(f.cluster.Dir, fmt.Sprintf("retired-%d", id))
 }
 
-// has reports whether a datanode runs on this machine, or has retired here.
+// has reports whether datanode id is in the fleet, or is drained and awaits deletion on this
+// machine.
 func (f *fleet) has(id uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -217,12 +223,13 @@ func (f *fleet) has(id uint64) bool {
 	return err == nil || f.position(id) >= 0
 }
 
-// position returns the position of a datanode in the cluster, or -1. f.mu is held.
+// position returns the index of datanode id in f.cluster.Datanodes, or -1. The caller must hold
+// f.mu.
 func (f *fleet) position(id uint64) int {
 	return slices.IndexFunc(f.cluster.Datanodes, func(d *local.Datanode) bool { return d.ID == id })
 }
 
-// retire stops a datanode for good.
+// retire stops a datanode and renames its folder, so that it is never restarted.
 func (f *fleet) retire(id uint64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -231,13 +238,13 @@ func (f *fleet) retire(id uint64) error {
 		return nil
 	}
 	d := f.cluster.Datanodes[i]
-	_ = d.Process.Stop() // after an error, the process has ended too
+	_ = d.Process.Stop() // the process exits even on error
 	f.cluster.Datanodes = slices.Delete(f.cluster.Datanodes, i, i+1)
 	return os.Rename(d.Dir, f.retiredDir(id))
 }
 
-// runProcedure starts a procedure for a datanode, and waits until it is done. If such a procedure
-// runs already, it waits for that one. For a datanode that was removed, nothing is left to do.
+// runProcedure starts a drain or removal procedure for node and waits for it to finish. If one of
+// that kind is already running, it just waits. It returns nil if the node has already been removed.
 func (f *fleet) runProcedure(ctx context.Context, node uint64, kind metasrvpb.ProcedureKind, req *metasrvpb.StartProcedureRequest) error {
 	started, err := f.metasrv.StartProcedure(ctx, req)
 	id := started.GetProcedure().GetProcedureId()
@@ -262,7 +269,7 @@ func (f *fleet) runProcedure(ctx context.Context, node uint64, kind metasrvpb.Pr
 		resp, err := f.metasrv.GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: id})
 		switch p := resp.GetProcedure(); {
 		case err != nil:
-			return false, nil // metasrv may be busy with a change of its leader
+			return false, nil // keep polling, because metasrv may be electing a leader
 		case p.GetState() == metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED || p.GetState() == metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED:
 			return false, fmt.Errorf("procedure %d: %s", id, p.GetError())
 		default:
@@ -271,7 +278,8 @@ func (f *fleet) runProcedure(ctx context.Context, node uint64, kind metasrvpb.Pr
 	})
 }
 
-// poll checks a condition every second until it is true.
+// poll calls condition every second until it returns true or an error, or until the timeout
+// expires.
 func poll(ctx context.Context, limit time.Duration, what string, ask func() (bool, error)) error {
 	for end := time.Now().Add(limit); time.Now().Before(end); {
 		if ok, err := ask(); ok || err != nil {

@@ -1,7 +1,7 @@
-// Command platform runs datanodes of tsdb as processes of one machine. It starts and drains them on
-// the advice of metasrv. A real platform does the same with virtual machines or pods.
+// Command platform is an example autoscaler that runs tsdb datanodes as local processes. It starts
+// and drains them as metasrv advises. A real platform would use virtual machines or pods.
 //
-// The advice arrives as signed CloudEvents: see docs/platform.md.
+// The advice arrives as signed CloudEvents; see docs/platform.md.
 package main
 
 import (
@@ -71,14 +71,14 @@ func run() error {
 	defer nodes.stop()
 	err = nodes.startAll(ctx, *count, slog.Default())
 	if ctx.Err() != nil {
-		return nil // it was asked to stop
+		return nil // interrupted by a signal
 	}
 	if err != nil {
 		return err
 	}
 	var keeping sync.WaitGroup
 	keeping.Go(func() { nodes.supervise(ctx, slog.Default()) })
-	defer keeping.Wait() // serve ends ctx
+	defer keeping.Wait() // serve cancels ctx, which stops supervise
 	r := &receiver{ctx: ctx, secret: secret, scheduler: c.Scheduler(), datanodes: nodes, log: slog.Default(), seen: map[uint64]bool{}}
 	return r.serve(*listen, stop)
 }

@@ -21,7 +21,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// advice is the part of an event that the platform needs.
+// advice is the payload of a scaling event from metasrv.
 type advice struct {
 	DecisionID uint64 `json:"decision_id,string"`
 	NodeID     uint64 `json:"node_id,string"`
@@ -34,26 +34,27 @@ type datanodes interface {
 	remove(ctx context.Context, id uint64, why string) error
 }
 
-// receiver gets events and executes each of them once.
+// receiver is the webhook handler for metasrv's scaling events. It executes each decision once,
+// ignoring duplicates.
 type receiver struct {
-	ctx       context.Context // ends the work
+	ctx       context.Context // cancels running decisions
 	secret    []byte
 	scheduler metasrvpb.SchedulerClient
 	datanodes datanodes
 	log       *slog.Logger
 
 	mu      sync.Mutex
-	seen    map[uint64]bool // by decision
+	seen    map[uint64]bool // keyed by decision id
 	working sync.WaitGroup
 }
 
 func (r *receiver) wait() { r.working.Wait() }
 
-// serve resumes the work of a previous process, and receives events until r.ctx ends. stop cancels
-// r.ctx.
+// serve resumes unfinished decisions, and then serves the webhook until r.ctx is done. stop must
+// cancel r.ctx.
 func (r *receiver) serve(listen string, stop func()) error {
 	defer r.wait()
-	defer stop() // a drain may take a day, and the next process resumes it
+	defer stop() // don't wait for drains, which can take a day; the next run resumes them
 	if err := r.resume(); err != nil && r.ctx.Err() == nil {
 		return err
 	}
@@ -65,7 +66,7 @@ func (r *receiver) serve(listen string, stop func()) error {
 	return nil
 }
 
-// ServeHTTP acknowledges an event. The work goes on in the background.
+// ServeHTTP verifies and acknowledges an event, and executes it in the background.
 func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, 1<<20))
 	if err == nil {
@@ -87,14 +88,14 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// eventTypes has the types of the events, by the kind of the decision.
+// eventTypes lists the CloudEvent types, indexed by metasrvpb.DecisionKind.
 var eventTypes = []string{
 	metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE:     "metasrv.datanode.add",
 	metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE:  "metasrv.datanode.remove",
 	metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE: "metasrv.datanode.replace",
 }
 
-// resume continues the decisions that an earlier process of the platform has acknowledged.
+// resume continues the decisions that a previous run of the platform accepted but did not finish.
 func (r *receiver) resume() error {
 	list, err := r.scheduler.ListDecisions(r.ctx, &metasrvpb.ListDecisionsRequest{
 		Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY, State: metasrvpb.DecisionState_DECISION_STATE_RUNNING,
@@ -105,7 +106,7 @@ func (r *receiver) resume() error {
 	return err
 }
 
-// begin executes a decision in the background, unless that has begun already.
+// begin executes a decision in the background, unless it was already started.
 func (r *receiver) begin(kind string, a advice) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -121,14 +122,16 @@ func (r *receiver) begin(kind string, a advice) {
 }
 
 func (r *receiver) execute(kind string, a advice) error {
-	// metasrv refuses this if the decision has expired, or is only advice so far.
+	// Accept the decision before acting on it, because metasrv rejects this if the decision has
+	// expired or is still only advisory.
 	if err := r.report(a, metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED, ""); err != nil {
 		return err
 	}
 	r.log.Info("following advice", "decision", a.DecisionID, "kind", kind, "node_id", a.NodeID, "reason", a.Reason)
 	var err error
 	if kind != eventTypes[metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE] {
-		// The node id comes from the decision. So a repeated event can't add a second datanode.
+		// Derive the node id from the decision id, so that a redelivered event can't add a second
+		// datanode.
 		err = r.datanodes.start(r.ctx, 1000+a.DecisionID)
 	}
 	if err == nil && a.NodeID != 0 {
@@ -136,7 +139,7 @@ func (r *receiver) execute(kind string, a advice) error {
 	}
 	switch {
 	case r.ctx.Err() != nil:
-		return r.ctx.Err() // the next process resumes it
+		return r.ctx.Err() // the next run resumes the decision
 	case err != nil:
 		return errors.Join(err, r.report(a, metasrvpb.DecisionOutcome_DECISION_OUTCOME_REFUSED, err.Error()))
 	}
@@ -144,14 +147,14 @@ func (r *receiver) execute(kind string, a advice) error {
 }
 
 const (
-	// reportPause is the time between two attempts to report.
+	// reportPause is the delay between retries of ReportDecision.
 	reportPause = 5 * time.Second
-	// maxReasonBytes is the maximum size of a reason that metasrv accepts.
+	// maxReasonBytes is metasrv's size limit for the reason in ReportDecision.
 	maxReasonBytes = 1000
 )
 
-// report reports to metasrv until it gets a final response. Without a report, the decision would
-// block others for two days.
+// report sends a decision's outcome to metasrv. It retries transient errors indefinitely, because
+// an unreported decision blocks further decisions for two days.
 func (r *receiver) report(a advice, outcome metasrvpb.DecisionOutcome, reason string) error {
 	reason = strings.ToValidUTF8(reason, "?")
 	req := &metasrvpb.ReportDecisionRequest{
@@ -171,7 +174,7 @@ func (r *receiver) report(a advice, outcome metasrvpb.DecisionOutcome, reason st
 	}
 }
 
-// isRefusal reports whether metasrv would refuse the same request again.
+// isRefusal reports whether err is a permanent metasrv error that a retry can't fix.
 func isRefusal(err error) bool {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	return ok && slices.Contains([]metasrv.Kind{metasrv.KindInvalidArgument, metasrv.KindNotFound, metasrv.KindFailedPrecondition, metasrv.KindUnimplemented}, e.Kind)
@@ -186,7 +189,8 @@ func parseSecret(text string) ([]byte, error) {
 	return secret, nil
 }
 
-// verify checks the signature of a request, by the rules of Standard Webhooks.
+// verify checks a request's signature and timestamp according to the Standard Webhooks
+// specification.
 func verify(secret []byte, h http.Header, body []byte, now time.Time) error {
 	timestamp := h.Get("webhook-timestamp")
 	seconds, err := strconv.ParseInt(timestamp, 10, 64)

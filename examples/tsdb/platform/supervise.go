@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// supervisePeriod is the time between two checks of the datanodes' processes.
+// supervisePeriod is how often the fleet checks for exited datanodes.
 const supervisePeriod = 5 * time.Second
 
 // supervise restarts datanodes that have exited, until ctx ends.
@@ -34,7 +34,7 @@ func (f *fleet) restartExited(ctx context.Context, log *slog.Logger) {
 			continue
 		}
 		f.mu.Lock()
-		if i := f.position(id); i >= 0 && ctx.Err() == nil { // after ctx, stop ends all datanodes
+		if i := f.position(id); i >= 0 && ctx.Err() == nil { // don't restart during shutdown
 			if known {
 				log.Warn("a datanode has ended, and is started again", "node_id", id, "error", reason)
 				f.restart(f.cluster.Datanodes[i], log)
@@ -47,7 +47,8 @@ func (f *fleet) restartExited(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-// exited returns the datanodes that were live and have ended, with the ends of their logs.
+// exited returns the exit errors of previously live datanodes, by node id. Each error includes the
+// tail of the process's log.
 func (f *fleet) exited() map[uint64]error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -60,8 +61,8 @@ func (f *fleet) exited() map[uint64]error {
 	return all
 }
 
-// restart starts the process of a datanode again. After an error, the next call of restartExited
-// retries. f.mu is held.
+// restart restarts d's process. On failure it keeps the exited process in d, so that restartExited
+// tries again. The caller must hold f.mu.
 func (f *fleet) restart(d *local.Datanode, log *slog.Logger) {
 	ended := d.Process
 	if err := f.cluster.StartDatanode(d); err != nil {

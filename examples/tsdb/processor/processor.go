@@ -1,5 +1,5 @@
-// Package processor slows work down, so that a datanode serves less in a second than its machine
-// could. With datanodes of different speeds, one machine can show how a cluster balances its load.
+// Package processor throttles CPU use to simulate a slower datanode. This lets one machine
+// demonstrate load balancing across datanodes of different speeds.
 package processor
 
 import (
@@ -9,23 +9,23 @@ import (
 	"time"
 )
 
-// Processor simulates one core at a fraction of its speed. Work that begins while it is busy is
-// queued. A nil *Processor slows nothing down. Its methods are safe for concurrent use.
+// Processor simulates a single CPU core running at reduced speed. Concurrent work queues up. A nil
+// *Processor doesn't throttle. Its methods are safe for concurrent use.
 type Processor struct {
 	speed float64
 
 	mu sync.Mutex
-	// busyUntil is when the processor has done all work so far.
+	// busyUntil is when the simulated core will finish all queued work.
 	busyUntil time.Time
-	// worked is the CPU time of the work since reported.
+	// worked is the CPU time used since the last call of Usage.
 	worked   time.Duration
 	reported time.Time
 }
 
-// New returns a processor with a fraction of the speed of a core, above 0 and up to 1.
+// New returns a Processor that runs at the given fraction of one core. speed must be in (0, 1].
 func New(speed float64) *Processor { return &Processor{speed: speed, reported: time.Now()} }
 
-// Usage returns the fraction of the time in which the processor was busy since the previous call.
+// Usage returns the simulated core's utilization since the previous call, from 0 to 1.
 func (p *Processor) Usage() float64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -51,12 +51,12 @@ func (p *Processor) Begin() *Work {
 	if p == nil {
 		return nil
 	}
-	runtime.LockOSThread() // so that the CPU time of the thread is that of the work
+	runtime.LockOSThread() // so that the thread's CPU time measures only this goroutine
 	return &Work{processor: p, began: time.Now(), cpu: threadTime()}
 }
 
-// Wait returns when the processor would have done the work so far, or when ctx ends. Call it
-// between the parts of long work, so that other work can run.
+// Wait sleeps until the simulated core would have finished the work done so far, or until ctx is
+// done. Call it periodically during long work, so that other work can interleave.
 func (w *Work) Wait(ctx context.Context) {
 	if w == nil {
 		return
@@ -71,7 +71,7 @@ func (w *Work) Wait(ctx context.Context) {
 	w.began, w.cpu = time.Now(), cpu
 }
 
-// End waits like Wait, and ends the work.
+// End calls Wait and closes the throttled section.
 func (w *Work) End(ctx context.Context) {
 	if w == nil {
 		return
@@ -80,7 +80,7 @@ func (w *Work) End(ctx context.Context) {
 	runtime.UnlockOSThread()
 }
 
-// add adds work that took some CPU time, and returns when the processor has done it.
+// add queues the given CPU time on the simulated core, and returns its completion time.
 func (p *Processor) add(began time.Time, cpu time.Duration) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()

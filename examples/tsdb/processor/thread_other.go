@@ -6,6 +6,5 @@ import "time"
 
 var start = time.Now()
 
-// threadTime returns the elapsed time, because this system doesn't say how much a thread has
-// worked.
+// threadTime falls back to elapsed wall time, because per-thread CPU time is only read on Linux.
 func threadTime() time.Duration { return time.Since(start) }

@@ -1,4 +1,4 @@
-// Package proto holds the protocol between the parts of tsdb. The generated code is in tsdb/v1.
+// Package proto holds the gRPC protocol of tsdb's datanodes. The generated code is in tsdb/v1.
 package proto
 
 //go:generate go tool -modfile=../../../tools/go.mod buf lint ../../.. --config buf.yaml --path ../../../examples/tsdb/proto/tsdb

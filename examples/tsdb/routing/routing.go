@@ -1,5 +1,5 @@
-// Package routing has the error INVALID_ROUTE, which a datanode returns for a request with a wrong
-// route.
+// Package routing defines the INVALID_ROUTE error, which a datanode returns for a request with a
+// stale or wrong route.
 package routing
 
 import (
@@ -14,7 +14,7 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// Domain is the domain of ErrorInfo in the errors of datanodes.
+// Domain is the ErrorInfo.Domain of all datanode errors.
 const Domain = "tsdb"
 
 const reason = "INVALID_ROUTE"
@@ -22,7 +22,7 @@ const reason = "INVALID_ROUTE"
 // Invalid is the error INVALID_ROUTE. The route of the request doesn't match the datanode's
 // replica. In gRPC, the error is a FAILED_PRECONDITION with ErrorInfo.
 type Invalid struct {
-	// Message describes the difference.
+	// Message describes how the request's route differs from the replica's state.
 	Message string
 	Region  metasrv.RegionID
 	// These fields describe the datanode's replica of the region. They are 0 if it has none.
@@ -35,7 +35,7 @@ type Invalid struct {
 // Error returns the message with the region.
 func (e *Invalid) Error() string { return fmt.Sprintf("region %s: %s", e.Region, e.Message) }
 
-// GRPCStatus returns the status for this error. FromError reads it.
+// GRPCStatus encodes e as a gRPC status, which FromError decodes.
 func (e *Invalid) GRPCStatus() *status.Status {
 	s := status.New(codes.FailedPrecondition, e.Error())
 	metadata := map[string]string{
@@ -59,8 +59,8 @@ func (e *Invalid) GRPCStatus() *status.Status {
 	return detailed
 }
 
-// FromError returns the Invalid in an error from a datanode. The second result reports whether
-// there is one.
+// FromError extracts an *Invalid from a wrapped error or a gRPC status, and reports whether it
+// found one.
 func FromError(err error) (*Invalid, bool) {
 	if e, ok := errors.AsType[*Invalid](err); ok {
 		return e, true

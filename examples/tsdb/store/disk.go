@@ -19,21 +19,20 @@ import (
 var ErrNoWrites = errors.New("the disk takes no writes")
 
 const (
-	// diskCheckBytes is the size of the file that a check writes. With less free space, a disk
-	// counts as full.
+	// diskCheckBytes is the size of the probe file. A disk with less free space counts as full.
 	diskCheckBytes = 1 << 20
-	// diskCheckPause is the minimum time between two checks.
+	// diskCheckPause is the minimum interval between disk probes.
 	diskCheckPause = time.Second
 	diskCheckFile  = "disk-check" + tempSuffix
 )
 
-// disk tracks whether the disk of a data folder accepts writes. SQLite's errors don't tell the
-// cause. So the disk is checked after a failed write, and then again until a check succeeds.
+// disk tracks whether the data folder is writable. SQLite's errors don't reveal the cause, so the
+// disk is probed after a failed write, and repeatedly until it recovers.
 type disk struct {
 	folder string
 	logger *slog.Logger
 
-	// checking is held during a check, which may take long.
+	// checking serializes probes. It is separate from mu, because a probe can be slow.
 	checking sync.Mutex
 	checked  time.Time
 
@@ -41,8 +40,8 @@ type disk struct {
 	err error
 }
 
-// check writes a file and deletes it. If that fails, it returns ErrNoWrites with the reason. If the
-// last check was less than diskCheckPause ago, check returns its result.
+// check probes the disk by writing and deleting a file, and returns a wrapped ErrNoWrites on
+// failure. The result is cached for diskCheckPause.
 func (d *disk) check() error {
 	d.checking.Lock()
 	defer d.checking.Unlock()
@@ -92,7 +91,8 @@ func tryDisk(folder string) error {
 	return err
 }
 
-// explain adds the reason to the error of a write if the disk accepts no writes.
+// explain probes the disk if err may be an I/O error. If the probe fails, it adds the probe's error
+// to err.
 func (d *disk) explain(err error) error {
 	if !mayBeDisk(err) {
 		return err
@@ -103,8 +103,7 @@ func (d *disk) explain(err error) error {
 	return err
 }
 
-// mayBeDisk reports whether SQLite could not access a file. Errors in the content of a file don't
-// count.
+// mayBeDisk reports whether err is an SQLite file access error, as opposed to corruption.
 func mayBeDisk(err error) bool {
 	e, ok := errors.AsType[*sqlite.Error](err)
 	if !ok {
@@ -117,13 +116,15 @@ func mayBeDisk(err error) bool {
 	return false
 }
 
-// Disk returns ErrNoWrites with the reason while the disk of the data folder accepts no writes.
+// Disk returns the result of the last disk probe: a wrapped ErrNoWrites, or nil. It does no I/O.
 func (s *Store) Disk() error { return s.disk.last() }
 
-// TryDisk is like Disk, but it writes to the disk to find out, at most once per second.
+// TryDisk probes the disk with a test write, at most once per second. It returns a wrapped
+// ErrNoWrites on failure.
 func (s *Store) TryDisk() error { return s.disk.check() }
 
-// CheckDisk is like Disk, but it checks a failed disk again, at most once per second.
+// CheckDisk probes a failed disk for recovery, at most once per second. If the last probe
+// succeeded, it returns nil without I/O.
 func (s *Store) CheckDisk() error {
 	if s.disk.last() == nil {
 		return nil

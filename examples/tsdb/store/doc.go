@@ -1,12 +1,10 @@
-// Package store keeps replicas of regions in a data folder. Each replica has its own SQLite file.
-// Another file has the identity of the folder. The package uses no network and doesn't know
-// metasrv.
+// Package store keeps region replicas in a data folder, one SQLite file per replica. node.json
+// identifies the folder. The package does no networking and never contacts metasrv.
 //
-// A replica's file has the rows and the identity of the replica. It also has the position of the
-// last write in the region's log, and recent write ids. If the region has other replicas, the file
-// keeps the last writes for followers that lag. One transaction stores the rows and updates all of
-// this, so a file is always consistent with one log position.
+// A replica's file contains its identity, its rows, its last log position and recent write ids. In
+// a replicated region it also retains recent writes for lagging followers. A write updates all of
+// these in one transaction, so the file always corresponds to a single log position.
 //
-// Only Create creates new replicas. A damaged file is listed with its error and is not changed. The
-// same applies to a file whose content doesn't match its name.
+// Only Create creates replicas. A file that is damaged or doesn't match its name is listed with its
+// error and left untouched.
 package store

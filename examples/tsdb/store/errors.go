@@ -7,7 +7,8 @@ import (
 	sqlitelib "modernc.org/sqlite/lib"
 )
 
-// Callers distinguish these errors. They are wrapped with the region or the file.
+// These sentinel errors are returned wrapped with the region or file name. Test for them with
+// errors.Is.
 var (
 	// ErrNotFound means that the replica is not in this store.
 	ErrNotFound = errors.New("replica not found")
@@ -17,8 +18,7 @@ var (
 	// ErrDamaged means that the replica's file can't be read. Restore the file, or drop the
 	// replica.
 	ErrDamaged = errors.New("replica file is damaged")
-	// ErrFormat means that another version of the program wrote the replica's file. This program
-	// can't read it.
+	// ErrFormat means that the replica's file has a format version that this release can't read.
 	ErrFormat = errors.New("replica file is of another version")
 	// ErrStaleEpoch means that the sender's leader_epoch is older than the replica's.
 	ErrStaleEpoch = errors.New("leader_epoch is too old")
@@ -31,7 +31,7 @@ var (
 	ErrOtherCluster = errors.New("data folder of another cluster")
 )
 
-// isDamage reports whether an error means that the file is damaged. Then a retry can't help.
+// isDamage reports whether err indicates a corrupt file, which a retry can't fix.
 func isDamage(err error) bool {
 	if errors.Is(err, ErrDamaged) {
 		return true

@@ -16,18 +16,18 @@ const (
 	walSizeLimit = 64 << 20
 	// maxRunningQueries is how many queries a replica runs at the same time. Further queries wait.
 	maxRunningQueries = 4
-	// maxOpenReplicas is the maximum for the default number of open replicas. Each open replica
-	// takes about 100 KB of memory.
+	// maxOpenReplicas caps the default of Config.MaxOpen, because each open replica uses about 100
+	// KB of memory.
 	maxOpenReplicas = 1024
-	// handlesPerFile is the number of file descriptors to reserve for each open replica. Both
-	// connections open the database file and the write-ahead log. One shared-memory index is open,
-	// too, and queries need more descriptors.
+	// handlesPerFile is the file descriptor budget per open replica. It covers the database file
+	// and the WAL for both the reader and the writer, the shared-memory index, and concurrent
+	// queries.
 	handlesPerFile = 8
 )
 
-// defaultOpen returns how many replicas may stay open. Opening a replica again costs several times
-// as much as a write. When SQLite closes a file, it moves the write-ahead log into the file, and
-// then it starts a new log.
+// defaultOpen derives the default of Config.MaxOpen from the file descriptor limit. Keeping files
+// open matters, because closing and reopening checkpoints and recreates the WAL, which costs as
+// much as several writes.
 func defaultOpen() int {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
@@ -40,16 +40,16 @@ func defaultOpen() int {
 // concurrent reads.
 type file struct {
 	writer, reader *sql.DB
-	// spills means that savepoints of the writer are on the disk.
+	// spills is true while the writer connection keeps savepoint data on disk (temp_store = FILE).
 	spills bool
 }
 
-// rowsInMemory is the largest number of rows in a write whose savepoint is in memory. After a
-// savepoint, SQLite copies each page before the page changes. That takes up to 4 kB for each row.
+// rowsInMemory is the largest write, in rows, whose savepoint data is kept in memory. SQLite saves
+// a copy of each modified page, which can take 4 kB per row.
 const rowsInMemory = 2_500
 
-// setTempStore keeps savepoints of the next transaction in memory, unless they may become large.
-// On the disk, they would take a third of the time of a write.
+// setTempStore selects memory or disk for the next transaction's savepoint data, depending on the
+// row count. It prefers memory, because on disk savepoints account for a third of the write time.
 func (f *file) setTempStore(ctx context.Context, rows int) error {
 	spills, place := rows > rowsInMemory, "MEMORY"
 	if spills == f.spills {
@@ -65,11 +65,11 @@ func (f *file) setTempStore(ctx context.Context, rows int) error {
 	return err
 }
 
-// openFile opens an existing file. With create, it creates the file. Connections are opened at the
-// first use.
+// openFile opens the SQLite database at path, which must exist unless create is set. Connections
+// are opened lazily.
 //
-// With synchronous=FULL, a commit is on the disk when it returns. A region leader needs this,
-// because it must never have fewer writes than its followers, not even after a power failure.
+// It sets synchronous=FULL, because a region leader must never have fewer writes than its
+// followers, even after a power failure.
 func openFile(path string, create bool) (*file, error) {
 	mode := "rw"
 	if create {
@@ -88,19 +88,19 @@ func openFile(path string, create bool) (*file, error) {
 	if err != nil {
 		return nil, errors.Join(err, writer.Close())
 	}
-	// There is no limit on open connections, because replication and heartbeats must not wait for
-	// queries.
+	// Limit only idle connections, not open ones, so that replication and heartbeats never wait
+	// behind queries.
 	reader.SetMaxIdleConns(1)
 	return &file{writer: writer, reader: reader}, nil
 }
 
 func (f *file) close() error {
-	// Close the writer last, because it moves the write-ahead log into the file.
+	// Close the writer last, so that it checkpoints the write-ahead log.
 	return errors.Join(f.reader.Close(), f.writer.Close())
 }
 
-// openFiles tracks which replicas have an open file, with the most recently used replica first.
-// Files in use stay open, even above the limit.
+// openFiles is an LRU list of the replicas whose files are open. Files in use stay open even above
+// the limit.
 type openFiles struct {
 	max int
 
@@ -135,7 +135,7 @@ func (o *openFiles) touch(r *Replica) error {
 	return errors.Join(errs...)
 }
 
-// forget removes a replica whose file was closed.
+// forget removes r from the LRU list when its file is closed.
 func (o *openFiles) forget(r *Replica) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -18,15 +18,15 @@ import (
 const (
 	lockFile  = "LOCK"
 	ownerFile = "node.json"
-	// tempSuffix is the suffix of temporary files. No caller knows of these files yet, so they can
-	// be deleted after a crash.
+	// tempSuffix marks temporary files, which hold no acknowledged state and can be deleted after a
+	// crash.
 	tempSuffix = ".tmp"
 )
 
 // ErrLocked means that another process uses the data folder.
 var ErrLocked = errors.New("data folder is in use by another process")
 
-// owner is the content of ownerFile, the identity of the data folder.
+// owner is the content of node.json. It records which node and cluster the data folder belongs to.
 type owner struct {
 	Format      int            `json:"format"`
 	NodeID      metasrv.NodeID `json:"node_id"`
@@ -44,8 +44,8 @@ type folder struct {
 	owner owner
 }
 
-// openFolder locks the folder and reads its owner. It creates the folder if necessary. A folder
-// that has replicas but no owner is refused, because it is not a new folder.
+// openFolder locks the data folder and reads its identity file, creating both if necessary. It
+// rejects a folder that contains replicas but no identity file.
 func openFolder(path string, node metasrv.NodeID) (_ *folder, err error) {
 	path, err = filepath.Abs(path)
 	if err != nil {
@@ -101,7 +101,8 @@ func lockPath(path string) (*os.File, error) {
 	return nil, fmt.Errorf("lock data folder %s: %w", filepath.Dir(path), err)
 }
 
-// claim writes the owner of a new folder.
+// claim writes the identity file of a new data folder. It fails if the folder already contains
+// replicas.
 func (f *folder) claim(node metasrv.NodeID) error {
 	names, err := f.replicaFiles()
 	if err != nil {
@@ -114,7 +115,7 @@ func (f *folder) claim(node metasrv.NodeID) error {
 	return f.setOwner(owner{Format: ownerFormat, NodeID: node, StorageUUID: uuid.NewString()})
 }
 
-// setOwner writes the owner durably.
+// setOwner replaces the identity file atomically and durably.
 func (f *folder) setOwner(o owner) error {
 	data, err := json.MarshalIndent(o, "", "  ")
 	if err != nil {
@@ -158,8 +159,7 @@ func (f *folder) replicaFiles() ([]string, error) {
 	return names, nil
 }
 
-// removeLeftovers deletes leftovers of a crash. They are temporary files, and write-ahead logs
-// whose database file was deleted.
+// removeLeftovers deletes the temporary files and orphaned write-ahead logs left by a crash.
 func (f *folder) removeLeftovers() error {
 	entries, err := os.ReadDir(f.path)
 	if err != nil {
@@ -186,11 +186,11 @@ func (f *folder) removeLeftovers() error {
 	return nil
 }
 
-// sqliteSuffixes has the suffixes of the files that SQLite keeps next to a database file.
+// sqliteSuffixes lists the suffixes of SQLite's auxiliary files.
 var sqliteSuffixes = []string{"-wal", "-shm"}
 
-// remove deletes the files of a replica. It deletes the database file first, so a crash in between
-// leaves nothing to open.
+// remove deletes a replica's files. The database file goes first, so that a crash can't leave a
+// database without its write-ahead log.
 func (f *folder) remove(name string) error {
 	err := os.Remove(filepath.Join(f.path, name))
 	for _, suffix := range sqliteSuffixes {

@@ -12,29 +12,29 @@ import (
 )
 
 const (
-	// keptWrites and keptBytes limit how much of the log is kept for replicas that lag. The log may
-	// be longer if a copy in progress needs it.
+	// keptWrites and keptBytes limit the log retained for lagging replicas. The log may exceed them
+	// while Hold is in effect.
 	keptWrites = 20_000
 	keptBytes  = 64 << 20
-	// The log keeps up to heldBytes for a copy in progress, even on a full disk. If 1/heldShare of
-	// the free disk space is more, that is the limit.
+	// During a replica copy, the log may grow to heldBytes or to 1/heldShare of the free disk
+	// space, whichever is larger.
 	heldBytes = 512 << 20
 	heldShare = 4
 )
 
-// Position is a log position with the epoch of its record. A log position is the sequence number of
-// a write in its region. Position{} is before the first write.
+// Position identifies a log record by leader epoch and sequence number, like Raft's term and index.
+// The zero Position precedes the first write.
 //
-// If two logs have the same epoch at the same log position, they are identical up to that position.
-// The reason is that each epoch has only one leader, and the leader numbers writes only in its own
-// epoch.
+// Two logs that contain the same Position are identical up to it, because only one leader assigns
+// sequence numbers in each epoch.
 type Position struct{ Epoch, Seq uint64 }
 
-// addRecord appends a record to the log and updates the state. The rows are already stored.
+// addRecord records a write whose rows are already stored, and advances s. The full record is saved
+// for replication only if keepInLog is set.
 func addRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, keep bool) error {
 	seq := int64(record.GetSeq())
-	// A write id may still be known here although the region leader has forgotten it and has stored
-	// the write again. The leader forgets ids after each of its own groups.
+	// Use OR REPLACE, because the write id may already exist on a follower. The leader expires ids
+	// on its own schedule, and may then accept the same write again.
 	if _, err := tx.ExecContext(ctx, "INSERT OR REPLACE INTO writes VALUES (?, ?)", seq, record.GetWriteId()); err != nil {
 		return err
 	}
@@ -61,8 +61,8 @@ func addRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogReco
 	return nil
 }
 
-// compactLog deletes old data of the log. It deletes the saved rows of committed writes, old write
-// ids, and committed writes beyond the limits of the log.
+// compactLog deletes the undo rows of committed writes, expired write ids, and committed log
+// records beyond the retention limits.
 func (r *Replica) compactLog(ctx context.Context, tx *sql.Tx, before State, s *State) error {
 	if s.Committed > before.Committed && r.table.keyed() {
 		if _, err := tx.ExecContext(ctx, "DELETE FROM undo WHERE seq <= ?", int64(s.Committed)); err != nil {
@@ -75,14 +75,15 @@ func (r *Replica) compactLog(ctx context.Context, tx *sql.Tx, before State, s *S
 		}
 	}
 	if s.LogFirst > before.LogFirst {
-		// Some new writes were not kept, so the log before them is useless.
+		// New writes were not saved in the log, so delete the records before the gap: no follower
+		// can catch up from them.
 		_, err := tx.ExecContext(ctx, "DELETE FROM log WHERE seq < ?", int64(s.LogFirst))
 		return err
 	}
 	return r.trim(ctx, tx, s)
 }
 
-// trim deletes the first writes of the log if the log is longer than its limits.
+// trim deletes the oldest committed records if the log exceeds its retention limits.
 func (r *Replica) trim(ctx context.Context, tx *sql.Tx, s *State) error {
 	long := func(slack uint64) bool {
 		return s.StoredSeq+1-s.LogFirst > keptWrites+slack*keptWrites/10 || s.LogBytes > keptBytes+slack*keptBytes/10
@@ -91,14 +92,14 @@ func (r *Replica) trim(ctx context.Context, tx *sql.Tx, s *State) error {
 	if held := r.Held(); held > 0 && (s.LogBytes < heldBytes || s.LogBytes < r.store.disk.free()/heldShare) {
 		last = min(last, held-1)
 	}
-	if s.LogFirst > s.StoredSeq || s.LogFirst > last || !long(1) { // the slack makes deletions rare
+	if s.LogFirst > s.StoredSeq || s.LogFirst > last || !long(1) { // 10% slack batches deletions
 		return nil
 	}
 	rows, err := tx.QueryContext(ctx, "SELECT seq, length(rows) FROM log WHERE seq <= ? ORDER BY seq", int64(last))
 	if err != nil {
 		return err
 	}
-	defer func() { _ = rows.Close() }() // Err returns the same error
+	defer func() { _ = rows.Close() }() // rows.Err reports any error
 	for long(0) && rows.Next() {
 		var seq, size int64
 		if err := rows.Scan(&seq, &size); err != nil {
@@ -114,19 +115,20 @@ func (r *Replica) trim(ctx context.Context, tx *sql.Tx, s *State) error {
 	return err
 }
 
-// Hold keeps all writes from seq on in the log. 0 releases them.
+// Hold protects the log records from seq onward against trimming, within a disk space limit.
+// Hold(0) releases them.
 func (r *Replica) Hold(seq uint64) { r.held.Store(seq) }
 
-// Held returns the log position from which the log is held, or 0.
+// Held returns the sequence number last passed to Hold, or 0.
 func (r *Replica) Held() uint64 { return r.held.Load() }
 
-// epochAt returns the epoch of the record at a log position. It returns 0 for position 0.
+// epochAt returns the epoch of log record seq, or 0 if seq is 0.
 func epochAt(ctx context.Context, q querier, seq uint64) (uint64, error) {
 	p, err := commonAt(ctx, q, Position{Epoch: 1<<63 - 1, Seq: seq})
 	return p.Epoch, err
 }
 
-// commonAt returns the last position that is not after p.Seq and whose epoch is not above p.Epoch.
+// commonAt returns the last log position with Seq <= p.Seq and Epoch <= p.Epoch.
 func commonAt(ctx context.Context, q querier, p Position) (Position, error) {
 	var first, epoch int64
 	err := q.QueryRowContext(ctx, "SELECT first_seq, epoch FROM epochs WHERE first_seq <= ? AND epoch <= ? ORDER BY first_seq DESC LIMIT 1",
@@ -148,8 +150,8 @@ func commonAt(ctx context.Context, q querier, p Position) (Position, error) {
 	return found, nil
 }
 
-// Common returns the last position of this replica's log that may match a log with a record at p.
-// It is not after p, and its epoch is not newer.
+// Common returns the last local log position with Seq <= p.Seq and Epoch <= p.Epoch. It is the last
+// point at which this log can match a log that contains p.
 func (r *Replica) Common(ctx context.Context, p Position) (found Position, err error) {
 	err = r.use(func(f *file) error {
 		found, err = commonAt(ctx, f.reader, p)
@@ -161,13 +163,13 @@ func (r *Replica) Common(ctx context.Context, p Position) (found Position, err e
 	return Position{Epoch: found.Epoch, Seq: min(found.Seq, r.State().StoredSeq)}, nil
 }
 
-// MaxLogRecords limits the records that Log returns. A follower needs time for each record, however
-// small, and shows progress only after all of them.
+// MaxLogRecords limits how many records Log returns. A follower acknowledges only whole messages,
+// so too many small records would make it look stalled.
 const MaxLogRecords = 512
 
-// Log returns writes from the log, starting at log position first, and the position before them.
-// The records have at most maxBytes in total, but there is at least one record. If the log doesn't
-// have the write at first, Log returns no records.
+// Log returns the records starting at sequence number first, and the position preceding them. Their
+// total size is at most maxBytes, unless the first record alone is larger. It returns no records if
+// first is not in the log.
 func (r *Replica) Log(ctx context.Context, first uint64, maxBytes int) (records []*tsdbpb.LogRecord, previous Position, err error) {
 	err = r.use(func(f *file) error {
 		epoch, err := epochAt(ctx, f.reader, first-1)
@@ -180,7 +182,7 @@ func (r *Replica) Log(ctx context.Context, first uint64, maxBytes int) (records 
 		if err != nil {
 			return err
 		}
-		defer func() { _ = rows.Close() }() // Err returns the same error
+		defer func() { _ = rows.Close() }() // rows.Err reports any error
 		for size := 0; rows.Next(); {
 			record, n, err := scanRecord(rows)
 			if err != nil {

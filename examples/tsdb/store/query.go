@@ -24,11 +24,11 @@ const (
 )
 
 // Query calls yield with batches of the rows that q selects, until yield returns an error. All rows
-// come from one snapshot. Query returns INVALID_ARGUMENT if a column is unknown or a literal has
-// the wrong type.
+// come from one snapshot. Query returns INVALID_ARGUMENT for an unknown column or a literal of the
+// wrong type.
 //
-// yield may take long, because the result is buffered. If the result is too large for the buffers,
-// SQLite can't empty its write-ahead log until yield returns.
+// Results are buffered, so yield may be slow. If the buffers fill up, a slow yield also delays
+// SQLite's WAL checkpoints.
 func (r *Replica) Query(ctx context.Context, q *tsdbpb.QueryRequest, yield func(*tsdbpb.RowBatch) error) (err error) {
 	caller := ctx
 	ctx, cancel := context.WithCancel(ctx)
@@ -57,8 +57,8 @@ func (r *Replica) Query(ctx context.Context, q *tsdbpb.QueryRequest, yield func(
 	}
 }
 
-// read waits for a query slot, runs a query and adds its rows to a result buffer. Only a running
-// query holds an operating system thread.
+// read waits for a query slot, and then runs q into the result buffer. It takes the slot first,
+// because a running query pins an OS thread.
 func (r *Replica) read(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuffer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -71,7 +71,7 @@ func (r *Replica) read(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuf
 	return r.units.Query(func() error { return r.run(ctx, q, a, &t) })
 }
 
-// run runs a query while it holds the slot t.
+// run executes q and adds its rows to the result buffer. The caller must have acquired the slot t.
 func (r *Replica) run(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuffer, t *querySlot) error {
 	work := r.store.processor.Begin()
 	defer work.End(ctx)
@@ -84,13 +84,14 @@ func (r *Replica) run(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuff
 		if err != nil {
 			return fmt.Errorf("query region %s: %w", r.region, err)
 		}
-		defer func() { _ = rows.Close() }() // Err returns the same error
+		defer func() { _ = rows.Close() }() // rows.Err reports any error
 		return stream(rows, columns, func(b *tsdbpb.RowBatch) error {
 			work.Wait(ctx)
 			if added, err := a.add(b); added || err != nil {
 				return err
 			}
-			// Let other queries run, because the reader of this result may wait for one of them.
+			// Release the slot while the buffer is full. Otherwise a client that waits for another
+			// query before reading this one could deadlock.
 			t.release()
 			if err := r.awaitSpace(ctx, a, b); err != nil {
 				return err
@@ -124,17 +125,16 @@ func (t *querySlot) release() {
 }
 
 const (
-	// maxPausedWALBytes is the limit for SQLite's write-ahead log, in bytes, while a query waits
-	// for its reader. If the log is longer and the reader has taken nothing for
-	// pausedReaderTimeout, the query fails.
+	// A query whose client has read nothing for pausedReaderTimeout fails if the write-ahead log
+	// exceeds maxPausedWALBytes, because the query blocks checkpoints.
 	maxPausedWALBytes   = 256 << 20
 	pausedReaderTimeout = 10 * time.Second
-	// maxPausedQueries limits how many queries of all replicas wait for their readers. Each of them
-	// keeps a file open.
+	// maxPausedQueries limits how many queries per store may be blocked on slow clients, because
+	// each one keeps a file open.
 	maxPausedQueries = 64
 )
 
-// awaitSpace waits until the result buffer has space for more rows, and adds them.
+// awaitSpace waits until b fits into the result buffer, and adds it.
 func (r *Replica) awaitSpace(ctx context.Context, a *resultBuffer, b *tsdbpb.RowBatch) error {
 	defer r.store.paused.Add(-1)
 	if r.store.paused.Add(1) > maxPausedQueries {
@@ -162,8 +162,8 @@ func (r *Replica) awaitSpace(ctx context.Context, a *resultBuffer, b *tsdbpb.Row
 	}
 }
 
-// logSize returns the size of SQLite's write-ahead log in bytes. SQLite can't move the log into the
-// database file while a query reads.
+// logSize returns the size in bytes of SQLite's write-ahead log, which grows while a running query
+// blocks checkpoints.
 func (r *Replica) logSize() int64 {
 	info, err := os.Stat(r.path() + "-wal")
 	if err != nil {
@@ -208,9 +208,9 @@ func stream(rows *sql.Rows, columns []*metasrvpb.Column, yield func(*tsdbpb.RowB
 	return yield(b.Take())
 }
 
-// Rows returns the approximate number of rows. The stored number may be too high, because it
-// includes rows that replaced others. So Rows counts the rows if the table is small or the number
-// may be far off. It returns ErrNotFound if the replica was dropped or replaced during the count.
+// Rows returns the approximate row count. The running total overcounts overwritten rows, so Rows
+// recounts if the table is small or has had many writes. It returns ErrNotFound if the replica is
+// dropped or replaced meanwhile.
 func (r *Replica) Rows(ctx context.Context) (uint64, error) {
 	const cheap = 10_000
 	r.mu.Lock()
@@ -221,7 +221,7 @@ func (r *Replica) Rows(ctx context.Context) (uint64, error) {
 	if !count {
 		return rows, nil
 	}
-	// Counting may take minutes. The count ends early if the replica is dropped or replaced.
+	// Cancel the count if the replica is dropped or replaced, because counting can take minutes.
 	life := r.lifetime()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

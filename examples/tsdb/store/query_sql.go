@@ -10,7 +10,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxLiterals keeps a query below SQLite's limit of parameters.
+// maxLiterals limits the values in a query's filters, to stay below SQLite's limit on bound
+// parameters.
 const maxLiterals = 30_000
 
 var operators = map[tsdbpb.Comparison]string{
@@ -22,8 +23,8 @@ var operators = map[tsdbpb.Comparison]string{
 	tsdbpb.Comparison_COMPARISON_GE: ">=",
 }
 
-// querySQL returns the statement, its arguments and the columns of the result. The statement never
-// contains names or literals of the caller.
+// querySQL translates q to an SQLite statement, its arguments and the result columns. User-supplied
+// names and values never appear in the statement text.
 func (t *table) querySQL(q *tsdbpb.QueryRequest) (string, []any, []*metasrvpb.Column, error) {
 	var columns []*metasrvpb.Column
 	var names []string

@@ -9,28 +9,30 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Tail is a part of the region leader's log.
+// Tail is a run of consecutive log records sent by the region leader, like Raft's AppendEntries.
 type Tail struct {
-	// Epoch is the leader's epoch. EpochStart is the last log position before that epoch.
+	// Epoch is the leader's epoch. EpochStart is the sequence number of the last write before that
+	// epoch.
 	Epoch, EpochStart uint64
-	// Previous is the position before Records.
+	// Previous is the position of the record that precedes Records.
 	Previous Position
 	Records  []*tsdbpb.LogRecord
-	// Committed is the last committed log position. Writes up to there are never undone.
+	// Committed is the leader's last committed sequence number. Writes up to it are never rolled
+	// back.
 	Committed uint64
 }
 
-// end returns the last log position of the part.
+// end returns the sequence number of t's last record, or t.Previous.Seq if there is none.
 func (t Tail) end() uint64 { return t.Previous.Seq + uint64(len(t.Records)) }
 
-// Replay makes the log of a replica match a part of the region leader's log. If matched is true,
-// the replica durably has the leader's log up to the end of the part. Replay undoes conflicting
-// writes. It also undoes writes of earlier epochs after EpochStart. If matched is false, no records
-// are stored, and hint is the last position that the two logs may have in common.
+// Replay applies the leader's records in t to a follower. It rolls back conflicting writes,
+// including older-epoch writes after t.EpochStart. If matched is true, the replica durably has the
+// leader's log through the end of t. Otherwise no records were stored, and hint is the last
+// position that the logs may share.
 //
-// Replay also makes the leader's epoch durable. It returns ErrStaleEpoch if the replica has a newer
-// epoch, or leads the region in the same epoch. It returns ErrDiverged if a conflicting write can't
-// be undone.
+// Replay also persists the leader's epoch. It returns ErrStaleEpoch if the replica has a newer
+// epoch or itself leads in t.Epoch. It returns ErrDiverged if a conflicting write can't be rolled
+// back.
 func (r *Replica) Replay(ctx context.Context, t Tail) (matched bool, hint Position, err error) {
 	if s := r.State(); len(t.Records) == 0 && s.LeaderEpoch == t.Epoch && !s.Leads() && t.Previous == s.End() && s.Committed >= min(t.Committed, t.end()) {
 		return true, hint, r.Damage()
@@ -53,7 +55,7 @@ func (r *Replica) Replay(ctx context.Context, t Tail) (matched bool, hint Positi
 		if err != nil || !matched {
 			return err
 		}
-		fresh = t.Records[min(s.StoredSeq-t.Previous.Seq, uint64(len(t.Records))):] // without repeated ones
+		fresh = t.Records[min(s.StoredSeq-t.Previous.Seq, uint64(len(t.Records))):] // skip duplicates
 		for _, record := range t.Records {
 			if err := r.replayOne(ctx, tx, s, record, t.Committed); err != nil {
 				return err
@@ -67,13 +69,14 @@ func (r *Replica) Replay(ctx context.Context, t Tail) (matched bool, hint Positi
 	if err != nil {
 		return false, Position{}, fmt.Errorf("replicate region %s: %w", r.region, err)
 	}
-	if !learns { // a learner's catch-up is a copy, and not client load
+	if !learns { // a learner's catch-up doesn't count as client load
 		r.countWrites(fresh)
 	}
 	return matched, hint, nil
 }
 
-// follow makes the replica follow the leader of an epoch.
+// follow updates s to follow the leader of epoch, demoting a former leader. It returns
+// ErrStaleEpoch if epoch is outdated.
 func follow(s *State, epoch uint64) error {
 	if epoch < s.LeaderEpoch && !broken("epoch") {
 		return fmt.Errorf("%w: %d, the replica has %d", ErrStaleEpoch, epoch, s.LeaderEpoch)
@@ -88,8 +91,8 @@ func follow(s *State, epoch uint64) error {
 	return nil
 }
 
-// truncateStaleTail undoes the writes after EpochStart if they are from an earlier epoch. For a
-// delayed request of the same leader, there is nothing to undo.
+// truncateStaleTail rolls back the writes after t.EpochStart if they come from an earlier epoch.
+// Writes of t's own epoch are kept, so a delayed request is harmless.
 func (r *Replica) truncateStaleTail(ctx context.Context, tx *sql.Tx, s *State, t Tail) error {
 	if s.StoredSeq <= t.EpochStart {
 		return nil
@@ -101,8 +104,8 @@ func (r *Replica) truncateStaleTail(ctx context.Context, tx *sql.Tx, s *State, t
 	return r.truncateLog(ctx, tx, s, t.EpochStart)
 }
 
-// matchesAt reports whether the replica has the record at a position. If not, hint is where to
-// search next.
+// matchesAt reports whether the local log contains position p. If not, hint is the position that
+// the leader should probe next.
 func matchesAt(ctx context.Context, tx *sql.Tx, s *State, p Position) (matched bool, hint Position, err error) {
 	if p.Seq > s.StoredSeq {
 		return false, s.End(), nil

@@ -24,27 +24,29 @@ type Replica struct {
 	region metasrv.RegionID
 	id     metasrv.ReplicaID
 	name   string
-	// These fields are set before the replica is shared. They are nil if the replica is damaged.
+	// definition and table are set before the replica is shared. They are nil if its file could not
+	// be loaded.
 	definition *tsdbpb.CreateRegionRequest
 	table      *table
-	// writing is held by the current write transaction. It also guards ages.
+	// writing serializes write transactions. It also guards ages.
 	writing *semaphore.Weighted
 	ages    writeAges
 	// querySlots is a semaphore with a token for each running query.
 	querySlots chan struct{}
 	units      *client.ReplicaCounter
-	// held is the first log position that must be kept for a copy in progress, or 0.
+	// held is the first sequence number that Hold protects from log trimming, or 0.
 	held atomic.Uint64
 
 	mu        sync.Mutex
 	state     State
 	counted   time.Time // when state.Rows was last counted
-	uncounted uint64    // rows written since then
+	uncounted uint64    // rows written since the last count
 	file      *file     // nil while closed
 	users     int
 	damage    error
-	// retired means that no new uses of the replica may begin. life is then cancelled, which ends
-	// running queries. unused is closed when the last use has ended. serveAgain reverses all this.
+	// retired is true once the replica rejects new operations. Retiring cancels lifetimeCtx, which
+	// aborts running queries. drained is closed when the last operation finishes. serveAgain resets
+	// all of these.
 	retired bool
 	life    context.Context
 	end     context.CancelFunc
@@ -100,8 +102,8 @@ func (r *Replica) Size() uint64 {
 
 func (r *Replica) path() string { return filepath.Join(r.store.folder.path, r.name) }
 
-// use calls fn with the open file and keeps the file open until fn returns. If fn finds damage, the
-// replica is marked as damaged.
+// use calls fn with the replica's file, which stays open until fn returns. If fn returns a
+// corruption error, the replica is marked as damaged.
 func (r *Replica) use(fn func(*file) error) error {
 	f, err := r.acquire()
 	if err != nil {
@@ -161,8 +163,8 @@ func (r *Replica) closeIdle() error {
 	return nil
 }
 
-// retire prevents new uses of the replica and cancels its queries. It waits for the current uses
-// until ctx ends, and then closes the file.
+// retire rejects new operations, cancels running queries, and closes the file once in-flight
+// operations finish. It returns an error if ctx is done first.
 func (r *Replica) retire(ctx context.Context) error {
 	r.mu.Lock()
 	if !r.retired && r.users == 0 {
@@ -180,8 +182,7 @@ func (r *Replica) retire(ctx context.Context) error {
 	}
 }
 
-// serveAgain reverses retire. It is called if the file could not be closed because it is still in
-// use.
+// serveAgain returns the replica to service after retire failed to close its file.
 func (r *Replica) serveAgain() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -193,11 +194,11 @@ func (r *Replica) serveAgain() {
 	select {
 	case <-r.unused:
 		r.unused = make(chan struct{})
-	default: // unused is still open, because the last user closes it only while retired is set
+	default: // drained is still open, so reuse it
 	}
 }
 
-// lifetime returns a context that ends when the replica is retired.
+// lifetime returns a context that is cancelled when the replica is dropped, replaced or closed.
 func (r *Replica) lifetime() context.Context {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -221,7 +222,7 @@ func (r *Replica) markDamaged(err error) {
 	r.store.logger.Error(message, "region_id", r.region, "replica_id", r.id, "file", r.path(), "error", err)
 }
 
-// sameAs returns ErrExists unless the replica was created with an equal definition.
+// sameAs returns ErrExists unless the replica is intact and was created with the definition d.
 func (r *Replica) sameAs(d *tsdbpb.CreateRegionRequest) error {
 	if err := r.Damage(); err != nil {
 		return fmt.Errorf("%w: %w", ErrExists, err)

@@ -17,12 +17,12 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// fileFormat is the version of the file layout. Version 1 had no log of the region.
+// fileFormat is the format version of replica files. Version 1 lacks the replication log.
 const fileFormat = 2
 
-// layout creates all tables except the table of rows. The table writes has the write ids. The table
-// log has complete writes for replicas that lack them. The table epochs has the first log position
-// of each epoch.
+// layout lists the statements that create a replica's bookkeeping tables. "writes" stores write ids
+// for deduplication, "log" stores records for lagging replicas, and "epochs" stores each epoch's
+// first sequence number.
 var layout = []string{
 	`CREATE TABLE meta (key TEXT PRIMARY KEY, value ANY NOT NULL) STRICT, WITHOUT ROWID`,
 	stateLayout,
@@ -31,8 +31,7 @@ var layout = []string{
 	`CREATE TABLE epochs (first_seq INTEGER PRIMARY KEY, epoch INTEGER NOT NULL UNIQUE) STRICT`,
 }
 
-// create writes the file under a temporary name. It renames the file when it is complete and
-// durable.
+// create creates the replica's file atomically, by writing a temporary file and renaming it.
 func (r *Replica) create(ctx context.Context, d *tsdbpb.CreateRegionRequest) error {
 	t, err := newTable(d.GetSchema())
 	if err != nil {
@@ -40,7 +39,8 @@ func (r *Replica) create(ctx context.Context, d *tsdbpb.CreateRegionRequest) err
 	}
 	temporary := r.path() + tempSuffix
 	for _, leftover := range append([]string{""}, sqliteSuffixes...) {
-		// Delete leftovers of a failed attempt; if that fails, the next step fails, too.
+		// Delete leftovers of a failed attempt. Ignore errors, because writeNewFile fails if a
+		// leftover remains.
 		_ = os.Remove(temporary + leftover)
 	}
 	if err := writeNewFile(ctx, temporary, d, t); err != nil {
@@ -95,9 +95,9 @@ func writeNewFile(ctx context.Context, path string, d *tsdbpb.CreateRegionReques
 	return tx.Commit()
 }
 
-// writeIdentity stores the id and the definition of a replica. The whole table has a key of its
-// own, because earlier releases refuse a definition with unknown fields. If d lacks the table, a
-// copied file keeps the table of its source.
+// writeIdentity stores the replica id and d in the meta table. d.Table goes under a separate key,
+// because older releases reject a definition with unknown fields. If d.Table is nil, any stored
+// value is kept.
 func writeIdentity(ctx context.Context, tx *sql.Tx, d *tsdbpb.CreateRegionRequest) error {
 	if d.GetTable() != nil {
 		table, err := proto.Marshal(d.GetTable())
@@ -123,9 +123,8 @@ func withoutTable(d *tsdbpb.CreateRegionRequest) *tsdbpb.CreateRegionRequest {
 	return d
 }
 
-// checkMerged returns an error if a closed file still has a write-ahead log with data. When SQLite
-// closes a file, it moves the log into the file. If the disk has no space for that, SQLite reports
-// no error.
+// checkMerged returns an error if the closed database at path still has a non-empty write-ahead
+// log. SQLite checkpoints on close, but fails silently if the disk is full.
 func checkMerged(path string) error {
 	if info, err := os.Stat(path + "-wal"); err == nil && info.Size() > 0 {
 		return fmt.Errorf("%s could not be merged into the file: the disk may be full", info.Name())
@@ -133,8 +132,8 @@ func checkMerged(path string) error {
 	return nil
 }
 
-// checkHeader returns ErrDamaged for a file without a valid SQLite header. SQLite would treat an
-// empty file as a new database and write to it.
+// checkHeader returns ErrDamaged unless the file starts with the SQLite header. Without this check,
+// SQLite would initialize an empty file as a new database.
 func checkHeader(path string) error {
 	const magic = "SQLite format 3\x00"
 	f, err := os.Open(path)
@@ -152,8 +151,8 @@ func checkHeader(path string) error {
 	return nil
 }
 
-// checkFormat returns ErrFormat if another version of the program wrote the file. It returns
-// ErrDamaged if the file has no valid version.
+// checkFormat returns ErrFormat if the format version in meta is unsupported, and ErrDamaged if it
+// is missing or invalid.
 func checkFormat(meta map[string]any) error {
 	format, ok := meta["format"].(int64)
 	switch {

@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	// maxResultMemory limits the memory for the waiting rows of one query result.
-	// maxTotalResultMemory limits the memory for all results. Both are in bytes.
+	// maxResultMemory and maxTotalResultMemory limit the bytes of results buffered in memory, per
+	// query and per store.
 	maxResultMemory      = 2 << 20
 	maxTotalResultMemory = 64 << 20
 	defaultSpoolBytes    = 1 << 30
-	// Query results may use 1/spooledShare of the free disk space.
+	// Results spilled to disk may use at most 1/spooledShare of the free space.
 	spooledShare = 4
 )
 
-// resultBuffer is a queue of rows between a query and its reader. The rows wait in memory first,
-// then in a temporary file. So a query ends soon, even if its reader is slow.
+// resultBuffer queues row batches between a query and its consumer, in memory first and then in a
+// temporary file. It lets a query finish quickly even if the consumer is slow.
 type resultBuffer struct {
 	store *Store
 	// ready signals that there are rows to take. spaceFreed signals that there is space for more
@@ -32,10 +32,10 @@ type resultBuffer struct {
 
 	mu     sync.Mutex
 	memory []*tsdbpb.RowBatch
-	bytes  int // total size of memory
+	bytes  int // total size of batches
 	spool  spool
-	// ended means that no more rows will come. err is the error of the query, or nil if the result
-	// is complete.
+	// ended is true once the query has finished. err is its error, or nil if the result is
+	// complete.
 	ended bool
 	err   error
 }
@@ -64,24 +64,26 @@ func (a *resultBuffer) add(b *tsdbpb.RowBatch) (bool, error) {
 	if len(a.memory) > 0 || !a.spool.isEmpty() {
 		return false, nil
 	}
-	// An empty buffer always accepts rows. Otherwise rows above the limits could never be read.
+	// Exceed the limits if the buffer is empty, because otherwise an oversized batch could never be
+	// delivered.
 	a.hold(b, size)
 	return true, nil
 }
 
-// hold keeps rows in memory. a.mu is held.
+// hold appends b to the in-memory queue. The caller must hold a.mu.
 func (a *resultBuffer) hold(b *tsdbpb.RowBatch, size int) {
 	a.memory = append(a.memory, b)
 	a.count(size)
 }
 
-// count adds bytes to the size of the rows in memory. bytes may be negative. a.mu is held.
+// count adds bytes, which may be negative, to the buffer's and the store's memory usage. The caller
+// must hold a.mu.
 func (a *resultBuffer) count(bytes int) {
 	a.bytes += bytes
 	a.store.buffered.Add(int64(bytes))
 }
 
-// end records that the query has ended, and its error.
+// end marks the query as finished with the result err, and wakes the consumer.
 func (a *resultBuffer) end(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -89,7 +91,8 @@ func (a *resultBuffer) end(err error) {
 	notify(a.ready)
 }
 
-// take returns the next rows, or the error of the query. It returns nil after the last rows.
+// take blocks until it can return the next batch or the query's error. It returns nil, nil at the
+// end of the result.
 func (a *resultBuffer) take(ctx context.Context) (*tsdbpb.RowBatch, error) {
 	for {
 		if b, ended, err := a.next(); b != nil || ended {
@@ -104,7 +107,8 @@ func (a *resultBuffer) take(ctx context.Context) (*tsdbpb.RowBatch, error) {
 	}
 }
 
-// next returns the next rows without waiting. ended means that no more rows will come.
+// next returns the next batch without blocking, or nil if none is buffered. ended is true if no
+// more will come.
 func (a *resultBuffer) next() (b *tsdbpb.RowBatch, ended bool, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -130,7 +134,7 @@ func (a *resultBuffer) next() (b *tsdbpb.RowBatch, ended bool, err error) {
 	return b, false, nil
 }
 
-// close releases the rows that nobody has taken.
+// close discards the unread batches and frees their memory and disk space.
 func (a *resultBuffer) close() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -148,11 +152,11 @@ func notify(c chan struct{}) {
 // spool is a queue of records in a temporary file.
 type spool struct {
 	file *os.File
-	// sizes has the sizes of the waiting records. at is the start of the first record, and end is
-	// the end of the last record.
+	// sizes lists the lengths of the unread records, which occupy the file from readOffset to
+	// writeOffset.
 	sizes   []int
 	at, end int64
-	// used counts the bytes in all spools of a store. limit is the maximum for used.
+	// used is the store-wide total of spooled bytes, which must not exceed limit.
 	used  *atomic.Int64
 	limit int64
 }
@@ -178,8 +182,8 @@ func (s *spool) add(d *disk, record []byte) bool {
 	return true
 }
 
-// open creates a temporary file and removes its name at once, so that nothing is left after a
-// crash.
+// open creates a temporary file and unlinks it immediately, so that a crash leaves nothing behind.
+// It reports success.
 func (s *spool) open(d *disk) bool {
 	s.limit = min(s.limit, int64(d.free()/spooledShare))
 	file, err := os.CreateTemp(d.folder, "region-answer-*"+tempSuffix)
@@ -194,7 +198,7 @@ func (s *spool) open(d *disk) bool {
 	return true
 }
 
-// take returns the first record. After the last record, it empties the file.
+// take removes and returns the oldest record. It truncates the file when the queue becomes empty.
 func (s *spool) take() ([]byte, error) {
 	record := make([]byte, s.sizes[0])
 	if _, err := s.file.ReadAt(record, s.at); err != nil {

@@ -15,14 +15,14 @@ import (
 // maxColumns keeps a row within SQLite's limits.
 const maxColumns = 1000
 
-// table maps a schema to SQLite. Column i has the SQL name "ci", so the names of users never become
-// part of SQL. Names that differ only in case stay distinct, although SQLite ignores case.
+// table maps a table schema to SQLite. Columns are named c0, c1 and so on. This keeps user-supplied
+// names out of SQL, and keeps names that differ only in case distinct.
 type table struct {
 	schema *metasrvpb.TableSchema
 	index  map[string]int
 }
 
-// newTable returns INVALID_ARGUMENT for a schema that can't be stored.
+// newTable validates schema and returns its SQLite mapping, or INVALID_ARGUMENT.
 func newTable(schema *metasrvpb.TableSchema) (*table, error) {
 	t := &table{schema: schema, index: map[string]int{}}
 	if n := len(schema.GetColumns()); n == 0 || n > maxColumns {
@@ -65,9 +65,8 @@ var sqlTypes = map[metasrvpb.DataType]string{
 
 func sqlName(column int) string { return fmt.Sprintf("c%d", column) }
 
-// createSQL returns the statements that create the table of rows. If there is a primary key, the
-// rows are stored in its order. The time index gets an index of its own, unless it is the first
-// column of the primary key.
+// createSQL returns the statements that create the data table, clustered by its primary key if it
+// has one. The time column gets a secondary index, unless it leads the primary key.
 func (t *table) createSQL() []string {
 	var columns []string
 	for i, c := range t.schema.GetColumns() {
@@ -93,8 +92,8 @@ func (t *table) createSQL() []string {
 	return statements
 }
 
-// replaceRows and keepRows are the SQL verbs for a new row whose primary key is already stored.
-// replaceRows replaces the stored row, and keepRows keeps it.
+// replaceRows and keepRows are the INSERT variants that, on a primary key conflict, overwrite or
+// keep the existing row.
 const (
 	replaceRows = "INSERT OR REPLACE"
 	keepRows    = "INSERT OR IGNORE"
@@ -115,8 +114,8 @@ func (t *table) order(rows *tsdbpb.RowBatch) []*tsdbpb.ColumnValues {
 	return columns
 }
 
-// toSQL converts a value to its stored form. A uint64 is shifted into the range of int64, which
-// keeps the order.
+// toSQL converts v to its SQLite representation. A uint64 is offset into the int64 range, which
+// preserves the sort order.
 func toSQL(v any) any {
 	switch x := v.(type) {
 	case bool:
@@ -134,7 +133,7 @@ func toSQL(v any) any {
 	return v
 }
 
-// fromSQL reverses toSQL for a column type.
+// fromSQL converts a value read from SQLite back to the column type t. It is the inverse of toSQL.
 func fromSQL(v any, t metasrvpb.DataType) (any, error) {
 	if v == nil {
 		return nil, nil

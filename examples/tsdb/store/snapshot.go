@@ -12,7 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// tempFileCounter numbers the temporary files of this process.
+// tempFileCounter makes temporary file names unique within this process.
 var tempFileCounter atomic.Uint64
 
 // Snapshot writes a consistent copy of the replica to the store's folder and returns its path. The
@@ -21,8 +21,8 @@ var tempFileCounter atomic.Uint64
 func (r *Replica) Snapshot(ctx context.Context) (path string, err error) {
 	path = fmt.Sprintf("%s.copy-%d%s", r.path(), tempFileCounter.Add(1), tempSuffix)
 	err = r.use(func(*file) error {
-		// Use a separate connection. The writer's connection would block all writes, and the
-		// readers' connections may not write.
+		// Open a separate connection, because VACUUM INTO would block writes on the writer
+		// connection, and the reader connections are read-only.
 		f, err := openFile(r.path(), false)
 		if err != nil {
 			return err
@@ -37,7 +37,7 @@ func (r *Replica) Snapshot(ctx context.Context) (path string, err error) {
 	return path, nil
 }
 
-// Flush moves SQLite's write-ahead log into the database file.
+// Flush checkpoints SQLite's write-ahead log into the database file.
 func (r *Replica) Flush(ctx context.Context) error {
 	if err := r.writing.Acquire(ctx, 1); err != nil {
 		return fmt.Errorf("flush region %s: %w", r.region, err)
@@ -57,11 +57,13 @@ type Receiving struct {
 	replica *Replica
 	path    string
 	file    *os.File
-	// missingWrites is how many committed writes of the replica the copy lacks.
+	// missingWrites counts the writes that are committed in the local replica but absent from the
+	// incoming copy.
 	missingWrites uint64
 }
 
-// Receive begins a copy. The caller must call Discard, even after Install.
+// Receive creates a temporary file for an incoming copy that will replace r. The caller must call
+// Discard, even after Install.
 func (s *Store) Receive(r *Replica) (*Receiving, error) {
 	path := fmt.Sprintf("%s.received-%d%s", r.path(), tempFileCounter.Add(1), tempSuffix)
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
@@ -88,8 +90,8 @@ func (c *Receiving) Discard() error {
 	return err
 }
 
-// Check returns an error unless the copy is complete, durable, and of the right region. It takes
-// long if there are many rows.
+// Check syncs the received file, and verifies its integrity and region id. It can be slow for a
+// large replica.
 func (c *Receiving) Check(ctx context.Context) error {
 	if err := c.checkFile(ctx); err != nil {
 		return fmt.Errorf("copy of region %s: %w", c.replica.region, err)
@@ -127,12 +129,11 @@ func (c *Receiving) checkFile(ctx context.Context) (err error) {
 	return checkFormat(meta)
 }
 
-// Install replaces the replica by the copy, which must have passed Check. epoch is the epoch of the
-// leader that sent the copy. Install returns the new replica. It keeps the replica's id, role and
-// configuration.
+// Install replaces the local replica with the copy, which must have passed Check. It returns the
+// new replica, which keeps the old id, role and configuration. epoch is the sending leader's epoch.
 //
-// Install returns ErrStaleEpoch if the replica has a newer epoch. It cancels the queries of the old
-// replica, and waits for its other uses until ctx ends.
+// Install returns ErrStaleEpoch if the local replica has a newer epoch. It cancels the old
+// replica's queries, and waits for its other operations until ctx is done.
 func (c *Receiving) Install(ctx context.Context, epoch uint64) (*Replica, error) {
 	old := c.replica
 	s := old.store
@@ -163,7 +164,7 @@ func (c *Receiving) Install(ctx context.Context, epoch uint64) (*Replica, error)
 	return fresh, err
 }
 
-// rewrite gives the copy the identity of the replica: its id, role, configuration and definition.
+// rewrite writes the local replica's id, role, configuration and definition into the received file.
 func (c *Receiving) rewrite(ctx context.Context, epoch uint64) (err error) {
 	own := c.replica.State()
 	if epoch < own.LeaderEpoch {
@@ -186,8 +187,8 @@ func (c *Receiving) rewrite(ctx context.Context, epoch uint64) (err error) {
 	if state.LeaderEpoch != epoch {
 		return fmt.Errorf("%w: it is of epoch %d, not %d", ErrStaleEpoch, state.LeaderEpoch, epoch)
 	}
-	// A leader never undoes writes of its own epoch. If the copy has fewer of them than the
-	// replica, the copy is outdated.
+	// Reject a copy that is behind the local replica within the same epoch. It must be outdated,
+	// because a leader never rolls back writes of its own epoch.
 	if own.LogEpoch == epoch && own.StoredSeq > state.StoredSeq {
 		return fmt.Errorf("%w: it ends at write %d, the replica has %d writes of the same epoch", errOutdatedCopy, state.StoredSeq, own.StoredSeq)
 	}
@@ -209,8 +210,8 @@ func (c *Receiving) rewrite(ctx context.Context, epoch uint64) (err error) {
 	return tx.Commit()
 }
 
-// checkLength returns ErrDamaged if the length of a copy doesn't match its header. SQLite would
-// read the missing part of the last page as zeros.
+// checkLength returns ErrDamaged if the file's size doesn't match its header. SQLite itself would
+// silently read a truncated last page as zeros.
 func checkLength(path string) error {
 	const pageSizeAt, pagesAt, headerSize = 16, 28, 100
 	f, err := os.Open(path)
@@ -233,8 +234,8 @@ func checkLength(path string) error {
 	return nil
 }
 
-// swap puts the copy in the place of the replica's file. If that fails, the old file is served
-// again.
+// swap replaces the replica's file with the received file and loads it. If the replacement fails,
+// the old file is served again.
 func (c *Receiving) swap(ctx context.Context) (*Replica, error) {
 	old := c.replica
 	if err := old.retire(ctx); err != nil {
@@ -249,8 +250,9 @@ func (c *Receiving) swap(ctx context.Context) (*Replica, error) {
 	return fresh, err
 }
 
-// rename replaces the file. It changes nothing before the copy is complete and durable. On a full
-// disk, some rows of the old replica may be only in SQLite's write-ahead log.
+// rename moves the received file over the replica's file. It first checks that both are fully
+// checkpointed, and syncs the copy. On a full disk, deleting a write-ahead log could otherwise lose
+// rows.
 func (c *Receiving) rename() error {
 	path := c.replica.path()
 	if err := errors.Join(checkMerged(path), checkMerged(c.path)); err != nil {
@@ -266,7 +268,7 @@ func (c *Receiving) rename() error {
 	if err := c.keepFormer(); err != nil {
 		return err
 	}
-	for _, suffix := range sqliteSuffixes { // SQLite would use them for the copy
+	for _, suffix := range sqliteSuffixes { // or SQLite would apply them to the new file
 		if err := os.Remove(path + suffix); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
@@ -277,16 +279,17 @@ func (c *Receiving) rename() error {
 	return c.replica.store.folder.sync()
 }
 
-// superseded is the suffix of a replaced file that has writes that the copy lacks.
+// superseded is the suffix under which a replaced file is preserved if it contains committed writes
+// that its replacement lacks.
 const superseded = ".superseded"
 
-// keepFormer keeps the replaced file if it has committed writes that the copy lacks. This happens
-// if the region leader was elected on an older copy of its disk. Then the file may be the only
-// place that still has these writes.
+// keepFormer preserves the old file if it contains committed writes that the incoming copy lacks,
+// because it may be their only copy. This happens if a replica restored from an old disk image was
+// elected leader.
 func (c *Receiving) keepFormer() error {
 	path := c.replica.path()
 	kept := path + superseded
-	// The first kept file has the most writes.
+	// Never overwrite an already preserved file, because the earliest one contains the most writes.
 	if _, err := os.Lstat(kept); c.missingWrites == 0 || err == nil {
 		return nil
 	}

@@ -14,7 +14,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// State is the state of a replica.
+// State is a replica's persistent metadata: its role, epoch, configuration and log range.
 type State struct {
 	LeaderEpoch uint64
 	// ConfVersion is the version of Config.
@@ -24,23 +24,24 @@ type State struct {
 	Demoted bool
 	// Config is the last known configuration of the region. It must not be changed in place.
 	Config *metasrvpb.RegionConfig
-	// EpochStart is the last log position before LeaderEpoch. It is valid only if the replica
-	// leads.
+	// EpochStart is the sequence number of the last write before LeaderEpoch. It is valid only on
+	// the leader.
 	EpochStart uint64
-	// LogEpoch and StoredSeq are the epoch and the log position of the last stored write. Both are
-	// 0 before the first write.
+	// LogEpoch and StoredSeq are the epoch and sequence number of the last stored write. Both are 0
+	// before the first write.
 	LogEpoch, StoredSeq uint64
-	// Committed is the last log position up to which no write is ever undone, as far as the replica
-	// knows.
+	// Committed is the highest sequence number known to be committed. Writes up to it are never
+	// rolled back.
 	Committed uint64
-	// LogFirst is the log position of the first write that is kept for other replicas. If it is
-	// above StoredSeq, no write is kept. LogBytes is the size of the kept writes.
+	// LogFirst is the sequence number of the oldest retained log record. It exceeds StoredSeq if
+	// the log is empty. LogBytes is the total size of the retained records.
 	LogFirst, LogBytes uint64
 	// Rows is the approximate number of rows.
 	Rows uint64
 }
 
-// Leads reports whether the replica leads its region, according to the last instruction.
+// Leads reports whether the replica has the leader role and has not been demoted. It doesn't check
+// the lease.
 func (s State) Leads() bool {
 	return s.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER && !s.Demoted
 }
@@ -91,8 +92,7 @@ func initialState(d *tsdbpb.CreateRegionRequest) State {
 	return s
 }
 
-// Change lets fn change the state, such as the epoch, the configuration or the role. The change is
-// durable when Change returns.
+// Change calls fn to modify the replica's State, and persists the result before returning.
 func (r *Replica) Change(ctx context.Context, fn func(s *State) error) error {
 	err := r.update(ctx, 0, func(_ *sql.Tx, s *State) error { return fn(s) })
 	if err != nil {
@@ -101,10 +101,11 @@ func (r *Replica) Change(ctx context.Context, fn func(s *State) error) error {
 	return nil
 }
 
-// update runs fn in a transaction, with the state from the file. The transaction also stores the
-// state as fn leaves it. After an error, nothing has changed, unless the outcome of the commit is
-// unknown. Then the next update reads the actual state from the file. rows is the number of rows of
-// the largest write in the transaction.
+// update runs fn in a write transaction with the state read from the file, and persists fn's
+// changes. rows is the row count of the transaction's largest write.
+//
+// On error nothing changes, unless the commit's outcome is unknown. That is safe, because the next
+// update rereads the state from the file.
 func (r *Replica) update(ctx context.Context, rows int, fn func(tx *sql.Tx, s *State) error) error {
 	if err := r.writing.Acquire(ctx, 1); err != nil {
 		return err
@@ -149,7 +150,7 @@ func (r *Replica) update(ctx context.Context, rows int, fn func(tx *sql.Tx, s *S
 	})
 }
 
-// querier is a database or a transaction.
+// querier is implemented by *sql.DB and *sql.Tx.
 type querier interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
@@ -205,13 +206,13 @@ func writeState(ctx context.Context, tx *sql.Tx, s State) error {
 	return err
 }
 
-// readMeta reads the table meta, which has the identity of the replica and never changes.
+// readMeta returns the contents of the "meta" table, which holds the replica's immutable identity.
 func readMeta(ctx context.Context, q querier) (_ map[string]any, err error) {
 	rows, err := q.QueryContext(ctx, "SELECT key, value FROM meta")
 	if err != nil {
 		return nil, fmt.Errorf("read meta: %w", err)
 	}
-	defer func() { _ = rows.Close() }() // Err returns the same error
+	defer func() { _ = rows.Close() }() // rows.Err reports any error
 	meta := map[string]any{}
 	for rows.Next() {
 		var key string

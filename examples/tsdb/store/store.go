@@ -21,25 +21,25 @@ import (
 
 // Config configures a store. Folder and NodeID are required.
 type Config struct {
-	// Folder is created if it doesn't exist.
+	// Folder is the path of the data folder. It is created if it doesn't exist.
 	Folder string
 	// NodeID is the node that owns the folder. The owner of a folder never changes.
 	NodeID metasrv.NodeID
-	// MaxOpen is how many unused replicas keep their file open. The default depends on the
-	// process's limit of open files, and is at most 1,024.
+	// MaxOpen is the maximum number of idle replicas whose files stay open. The default depends on
+	// the file descriptor limit, and is at most 1,024.
 	MaxOpen int
-	// SpoolBytes limits the total size of the temporary files with query results for slow readers.
-	// The default is 1 GiB. The files also use at most a quarter of the free disk space.
+	// SpoolBytes limits the total size of query results spilled to disk for slow clients. The
+	// default is 1 GiB. Spills never use more than a quarter of the free disk space.
 	SpoolBytes int64
-	// Units counts what the replicas serve. It may be nil.
+	// Units, if not nil, counts each replica's read, write and CPU load in capacity units.
 	Units *client.UnitCounter
-	// Processor slows writes and queries down. It may be nil.
+	// Processor, if not nil, throttles the CPU use of writes and queries.
 	Processor *processor.Processor
 	// Logger may be nil.
 	Logger *slog.Logger
 }
 
-// Store has the replicas of one node. Its methods are safe for concurrent use.
+// Store manages the replicas of one node. Its methods are safe for concurrent use.
 type Store struct {
 	folder *folder
 	logger *slog.Logger
@@ -48,22 +48,22 @@ type Store struct {
 	// units is never nil. processor may be nil.
 	units     *client.UnitCounter
 	processor *processor.Processor
-	// buffered counts the bytes of query results in memory. spooled counts the bytes of results in
-	// temporary files, and spoolBytes is its limit.
+	// bufferedBytes and spooledBytes are the total size of query results held in memory and in
+	// temporary files. spoolBytes limits spooledBytes.
 	buffered, spooled atomic.Int64
 	spoolBytes        int64
-	// paused counts the queries that wait for their readers.
+	// paused counts the queries that are blocked on slow clients.
 	paused atomic.Int64
 
 	mu       sync.Mutex
 	replicas map[metasrv.RegionID]*Replica
-	// changing has the regions whose file is being created, replaced or deleted.
+	// changing is the set of regions whose file is being created, replaced or deleted.
 	changing map[metasrv.RegionID]bool
 }
 
-// Open locks the folder and loads its replicas. It returns ErrLocked if another process uses the
-// folder. It returns ErrNoWrites if the disk accepts no writes, because then no replica can be
-// opened. Damaged replicas are logged, and Replicas lists them. The other replicas are served.
+// Open locks the data folder and loads its replicas. It returns ErrLocked if another process uses
+// the folder. It returns ErrNoWrites if the disk is not writable, because opening a replica
+// requires writing. Damaged replicas don't fail Open; they are logged and still listed by Replicas.
 func Open(ctx context.Context, c Config) (*Store, error) {
 	if c.NodeID == 0 {
 		return nil, errors.New("store: node id is 0")
@@ -122,7 +122,7 @@ func (s *Store) load(ctx context.Context) error {
 	return nil
 }
 
-// Close waits for the current uses of all replicas and unlocks the folder.
+// Close waits for in-flight operations, closes all replicas and unlocks the data folder.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	replicas := s.replicas
@@ -145,9 +145,9 @@ func (s *Store) ClusterID() uint64 {
 	return s.folder.owner.ClusterID
 }
 
-// BindCluster binds the folder to a cluster for ever. The binding is durable when BindCluster
-// returns. If the folder belongs to another cluster, BindCluster returns ErrOtherCluster. Another
-// cluster uses the same ids for other replicas.
+// BindCluster durably and permanently records the cluster id in the data folder. It returns
+// ErrOtherCluster if a different id is recorded, because region and replica ids are unique only
+// within a cluster.
 func (s *Store) BindCluster(id uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -162,8 +162,7 @@ func (s *Store) BindCluster(id uint64) error {
 	return fmt.Errorf("data folder %s belongs to cluster %d, not to %d: %w", s.folder.path, o.ClusterID, id, ErrOtherCluster)
 }
 
-// IsNew reports whether the folder has never belonged to a cluster. Such a folder was empty when a
-// datanode first used it.
+// IsNew reports whether the data folder is freshly initialized and not yet bound to a cluster.
 func (s *Store) IsNew() bool { return s.ClusterID() == 0 }
 
 // Path returns the absolute path of the folder.
@@ -191,9 +190,9 @@ func (s *Store) Replicas() []*Replica {
 	return out
 }
 
-// Create creates an empty replica. The replica is durable when Create returns. If the same replica
-// exists with the same definition, Create returns it. It returns ErrExists if the store has another
-// replica of the region, a damaged replica, or another definition.
+// Create durably creates an empty replica. If an identical replica exists, Create returns it. It
+// returns ErrExists if the region's existing replica is damaged or has a different id or
+// definition.
 func (s *Store) Create(ctx context.Context, definition *tsdbpb.CreateRegionRequest) (*Replica, error) {
 	if err := checkDefinition(definition); err != nil {
 		return nil, err
@@ -225,12 +224,12 @@ func (s *Store) Create(ctx context.Context, definition *tsdbpb.CreateRegionReque
 	return r, nil
 }
 
-// Drop deletes a replica, even if it is damaged. existed reports whether there was a replica of the
-// region. Drop returns ErrNotFound if the store has the region with another replica id. It returns
-// ErrStaleEpoch if the replica has a newer epoch than leaderEpoch.
+// Drop deletes a replica, even a damaged one. existed reports whether the store had it. Drop
+// returns ErrNotFound if the local replica has a different id, and ErrStaleEpoch if its epoch is
+// newer than leaderEpoch.
 //
-// Drop cancels the queries of the replica and waits for its other uses until ctx ends. After a
-// timeout, the replica is not served any more, and Drop can be called again.
+// Drop cancels the replica's queries, and waits for its other operations until ctx is done. After a
+// timeout, the replica stays out of service and Drop can be retried.
 func (s *Store) Drop(
 	ctx context.Context, region metasrv.RegionID, id metasrv.ReplicaID, leaderEpoch uint64,
 ) (existed bool, err error) {

@@ -13,9 +13,9 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
-// truncateLog undoes all writes after a log position, starting with the last write. It returns
-// ErrDiverged if one of the writes is committed, or if the log no longer has it. Then the replica
-// needs a copy of the region leader's replica.
+// truncateLog rolls back all writes after the given sequence number, newest first. It returns
+// ErrDiverged if one of them is committed or missing from the log. The replica must then be rebuilt
+// from a full copy.
 func (r *Replica) truncateLog(ctx context.Context, tx *sql.Tx, s *State, to uint64) error {
 	if to < s.Committed {
 		return fmt.Errorf("%w: write %d is committed here, and the region leader doesn't have it", ErrDiverged, to+1)
@@ -41,7 +41,7 @@ func (r *Replica) truncateLog(ctx context.Context, tx *sql.Tx, s *State, to uint
 	return err
 }
 
-// undo undoes the last write.
+// undo rolls back the last stored write, restoring any rows that it overwrote.
 func (r *Replica) undo(ctx context.Context, tx *sql.Tx, s *State) error {
 	seq := int64(s.StoredSeq)
 	var data []byte
@@ -85,7 +85,8 @@ func (r *Replica) undoKeyed(ctx context.Context, tx *sql.Tx, seq int64, rows *ts
 	return err
 }
 
-// saveUndoRows saves the rows that a write is about to replace, so that undo can restore them.
+// saveUndoRows copies the rows that write seq will overwrite into the undo table, so that the write
+// can be rolled back.
 func (r *Replica) saveUndoRows(ctx context.Context, tx *sql.Tx, seq uint64, rows *tsdbpb.RowBatch) error {
 	return r.table.eachKeys(rows, func(values string, keys []any) error {
 		var on []string
@@ -99,8 +100,7 @@ func (r *Replica) saveUndoRows(ctx context.Context, tx *sql.Tx, seq uint64, rows
 	})
 }
 
-// keyed reports whether the table has a primary key. Then new rows replace stored rows with the
-// same key.
+// keyed reports whether the table has a primary key, in which case writes are upserts.
 func (t *table) keyed() bool { return len(t.schema.GetPrimaryKey()) > 0 }
 
 // key returns the SQL names of the primary key columns.
@@ -116,7 +116,7 @@ func (t *table) keyNames(prefix string) string {
 	return prefix + strings.Join(t.key(), ", "+prefix)
 }
 
-// names returns the SQL names of all columns, in order.
+// names returns a comma-separated list of all SQLite column names, each preceded by prefix.
 func (t *table) names(prefix string) string {
 	var names []string
 	for i := range t.schema.GetColumns() {
@@ -125,7 +125,8 @@ func (t *table) names(prefix string) string {
 	return strings.Join(names, ", ")
 }
 
-// undoSQL returns the statement that creates the table of replaced rows.
+// undoSQL returns the statement that creates the undo table, which holds the rows overwritten by
+// uncommitted writes.
 func (t *table) undoSQL() string {
 	columns := []string{"seq INTEGER NOT NULL"}
 	for i, c := range t.schema.GetColumns() {

@@ -12,11 +12,10 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
-// valuesPerInsert limits the values of one INSERT. SQLite's limit is 32,766.
+// valuesPerInsert limits the bound parameters per INSERT. SQLite's own limit is 32,766.
 const valuesPerInsert = 1_000
 
-// Write has the rows of a write. The id makes a retry harmless. The rows must have passed
-// batch.Check.
+// Write is a batch of rows with an ID that deduplicates retries. Rows must have passed batch.Check.
 type Write struct {
 	ID   []byte
 	Rows *tsdbpb.RowBatch
@@ -24,20 +23,20 @@ type Write struct {
 
 // Appended is the result of Append.
 type Appended struct {
-	// Seqs has the log position of each write. For a repeated write, it is the position at which an
-	// earlier Append stored the write. That position is not above Previous.Seq.
+	// Seqs holds the sequence number of each input write. A retry of an earlier Append keeps its
+	// original number, which is at most Previous.Seq.
 	Seqs []uint64
 	// Previous is the position before the new writes.
 	Previous Position
-	// Records has the new writes in order.
+	// Records lists the newly stored writes in order, without duplicates.
 	Records []*tsdbpb.LogRecord
 }
 
-// Append stores writes on the region leader of an epoch, all or none. Each new write gets the next
-// log position. With keep, Log can read the writes, and they can be undone until they are
-// committed. committed is the last committed log position.
+// Append atomically stores writes on the region leader, and assigns each new write the next
+// sequence number. If keepInLog is set, the writes are retained for replication and can be rolled
+// back until committed. committed is the last committed sequence number.
 //
-// Append returns ErrStaleEpoch if the replica doesn't lead in that epoch.
+// Append returns ErrStaleEpoch unless the replica leads in the given epoch.
 func (r *Replica) Append(ctx context.Context, epoch uint64, writes []Write, keep bool, committed uint64) (*Appended, error) {
 	var out *Appended
 	work := r.store.processor.Begin()
@@ -71,7 +70,7 @@ func (r *Replica) Append(ctx context.Context, epoch uint64, writes []Write, keep
 	return out, nil
 }
 
-// countWrites adds new records to the replica's write capacity units.
+// countWrites adds records to the replica's write load statistics.
 func (r *Replica) countWrites(records []*tsdbpb.LogRecord) {
 	for _, record := range records {
 		r.units.Wrote(proto.Size(record.GetRows()))
@@ -91,8 +90,8 @@ func (r *Replica) appendOne(ctx context.Context, tx *sql.Tx, s *State, w Write, 
 	return record.GetSeq(), r.storeRecord(ctx, tx, s, record, keep, keep)
 }
 
-// storeRecord stores the next record and updates the state. undoable means that the write may have
-// to be undone.
+// storeRecord stores the next log record and advances s. If undoable is set, it also saves the rows
+// needed for a rollback.
 func (r *Replica) storeRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, keep, undoable bool) error {
 	if record.GetSeq() != s.StoredSeq+1 || record.GetEpoch() < s.LogEpoch {
 		return fmt.Errorf("write %d of epoch %d follows write %d of epoch %d", record.GetSeq(), record.GetEpoch(), s.StoredSeq, s.LogEpoch)
@@ -103,9 +102,9 @@ func (r *Replica) storeRecord(ctx context.Context, tx *sql.Tx, s *State, record 
 	return addRecord(ctx, tx, s, record, keep)
 }
 
-// storeRows stores the rows of a record. If the write is undoable, storeRows also saves the rows
-// that it replaces. Most writes of a time series replace nothing, so storeRows first tries to
-// insert the rows.
+// storeRows stores record's rows. If undoable is set, it also saves the rows that they overwrite.
+// Time series rarely overwrite rows, so it first tries a plain insert and saves rows only on
+// conflict.
 func (r *Replica) storeRows(ctx context.Context, tx *sql.Tx, record *tsdbpb.LogRecord, undoable bool) error {
 	if !undoable || !r.table.keyed() {
 		_, err := r.insertRows(ctx, tx, record.GetRows(), replaceRows)
@@ -133,7 +132,7 @@ func (r *Replica) storeRows(ctx context.Context, tx *sql.Tx, record *tsdbpb.LogR
 	return err
 }
 
-// insertRows stores rows with the given SQL verb. It returns how many rows it stored.
+// insertRows inserts rows with verb (replaceRows or keepRows), and returns the number inserted.
 func (r *Replica) insertRows(ctx context.Context, tx *sql.Tx, rows *tsdbpb.RowBatch, verb string) (stored uint64, err error) {
 	columns := r.table.order(rows)
 	total := int(rows.GetRowCount())
@@ -150,7 +149,7 @@ func (r *Replica) insertRows(ctx context.Context, tx *sql.Tx, rows *tsdbpb.RowBa
 				if many, err = tx.PrepareContext(ctx, r.table.insertSQL(verb, chunk)); err != nil {
 					return 0, err
 				}
-				defer func() { _ = many.Close() }() // the result of the transaction counts
+				defer func() { _ = many.Close() }() // only the commit's error matters
 			}
 			result, err = many.ExecContext(ctx, args...)
 		}

@@ -7,44 +7,43 @@ import (
 )
 
 const (
-	// writeIDRetention is how long a write id is remembered. Clients stop retrying long before
-	// that.
+	// writeIDRetention is how long a write id is kept for deduplication. It far exceeds the
+	// clients' retry period.
 	writeIDRetention = 5 * time.Minute
-	// At least the last minWriteIDs ids are remembered, however old they are. At most
-	// maxWriteIDs ids are remembered, however new they are. An id takes about 60 bytes in the
-	// replica's file.
+	// minWriteIDs and maxWriteIDs bound the number of retained write ids, overriding
+	// writeIDRetention. Each id uses about 60 bytes on disk.
 	minWriteIDs = 1_000
 	maxWriteIDs = 500_000
-	// markEvery is the minimum time between two marks.
+	// markEvery is the minimum interval between the samples used to estimate the age of writes.
 	markEvery = 15 * time.Second
 )
 
-// writeAges estimates the age of a replica's writes from periodic marks. Writes from before the
-// file was opened count as written when it was opened.
+// writeAges estimates the age of writes from periodic (time, sequence number) samples. Writes that
+// existed when the replica was loaded are dated to that time.
 type writeAges struct{ marks []ageMark }
 
-// ageMark records that all writes up to log position seq were stored at a time or before it.
+// ageMark records the last sequence number that had been stored at a given time.
 type ageMark struct {
 	at  time.Time
 	seq uint64
 }
 
-// mark records that writes up to stored exist now.
+// mark samples the last stored sequence number, at most once per markEvery.
 func (a *writeAges) mark(now time.Time, stored uint64) {
 	if n := len(a.marks); n == 0 || now.Sub(a.marks[n-1].at) >= markEvery {
 		a.marks = append(a.marks, ageMark{now, stored})
 	}
 }
 
-// truncate records that the writes after a log position are undone. New writes at these positions
-// are younger.
+// truncate clamps the samples after a log rollback, so that new writes that reuse sequence numbers
+// don't look old.
 func (a *writeAges) truncate(to uint64) {
 	for i := range a.marks {
 		a.marks[i].seq = min(a.marks[i].seq, to)
 	}
 }
 
-// lastExpired returns the last log position whose write id may be forgotten.
+// lastExpired returns the highest sequence number whose write id may be deleted.
 func (a *writeAges) lastExpired(now time.Time, stored uint64) uint64 {
 	isOld := func(m ageMark) bool { return now.Sub(m.at) >= writeIDRetention }
 	for len(a.marks) > 1 && isOld(a.marks[1]) {
@@ -58,8 +57,8 @@ func (a *writeAges) lastExpired(now time.Time, stored uint64) uint64 {
 	return min(old, stored-min(stored, minWriteIDs))
 }
 
-// forgetIDs deletes old write ids. added is the number of new writes. Each call deletes at most
-// about twice as many ids, so that no write waits for a large deletion.
+// forgetIDs deletes expired write ids. It deletes at most about two ids per newly added write, so
+// that a large deletion never delays a write.
 func (r *Replica) forgetIDs(ctx context.Context, tx *sql.Tx, stored, added uint64) error {
 	now := time.Now()
 	r.ages.mark(now, stored)

@@ -22,15 +22,15 @@ this process also serves with it`)
 		"send the token to other machines without encryption, where others on the network can read it")
 }
 
-// registerTLS adds the flags with which a client of a frontend encrypts its connections.
+// registerTLS adds the TLS flags for commands that connect to a frontend.
 func registerTLS(flags *pflag.FlagSet, files *client.TLSFiles) {
 	flags.StringVar(&files.TrustedCA, "cacert", "", "CA of the frontend, which turns TLS on (default plaintext)")
 	flags.StringVar(&files.Cert, "cert", "", "certificate of this client, if the frontend asks for one")
 	flags.StringVar(&files.Key, "key", "", "private key of --cert")
 }
 
-// checkClient returns an error if the flags for metasrv are wrong, or if their files can't be read.
-// It doesn't check the endpoints.
+// checkClient validates the metasrv client flags, and checks that the certificate and token files
+// are readable. It doesn't check the endpoints.
 func checkClient(c client.Config) error {
 	c.Endpoints = []string{"127.0.0.1:1"}
 	err := c.Validate()

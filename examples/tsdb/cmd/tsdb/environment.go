@@ -38,17 +38,16 @@ func fromEnvironment(cmd *cobra.Command) error {
 	return failed
 }
 
-// serviceVariable matches the variables that Kubernetes sets in each container for a Service. If a
-// Service is called tsdb, their names begin with TSDB_.
+// serviceVariable matches the environment variables that Kubernetes injects for each Service. For a
+// Service named tsdb they start with TSDB_, but must not cause a warning.
 var serviceVariable = regexp.MustCompile(
 	`^\w+(_SERVICE_HOST|_SERVICE_PORT(_\w+)?|_PORT_\d+_(TCP|UDP|SCTP)_(PROTO|PORT|ADDR))=|^\w+_PORT(_\d+_(TCP|UDP|SCTP))?=\w+://`)
 
-// unknownVariables returns a warning for each TSDB_* variable that sets no flag. TSDB_VERSION is
-// allowed, because builds of container images use it. TSDB_BROKEN is for builds with the tag
-// "broken".
+// unknownVariables returns a warning for each TSDB_* variable that matches no flag. It exempts
+// TSDB_VERSION (used by container image builds) and TSDB_BROKEN (used for fault injection).
 func unknownVariables(root *cobra.Command, environ []string) []string {
 	known := []string{envName("version"), envName("broken")}
-	// Cobra suggests names of commands, so pretend that each variable is a command.
+	// Register each variable as a dummy command, to reuse Cobra's "did you mean" suggestions.
 	variables := &cobra.Command{SuggestionsMinimumDistance: 2}
 	for _, cmd := range root.Commands() {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {

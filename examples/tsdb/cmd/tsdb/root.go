@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 )
 
-// commands has the constructors of all commands. Each command has its own file.
+// commands lists the constructors of all subcommands.
 var commands = []func() *cobra.Command{newDatanodeCommand, newFrontendCommand, newSQLCommand, newLoadCommand, newVersionCommand}
 
 // usageError means that the command line is invalid.
@@ -50,8 +50,7 @@ TSDB_DATA_DIR.`,
 	return root
 }
 
-// noArgs returns an error if there are arguments. For the root command, such an argument is an
-// unknown command.
+// noArgs rejects positional arguments. On the root command, this catches unknown subcommands.
 func noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -60,8 +59,8 @@ func noArgs(cmd *cobra.Command, args []string) error {
 		args[0], cmd.CommandPath(), cmd.CommandPath()+" --help")}
 }
 
-// checkBind refuses an address that other machines can reach, unless insecure is set or callers
-// need a certificate.
+// checkBind rejects a non-loopback listen address, unless insecure is set or client certificates
+// are required.
 func checkBind(flag, addr string, insecure bool, own *security.Node) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 )
 
-// sqlCommand is one execution of tsdb sql.
+// sqlCommand holds the flags and output streams of "tsdb sql".
 type sqlCommand struct {
 	addr, database, execute, output string
 	tls                             client.TLSFiles
@@ -63,7 +63,7 @@ func (c *sqlCommand) run(ctx context.Context, in io.Reader, oneShot bool) error 
 	if err != nil {
 		return fmt.Errorf("connect to %s: %w", c.addr, err)
 	}
-	defer conn.Close() //nolint:errcheck // nothing can be lost here
+	defer conn.Close() //nolint:errcheck // no writes are pending
 	switch {
 	case oneShot:
 		return c.script(ctx, conn, strings.NewReader(c.execute))
@@ -100,7 +100,7 @@ func (c *sqlCommand) script(ctx context.Context, conn *sql.Conn, in io.Reader) e
 	return nil
 }
 
-// interact prompts for statements until the input or ctx ends.
+// interact runs the interactive prompt until the user exits, the input reaches EOF or ctx is done.
 func (c *sqlCommand) interact(ctx context.Context, conn *sql.Conn, in io.Reader) error {
 	lines := make(chan string)
 	// A read from a terminal can't be interrupted, so this goroutine runs until the process ends.
@@ -133,16 +133,15 @@ func (c *sqlCommand) interact(ctx context.Context, conn *sql.Conn, in io.Reader)
 	}
 }
 
-// help is the output of the command help at the prompt.
+// help is printed when the user types "help" at the prompt.
 const help = `Statements end with ';' and may have several lines. For example:
   SHOW TABLES;
   SELECT host, avg(busy) FROM cpu GROUP BY host;
 exit or quit leaves.
 `
 
-// handleLine handles one line of input at the prompt. pending is the unfinished statement from
-// earlier lines. line executes all complete statements. It returns the new unfinished statement,
-// and whether the user wants to leave.
+// handleLine appends line to pending, the unfinished statement from earlier lines, and executes all
+// complete statements. It returns the remaining text, and whether the user asked to exit.
 func (c *sqlCommand) handleLine(ctx context.Context, conn *sql.Conn, pending, line string) (rest string, leave bool) {
 	if pending == "" {
 		switch strings.ToLower(strings.TrimRight(strings.TrimSpace(line), "; ")) {
@@ -165,7 +164,7 @@ func (c *sqlCommand) handleLine(ctx context.Context, conn *sql.Conn, pending, li
 	return pending, false
 }
 
-// returnsRows has the first words of statements that return rows.
+// returnsRows is the set of keywords that start a row-returning statement.
 var returnsRows = map[string]bool{
 	"select": true, "show": true, "describe": true, "desc": true, "explain": true, "with": true, "values": true,
 	"table": true, "(": true,
@@ -208,15 +207,15 @@ func firstWord(s string) string {
 			case end < 0:
 				end = len(s)
 			case end == 0:
-				end = 1 // no letter, but the statement is not empty
+				end = 1 // starts with a non-letter: return that byte, so the result is not empty
 			}
 			return strings.ToLower(s[:end])
 		}
 	}
 }
 
-// splitStatements returns the statements of a text that end with ';', without the ';'. rest is the
-// text after the last ';'. A ';' in quotes or comments doesn't end a statement.
+// splitStatements splits text at each ';' outside quotes and comments. rest is the text after the
+// last ';'.
 func splitStatements(text string) (statements []string, rest string) {
 	begin := 0
 	for i := 0; i < len(text); i++ {
@@ -241,7 +240,8 @@ func splitStatements(text string) (statements []string, rest string) {
 	return statements, rest
 }
 
-// endOfComment returns the index of the last byte of the terminator end, or the length of the text.
+// endOfComment searches text from index i for the comment terminator end. It returns the index of
+// the terminator's last byte, or len(text) if there is none.
 func endOfComment(text string, i int, end string) int {
 	if i > len(text) {
 		return len(text)
@@ -253,9 +253,8 @@ func endOfComment(text string, i int, end string) int {
 	return i + n + len(end) - 1
 }
 
-// endOfQuote returns the index of the quote that closes the quote at i, or the length of the text.
-// It treats a doubled quote as the end of one string and the start of another. The result is the
-// same.
+// endOfQuote returns the index of the closing quote for the opening quote at i, or len(text). A
+// doubled (escaped) quote needs no special case, because it scans as two adjacent strings.
 func endOfQuote(text string, i int) int {
 	for k := i + 1; k < len(text); k++ {
 		switch {
@@ -268,8 +267,7 @@ func endOfQuote(text string, i int) int {
 	return len(text)
 }
 
-// noStatement returns an error for arguments. Usually such an argument is a statement without the
-// flag -e.
+// noStatement rejects positional arguments, with a hint to pass the statement with -e.
 func noStatement(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil

@@ -38,7 +38,7 @@ func eachRow(rows *sql.Rows, columns int, f func([]*string) error) error {
 	return rows.Err()
 }
 
-// printTable reads all rows before it prints them, because it needs the widths of the columns.
+// printTable prints rows as an ASCII table. It buffers all rows to compute the column widths.
 func printTable(w io.Writer, rows *sql.Rows) error {
 	columns, err := rows.Columns()
 	if err != nil {
@@ -66,11 +66,11 @@ func printTable(w io.Writer, rows *sql.Rows) error {
 	return err
 }
 
-// escapeControls escapes characters that a terminal would interpret, in the syntax of Go. Examples
-// are escape sequences, and marks that change the direction of writing. Line breaks stay.
+// escapeControls replaces terminal control characters, such as ESC and bidirectional marks, with Go
+// escape sequences. Newlines are preserved.
 func escapeControls(text string) string {
 	acts := func(r rune) bool {
-		joins := r == '\u200c' || r == '\u200d' // these characters join parts of words and of emoji
+		joins := r == '\u200c' || r == '\u200d' // keep zero-width joiners, used in words and emoji
 		return r != '\n' && !joins && (r == utf8.RuneError || unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp))
 	}
 	if !strings.ContainsFunc(text, acts) {
@@ -143,7 +143,7 @@ func drawLine(b *strings.Builder, line []string, widths []int) {
 	}
 }
 
-// jsonNumbers has the MySQL types whose text is a valid JSON number.
+// jsonNumbers lists the MySQL types that are printed as JSON numbers.
 var jsonNumbers = []string{"TINYINT", "SMALLINT", "MEDIUMINT", "INT", "BIGINT", "UNSIGNED TINYINT",
 	"UNSIGNED SMALLINT", "UNSIGNED MEDIUMINT", "UNSIGNED INT", "UNSIGNED BIGINT", "DECIMAL", "FLOAT", "DOUBLE"}
 

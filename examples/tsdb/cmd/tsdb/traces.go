@@ -12,7 +12,8 @@ import (
 	"github.com/metasrv/metasrv/internal/tracing"
 )
 
-// openTraces exports spans as the OTEL_* variables configure. end flushes the remaining spans.
+// openTraces starts the trace exporter configured by the OTEL_* variables. The returned function
+// flushes the remaining spans.
 func openTraces(cmd *cobra.Command, id metasrv.NodeID, logger *slog.Logger) (end func()) {
 	spans := tracing.Open(cmd.Context(), tracing.Config{
 		Service: "tsdb-" + cmd.Name(), Version: datanode.Version, Instance: strconv.FormatUint(uint64(id), 10),

@@ -10,12 +10,12 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/datanode"
 )
 
-// builtFrom and builtOn are the commit of the source and its date. make build sets them.
+// builtFrom and builtOn are the source commit and its date, set by "make build".
 var builtFrom, builtOn string
 
-// versionLine returns the version, and from which source the program was built if that is known.
+// versionLine returns the output of "tsdb version", including the source commit if known.
 func versionLine() string {
-	var installed string // by go install
+	var installed string // module version, set by "go install"
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "(devel)" {
 		installed = info.Main.Version
 	}

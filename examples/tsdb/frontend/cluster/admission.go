@@ -7,26 +7,25 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// admission controls how many writes are in progress. Each region has a queue of its own, so a
-// region that takes no writes doesn't hold up writes to other regions. When the queue of a region
-// is full, further writes are refused at once. So an overloaded frontend still stores writes at its
-// maximum rate.
+// admission implements admission control for writes. Each region has its own queue, so a stalled
+// region doesn't block the others. A full queue rejects writes immediately, which preserves
+// throughput under overload.
 type admission struct {
 	log overloadLog
 
 	mu sync.Mutex
-	// queues has the regions with writes in progress.
+	// queues holds a queue for each region with in-flight writes.
 	queues map[metasrv.RegionID]*regionQueue
 }
 
-// demand is the size of the rows that a write has for one region, in bytes.
+// demand is the number of bytes that one write sends to one region.
 type demand struct {
 	region metasrv.RegionID
 	bytes  int
 }
 
-// enter gives the write a ticket in the queue of each region, in the order of the demands. The
-// caller must call leave for each ticket. If a queue is full, enter returns OverloadedError and no
+// enter enqueues a write at each of the given regions, and returns their tickets in the same order.
+// The caller must release each ticket. If any queue is full, it returns OverloadedError and no
 // tickets.
 func (a *admission) enter(demands ...demand) ([]*ticket, error) {
 	a.mu.Lock()
@@ -42,14 +41,15 @@ func (a *admission) enter(demands ...demand) ([]*ticket, error) {
 	return tickets, nil
 }
 
-// check returns OverloadedError if enter would return it.
+// check returns OverloadedError if the queue of any given region is full. It enqueues nothing.
 func (a *admission) check(demands []demand) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.refusal(demands, time.Now())
 }
 
-// refusal returns OverloadedError if one of the queues is full. a.mu is held.
+// refusal returns OverloadedError if the queue of any given region is full. The caller must hold
+// a.mu.
 func (a *admission) refusal(demands []demand, now time.Time) error {
 	var longest time.Duration
 	for _, d := range demands {
@@ -67,15 +67,16 @@ func (a *admission) refusal(demands []demand, now time.Time) error {
 	return &OverloadedError{longest}
 }
 
-// join is like enter for one region, but never refuses. It is for rows of a write in progress that
-// now belong to another region.
+// join enqueues a write at one region even if the queue is full. It is used when a route change
+// moves rows of an admitted write to another region.
 func (a *admission) join(d demand) *ticket {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.add(d, time.Now())
 }
 
-// add adds a ticket to the queue of a region. a.mu is held.
+// add appends a new ticket to the queue of d's region, creating the queue if needed. The caller
+// must hold a.mu.
 func (a *admission) add(d demand, now time.Time) *ticket {
 	q := a.queues[d.region]
 	if q == nil {

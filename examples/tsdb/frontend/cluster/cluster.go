@@ -30,20 +30,20 @@ const (
 type Config struct {
 	Client *client.Client
 	Logger *slog.Logger
-	// Timeout limits a write, and the attempts to begin the scan of a region. An earlier deadline
-	// of the context takes precedence. The default is 15 s.
+	// Timeout is the time limit for a write, and for opening a region scan, including retries. An
+	// earlier context deadline takes precedence. The default is 15 s.
 	Timeout time.Duration
 	// ScanConcurrency is how many regions one scan reads at the same time. The default is 8.
 	ScanConcurrency int
-	// AnswerTimeout is how long a replica may take to accept a query. After that, the scan asks
-	// another replica. The rows may take longer. The default is 2 s.
+	// AnswerTimeout is how long a scan waits for a replica to accept a query before trying another
+	// replica. It doesn't limit the streaming of rows. The default is 2 s.
 	AnswerTimeout time.Duration
 	// RoutePatience is how long a scan waits for a current route from metasrv if the region leader
 	// doesn't respond. After that, the scan reads from a follower of the last known route. That
 	// follower may lack rows that were acknowledged since. The default is 3 s.
 	RoutePatience time.Duration
-	// SchemaAge is how long the list of schemas is cached. It is also how long the cluster
-	// remembers which table a name in another letter case means. The default is 5 s.
+	// SchemaAge is the cache TTL for the schema list and for case-insensitive table name lookups.
+	// The default is 5 s.
 	SchemaAge time.Duration
 	// Security encrypts connections to datanodes. The default is plaintext.
 	Security *security.Node
@@ -57,19 +57,19 @@ type Cluster struct {
 	router  metasrvpb.RouterClient
 	routes  *client.RouteCache
 	nodes   nodes
-	// admission limits the writes in progress at each region, and memory the writes that the
-	// frontend holds.
+	// admission limits in-flight writes per region. memory limits the total size of buffered
+	// writes.
 	admission admission
 	memory    memoryBudget
 	schemas   schemaCache
-	// spellings caches tables that were found by a name in another letter case.
+	// spellings caches the results of case-insensitive table name lookups.
 	spellings   spellings
 	refreshes   routeRefreshes
 	unreachable unreachableCache
-	// silentUntil is a time in nanoseconds since 1970. Until then, scans wait only briefly for
-	// metasrv, because it has not responded recently.
+	// silentUntil is set when metasrv fails to respond. Until this time (in Unix nanoseconds),
+	// scans use a short timeout for metasrv.
 	silentUntil atomic.Int64
-	// background is the context for work that no caller waits for. end cancels it.
+	// background is the context for background work. Close cancels it.
 	background context.Context
 	end        context.CancelFunc
 }
@@ -108,8 +108,8 @@ func New(cfg Config) *Cluster {
 	}
 }
 
-// Run keeps the cached routes up to date until ctx ends. Without Run, a route is read again only
-// after a datanode has refused it.
+// Run keeps the cached routes up to date until ctx is done. Without Run, a route is refreshed only
+// after a datanode rejects it as stale.
 func (c *Cluster) Run(ctx context.Context) error { return c.routes.Run(ctx) }
 
 // Close ends the background work and closes the connections to datanodes.
@@ -127,9 +127,8 @@ func (c *Cluster) Name(schema, table string) metasrv.TableName {
 // namesPage is the page size for lists of table names.
 const namesPage = 10_000
 
-// TableNames returns the sorted names of the public tables in a schema. It doesn't read the columns
-// of the tables, which would make the response large. The SQL engine reads all names whenever a
-// statement names a missing table.
+// TableNames returns the sorted names of the public tables in schema. It fetches only names to stay
+// cheap, because the SQL engine calls it for every reference to a missing table.
 func (c *Cluster) TableNames(ctx context.Context, schema string) ([]string, error) {
 	resp, err := c.cfg.Client.ListTables(ctx, &metasrvpb.ListTablesRequest{
 		CatalogName: metasrv.DefaultCatalog, SchemaName: schema, View: metasrvpb.TableView_TABLE_VIEW_NAME, Limit: namesPage,
@@ -176,8 +175,8 @@ func (c *Cluster) DropTable(ctx context.Context, name metasrv.TableName) error {
 	return nil
 }
 
-// route returns the current route of a table. It returns metasrv.ErrSchemaVersionChanged if the
-// name now belongs to a table with another id or schema version.
+// route returns the current route of t. It returns metasrv.ErrSchemaVersionChanged if t has been
+// recreated or altered.
 func (c *Cluster) route(ctx context.Context, t *Table) (*client.TableRoute, error) {
 	r, err := c.routes.Get(ctx, t.Name)
 	if err != nil {
@@ -209,7 +208,8 @@ func backoffOf(n int) time.Duration {
 	return d/2 + rand.N(d/2)
 }
 
-// pause waits before retry n, counted from 1. If ctx ends first, it returns the cause.
+// pause sleeps for the backoff of retry n, counted from 1. If ctx is done first, it returns
+// context.Cause(ctx).
 func pause(ctx context.Context, n int) error {
 	timer := time.NewTimer(backoffOf(n))
 	defer timer.Stop()

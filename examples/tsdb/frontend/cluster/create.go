@@ -51,14 +51,16 @@ func (c *Cluster) CreateTable(ctx context.Context, t *NewTable) error {
 		known := len(without)
 		maps.Copy(without, found)
 		err = c.abort(ctx, t, plan, errors.New(without.String()))
-		// An earlier release of metasrv may plan with the same datanodes again.
+		// Give up if no new unreachable datanode was found. An older metasrv ignores the
+		// exclusions, so the loop could repeat forever.
 		if err == nil || len(without) == known || ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
-// plan asks metasrv to reserve the table on datanodes. The datanodes in without are excluded.
+// plan asks metasrv to reserve the table's name and to place its replicas, avoiding the excluded
+// datanodes.
 func (c *Cluster) plan(ctx context.Context, t *NewTable, without unreachable) (*metasrvpb.TableRoute, []*metasrvpb.Peer, error) {
 	resp, err := c.router.Create(ctx, &metasrvpb.CreateRequest{
 		TableName:          nameProto(t.Name),
@@ -161,8 +163,8 @@ func (c *Cluster) createReplica(
 	}, nil
 }
 
-// createRegion creates a replica on a datanode. It retries while that may help, because a repeated
-// request changes nothing.
+// createRegion calls CreateRegion on a datanode. The RPC is idempotent, so transient errors are
+// retried.
 func (c *Cluster) createRegion(
 	ctx context.Context, on client.Endpoint, request *tsdbpb.CreateRegionRequest,
 ) (*tsdbpb.CreateRegionResponse, error) {
@@ -195,8 +197,8 @@ func (c *Cluster) commit(ctx context.Context, plan *metasrvpb.TableRoute, create
 	return nil
 }
 
-// abort aborts a creation and returns an error with the cause. If the table turns out to be
-// committed, abort returns nil.
+// abort cancels the table's creation in metasrv, and returns an error that wraps cause. If the
+// table turns out to be committed, it returns nil.
 func (c *Cluster) abort(ctx context.Context, t *NewTable, plan *metasrvpb.TableRoute, cause error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
@@ -223,11 +225,12 @@ func routeProto(t *client.TableRoute, r *client.Region, e client.Endpoint) *tsdb
 	}
 }
 
-// maxReason is the maximum length of a reason in bytes. It is below metasrv's limit.
+// maxReason is the maximum length of the reason in an AbortTable request, in bytes. It is below
+// metasrv's limit.
 const maxReason = 1000
 
-// shorten truncates a text that is too long for a reason. metasrv would refuse to abort with a
-// longer reason, and the name would stay reserved until the deadline.
+// shorten truncates text to maxReason. metasrv rejects an AbortTable with an overlong reason, which
+// would leave the table name reserved until the creation deadline.
 func shorten(text string) string {
 	if len(text) <= maxReason {
 		return text

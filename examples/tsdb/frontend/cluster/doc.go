@@ -1,3 +1,3 @@
-// Package cluster reads and writes tables. It uses the client library to ask metasrv for the tables
-// and their routes, and it talks to the datanodes that have the regions. It has no SQL and no HTTP.
+// Package cluster is the frontend's data access layer. It fetches tables and routes from metasrv,
+// and reads and writes rows on the datanodes. It contains no SQL or HTTP handling.
 package cluster

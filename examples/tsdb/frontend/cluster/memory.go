@@ -7,21 +7,21 @@ import (
 )
 
 const (
-	// writeMemory limits the size of all writes that the frontend holds, in bytes of their rows or
-	// of their line protocol. In memory, the rows need up to ten times as much.
+	// writeMemory limits the total payload (rows or line protocol) of buffered writes, in bytes.
+	// The actual heap usage can be ten times higher.
 	writeMemory = 128 << 20
-	// maxReserved is the largest part of the limit that one write occupies. Otherwise, one huge
-	// statement would keep out all other writes.
+	// maxReserved caps how many bytes of one write count against the memory budget, so that one
+	// huge statement can't block all other writes.
 	maxReserved = 32 << 20
-	// smallReserved is the maximum size of a write that may use all of the limit, in bytes. Larger
-	// writes leave a quarter of the limit to small writes.
+	// smallReserved is the size in bytes up to which a write counts as small. The last quarter of
+	// the memory budget is reserved for small writes.
 	smallReserved = 1 << 20
-	// memoryRetryDelay is the shortest retry delay of a write that exceeds the memory budget. The
-	// longest delay is twice as long.
+	// memoryRetryDelay is the base retry delay for a write that exceeds the memory budget. Jitter
+	// adds up to 100%.
 	memoryRetryDelay = 2 * time.Second
 )
 
-// memoryBudget is the memory budget for writes.
+// memoryBudget tracks the total size of buffered writes, to enforce writeMemory.
 type memoryBudget struct {
 	log overloadLog
 
@@ -29,10 +29,11 @@ type memoryBudget struct {
 	reserved int
 }
 
-// Reservation is the memory that one write occupies. The caller must call Release.
+// Reservation is one write's share of the memory budget. The caller must call Release.
 type Reservation struct {
 	memory *memoryBudget
-	// bytes is the size of the write, and counted the part of it that counts for the limit.
+	// bytes is the size of the write. charged is the amount counted against the budget, at most
+	// maxReserved.
 	bytes, counted int
 }
 

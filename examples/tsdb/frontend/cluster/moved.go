@@ -13,21 +13,20 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// errMoved means that a call was cancelled because the region has another leader now.
+// errMoved means that an RPC was cancelled because the region's leader changed.
 var errMoved = status.Error(codes.Unavailable, "no response, and the region has another leader")
 
-// minRefreshInterval is the minimum time between two reads of a suspect route. When a node fails,
-// the writers of all its regions suspect the same route again and again.
+// minRefreshInterval rate-limits route refreshes per table. When a node fails, many writers would
+// otherwise refresh the same route repeatedly.
 const minRefreshInterval = 250 * time.Millisecond
 
-// routeRefreshes has the time at which each route was last refreshed after an error.
+// routeRefreshes records when each table's route was last refreshed after an error.
 type routeRefreshes struct {
 	mu   sync.Mutex
 	last map[metasrv.TableName]time.Time
 }
 
-// refreshRoute reads the route of a table again, unless that was done less than minRefreshInterval
-// ago.
+// refreshRoute invalidates the table's cached route, at most once per minRefreshInterval.
 func (c *Cluster) refreshRoute(name metasrv.TableName) {
 	now := time.Now()
 	c.refreshes.mu.Lock()
@@ -44,9 +43,8 @@ func (c *Cluster) refreshRoute(name metasrv.TableName) {
 	c.routes.Invalidate(name, 0)
 }
 
-// untilMoved returns a context for a call to a region leader. The context is cancelled with the
-// cause errMoved when the region gets another leader. So a call to a node that hangs ends early.
-// The caller must call done.
+// untilMoved returns a context that is cancelled with errMoved when r's leader changes. This aborts
+// RPCs to a hung former leader. The caller must call done.
 func (c *Cluster) untilMoved(ctx context.Context, t *client.TableRoute, r *client.Region) (_ context.Context, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
@@ -59,7 +57,7 @@ func (c *Cluster) untilMoved(ctx context.Context, t *client.TableRoute, r *clien
 			}
 			next, err := c.routes.Get(ctx, t.Name)
 			if err != nil {
-				return // the call itself reports the error
+				return // let the RPC run; it reports its own errors
 			}
 			if now := regionOf(next, r.ID); now == nil || now.LeaderEpoch != r.LeaderEpoch || now.Leader != r.Leader {
 				cancel(errMoved)

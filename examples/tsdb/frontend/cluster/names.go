@@ -14,14 +14,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// MaxColumns is the maximum number of columns of a table. It is the limit of the datanodes.
+// MaxColumns is the maximum number of columns per table that datanodes support.
 const MaxColumns = 1000
 
-// The names of databases and tables are matched in two steps. An exact match comes first.
-// Otherwise, the name matches if exactly one name differs only in letter case. SQL and the line
-// protocol share this rule.
+// Database and table names are case-insensitive, in both SQL and line protocol. An exact match
+// wins. Otherwise there must be exactly one case-insensitive match.
 
-// FindSchema returns the exact name of a schema, ignoring letter case, or
+// FindSchema looks up a schema case-insensitively and returns its stored name, or
 // metasrv.ErrSchemaNotFound.
 func (c *Cluster) FindSchema(ctx context.Context, name string) (string, error) {
 	if metasrv.ValidateName("schema_name", name) != nil {
@@ -38,8 +37,8 @@ func (c *Cluster) FindSchema(ctx context.Context, name string) (string, error) {
 	return exact, err
 }
 
-// Table returns a public table from the route cache, ignoring letter case, or
-// metasrv.ErrTableNotFound.
+// Table looks up a public table case-insensitively, using the route cache. It returns
+// metasrv.ErrTableNotFound if there is none.
 func (c *Cluster) Table(ctx context.Context, name metasrv.TableName) (*Table, error) {
 	if exact, known := c.spellings.get(name); known {
 		t, err := c.tableNamed(ctx, exact)
@@ -63,14 +62,14 @@ func (c *Cluster) Table(ctx context.Context, name metasrv.TableName) (*Table, er
 	return t, err
 }
 
-// spellings caches which tables were found by names in another letter case. Finding such a table
-// requires the names of all tables, and a client may write to it many times per second.
+// spellings caches case-insensitive table name lookups. Without it, every write that uses a
+// different letter case would have to list all tables.
 type spellings struct {
 	mu    sync.Mutex
 	exact map[metasrv.TableName]spelling
 }
 
-// spelling is a cached exact name of a table.
+// spelling is a cache entry with a table's stored name and an expiry time.
 type spelling struct {
 	name  metasrv.TableName
 	until time.Time
@@ -100,8 +99,8 @@ func (s *spellings) forget(name metasrv.TableName) {
 	delete(s.exact, name)
 }
 
-// findTable returns the exact name of a table. If there is no such table, it returns name
-// unchanged.
+// findTable returns the stored table name that matches name case-insensitively, or name itself if
+// there is none.
 func (c *Cluster) findTable(ctx context.Context, name metasrv.TableName) (metasrv.TableName, error) {
 	names, err := c.TableNames(ctx, name.Schema)
 	if err != nil {
@@ -124,9 +123,8 @@ func (c *Cluster) checkNameFree(ctx context.Context, name metasrv.TableName) err
 	return err
 }
 
-// checkNoEarlierName returns an error if an earlier table has a name that differs only in letter
-// case. Two concurrent creations may both pass checkNameFree. Then the table with the higher id
-// fails here.
+// checkNoEarlierName returns an error if a table with a lower id has the same name in a different
+// letter case. It breaks the tie when two concurrent creations both pass checkNameFree.
 func (c *Cluster) checkNoEarlierName(ctx context.Context, id uint64, name metasrv.TableName) error {
 	resp, err := c.cfg.Client.ListTables(ctx, &metasrvpb.ListTablesRequest{
 		CatalogName: name.Catalog, SchemaName: name.Schema, AllStates: true, View: metasrvpb.TableView_TABLE_VIEW_NAME, Limit: namesPage,
@@ -144,9 +142,8 @@ func (c *Cluster) checkNoEarlierName(ctx context.Context, id uint64, name metasr
 	return nil
 }
 
-// find returns the name from the list that matches the given name, ignoring letter case. An exact
-// match comes first. If there is no match, find returns "". If several names match, it returns an
-// error.
+// find returns the element of names that equals name case-insensitively, or "" if there is none. An
+// exact match wins; otherwise multiple matches are an error.
 func find(names []string, name string) (string, error) {
 	if slices.Contains(names, name) {
 		return name, nil

@@ -21,21 +21,22 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
-// maxMessage is the size limit for messages of datanodes, in bytes. It fits the largest possible
-// row and some other rows.
+// maxMessage is the gRPC message size limit for datanode RPCs. It leaves headroom above the largest
+// possible row.
 const maxMessage = 66 << 20
 
-// attemptTimeout limits one unary call to a datanode, so that there is time for a retry.
+// attemptTimeout is the timeout of a single unary RPC to a datanode. It is short enough to leave
+// time for a retry.
 const attemptTimeout = 5 * time.Second
 
 // nodes is the pool of connections to datanodes.
 type nodes struct{ *conns.Pool }
 
-// newNodes returns a pool with a configuration, to which it adds the dial options.
+// newNodes adds the frontend's dial options to config, and returns the resulting connection pool.
 func newNodes(own *security.Node, config conns.Config) nodes {
 	config.Options = append(append(own.DialOptions(), spans.DialOptions()...),
-		grpc.WithNoProxy(),              // a proxy in the environment is for external servers
-		grpc.WithDisableServiceConfig(), // DNS is used for addresses only
+		grpc.WithNoProxy(),              // ignore HTTPS_PROXY inside the cluster
+		grpc.WithDisableServiceConfig(), // skip DNS service config lookups
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
@@ -43,13 +44,12 @@ func newNodes(own *security.Node, config conns.Config) nodes {
 			},
 			MinConnectTimeout: time.Second,
 		}),
-		// A datanode that hangs doesn't close its connections. Keepalive ends such a connection,
-		// and the queries on it.
+		// Use keepalive, so that queries to a hung datanode fail rather than block forever.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: attemptTimeout}))
 	return nodes{conns.New(config)}
 }
 
-// datanode returns a client of the datanode that has a replica.
+// datanode returns a gRPC client for the datanode at e.
 func (n nodes) datanode(e client.Endpoint) (tsdbpb.DatanodeClient, error) {
 	conn, err := n.Get(conns.Node{ID: e.NodeID, Addr: e.Addr})
 	if err != nil {

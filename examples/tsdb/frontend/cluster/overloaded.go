@@ -14,7 +14,7 @@ import (
 // OverloadedError means that a write was refused and nothing was stored. It wraps
 // metasrv.ErrOverloaded.
 type OverloadedError struct {
-	// RetryAfter is the time after which the database probably has capacity for the write.
+	// RetryAfter is the suggested delay before retrying the write.
 	RetryAfter time.Duration
 }
 
@@ -46,12 +46,12 @@ func (l *overloadLog) warn(text string, args ...any) {
 	}
 }
 
-// Busy reports whether any region is full for a write of the given size. Otherwise, Overloaded
-// returns nil.
+// Busy reports whether the queue of any region would reject a write of the given size. It is a
+// cheap pre-check for Overloaded.
 func (c *Cluster) Busy(bytes int) bool { return c.admission.anyFull(bytes) }
 
-// Overloaded returns OverloadedError if a write would be refused because a region is full. sample
-// has some rows of the write, and bytes is the whole size of the write.
+// Overloaded returns OverloadedError if a full region queue would reject a write. bytes is the
+// write's total size, and sample is a subset of its rows, used to find the affected regions.
 func (c *Cluster) Overloaded(ctx context.Context, bytes int, sample ...Insert) error {
 	rows := 0
 	unsplit := make([]client.Insert, len(sample))

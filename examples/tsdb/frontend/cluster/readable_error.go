@@ -15,16 +15,15 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 )
 
-// dialError matches gRPC's text for a failed connection. The first group is the reason.
+// dialError matches gRPC's error message for a failed dial, and captures the reason.
 var dialError = regexp.MustCompile(
 	`connection error: desc = \\?"transport: [^"]*?dial tcp [^ "]+: (?:connect: )?([^"\\]*)\\?"(?: \(Unavailable\))?`)
 
-// statusPrefix matches the start of gRPC's text for a status. Such a text may be part of another
-// message.
+// statusPrefix matches the prefix that gRPC adds when it formats a status as an error message.
 var statusPrefix = regexp.MustCompile(`rpc error: code = \w+ desc = `)
 
-// notSent reports whether a call failed because there was no connection. Then the request was never
-// sent.
+// notSent reports whether an RPC failed for lack of a connection, which means that the request was
+// never sent.
 func notSent(err error) bool {
 	st, ok := status.FromError(err)
 	if !ok {
@@ -51,8 +50,8 @@ func (e *readableError) Error() string { return e.text }
 // Unwrap returns the error whose text was replaced.
 func (e *readableError) Unwrap() error { return e.err }
 
-// unquoted returns the reason in gRPC's text for a connection that can't be used, such as a wrong
-// certificate. It returns other texts as they are.
+// unquoted extracts the quoted reason, such as a bad certificate, from a gRPC "connection error"
+// message. It returns any other message unchanged.
 func unquoted(text string) string {
 	rest, is := strings.CutPrefix(text, "connection error: desc = ")
 	quoted, err := strconv.QuotedPrefix(rest)
@@ -63,8 +62,8 @@ func unquoted(text string) string {
 	return strings.TrimPrefix(reason, "transport: Error while dialing: ") + rest[len(quoted):]
 }
 
-// readable returns an error whose text users understand without knowledge of gRPC. It doesn't
-// change errors from metasrv that explain a refusal.
+// readable wraps err with a user-facing message that omits gRPC jargon. A *metasrv.Error is
+// returned unchanged.
 func readable(err error) error {
 	if _, refused := errors.AsType[*metasrv.Error](err); refused {
 		return err

@@ -8,76 +8,75 @@ import (
 )
 
 const (
-	// inFlightTime limits the requests in progress at a region, by the time that the region takes
-	// to store them. Datanodes refuse writes that would wait longer than that in their queue.
+	// inFlightTime limits a region's in-flight requests to the bytes that it can store in this
+	// time. It matches the queueing delay above which datanodes reject writes.
 	inFlightTime = 2 * time.Second
-	// minInFlight is the lowest limit for the requests in progress, in bytes. The regions with
-	// writes share it. With a lower limit, datanodes would store small groups, which takes hardly
-	// less time. The measured rate would fall, and so would the limit.
+	// minInFlight is the floor of the in-flight limit, divided among all active regions. A lower
+	// limit would shrink the datanodes' group commits. That would reduce the measured throughput,
+	// and so lower the limit even further.
 	minInFlight = 3 << 20
-	// minWindow is the lowest limit for the requests in progress while the datanode refuses some,
-	// in bytes.
+	// minWindow is the floor of the congestion window, which limits in-flight bytes after a
+	// datanode reports overload.
 	minWindow = 512 << 10
-	// queueTime limits the requests that wait behind those in progress, by the time that the region
-	// takes to store them.
+	// queueTime limits a region's waiting requests to the bytes that it can store in this time.
 	queueTime = 3 * time.Second
-	// maxQueuedRowBytes limits the rows of the large writes in the queue, in bytes. Most of these
-	// rows wait in memory to be sent. So one region can't occupy the memory for writes alone.
+	// maxQueuedRowBytes is the amount of row data queued for one region above which large writes
+	// are rejected. It keeps one region from using the whole memory budget.
 	maxQueuedRowBytes = writeMemory / 2
-	// rateTime is the minimum length of one measurement of the rate.
+	// rateTime is the minimum interval over which a region's throughput is measured.
 	rateTime = time.Second
-	// initialRate is the assumed rate before the first measurement. minRate is the lowest assumed
-	// rate. Both are in bytes per second, and for all regions with writes together.
+	// initialRate is the throughput assumed before the first measurement, and minRate is the floor
+	// of the estimate. Both are in bytes per second, and are divided among all active regions.
 	initialRate = 2 << 20
 	minRate     = 256 << 10
-	// smallWrite is the maximum size of a request that may overtake others, in bytes. smallShare is
-	// the extra budget for overtaking requests, as a fraction of the limit for all requests.
+	// smallWrite is the largest request that may bypass the queue. smallShare is the extra budget
+	// for such requests, as a fraction of the in-flight limit.
 	smallWrite = 64 << 10
 	smallShare = 0.125
 	// maxRetryAfter is the longest retry delay for a refused write.
 	maxRetryAfter = 30 * time.Second
 )
 
-// regionQueue limits the writes to one region. Each write has one request at a time in progress or
-// waiting. Requests wait in the order of their arrival, so a large write of many requests is
-// interleaved with the others.
+// regionQueue throttles the writes to one region. A write submits one request at a time, and
+// requests are sent in FIFO order. So a large write is interleaved with other writes.
 //
-// A few small writes may overtake the queue. Otherwise, all small writes would be refused while
-// large writes wait. admission.mu guards the fields.
+// A few small writes may bypass the queue, so that large writes don't starve them. admission.mu
+// guards all fields.
 type regionQueue struct {
 	admission *admission
 	region    metasrv.RegionID
-	// writes is the number of tickets. rows is the total size of the rows of these writes, and
-	// backlog the total size of their largest requests, in bytes.
+	// writes counts the admitted writes, and rowBytes is the total size of their rows. backlogBytes
+	// is the sum of each write's largest request.
 	writes, rows, backlog int
-	// inFlight is the size of the requests in progress, in bytes. overtaking is the size of the
-	// small requests that overtook the queue. inFlight doesn't include them.
+	// inFlightBytes is the size of the requests being sent, excluding the small requests that
+	// bypassed the queue. bypassBytes counts those.
 	inFlight, overtaking int
-	// waiting has the requests that wait to be sent.
+	// waiting holds the blocked requests in FIFO order.
 	waiting []*waiter
-	// window limits the requests in progress after the datanode has refused one. 0 means no such
-	// limit. shrunk is when window was last lowered.
+	// window is the congestion window: an extra limit on in-flight bytes after the datanode
+	// reported overload, or 0 for none. windowShrunkAt is when it was last lowered.
 	window int
 	shrunk time.Time
-	// rate is the measured rate in bytes per second, or 0 before the first measurement. measured is
-	// the start of the current measurement, and stored counts the bytes since then. counted is the
-	// end of the time that counts for the measurement so far.
+	// rate is the measured throughput in bytes per second, or 0 if unknown. The next three fields
+	// hold the measurement in progress: the bytes stored, and the start and end of the interval so
+	// far.
 	rate     float64
 	stored   int
 	measured time.Time
 	counted  time.Time
-	// lastRetryAt is the latest time at which a refused write was told to retry.
+	// lastRetryAt is the latest retry time assigned to a rejected write. It is used to stagger
+	// retries.
 	lastRetryAt time.Time
 }
 
-// waiter is a request that waits until it may be sent.
+// waiter is a request that is blocked by the in-flight limit.
 type waiter struct {
 	bytes int
 	// ready is closed when the request may be sent.
 	ready chan struct{}
 }
 
-// assumedRate returns the rate of the region, in bytes per second.
+// assumedRate returns the region's estimated write throughput, in bytes per second.
 func (q *regionQueue) assumedRate() float64 {
 	regions := float64(max(1, len(q.admission.queues)))
 	if q.rate == 0 {
@@ -95,20 +94,21 @@ func (q *regionQueue) inFlightLimit() int {
 	return limit
 }
 
-// limit returns the limit for backlog, in bytes.
+// limit returns the backlog size, in bytes, above which the queue is full.
 func (q *regionQueue) limit() float64 {
 	return float64(q.inFlightLimit()) + q.assumedRate()*queueTime.Seconds()
 }
 
-// full reports whether the queue is too full for the write.
+// full reports whether the queue has no room for p.
 func (q *regionQueue) full(p *ticket) bool {
 	return float64(q.backlog) > q.limit() || p.rows > smallReserved && q.rows+p.rows > maxQueuedRowBytes
 }
 
-// accepts reports whether the write may enter the queue.
+// accepts reports whether p can be admitted, either into the queue or by bypassing it.
 func (q *regionQueue) accepts(p *ticket) bool { return !q.full(p) || q.mayOvertake(p) }
 
-// mayOvertake reports whether the write is small and fits into the budget for overtaking requests.
+// mayOvertake reports whether p is small enough to bypass the queue, and fits the remaining bypass
+// budget.
 func (q *regionQueue) mayOvertake(p *ticket) bool {
 	return p.request <= smallWrite && float64(q.overtaking+p.request) <= smallShare*float64(q.inFlightLimit())
 }
@@ -120,7 +120,7 @@ func (q *regionQueue) mustWait(bytes int) bool {
 
 func (q *regionQueue) add(p *ticket) {
 	if float64(q.backlog) < q.limit()/4 {
-		q.lastRetryAt = time.Time{} // the refused writes have not come back
+		q.lastRetryAt = time.Time{} // the queue has drained, so reset the retry schedule
 	}
 	p.overtakes = q.mayOvertake(p) && (q.mustWait(p.request) || q.full(p))
 	if p.overtakes {
@@ -145,7 +145,7 @@ func (q *regionQueue) remove(p *ticket) {
 	}
 }
 
-// admit lets waiting requests begin while the in-flight limit allows it.
+// admit unblocks waiting requests in order, as far as the in-flight limit allows.
 func (q *regionQueue) admit() {
 	for len(q.waiting) > 0 && (q.inFlight == 0 || q.inFlight+q.waiting[0].bytes <= q.inFlightLimit()) {
 		next := q.waiting[0]
@@ -155,15 +155,15 @@ func (q *regionQueue) admit() {
 	}
 }
 
-// slowDown lowers the limit after the datanode has refused a request because of overload. It lowers
-// the limit at most once per second.
+// slowDown shrinks the congestion window after the datanode reported overload, at most once per
+// second.
 func (q *regionQueue) slowDown(now time.Time) {
 	if now.Sub(q.shrunk) >= time.Second {
 		q.window, q.shrunk = max(minWindow, q.inFlightLimit()*3/4), now
 	}
 }
 
-// recordStored counts stored bytes to measure the rate.
+// recordStored adds acknowledged bytes to the throughput estimate, and grows the congestion window.
 func (q *regionQueue) recordStored(bytes int, now time.Time) {
 	if q.window > 0 {
 		q.window += bytes / 16
@@ -180,14 +180,14 @@ func (q *regionQueue) recordStored(bytes int, now time.Time) {
 	q.rate, q.measured, q.stored = rate, now, 0
 }
 
-// skip removes the time since counted from the measurement of the rate.
+// skip excludes the time since the last acknowledged request from the throughput measurement.
 func (q *regionQueue) skip(now time.Time) {
 	q.measured, q.counted = q.measured.Add(now.Sub(q.counted)), now
 }
 
-// retryAfter returns the retry delay for a refused write. Refused writes get different times, at
-// which the region has capacity for them. For the delays of others, a large write counts as a small
-// one, because its requests are interleaved with others.
+// retryAfter returns the retry delay for the rejected write p, staggering retries at the region's
+// throughput. A large write postpones later retries only as much as a small one, because its
+// requests are interleaved with theirs.
 func (q *regionQueue) retryAfter(p *ticket, now time.Time) time.Duration {
 	timeFor := func(bytes int) time.Duration {
 		return time.Duration(float64(bytes) / q.assumedRate() * float64(time.Second))

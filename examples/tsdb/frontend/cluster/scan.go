@@ -22,13 +22,12 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/routing"
 )
 
-// Scan reads the regions that match the conditions, several at the same time. It reads each region
-// from its leader. If the leader fails, it reads from a follower that was in sync after the scan
-// began. So the scan returns every row that was acknowledged before it began. Config.RoutePatience
-// describes an exception.
+// Scan concurrently reads the regions of t that can match q. It reads from each region's leader,
+// falling back to a follower that was in sync after the scan began. So it returns every row
+// acknowledged before the scan; see Config.RoutePatience for an exception.
 //
-// The rows have no order. If a region fails after its first rows, the whole scan fails, so a result
-// is never partial.
+// Rows are unordered. If a region fails mid-stream, the whole scan fails, so a result is never
+// silently partial.
 func (c *Cluster) Scan(ctx context.Context, t *Table, q Query) (RowIter, error) {
 	route, err := c.route(ctx, t)
 	if err != nil {
@@ -47,7 +46,7 @@ func (c *Cluster) Scan(ctx context.Context, t *Table, q Query) (RowIter, error) 
 	return s, nil
 }
 
-// scan is a scan in progress. Its goroutines end at the latest when Close is called.
+// scan is the RowIter returned by Scan. Close stops its goroutines.
 type scan struct {
 	c       *Cluster
 	table   *Table
@@ -106,12 +105,10 @@ func (s *scan) Close() {
 	<-s.done
 }
 
-// readRegion reads one region. It first asks the region leader, which needs a lease to serve the
-// query.
+// readRegion reads one region, trying its leader first.
 //
-// A follower may have left the in-sync set since the route was read. So a follower is asked only
-// with a route that was read after the scan began. If metasrv doesn't respond, the scan uses the
-// last known route.
+// Before falling back to followers it refreshes the route, because a follower in the cached route
+// may have left the in-sync set. If metasrv doesn't respond, it uses the cached route anyway.
 func (s *scan) readRegion(ctx context.Context, route *client.TableRoute, task client.ReadTask) error {
 	begin, cancel := context.WithTimeout(ctx, s.c.cfg.Timeout)
 	defer cancel()
@@ -171,8 +168,8 @@ func (s *scan) freshRoute(ctx context.Context) (*client.TableRoute, error) {
 }
 
 const (
-	// shortTimeoutPeriod is how long scans wait only briefly for metasrv after it has not
-	// responded. shortRouteTimeout is the length of such a brief wait.
+	// After a route request to metasrv times out, scans use shortRouteTimeout for the next
+	// shortTimeoutPeriod, so that they don't all stall.
 	shortTimeoutPeriod = 5 * time.Second
 	shortRouteTimeout  = 100 * time.Millisecond
 )
@@ -186,9 +183,8 @@ func regionOf(r *client.TableRoute, id metasrv.RegionID) *client.Region {
 	return nil
 }
 
-// anyReplica reads from the first replica that responds. again reports whether a retry may help.
-// That is the case if no replica has sent rows, and a replica refused the route or had a transient
-// error.
+// anyReplica tries the task's replicas in order until one serves the query. The error is retryable
+// if no rows were delivered, and some replica rejected the route or failed transiently.
 func (s *scan) anyReplica(
 	ctx context.Context, route *client.TableRoute, task client.ReadTask,
 ) (again bool, err error) {
@@ -211,7 +207,8 @@ func (s *scan) anyReplica(
 // errNoResponse means that a datanode has not accepted a query in time.
 var errNoResponse = status.Error(codes.Unavailable, "no response in time")
 
-// readReplica streams the rows of one replica. received reports whether the reader got any rows.
+// readReplica streams the rows of replica e into s.batches. received reports whether any rows were
+// delivered.
 func (s *scan) readReplica(
 	ctx context.Context, route *client.TableRoute, r *client.Region, e client.Endpoint,
 ) (received bool, err error) {
@@ -261,7 +258,7 @@ func (s *scan) readReplica(
 	}
 }
 
-// check returns an error unless a batch has the requested columns.
+// check verifies that b is well-formed and has exactly the requested columns.
 func (s *scan) check(b *tsdbpb.RowBatch) error {
 	if b.GetRowCount() == 0 {
 		return nil

@@ -12,30 +12,30 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// schemaRefreshTimeout limits how long a statement waits for metasrv if there is an old list of
-// schemas.
+// schemaRefreshTimeout is how long a statement waits for metasrv before falling back to the expired
+// cached schema list.
 const schemaRefreshTimeout = 500 * time.Millisecond
 
-// schemaCache caches the list of schemas. The SQL engine needs the list for every statement. With
-// the cache, most statements don't wait for metasrv. Reads and writes of known tables continue
-// while metasrv is away.
+// schemaCache caches the schema list, which the SQL engine needs for every statement. It saves a
+// round trip, and keeps cached tables usable while metasrv is unavailable.
 type schemaCache struct {
 	mu    sync.Mutex
 	list  []string
 	known bool
-	// refreshedAt is when the list was read. If metasrv did not respond, it is when the old list
-	// was last accepted.
+	// refreshedAt is the start of the list's TTL. A refresh that times out resets it too, so that
+	// the stale list is used for another period.
 	refreshedAt time.Time
-	// changes counts the schemas that were created or dropped by this Cluster. A list that was
-	// requested before a change is not cached.
+	// generation is incremented whenever this Cluster creates or drops a schema. A list fetched
+	// under an older generation is not cached.
 	changes int
-	// pending is the current call of ListSchemas, or nil.
+	// pending is the in-flight ListSchemas RPC, or nil.
 	pending *listCall
-	// calls has the goroutines that call ListSchemas.
+	// calls tracks the goroutines that call ListSchemas.
 	calls sync.WaitGroup
 }
 
-// listCall is a call of ListSchemas. list and err are valid after done is closed.
+// listCall is a ListSchemas RPC shared by concurrent callers. list and err are valid after done is
+// closed.
 type listCall struct {
 	done chan struct{}
 	list []string
@@ -74,8 +74,8 @@ func (c *Cluster) Schemas(ctx context.Context) ([]string, error) {
 	return c.schemas.list, nil
 }
 
-// knownSchemas returns the cached list. If the list is too old or missing, it also returns the
-// current call of ListSchemas.
+// knownSchemas returns the cached schema list. If that is expired or missing, it also returns an
+// in-flight refresh, starting one if needed.
 func (c *Cluster) knownSchemas() (list []string, known bool, q *listCall) {
 	s := &c.schemas
 	s.mu.Lock()
@@ -91,8 +91,8 @@ func (c *Cluster) knownSchemas() (list []string, known bool, q *listCall) {
 	return s.list, s.known, s.pending
 }
 
-// fetchSchemas executes a call of ListSchemas. changes is the value of schemaCache.changes when the
-// call was created.
+// fetchSchemas calls ListSchemas and completes q. It caches the result only if the cache is still
+// at the given generation.
 func (c *Cluster) fetchSchemas(q *listCall, changes int) {
 	resp, err := c.catalog.ListSchemas(c.background, &metasrvpb.ListSchemasRequest{CatalogName: metasrv.DefaultCatalog})
 	if q.err = err; errors.Is(err, metasrv.ErrCatalogNotFound) {
@@ -113,9 +113,8 @@ func (c *Cluster) fetchSchemas(q *listCall, changes int) {
 	close(q.done)
 }
 
-// recordChange updates the cache after this Cluster has created or dropped a schema. exists reports
-// whether the schema exists now. If err is nil, it updates the old list. In any case, the next call
-// of Schemas reads the list again.
+// recordChange expires the cache after an attempt to create (exists is true) or drop a schema. If
+// the attempt succeeded (err is nil), it also patches the cached list, which remains the fallback.
 func (s *schemaCache) recordChange(schema string, exists bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
-// Table describes a table at the time when it was looked up. Callers must not change it.
+// Table is a snapshot of a table's definition. Callers must not modify it.
 type Table struct {
 	Name          metasrv.TableName
 	ID            metasrv.TableID
@@ -34,38 +34,39 @@ func (t *Table) Column(name string) (*metasrvpb.Column, int) {
 type NewTable struct {
 	Name   metasrv.TableName
 	Schema *metasrvpb.TableSchema
-	// Rule is nil for a table with one region.
+	// Rule is the partition rule, or nil for a table with a single region.
 	Rule *metasrvpb.PartitionRule
 	// Replicas is the number of replicas of each region. 0 means the default of the cluster.
 	Replicas uint32
 }
 
-// Insert has rows for one table. A row has a stored value (see package column) for each column of
-// the table's schema.
+// Insert holds rows to write to one table. Each row has one value per schema column, in the storage
+// types of package column.
 type Insert struct {
 	Table *Table
 	Rows  [][]any
 }
 
-// Condition is a filter on one column. It may let too many rows pass, so a reader must check the
-// rows again if it needs an exact result.
+// Condition is a filter on one column. It may have false positives, so the caller must filter again
+// for an exact result.
 type Condition struct {
 	Column     string
 	Comparison tsdbpb.Comparison
-	// Values has the stored values to compare with. IN takes any number of values, and IS NULL and
-	// IS NOT NULL take none. All other comparisons take one value.
+	// Values holds the operands, in the storage types of package column. IN takes any number, IS
+	// [NOT] NULL takes none, and all other comparisons take one.
 	Values []any
 }
 
-// Query has the columns and conditions of a scan.
+// Query specifies the columns and filters of a scan.
 type Query struct {
-	// Columns are returned in this order. Without columns, the rows have no values.
+	// Columns lists the columns to return, in order. If it is empty, each matching row is returned
+	// as an empty row.
 	Columns []*metasrvpb.Column
-	// Conditions must all hold.
+	// Conditions are combined with AND.
 	Conditions []Condition
 }
 
-// RowIter reads rows of stored values.
+// RowIter iterates over the rows of a scan. Values have the storage types of package column.
 type RowIter interface {
 	// Next returns the next row, or io.EOF after the last row.
 	Next() ([]any, error)

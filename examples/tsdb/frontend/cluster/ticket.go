@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// requestBytes is the overhead that each request counts for, in addition to its rows.
+// requestBytes is the fixed overhead that admission control adds to the size of each request.
 const requestBytes = 128
 
-// ticket is the entry of a write in the queue of one region.
+// ticket represents an admitted write in one region's queue.
 type ticket struct {
 	queue *regionQueue
-	// rows is the size of the rows for the region, but maxReserved at most. request is the size of
-	// the largest request. Both are in bytes.
+	// rowBytes is the size of the write's rows for this region, capped at maxReserved. requestBytes
+	// is the size of its largest request.
 	rows, request int
-	// overtakes means that the requests don't wait. The write is small.
+	// overtakes is true for a small write that is sent without waiting in the queue.
 	overtakes bool
-	// sending is the size of the request in progress in bytes, or 0.
+	// sending is the size of this write's in-flight request, or 0.
 	sending int
 }
 
@@ -33,7 +33,8 @@ func (p *ticket) leave() {
 	p.queue.remove(p)
 }
 
-// begin waits until a request may be sent. If it returns nil, the caller must call end.
+// begin blocks until the in-flight limit allows the write's next request. If it returns nil, the
+// caller must call endRequest.
 func (p *ticket) begin(ctx context.Context) error {
 	if p.overtakes {
 		return nil
@@ -66,7 +67,8 @@ func (p *ticket) begin(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// end ends a request. stored is the size of its rows in bytes, or 0 if they were not acknowledged.
+// end frees the request's share of the in-flight limit. stored is the number of row bytes
+// acknowledged, or 0 on failure.
 func (p *ticket) end(stored int) {
 	q, a := p.queue, p.queue.admission
 	a.mu.Lock()
@@ -79,7 +81,8 @@ func (p *ticket) end(stored int) {
 	q.admit()
 }
 
-// refused records that the datanode refused the request because of overload.
+// refused shrinks the queue's congestion window after the datanode rejected a request as
+// overloaded.
 func (p *ticket) refused() {
 	a := p.queue.admission
 	a.mu.Lock()
@@ -87,8 +90,8 @@ func (p *ticket) refused() {
 	p.queue.slowDown(time.Now())
 }
 
-// interrupted records that the region takes no writes. The time since it last stored a request
-// doesn't count for the rate.
+// interrupted records that the region is unavailable, so that the outage doesn't lower its
+// throughput estimate.
 func (p *ticket) interrupted() {
 	a := p.queue.admission
 	a.mu.Lock()

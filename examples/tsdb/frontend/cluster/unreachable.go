@@ -19,17 +19,17 @@ import (
 )
 
 const (
-	// connectTimeout is how long the creation of a table tries to connect to a datanode.
+	// connectTimeout is how long CreateTable tries to connect to a datanode.
 	connectTimeout = 2 * time.Second
-	// reconnectTimeout is how long it tries to connect to a datanode that an earlier creation could
-	// not reach.
+	// reconnectTimeout replaces connectTimeout for a datanode that an earlier CreateTable could not
+	// reach.
 	reconnectTimeout = 200 * time.Millisecond
 )
 
-// unreachable maps the ids of unreachable datanodes to an explanation.
+// unreachable maps the id of each unreachable datanode to its connection error message.
 type unreachable map[uint64]string
 
-// String returns the explanations of all datanodes in one line.
+// String joins all error messages into one line.
 func (u unreachable) String() string {
 	why := make([]string, 0, len(u))
 	for _, id := range slices.Sorted(maps.Keys(u)) {
@@ -41,7 +41,7 @@ func (u unreachable) String() string {
 // ids returns the ids of the datanodes, sorted.
 func (u unreachable) ids() []uint64 { return slices.Sorted(maps.Keys(u)) }
 
-// explain adds the unreachable datanodes to the error of a creation that excluded them.
+// explain appends the datanodes' connection errors to err.
 func (u unreachable) explain(err error) error {
 	if err == nil || len(u) == 0 {
 		return err
@@ -49,8 +49,8 @@ func (u unreachable) explain(err error) error {
 	return fmt.Errorf("%w; %s", err, u)
 }
 
-// unreachableCache remembers the datanodes that could not be reached. So later creations don't wait
-// for them as long again.
+// unreachableCache remembers unreachable datanodes, so that later CreateTable calls probe them with
+// a shorter timeout.
 type unreachableCache struct {
 	mu    sync.Mutex
 	peers map[uint64]*metasrvpb.Peer
@@ -77,8 +77,8 @@ func (l *unreachableCache) list() []*metasrvpb.Peer {
 	return slices.Collect(maps.Values(l.peers))
 }
 
-// findUnreachable tries to connect to the datanodes. It returns the datanodes that it could not
-// reach within the limit.
+// findUnreachable probes peers concurrently, and returns those that it could not connect to within
+// the timeout.
 func (c *Cluster) findUnreachable(ctx context.Context, peers []*metasrvpb.Peer, limit time.Duration) unreachable {
 	attempts, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -95,14 +95,15 @@ func (c *Cluster) findUnreachable(ctx context.Context, peers []*metasrvpb.Peer, 
 		})
 	}
 	asked.Wait()
-	if ctx.Err() != nil { // the caller has given up, which says nothing about the datanodes
+	if ctx.Err() != nil { // cancelled by the caller, so the failed probes prove nothing
 		return unreachable{}
 	}
 	c.unreachable.update(peers, found)
 	return found
 }
 
-// reach waits for a connection to a node. If ctx ends first, it returns the last error.
+// reach retries a health check until the datanode responds. If ctx is done first, it returns the
+// last error.
 func (n nodes) reach(ctx context.Context, to conns.Node) error {
 	var refused error
 	for attempt := 1; ; attempt++ {
@@ -110,8 +111,8 @@ func (n nodes) reach(ctx context.Context, to conns.Node) error {
 		if err != nil {
 			return err
 		}
-		// Any response shows that the connection works, even if the datanode doesn't know the
-		// health service.
+		// Treat any response as success, because even an Unimplemented error proves that the
+		// connection works.
 		_, err = healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
 		switch status.Code(err) {
 		case codes.Unavailable:

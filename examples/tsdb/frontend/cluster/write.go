@@ -20,15 +20,14 @@ import (
 )
 
 const (
-	// writeConcurrency is how many regions one write sends rows to at the same time. If a node
-	// fails, the writes to its regions may wait for several seconds. The limit is high, so that
-	// they all wait at the same time.
+	// writeConcurrency is how many regions one write sends to concurrently. It is high so that,
+	// when a node fails, the waits for its regions overlap rather than add up.
 	writeConcurrency = 512
 	// chunkBytes and chunkRows limit the size of one request to a datanode.
 	chunkBytes = 2 << 20
 	chunkRows  = 10_000
-	// refetchEvery is the number of failed attempts after which the route is read again, if no
-	// error has named the route as the problem.
+	// refetchEvery is the number of transient write failures after which the route is refreshed,
+	// even though no datanode rejected it.
 	refetchEvery = 3
 )
 
@@ -68,13 +67,13 @@ func (c *Cluster) Write(ctx context.Context, inserts ...Insert) error {
 	return g.Wait()
 }
 
-// write is an Insert in progress.
+// write holds the state of one Insert while it is being written.
 type write struct {
 	c  *Cluster
 	in Insert
 	// rowBytes is the average size of a row in bytes.
 	rowBytes int
-	// keys has the values of each row for partitioning.
+	// keys holds each row converted to partition values, for routing it to a region.
 	keys    [][]partition.Value
 	columns []string
 }
@@ -105,13 +104,13 @@ func (w *write) insert(rows []int) client.Insert {
 	return client.Insert{Table: w.in.Table.Name, Columns: w.columns, Rows: keys}
 }
 
-// demand returns what the rows of a group need in the queue of their region.
+// demand returns g's region and the estimated size of g's rows, for admission control.
 func (w *write) demand(g *client.WriteGroup) demand {
 	return demand{g.Region.ID, w.rowBytes * len(g.Rows)}
 }
 
-// writeRegion writes the rows of one region in their order. So of two rows with the same primary
-// key, the later row is kept.
+// writeRegion writes one region's rows in sequential chunks. It preserves their order, so that the
+// last row with a given primary key wins.
 func (w *write) writeRegion(ctx context.Context, g *client.WriteGroup, p *ticket) error {
 	b := batch.New(w.in.Table.Schema.GetColumns())
 	var chunk []int
@@ -144,8 +143,8 @@ func newWriteID() []byte {
 	return id[:]
 }
 
-// writeChunk writes rows of one region in one request. It retries with the same write id while that
-// may help. If the route has changed, it sends the rows according to the new route.
+// writeChunk sends rows to their region in one request, and retries transient errors with the same
+// write id. If the route changes, it reroutes the rows.
 func (w *write) writeChunk(ctx context.Context, g *client.WriteGroup, p *ticket, rows *tsdbpb.RowBatch, id []byte) error {
 	parent := ctx
 	ctx, cancel := context.WithTimeout(ctx, w.c.cfg.Timeout)
@@ -191,12 +190,12 @@ func (w *write) writeChunk(ctx context.Context, g *client.WriteGroup, p *ticket,
 		}
 		groups, splitErr := w.c.split(ctx, []client.Insert{w.insert(g.Rows)})
 		switch {
-		case isOver(ctx): // then a split error is no error of metasrv
+		case isOver(ctx): // report the timeout, not the splitErr that it caused
 			return attempts.failed(nil)
 		case splitErr != nil:
 			return attempts.failed(splitErr)
 		case len(groups) != 1:
-			p.end(0) // the rows wait in other queues
+			p.end(0) // free the slot, because the rows move to other regions' queues
 			return w.writeRegions(parent, g, groups)
 		case !overloaded:
 			p.interrupted()
@@ -210,15 +209,15 @@ func (w *write) writeChunk(ctx context.Context, g *client.WriteGroup, p *ticket,
 	}
 }
 
-// isOver reports whether the deadline of a context has passed, even if its timer is late.
+// isOver reports whether ctx is cancelled or past its deadline, even if the deadline timer has not
+// fired yet.
 func isOver(ctx context.Context) bool {
 	deadline, limited := ctx.Deadline()
 	return ctx.Err() != nil || limited && !time.Now().Before(deadline)
 }
 
-// isBehind reports whether the replica that refused a write is the region leader of the route, but
-// knows only an older epoch. Then metasrv has elected it, and the replica has not learned of it
-// yet.
+// isBehind reports whether the write was rejected by a newly elected leader that has not learned of
+// its election yet.
 func isBehind(invalid *routing.Invalid, g *client.WriteGroup) bool {
 	return invalid.Replica == g.Endpoint.ReplicaID && invalid.LeaderEpoch < g.Region.LeaderEpoch
 }
@@ -232,8 +231,8 @@ func newerRouteVersion(invalid *routing.Invalid, r *client.TableRoute) uint64 {
 	return 0
 }
 
-// writeRegions writes the rows of a former region that has been split into several regions. The row
-// indexes in groups refer to of.Rows.
+// writeRegions writes rows that a route change has spread over several regions. The row indexes in
+// groups refer to original.Rows.
 func (w *write) writeRegions(ctx context.Context, of *client.WriteGroup, groups []client.WriteGroup) error {
 	for _, g := range groups {
 		for k, i := range g.Rows {
@@ -265,7 +264,7 @@ func (w *write) send(ctx context.Context, g *client.WriteGroup, rows *tsdbpb.Row
 	return err
 }
 
-// wireRow converts stored values to the types of package batch.
+// wireRow converts row from the value types of package column to those of package batch.
 func wireRow(row []any) []any {
 	wire := make([]any, len(row))
 	for i, v := range row {
@@ -277,7 +276,7 @@ func wireRow(row []any) []any {
 	return wire
 }
 
-// storedValue converts a value of package batch to a stored value.
+// storedValue converts v from the value types of package batch to those of package column.
 func storedValue(t metasrvpb.DataType, v any) any {
 	if ns, ok := v.(int64); ok && t == metasrvpb.DataType_DATA_TYPE_TIMESTAMP {
 		return column.Timestamp(ns)

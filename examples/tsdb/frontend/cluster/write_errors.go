@@ -19,17 +19,18 @@ type writeErrors struct {
 	began  time.Time
 	table  metasrv.TableName
 	region metasrv.RegionID
-	// last is the last error that was not caused by the end of ctx.
+	// last is the most recent error. An error after the context is done doesn't overwrite an
+	// earlier one.
 	last error
 	// mayBeStored means that a datanode may have stored rows without acknowledging them.
 	mayBeStored bool
 }
 
-// errEarlierWrites is the error for rows that were never sent.
+// errEarlierWrites means that a request timed out in the region's queue and was never sent.
 var errEarlierWrites = errors.New("earlier writes to the region have not ended")
 
-// add records the error of an attempt and returns it with the name of the node. refused means that
-// the datanode refused the write and stored nothing.
+// add records the error of one attempt, and returns it prefixed with the node's id and address.
+// refused means that the datanode rejected the route, and so stored nothing.
 func (t *writeErrors) add(ctx context.Context, on client.Endpoint, err error, refused bool) error {
 	why := readable(err)
 	at := &readableError{fmt.Sprintf("node %s at %s: %s", on.NodeID, on.Addr,
@@ -49,7 +50,7 @@ func notBegun(err error) bool {
 // isOverloaded reports whether a datanode refused a write because the queue of the region is full.
 func isOverloaded(err error) bool { return reasonOf(err) == metasrv.ErrOverloaded.Reason }
 
-// reasonOf returns the reason in a datanode's error, or "".
+// reasonOf returns the ErrorInfo reason of a gRPC error, or "".
 func reasonOf(err error) string {
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
@@ -59,8 +60,8 @@ func reasonOf(err error) string {
 	return ""
 }
 
-// failed returns the error of the write in one line. routeErr is the error that prevents another
-// attempt. It is nil if the time is over.
+// failed returns the write's final error as a one-line message. routeErr is the route lookup error
+// that stopped the retries, or nil if they timed out.
 func (t *writeErrors) failed(routeErr error) error {
 	text := fmt.Sprintf("region %s of %s takes no writes: %s", t.region, t.table, t.last)
 	var why error = metasrv.ErrOutcomeUnknown

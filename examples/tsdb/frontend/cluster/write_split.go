@@ -8,11 +8,12 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// noRegion is the region number of a table's queue for writes whose region has no leader.
+// noRegion is a pseudo region number. It identifies the per-table queue for writes that wait for a
+// region leader.
 const noRegion = math.MaxUint32
 
-// splitInQueue is like split. While a region has no leader, the write waits in a queue. So the
-// writes that wait for a region leader don't occupy all of the memory for writes.
+// splitInQueue groups rows by region. If it has to wait for a region leader, it applies admission
+// control, so that waiting writes can't exhaust the memory budget.
 func (c *Cluster) splitInQueue(ctx context.Context, ws []*write, inserts []client.Insert) ([]client.WriteGroup, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()

@@ -12,7 +12,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Collation is the only collation that columns can have. Datanodes compare strings in the same way.
+// Collation is the only supported column collation. It matches the datanodes' bytewise string
+// comparison.
 const Collation = sql.Collation_utf8mb4_0900_bin
 
 // FromSQL returns the metasrv column for a column of CREATE TABLE. If the column is not supported,
@@ -99,9 +100,8 @@ func IsBool(t sql.Type) bool {
 	return ok && t.Type() == sqltypes.Int8 && n.DisplayWidth() == 1
 }
 
-// ToSQL returns the MySQL type of a stored column. Tables of other programs may have no native
-// type, or a type of another database. Then ToSQL returns the largest MySQL type for the metasrv
-// type.
+// ToSQL returns the MySQL type of c. A table created by another program may lack a valid MySQL
+// native type. In that case it returns the widest MySQL type for c's metasrv type.
 func ToSQL(c *metasrvpb.Column) sql.Type {
 	t, err := planbuilder.ParseColumnTypeString(c.GetNativeType())
 	if err == nil && c.GetNativeType() != "" {

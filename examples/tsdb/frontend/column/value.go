@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv/router/partition"
 )
 
-// Timestamp is a stored time, in nanoseconds since 1970-01-01 UTC.
+// Timestamp is the storage type for times, in nanoseconds since 1970-01-01 UTC.
 type Timestamp int64
 
 var (
@@ -21,8 +21,8 @@ var (
 	maxTime = time.Unix(0, math.MaxInt64).UTC()
 )
 
-// Encode converts a value of the SQL engine to a stored value. The engine must have converted v to
-// the column's MySQL type. If v can't be stored, the error names the reason.
+// Encode converts the go-mysql-server value v to its storage type, or returns why it can't be
+// stored. v must already have the column's MySQL type.
 func Encode(ctx context.Context, t metasrvpb.DataType, v any) (any, error) {
 	v, err := sql.UnwrapAny(ctx, v)
 	if err != nil || v == nil {
@@ -124,8 +124,8 @@ func unsigned(v any) (uint64, bool) {
 	return 0, false
 }
 
-// Decode converts a stored value to a value of the SQL engine. It truncates a time to the precision
-// of its column, so that comparisons use the displayed time.
+// Decode converts the stored value v to a go-mysql-server value of type t. It truncates times to
+// t's precision, so that comparisons agree with what the user sees.
 func Decode(t sql.Type, v any) (any, error) {
 	switch s := v.(type) {
 	case nil:
@@ -198,8 +198,8 @@ func decodeUnsigned(t sql.Type, v uint64) (any, error) {
 	return v, nil
 }
 
-// Unit returns the precision of a DATE, DATETIME or TIMESTAMP type. It is between a day and a
-// microsecond.
+// Unit returns the resolution of a DATE, DATETIME or TIMESTAMP type, from one microsecond to one
+// day.
 func Unit(t sql.Type) time.Duration {
 	d, ok := t.(sql.DatetimeType)
 	switch {
@@ -215,8 +215,7 @@ func Unit(t sql.Type) time.Duration {
 	return unit
 }
 
-// Floor returns the largest multiple of unit that is not above ts. It returns ts unchanged if the
-// result would be below the smallest Timestamp.
+// Floor rounds ts down to a multiple of unit. It returns ts unchanged if that would underflow.
 func (ts Timestamp) Floor(unit time.Duration) Timestamp {
 	r := ts % Timestamp(unit)
 	if r < 0 {

@@ -11,12 +11,12 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// aggregate is a sum, an average or a deviation with the type DOUBLE. The engine uses the type of
-// the argument, so the average of integers would lose its fraction. Sums of integers are still
-// exact, see exactSums.
+// aggregate wraps SUM, AVG, STDDEV or VARIANCE to return DOUBLE. go-mysql-server uses the
+// argument's type, which would truncate the average of integers. Integer sums stay exact; see
+// exactSums.
 type aggregate struct{ sql.Aggregation }
 
-// aggregating returns the SQL function that creates an aggregate.
+// aggregating returns an SQL aggregate function with the given name whose result type is DOUBLE.
 func aggregating(name string, of func(sql.Expression) sql.Aggregation) sql.Function {
 	return sql.Function1{Name: name, Fn: func(e sql.Expression) sql.Expression { return &aggregate{of(asNumber(e))} }}
 }
@@ -83,16 +83,16 @@ func (a *aggregate) NewWindowFunction() (sql.WindowFunction, error) {
 	return f, nil
 }
 
-// sumOver is SUM or AVG over a window. The result is NULL if the frame has no values. The engine
-// would return 0 or NaN.
+// sumOver implements SUM and AVG as window functions. It returns NULL for a frame without values,
+// where go-mysql-server returns 0 or NaN.
 type sumOver struct {
 	value   sql.Expression
 	average bool
-	// exact means that the values are integers.
+	// exact is true for a SUM of integers, which is computed without rounding.
 	exact  bool
 	framer sql.WindowFramer
 
-	// summed is the frame whose values are in sum, intSum and count.
+	// summed is the range of rows accumulated so far in sum, intSum and count.
 	summed sql.WindowInterval
 	sum    float64
 	intSum integerSum
@@ -123,9 +123,8 @@ func (s *sumOver) restart(at int) {
 	s.summed, s.sum, s.intSum, s.count = sql.WindowInterval{Start: at, End: at}, 0, integerSum{}, 0
 }
 
-// Compute implements sql.WindowFunction. If the frame has only grown, Compute adds the new values.
-// Otherwise it sums all values again. Subtracting a large value from a float could lose the small
-// values.
+// Compute implements sql.WindowFunction. It adds incrementally if the frame has only grown, and
+// recomputes the sum otherwise. It never subtracts, because that loses floating-point precision.
 func (s *sumOver) Compute(_ *sql.Context, frame sql.WindowInterval, _ sql.WindowBuffer) any {
 	if frame.Start != s.summed.Start || frame.End < s.summed.End {
 		s.restart(frame.Start)
@@ -156,12 +155,12 @@ func (s *sumOver) DefaultFramer() sql.WindowFramer { return s.framer }
 // Dispose implements sql.Disposable.
 func (*sumOver) Dispose() {}
 
-// integerSum is an exact sum of integers. Its value is nil if there are none. It is also the
-// aggregation buffer of a group.
+// integerSum is an sql.AggregationBuffer that sums integers with arbitrary precision. The sum of no
+// values is NULL.
 type integerSum struct {
 	of    sql.Expression
 	sum   *big.Int
-	small int64 // added to sum before it overflows
+	small int64 // fast path; flushed into sum before it can overflow
 }
 
 func (s *integerSum) add(v any) {

@@ -7,12 +7,12 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// An OR with at least manyAlternatives conditions is rewritten by rewriteLongOrs.
+// manyAlternatives is the number of OR terms from which rewriteLongOrs rewrites an expression.
 const manyAlternatives = 16
 
-// rewriteLongOrs rewrites long ORs in a node. Tools may send queries with thousands of conditions
-// joined by OR. The engine would check them one by one for each row, and its expression tree would
-// be as deep as the number of conditions.
+// rewriteLongOrs turns long OR chains in n into IN lists and balanced trees. Generated queries can
+// have thousands of terms, which go-mysql-server would nest deeply and evaluate one by one for each
+// row.
 func rewriteLongOrs(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	with, ok := n.(sql.Expressioner)
 	if !ok {
@@ -52,7 +52,7 @@ func shorterOr(e sql.Expression) (_ sql.Expression, isNew bool) {
 	return e, false
 }
 
-// alternatives returns the conditions that are joined by OR.
+// alternatives flattens a tree of ORs into a list of its terms.
 func alternatives(e sql.Expression) []sql.Expression {
 	var all []sql.Expression
 	for next := []sql.Expression{e}; len(next) > 0; {
@@ -67,8 +67,8 @@ func alternatives(e sql.Expression) []sql.Expression {
 	return all
 }
 
-// equalities combines the conditions that compare the same column with constants of its type. It
-// returns one IN for each such column, and the other conditions unchanged.
+// equalities merges OR terms of the form column = constant into one IN per column. Other terms,
+// including those with mismatched types, are returned unchanged.
 func equalities(all []sql.Expression) []sql.Expression {
 	var rest []sql.Expression
 	var columns []*expression.GetField

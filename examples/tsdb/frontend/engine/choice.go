@@ -9,28 +9,28 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// choice is a function that returns one of its arguments, such as IF. It converts the result to the
-// common type of all arguments. The engine uses the type of a single argument, so its IF(v IS NULL,
-// 0, v) would lose the fraction of v.
+// choice implements the functions that return one of their arguments, such as IF and COALESCE. It
+// converts the result to the arguments' common type. go-mysql-server uses one argument's type, so
+// its IF(v IS NULL, 0, v) truncates v.
 type choice struct {
 	rule *choiceRule
 	args []sql.Expression
-	// values has the arguments that may be returned. If the common type is text, DATE and TIME
+	// values lists the arguments that can be the result. If the common type is text, DATE and TIME
 	// arguments are converted to text.
 	values []sql.Expression
 	typ    sql.Type
 }
 
-// choiceRule describes how a function chooses its result.
+// choiceRule defines an SQL function that returns one of its arguments, such as IF or GREATEST.
 type choiceRule struct {
 	name string
 	// first is the index of the first argument that may be returned.
 	first int
 	// minArgs and maxArgs are the limits for the number of arguments.
 	minArgs, maxArgs int
-	// pick returns the chosen value before its conversion.
+	// pick evaluates the function. The caller converts the result to the common type.
 	pick func(ctx *sql.Context, row sql.Row, c *choice) (any, error)
-	// compares means that the function compares its arguments.
+	// compares is true for GREATEST and LEAST, which compare their arguments with each other.
 	compares bool
 }
 
@@ -39,7 +39,7 @@ var (
 	_ sql.CollationCoercible = (*choice)(nil)
 )
 
-// anyNumber is the limit for functions that take any number of arguments.
+// anyNumber is the maxArgs of variadic functions.
 const anyNumber = 1 << 16
 
 func (r *choiceRule) function() sql.Function {
@@ -64,7 +64,7 @@ func (r *choiceRule) choose(args []sql.Expression) (sql.Expression, error) {
 		return nil, notSupported("%s compares times with numbers: write the numbers as times, such as '2026-08-02 15:30:00'", c)
 	}
 	if slices.ContainsFunc(c.values, func(e sql.Expression) bool { return types.IsTime(e.Type()) }) && types.IsTextOnly(c.typ) {
-		c.typ = types.DatetimeMaxPrecision // the texts are times
+		c.typ = types.DatetimeMaxPrecision // compare the strings as times
 	}
 	return c, nil
 }
@@ -217,8 +217,8 @@ func commonNumber(a, b sql.Type) sql.Type {
 	}
 	switch {
 	case types.IsDecimal(a), types.IsDecimal(b), (a == types.Uint64 || b == types.Uint64) && types.IsSigned(a) != types.IsSigned(b):
-		// The engine declares a type that is too small for some products. So the common type allows
-		// the maximum number of digits.
+		// Use the maximum precision, because go-mysql-server declares too few digits for some
+		// multiplications.
 		return types.MustCreateDecimalType(types.DecimalTypeMaxPrecision, max(scaleOf(a), scaleOf(b)))
 	case types.IsUnsigned(a) && types.IsUnsigned(b):
 		return types.Uint64

@@ -10,21 +10,20 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// These are the options in a table comment, for example COMMENT 'replicas=2, time_index=ts'.
+// These patterns match the options in a table comment, as in COMMENT 'replicas=2, time_index=ts'.
 var (
 	replicasOption  = regexp.MustCompile(`(?:^|[\s,;])replicas=(\d+)(?:$|[\s,;])`)
 	timeIndexOption = regexp.MustCompile(`(?:^|[\s,;])time_index=([^\s,;]+)(?:$|[\s,;])`)
 )
 
-// commentOption matches text that looks like an option. That is a word, '=' or ':', and a value.
+// commentOption matches anything of the form key=value or key:value in a table comment.
 var commentOption = regexp.MustCompile(`(?:^|[\s,;])(([A-Za-z_-]+)\s*[=:]\s*[^\s,;]*)`)
 
-// maxTypos is the maximum number of typos in a word that still counts as an option.
+// maxTypos is the maximum edit distance at which a word is treated as a misspelt option name.
 const maxTypos = 2
 
-// checkOptionSpelling returns an error if a comment has a misspelt option. Otherwise the option
-// would count as free text. For example, 'replica=3' would create a table with the default number
-// of replicas.
+// checkOptionSpelling returns an error if the table comment contains a misspelt option, such as
+// 'replica=3'. Otherwise the option would be silently ignored as free text.
 func checkOptionSpelling(comment string) error {
 	for _, m := range commentOption.FindAllStringSubmatch(comment, -1) {
 		written, key := m[1], strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(m[2]))
@@ -43,8 +42,7 @@ func checkOptionSpelling(comment string) error {
 	return nil
 }
 
-// distance returns the Levenshtein distance between two words. That is how many letters must be
-// changed, added or removed to turn one word into the other.
+// distance returns the Levenshtein distance between a and b.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
@@ -65,8 +63,8 @@ func distance(a, b string) int {
 	return row[len(b)]
 }
 
-// timeIndex returns the column that the comment names as the time index. Without such an option, it
-// returns the only column with a time type, or "".
+// timeIndex returns the column set by the table comment's time_index option. Without the option, it
+// returns the timestamp column if there is exactly one, and "" otherwise.
 func timeIndex(s *metasrvpb.TableSchema, comment string) (string, error) {
 	if m := timeIndexOption.FindStringSubmatch(comment); m != nil {
 		for _, c := range s.GetColumns() {

@@ -11,10 +11,9 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// rewriteComparisons rewrites comparisons of values with different types, so that they follow
-// MySQL. Compared with a time, 20260802153000 is 2026-08-02 15:30:00. Compared with a time of day,
-// '15:30' is a time of day. Compared with a number, '1abc' is 1. Without the rewrite, the engine
-// finds no match, or treats the time as larger than any number.
+// rewriteComparisons adds MySQL's implicit conversions to mixed-type comparisons, which
+// go-mysql-server evaluates incorrectly. For example, 20260802153000 is converted to a DATETIME,
+// '15:30' to a TIME, and '1abc' to the number 1.
 func rewriteComparisons(e sql.Expression) (sql.Expression, error) {
 	switch e := e.(type) {
 	case *expression.Between:
@@ -50,12 +49,11 @@ func rewriteNullIf(e *function.NullIf) (sql.Expression, error) {
 	return expression.NewCase(nil, []expression.CaseBranch{same}, e.LeftChild), nil
 }
 
-// operands has two expressions. The engine compares them in the same way as MySQL compares the
-// original expressions.
+// operands holds both sides of a comparison, with MySQL's implicit type conversions applied.
 type operands struct {
 	left, right sql.Expression
-	// newLeft and newRight report which expressions differ from the original expressions. Some
-	// expressions of the engine can't be compared with ==.
+	// leftChanged and rightChanged report which sides were converted. Flags are needed because some
+	// sql.Expression types are not comparable with ==.
 	newLeft, newRight bool
 }
 
@@ -94,8 +92,8 @@ func operandTuples(a, b expression.Tuple) (operands, error) {
 	return all, nil
 }
 
-// coerce converts value so that the engine can compare it with other. isNew reports whether the
-// result is a new expression.
+// coerce applies the implicit conversion that MySQL uses when comparing value with other. isNew is
+// false if none is needed.
 func coerce(other, value sql.Expression) (_ sql.Expression, isNew bool) {
 	t, to := value.Type(), other.Type()
 	switch {
@@ -109,8 +107,8 @@ func coerce(other, value sql.Expression) (_ sql.Expression, isNew bool) {
 	return value, false
 }
 
-// mixesTimes reports whether an expression may be a time for some rows and a number for others.
-// MySQL compares such an expression as text, which is almost never intended.
+// mixesTimes reports whether e, such as an IF or CASE, can yield both times and numbers. MySQL
+// compares such an expression as text, which is almost never intended.
 func mixesTimes(e sql.Expression) bool {
 	var values []sql.Expression
 	switch e := e.(type) {
@@ -146,8 +144,8 @@ func rewriteBetween(e *expression.Between) (sql.Expression, error) {
 	return expression.NewAnd(expression.NewGreaterThanOrEqual(low.left, low.right), expression.NewLessThanOrEqual(high.left, high.right)), nil
 }
 
-// rewriteIn rewrites an IN whose values have different types. The left side may need a conversion
-// for some of the values. So it returns one IN for each type of the left side, joined by OR.
+// rewriteIn adds implicit conversions to an IN list with mixed types. Values may need different
+// conversions of the left side, so it builds one IN per conversion and joins them with OR.
 func rewriteIn(e *expression.InTuple) (sql.Expression, error) {
 	values, ok := e.Right().(expression.Tuple)
 	if !ok {

@@ -22,8 +22,8 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
 )
 
-// optionPartitionKind is the schema option that tells whether a hash rule was written as "hash" or
-// "key".
+// optionPartitionKind is the schema option that records the PARTITION BY keyword, so that SHOW
+// CREATE TABLE can distinguish HASH from KEY.
 const optionPartitionKind = "partition_kind"
 
 // CreateTable implements sql.TableCreator.
@@ -55,15 +55,14 @@ func (d *database) CreateTable(
 	return toMySQL(err)
 }
 
-// The name of a table is taken as soon as another frontend begins to create it, but the table can't
-// be used yet. creationTimeout is how long to wait for the table, and creationPause is the time
-// between two checks.
+// These are the timeout and the poll interval for waiting until a table that another statement is
+// creating becomes usable.
 const (
 	creationTimeout = 10 * time.Second
 	creationPause   = 20 * time.Millisecond
 )
 
-// awaitCreation waits until a table that another statement creates can be used.
+// awaitCreation waits for a concurrent CREATE TABLE of the same name to complete.
 func (d *database) awaitCreation(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, creationTimeout)
 	defer cancel()
@@ -220,8 +219,8 @@ func rangeRule(c *partitionClause, names []string, columns []*sql.Column) (*meta
 	return &metasrvpb.PartitionRule{Rule: &metasrvpb.PartitionRule_Range{Range: rule}}, nil
 }
 
-// boundValue returns the stored value of a literal. It returns an error if the column type would
-// change the value.
+// boundValue converts the partition bound l to a value of column c. It returns an error if the
+// conversion would change the value.
 func boundValue(l literal, c *sql.Column) (*metasrvpb.Value, error) {
 	if l.Max {
 		return partition.MaxValue().Proto(), nil

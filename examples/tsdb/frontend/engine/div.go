@@ -10,8 +10,8 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// exactDiv replaces DIV for decimals and floats. The engine rounds the quotient to two digits
-// before it drops the fraction, so its 299.0 DIV 300 is 1.
+// exactDiv fixes DIV for decimals and floats. go-mysql-server rounds the quotient to two digits
+// before truncating it, and so evaluates 299.0 DIV 300 as 1.
 func exactDiv(e sql.Expression) (sql.Expression, error) {
 	div, ok := e.(*expression.IntDiv)
 	if !ok || !hasFraction(div.LeftChild.Type()) && !hasFraction(div.RightChild.Type()) {
@@ -22,7 +22,7 @@ func exactDiv(e sql.Expression) (sql.Expression, error) {
 
 func hasFraction(t sql.Type) bool { return types.IsDecimal(t) || types.IsFloat(t) }
 
-// intDiv is a DIV that drops the fraction of the exact quotient.
+// intDiv is a DIV that truncates the quotient without rounding it first.
 type intDiv struct{ *expression.IntDiv }
 
 // WithChildren implements sql.Expression.
@@ -52,7 +52,8 @@ func (d *intDiv) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 		}
 	}
 	if !okA || !okB || b.IsZero() {
-		// This is a division by zero, which adds a warning, or an operand is not a number.
+		// Leave non-numeric operands and division by zero, which adds a warning, to
+		// go-mysql-server.
 		return d.IntDiv.Eval(ctx, row)
 	}
 	quotient, _ := a.QuoRem(b, 0)

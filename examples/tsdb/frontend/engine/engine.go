@@ -18,10 +18,10 @@ import (
 	"github.com/sirupsen/logrus"
 )
 
-// rowexecBuilder creates the row iterators for nodes of the engine.
+// rowexecBuilder builds row iterators for go-mysql-server's built-in plan nodes.
 var rowexecBuilder = rowexec.DefaultBuilder
 
-// These are the ids of this package's analyzer rules. They are above the ids of the engine's rules.
+// The ids of this package's analyzer rules start at 1000, to avoid go-mysql-server's built-in ids.
 const (
 	refuseRule analyzer.RuleId = 1000 + iota
 	correctRule
@@ -37,10 +37,9 @@ type Server struct {
 	done   chan struct{}
 }
 
-// Encryption says how the connections of clients are encrypted. A client of the MySQL protocol
-// begins in plaintext, and then switches to TLS.
+// Encryption configures TLS for MySQL clients, which connect in plaintext and then upgrade.
 type Encryption struct {
-	// TLS is nil if clients can't encrypt.
+	// TLS is the server's TLS configuration. nil disables TLS.
 	TLS *tls.Config
 	// Required refuses clients that don't switch to TLS.
 	Required bool
@@ -101,8 +100,8 @@ func (s *Server) Close() error {
 
 var processOnce sync.Once
 
-// configureProcess sets the package variables of the engine once per process. They are the logger,
-// the time zone, and a setting that keeps SQL from reading files of the server.
+// configureProcess sets go-mysql-server's global settings, once per process. It redirects logging,
+// sets the time zone to UTC, and blocks SQL access to server files.
 func configureProcess(logger *slog.Logger) {
 	processOnce.Do(func() {
 		bridgeLogs(logger)
@@ -115,8 +114,8 @@ func configureProcess(logger *slog.Logger) {
 	})
 }
 
-// bridgeLogs redirects the engine's log to logger. The engine logs a warning for each failed
-// statement. Clients get these errors anyway, so they are only debug messages here.
+// bridgeLogs redirects go-mysql-server's log to logger. It lowers warnings to debug level, because
+// one is logged for each failed statement, whose error the client receives anyway.
 func bridgeLogs(logger *slog.Logger) {
 	logrus.SetOutput(discard{})
 	logrus.SetLevel(logrus.WarnLevel)

@@ -6,8 +6,8 @@ import (
 	"github.com/dolthub/vitess/go/mysql"
 )
 
-// engineErrors maps errors that the engine reports as unknown to MySQL's code and SQL state. An
-// error matches if its text contains part.
+// engineErrors assigns a MySQL error code and SQLSTATE to go-mysql-server errors that lack one, by
+// matching a substring of the message.
 var engineErrors = []struct {
 	part, state string
 	code        int
@@ -30,7 +30,7 @@ var engineErrors = []struct {
 	{"function '", "42000", erWrongParameterCount},
 }
 
-// sqlStates has the SQL states for error codes that the engine sends without a state.
+// sqlStates maps error codes to the SQLSTATE that go-mysql-server omits for them.
 var sqlStates = map[int]string{
 	mysql.ERBadNullError:        "23000",
 	mysql.ERBadFieldError:       "42S22",
@@ -42,8 +42,7 @@ var sqlStates = map[int]string{
 	mysql.ERFieldSpecifiedTwice: "42000",
 }
 
-// withMySQLCode replaces the code and the SQL state of an engine error by the code and the state
-// that MySQL uses.
+// withMySQLCode returns err with the error code and SQLSTATE that MySQL itself would report.
 func withMySQLCode(err error) error {
 	if err == nil {
 		return nil
@@ -72,9 +71,8 @@ func withMySQLCode(err error) error {
 	return err
 }
 
-// misusesAggregate reports whether a query failed because of an aggregate in an invalid place. Then
-// the engine searches for the aggregate's value in the input rows, or it sends a message with
-// missing arguments.
+// misusesAggregate reports whether message is one of the obscure internal errors that
+// go-mysql-server returns for a misplaced aggregate, as in WHERE.
 func misusesAggregate(message string) bool {
 	return strings.Contains(message, "unable to find field with index") ||
 		strings.Contains(message, "in aggregated query without GROUP BY") && strings.Contains(message, "(MISSING)")

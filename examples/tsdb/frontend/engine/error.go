@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 
-// These are the MySQL error codes that vitess has no names for.
+// These MySQL error codes have no constants in vitess.
 const (
 	erCantCreateTable       = 1005
 	erDBDropExists          = 1008
@@ -56,8 +56,8 @@ func toMySQL(err error) error {
 		return sqlError(erQueryInterrupted, "70100", "the statement was killed, or its client has gone")
 	}
 	if _, refused := errors.AsType[*cluster.OverloadedError](err); refused {
-		// Clients may repeat the statement after this error. That is safe, because nothing was
-		// stored. The codes for other overload errors don't promise that.
+		// Report a lock wait timeout, because that code, unlike MySQL's overload codes, tells
+		// clients that nothing was stored and a retry is safe.
 		return sqlError(mysql.ERLockWaitTimeout, "HY000", "%s", err)
 	}
 	e, ok := errors.AsType[*metasrv.Error](err)
@@ -94,7 +94,7 @@ func toMySQL(err error) error {
 	return sqlError(mysql.ERUnknownError, "HY000", "%s", err)
 }
 
-// inSQL returns the SQL term for a request field.
+// inSQL translates the name of a metasrv request field into SQL terminology, for error messages.
 func inSQL(field string) string {
 	switch {
 	case strings.HasSuffix(field, ".partitions"):

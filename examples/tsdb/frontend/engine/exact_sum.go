@@ -9,11 +9,11 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// exactSum is the type for sums of integers.
+// exactSum is the DECIMAL result type of a SUM of integers.
 var exactSum = types.MustCreateDecimalType(41, 0)
 
-// exactSums changes the type of integer sums in a result to DECIMAL, as in MySQL. The engine
-// declares them as DOUBLE. Then clients wouldn't read a sum above a million as an integer.
+// exactSums changes the result type of integer sums to DECIMAL, as in MySQL. With DOUBLE, clients
+// could not parse sums above a million as integers.
 func exactSums(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	switch n := n.(type) {
 	case *plan.Limit, *plan.Offset, *plan.Distinct:
@@ -37,8 +37,8 @@ func exactSums(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	return n, transform.SameTree, nil
 }
 
-// exactUnion applies exactSums to both sides of a UNION. The result has the column types of the
-// left side. So if the right side has other types, exactUnion changes nothing.
+// exactUnion applies exactSums to both sides of a UNION. It leaves n unchanged if only the left
+// side of a column would become DECIMAL, because the left side determines the result type.
 func exactUnion(n *plan.SetOp) (sql.Node, transform.TreeIdentity, error) {
 	left, unchanged, err := exactSums(n.Left())
 	if err != nil || unchanged {
@@ -86,7 +86,7 @@ func (a *aggregate) isIntegerSum() bool {
 	return ok && types.IsInteger(a.Children()[0].Type())
 }
 
-// decimalColumn is a result column that is shown as an integer.
+// decimalColumn wraps an integer sum to declare its result column as DECIMAL.
 type decimalColumn struct{ expression.UnaryExpression }
 
 // Name implements sql.Nameable.

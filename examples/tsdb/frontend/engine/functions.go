@@ -11,14 +11,14 @@ import (
 
 var _ sql.FunctionProvider = (*provider)(nil)
 
-// Function implements sql.FunctionProvider. The engine prefers the returned functions to its own
-// functions.
+// Function implements sql.FunctionProvider. The returned functions override go-mysql-server's
+// built-ins.
 func (p *provider) Function(_ *sql.Context, name string) (sql.Function, bool) {
 	f, ok := functions[strings.ToLower(name)]
 	return f, ok
 }
 
-// functions replaces functions of the engine that return a wrong type or value.
+// functions holds replacements for go-mysql-server built-ins that return a wrong type or value.
 var functions = map[string]sql.Function{
 	"curdate":      sql.Function0{Name: "curdate", Fn: currentDate},
 	"current_date": sql.Function0{Name: "current_date", Fn: currentDate},
@@ -42,7 +42,7 @@ func stdDevPop(e sql.Expression) sql.Aggregation { return aggregation.NewStdDevP
 
 func varPop(e sql.Expression) sql.Aggregation { return aggregation.NewVarPop(e) }
 
-// currentDate returns the current date as a DATE. The engine's function returns a text.
+// currentDate implements CURDATE with the result type DATE. The built-in function returns a string.
 func currentDate() sql.Expression {
 	return expression.NewConvert(function.NewCurrDate(), expression.ConvertToDate)
 }

@@ -6,17 +6,17 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/rowexec"
 )
 
-// groupByBuilder builds the row iterators for GROUP BY and aggregates. The engine's own iterator
-// panics if it is closed before the first row. That happens if a statement is killed at once, and
-// the client may then get the panic as the error.
+// groupByBuilder wraps go-mysql-server's GROUP BY iterator, which panics if it is closed before the
+// first Next. That happens when a statement is killed immediately.
 type groupByBuilder struct {
-	// own is the node whose iterator the engine is building.
+	// own is the node being passed on to the default builder. Build skips it to avoid infinite
+	// recursion.
 	own *plan.GroupBy
 }
 
 var _ sql.NodeExecBuilder = groupByBuilder{}
 
-// Build implements sql.NodeExecBuilder. It returns nil for nodes that the engine builds.
+// Build implements sql.NodeExecBuilder. It returns nil to leave a node to the default builder.
 func (g groupByBuilder) Build(ctx *sql.Context, n sql.Node, row sql.Row) (sql.RowIter, error) {
 	group, is := n.(*plan.GroupBy)
 	if !is || group == g.own {
@@ -45,7 +45,7 @@ func (i *groupIter) Close(ctx *sql.Context) error {
 	if !i.begun {
 		ended, end := ctx.NewSubContext()
 		end()
-		_, _ = i.Next(ended) // prepares what Close needs, and reads no rows
+		_, _ = i.Next(ended) // initializes the iterator for Close without reading rows
 	}
 	return i.RowIter.Close(ctx)
 }

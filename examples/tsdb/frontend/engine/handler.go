@@ -17,15 +17,15 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/spans"
 )
 
-// tracer creates a span for each statement, if the process has a tracer provider. The spans don't
-// have the text of the statement, which contains data. The engine's own spans would have it.
+// tracer creates a span for each statement if tracing is enabled. Unlike go-mysql-server's spans,
+// these omit the statement text, because it contains user data.
 var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/frontend/engine")
 
 const statementSpan = "SQL statement"
 
-// keepSpan is the tracer of the engine. It creates no spans, and keeps the span of the statement in
-// the context. The engine's default tracer removes that span. Then the requests to metasrv and to
-// datanodes would not belong to the trace.
+// keepSpan is a no-op tracer for go-mysql-server that leaves the context unchanged. The default
+// tracer would drop the statement's span, which would detach RPCs to metasrv and datanodes from the
+// trace.
 type keepSpan struct{ noop.Tracer }
 
 // Start implements trace.Tracer.
@@ -33,8 +33,7 @@ func (keepSpan) Start(ctx context.Context, _ string, _ ...trace.SpanStartOption)
 	return ctx, noop.Span{}
 }
 
-// endSpan ends the span of a statement. If the statement has failed, the span gets MySQL's error
-// code.
+// endSpan ends a statement's span, and records the MySQL error code of err, if any.
 func endSpan(span trace.Span, err error) {
 	if e, ok := errors.AsType[*mysql.SQLError](err); ok {
 		spans.Fail(span, strconv.Itoa(e.Num))
@@ -42,10 +41,10 @@ func endSpan(span trace.Span, err error) {
 	span.End()
 }
 
-// handler creates spans, corrects the error codes of the engine, and refuses plaintext.
+// handler wraps go-mysql-server's handler to add tracing, correct error codes and enforce TLS.
 type handler struct {
 	*server.Handler
-	// encrypted refuses the statements of clients that don't encrypt.
+	// encrypted makes the handler reject statements on plaintext connections.
 	encrypted bool
 }
 
@@ -57,11 +56,11 @@ func wrapHandler(h mysql.Handler, encrypted bool) (mysql.Handler, error) {
 	return &handler{inner, encrypted}, nil
 }
 
-// secureTransportRequired is the error code of MySQL for clients that must encrypt.
+// secureTransportRequired is MySQL's error code ER_SECURE_TRANSPORT_REQUIRED.
 const secureTransportRequired = 3159
 
-// check returns an error if a client must encrypt, but doesn't. The engine tells such a client
-// during the login that it needs TLS, but doesn't end the connection.
+// check returns an error if TLS is required but c is plaintext. It is needed because
+// go-mysql-server reports this at login but leaves the connection open.
 func (h *handler) check(c *mysql.Conn) error {
 	if h.encrypted && !c.TLSEnabled() {
 		return mysql.NewSQLError(secureTransportRequired, mysql.SSUnknownSQLState, "the client must use TLS")
@@ -87,8 +86,8 @@ func (h *handler) ComQuery(ctx context.Context, c *mysql.Conn, query string, cal
 	return withMySQLCode(h.Handler.ComQuery(ctx, c, query, callback))
 }
 
-// ComMultiQuery implements mysql.Handler. After an error, it returns no remaining statements. The
-// connection would run them, although the client treats the error as the end of the response.
+// ComMultiQuery implements mysql.Handler. After an error it discards the remaining statements,
+// because the client treats the error as the end of the response.
 func (h *handler) ComMultiQuery(
 	ctx context.Context, c *mysql.Conn, query string, callback mysql.ResultSpoolFn,
 ) (rest string, err error) {

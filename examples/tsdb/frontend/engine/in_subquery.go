@@ -10,8 +10,8 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// inSubqueryOf replaces an IN with a subquery if the two sides have different types. The engine
-// converts the left side to the type of the subquery, so its 1.5 IN (SELECT 2) is true.
+// inSubqueryOf fixes IN (SELECT …) for operands of different types. go-mysql-server converts the
+// left side to the subquery's type, and so evaluates 1.5 IN (SELECT 2) as true.
 func inSubqueryOf(e *plan.InSubquery) (sql.Expression, error) {
 	query, ok := e.RightChild.(*plan.Subquery)
 	if !ok {
@@ -47,15 +47,16 @@ func comparesCorrectly(a, b sql.Type) bool {
 	return true
 }
 
-// inSubquery is an IN (SELECT …) for a single column. It converts both sides to a common type. In
-// that type, equal values have the same key.
+// inSubquery implements a single-column IN (SELECT …). It converts both sides to a common type and
+// compares them through a hash set.
 type inSubquery struct {
 	*plan.InSubquery
-	// left converts the left side. value converts a row of the subquery.
+	// left and value evaluate the left operand and a subquery row, each with its implicit
+	// conversion applied.
 	left, value sql.Expression
 	common      sql.Type
-	// keys has the keys of the values in of. The subquery returns the same slice for each row if
-	// its result is cached, and then keys is still valid.
+	// keys is a hash set of the subquery result in indexedValues. It is reused as long as the
+	// subquery returns the same cached slice.
 	keys    map[any]bool
 	hasNull bool
 	of      []any
@@ -123,7 +124,8 @@ func (in *inSubquery) index(ctx *sql.Context, values []any) error {
 	return nil
 }
 
-// key returns a map key that is the same for equal values.
+// key evaluates e and returns the result as a map key, normalized so that equal values have equal
+// keys.
 func (in *inSubquery) key(ctx *sql.Context, e sql.Expression, row sql.Row) (any, error) {
 	v, err := e.Eval(ctx, row)
 	if err != nil || v == nil {

@@ -35,12 +35,12 @@ func (t *table) newInserter(replace bool) *inserter {
 type inserter struct {
 	table   *table
 	replace bool
-	// key has the indexes of the primary key columns.
+	// key lists the indexes of the primary key columns.
 	key  []int
 	keys map[string]int
 	rows [][]any
 	size int
-	// reserved is the memory for the rows.
+	// reserved is the buffered rows' share of the frontend's memory budget.
 	reserved *cluster.Reservation
 }
 
@@ -129,8 +129,8 @@ func sizeOf(v any) int {
 	return word
 }
 
-// Delete implements sql.RowDeleter. The engine never calls it, because Insert reports no duplicates
-// of stored rows.
+// Delete implements sql.RowDeleter. It is never called, because REPLACE deletes only after a
+// duplicate-key error, and Insert overwrites stored rows without one.
 func (in *inserter) Delete(*sql.Context, sql.Row) error {
 	return notSupported("DELETE is not supported")
 }

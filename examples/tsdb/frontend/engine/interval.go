@@ -8,8 +8,8 @@ import (
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
 )
 
-// rewriteIntervals keeps fractions of a second in date arithmetic. The engine rounds the fraction
-// in INTERVAL 0.5 SECOND. In ts + INTERVAL 1 HOUR, it drops the fraction of ts.
+// rewriteIntervals preserves fractional seconds in date arithmetic. go-mysql-server would round
+// INTERVAL 0.5 SECOND, and truncate ts in ts + INTERVAL 1 HOUR.
 func rewriteIntervals(e sql.Expression) (sql.Expression, error) {
 	switch e := e.(type) {
 	case *expression.Interval:

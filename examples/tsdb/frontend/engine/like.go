@@ -6,9 +6,9 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// keepLike sets the escape character of a LIKE explicitly, so that the engine doesn't rewrite the
-// LIKE. The engine would rewrite a LIKE 'a%' as s >= 'a' AND s <= 'aÿ'. That loses all strings
-// whose second character is above ÿ.
+// keepLike gives LIKE an explicit escape character, which disables a faulty go-mysql-server
+// optimization. It turns s LIKE 'a%' into s >= 'a' AND s <= 'aÿ', and so misses strings whose
+// second character is above ÿ.
 func keepLike(e sql.Expression) (sql.Expression, error) {
 	like, ok := e.(*expression.Like)
 	if !ok || like.Escape != nil {

@@ -6,8 +6,8 @@ import (
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
 )
 
-// inlineNamedWindows replaces the names of windows by their definitions. For a function OVER w, the
-// engine would ignore the order of w and use the whole partition.
+// inlineNamedWindows replaces references to named windows with their definitions, because
+// go-mysql-server ignores the ORDER BY of a named window.
 func inlineNamedWindows(stmt ast.SQLNode) error {
 	return ast.Walk(func(node ast.SQLNode) (bool, error) {
 		if s, ok := node.(*ast.Select); ok && s != nil {
@@ -39,9 +39,9 @@ func useWindows(s *ast.Select) error {
 	}, s.SelectExprs, s.OrderBy)
 }
 
-// resolveWindow merges a window with the named window that it refers to. It returns w unchanged if
-// the engine must refuse it. That is the case if names refer to each other in a circle, or if both
-// windows have an order. steps limits the length of the chain of names.
+// resolveWindow merges w with the named window that it references. An invalid reference (a cycle,
+// or conflicting clauses) is left unresolved for go-mysql-server to reject. maxDepth bounds the
+// recursion.
 func resolveWindow(w *ast.WindowDef, named map[string]*ast.WindowDef, steps int) *ast.WindowDef {
 	of := named[w.NameRef.Lowered()]
 	if of == nil || steps == 0 {

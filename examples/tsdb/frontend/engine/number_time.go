@@ -17,7 +17,7 @@ func timeOf(e sql.Expression) sql.Expression {
 	return &numberTime{expression.UnaryExpression{Child: e}}
 }
 
-// numberTime converts a number to the time that its digits represent.
+// numberTime is an expression that converts a number such as 20260802153000 to a DATETIME.
 type numberTime struct{ expression.UnaryExpression }
 
 // String implements sql.Expression.

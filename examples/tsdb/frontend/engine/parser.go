@@ -11,8 +11,8 @@ import (
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
 )
 
-// parser passes parts of CREATE TABLE to database.CreateTable that the engine would drop. It
-// replaces the table comment by a JSON text with the comment, PARTITION BY and IF NOT EXISTS.
+// parser wraps go-mysql-server's parser, to preserve the PARTITION BY and IF NOT EXISTS of CREATE
+// TABLE. It encodes them as JSON in the table comment, which is passed on to database.CreateTable.
 type parser struct{ sql.Parser }
 
 // ParseSimple implements sql.Parser.
@@ -46,9 +46,9 @@ func (p parser) ParseOneWithOptions(
 	return stmt, next, err
 }
 
-// prepared returns the statement in the form that the engine must run, or an error without a
-// statement. If a client may send several statements at once, the engine ignores the error and runs
-// any statement that it gets. Without a statement, it parses the query again and reports the error.
+// prepared validates and rewrites the parser's result. On error it must return a nil statement,
+// because in multi-statement mode go-mysql-server ignores the error and runs any non-nil statement.
+// Given nil, go-mysql-server parses again and reports the error.
 func prepared(query string, stmt ast.Statement, err error) (ast.Statement, error) {
 	switch {
 	case err == nil:
@@ -62,10 +62,11 @@ func prepared(query string, stmt ast.Statement, err error) (ast.Statement, error
 	return stmt, nil
 }
 
-// bareMaxvalue matches a MySQL syntax that the engine's parser doesn't accept.
+// bareMaxvalue matches LESS THAN MAXVALUE without parentheses, which MySQL accepts but
+// go-mysql-server does not.
 var bareMaxvalue = regexp.MustCompile(`(?i)\bLESS\s+THAN\s+MAXVALUE\b`)
 
-// createClause has the parts of CREATE TABLE that the arguments of CreateTable lack.
+// createClause holds the parts of CREATE TABLE that go-mysql-server doesn't pass to CreateTable.
 type createClause struct {
 	Comment     string
 	IfNotExists bool
@@ -84,8 +85,8 @@ type partitionClause struct {
 	Refused string
 }
 
-// literal is a value of a partition bound as written in the statement. For a byte string, Text has
-// the hexadecimal digits.
+// literal is a partition bound as written in the statement. For a byte string, Text contains the
+// hexadecimal digits.
 type literal struct {
 	Text   string
 	Quoted bool
@@ -95,8 +96,8 @@ type literal struct {
 
 const optionNameComment = "comment"
 
-// prepare returns an error for unsupported statements that the engine would run in its own way. It
-// changes other statements where the engine needs it, for example CREATE TABLE.
+// prepare rejects unsupported statements. It rewrites CREATE TABLE, SET, EXPLAIN and named windows
+// in place, to work around go-mysql-server's limitations.
 func prepare(stmt ast.Statement) error {
 	if why := refusedStatement(stmt); why != "" {
 		return refusal(why)
@@ -114,15 +115,15 @@ func prepare(stmt ast.Statement) error {
 			systemZone(v)
 		}
 	case *ast.Explain:
-		// Without a format, the engine returns a placeholder with MySQL's columns, and its response
-		// is malformed.
+		// Default to EXPLAIN PLAN, because go-mysql-server answers a plain EXPLAIN with a malformed
+		// placeholder result.
 		s.Plan = s.Plan || s.ExplainFormat == ""
 	}
 	return nil
 }
 
-// systemZone makes SET time_zone = 'SYSTEM' mean UTC, in any time zone of the machine. All times of
-// this database are in UTC.
+// systemZone rewrites SET time_zone = 'SYSTEM' to UTC, because this database uses UTC regardless of
+// the host's time zone.
 func systemZone(v *ast.SetVarExpr) {
 	value, ok := v.Expr.(*ast.SQLVal)
 	if ok && v.Name.Name.EqualString("time_zone") && strings.EqualFold(string(value.Val), "SYSTEM") {
@@ -148,7 +149,7 @@ func addClause(ddl *ast.DDL) {
 	ddl.TableSpec.TableOpts = options
 }
 
-// clauseOf parses the clause that addClause has stored in the comment.
+// clauseOf decodes the JSON that addClause stored in the table comment.
 func clauseOf(comment string) (createClause, error) {
 	var c createClause
 	if err := json.Unmarshal([]byte(comment), &c); err != nil {

@@ -5,12 +5,11 @@ import (
 	"strings"
 )
 
-// optionPartitionNames is the schema option with the names of RANGE partitions, separated by
-// commas. If the names don't fit into one option, further options have the same name with a number
-// appended.
+// optionPartitionNames is the schema option that holds the comma-separated names of RANGE
+// partitions. A long list continues in partition_names.2, partition_names.3 and so on.
 const optionPartitionNames = "partition_names"
 
-// maxOption is metasrv's limit for the value of an option, in bytes.
+// maxOption is metasrv's size limit for the value of a schema option.
 const maxOption = 4096
 
 func partitionNamesOption(i int) string {
@@ -20,7 +19,8 @@ func partitionNamesOption(i int) string {
 	return fmt.Sprintf("%s.%d", optionPartitionNames, i+1)
 }
 
-// keepPartitionNames stores the names in options.
+// keepPartitionNames stores names in options, split across as many entries as the size limit
+// requires.
 func keepPartitionNames(options map[string]string, names []string) {
 	text, n := "", 0
 	for _, name := range names {

@@ -25,7 +25,7 @@ func (p *provider) Database(ctx *sql.Context, name string) (sql.Database, error)
 	return &database{store: p.store, name: exact}, nil
 }
 
-// find returns the exact name of a schema.
+// find looks up a schema case-insensitively and returns its stored name.
 func (p *provider) find(ctx *sql.Context, name string) (string, error) {
 	exact, err := p.store.FindSchema(ctx, name)
 	if errors.Is(err, metasrv.ErrSchemaNotFound) {
@@ -40,7 +40,8 @@ func (p *provider) HasDatabase(ctx *sql.Context, name string) bool {
 	return err == nil
 }
 
-// AllDatabases implements sql.DatabaseProvider. It can't return an error, so it adds a warning.
+// AllDatabases implements sql.DatabaseProvider. It reports failure as an SQL warning, because the
+// interface has no error result.
 func (p *provider) AllDatabases(ctx *sql.Context) []sql.Database {
 	var all []sql.Database
 	schemas, err := p.store.Schemas(ctx)
@@ -79,7 +80,7 @@ func (p *provider) DropDatabase(ctx *sql.Context, name string) error {
 	return toMySQL(err)
 }
 
-// database is a schema of the catalog.
+// database presents a metasrv schema as an sql.Database.
 type database struct {
 	store Store
 	name  string

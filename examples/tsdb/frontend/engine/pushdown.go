@@ -22,8 +22,8 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
 )
 
-// pushDown is the analyzer rule that passes the conditions of filters to the tables below them. The
-// filters stay in place. So a condition may accept more rows than its filter, but never fewer.
+// pushDown is the analyzer rule for predicate pushdown into table scans. The filter nodes stay in
+// the plan, so a pushed condition may match extra rows, but must never miss any.
 func pushDown(
 	ctx *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, _ *sql.QueryFlags,
 ) (sql.Node, transform.TreeIdentity, error) {
@@ -40,7 +40,7 @@ func pushDown(
 	})
 }
 
-// restrict adds the conditions of a filter to the table below it.
+// restrict pushes the supported parts of filter into n, if n is a table or a table alias.
 func restrict(ctx *sql.Context, n sql.Node, filter sql.Expression) (sql.Node, transform.TreeIdentity, error) {
 	alias, aliased := n.(*plan.TableAlias)
 	name, inner := "", n
@@ -74,7 +74,7 @@ func restrict(ctx *sql.Context, n sql.Node, filter sql.Expression) (sql.Node, tr
 	return with, transform.NewTree, err
 }
 
-// pusher converts expressions on one table to conditions.
+// pusher converts filter expressions on one table to conditions that datanodes can evaluate.
 type pusher struct {
 	ctx   *sql.Context
 	table *table
@@ -82,7 +82,7 @@ type pusher struct {
 	name string
 }
 
-// conjunction returns conditions that hold for every row for which e is true.
+// conjunction returns the pushable conditions that e implies.
 func (p pusher) conjunction(e sql.Expression) []cluster.Condition {
 	switch e := e.(type) {
 	case *expression.And:
@@ -116,7 +116,8 @@ func (p pusher) conjunction(e sql.Expression) []cluster.Condition {
 	return nil
 }
 
-// field returns the column if e is a column of the table.
+// field returns the column that e references and its SQL type, or false if e is not a column of
+// p.table.
 func (p pusher) field(e sql.Expression) (*metasrvpb.Column, sql.Type, bool) {
 	f, ok := e.(*expression.GetField)
 	if !ok || !strings.EqualFold(f.Table(), p.name) {
@@ -177,7 +178,7 @@ func (p pusher) compare(left, right sql.Expression, c tsdbpb.Comparison) []clust
 			return nil
 		}
 	case metasrvpb.DataType_DATA_TYPE_FLOAT64:
-		c = inclusive(c) // the engine compares with the decimal, and stored is the nearest float
+		c = inclusive(c) // widen the bound, because the constant was rounded to a float
 	}
 	return []cluster.Condition{{Column: col.GetName(), Comparison: c, Values: []any{stored}}}
 }
@@ -212,7 +213,7 @@ func (p pusher) in(left, right sql.Expression) []cluster.Condition {
 	return []cluster.Condition{{Column: col.GetName(), Comparison: tsdbpb.Comparison_COMPARISON_IN, Values: values}}
 }
 
-// or converts an OR if both sides are equalities on the same column.
+// or converts e to an IN condition if both sides are equality tests on the same column.
 func (p pusher) or(e *expression.Or) []cluster.Condition {
 	left, right := p.conjunction(e.LeftChild), p.conjunction(e.RightChild)
 	if len(left) != 1 || len(right) != 1 || left[0].Column != right[0].Column {
@@ -226,11 +227,11 @@ func (p pusher) or(e *expression.Or) []cluster.Condition {
 	return []cluster.Condition{{
 		Column:     left[0].Column,
 		Comparison: tsdbpb.Comparison_COMPARISON_IN,
-		Values:     append(left[0].Values, right[0].Values...), // no other code uses this slice
+		Values:     append(left[0].Values, right[0].Values...), // safe: the slice is not shared
 	}}
 }
 
-// constant returns the value of an expression that is the same for every row of the query.
+// constant evaluates e if it is a constant expression.
 func (p pusher) constant(e sql.Expression) (any, bool) {
 	if !isConstant(e) {
 		return nil, false
@@ -257,8 +258,8 @@ func isConstant(e sql.Expression) bool {
 	return constant
 }
 
-// storedConstant returns a constant in its stored form. ok is false if the datanodes would compare
-// it in a different way than the engine.
+// storedConstant converts the constant v to col's storage type. It returns false if datanodes and
+// go-mysql-server would compare the value differently.
 func storedConstant(col *metasrvpb.Column, t sql.Type, v any, vt sql.Type) (any, bool) {
 	switch col.GetType() {
 	case metasrvpb.DataType_DATA_TYPE_BOOL:
@@ -278,7 +279,8 @@ func storedConstant(col *metasrvpb.Column, t sql.Type, v any, vt sql.Type) (any,
 		return uint64(i), ok && i >= 0
 	case metasrvpb.DataType_DATA_TYPE_FLOAT64:
 		if t.Type() == sqltypes.Float32 {
-			// The engine compares a FLOAT as a decimal with fewer digits than the stored value.
+			// Don't push down FLOAT comparisons, because go-mysql-server compares with fewer digits
+			// than the datanodes store.
 			return nil, false
 		}
 		return float(v)
@@ -322,8 +324,8 @@ func float(v any) (any, bool) {
 	return float64(i), ok
 }
 
-// timeConditions returns conditions on the stored time for a comparison with the displayed time.
-// The displayed time is the stored time, truncated to the precision of the column.
+// timeConditions converts a time comparison to range conditions. A range is needed because
+// datanodes store nanoseconds, while SQL compares times truncated to the column's precision.
 func timeConditions(
 	ctx *sql.Context, col *metasrvpb.Column, t sql.Type, v any, c tsdbpb.Comparison,
 ) []cluster.Condition {
@@ -355,8 +357,8 @@ func timeConditions(
 	return conditions
 }
 
-// bounds returns a range of stored times, from low up to but not including high. The range contains
-// every stored time whose displayed time satisfies the comparison with at.
+// bounds returns a range [low, high) that contains every timestamp which, truncated to unit,
+// satisfies the comparison c against at.
 func bounds(at column.Timestamp, unit time.Duration, c tsdbpb.Comparison) (low, high column.Timestamp) {
 	floor := at.Floor(unit)
 	next := column.Timestamp(math.MaxInt64)

@@ -12,8 +12,8 @@ import (
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
 )
 
-// refusalPrefix marks errors of the parser for unsupported statements. The engine keeps only the
-// text of an error.
+// refusalPrefix marks the parser's errors for unsupported statements. A text marker is needed
+// because go-mysql-server discards error types.
 const refusalPrefix = "tsdb: "
 
 type refusal string
@@ -21,9 +21,8 @@ type refusal string
 // Error implements error.
 func (r refusal) Error() string { return refusalPrefix + string(r) }
 
-// refusedStatement returns the reason why a statement is not supported, or "". It checks only
-// statements that never reach the analyzer rule refuseUnsupported, or that the engine would run in
-// its own way.
+// refusedStatement returns why stmt is unsupported, or "". It covers only statements that must be
+// rejected at parse time; the analyzer rule refuseUnsupported handles the rest.
 func refusedStatement(stmt ast.Statement) string {
 	switch s := stmt.(type) {
 	case *ast.Begin, *ast.Savepoint, *ast.RollbackSavepoint, *ast.ReleaseSavepoint:
@@ -97,8 +96,8 @@ func refused(ctx *sql.Context, n sql.Node) error {
 	return nil
 }
 
-// refusedJoin returns an error if two tables of a join have the same name. The engine would confuse
-// their columns.
+// refusedJoin returns an error if two joined tables have the same name, because go-mysql-server
+// would mix up their columns.
 func refusedJoin(n *plan.JoinNode) error {
 	names := map[string]bool{}
 	var err error
@@ -154,8 +153,8 @@ func refusedCreate(n *plan.CreateTable) error {
 	return nil
 }
 
-// refusedSet returns an error for variables that would change the meaning of statements, but that
-// are not applied everywhere.
+// refusedSet rejects setting time_zone to anything but UTC, because the zone would not be applied
+// consistently.
 func refusedSet(ctx *sql.Context, n *plan.Set) error {
 	for _, e := range n.Exprs {
 		set, ok := e.(*expression.SetField)

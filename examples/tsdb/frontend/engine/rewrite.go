@@ -9,14 +9,14 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// corrections has functions that replace expressions for which the engine computes a wrong value. A
-// function returns nil if it doesn't change the expression.
+// corrections lists the rewrites for expressions that go-mysql-server evaluates incorrectly. Each
+// returns nil if it doesn't apply.
 var corrections = []func(sql.Expression) (sql.Expression, error){
 	keepLike, rewriteIntervals, timesAsNumbers, castsToText, textsAsIntegers, exactDiv, rewriteComparisons, rewriteDecimalOrder, setDefaultFrame,
 }
 
-// applyCorrections is the analyzer rule that applies the corrections to a statement and its
-// subqueries.
+// applyCorrections is the analyzer rule that applies the MySQL compatibility rewrites to a
+// statement and its subqueries.
 func applyCorrections(
 	_ *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, _ *sql.QueryFlags,
 ) (sql.Node, transform.TreeIdentity, error) {
@@ -41,12 +41,11 @@ func correctNode(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	return n, same && unchanged, err
 }
 
-// maxLimit replaces larger limits. The engine adds the OFFSET to the limit, and the sum must fit
-// into an int64.
+// maxLimit caps LIMIT values, so that LIMIT + OFFSET doesn't overflow an int64.
 const maxLimit = int64(1) << 62
 
-// capLimit lowers a LIMIT above maxLimit. To read all rows after an OFFSET, the MySQL manual
-// suggests the largest possible number as the limit.
+// capLimit clamps a LIMIT to maxLimit. Huge limits occur because they are MySQL's idiom for an
+// OFFSET without a limit.
 func capLimit(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	limit, ok := n.(*plan.Limit)
 	if !ok {

@@ -8,9 +8,9 @@ import (
 	"github.com/dolthub/vitess/go/mysql"
 )
 
-// session is the session of a connection. Each statement is acknowledged by itself. Many client
-// libraries send COMMIT and autocommit=0, which change nothing here. A ROLLBACK fails only if it
-// would have to undo a write.
+// session is a connection's SQL session. Every statement commits immediately. COMMIT and
+// autocommit=0 are accepted as no-ops, because many client libraries send them. ROLLBACK fails only
+// if it would have to undo a write.
 type session struct {
 	*sql.BaseSession
 	// written means that statements have written rows since the last COMMIT.
@@ -24,14 +24,15 @@ func newSession(_ context.Context, conn *mysql.Conn, addr string) (sql.Session, 
 	return &session{BaseSession: sql.NewBaseSessionWithClientServer(addr, client, conn.ConnectionID)}, nil
 }
 
-// noteWrite records that a statement writes rows.
+// noteWrite records in the session that rows were written, so that a later ROLLBACK can report that
+// it can't undo them.
 func noteWrite(ctx *sql.Context) {
 	if s, ok := ctx.Session.(*session); ok {
 		s.written = true
 	}
 }
 
-// transaction is a placeholder, because the engine expects a transaction.
+// transaction is a no-op sql.Transaction, which go-mysql-server requires.
 type transaction struct{}
 
 // String implements sql.Transaction.

@@ -40,8 +40,8 @@ func showPartitions(
 	})
 }
 
-// escapedComments returns a SHOW CREATE TABLE node for a table with escaped comments. The engine
-// escapes only the quotes in the table comment.
+// escapedComments returns a copy of show with the table and column comments escaped.
+// go-mysql-server itself escapes only quotes, and only in the table comment.
 func escapedComments(show *plan.ShowCreateTable, resolved *plan.ResolvedTable, t *table) (*plan.ShowCreateTable, error) {
 	escaped := t.withEscapedComments()
 	child, err := resolved.ReplaceTable(escaped)

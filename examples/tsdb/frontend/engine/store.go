@@ -9,19 +9,19 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 
-// Store has the schemas, the tables and their rows. If metasrv refuses a request, the error is a
-// *metasrv.Error.
+// Store is the SQL engine's interface to schemas, tables and rows. If metasrv rejects a request,
+// the error is a *metasrv.Error.
 type Store interface {
 	Schemas(ctx context.Context) ([]string, error)
-	// FindSchema returns the exact name of a schema, ignoring letter case. It returns
-	// metasrv.ErrSchemaNotFound if there is none.
+	// FindSchema looks up a schema case-insensitively and returns its stored name, or
+	// metasrv.ErrSchemaNotFound.
 	FindSchema(ctx context.Context, schema string) (string, error)
 	CreateSchema(ctx context.Context, schema string) error
 	DropSchema(ctx context.Context, schema string) error
 
 	// TableNames returns the names of the tables in a schema.
 	TableNames(ctx context.Context, schema string) ([]string, error)
-	// Table returns a table, ignoring letter case. It returns metasrv.ErrTableNotFound if there is
+	// Table looks up a table case-insensitively. It returns metasrv.ErrTableNotFound if there is
 	// none.
 	Table(ctx context.Context, name metasrv.TableName) (*cluster.Table, error)
 	// Name returns the full name of a table in a schema.
@@ -31,7 +31,7 @@ type Store interface {
 	CreateTable(ctx context.Context, t *cluster.NewTable) error
 	DropTable(ctx context.Context, name metasrv.TableName) error
 
-	// Reserve returns an empty reservation of memory for the rows of a statement.
+	// Reserve returns an empty memory reservation, which the caller grows as it buffers rows.
 	Reserve() *cluster.Reservation
 	// Write returns nil when all rows are acknowledged. After an error, some rows may be stored.
 	Write(ctx context.Context, inserts ...cluster.Insert) error

@@ -13,15 +13,16 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
 )
 
-// optionComment is the schema option with the comment of CREATE TABLE.
+// optionComment is the schema option that stores the table's COMMENT.
 const optionComment = "comment"
 
-// table is a table with the columns and conditions of a query.
+// table adapts a cluster.Table to sql.Table. It carries one query's projection and pushed-down
+// conditions.
 type table struct {
 	store Store
 	t     *cluster.Table
-	// columns has the selected columns in their stored form. schema has the same columns in the
-	// form of the engine.
+	// columns and schema both describe the projected columns, in metasrv's and go-mysql-server's
+	// types respectively.
 	columns    []*metasrvpb.Column
 	schema     sql.Schema
 	projected  bool
@@ -114,16 +115,15 @@ func (t *table) Projections() []string {
 	return names
 }
 
-// withConditions returns a copy of the table that is restricted to rows for which the conditions
-// hold.
+// withConditions returns a copy of t whose scans are filtered by conditions.
 func (t *table) withConditions(conditions []cluster.Condition) *table {
 	p := *t
 	p.conditions = conditions
 	return &p
 }
 
-// singlePartition is the only partition that the engine sees. The store reads the regions of a
-// table in parallel.
+// singlePartition presents the whole table as one sql.Partition, because Store.Scan already reads
+// the regions in parallel.
 type singlePartition struct{}
 
 // Key implements sql.Partition.
@@ -143,7 +143,7 @@ func (t *table) PartitionRows(ctx *sql.Context, _ sql.Partition) (sql.RowIter, e
 	return &rowIter{rows: rows, schema: t.schema}, nil
 }
 
-// rowIter converts stored rows to rows of the engine.
+// rowIter adapts a cluster.RowIter to sql.RowIter, converting each value.
 type rowIter struct {
 	rows   cluster.RowIter
 	schema sql.Schema
@@ -173,7 +173,7 @@ func (i *rowIter) Close(*sql.Context) error {
 	return nil
 }
 
-// column returns a column in its stored form, and its MySQL type.
+// column returns the definition and the MySQL type of the named column.
 func (t *table) column(name string) (*metasrvpb.Column, sql.Type, bool) {
 	c, i := t.t.Column(name)
 	if i < 0 {

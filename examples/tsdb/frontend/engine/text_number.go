@@ -11,8 +11,8 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// numberOf converts a text to the number at its start. MySQL does the same to compare a text with a
-// number.
+// numberOf returns an expression for the numeric prefix of the string e. This is how MySQL compares
+// a string with a number.
 func numberOf(e sql.Expression) sql.Expression {
 	if l, ok := e.(*expression.Literal); ok {
 		if text, ok := l.Value().(string); ok {
@@ -22,8 +22,8 @@ func numberOf(e sql.Expression) sql.Expression {
 	return &textNumber{expression.UnaryExpression{Child: e}}
 }
 
-// numberLiteral converts a text to a literal. Integers stay exact, because a DOUBLE can't represent
-// all of them.
+// numberLiteral parses text as a numeric literal. It prefers integer types, because a DOUBLE can't
+// represent large integers exactly.
 func numberLiteral(text string) sql.Expression {
 	text = strings.TrimSpace(text)
 	if i, err := strconv.ParseInt(text, 10, 64); err == nil {
@@ -37,18 +37,18 @@ func numberLiteral(text string) sql.Expression {
 
 var numberPrefix = regexp.MustCompile(`^\s*[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?`)
 
-// leadingNumber returns the number at the start of a text, or 0.
+// leadingNumber parses the numeric prefix of text. It returns 0 if there is none.
 func leadingNumber(text string) float64 {
 	f, err := strconv.ParseFloat(text, 64)
 	if err != nil || !isFinite(f) { // ParseFloat also accepts "inf" and "nan"
-		// f is 0 if the text doesn't start with a number.
+		// Ignore the error, because a string without a numeric prefix must yield 0.
 		f, _ = strconv.ParseFloat(strings.TrimSpace(numberPrefix.FindString(text)), 64)
 	}
 	return f
 }
 
-// textsAsIntegers makes CAST('1.9x' AS SIGNED) return 1, the integer at the start of the text. The
-// engine would round the number or return 0.
+// textsAsIntegers makes string-to-integer casts use the leading digits, so that CAST('1.9x' AS
+// SIGNED) is 1. go-mysql-server would round or return 0.
 func textsAsIntegers(e sql.Expression) (sql.Expression, error) {
 	cast, ok := e.(*expression.Convert)
 	if !ok || !types.IsInteger(cast.Type()) || !types.IsTextOnly(cast.Child.Type()) {
@@ -59,14 +59,14 @@ func textsAsIntegers(e sql.Expression) (sql.Expression, error) {
 
 var integerPrefix = regexp.MustCompile(`^\s*([+-]?\d+)`)
 
-// textInteger is the integer at the start of a text.
+// textInteger is an expression that parses the integer prefix of a string.
 type textInteger struct{ expression.UnaryExpression }
 
 // String implements sql.Expression.
 func (n *textInteger) String() string { return n.Child.String() }
 
-// Type implements sql.Expression. The type is not a text type, so that textsAsIntegers doesn't
-// change the cast again.
+// Type implements sql.Expression. It returns a numeric type, so that textsAsIntegers doesn't
+// rewrite the same cast twice.
 func (*textInteger) Type() sql.Type { return types.InternalDecimalType }
 
 // WithChildren implements sql.Expression.
@@ -90,7 +90,7 @@ func (n *textInteger) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	return decimal.NewFromString(digits[1])
 }
 
-// textNumber is the number at the start of a text.
+// textNumber is an expression that parses the numeric prefix of a string as a DOUBLE.
 type textNumber struct{ expression.UnaryExpression }
 
 // String implements sql.Expression.

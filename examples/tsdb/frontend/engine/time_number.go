@@ -9,9 +9,9 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// timesAsNumbers converts times in arithmetic, and in casts to numbers, as in MySQL. The date
-// 2026-08-02 becomes 20260802. The engine would use the seconds since 1970, only the date of a
-// datetime, or 0.
+// timesAsNumbers applies MySQL's time-to-number conversion in arithmetic and numeric casts:
+// 2026-08-02 becomes 20260802. go-mysql-server would use Unix seconds, drop the time of day, or
+// return 0.
 func timesAsNumbers(e sql.Expression) (sql.Expression, error) {
 	switch e := e.(type) {
 	case *expression.Arithmetic:
@@ -41,7 +41,8 @@ func timesAsNumbers(e sql.Expression) (sql.Expression, error) {
 	return e.WithChildren(numbers...)
 }
 
-// asNumber converts a time to a number. It returns other expressions unchanged.
+// asNumber wraps e in a conversion to a number if e has a date or datetime type. Otherwise it
+// returns e.
 func asNumber(e sql.Expression) sql.Expression {
 	if !types.IsTime(e.Type()) {
 		return e
@@ -49,7 +50,8 @@ func asNumber(e sql.Expression) sql.Expression {
 	return newTimeNumber(e)
 }
 
-// timeNumber is a number with the digits of a time.
+// timeNumber is an expression that converts a date or datetime to a number of the form
+// YYYYMMDD[hhmmss].
 type timeNumber struct {
 	expression.UnaryExpression
 	typ   sql.Type

@@ -9,8 +9,8 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// timeText converts a DATE or a TIME to the text that a client sees. The engine would add a time of
-// day to a DATE, and it can't convert a TIME.
+// timeText is an expression that formats a DATE or TIME as MySQL displays it. go-mysql-server
+// appends a time of day to a DATE, and can't convert a TIME.
 type timeText struct{ expression.UnaryExpression }
 
 // timesAsTexts converts DATE and TIME expressions to text. It returns other expressions unchanged.
@@ -24,7 +24,7 @@ func timesAsTexts(of []sql.Expression) []sql.Expression {
 	return texts
 }
 
-// castsToText makes casts of a DATE or a TIME to text return the text that a client sees.
+// castsToText rewrites a string cast of a DATE or TIME to use MySQL's display format.
 func castsToText(e sql.Expression) (sql.Expression, error) {
 	cast, ok := e.(*expression.Convert)
 	if !ok || !types.IsTextOnly(cast.Type()) || !types.IsDateType(cast.Child.Type()) && !types.IsTimespan(cast.Child.Type()) {

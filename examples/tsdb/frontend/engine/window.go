@@ -12,9 +12,9 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// setDefaultFrame sets the default frame of MySQL for an aggregate over an ordered window. This
-// frame ends with the last row that has the same sort key as the current row. The engine's default
-// frame ends with the current row, or for MAX with the last row of the partition.
+// setDefaultFrame applies MySQL's default frame to an aggregate over an ordered window. That frame
+// extends through all rows that tie with the current row. go-mysql-server stops at the current row,
+// or for MAX uses the whole partition.
 func setDefaultFrame(e sql.Expression) (sql.Expression, error) {
 	var a sql.WindowAdaptableExpression
 	switch e := e.(type) {
@@ -67,7 +67,8 @@ func rewriteDecimalOrder(e sql.Expression) (sql.Expression, error) {
 	return a.WithWindow(&w), nil
 }
 
-// decimalSortKey converts a DECIMAL to text. The DECIMAL type still compares the text as a number.
+// decimalSortKey evaluates a DECIMAL to a string, so that == compares by value. Its declared type
+// stays DECIMAL, so sorting remains numeric.
 type decimalSortKey struct{ expression.UnaryExpression }
 
 // String implements sql.Expression.
@@ -93,7 +94,7 @@ func (d *decimalSortKey) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	return v, err
 }
 
-// isRange reports whether the bounds of a frame are values and not numbers of rows.
+// isRange reports whether f is a RANGE frame, whose bounds depend on values rather than row counts.
 func isRange(f sql.WindowFrame) bool {
 	switch f.(type) {
 	case *plan.RangeUnboundedPrecedingToNPrecedingFrame, *plan.RangeUnboundedPrecedingToNFollowingFrame,
@@ -117,10 +118,12 @@ func (runningFrame) NewFramer(w *sql.WindowDefinition) (sql.WindowFramer, error)
 	return &runningFramer{by: w.OrderBy.ToExpressions()}, nil
 }
 
-// runningFramer computes the frames for the rows of a partition.
+// runningFramer yields each row's window frame: from the start of the partition through the rows
+// that tie with it.
 type runningFramer struct {
 	by []sql.Expression
-	// rows is the partition. next is the index of the next row, and end is the end of its frame.
+	// rows is the partition's index range. next is the index of the next row, and end is the
+	// exclusive end of the current frame.
 	rows      sql.WindowInterval
 	next, end int
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 
-// discardTime is how long the handler reads the rest of a body that it has refused.
+// discardTime limits how long the handler drains the body of a rejected request.
 const discardTime = 5 * time.Second
 
-// idleTimeoutReader reads from a connection. It limits how long the client may send nothing.
+// idleTimeoutReader is a reader that fails if the client sends nothing for the duration of timeout.
 type idleTimeoutReader struct {
 	from    io.Reader
 	conn    *http.ResponseController
@@ -28,7 +28,8 @@ func (p *idleTimeoutReader) Read(b []byte) (int, error) {
 	return p.from.Read(b)
 }
 
-// reservedReader reserves memory for the bytes that it reads.
+// reservedReader charges every byte that it reads to a memory reservation, and fails if the budget
+// is exhausted.
 type reservedReader struct {
 	from     io.Reader
 	reserved *cluster.Reservation
@@ -43,7 +44,7 @@ func (r *reservedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// body reads the request body and decompresses it. Its bytes count for the reservation.
+// body reads and decompresses the request body, and charges its size to the memory reservation.
 func (h *Handler) body(w http.ResponseWriter, r *http.Request, reserved *cluster.Reservation) ([]byte, error) {
 	encoding := strings.ToLower(r.Header.Get("Content-Encoding"))
 	if encoding != "" && encoding != "identity" && encoding != "gzip" {
@@ -54,7 +55,7 @@ func (h *Handler) body(w http.ResponseWriter, r *http.Request, reserved *cluster
 		return nil, tooLarge
 	}
 	conn := http.NewResponseController(w)
-	// Without a deadline, the server notices when the client closes the connection later.
+	// Clear the read deadline afterwards, so that net/http can still detect a client disconnect.
 	defer func() { _ = conn.SetReadDeadline(time.Time{}) }()
 	sent := &idleTimeoutReader{from: http.MaxBytesReader(w, r.Body, h.cfg.MaxBody), conn: conn, timeout: h.cfg.BodyTimeout}
 	body, err := h.readAll(sent, encoding == "gzip", reserved)
@@ -73,7 +74,8 @@ func (h *Handler) body(w http.ResponseWriter, r *http.Request, reserved *cluster
 	return body, nil
 }
 
-// readAll reads and decompresses a body. It reads at most one byte more than Config.MaxBody.
+// readAll reads the body, decompressing it if needed. It stops after Config.MaxBody+1 bytes, so
+// that the caller can detect an oversized body.
 func (h *Handler) readAll(from io.Reader, gzipped bool, reserved *cluster.Reservation) ([]byte, error) {
 	if gzipped {
 		z, err := gzip.NewReader(from)
@@ -86,16 +88,17 @@ func (h *Handler) readAll(from io.Reader, gzipped bool, reserved *cluster.Reserv
 	return io.ReadAll(io.LimitReader(&reservedReader{from, reserved}, h.cfg.MaxBody+1))
 }
 
-// discard sends the response and then reads the rest of the request body for a short time. Many
-// clients read the response only after they have sent the whole body. If the rest doesn't arrive in
-// time, discard ends the request with a panic that makes the server close the connection.
+// discard flushes the response and then drains the request body, because many clients read the
+// response only after sending everything. If draining times out, it closes the connection by
+// panicking with http.ErrAbortHandler.
 func (h *Handler) discard(w http.ResponseWriter, r *http.Request) {
 	conn := http.NewResponseController(w)
 	if conn.Flush() != nil || conn.SetReadDeadline(time.Now().Add(min(discardTime, h.cfg.BodyTimeout))) != nil {
 		return
 	}
 	if _, err := io.Copy(io.Discard, r.Body); err != nil {
-		// The deadline stays. Without it, the server would wait for the rest of the body for ever.
+		// Abort with the read deadline still set. Otherwise net/http would wait forever for the
+		// rest of the body.
 		panic(http.ErrAbortHandler)
 	}
 	_ = conn.SetReadDeadline(time.Time{})

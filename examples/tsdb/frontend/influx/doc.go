@@ -1,7 +1,6 @@
-// Package influx accepts InfluxDB line protocol over HTTP. It serves the paths of InfluxDB 1 and 2.
+// Package influx accepts InfluxDB line protocol over HTTP, at the InfluxDB 1 and 2 endpoints.
 //
-// A point becomes a row in the table with the name of the measurement. Tags and fields become
-// columns. Points that can't be stored are skipped, and the response names them in the format of
-// InfluxDB ("partial write"). A new row replaces a stored row with the same primary key, so clients
-// can repeat a failed request.
+// Each point becomes a row in the table named after its measurement. Tags and fields become
+// columns. Invalid points are skipped and reported in an InfluxDB-style "partial write" error. A
+// new row replaces a stored row with the same primary key, so clients can safely retry.
 package influx

@@ -9,10 +9,10 @@ import (
 	"sync"
 )
 
-// maxReportedLines is how many of the skipped lines the response names.
+// maxReportedLines is the maximum number of skipped lines listed in an error response.
 const maxReportedLines = 3
 
-// lineError is the error of a line.
+// lineError is an error together with its line number in the request body.
 type lineError struct {
 	line int
 	err  error
@@ -28,11 +28,11 @@ func lineErrorf(line int, format string, args ...any) error {
 	return &lineError{line, fmt.Errorf(format, args...)}
 }
 
-// droppedLines has the lines of a request body that can't be stored.
+// droppedLines collects the errors of the request's lines that can't be stored.
 type droppedLines struct {
 	mu    sync.Mutex
 	lines []*lineError
-	// stored is the number of rows from the other lines.
+	// stored is the number of rows produced by the valid lines.
 	stored int
 }
 
@@ -49,8 +49,8 @@ func (d *droppedLines) add(points []point, err error) {
 	}
 }
 
-// err returns the error for the client, or nil if no line was dropped. Its text follows InfluxDB.
-// From this text, Telegraf knows that it needn't send the other lines again.
+// err returns the error for the client, or nil if no line was dropped. The message mimics
+// InfluxDB's, because Telegraf matches on it to avoid resending the valid lines.
 func (d *droppedLines) err() error {
 	if len(d.lines) == 0 {
 		return nil

@@ -18,25 +18,26 @@ const DefaultMaxBody = 32 << 20
 // defaultBodyTimeout is the default for Config.BodyTimeout.
 const defaultBodyTimeout = 30 * time.Second
 
-// Store has the tables and their rows.
+// Store is the subset of cluster.Cluster that the Handler uses.
 type Store interface {
 	Schemas(ctx context.Context) ([]string, error)
-	// FindSchema returns the exact name of a schema, or metasrv.ErrSchemaNotFound.
+	// FindSchema looks up a schema case-insensitively and returns its stored name, or
+	// metasrv.ErrSchemaNotFound.
 	FindSchema(ctx context.Context, schema string) (string, error)
 	CreateSchema(ctx context.Context, schema string) error
 	Name(schema, table string) metasrv.TableName
 	Table(ctx context.Context, name metasrv.TableName) (*cluster.Table, error)
 	CreateTable(ctx context.Context, t *cluster.NewTable) error
-	// Reserve returns an empty reservation of memory for a write.
+	// Reserve returns an empty memory reservation, which the caller grows as it buffers a write.
 	Reserve() *cluster.Reservation
-	// Busy reports whether any region is full for a write of the given size. Otherwise, Overloaded
-	// returns nil.
+	// Busy reports whether the queue of any region would reject a write of the given size. It is a
+	// cheap pre-check for Overloaded.
 	Busy(bytes int) bool
-	// Overloaded returns cluster.OverloadedError if a write would be refused. sample has some of
-	// its rows, and bytes is its whole size.
+	// Overloaded returns cluster.OverloadedError if a write would be rejected. bytes is the write's
+	// total size, and sample is a subset of its rows.
 	Overloaded(ctx context.Context, bytes int, sample ...cluster.Insert) error
-	// Write returns nil when all rows are acknowledged. It returns cluster.OverloadedError if it
-	// stores nothing because there are too many writes.
+	// Write returns nil once all rows are acknowledged. Under overload it stores nothing and
+	// returns cluster.OverloadedError.
 	Write(ctx context.Context, inserts ...cluster.Insert) error
 }
 
@@ -50,18 +51,19 @@ type Config struct {
 	// DefaultSchema is the schema for requests that name no database. If it is empty, such requests
 	// are refused.
 	DefaultSchema string
-	// Partitions is the number of partitions of tables for new measurements. Rows are distributed
-	// by the hash of their tags. The default is 1.
+	// Partitions is the partition count for automatically created tables. Rows are distributed by
+	// the hash of their tags. The default is 1.
 	Partitions uint32
-	// Logger gets errors of writes that the client didn't cause. It may be nil.
+	// Logger, if not nil, logs server-side write errors.
 	Logger *slog.Logger
 }
 
-// Handler serves the write requests of InfluxDB clients, and the requests that they send before.
+// Handler serves InfluxDB write requests, and the ping and setup queries that clients send before
+// writing.
 type Handler struct {
 	store Store
 	cfg   Config
-	// parsing has an element for each large body that is being parsed.
+	// parsing is a semaphore that limits how many large bodies are parsed concurrently.
 	parsing chan struct{}
 }
 
@@ -79,7 +81,7 @@ func New(store Store, cfg Config) *Handler {
 	return &Handler{store: store, cfg: cfg, parsing: make(chan struct{}, runtime.GOMAXPROCS(0))}
 }
 
-// Register adds the paths of InfluxDB to mux.
+// Register adds the InfluxDB HTTP endpoints to mux.
 func (h *Handler) Register(mux *http.ServeMux) {
 	mux.HandleFunc("/write", func(w http.ResponseWriter, r *http.Request) {
 		h.serveWrite(w, r, r.URL.Query().Get("db"), failV1)
@@ -89,7 +91,7 @@ func (h *Handler) Register(mux *http.ServeMux) {
 	})
 	mux.HandleFunc("/query", h.serveQuery)
 	mux.HandleFunc("/ping", func(w http.ResponseWriter, _ *http.Request) {
-		// Clients choose the format of their writes by this version.
+		// Report InfluxDB 1.8, because clients use this header to choose their write format.
 		w.Header().Set("X-Influxdb-Version", "1.8")
 		w.Header().Set("X-Influxdb-Build", "tsdb")
 		w.WriteHeader(http.StatusNoContent)

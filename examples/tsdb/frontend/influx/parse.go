@@ -20,7 +20,7 @@ type point struct {
 	time        time.Time
 }
 
-// value is a tag or a field. text is the value of a tag or a string field.
+// value is one tag or field of a point. For tags and string fields, text holds the value.
 type value struct {
 	key   string
 	tag   bool
@@ -28,7 +28,8 @@ type value struct {
 	text  string
 }
 
-// parse returns the points of a request body, and the lines that it can't read.
+// parse parses body as line protocol. It returns the valid points and the errors of the invalid
+// lines.
 func parse(body []byte, unit precision, now time.Time) ([]point, *droppedLines) {
 	var points []point
 	dropped := &droppedLines{}
@@ -47,8 +48,8 @@ func parse(body []byte, unit precision, now time.Time) ([]point, *droppedLines) 
 	return points, dropped
 }
 
-// parseSample divides a body into parts of equal size, and returns the point in the middle of each
-// part. A long line may be in the middle of several parts. Invalid lines are left out.
+// parseSample parses only the lines at the given number of evenly spaced byte offsets in body. A
+// long line may be returned more than once. Invalid lines are skipped.
 func parseSample(body []byte, unit precision, now time.Time, parts int) []point {
 	var points []point
 	end, part := 0, 0
@@ -81,8 +82,8 @@ func quoteLine(line []byte) string {
 	return strconv.Quote(strings.ToValidUTF8(string(line[:maxQuotedBytes]), "") + "…")
 }
 
-// entries returns the lines of a body with their line numbers, counted from 1. It skips empty lines
-// and comments. A quoted string may contain line breaks.
+// entries iterates over the lines of body with their 1-based line numbers, skipping blank lines and
+// comments. A newline inside a quoted string doesn't end the line.
 func entries(body []byte) func(yield func(int, []byte) bool) {
 	return func(yield func(int, []byte) bool) {
 		for line := 1; len(body) > 0; {
@@ -125,9 +126,8 @@ func entryLength(body []byte) int {
 	return len(body)
 }
 
-// keepBackslashes doubles the backslashes that InfluxDB treats as plain characters in strings. For
-// InfluxDB, a backslash is an escape only before a quote or another backslash. The library also
-// treats \n, \r and \t as escapes.
+// keepBackslashes escapes literal backslashes in string fields. InfluxDB recognizes only \" and \\
+// as escapes, but the lineprotocol decoder would also interpret \n, \r and \t.
 func keepBackslashes(line []byte) []byte {
 	if !bytes.ContainsRune(line, '\\') {
 		return line
@@ -195,7 +195,7 @@ func parseLine(text []byte, unit precision, now time.Time) (point, error) {
 	return p, p.unique()
 }
 
-// time returns the time of a point. If the point has no time, it returns now.
+// time decodes the timestamp of d's current point. A missing timestamp defaults to now.
 func (u precision) time(d *lineprotocol.Decoder, now time.Time) (time.Time, error) {
 	if u.multiplier == 1 {
 		return d.Time(u.unit, now)

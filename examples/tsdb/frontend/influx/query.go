@@ -11,27 +11,28 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// These are the statements that clients send before they write. Rows are read with SQL.
+// These patterns match the only supported InfluxQL statements, which clients send during setup.
 var (
 	createDatabase = regexp.MustCompile(`(?is)^\s*CREATE\s+DATABASE\s+("(?:[^"\\]|\\.)*"|[^\s";]+)(?:\s+WITH\s.*)?\s*;?\s*$`)
 	showDatabases  = regexp.MustCompile(`(?i)^\s*SHOW\s+DATABASES\s*;?\s*$`)
 )
 
-// series is a table in a response.
+// series is one result table in InfluxDB's JSON response format.
 type series struct {
 	Name    string   `json:"name"`
 	Columns []string `json:"columns"`
 	Values  [][]any  `json:"values"`
 }
 
-// result is the result of a statement.
+// result is the JSON result of one InfluxQL statement.
 type result struct {
 	Statement int      `json:"statement_id"`
 	Series    []series `json:"series,omitempty"`
 }
 
 func (h *Handler) serveQuery(w http.ResponseWriter, r *http.Request) {
-	// The statement may be in the body. The server removes the deadline after the response.
+	// Set a read deadline, because FormValue may read the query from the body. net/http clears the
+	// deadline after the response.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(h.cfg.BodyTimeout))
 	res, err := h.query(r.Context(), r.FormValue("q"))
 	if err != nil {

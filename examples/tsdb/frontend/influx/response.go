@@ -19,11 +19,11 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/spans"
 )
 
-// requestError is a refusal with its HTTP status.
+// requestError is a client error with its HTTP status code.
 type requestError struct {
 	status int
 	text   string
-	// line is the number of the first wrong line, or 0.
+	// line is the number of the first invalid line, or 0.
 	line int
 }
 
@@ -34,14 +34,14 @@ func refuse(status int, format string, args ...any) error {
 	return &requestError{status: status, text: fmt.Sprintf(format, args...)}
 }
 
-// failFunc returns the response body for an error.
+// failFunc builds the JSON response body for an error.
 type failFunc func(status int, e error) any
 
 // failV1 returns the error in the format of InfluxDB 1.
 func failV1(_ int, err error) any {
 	a := struct {
 		Error string `json:"error"`
-		// Line is the number of the first wrong line, counted from 1.
+		// Line is the 1-based number of the first invalid line.
 		Line int `json:"line,omitempty"`
 	}{Error: err.Error()}
 	if e, ok := errors.AsType[*requestError](err); ok {
@@ -82,7 +82,7 @@ func (h *Handler) fail(w http.ResponseWriter, r *http.Request, err error, form f
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(overloaded.RetryAfter.Seconds()))))
 	}
 	spans.Fail(trace.SpanFromContext(r.Context()), strconv.Itoa(code))
-	// The store logs overload itself, at most every 10 s.
+	// Don't log overload errors, because the store already logs them with a rate limit.
 	if code >= http.StatusInternalServerError && !refused {
 		h.cfg.Logger.Warn("write failed", "path", r.URL.Path, "error", err)
 	}
@@ -92,10 +92,11 @@ func (h *Handler) fail(w http.ResponseWriter, r *http.Request, err error, form f
 func writeJSON(w http.ResponseWriter, status int, body any) {
 	text, err := json.Marshal(body)
 	if err != nil {
-		status = http.StatusInternalServerError // no response has such a value
+		status = http.StatusInternalServerError // unreachable: all bodies can be marshaled
 	}
 	w.Header().Set("Content-Type", "application/json")
-	// With the length, the client knows the end of the response while it still sends its body.
+	// Set Content-Length, so that a client that is still uploading can tell when the response is
+	// complete.
 	w.Header().Set("Content-Length", strconv.Itoa(len(text)+1))
 	w.WriteHeader(status)
 	_, _ = w.Write(append(text, '\n')) // if the client has gone, the error doesn't matter

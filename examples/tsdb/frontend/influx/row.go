@@ -75,8 +75,8 @@ func (r *rowBuilder) add(ctx context.Context, p point) error {
 	return nil
 }
 
-// fill checks the columns that a point leaves out. A missing tag in the primary key becomes the
-// empty string, like in InfluxDB. A missing value in another column that can't be NULL is an error.
+// fill handles column i if the point omits it. A missing primary key tag becomes the empty string,
+// as in InfluxDB. Any other missing value that can't be NULL is an error.
 func (r *rowBuilder) fill(row []any, given []bool, i int, c *metasrvpb.Column) error {
 	isKey := slices.Contains(r.key, i)
 	switch {
@@ -116,8 +116,8 @@ func timeValue(ctx context.Context, at time.Time, t sql.Type) (any, error) {
 	return column.Encode(ctx, metasrvpb.DataType_DATA_TYPE_TIMESTAMP, at)
 }
 
-// convert returns the stored value for a tag or a field. It returns an error if the column type
-// would change the value.
+// convert converts a tag or field value to the storage type of column c. It returns an error if the
+// conversion would be lossy.
 func convert(ctx context.Context, v value, c *metasrvpb.Column, t sql.Type) (any, error) {
 	mismatch := func() error {
 		kind := "string"

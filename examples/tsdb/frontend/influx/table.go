@@ -17,7 +17,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 
-// These are the names and types of the columns in tables for new measurements.
+// These constants define the columns and options of automatically created tables.
 const (
 	timeColumn  = "ts"
 	timeType    = "datetime(6)"
@@ -26,25 +26,24 @@ const (
 	autoCreator = "line protocol"
 )
 
-// If another frontend is creating the same table, the name is taken, but the table is not public
-// yet. publicTimeout is how long to wait for the table, and publicPause is the time between two
-// checks.
+// These are the timeout and the poll interval for waiting until a table that another frontend is
+// creating becomes usable.
 const (
 	publicTimeout = 10 * time.Second
 	publicPause   = 20 * time.Millisecond
 )
 
-// measurementError means that a measurement can't become a table.
+// measurementError means that no valid table definition can be derived from a measurement's points.
 type measurementError struct{ error }
 
 // Unwrap returns the reason.
 func (e *measurementError) Unwrap() error { return e.error }
 
-// table returns the table of a measurement. If there is none, it creates a table for the points.
-// Its own creation has no timeout, because hundreds of creations in one request may share the same
-// disks.
+// table returns the named table. If it doesn't exist, it is created with columns derived from
+// points. No timeout applies to the creation, because one request may create hundreds of tables
+// that compete for the same disks.
 func (h *Handler) table(ctx context.Context, name metasrv.TableName, points []point) (*cluster.Table, error) {
-	var others <-chan time.Time // ends the wait for another frontend
+	var others <-chan time.Time // timeout for another frontend's creation of the table
 	for {
 		t, err := h.store.Table(ctx, name)
 		if !errors.Is(err, metasrv.ErrTableNotFound) {
@@ -73,8 +72,9 @@ func (h *Handler) table(ctx context.Context, name metasrv.TableName, points []po
 	}
 }
 
-// newTable returns a definition with the column ts and a column for each tag and field. The primary
-// key consists of the tags and ts. Points that contradict earlier points don't add columns.
+// newTable derives a table definition from points, with a ts column and one column per tag and
+// field. The primary key is the tags plus ts. A point that conflicts with earlier points adds no
+// columns.
 func (h *Handler) newTable(name metasrv.TableName, points []point) (*cluster.NewTable, error) {
 	c := newColumns{tags: map[string]bool{}, fields: map[string]*metasrvpb.Column{}, names: map[string]string{timeColumn: timeColumn}}
 	var first error
@@ -93,7 +93,7 @@ func (h *Handler) newTable(name metasrv.TableName, points []point) (*cluster.New
 type newColumns struct {
 	tags   map[string]bool
 	fields map[string]*metasrvpb.Column
-	// names maps each name in lower case to its first spelling.
+	// names maps each lowercased column name to the letter case in which it was first seen.
 	names map[string]string
 }
 
@@ -179,7 +179,7 @@ func fieldColumn(v value) *metasrvpb.Column {
 	return c
 }
 
-// timeIndex returns the index of the column for the time of points.
+// timeIndex returns the index of t's column that stores the points' timestamps.
 func timeIndex(t *cluster.Table) (int, error) {
 	names := []string{t.Schema.GetTimeIndex(), timeColumn, "time"}
 	for _, n := range names {

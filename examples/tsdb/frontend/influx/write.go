@@ -24,12 +24,14 @@ const tableConcurrency = 32
 // tracer creates a span for each write, if the process has a tracer provider.
 var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/frontend/influx")
 
-// serveWrite responds with status 204 when the region leaders have acknowledged every row.
+// serveWrite handles a line protocol write. It responds with status 204 once every row is
+// acknowledged.
 func (h *Handler) serveWrite(w http.ResponseWriter, r *http.Request, schema string, fail failFunc) {
 	ctx, span := tracer.Start(propagation.TraceContext{}.Extract(r.Context(), propagation.HeaderCarrier(r.Header)), "line protocol write")
 	defer span.End()
 	r = r.WithContext(ctx)
-	// A refusal is sent before the whole body has arrived.
+	// Enable full duplex, so that an error can be sent while the client is still uploading the
+	// body.
 	_ = http.NewResponseController(w).EnableFullDuplex() // only HTTP/1 needs it
 	dropped, err := h.write(w, r, schema)
 	if err == nil {
@@ -76,14 +78,14 @@ func (h *Handler) write(w http.ResponseWriter, r *http.Request, schema string) (
 	return dropped, h.store.Write(r.Context(), inserts...)
 }
 
-// smallBody is the maximum size of a body that is parsed without waiting, in bytes.
+// smallBody is the largest body that is exempt from the limit on concurrent parsing.
 const smallBody = 64 << 10
 
-// points parses a body. It returns cluster.OverloadedError without parsing if the write would be
-// refused, because parsing is expensive.
+// points parses body into points. Parsing is expensive, so it first checks for overload and may
+// return cluster.OverloadedError.
 //
-// Large bodies are parsed one after the other on each processor. If many arrive at once, the first
-// ones fill the queues of their regions, and the others are refused before they are parsed.
+// At most GOMAXPROCS large bodies are parsed concurrently. In a burst, the first bodies fill the
+// region queues, so later ones are rejected without being parsed.
 func (h *Handler) points(ctx context.Context, schema string, body []byte, unit precision) ([]point, *droppedLines, error) {
 	if len(body) > smallBody {
 		select {
@@ -101,15 +103,15 @@ func (h *Handler) points(ctx context.Context, schema string, body []byte, unit p
 	return points, dropped, nil
 }
 
-// samplePoints is the number of points that are sampled to find the regions of a write.
+// samplePoints is how many points are sampled to estimate which regions a write affects.
 const samplePoints = 64
 
-// sampleTime limits how long a frontend asks metasrv for the tables of these points. Meanwhile, the
-// body holds a slot for parsing.
+// sampleTime is the timeout for looking up the tables of the sampled points. It is short because
+// the request occupies a parsing slot meanwhile.
 const sampleTime = time.Second
 
-// overloaded returns cluster.OverloadedError if a region is full for its part of the body. The
-// whole write would then be refused.
+// overloaded samples body to predict whether a full region queue would reject the write. If so, it
+// returns cluster.OverloadedError.
 func (h *Handler) overloaded(ctx context.Context, schema string, body []byte, unit precision, now time.Time) error {
 	if !h.store.Busy(len(body)) {
 		return nil
@@ -119,7 +121,7 @@ func (h *Handler) overloaded(ctx context.Context, schema string, body []byte, un
 	var sample []*rowBuilder
 	known := 0 // points for tables that exist
 	for _, p := range parseSample(body, unit, now, samplePoints) {
-		// Errors don't count here, because the write itself reports them.
+		// Skip points with errors, because the actual write reports them.
 		t, err := h.store.Table(ctx, h.store.Name(schema, p.measurement))
 		if err != nil {
 			continue
@@ -133,8 +135,7 @@ func (h *Handler) overloaded(ctx context.Context, schema string, body []byte, un
 	return h.store.Overloaded(ctx, len(body)*known/samplePoints, insertsOf(sample)...)
 }
 
-// databaseOf returns the database of a bucket. Clients of InfluxDB 1.8 append a retention policy to
-// the database name.
+// databaseOf extracts the database from a bucket name of the form "database[/retention-policy]".
 func databaseOf(bucket string) string {
 	database, _, _ := strings.Cut(bucket, "/")
 	return database
@@ -143,8 +144,8 @@ func databaseOf(bucket string) string {
 // precision is the unit of the timestamps in a request body.
 type precision struct {
 	unit lineprotocol.Precision
-	// multiplier converts the timestamps in the body to unit. It is 60 for minutes and 3600 for
-	// hours, because the library has no unit above a second. For all other units, it is 1.
+	// multiplier is 60 for minutes, 3600 for hours and otherwise 1. It is needed because the
+	// lineprotocol package has no unit larger than a second.
 	multiplier int64
 }
 
@@ -220,8 +221,9 @@ func insertsOf(tables []*rowBuilder) []cluster.Insert {
 	return inserts
 }
 
-// rows converts points whose measurements differ only in letter case. The points usually belong to
-// one table. They belong to several tables only if such tables exist already.
+// rows converts the points of one case-insensitive measurement name to rows, and returns one
+// builder per table. There are several tables only if existing table names differ just in letter
+// case.
 func (h *Handler) rows(ctx context.Context, schema string, points []point, dropped *droppedLines) ([]*rowBuilder, error) {
 	type target struct {
 		rows *rowBuilder
@@ -255,7 +257,7 @@ func (h *Handler) rows(ctx context.Context, schema string, points []point, dropp
 	return tables, nil
 }
 
-// rowBuilderOf returns the rowBuilder for a table. If the list has none, it adds one.
+// rowBuilderOf returns the builder for t from *builders, appending a new one if necessary.
 func rowBuilderOf(t *cluster.Table, among *[]*rowBuilder) (*rowBuilder, error) {
 	for _, r := range *among {
 		if r.table.ID == t.ID {

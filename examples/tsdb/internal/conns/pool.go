@@ -1,6 +1,6 @@
-// Package conns has a pool of gRPC connections to other nodes, with one connection for each
-// node and address. Each request names its node, so that no other node serves it. The pool closes
-// unused connections, because their nodes may have moved or may have been removed.
+// Package conns pools gRPC connections, one per node id and address. Each request carries the
+// intended node id, so that a different node at that address rejects it. Idle connections are
+// closed, because their nodes may have moved or been removed.
 package conns
 
 import (
@@ -26,7 +26,7 @@ var ErrClosed = errors.New("the node is stopping")
 type Config struct {
 	// Cluster returns the id of the cluster, or 0 while it is unknown.
 	Cluster func() uint64
-	// Unused is how long a connection must be unused before it is closed. The default is 5 min.
+	// Unused is how long a connection may be idle before it is closed. The default is 5 min.
 	Unused time.Duration
 	// Options are the dial options for all connections. They must include credentials.
 	Options []grpc.DialOption
@@ -36,16 +36,16 @@ type Config struct {
 	OnWrongNode func(node metasrv.NodeID, addr string, err error)
 }
 
-// Node is a node at an address.
+// Node identifies the target of a connection by node id and address.
 type Node struct {
 	ID   metasrv.NodeID
 	Addr string
 }
 
-// Of returns the node that a peer names.
+// Of converts p to a Node.
 func Of(p *metasrvpb.Peer) Node { return Node{metasrv.NodeID(p.GetId()), p.GetAddr()} }
 
-// redialAfter is the minimum age at which a connection to the wrong node is replaced.
+// redialAfter is the minimum time between redials when the wrong node answers at an address.
 const redialAfter = time.Second
 
 // Pool is a pool of connections. It is safe for concurrent use.
@@ -55,15 +55,15 @@ type Pool struct {
 	mu     sync.Mutex
 	conns  map[Node]*conn
 	closed bool
-	// lastSweep is when Get last closed unused connections.
+	// lastSweep is when the pool last checked for idle connections.
 	lastSweep time.Time
 }
 
 type conn struct {
 	*grpc.ClientConn
-	// opened is when the connection was created, and taken when Get last returned it.
+	// opened is when the connection was created. lastUsed is when Get last returned it.
 	opened, lastUsed time.Time
-	// wrongNode is set when another node has responded on the connection.
+	// wrongNode is set once a node other than the intended one has answered on this connection.
 	wrongNode atomic.Bool
 	// replaced is the previous connection to the node, or nil. It stays open for calls in progress.
 	replaced *grpc.ClientConn
@@ -81,7 +81,8 @@ func New(c Config) *Pool {
 	if c.Unused == 0 {
 		c.Unused = 5 * time.Minute
 	}
-	// After this time without a call, gRPC marks a connection as idle.
+	// Give gRPC the same idle timeout, because the pool closes only connections that gRPC reports
+	// as idle.
 	c.Options = append(c.Options[:len(c.Options):len(c.Options)], grpc.WithIdleTimeout(c.Unused))
 	return &Pool{config: c, conns: map[Node]*conn{}}
 }
@@ -107,11 +108,12 @@ func (p *Pool) Get(to Node) (*grpc.ClientConn, error) {
 	return c.ClientConn, nil
 }
 
-// open creates the connection to a node, in place of the connection old, which may be nil. The
-// node's host name may have got another IP address. p.mu is held.
+// open creates a connection to the node and replaces old, if not nil. Redialing resolves the host
+// name again, in case its IP address has changed. The caller must hold p.mu.
 func (p *Pool) open(to Node, old *conn) (c *conn, err error) {
 	c = &conn{opened: time.Now()}
-	// The dialer resolves the name. It needs the name to check the certificate of the node.
+	// Pass the host name to the dialer unresolved, because the dialer verifies the node's
+	// certificate against it.
 	c.ClientConn, err = grpc.NewClient("passthrough:///"+to.Addr, append(slices.Clip(p.config.Options),
 		client.Addressee{Cluster: p.config.Cluster, Node: to.ID}.DialOption(),
 		grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {
@@ -138,7 +140,7 @@ func (p *Pool) open(to Node, old *conn) (c *conn, err error) {
 	return c, nil
 }
 
-// sweep closes the unused connections. p.mu is held.
+// sweep closes idle connections, at most once per idle timeout. The caller must hold p.mu.
 func (p *Pool) sweep(now time.Time) {
 	if now.Sub(p.lastSweep) < p.config.Unused {
 		return

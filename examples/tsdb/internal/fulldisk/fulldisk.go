@@ -10,14 +10,14 @@ import (
 	"testing"
 )
 
-// childEnv is set in the process that Run starts.
+// childEnv is the environment variable that marks the subprocess started by Run.
 const childEnv = "FULLDISK_TEST"
 
-// Run runs a test that calls Fill, in a process of its own. A full disk affects all files of a
-// process, also the log that go test keeps for its cache. With -short, Run skips the test.
+// Run runs test in a subprocess, because Fill breaks all file writes of a process, including go
+// test's own log. With -short, it skips the test.
 //
-// The test must not be parallel. A starting process holds the files of its parent for a moment, so
-// other tests could not lock their data folders again.
+// The test must not be parallel. A forked child briefly inherits its parent's file locks, which
+// would keep other tests from reopening their data folders.
 func Run(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	if os.Getenv(childEnv) != "" {
@@ -34,8 +34,8 @@ func Run(t *testing.T, test func(*testing.T)) {
 	}
 }
 
-// Fill makes all writes to files fail. The returned function frees the disk, and so does the end of
-// the test. The test must be called by Run.
+// Fill makes all file writes fail until free is called or the test finishes. It may only be called
+// inside Run.
 func Fill(t *testing.T) (free func()) {
 	t.Helper()
 	if os.Getenv(childEnv) == "" {

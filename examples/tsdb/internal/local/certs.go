@@ -8,7 +8,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// Names of the certificates of the platform and of all datanodes that it starts.
+// These are the certificate names for the platform process and for the datanodes that it starts.
 const platformCert, datanodesCert = "platform", "datanodes"
 
 // UseTLS creates a certificate for each process. The processes then encrypt their connections. Call
@@ -45,7 +45,7 @@ func (c *Cluster) UseTLS() error {
 	return nil
 }
 
-// TLS returns the files for an admin. They are empty if the cluster does not encrypt.
+// TLS returns the admin's certificate files, or the zero value if TLS is off.
 func (c *Cluster) TLS() client.TLSFiles { return c.filesOf("admin") }
 
 func (c *Cluster) filesOf(name string) client.TLSFiles {
@@ -57,7 +57,7 @@ func (c *Cluster) filesOf(name string) client.TLSFiles {
 	}
 }
 
-// ClientFlags returns the flags with which metactl and tsdb use the named certificate.
+// ClientFlags returns the metactl and tsdb flags that select the named certificate.
 func (c *Cluster) ClientFlags(name string) []string {
 	f := c.filesOf(name)
 	if f.IsZero() {

@@ -1,5 +1,5 @@
-// Package local runs a whole cluster on loopback. Each member, datanode and frontend is a process.
-// The demo and the chaos test use this package. It has no code for their scenarios.
+// Package local runs a whole cluster on loopback, with one process per member, datanode and
+// frontend. It is the shared harness of the demo and the chaos test.
 package local
 
 import (
@@ -21,11 +21,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Binaries has the paths of the programs.
+// Binaries holds the paths of the executables.
 type Binaries struct{ Metasrv, Metactl, TSDB string }
 
-// Check returns an error if a program is missing. The error names the flag for its path. It leaves
-// out the programs whose names are in unused.
+// Check verifies that the executables exist, except those listed in unused. The error mentions the
+// flag that sets the missing path.
 func (b Binaries) Check(unused ...string) error {
 	for _, f := range []struct{ name, path string }{
 		{"metasrv", b.Metasrv}, {"metactl", b.Metactl}, {"tsdb", b.TSDB},
@@ -40,15 +40,16 @@ func (b Binaries) Check(unused ...string) error {
 // Size is the number of processes of each kind.
 type Size struct{ Members, Datanodes, Frontends int }
 
-// Cluster describes the processes of a cluster. The fields of a process may be changed before the
-// process is started.
+// Cluster is a set of local processes. The fields of a Member, Datanode or Frontend may be changed
+// before it is started.
 type Cluster struct {
 	Dir       string
 	Bin       Binaries
 	Members   []*Member
 	Datanodes []*Datanode
 	Frontends []*Frontend
-	// Platform runs further datanodes. It is nil without UsePlatform.
+	// Platform is the autoscaler that starts and stops datanodes. It is nil unless UsePlatform was
+	// called.
 	Platform *Platform
 	// certs is the folder with the certificates, or "" without TLS.
 	certs string
@@ -98,7 +99,7 @@ func (c *Cluster) AddDatanode(id uint64) (*Datanode, error) {
 	return d, nil
 }
 
-// Endpoints returns the gRPC addresses of all members for clients.
+// Endpoints returns the advertised gRPC addresses of all members.
 func (c *Cluster) Endpoints() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -109,7 +110,7 @@ func (c *Cluster) Endpoints() []string {
 	return all
 }
 
-// Advertise changes the client address of a stopped member.
+// Advertise sets the advertised gRPC address of m, which must be stopped.
 func (c *Cluster) Advertise(m *Member, addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,7 +131,7 @@ func (c *Cluster) StartMember(m *Member, args ...string) (err error) {
 	}
 	idFlag := "--member-id"
 	if m.Release != "" {
-		idFlag = "--node-id" // all releases know it
+		idFlag = "--node-id" // the flag name that every release accepts
 	}
 	m.Process, err = Start(c.Dir, "metasrv-"+m.Name, cmp.Or(m.Release, c.Bin.Metasrv), nil, slices.Concat([]string{
 		"server", idFlag, m.Name, "--data-dir", c.DataDir(m),
@@ -202,7 +203,7 @@ func (c *Cluster) Processes() []*proc.Process {
 	return all
 }
 
-// Stop asks all processes to end, one after the other, and waits for them.
+// Stop gracefully stops the processes one at a time.
 func (c *Cluster) Stop() error {
 	var errs []error
 	for _, p := range c.Processes() {
@@ -218,7 +219,7 @@ func (c *Cluster) Kill() {
 	}
 }
 
-// Healthy returns an error if a process has ended unexpectedly.
+// Healthy returns an error if a process has exited unexpectedly.
 func (c *Cluster) Healthy() error {
 	for _, p := range c.Processes() {
 		if err := p.Running(); err != nil {
@@ -228,7 +229,7 @@ func (c *Cluster) Healthy() error {
 	return nil
 }
 
-// Leader returns the member that is the metasrv leader and ready, or nil.
+// Leader returns the metasrv leader, or nil if no leader is ready.
 func (c *Cluster) Leader(ctx context.Context) *Member {
 	for _, m := range c.Members {
 		if s, err := m.Status(ctx); err == nil && s.GetLeaderReady() {

@@ -14,31 +14,33 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Member is a member of metasrv.
+// Member describes one metasrv process of the local cluster.
 type Member struct {
-	// ID identifies the member's slot in the cluster. It stays the same when another member takes
-	// the slot.
+	// ID is the member id used at bootstrap, such as "m1". A replacement member keeps the ID but
+	// has a new Name.
 	ID string
-	// Name is the node id of the member. For an initial member, it is the same as ID. A member with
-	// another name starts without data and waits until it is added to the cluster.
+	// Name is the current member id. If it differs from ID, the member is a replacement that starts
+	// empty and waits to be added to the cluster.
 	Name string
 	// GRPC, Raft and HTTP are the addresses that the member listens on.
 	GRPC, Raft, HTTP string
-	// DialGRPC and DialRaft are the addresses that others dial. They differ from GRPC and Raft if
-	// there is a proxy.
+	// DialGRPC and DialRaft are the advertised addresses. They differ from GRPC and Raft if the
+	// member is behind a proxy.
 	DialGRPC, DialRaft string
-	// TLS has the files to call the member. They are empty if the cluster does not encrypt.
+	// TLS holds the client certificate files for connecting to the member. It is zero if TLS is
+	// off.
 	TLS client.TLSFiles
-	// Release is the path of a released metasrv that runs instead of the current one, or "".
+	// Release, if set, is the path of a released metasrv binary to run in place of the current
+	// build.
 	Release string
 	// Process is the running process, or nil.
 	Process *proc.Process
 }
 
-// Datanode is a datanode of tsdb.
+// Datanode describes one tsdb datanode process of the local cluster.
 type Datanode struct {
 	ID uint64
-	// Addr is the address that the datanode listens on. Dial is the address that others dial.
+	// Addr is the listen address, and DialAddr is the advertised address.
 	Addr, Dial string
 	Dir        string
 	// Zone is the failure domain of the datanode, or "".
@@ -47,20 +49,21 @@ type Datanode struct {
 	Speed float64
 	// Journal is the path of the datanode's journal, or "".
 	Journal string
-	// Environment has additional environment variables for the process.
+	// Environment lists additional environment variables for the process.
 	Environment []string
-	// Release is the path of a released tsdb that runs instead of the current one, or "".
+	// Release, if set, is the path of a released tsdb binary to run in place of the current build.
 	Release string
 	Process *proc.Process
 }
 
-// Frontend is a frontend of tsdb.
+// Frontend describes one tsdb frontend process of the local cluster.
 type Frontend struct {
 	ID          uint64
 	MySQL, HTTP string
-	// TLS has the files to call the frontend. They are empty if the cluster does not encrypt.
+	// TLS holds the client certificate files for connecting to the frontend. It is zero if TLS is
+	// off.
 	TLS client.TLSFiles
-	// Release is the path of a released tsdb that replaces the current build, or "".
+	// Release, if set, is the path of a released tsdb binary to run in place of the current build.
 	Release string
 	Process *proc.Process
 }
@@ -110,7 +113,7 @@ func (f *Frontend) HTTPClient() (url string, c *http.Client, err error) {
 	return "https://" + f.HTTP, httpClient(config), nil
 }
 
-// SQL returns a pool of connections to a database at the frontend.
+// SQL opens a MySQL connection pool for the given database on this frontend.
 func (f *Frontend) SQL(database string) (*sql.DB, error) {
 	connector, err := security.ToMySQL(f.MySQL, database, f.TLS)
 	if err != nil {
@@ -119,7 +122,7 @@ func (f *Frontend) SQL(database string) (*sql.DB, error) {
 	return sql.OpenDB(connector), nil
 }
 
-// httpClient returns a client with connections of its own.
+// httpClient returns an HTTP client with a private connection pool.
 func httpClient(config *tls.Config) *http.Client {
 	return &http.Client{Transport: &http.Transport{TLSClientConfig: config, IdleConnTimeout: time.Minute}}
 }

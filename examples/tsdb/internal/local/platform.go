@@ -11,12 +11,12 @@ import (
 	"github.com/metasrv/metasrv/internal/proc"
 )
 
-// Platform is the process that runs the datanodes on the advice of metasrv, in place of
-// Cluster.Datanodes.
+// Platform describes the autoscaler process, which starts and stops datanodes as metasrv advises.
+// Those datanodes are not in Cluster.Datanodes.
 type Platform struct {
 	// Bin is the path of the program.
 	Bin string
-	// Speed is the speed of each datanode. See Datanode.Speed.
+	// Speed is the fraction of a CPU core that each datanode may use. 0 means no limit.
 	Speed float64
 	// Process is the running process, or nil.
 	Process *proc.Process
@@ -24,7 +24,8 @@ type Platform struct {
 	addr, secretFile string
 }
 
-// UsePlatform configures the members to send their advice to a platform. Call it before they start.
+// UsePlatform configures the members to send their scaling advice to p. Call it before starting
+// them.
 func (c *Cluster) UsePlatform(p *Platform) error {
 	addrs, err := ports.Free(1)
 	if err != nil {
@@ -37,7 +38,7 @@ func (c *Cluster) UsePlatform(p *Platform) error {
 	return os.WriteFile(p.secretFile, []byte("whsec_"+base64.StdEncoding.EncodeToString(secret)), 0o600)
 }
 
-// memberFlags returns the flags for members that send their advice to the platform.
+// memberFlags returns the metasrv flags that direct scaling advice to p, or nil if p is nil.
 func (p *Platform) memberFlags() []string {
 	if p == nil {
 		return nil
@@ -45,7 +46,7 @@ func (p *Platform) memberFlags() []string {
 	return []string{"--platform-url", "http://" + p.addr + "/advice", "--platform-secret-file", p.secretFile}
 }
 
-// StartPlatform starts the process of the platform, which starts datanodes.
+// StartPlatform starts the platform process with the given initial number of datanodes.
 func (c *Cluster) StartPlatform(datanodes int) (err error) {
 	p := c.Platform
 	args := []string{
@@ -58,6 +59,6 @@ func (c *Cluster) StartPlatform(datanodes int) (err error) {
 	if p.Process, err = Start(c.Dir, "platform", p.Bin, nil, args...); err != nil {
 		return err
 	}
-	p.Process.StopTimeout *= 3 // it stops its datanodes first
+	p.Process.StopTimeout *= 3 // allow time to stop its datanodes
 	return nil
 }

@@ -7,32 +7,31 @@ import (
 	"time"
 )
 
-// Steps prints the steps of a run. Each line begins with the time since the start.
+// Steps prints progress messages, each prefixed with the elapsed time.
 type Steps struct {
 	mu    sync.Mutex
 	out   io.Writer
 	start time.Time
 }
 
-// NewSteps returns Steps that begin now.
+// NewSteps returns a printer that writes to out and measures elapsed time from this call.
 func NewSteps(out io.Writer) *Steps { return &Steps{out: out, start: time.Now()} }
 
-// Print prints one step.
+// Print prints one progress message.
 func (s *Steps) Print(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fmt.Fprintf(s.out, "%7.2fs  %s\n", time.Since(s.start).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// firstNotice is the delay until Waiting prints its first message. The delay then grows by
-// noticeFactor.
+// firstNotice is the delay before the first "waiting for" message. Each later delay is noticeFactor
+// times longer.
 const (
 	firstNotice  = 2 * time.Second
 	noticeFactor = 4
 )
 
-// Waiting prints what the run is waiting for, if done is not called soon. It repeats that at
-// growing intervals.
+// Waiting prints "waiting for <what>" at growing intervals until done is called.
 func (s *Steps) Waiting(what string) (done func()) {
 	ended := make(chan struct{})
 	var noticing sync.WaitGroup
@@ -52,7 +51,7 @@ func (s *Steps) Waiting(what string) (done func()) {
 	}
 }
 
-// Plain prints lines without a time.
+// Plain prints text without the elapsed time prefix.
 func (s *Steps) Plain(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -22,7 +22,7 @@ func NewWriter(addr string, conns int) Writer {
 	return Writer{&http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: conns}}, "http://" + addr + "/write?db=public"}
 }
 
-// Write sends rows once, and returns nil if the frontend acknowledges them.
+// Write posts rows without retrying, and returns nil if the frontend acknowledges them.
 func (w Writer) Write(ctx context.Context, rows string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, w.URL, strings.NewReader(rows))
 	if err != nil {
@@ -45,7 +45,8 @@ type refusedError struct {
 	retryAfter time.Duration
 }
 
-// RetryAfter returns the retry delay that the frontend sent with an error of Write, or 0.
+// RetryAfter extracts the Retry-After delay from an error returned by Write. It returns 0 if there
+// is none.
 func RetryAfter(err error) time.Duration {
 	refused, _ := errors.AsType[refusedError](err)
 	return refused.retryAfter

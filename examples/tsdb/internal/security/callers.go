@@ -15,8 +15,8 @@ import (
 	"github.com/metasrv/metasrv/certs/rpc"
 )
 
-// allowedRoles are the roles that may call a datanode. Other roles of metasrv give no right to the
-// rows of a database.
+// allowedRoles lists the certificate roles that may call a datanode. Other metasrv roles must not
+// have access to user data.
 var allowedRoles = []string{Frontend, Datanode, "admin"}
 
 // ServerOptions returns the options for the gRPC server of a datanode.
@@ -41,8 +41,8 @@ func (n *Node) ServerOptions() []grpc.ServerOption {
 	}
 }
 
-// authorize returns an error if the certificate of a caller names a role that may not call a
-// datanode. Callers have no certificate if they don't encrypt, which only AllowPlaintext permits.
+// authorize returns an error unless the role in the caller's certificate is in allowedRoles. It
+// admits plaintext callers, which can only connect if AllowPlaintext is set.
 func authorize(ctx context.Context) error {
 	p, _ := peer.FromContext(ctx)
 	info, encrypted := p.AuthInfo.(credentials.TLSInfo)

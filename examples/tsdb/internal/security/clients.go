@@ -16,22 +16,22 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// MySQL returns the TLS configuration for the MySQL clients of a frontend. It is nil if the
-// frontend doesn't encrypt. required says that clients must switch to TLS.
+// MySQL returns the TLS configuration of a frontend's MySQL server, or nil if TLS is off. required
+// reports whether plaintext clients must be rejected.
 func (n *Node) MySQL() (config *tls.Config, required bool) {
 	if !n.servesTLS() {
 		return nil, false
 	}
 	if n.config.AllowPlaintext {
-		// Many MySQL clients use TLS as soon as a server offers it, also without a certificate.
-		// They don't fall back to plaintext.
+		// Make client certificates optional, because many MySQL clients without one upgrade to TLS
+		// whenever it is offered and never fall back.
 		return certs.PerConnection(n.clients.ServerIfGiven), false
 	}
 	return certs.PerConnection(n.clients.Server), true
 }
 
-// ToFrontend returns the configuration of a client for encrypted connections to the frontend at an
-// address. It is nil if there are no files.
+// ToFrontend returns the client TLS configuration for the frontend at addr, or nil if files is
+// zero.
 func ToFrontend(addr string, files client.TLSFiles) (*tls.Config, error) {
 	if files.IsZero() {
 		return nil, nil
@@ -47,8 +47,8 @@ func ToFrontend(addr string, files client.TLSFiles) (*tls.Config, error) {
 	return store.ClientOf(Frontend, host), nil
 }
 
-// ToMySQL returns how to connect to a database at the frontend with this address. Connections are
-// encrypted if there are files.
+// ToMySQL returns a connector for the given database on the frontend at addr. It uses TLS unless
+// files is zero.
 func ToMySQL(addr, database string, files client.TLSFiles) (driver.Connector, error) {
 	config := mysql.NewConfig()
 	config.User, config.Net, config.Addr, config.DBName, config.Logger = "root", "tcp", addr, database, &mysql.NopLogger{}
@@ -63,8 +63,8 @@ func ToMySQL(addr, database string, files client.TLSFiles) (driver.Connector, er
 	return encryptedConnector{connector, config}, nil
 }
 
-// encryptedConnector says why a frontend has refused a certificate. The driver only logs the cause,
-// and returns "invalid connection".
+// encryptedConnector adds the cause of a TLS handshake failure to the returned error. The MySQL
+// driver only logs the cause, and returns "invalid connection".
 type encryptedConnector struct {
 	driver.Connector
 	config *mysql.Config
@@ -84,15 +84,15 @@ func (c encryptedConnector) Connect(ctx context.Context) (driver.Conn, error) {
 		return conn, err
 	case certs.IsAlert(*cause):
 		return nil, fmt.Errorf("%w: the frontend needs a valid client certificate (--cert, --key): %w", err, *cause)
-	default: // a reset can overtake the alert
+	default: // a TCP reset can arrive before the TLS alert
 		return nil, fmt.Errorf("%w: %w; if the frontend asks for a client certificate, it is missing, expired or of another CA", err, *cause)
 	}
 }
 
-// firstError is a logger that keeps the first error, and prints nothing.
+// firstError is a mysql.Logger that records the first logged error and prints nothing.
 type firstError struct{ atomic.Pointer[error] }
 
-// Print keeps the first error among the values.
+// Print implements mysql.Logger. It records the first error that it receives.
 func (f *firstError) Print(values ...any) {
 	for _, v := range values {
 		if err, is := v.(error); is {
@@ -101,8 +101,8 @@ func (f *firstError) Print(values ...any) {
 	}
 }
 
-// ServeHTTP serves HTTP clients of a frontend until the server is closed. healthPath needs no
-// certificate, because platforms send none with health checks.
+// ServeHTTP runs a frontend's HTTP server until it is closed. healthPath requires no client
+// certificate, because health probes don't send one.
 func (n *Node) ServeHTTP(server *http.Server, l net.Listener, healthPath string) error {
 	if !n.servesTLS() {
 		return server.Serve(l)

@@ -19,10 +19,11 @@ import (
 // passthrough, so that the certificate of a datanode is compared with the name that was dialled.
 func (n *Node) DialOptions() []grpc.DialOption { return n.DialOptionsOver(nil) }
 
-// DialOptionsOver is like DialOptions, for a network that is reached by dial. nil means TCP.
+// DialOptionsOver is like DialOptions, but connects with the given dial function. A nil dial uses
+// TCP.
 func (n *Node) DialOptionsOver(dial func(ctx context.Context, addr string) (net.Conn, error)) []grpc.DialOption {
-	// The dialer does the TLS handshake. Unlike gRPC's credentials, it can fall back to plaintext
-	// for datanodes that don't encrypt yet.
+	// Use insecure gRPC credentials and do TLS in the dialer, because only a dialer can fall back
+	// to plaintext for datanodes without TLS.
 	plain := grpc.WithTransportCredentials(insecure.NewCredentials())
 	options := []grpc.DialOption{plain, grpc.WithChainUnaryInterceptor(n.hintUnary), grpc.WithChainStreamInterceptor(n.hintStream)}
 	if n == nil && dial == nil {
@@ -49,14 +50,14 @@ func (n *Node) DialOptionsOver(dial func(ctx context.Context, addr string) (net.
 	}))
 }
 
-// IsSilent reports whether a call failed because the other side accepted the connection and then
-// didn't respond in time. gRPC closes such a connection itself.
+// IsSilent reports whether an RPC failed because the server accepted the connection but did not
+// complete the HTTP/2 handshake in time.
 func IsSilent(err error) bool {
 	text := status.Convert(err).Message()
 	return strings.Contains(text, "reading server preface") && strings.Contains(text, "use of closed network connection")
 }
 
-// hint adds advice about this process's TLS settings to the error of a closed connection.
+// hint appends a hint about missing TLS flags to err, if err looks like a TLS mismatch.
 func (n *Node) hint(err error) error {
 	lacks := ""
 	switch st := status.Convert(err); {

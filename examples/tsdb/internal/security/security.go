@@ -1,6 +1,5 @@
-// Package security encrypts the connections of datanodes and frontends, and decides who may call a
-// datanode. A node has one certificate for metasrv, for other nodes and for its own ports: see
-// docs/tls.md.
+// Package security provides TLS for datanodes and frontends, and authorizes calls to datanodes. A
+// node uses a single certificate as both client and server; see docs/tls.md.
 package security
 
 import (
@@ -16,45 +15,47 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// Roles of nodes, as certificates name them.
+// These are the node roles as they appear in certificates.
 const (
 	Datanode = "datanode"
 	Frontend = "frontend"
 )
 
-// Config has the certificates of a node, and what the node needs them for.
+// Config holds a node's identity and TLS settings.
 type Config struct {
 	// Role is Datanode or Frontend.
 	Role string
 	Node metasrv.NodeID
-	// Host is the name or the IP address at which others reach the node. If it is empty, the
-	// certificate may have any names.
+	// Host is the node's advertised host name or IP address, for which its certificate must be
+	// valid. Empty skips this check.
 	Host string
-	// Files are the files that the node uses for metasrv. Without them, connections are plaintext.
+	// Files holds the node's certificate, key and CA, which it also uses for metasrv. The zero
+	// value disables TLS.
 	Files client.TLSFiles
-	// ClientCA has the CA of the clients of a frontend. If it is empty, they need no certificate.
+	// ClientCA is the path of the CA file for verifying a frontend's clients. If it is empty,
+	// clients need no certificate.
 	ClientCA string
-	// AllowPlaintext accepts callers that don't encrypt, and calls datanodes that don't encrypt. It
-	// is for a running database that is switched to TLS node by node.
+	// AllowPlaintext permits incoming and outgoing plaintext connections, for a rolling migration
+	// to TLS.
 	AllowPlaintext bool
 	Logger         *slog.Logger
 }
 
-// Node encrypts the connections of one node. A nil *Node leaves them in plaintext.
+// Node holds the TLS state of a datanode or frontend. A nil *Node means plaintext.
 type Node struct {
 	config Config
-	// own has the certificates for connections between nodes. clients has the certificates for a
-	// frontend's clients.
+	// nodeCerts is used for connections between nodes, and clientFacingCerts for a frontend's MySQL
+	// and HTTP ports.
 	own, clients *certs.Store
-	// serverCertErr says why the node can't encrypt its own ports. It is nil if the node can.
-	// Certificates that were created without --host are for clients only.
+	// serverCertErr is the reason why the node can't serve TLS, or nil. For example, a certificate
+	// created without --host is client-only.
 	serverCertErr error
 }
 
-// Open reads the certificates of a node. It returns nil if there are none.
+// Open loads a node's certificates. It returns nil if none are configured.
 //
-// Some certificates are for clients only. With such a certificate, the ports of the node are
-// plaintext. The node still encrypts its connections to metasrv, and to datanodes that use TLS.
+// With a client-only certificate, the node serves plaintext but still uses TLS for outgoing
+// connections.
 func Open(c Config) (*Node, error) {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Files.IsZero() {
@@ -71,7 +72,8 @@ func Open(c Config) (*Node, error) {
 	case c.Files.TrustedCA == "":
 		n.serverCertErr = errors.New("there is no --cacert, which has the CA of the callers")
 	default:
-		// If a renewed certificate isn't valid for a server, the previous certificate stays in use.
+		// Validate the certificate on every reload, so that a renewal that is unfit for a server
+		// doesn't replace the working certificate.
 		n.own, err = certs.OpenChecked(c.Files, c.check, c.Logger)
 		if _, is := errors.AsType[clientOnlyError](err); is {
 			n.serverCertErr = err
@@ -89,17 +91,17 @@ func Open(c Config) (*Node, error) {
 	}
 	files, log := client.TLSFiles{Cert: c.Files.Cert, Key: c.Files.Key, TrustedCA: c.ClientCA}, c.Logger
 	if c.ClientCA == "" {
-		log = nil // n.own logs the changes of the same files
+		log = nil // n.nodeCerts already logs reloads of these files
 	}
 	n.clients, err = certs.OpenChecked(files, c.check, log)
 	return n, err
 }
 
-// servesTLS reports whether the node encrypts its own ports.
+// servesTLS reports whether the node accepts TLS on its listening ports.
 func (n *Node) servesTLS() bool { return n != nil && n.serverCertErr == nil }
 
-// CheckProtected returns nil if the node serves only callers that show a certificate. Otherwise,
-// the error says what to do for that.
+// CheckProtected returns nil if the node requires a certificate from every client. Otherwise the
+// error explains which flags to change.
 func (n *Node) CheckProtected() error {
 	switch {
 	case n == nil:
@@ -114,7 +116,8 @@ func (n *Node) CheckProtected() error {
 	return nil
 }
 
-// WarnIfPlaintext logs a warning if the node has only a client certificate.
+// WarnIfPlaintext logs a warning if TLS is configured but the node serves plaintext, for example
+// because its certificate is client-only.
 func (n *Node) WarnIfPlaintext() {
 	if n != nil && n.serverCertErr != nil {
 		n.config.Logger.Warn("connections to metasrv are encrypted, but this node serves plaintext", "reason", n.serverCertErr)
@@ -124,8 +127,8 @@ func (n *Node) WarnIfPlaintext() {
 // clientOnlyError means that a certificate is valid for a client of metasrv, but not for a server.
 type clientOnlyError struct{ error }
 
-// check returns an error if a certificate isn't valid for the node's server. The error says how to
-// create a valid certificate.
+// check verifies that the node can use cert as its server certificate. The error explains how to
+// create a suitable one.
 func (c Config) check(cert *x509.Certificate) error {
 	if !certs.ForServers(cert) {
 		return clientOnlyError{fmt.Errorf("it is for clients only; create one that also serves: %s", c.command(cert))}

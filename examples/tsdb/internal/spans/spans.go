@@ -1,5 +1,5 @@
-// Package spans continues the trace of a statement or a write at the datanodes. Requests that
-// belong to no trace get no spans.
+// Package spans provides gRPC interceptors that propagate traces from frontends to datanodes. It
+// creates no spans for untraced requests.
 package spans
 
 import (
@@ -17,22 +17,22 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// tracer creates the spans, if the process has a tracer provider.
+// tracer creates the RPC spans. It is a no-op unless a global tracer provider is set.
 var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/internal/spans")
 
-// DialOptions returns the options for connections to datanodes. Each unary call gets a span. A
-// query gets a span only at the datanode.
+// DialOptions returns the tracing interceptors for datanode clients. Unary RPCs get a client span;
+// streaming RPCs only propagate the trace context.
 func DialOptions() []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(call), grpc.WithChainStreamInterceptor(openStream)}
 }
 
-// ServerOptions returns the options for the server of a datanode.
+// ServerOptions returns the tracing interceptors for a datanode's gRPC server.
 func ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(serve), grpc.ChainStreamInterceptor(serveStream)}
 }
 
-// Fail marks a span as failed. reason is a name or a number for the error. It must not be its
-// message, which may contain data.
+// Fail marks span as failed. reason must be an error code or name, not an error message, which may
+// contain user data.
 func Fail(span trace.Span, reason string) {
 	span.SetAttributes(semconv.ErrorTypeKey.String(reason))
 	span.SetStatus(codes.Error, reason)
@@ -93,7 +93,7 @@ func (s *tracedStream) Context() context.Context { return s.ctx }
 
 func isTraced(ctx context.Context) bool { return trace.SpanContextFromContext(ctx).IsValid() }
 
-// withParent adds the span of ctx to the metadata that the datanode gets.
+// withParent injects ctx's trace context into the outgoing gRPC metadata.
 func withParent(ctx context.Context) context.Context {
 	carrier := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(ctx, carrier)
@@ -103,7 +103,7 @@ func withParent(ctx context.Context) context.Context {
 	return ctx
 }
 
-// fromCaller adds the span that the caller has sent to the context of a request.
+// fromCaller extracts the caller's trace context from the incoming gRPC metadata.
 func fromCaller(ctx context.Context) context.Context {
 	carrier := propagation.MapCarrier{}
 	for _, key := range (propagation.TraceContext{}).Fields() {
