@@ -13,19 +13,20 @@ type Caller struct {
 	// Name is the name of the token or of the certificate.
 	Name string
 	Role metasrvpb.Role
-	// Node is the only node as which the caller may act. 0 means any node.
+	// Node restricts the caller to acting as this node. 0 means no restriction.
 	Node metasrv.NodeID
 	// Proof is the authentication method.
 	Proof metasrvpb.Proof
-	// Identity is Token.identity of the caller's token. It is empty unless the token replaces one.
+	// Identity is the name that the caller's token inherited from the token that it replaced. It is
+	// empty if no token was replaced.
 	Identity string
 }
 
 // String returns a human-readable text, such as "ann (operator)".
 func (c Caller) String() string { return c.Name + " (" + NameOf(c.Role) + ")" }
 
-// Check returns ErrPermissionDenied if the caller's role may not call an RPC. The message names the
-// roles that may.
+// Check returns ErrPermissionDenied if the caller's role may not call method. The error message
+// lists the permitted roles.
 func (c Caller) Check(method string) error {
 	allowed := MayCall(method)
 	switch {
@@ -40,11 +41,11 @@ func (c Caller) Check(method string) error {
 // ShortName returns the name of an RPC for display, such as Cluster/StartProcedure.
 func ShortName(method string) string { return strings.TrimPrefix(method, "/metasrv.v1.") }
 
-// ActsAs returns ErrPermissionDenied if the caller may not send a heartbeat. A frontend may not
-// register as a datanode, or the other way round. first is true for the first heartbeat of a
-// stream, which a node without NodeInfo sends as a datanode.
+// ActsAs returns ErrPermissionDenied if the caller may not act as the node that beat identifies. A
+// frontend may not register as a datanode, or vice versa. first marks the first heartbeat of a
+// stream. A first heartbeat without NodeInfo registers a datanode.
 func (c Caller) ActsAs(beat *metasrvpb.HeartbeatRequest, first bool) error {
-	if beat.GetPeer() == nil { // a GreptimeDB client asks for a response before it names its node
+	if beat.GetPeer() == nil { // a GreptimeDB handshake, which has no node id yet
 		return nil
 	}
 	id := metasrv.NodeID(beat.GetPeer().GetId())
@@ -64,11 +65,11 @@ func (c Caller) ActsAs(beat *metasrvpb.HeartbeatRequest, first bool) error {
 	return nil
 }
 
-// FromCertificate returns the caller that a verified client certificate names. roles and nodes are
-// all roles and node ids in it. A datanode may act only as the node that its certificate names.
+// FromCertificate builds a Caller from the common name, roles and node ids of a verified client
+// certificate. A node id restricts a datanode to acting as that node.
 //
-// FromCertificate returns false if there is no role. It returns ErrUnauthenticated if the names
-// can't be understood.
+// It returns false if roles is empty, and ErrUnauthenticated if the values are invalid or
+// ambiguous.
 func FromCertificate(commonName string, roles, nodes []string) (Caller, bool, error) {
 	switch {
 	case len(roles) == 0:

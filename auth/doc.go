@@ -1,3 +1,3 @@
-// Package auth has the rules of access control: which roles may call which RPC, who a caller is,
-// and the tokens of callers in the replicated state. It knows neither connections nor clocks.
+// Package auth implements the rules of access control: caller identities, the roles permitted for
+// each RPC, and the tokens in the replicated state. It does not use connections or clocks.
 package auth

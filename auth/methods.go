@@ -5,7 +5,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// public is the set for methods that need no role. It has only the bit of ROLE_UNSPECIFIED.
+// public is the role set of methods that need no authentication. Only the bit for ROLE_UNSPECIFIED
+// is set.
 const public Roles = 1
 
 var (
@@ -13,7 +14,7 @@ var (
 	readers   = setOf(Admin, Operator, Frontend, Datanode, Reader)
 )
 
-// MayCall returns the roles that may call an RPC. No role may call an unknown method.
+// MayCall returns the roles that may call method. The set is empty for an unknown method.
 func MayCall(method string) Roles {
 	spec := rpcspec.Of(method)
 	if spec.Public {
@@ -35,14 +36,14 @@ func MayCall(method string) Roles {
 	}
 }
 
-// Open reports whether an RPC needs no role, such as a health check.
+// Open reports whether method can be called without authentication, as health checks can.
 func Open(method string) bool { return rpcspec.Of(method).Public }
 
 // Methods returns the sorted names of all RPCs and HTTP paths.
 func Methods() []string { return rpcspec.Methods() }
 
-// Audits reports whether a permitted call is audited. Denied calls always are. bulk is true if such
-// calls may come at a high rate.
+// Audits reports whether a permitted call of method by role is audited. Denied calls are always
+// audited. bulk is true if the method may be called at a high rate.
 func Audits(method string, role metasrvpb.Role) (audited, bulk bool) {
 	switch rpcspec.Of(method).Audit {
 	case metasrvpb.MethodSpec_AUDIT_ALWAYS:

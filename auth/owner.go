@@ -8,33 +8,35 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Owner returns the identity under which the caller owns lock holders.
+// Owner returns the caller's identity in the form that is stored with its lock holders (sessions).
 func (c Caller) Owner() *storagepb.Owner {
 	return &storagepb.Owner{Name: cmp.Or(c.Identity, c.Name), Role: c.Role, NodeId: uint64(c.Node), Token: c.Proof == metasrvpb.Proof_PROOF_TOKEN}
 }
 
-// Is reports whether the caller has the identity of an owner.
+// Is reports whether the caller has the same identity, role and node as owner.
 func (c Caller) Is(owner *storagepb.Owner) bool {
 	return cmp.Or(c.Identity, c.Name) == owner.GetName() && c.Role == owner.GetRole() && uint64(c.Node) == owner.GetNodeId()
 }
 
-// sameScope reports whether the caller and an owner have tokens with the same role and node. They
-// may be one client, whose token file has got a token with another name.
+// sameScope reports whether the caller and owner both use tokens, with the same role and node. If
+// so, they may be the same client after a rotation to a differently named token.
 func (c Caller) sameScope(owner *storagepb.Owner) bool {
 	return owner.GetToken() && c.Proof == metasrvpb.Proof_PROOF_TOKEN && c.Role == owner.GetRole() && uint64(c.Node) == owner.GetNodeId()
 }
 
-// Delegates reports whether owner is an admin or an operator. They may open a lock holder on behalf
-// of a node, so any node may add claims to it. Only they renew it and release its locks.
+// Delegates reports whether owner is an admin or an operator. These roles may open a lock holder
+// (session) on behalf of a node, so any node may request locks with that holder. Only admins and
+// operators may renew the holder and release its locks.
 func Delegates(owner *storagepb.Owner) bool { return operators.Has(owner.GetRole()) }
 
-// MayRenew reports whether the caller may renew a holder of an owner.
+// MayRenew reports whether the caller may renew a lock holder (session) that belongs to owner.
 func (c Caller) MayRenew(owner *storagepb.Owner) bool {
 	return c.Is(owner) || operators.Has(c.Role) || c.sameScope(owner)
 }
 
-// MayUse reports whether the caller may close a holder of an owner, or change its claims. If the
-// owner has no valid token left, tokens with the same role and node take its place.
+// MayUse reports whether the caller may close a lock holder (session) of owner, or acquire and
+// release locks with it. If owner has no valid token left, any token with the same role and node is
+// accepted.
 func (c Caller) MayUse(v state.View, owner *storagepb.Owner, nowMs int64) bool {
 	switch {
 	case c.Is(owner), operators.Has(c.Role):

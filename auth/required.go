@@ -5,7 +5,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// requiredKey exists while the cluster requires authentication.
+// requiredKey is a marker key that is present in the state while authentication is required.
 const requiredKey = "auth/required"
 
 // Required reports whether the cluster requires authentication.

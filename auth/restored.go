@@ -8,8 +8,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// A restored state can't know which of its tokens were revoked later. Each token has the time of
-// the restore under which it was created or confirmed, so a restore makes all tokens unconfirmed.
+// A restored backup may contain tokens that were revoked after the backup, so an admin must confirm
+// them. A token is confirmed if its ConfirmedRestoreMs equals the time of the latest restore. Each
+// restore therefore makes all tokens unconfirmed.
 
 func confirmTokens(tx state.Tx, _ *storagepb.ConfirmTokens) (*storagepb.ConfirmTokensResult, error) {
 	result, restore := &storagepb.ConfirmTokensResult{}, state.RestoredAt(tx)
@@ -23,8 +24,8 @@ func confirmTokens(tx state.Tx, _ *storagepb.ConfirmTokens) (*storagepb.ConfirmT
 	return result, nil
 }
 
-// Unconfirmed returns the callers of the restored tokens that are valid at a wall time. The most
-// powerful roles come first.
+// Unconfirmed returns a Caller for each restored token that is neither confirmed nor expired at
+// nowMs. The most privileged roles come first.
 func Unconfirmed(v state.View, nowMs int64) (callers []Caller) {
 	restore := state.RestoredAt(v)
 	if restore == 0 {

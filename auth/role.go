@@ -16,7 +16,7 @@ const (
 	Reader   = metasrvpb.Role_ROLE_READER
 )
 
-// roleNames has the names of all roles, from the most to the least powerful.
+// roleNames lists all roles with their names, from the most to the least privileged.
 var roleNames = []struct {
 	role metasrvpb.Role
 	name string
@@ -32,7 +32,7 @@ func NameOf(role metasrvpb.Role) string {
 	return role.String()
 }
 
-// ParseRole returns the role with a name, or ErrInvalidArgument.
+// ParseRole returns the role with the given name, or ErrInvalidArgument.
 func ParseRole(name string) (metasrvpb.Role, error) {
 	var names []string
 	for _, r := range roleNames {
@@ -44,7 +44,7 @@ func ParseRole(name string) (metasrvpb.Role, error) {
 	return 0, metasrv.InvalidArgument("role", "%q is not a role; there are %s", name, strings.Join(names, ", "))
 }
 
-// Roles is a set of roles. It has one bit for each role number up to 7.
+// Roles is a set of roles, stored as a bit mask. It supports role numbers up to 7.
 type Roles uint8
 
 // setOf returns the set of the given roles.
@@ -56,12 +56,12 @@ func setOf(roles ...metasrvpb.Role) Roles {
 	return set
 }
 
-// Has reports whether a set has a role.
+// Has reports whether s contains role.
 func (s Roles) Has(role metasrvpb.Role) bool {
 	return role > 0 && s&(1<<role) != 0
 }
 
-// String returns the names of the roles in a set, such as "admin or operator".
+// String returns the names of the roles in s, such as "admin or operator".
 func (s Roles) String() string {
 	var names []string
 	for _, r := range roleNames {
@@ -72,8 +72,8 @@ func (s Roles) String() string {
 	return strings.Join(names, " or ")
 }
 
-// ProofName returns a human-readable text, such as "bootstrap token". It is empty if the caller is
-// unknown.
+// ProofName returns the display name of an authentication method, such as "bootstrap token". It
+// returns "" for PROOF_UNSPECIFIED.
 func ProofName(p metasrvpb.Proof) string {
 	switch p {
 	case metasrvpb.Proof_PROOF_UNSPECIFIED:

@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// TokenPrefix is the prefix of the records of tokens. The rest of the key is the token's hash.
+// TokenPrefix is the key prefix of token records. The rest of the key is the token's hash.
 const TokenPrefix = "token/"
 
 const (
@@ -20,11 +20,12 @@ const (
 	maxTokens = 10_000
 	// commandVersion is the command version that introduced the commands of this package.
 	commandVersion = 3
-	// identityVersion introduced replaced and restored tokens, and required authentication.
+	// identityVersion is the command version that introduced token replacement, ConfirmTokens and
+	// RequireAuth.
 	identityVersion = 4
 )
 
-// NewApplier returns the applier for tokens.
+// NewApplier returns the applier that executes the token commands and RequireAuth.
 func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_TOKEN, createToken).Since(commandVersion), createMinVersion),
@@ -47,7 +48,7 @@ func Hash(token string) []byte {
 	return sum[:]
 }
 
-// Validate returns ErrInvalidArgument if a token can't be created.
+// Validate returns ErrInvalidArgument if hash or t is invalid for a new token.
 func Validate(hash []byte, t *metasrvpb.Token) error {
 	if len(hash) != sha256.Size {
 		return metasrv.InvalidArgument("hash", "has %d bytes, but a SHA-256 has %d", len(hash), sha256.Size)
@@ -101,7 +102,8 @@ func createToken(tx state.Tx, cmd *storagepb.CreateToken) (*storagepb.TokenResul
 	return &storagepb.TokenResult{Token: t}, nil
 }
 
-// inheritIdentity gives t the identity of the token that it replaces, if there is one.
+// inheritIdentity copies the identity of the token named replaces to t. It does nothing if replaces
+// is empty.
 func inheritIdentity(v state.View, t *metasrvpb.Token, replaces string) error {
 	if replaces == "" {
 		return nil
@@ -129,7 +131,7 @@ func revokeToken(tx state.Tx, cmd *storagepb.RevokeToken) (*storagepb.TokenResul
 	return nil, metasrv.ErrTokenNotFound.With("there is no token %q", cmd.GetName())
 }
 
-// Expired reports whether a token may not be used at a wall time.
+// Expired reports whether t has expired at the wall time nowMs.
 func Expired(t *metasrvpb.Token, nowMs int64) bool {
 	return t.GetExpiresMs() != 0 && t.GetExpiresMs() <= nowMs
 }
@@ -145,8 +147,8 @@ func Tokens(v state.View) iter.Seq[*metasrvpb.Token] {
 	}
 }
 
-// Lookup returns the caller that has a token. It returns ErrUnauthenticated if the token is unknown
-// or expired. now is the wall time in milliseconds.
+// Lookup returns the caller that token identifies. It returns ErrUnauthenticated if the token is
+// unknown, or expired at the wall time nowMs.
 func Lookup(v state.View, token string, nowMs int64) (Caller, error) {
 	t, err := Find(v, Hash(token))
 	if err != nil {
@@ -155,8 +157,8 @@ func Lookup(v state.View, token string, nowMs int64) (Caller, error) {
 	return Authenticate(t, nowMs)
 }
 
-// Find returns the token with a hash, even if it has expired. It returns ErrUnauthenticated if
-// there is none.
+// Find returns the token with the given hash, even if it has expired. It returns ErrUnauthenticated
+// if the hash is unknown.
 func Find(v state.View, hash []byte) (*metasrvpb.Token, error) {
 	value, known := v.Get(tokenKey(hash))
 	if !known {
@@ -169,7 +171,7 @@ func Find(v state.View, hash []byte) (*metasrvpb.Token, error) {
 	return t, nil
 }
 
-// Authenticate returns the caller that has a token, or ErrUnauthenticated if the token has expired.
+// Authenticate returns the caller that t identifies, or ErrUnauthenticated if t has expired.
 func Authenticate(t *metasrvpb.Token, nowMs int64) (Caller, error) {
 	if Expired(t, nowMs) {
 		return Caller{}, metasrv.ErrUnauthenticated.With("the token %q has expired", t.GetName())

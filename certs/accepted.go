@@ -7,14 +7,15 @@ import (
 	"sync"
 )
 
-// ErrPlaintext means that the other side of a connection does not encrypt.
+// ErrPlaintext means that the remote end of a connection does not use TLS.
 var ErrPlaintext = errors.New("the connection is not encrypted")
 
-// recordHandshake is the first byte of each TLS connection. No protocol of metasrv begins with it.
+// recordHandshake is the first byte of every TLS connection. None of metasrv's plaintext protocols
+// starts with this byte.
 const recordHandshake = 22
 
-// Peek waits for the first byte of an accepted connection. It reports whether the client begins a
-// TLS handshake. The returned connection still has the byte.
+// Peek waits for the first byte of conn and reports whether it starts a TLS handshake. The returned
+// connection replays that byte on its first Read.
 func Peek(conn net.Conn) (_ net.Conn, encrypted bool, err error) {
 	first := make([]byte, 1)
 	for n := 0; n == 0; {
@@ -31,7 +32,7 @@ type peekedConn struct {
 	first []byte
 }
 
-// Read returns the first byte before it reads from the connection.
+// Read returns the peeked byte first, and then reads from the underlying connection.
 func (p *peekedConn) Read(b []byte) (int, error) {
 	if len(p.first) > 0 && len(b) > 0 {
 		n := copy(b, p.first)
@@ -41,37 +42,39 @@ func (p *peekedConn) Read(b []byte) (int, error) {
 	return p.Conn.Read(b)
 }
 
-// Accepted is the server's side of a connection. The client decides whether it is encrypted, by the
-// first byte that it sends. The first Read or Write waits for that byte.
+// Accepted is a server-side connection that detects TLS or plaintext from the client's first byte.
+// The first Read or Write blocks until that byte arrives.
 type Accepted struct {
 	// Conn is the underlying connection. Close closes it at once, without a TLS close_notify.
 	net.Conn
-	// tracked is Conn, with its concrete type.
+	// tracked is the same value as the embedded net.Conn, kept to avoid type assertions.
 	tracked *Conn
 	config  func() *tls.Config
-	// refuse is called for a client that does not encrypt. If it is nil, such clients are served.
+	// refuse is called to reject a plaintext client. If it is nil, plaintext clients are served.
 	refuse func(plain net.Conn) error
 
 	once sync.Once
-	// inner is set once the first byte is known.
+	// inner is the TLS or plaintext connection that Read and Write use. It is set after the first
+	// byte arrives.
 	inner net.Conn
 	err   error
 }
 
-// Accept returns the server's side of conn. It asks for a config when the client begins to encrypt.
-// If refuse is nil, clients may send plaintext.
+// Accept wraps the incoming conn in an Accepted, which calls config if the client starts a TLS
+// handshake. If refuse is nil, clients may send plaintext.
 func Accept(conn net.Conn, config func() *tls.Config, refuse func(plain net.Conn) error) *Accepted {
 	return Listener{Config: config, Refuse: refuse}.wrap(conn)
 }
 
-// Listener accepts connections whose clients decide whether they are encrypted.
+// Listener accepts both TLS and plaintext connections on one port.
 type Listener struct {
 	net.Listener
 	// Config returns the configuration for an encrypted connection.
 	Config func() *tls.Config
-	// Refuse is called for clients that do not encrypt. If it is nil, such clients are served.
+	// Refuse is called to reject a plaintext client. If it is nil, plaintext clients are served.
 	Refuse func(plain net.Conn) error
-	// Store, if set, reports refused certificates and checks the open connections: see Conn.
+	// Store, if set, reports rejected certificates and periodically revalidates open connections.
+	// See Conn.
 	Store *Store
 }
 
@@ -116,7 +119,7 @@ func (a *Accepted) Read(b []byte) (int, error) {
 	return a.inner.Read(b)
 }
 
-// Write writes data, encrypted if the client encrypts.
+// Write writes b, encrypted if the client uses TLS.
 func (a *Accepted) Write(b []byte) (int, error) {
 	if err := a.begin(); err != nil {
 		return 0, err
@@ -124,8 +127,8 @@ func (a *Accepted) Write(b []byte) (int, error) {
 	return a.inner.Write(b)
 }
 
-// TLS returns the state of the encrypted connection. It returns nil if the client does not encrypt,
-// or has sent nothing yet.
+// TLS returns the TLS connection state. It returns nil if the client uses plaintext or has sent
+// nothing yet.
 func (a *Accepted) TLS() *tls.ConnectionState {
 	if encrypted, is := a.inner.(*tls.Conn); is {
 		state := encrypted.ConnectionState()

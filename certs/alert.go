@@ -7,27 +7,28 @@ import (
 	"time"
 )
 
-// alertTimeout limits the wait for an alert after a failed write.
+// alertTimeout is how long to wait for a TLS alert after a failed write.
 const alertTimeout = 100 * time.Millisecond
 
-// alertConn is the client's side of an encrypted connection. With TLS 1.3, the handshake of a
-// client succeeds before the server checks its certificate. The next write may then fail only
-// because the connection was closed. The alert that gives the reason can still be read.
+// alertConn is a client-side TLS connection whose failed writes return the server's TLS alert. In
+// TLS 1.3, the client's handshake succeeds before the server checks the client certificate. After a
+// rejection, a write only sees a closed connection, so alertConn reads the alert to get the cause.
 type alertConn struct {
 	net.Conn
-	// accepted is set once the server has sent data. Until then, a reader holds reading. Unlike the
-	// mutex in package tls, a channel lets simulated time advance.
+	// accepted is set once the server has sent data. Until then, reads are serialized by the
+	// channel below. Waiting on a channel lets synctest time advance, whereas waiting on the mutex
+	// in tls.Conn does not.
 	accepted atomic.Bool
 	reading  chan struct{}
 }
 
-// WithAlerts returns the connection with better errors. If the server refuses the certificate of
-// the client, the error of a write says so.
+// WithAlerts wraps a client-side TLS connection. If the server rejects the client certificate, a
+// failed Write returns the server's TLS alert.
 func WithAlerts(encrypted net.Conn) net.Conn {
 	return &alertConn{Conn: encrypted, reading: make(chan struct{}, 1)}
 }
 
-// Read reads data.
+// Read implements net.Conn.
 func (a *alertConn) Read(b []byte) (int, error) {
 	if a.accepted.Load() {
 		return a.Conn.Read(b)
@@ -41,7 +42,7 @@ func (a *alertConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Write writes data. After an error, the connection can't be used.
+// Write implements net.Conn. After an error, the connection is unusable.
 func (a *alertConn) Write(b []byte) (int, error) {
 	n, err := a.Conn.Write(b)
 	if err == nil || a.accepted.Load() || errors.Is(err, net.ErrClosed) {
@@ -50,7 +51,7 @@ func (a *alertConn) Write(b []byte) (int, error) {
 	_ = a.SetReadDeadline(time.Now().Add(alertTimeout))
 	a.reading <- struct{}{}
 	defer func() { <-a.reading }()
-	if a.accepted.Load() { // the reader has got data meanwhile, and reads on without the channel
+	if a.accepted.Load() { // data arrived meanwhile, so reads are not serialized any more
 		return n, err
 	}
 	if _, why := a.Conn.Read(make([]byte, 1)); IsAlert(why) {
@@ -59,8 +60,7 @@ func (a *alertConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// IsAlert reports whether the other side of a connection ended it with a TLS alert, such as "bad
-// certificate".
+// IsAlert reports whether err is a TLS alert from the remote end, such as "bad certificate".
 func IsAlert(err error) bool {
 	ended, is := errors.AsType[*net.OpError](err)
 	return is && ended.Op == "remote error"

@@ -8,7 +8,7 @@ func (s *Store) Server() *tls.Config {
 	c := s.current()
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS12,
-		// Session tickets only help clients that reconnect all the time.
+		// Disable session tickets, because they only benefit clients that reconnect frequently.
 		SessionTicketsDisabled: true,
 	}
 	if c.cert != nil {
@@ -20,8 +20,8 @@ func (s *Store) Server() *tls.Config {
 	return config
 }
 
-// ServerIfGiven is Server for clients that may have no certificate. If they have one, it is
-// checked.
+// ServerIfGiven is like Server, but the client certificate is optional. A presented certificate is
+// still verified.
 func (s *Store) ServerIfGiven() *tls.Config {
 	config := s.Server()
 	if config.ClientAuth == tls.RequireAndVerifyClientCert {
@@ -30,8 +30,8 @@ func (s *Store) ServerIfGiven() *tls.Config {
 	return config
 }
 
-// PerConnection returns the configuration of a server that calls config for each connection. So
-// reloaded files take effect.
+// PerConnection returns a server TLS configuration that calls config for each connection, so that
+// reloaded certificates take effect.
 func PerConnection(config func() *tls.Config) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
@@ -43,16 +43,16 @@ func PerConnection(config func() *tls.Config) *tls.Config {
 // member must be for host, which is a name or an IP address.
 func (s *Store) Client(host string) *tls.Config { return s.ClientOf(RoleMember, host) }
 
-// ClientOf is Client for servers with another role, such as datanodes. The owner of a certificate
-// for one role can't take the place of a server with another role.
+// ClientOf is like Client, but expects a server with the given role, such as a datanode. The role
+// check keeps one kind of server from impersonating another.
 func (s *Store) ClientOf(role, host string) *tls.Config {
 	c := s.current()
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS12, ServerName: host, RootCAs: c.cas, VerifyPeerCertificate: c.revoked.check, VerifyConnection: checkServer(role),
 	}
 	if c.cert != nil {
-		// With Certificates, the client would send no certificate if the server names other CAs.
-		// The error would then not say that the certificate is wrong.
+		// Use the callback to always send the certificate. With config.Certificates, Go omits a
+		// certificate whose CA the server does not list, which causes a misleading error.
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c.cert, nil }
 	}
 	return config

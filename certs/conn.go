@@ -15,19 +15,19 @@ import (
 )
 
 const (
-	// recheckPeriod is the time between two checks of the open connections.
+	// recheckPeriod is the interval at which the certificates of open connections are revalidated.
 	recheckPeriod = time.Second
-	// revokedGrace is how long the connection of a revoked certificate stays open. Meanwhile the
-	// server refuses its requests with the reason: see CheckRevoked.
+	// revokedGrace is how long a connection stays open after its certificate is revoked. The delay
+	// lets the server reject requests with an explanatory error. See CheckRevoked.
 	revokedGrace = 2 * time.Second
 )
 
 // errRenewed is the reason for closing a connection after the local certificate was renewed.
 var errRenewed = errors.New("the own certificate was renewed")
 
-// Conn is a network connection below TLS. After its handshake, the store closes it if the
-// certificate of the other side is revoked, or if its CA is removed. The other side then connects
-// again with its current files. Certificates that only expire keep their connections.
+// Conn is the raw connection underneath TLS, tracked by a Store. The store closes it if the peer's
+// certificate is revoked or the peer's CA becomes untrusted. The peer then reconnects with its
+// current certificate. Expiry alone does not close a connection.
 type Conn struct {
 	net.Conn
 	store    *Store
@@ -35,15 +35,15 @@ type Conn struct {
 	// closeOnRenewal closes the connection when the local certificate is renewed: see Outgoing.
 	closeOnRenewal bool
 
-	// own is the content of the store when the handshake began. presented has the certificates of
-	// the other side, and verifiedAt is when they were verified.
+	// own is the local TLS material at the start of the handshake. presented contains the peer's
+	// certificates, and verifiedAt is when they were verified.
 	own        *content
 	presented  []*x509.Certificate
 	verifiedAt time.Time
-	// chains has the verified chains from the peer's certificates to the pool cas.
+	// chains contains the peer's certificate chains, as verified against cas.
 	chains atomic.Pointer[[][]*x509.Certificate]
 	cas    *x509.CertPool
-	// revokedAt is when the revocation was noticed, or zero.
+	// revokedAt is when the peer's certificate was first found to be revoked, or zero.
 	revokedAt time.Time
 	// closed is protected by the mutex of openConns.
 	closed bool
@@ -52,13 +52,13 @@ type Conn struct {
 // Incoming returns a Conn for an accepted connection. The store may be nil.
 func (s *Store) Incoming(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, accepted: true} }
 
-// Outgoing returns a Conn for the connection of a client. A server sees a renewed certificate only
-// in a handshake, and would warn of the old one. So the store also closes this connection if its
-// own certificate expires soon and has been renewed.
+// Outgoing returns a Conn for a dialed connection. The store also closes this connection when a
+// local certificate that is about to expire is renewed. Without a new handshake, the server would
+// keep warning about the old certificate.
 func (s *Store) Outgoing(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, closeOnRenewal: true} }
 
-// Handshake calls run, which makes a TLS handshake on c with config. It modifies config. If an
-// incoming handshake fails because of a certificate, the store reports a Refusal.
+// Handshake calls run, which must perform a TLS handshake on c with config. Handshake modifies
+// config. If an incoming handshake fails because of a certificate, the store reports a Refusal.
 func (c *Conn) Handshake(config *tls.Config, run func() error) error {
 	if c.store == nil {
 		return run()
@@ -101,7 +101,8 @@ func (c *Conn) Close() error {
 	return c.Conn.Close()
 }
 
-// recheck returns why the connection must be closed, or nil.
+// recheck revalidates the connection against the current TLS files. It returns an error if the
+// connection must be closed.
 func (c *Conn) recheck(files *content, now time.Time) error {
 	if files.cas != nil && files.cas != c.cas {
 		chains, err := files.verify(c.presented, c.verifiedAt)
@@ -142,11 +143,11 @@ func (c *content) renews(old *content, now time.Time) bool {
 	return err == nil || len(next.AuthorityKeyId) > 0 && bytes.Equal(next.AuthorityKeyId, last.AuthorityKeyId) && len(c.chain) == len(old.chain)
 }
 
-// openConns has the open connections of a store.
+// openConns is the set of open connections that a Store revalidates.
 type openConns struct {
 	mu    sync.Mutex
 	conns map[*Conn]struct{}
-	// checking says that a check is scheduled or runs. So checks never overlap.
+	// checking is true while a revalidation is scheduled or running. It prevents overlapping runs.
 	checking bool
 }
 
@@ -163,7 +164,7 @@ func (o *openConns) list() []*Conn {
 	return slices.Collect(maps.Keys(o.conns))
 }
 
-// track checks a connection regularly until it is closed.
+// track registers c for periodic certificate revalidation until it is closed.
 func (s *Store) track(c *Conn) {
 	if c.accepted {
 		s.refusals.forget(c.presented[0])
@@ -180,7 +181,8 @@ func (s *Store) track(c *Conn) {
 	s.open.conns[c] = struct{}{}
 }
 
-// recheck checks the open connections. While there are any, it schedules the next check.
+// recheck revalidates all open connections and closes the invalid ones. It reschedules itself while
+// connections remain open.
 func (s *Store) recheck() {
 	files, now := sync.OnceValue(s.current), time.Now()
 	for _, c := range s.open.list() {
@@ -198,8 +200,8 @@ func (s *Store) recheck() {
 	}
 }
 
-// Clients returns the verified chain of each open incoming connection. It adds the chains that
-// were refused in the last minutes because they have expired. Each chain ends with a trusted CA.
+// Clients returns the verified certificate chain of each open incoming connection, plus the chains
+// recently rejected as expired. Each chain ends with a trusted CA.
 func (s *Store) Clients() [][]*x509.Certificate {
 	chains := s.refusals.expiredChains(time.Now())
 	for _, c := range s.open.list() {

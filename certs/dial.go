@@ -17,15 +17,15 @@ import (
 // Dialer opens encrypted connections.
 type Dialer struct {
 	Store *Store
-	// Dial opens the connection that is encrypted.
+	// Dial opens the underlying connection on which TLS runs.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// Protocols are the protocols to offer to the server, such as h2.
+	// Protocols lists the ALPN protocols to offer to the server, such as h2.
 	Protocols []string
-	// Role is the role that the certificate of the server must name. The default is RoleMember.
+	// Role is the role required in the server's certificate. The default is RoleMember.
 	Role string
-	// AllowPlaintext opens a plaintext connection if the server does not encrypt.
+	// AllowPlaintext enables a fallback to plaintext if the server does not use TLS.
 	AllowPlaintext bool
-	// AlsoTrusted has further CAs, or certificates of servers, that the dialer trusts.
+	// AlsoTrusted lists CA or server certificates to trust in addition to the store's CAs.
 	AlsoTrusted []*x509.Certificate
 }
 
@@ -58,7 +58,8 @@ func (d Dialer) DialContext(ctx context.Context, addr string) (net.Conn, error) 
 	config.NextProtos = d.Protocols
 	tracked := &Conn{Conn: raw, store: d.Store}
 	if len(d.AlsoTrusted) > 0 {
-		// The files of the store don't say whether such a server is trusted.
+		// Disable revalidation for this connection, because the store does not know the extra CAs
+		// and would close it.
 		config.RootCAs, tracked.store = extendPool(config.RootCAs, d.AlsoTrusted), nil
 	}
 	conn := tls.Client(tracked, config)
@@ -79,7 +80,8 @@ func (d Dialer) DialContext(ctx context.Context, addr string) (net.Conn, error) 
 	return nil, &HandshakeError{addr, err}
 }
 
-// extendPool returns a copy of a pool with more certificates. nil stands for the CAs of the system.
+// extendPool returns a copy of pool with the given certificates added. A nil pool means the system
+// CAs.
 func extendPool(pool *x509.CertPool, more []*x509.Certificate) *x509.CertPool {
 	if pool == nil {
 		pool, _ = x509.SystemCertPool() // nil if the system has none
@@ -91,7 +93,7 @@ func extendPool(pool *x509.CertPool, more []*x509.Certificate) *x509.CertPool {
 	return pool
 }
 
-// untrustedError names the certificate of a server that the client has refused.
+// untrustedError describes a server certificate that failed the client's verification.
 type untrustedError struct {
 	failed *tls.CertificateVerificationError
 }
@@ -99,7 +101,8 @@ type untrustedError struct {
 func (e untrustedError) Error() string {
 	why := e.failed.Err
 	if invalid, is := errors.AsType[x509.CertificateInvalidError](why); is && invalid.Reason == x509.Expired {
-		// The detail has the current time, so each attempt would look like a new error.
+		// Replace the default detail. It contains the current time, so each attempt would look like
+		// a new error.
 		invalid.Detail = fmt.Sprintf("%q is valid from %s to %s", NameOf(invalid.Cert), invalid.Cert.NotBefore.Format(time.RFC3339), invalid.Cert.NotAfter.Format(time.RFC3339))
 		why = invalid
 	}
@@ -108,9 +111,9 @@ func (e untrustedError) Error() string {
 
 func (e untrustedError) Unwrap() error { return e.failed }
 
-// Explain returns the error of a client's handshake with its cause in words. A server that does not
-// encrypt responds with other bytes, or closes the connection. For such a server, the error is
-// ErrPlaintext.
+// Explain converts a client handshake error to ErrPlaintext if the server appears not to use TLS.
+// That is the case if the server sent non-TLS data or closed the connection. Other errors are
+// returned unchanged.
 func Explain(err error) error {
 	if _, is := errors.AsType[tls.RecordHeaderError](err); is {
 		return fmt.Errorf("%w: the server has no TLS", ErrPlaintext)
@@ -131,20 +134,20 @@ type clientConn struct {
 	own *x509.Certificate
 }
 
-// Read reads data.
+// Read implements net.Conn.
 func (c *clientConn) Read(b []byte) (int, error) {
 	n, err := c.alerts.Read(b)
 	return n, c.explain(err)
 }
 
-// Write writes data.
+// Write implements net.Conn.
 func (c *clientConn) Write(b []byte) (int, error) {
 	n, err := c.alerts.Write(b)
 	return n, c.explain(err)
 }
 
-// explain names the local certificate if the server has refused it. An alert has no text, so
-// explain adds the likely cause.
+// explain annotates err if the server rejected the local certificate. A TLS alert carries no
+// details, so it adds a description of the certificate and the likely cause.
 func (c *clientConn) explain(err error) error {
 	if err == nil || c.own == nil || !IsAlert(err) || !strings.Contains(err.Error(), "certificate") {
 		return err

@@ -1,11 +1,11 @@
 // Package certs reads certificates, keys and CAs from files, and encrypts connections with them.
 //
-// Open reads the files. The returned Store notices when the files change, and reads them again
-// before the next connection. So a certificate can be renewed without a restart. The store also
-// closes open connections that its changed files would refuse: see Conn.
+// Open returns a Store, which reloads changed files before the next connection. A certificate can
+// therefore be renewed without a restart. The store also closes open connections that are invalid
+// under the reloaded files. See Conn.
 //
-// A certificate may name the role of its owner. A connection to a server with one role, such as a
-// metasrv member, fails if the certificate of the server names another role.
+// A certificate may contain the role of its owner. A client rejects a server whose certificate has
+// an unexpected role.
 //
-// The package does not know protocols, and it creates no certificates: package certs/issue does.
+// The package is independent of application protocols. To create certificates, use certs/issue.
 package certs

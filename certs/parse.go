@@ -46,7 +46,8 @@ const derSequence = 0x30
 // or 2. It returns an error if there is no list, or if a list is damaged. It checks no signature.
 func ParseRevocationLists(text []byte) (lists []*x509.RevocationList, err error) {
 	blocks := PEMBlocks(text, "X509 CRL")
-	// Package pem skips a damaged block, which would make its certificates valid again.
+	// Check the block count, because package pem silently skips a damaged block. That would drop
+	// the block's revocations.
 	if len(blocks) < bytes.Count(text, []byte("-----BEGIN X509 CRL")) {
 		return nil, errors.New("a PEM block is damaged or incomplete")
 	}
@@ -70,9 +71,9 @@ func ParseRevocationLists(text []byte) (lists []*x509.RevocationList, err error)
 	return lists, nil
 }
 
-// parseRevocationList parses the list at the start of der. openssl writes version 1 unless a list
-// has extensions, and package x509 refuses that version. It only lacks the version field, so a copy
-// with that field is parsed. The result has the original bytes, which the signature covers.
+// parseRevocationList parses the CRL at the start of der. Package x509 rejects v1 CRLs, which
+// openssl writes if there are no extensions. Such a CRL is parsed from a copy with a version field
+// inserted. The result keeps the original raw bytes, so the signature stays valid.
 func parseRevocationList(der []byte) (*x509.RevocationList, error) {
 	var signed struct{ Content, Algorithm, Signature asn1.RawValue }
 	rest, err := asn1.Unmarshal(der, &signed)

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// In each logWindow, the log gets one line for each certificate and host, and at most maxLogged
-	// lines.
+	// Rejections are logged at most once per certificate and host in each logWindow, up to
+	// maxLogged lines in total.
 	logWindow = time.Minute
 	maxLogged = 20
-	// expiredRetention is how long a refused, expired chain is remembered. It exceeds the longest
-	// backoff of gRPC clients.
+	// expiredRetention is how long to keep a chain that was rejected as expired. It exceeds the
+	// maximum reconnect backoff of gRPC clients.
 	expiredRetention = 3 * time.Minute
 )
 
@@ -27,7 +27,7 @@ type Refusal struct {
 	Conn net.Conn
 	// Cert is nil if the client has sent no certificate.
 	Cert *x509.Certificate
-	// Authentic says that a trusted CA has signed Cert. Otherwise its names may be invented.
+	// Authentic is true if a trusted CA signed Cert. Otherwise the names in Cert may be forged.
 	Authentic bool
 	Err       error
 }
@@ -44,15 +44,16 @@ func (r Refusal) Subject() string {
 type refusals struct {
 	mu     sync.Mutex
 	notify func(Refusal)
-	// logged has the keys of the lines since windowStart. suppressed counts the events since the
-	// last line.
+	// logged contains the keys logged since windowStart. suppressed counts the events dropped since
+	// the last log line.
 	logged      map[string]bool
 	windowStart time.Time
 	suppressed  int
-	// last describes the latest connection that has failed because of a certificate, at lastAt.
+	// last describes the most recent certificate failure, which occurred at lastAt.
 	last   string
 	lastAt time.Time
-	// expired has the latest refusal of each owner of an authentic, expired chain.
+	// expired maps an owner's name to its most recently rejected expired chain. Only chains signed
+	// by a trusted CA are stored.
 	expired map[string]expiredChain
 }
 
@@ -61,15 +62,16 @@ type expiredChain struct {
 	refusedAt time.Time
 }
 
-// OnRefusal makes the store call notify for each refusal. notify must not block.
+// OnRefusal registers a callback for connections rejected because of their certificate. notify must
+// not block.
 func (s *Store) OnRefusal(notify func(Refusal)) {
 	s.refusals.mu.Lock()
 	defer s.refusals.mu.Unlock()
 	s.refusals.notify = notify
 }
 
-// LastRefusal describes the latest incoming connection on which either side has refused a
-// certificate. It returns "" if there was none in the last minute.
+// LastRefusal describes the most recent certificate rejection, by either side, on an incoming
+// connection. It returns "" if there was none in the last minute.
 func (s *Store) LastRefusal() string {
 	s.refusals.mu.Lock()
 	defer s.refusals.mu.Unlock()
@@ -79,7 +81,8 @@ func (s *Store) LastRefusal() string {
 	return strings.ToValidUTF8(s.refusals.last, "?")
 }
 
-// handshakeFailed reports an incoming handshake if it has failed because of a certificate.
+// handshakeFailed logs and reports a failed incoming handshake. It ignores errors unrelated to
+// certificates.
 func (s *Store) handshakeFailed(c *Conn, err error) {
 	if failed, is := errors.AsType[*tls.CertificateVerificationError](err); is {
 		presented := failed.UnverifiedCertificates
@@ -120,7 +123,8 @@ func (s *Store) logRefusal(message string, r Refusal) {
 	}
 }
 
-// allowLine reports whether an event may be logged, and how many events were suppressed before it.
+// allowLine applies the log rate limit to the event with the given key. If logging is allowed, it
+// also returns the number of events suppressed since the last line.
 func (r *refusals) allowLine(key string, now time.Time) (suppressed int, allowed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -148,7 +152,8 @@ func (r *refusals) noteIfExpired(chain []*x509.Certificate, now time.Time) {
 	r.expired[NameOf(chain[0])] = expiredChain{chain, now}
 }
 
-// forget removes the expired chain of the owner of an accepted certificate.
+// forget drops the expired chain recorded for a client that has since presented an accepted
+// certificate.
 func (r *refusals) forget(accepted *x509.Certificate) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

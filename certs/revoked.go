@@ -11,18 +11,18 @@ import (
 // revocationDelay is how long CheckRevoked caches the revocation lists.
 const revocationDelay = time.Second
 
-// revocations has the certificates in a file with certificate revocation lists.
+// revocations is the set of certificates listed in a CRL file.
 type revocations map[revocation]struct{}
 
-// revocation identifies a certificate: its issuer, encoded, and its serial number.
+// revocation identifies a revoked certificate by its DER-encoded issuer and its serial number.
 type revocation struct{ issuer, serial string }
 
 func revocationOf(issuer []byte, serial *big.Int) revocation {
 	return revocation{string(issuer), string(serial.Bytes())}
 }
 
-// readRevocations reads a file with lists in the PEM or the DER format. The lists apply as long as
-// they are in the file, also after their next update was due.
+// readRevocations reads a CRL file in PEM or DER format. NextUpdate is ignored: a CRL applies as
+// long as it is in the file.
 func readRevocations(path string) (revocations, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -41,8 +41,8 @@ func readRevocations(path string) (revocations, error) {
 	return revoked, nil
 }
 
-// check returns an error if a chain has a revoked certificate. It can be a VerifyPeerCertificate of
-// package tls.
+// check returns an error if any chain contains a revoked certificate. Its signature matches
+// tls.Config.VerifyPeerCertificate.
 func (r revocations) check(_ [][]byte, chains [][]*x509.Certificate) error {
 	for _, chain := range chains {
 		for _, cert := range chain {
@@ -54,14 +54,14 @@ func (r revocations) check(_ [][]byte, chains [][]*x509.Certificate) error {
 	return nil
 }
 
-// cachedContent is the content of the store, and the time at which it was cached.
+// cachedContent is a snapshot of the store's parsed files, with the time at which it was taken.
 type cachedContent struct {
 	content *content
 	at      time.Time
 }
 
-// CheckRevoked returns an error if the verified certificates of an open connection have been
-// revoked. It notices a changed list within a second. A nil store has no list.
+// CheckRevoked returns an error if any certificate in chains is revoked. Changes to the CRL file
+// take effect within a second. On a nil Store, it returns nil.
 func (s *Store) CheckRevoked(chains [][]*x509.Certificate) error {
 	if s == nil {
 		return nil

@@ -9,32 +9,32 @@ import (
 )
 
 const (
-	// RolePrefix is the prefix of the subject's Organization that names a role, as in
+	// RolePrefix precedes the role in the Organization field of a certificate subject, as in
 	// "metasrv:datanode".
 	RolePrefix = "metasrv:"
-	// NodePrefix is the prefix of the subject's OrganizationalUnit that binds a datanode to one
-	// node id, as in "node:7".
+	// NodePrefix precedes the datanode id in the OrganizationalUnit field of a certificate subject,
+	// as in "node:7".
 	NodePrefix = "node:"
 	// RoleMember is the role of metasrv members.
 	RoleMember = "member"
 )
 
-// RoleOf returns the role that a certificate names, such as "datanode". It returns "" if the
-// certificate names no role. If it names several, the result is a list that equals no role.
+// RoleOf returns the role in cert, such as "datanode", or "" if there is none. Multiple roles are
+// joined with commas, so the result matches no valid role.
 func RoleOf(cert *x509.Certificate) string { return strings.Join(RolesOf(cert), ", ") }
 
-// RolesOf returns all roles that a certificate names. A valid certificate names at most one.
+// RolesOf returns all roles in the subject of cert. A valid certificate contains at most one.
 func RolesOf(cert *x509.Certificate) []string {
 	return withoutPrefix(RolePrefix, cert.Subject.Organization)
 }
 
-// NodesOf returns the ids of all nodes that a certificate names, as text. A valid certificate names
-// at most one.
+// NodesOf returns all node ids in the subject of cert, unparsed. A valid certificate contains at
+// most one.
 func NodesOf(cert *x509.Certificate) []string {
 	return withoutPrefix(NodePrefix, cert.Subject.OrganizationalUnit)
 }
 
-// withoutPrefix returns the values that begin with a prefix, without the prefix.
+// withoutPrefix selects the values that start with prefix and returns them with the prefix removed.
 func withoutPrefix(prefix string, values []string) []string {
 	var found []string
 	for _, v := range values {
@@ -45,7 +45,7 @@ func withoutPrefix(prefix string, values []string) []string {
 	return found
 }
 
-// ForServers reports whether a certificate may be the certificate of a server.
+// ForServers reports whether the extended key usage of cert permits server authentication.
 func ForServers(cert *x509.Certificate) bool { return hasUsage(cert, x509.ExtKeyUsageServerAuth) }
 
 func hasUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) bool {
@@ -53,8 +53,8 @@ func hasUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) bool {
 	return unrestricted || slices.Contains(cert.ExtKeyUsage, usage) || slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageAny)
 }
 
-// CheckRole returns an error if the owner of a certificate does not have a role. A member's
-// certificate may come from another CA and name no role.
+// CheckRole returns an error unless cert contains the given role. A certificate without a role
+// passes as RoleMember, because member certificates may come from an external CA.
 func CheckRole(cert *x509.Certificate, role string) error {
 	switch got := RoleOf(cert); {
 	case got == role, got == "" && role == RoleMember:
@@ -66,7 +66,8 @@ func CheckRole(cert *x509.Certificate, role string) error {
 	}
 }
 
-// checkServer returns a check that the server of a connection has a role.
+// checkServer returns a VerifyConnection callback that requires the given role in the server's
+// certificate.
 func checkServer(role string) func(tls.ConnectionState) error {
 	return func(s tls.ConnectionState) error { return CheckRole(s.PeerCertificates[0], role) }
 }

@@ -15,68 +15,68 @@ import (
 	"time"
 )
 
-// Files names the files for encrypted connections, in the PEM format. The zero value means no
-// encryption.
+// Files holds the paths of the PEM files for TLS. The zero value disables TLS.
 type Files struct {
-	// Cert and Key have the local certificate with its chain, and the private key. Servers need
-	// both. Clients need both if the servers ask for certificates.
+	// Cert and Key are the paths of the local certificate chain and its private key. Servers need
+	// both. Clients need both if the server requires client certificates.
 	Cert, Key string
-	// TrustedCA has the certificates of the CAs that may have signed the certificate of the other
-	// side. If it is empty, clients trust the CAs of the operating system.
+	// TrustedCA is the path of the CA bundle used to verify peers. If it is empty, clients trust
+	// the system CAs.
 	TrustedCA string
-	// CRL has certificate revocation lists of these CAs. The owner of a revoked certificate can't
-	// connect. CRL may also have the DER format. It may be empty.
+	// CRL is the optional path of the certificate revocation lists, in PEM or DER format. Peers
+	// with a revoked certificate can't connect.
 	CRL string
 }
 
-// IsZero reports whether no file is named.
+// IsZero reports whether all paths are empty.
 func (f Files) IsZero() bool { return f == Files{} }
 
-// Store has the content of Files. It is safe for concurrent use.
+// Store holds the certificates loaded from Files and reloads them when the files change. It is safe
+// for concurrent use.
 type Store struct {
 	files Files
 	// check validates the local certificate. It may be nil.
 	check func(*x509.Certificate) error
 	log   *slog.Logger
 
-	// cached is the cache of CheckRevoked.
+	// cached lets CheckRevoked avoid a stat of the files on every call.
 	cached   atomic.Pointer[cachedContent]
 	open     openConns
 	refusals refusals
 
 	mu sync.Mutex
-	// content is the parsed content of the files, and versions their Stat results at that time.
-	// Each part of it is kept while its newer files are invalid.
+	// content is the parsed TLS material, and versions holds the Stat results from the last load.
+	// If a changed file is invalid, its previous content is kept.
 	content  *content
 	versions []os.FileInfo
-	// lastError is the last error that was logged. While there is one, unchanged files are read
-	// again from retryAt on, because their permissions may have been corrected.
+	// lastError is the last logged load error. While it is set, even unchanged files are reloaded
+	// after retryAt, because their permissions may have been fixed.
 	lastError string
 	retryAt   time.Time
-	// warnedAt is when the log last said that the local certificate is not valid. It is zero while
-	// the certificate is valid.
+	// warnedAt is when the local certificate was last logged as expired or not yet valid. It is
+	// zero while the certificate is valid.
 	warnedAt time.Time
 }
 
-// content is the parsed content of the files.
+// content holds the key pair, CAs and revocations parsed from Files.
 type content struct {
-	// cert is nil without Files.Cert. cas is nil without Files.TrustedCA.
+	// cert is nil if Files.Cert is empty, and cas is nil if Files.TrustedCA is empty.
 	cert *tls.Certificate
 	cas  *x509.CertPool
-	// chain and caList have the certificates in cert and in cas.
+	// chain lists the parsed certificates of cert. caList lists the certificates in the pool cas.
 	chain, caList []*x509.Certificate
-	// revoked is nil without Files.CRL.
+	// revoked is nil if Files.CRL is empty.
 	revoked revocations
-	// certValid is when cert is valid, and casValid when the CAs are.
+	// certValid and casValid are the validity periods of the local certificate and of the CAs.
 	certValid, casValid Validity
 }
 
-// Open reads the files. If later versions of the files can't be used, the store logs that and keeps
-// the content that it has. log may be nil.
+// Open loads files into a new Store. If a file later becomes invalid, the store logs a warning and
+// keeps the previous content. log may be nil.
 func Open(files Files, log *slog.Logger) (*Store, error) { return OpenChecked(files, nil, log) }
 
-// OpenChecked is Open for a certificate that has a special purpose. If check returns an error for
-// the local certificate, the files can't be used.
+// OpenChecked is like Open, but also validates the local certificate with check on every load. An
+// error from check fails that load.
 func OpenChecked(files Files, check func(*x509.Certificate) error, log *slog.Logger) (*Store, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -94,9 +94,8 @@ func OpenChecked(files Files, check func(*x509.Certificate) error, log *slog.Log
 	return s, nil
 }
 
-// Reload reads the files again. They may have other names, but the store needs the same kinds of
-// files as before. If they can't be used, the store keeps what it has. The caller decides when
-// apply gives the store the new content.
+// Reload loads files and returns a function that installs the result in the store. Paths may
+// change, but a path can't be added or removed. On an error, the store is unchanged.
 func (s *Store) Reload(files Files) (apply func(), err error) {
 	s.mu.Lock()
 	files = s.files.renamed(files)
@@ -128,13 +127,13 @@ func (f Files) renamed(next Files) Files {
 	return f
 }
 
-// current returns the content of the files. It reads them only if they have changed.
+// current returns the parsed files, reloading them first if they have changed.
 func (s *Store) current() *content {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer func() { s.warnIfInvalid(time.Now()) }()
-	// Stat comes before the read, so the next call notices a concurrent change.
-	versions, _ := s.files.stat() // read has the same error
+	// Stat before reading, so that the next call detects a change made during the read.
+	versions, _ := s.files.stat() // ignore the error, because read reports it below
 	if sameVersions(versions, s.versions) && (s.lastError == "" || time.Now().Before(s.retryAt)) {
 		return s.content
 	}
@@ -148,7 +147,8 @@ func (s *Store) current() *content {
 	}
 	s.content, s.versions, s.retryAt = next, versions, time.Now().Add(recheckPeriod)
 	if err != nil {
-		// A certificate and its key can't be replaced at the same time, so they may not match yet.
+		// Only warn, because the error may be transient: a certificate and its key can't be
+		// replaced atomically.
 		if err.Error() != s.lastError {
 			s.lastError = err.Error()
 			s.log.Warn("the changed certificate files can't be used yet; the earlier ones stay in use", "error", err)
@@ -170,7 +170,7 @@ func (f Files) names() []string {
 	return names
 }
 
-// stat returns the versions of the files. The version of a missing file is nil.
+// stat returns the FileInfo of each configured file (nil if it is missing) and the first error.
 func (f Files) stat() (infos []os.FileInfo, first error) {
 	for _, name := range f.names() {
 		info, err := os.Stat(name)
@@ -179,8 +179,8 @@ func (f Files) stat() (infos []os.FileInfo, first error) {
 	return infos, first
 }
 
-// sameVersions reports whether files have not changed. Kubernetes replaces files without changing
-// their names, sizes or even times.
+// sameVersions reports whether a and b describe the same, unmodified files. It also compares
+// inodes, because Kubernetes may replace a file without changing its size or modification time.
 func sameVersions(a, b []os.FileInfo) bool {
 	for i := range a {
 		if a[i] == nil && b[i] == nil {
@@ -193,8 +193,8 @@ func sameVersions(a, b []os.FileInfo) bool {
 	return true
 }
 
-// read returns c with the content of the files. The local certificate, the CAs and the revocation
-// lists are independent: after an error, only the part at fault stays as it is in c.
+// read returns a copy of c updated from the files. The key pair, the CAs and the CRLs load
+// independently. A part that fails to load keeps its value from c.
 func (f Files) read(c content, check func(*x509.Certificate) error) (*content, error) {
 	err := errors.Join(c.readKeyPair(f, check), c.readCAs(f.TrustedCA), c.readCRL(f.CRL))
 	c.certValid, c.casValid = chainValidity(c.chain), c.validityOfCAs()
@@ -251,11 +251,13 @@ func (c *content) readCAs(path string) error {
 	if len(cas) == 0 {
 		return fmt.Errorf("%s has no certificate of a CA in the PEM format", path)
 	}
-	// A truncated file must not close the connections of the CA that it lacks.
+	// Reject a truncated file on reload. Otherwise all connections that depend on the missing CA
+	// would be closed.
 	if c.cas != nil && len(PEMBlocks(text, "CERTIFICATE")) < bytes.Count(text, []byte("-----BEGIN CERTIFICATE-")) {
 		return fmt.Errorf("%s has a PEM block that is damaged or incomplete", path)
 	}
-	// Open connections are verified again whenever there is a new pool.
+	// Keep the old pool if it is equal, because a new pool triggers reverification of all open
+	// connections.
 	if pool := poolOf(cas); !pool.Equal(c.cas) {
 		c.cas, c.caList = pool, cas
 	}

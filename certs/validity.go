@@ -6,38 +6,38 @@ import (
 	"time"
 )
 
-// Validity is the time in which certificates are valid. It is zero if there are none.
+// Validity is the validity period of one or more certificates. The zero value means no certificate.
 type Validity struct{ From, Until time.Time }
 
-// expiryWarning is how long before its expiry a certificate can count as expiring soon.
+// expiryWarning is the maximum remaining lifetime at which a certificate counts as expiring soon.
 const expiryWarning = 14 * 24 * time.Hour
 
-// EndsSoon reports whether v ends within 14 days, and four fifths of it have passed. Certificates
-// that live for hours are renewed late, so the days alone would always warn.
+// EndsSoon reports whether less than 14 days and less than a fifth of the period v remain. The
+// second condition keeps short-lived certificates from always counting as expiring.
 func (v Validity) EndsSoon(now time.Time) bool {
 	left := v.Until.Sub(now)
 	return !v.Until.IsZero() && left < expiryWarning && left < v.Until.Sub(v.From)/5
 }
 
-// ValidityOf returns when a certificate is valid.
+// ValidityOf returns the validity period of cert.
 func ValidityOf(cert *x509.Certificate) Validity { return Validity{cert.NotBefore, cert.NotAfter} }
 
-// Validity returns when the local certificate and the trusted CAs are valid. It reads the files
-// again if they have changed.
+// Validity returns the validity periods of the local certificate and of the trusted CAs. It reloads
+// changed files first.
 //
-// The local certificate expires with the earliest expiry in its chain. For the CAs, the result is
-// the earliest expiry among its issuers. If no trusted CA issued it, the result is the latest
-// expiry, because the file may still have a replaced CA.
+// The local certificate's period ends at the earliest expiry in its chain. cas is the period of its
+// first issuer to expire. If no trusted CA issued it, cas is the period of the last CA to expire,
+// because the bundle may still contain a retired CA.
 func (s *Store) Validity() (own, cas Validity) {
 	c := s.current()
 	return c.certValid, c.casValid
 }
 
-// warnInterval is the shortest time between two log lines about a certificate that is not valid.
+// warnInterval is the minimum interval between log lines about an invalid local certificate.
 const warnInterval = time.Hour
 
-// warnIfInvalid logs that the local certificate is not valid now. Without that line, the log would
-// only have connections that others refuse. The caller holds s.mu.
+// warnIfInvalid logs an error if the local certificate is expired or not yet valid. Otherwise the
+// log would show rejected connections without their cause. The caller must hold s.mu.
 func (s *Store) warnIfInvalid(now time.Time) {
 	v := s.content.certValid
 	early := now.Before(v.From)
@@ -56,7 +56,7 @@ func (s *Store) warnIfInvalid(now time.Time) {
 	s.log.Error("this certificate has expired, so others refuse it: renew it", "cert", s.files.Cert, "until", v.Until)
 }
 
-// chainValidity returns when all certificates of a chain are valid.
+// chainValidity returns the period in which all certificates in chain are valid.
 func chainValidity(chain []*x509.Certificate) (v Validity) {
 	for i, c := range chain {
 		if i == 0 || c.NotBefore.After(v.From) {
@@ -69,7 +69,7 @@ func chainValidity(chain []*x509.Certificate) (v Validity) {
 	return v
 }
 
-// validityOfCAs returns the second result of Store.Validity.
+// validityOfCAs returns the validity period of the trusted CAs, as defined by Store.Validity.
 func (c *content) validityOfCAs() Validity {
 	if c.cas == nil {
 		return Validity{}

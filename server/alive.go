@@ -13,12 +13,12 @@ import (
 	"strings"
 )
 
-// maxCheckBytes limits the part of the response of /livez that CheckAlive reads, in bytes.
+// maxCheckBytes is the maximum number of bytes that CheckAlive reads from the /livez response.
 const maxCheckBytes = 64 << 10
 
-// CheckAlive asks the member that runs on a data folder for its /livez. It returns an error if the
-// process should be restarted, or if no member responds. A member that has lost contact with the
-// others is alive.
+// CheckAlive probes the /livez endpoint of the member that runs on dataDir. It returns an error if
+// the process should be restarted or does not respond. A member that is partitioned from its peers
+// counts as alive.
 func CheckAlive(ctx context.Context, dataDir string) error {
 	name := filepath.Join(dataDir, lockName)
 	content, err := os.ReadFile(name)
@@ -34,8 +34,8 @@ func CheckAlive(ctx context.Context, dataDir string) error {
 	}
 	transport := &http.Transport{
 		DisableKeepAlives: true,
-		// The certificate is for the names by which others know the member. The probes of
-		// Kubernetes don't check it, either. Nothing secret is sent.
+		// Skip verification, as Kubernetes probes do, because the certificate may not cover the
+		// local address. The request contains no secrets.
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 	}
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, lock.http+"/livez", http.NoBody)

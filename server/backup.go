@@ -11,12 +11,13 @@ import (
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
-// backupWaitTimeout is how long a stopping member waits for a backup that it has begun.
+// backupWaitTimeout is how long shutdown waits for a backup in progress.
 const backupWaitTimeout = 2 * time.Second
 
-// Backups says where and how often the metasrv leader saves backups.
+// Backups configures the periodic backups that the metasrv leader saves.
 type Backups struct {
-	// To is a folder that exists, or s3://BUCKET/PREFIX. If it is empty, no backups are saved.
+	// To is the destination: an existing directory or s3://BUCKET/PREFIX. If it is empty, backups
+	// are disabled.
 	To string
 	// Interval is the time between two backups.
 	Interval time.Duration
@@ -24,7 +25,7 @@ type Backups struct {
 	Retain int
 }
 
-// DefaultBackups returns the defaults, which are those of Consul's snapshot agent.
+// DefaultBackups returns the default backup settings, which match Consul's snapshot agent.
 func DefaultBackups() Backups { return Backups{Interval: time.Hour, Retain: 30} }
 
 func (c *Config) validateBackups() error {
@@ -57,7 +58,8 @@ func isInFolder(folder, path string) bool {
 	return err == nil && rel != ".." && !strings.HasPrefix(rel, ".."+string(filepath.Separator))
 }
 
-// backupSchedule returns the schedule of backups. It does nothing if none are configured.
+// backupSchedule builds the backup schedule from c. Without a backup destination, the schedule is a
+// no-op.
 func (c *Config) backupSchedule(m *member.Member) (*backup.Schedule, error) {
 	b := backup.NewSchedule()
 	if c.Backups.To == "" {
@@ -70,7 +72,7 @@ func (c *Config) backupSchedule(m *member.Member) (*backup.Schedule, error) {
 	b.Interval, b.Retain = c.Backups.Interval, c.Backups.Retain
 	b.Log = c.Logger.With("member", c.NodeID)
 	b.State = func(ctx context.Context) (snapshot.Snapshot, error) {
-		// A metasrv leader that was deposed doesn't pass the barrier.
+		// Confirm leadership with a barrier, so that a deposed leader doesn't back up stale state.
 		if _, err := m.Barrier(ctx); err != nil {
 			return snapshot.Snapshot{}, err
 		}

@@ -31,15 +31,14 @@ const (
 	DefaultHTTPAddr = "127.0.0.1:3004"
 )
 
-// Config has the settings of one member. Default returns the settings of `metasrv dev`, without a
-// data folder.
+// Config holds the settings of one member. Use Default to get initial values.
 type Config struct {
 	// NodeID is the member's name in the cluster. It never changes.
 	NodeID string
 	// DataDir is the folder with the member's log and state.
 	DataDir string
-	// LongestLease is only for Restore and Recover. It is the longest region lease that the cluster
-	// has used since the backup. 0 means that the lease was not raised.
+	// LongestLease is the longest region lease configured since the backup was taken, or 0 if the
+	// lease was never increased. Only Restore and Recover use it.
 	LongestLease time.Duration
 
 	// GRPCAddr, RaftAddr and HTTPAddr are the addresses to listen on, as host:port.
@@ -47,15 +46,15 @@ type Config struct {
 	// PprofAddr is the address of Go's profiler, which must be on loopback. If it is empty, the
 	// profiler is off.
 	PprofAddr string
-	// AdvertiseGRPCAddr and AdvertiseRaftAddr are the addresses that others dial. If one is empty,
-	// others dial the address that the member listens on.
+	// AdvertiseGRPCAddr and AdvertiseRaftAddr are the addresses that clients and peers dial. Each
+	// defaults to the corresponding listen address.
 	AdvertiseGRPCAddr, AdvertiseRaftAddr string
 
-	// InitialCluster has the initial members of a new cluster, including this member. If it is
-	// empty, this member bootstraps a cluster alone. A member that has run before ignores it.
+	// InitialCluster lists the initial members of a new cluster, including this member. If it is
+	// empty, the member bootstraps a single-member cluster. It is ignored once the member has data.
 	InitialCluster []raftfsm.Server
-	// InitialClusterState applies to a member without data. The member either bootstraps a cluster,
-	// or waits until it is added to one.
+	// InitialClusterState selects whether a member without data bootstraps a new cluster or waits
+	// to join an existing one.
 	InitialClusterState raftfsm.ClusterState
 
 	// LeaderPriority is this member's priority for the metasrv leadership. With 0, it leads only if
@@ -65,72 +64,72 @@ type Config struct {
 	// LogStore is the format of the raft log. An existing data folder keeps its format.
 	LogStore logstore.Kind
 
-	// TLS has the files for the gRPC and the HTTP port, PeerTLS the files for the raft port. If
-	// they are empty, the connections are plaintext. As in etcd, the other side needs a certificate
-	// if TrustedCA is set. With ClientCertAuth or PeerClientCertAuth, TrustedCA must be set.
+	// TLS configures the gRPC and HTTP ports, and PeerTLS the raft port. Empty values mean
+	// plaintext. As in etcd, setting TrustedCA makes client certificates mandatory. ClientCertAuth
+	// and PeerClientCertAuth require the corresponding TrustedCA.
 	TLS, PeerTLS                       certs.Files
 	ClientCertAuth, PeerClientCertAuth bool
-	// PeerAllowed is the allowlist of names for the certificates of other members. Without
-	// names, the certificate needs the role member if the certificate in PeerTLS has that role.
+	// PeerAllowed is the allowlist of names in peer certificates. If it is empty and the local peer
+	// certificate has the role "member", peers must have that role too.
 	PeerAllowed peernet.Allowed
-	// AllowPlaintext also allows connections without TLS, while a running cluster is switched to
-	// TLS member by member.
+	// AllowPlaintext accepts plaintext connections in addition to TLS, for a rolling migration to
+	// TLS.
 	AllowPlaintext bool
-	// Insecure allows the member to listen on addresses beyond loopback, although anyone who
-	// reaches them is served.
+	// Insecure allows listening on non-loopback addresses without authentication.
 	Insecure bool
 
-	// Auth makes the member check its callers: each needs a token or a certificate with a role.
+	// Auth enables access control. Each caller needs a token or a certificate with a role.
 	Auth bool
-	// BootstrapTokenFile has a token with the role admin, for the first admin of a cluster. The
-	// token is valid as long as the file exists.
+	// BootstrapTokenFile is the path of a file with an admin token for the initial setup. The token
+	// is valid as long as the file exists.
 	BootstrapTokenFile string
 
-	// Limits has the admission limits for clients.
+	// Limits configures admission control for clients.
 	Limits Limits
 
-	// AuditLog is the file that gets a line of JSON for each audited call, or "log" for the log of
-	// the member. If it is empty, there is no such file. With Auth, the calls are also in the
+	// AuditLog is the path of the audit log, which has one JSON line per call. "log" selects the
+	// member's own log, and "" disables the audit log. With Auth, calls are also recorded in the
 	// replicated state.
 	AuditLog string
-	// AuditLogMaxSize is the size in bytes, in whole MiB, at which the file is renamed and a new
-	// one begins. AuditLogMaxFiles is the number of renamed files that are kept. 0 keeps all.
+	// AuditLogMaxSize is the size in bytes at which the audit log is rotated. It must be a multiple
+	// of 1 MiB. AuditLogMaxFiles is the number of rotated files to keep. 0 keeps all.
 	AuditLogMaxSize  uint64
 	AuditLogMaxFiles int
-	// Backups has the schedule of backups.
+	// Backups configures periodic backups.
 	Backups Backups
 
 	// HeartbeatInterval is the time between two heartbeats of a node.
 	HeartbeatInterval time.Duration
-	// SuspectAfter is how long a node may be silent before it gets no new regions.
+	// SuspectAfter is how long a node may miss heartbeats before it is excluded from new
+	// placements.
 	SuspectAfter time.Duration
-	// SuspectPhi makes a node suspect before SuspectAfter, if its silence is unlikely by its own
-	// history. 8 means a probability of 1 in 10^8. 0 turns this check off.
+	// SuspectPhi is the threshold of the phi accrual failure detector, which can mark a node
+	// suspect before SuspectAfter. 8 means a heartbeat gap with a probability of 10^-8. 0 disables
+	// the detector.
 	SuspectPhi float64
-	// DownAfter is how long a node may be silent before it counts as down.
+	// DownAfter is how long a node may miss heartbeats before it is considered down.
 	DownAfter time.Duration
-	// RepairAfter is how long a datanode may be silent before its replicas are rebuilt on other
-	// datanodes. 0 turns repairs off. RepairAfter and RegionLease are only the initial settings of
-	// a new cluster. Later changes are made for the whole cluster.
+	// RepairAfter is how long a datanode may miss heartbeats before its replicas are rebuilt
+	// elsewhere. 0 disables repairs. RepairAfter and RegionLease only initialize a new cluster.
+	// After that, the cluster-wide settings apply.
 	RepairAfter time.Duration
-	// RegionLease is how long a node may serve its regions after a heartbeat that was served.
+	// RegionLease is how long a node may serve its regions after a successful heartbeat.
 	RegionLease time.Duration
 
-	// LoadWindow is the time after which the loads of regions are recorded and balanced. It is 10
-	// minutes, except in tests and demonstrations. It has to divide 10 minutes. 0 stands for 10
-	// minutes.
+	// LoadWindow is the interval at which region load is recorded and balanced. It must divide 10
+	// minutes evenly, and 0 means 10 minutes. Shorter values are for tests and demos.
 	LoadWindow time.Duration
 
-	// MinFreeDisk is the free space in bytes that the disk of the data folder must have. With less
-	// free space, writes are refused.
+	// MinFreeDisk is the minimum free space in bytes on the data disk. Below it, writes are
+	// rejected.
 	MinFreeDisk uint64
 
-	// PlatformURL is where the platform that runs the datanodes gets advice to add, remove or
-	// replace one. PlatformSecretFile has the secret that signs the advice. If both are empty,
-	// advice is only recorded.
+	// PlatformURL is the webhook that receives advice to add, remove or replace datanodes.
+	// PlatformSecretFile contains the secret that signs these requests. If both are empty, advice
+	// is only recorded.
 	PlatformURL, PlatformSecretFile string
-	// PlatformAuthorizationFile has the value of the header Authorization for the platform, or a
-	// bearer token. It is read for each attempt. It may be empty.
+	// PlatformAuthorizationFile is an optional file with the Authorization header value or bearer
+	// token for PlatformURL. It is reread for each delivery attempt.
 	PlatformAuthorizationFile string
 
 	// ShutdownTimeout is how long a graceful shutdown waits for running requests.
@@ -139,20 +138,20 @@ type Config struct {
 	// Version is the version of the program, for display.
 	Version string
 	Logger  *slog.Logger
-	// LogLines returns the last lines of the log, and Settings the settings of the program without
-	// secrets. Maintenance.Debug includes both in the debug bundle. They may be nil.
+	// LogLines returns the most recent log lines. Settings returns the program's settings without
+	// secrets. Both are for the debug bundle and may be nil.
 	LogLines, Settings func() []byte
-	// TracerProvider creates the spans of requests. The default is none, which costs nothing.
+	// TracerProvider creates request spans. If it is nil, tracing is disabled and has no overhead.
 	TracerProvider trace.TracerProvider
-	// Network connects the members. The default is TCP.
+	// Network is the transport between members. The default is TCP.
 	Network peernet.Network
-	// Listen opens the ports for clients. The default is TCP.
+	// Listen creates the listeners for the client ports. The default is TCP.
 	Listen func(addr string) (net.Listener, error)
 	// DialPlatform opens the connections to PlatformURL. The default is TCP.
 	DialPlatform func(ctx context.Context, addr string) (net.Conn, error)
-	// Timing has the intervals of raft. The default is raftfsm.DefaultTiming.
+	// Timing configures raft's timeouts and intervals. The default is raftfsm.DefaultTiming.
 	Timing raftfsm.Timing
-	// Log says how much of the raft log is kept. The default is logstore.DefaultRetention.
+	// Log is the retention policy of the raft log. The default is logstore.DefaultRetention.
 	Log logstore.Retention
 	// SessionTTL and the fields below it have the same meaning and defaults as in raftfsm.Config.
 	SessionTTL    time.Duration
@@ -161,7 +160,7 @@ type Config struct {
 	LogCacheBytes int
 }
 
-// Default returns a configuration that lacks only NodeID and DataDir.
+// Default returns the default configuration. The caller must set NodeID and DataDir.
 func Default() Config {
 	beats := heartbeat.DefaultConfig()
 	return Config{
@@ -192,11 +191,12 @@ func Default() Config {
 	}
 }
 
-// The loads of regions are remembered and forecast as means of 10 minutes.
+// Bounds of Config.LoadWindow. The maximum is 10 minutes, the resolution of the load history and of
+// forecasts.
 const minLoadWindow, maxLoadWindow = 10 * time.Second, load.Window * time.Second
 
-// heartbeatConfig returns the settings for nodes. A new metasrv leader gives each node DownAfter
-// for its first heartbeat, and then counts a silent node as down.
+// heartbeatConfig returns the heartbeat and failure detection settings. After a leader change,
+// nodes have a grace period of DownAfter to send their first heartbeat.
 func (c *Config) heartbeatConfig() heartbeat.Config {
 	return heartbeat.Config{
 		Interval: c.HeartbeatInterval, SuspectAfter: c.SuspectAfter, SuspectPhi: c.SuspectPhi, DownAfter: c.DownAfter, Grace: c.DownAfter,
@@ -204,12 +204,12 @@ func (c *Config) heartbeatConfig() heartbeat.Config {
 	}
 }
 
-// schedulerFlags returns the flags for the loops of the metasrv leader.
+// schedulerFlags returns the subset of the configuration that the scheduler loops use.
 func (c *Config) schedulerFlags() control.Flags {
 	return control.Flags{Beats: c.heartbeatConfig(), RepairAfter: c.RepairAfter, LoadWindow: c.LoadWindow}
 }
 
-// ConfigError is an error in one option. The message says how to correct the option.
+// ConfigError reports an invalid option and how to correct it.
 type ConfigError struct {
 	// Flag is the name of the option on the command line, without dashes, such as grpc-addr.
 	Flag    string
@@ -229,7 +229,8 @@ func flagError(flag, format string, args ...any) error {
 	return &ConfigError{Flag: flag, Message: fmt.Sprintf(format, args...)}
 }
 
-// platform returns the platform that runs the datanodes, or nil if none is configured.
+// platform returns the webhook client that sends scaling advice to PlatformURL, or nil if no URL is
+// configured.
 func (c *Config) platform() (*capacity.Platform, error) {
 	if c.PlatformURL == "" {
 		return nil, nil
@@ -255,7 +256,7 @@ func (c *Config) platform() (*capacity.Platform, error) {
 	return p, nil
 }
 
-// readAuthorization returns the header Authorization for the platform.
+// readAuthorization reads the Authorization header value for the platform webhook from file.
 func readAuthorization(file string) (string, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -280,7 +281,7 @@ func ParseInitialCluster(s string) ([]raftfsm.Server, error) {
 	return parseMembers("initial-cluster", s)
 }
 
-// parseMembers parses a list of members from the option flag.
+// parseMembers parses s as "id=raft-addr,id=raft-addr". flag is the option name for error messages.
 func parseMembers(flag, s string) ([]raftfsm.Server, error) {
 	if strings.TrimSpace(s) == "" {
 		return nil, nil
@@ -312,10 +313,10 @@ func memberIDs(peers []raftfsm.Server) []string {
 	return ids
 }
 
-// auditToLog is the value of Config.AuditLog that stands for the log of the member.
+// auditToLog is the Config.AuditLog value that sends audit records to the member's own log.
 const auditToLog = "log"
 
-// openAuditLog opens the audit log. It returns nil if there is none.
+// openAuditLog opens the configured audit log. It returns nil if AuditLog is empty.
 func (c *Config) openAuditLog() (trail.Log, error) {
 	switch c.AuditLog {
 	case "":

@@ -7,32 +7,32 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// Limits has the admission limits of the gRPC port. 0 means no limit, except for StreamsPerCaller.
-// Heartbeats, health checks and renewals of locks are always served.
+// Limits configures admission control for the gRPC port. 0 means unlimited, except for
+// StreamsPerCaller. Heartbeats, health checks and lock renewals are exempt.
 type Limits struct {
-	// Connections is the number of connections of all clients, and ConnectionsPerClient the number
-	// of connections from one IP address.
+	// Connections limits the total number of client connections. ConnectionsPerClient limits the
+	// connections per IP address.
 	Connections, ConnectionsPerClient int
-	// ConcurrentStreams is the number of requests and streams at a time on one connection. Further
-	// ones wait at the client. A changed limit applies to new connections.
+	// ConcurrentStreams limits the concurrent RPCs per connection. Excess RPCs queue in the client.
+	// A change only affects new connections.
 	ConcurrentStreams uint32
-	// RequestsInflight is the number of requests that a member handles at a time. Streams is the
-	// number of watches and other streams.
+	// RequestsInflight limits the concurrent unary requests per member. Streams limits the watches
+	// and other streams.
 	RequestsInflight, Streams int
-	// StreamsPerCaller is the number of watches and other streams of one caller. 0 means five
-	// sixths of Streams.
+	// StreamsPerCaller limits the watches and other streams per caller. 0 means five sixths of
+	// Streams.
 	StreamsPerCaller int
-	// RequestMemory is the size in bytes of the large requests that a member receives and
-	// handles at a time. Further ones wait at the client.
+	// RequestMemory limits the total bytes of large requests in flight. Excess requests are held
+	// back in the client by flow control.
 	RequestMemory uint64
-	// RequestRate is the number of requests a second of one caller. A caller is the owner of a
-	// token or a certificate, or an IP address if callers are not checked.
+	// RequestRate limits the requests per second per caller. Callers are identified by token or
+	// certificate, or by IP address if authentication is off.
 	RequestRate int
 }
 
-// DefaultLimits returns limits that are more than ten times what large clusters need. Behind a
-// proxy, all clients have the same IP address. So the connections from one address have no limit,
-// and one caller may have most of the streams, but not all.
+// DefaultLimits returns limits that are over ten times what large clusters need. The per-client
+// limits are lenient, because all clients behind a proxy share one IP address. Connections per
+// address are unlimited, and one caller may use most of the streams.
 func DefaultLimits() Limits {
 	return Limits{
 		Connections: 10_000, ConcurrentStreams: 10_000, RequestsInflight: 10_000,

@@ -24,7 +24,7 @@ func (c *Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-// ValidateSettings returns the errors of Validate that can be found without the data folder.
+// ValidateSettings is like Validate, but skips the checks that need the data directory.
 func (c *Config) ValidateSettings() error {
 	return errors.Join(c.validateIdentity(), c.validateAddresses(), c.validateTimes(), c.validatePlatform(), c.validateBackups(), c.validateTLS(), c.validateAudit(), c.Limits.validate())
 }
@@ -71,7 +71,7 @@ func (c *Config) validateAddresses() error {
 	}{
 		{"grpc-addr", c.GRPCAddr, "", c.TLS, c.Auth}, {"raft-addr", c.RaftAddr, "peer-", c.PeerTLS, false}, {"http-addr", c.HTTPAddr, "", c.TLS, c.Auth},
 	} {
-		// Without a client CA, tokens authenticate the clients. That is safe only with TLS.
+		// Tokens can replace client certificates, but they are only safe if the port enforces TLS.
 		encrypted := a.files.Cert != "" && !c.AllowPlaintext
 		errs = append(errs, c.validateListen(a.flag, a.addr, a.filesPrefix, c.authenticates(a.files) || encrypted && a.tokens))
 	}
@@ -81,7 +81,7 @@ func (c *Config) validateAddresses() error {
 	return errors.Join(errs...)
 }
 
-// validatePorts returns an error if two ports have the same address. Port 0 is any free port.
+// validatePorts returns an error if two listen addresses are equal. Port 0 never conflicts.
 func (c *Config) validatePorts() error {
 	ports := []port{{flag: "grpc-addr", addr: c.GRPCAddr}, {flag: "raft-addr", addr: c.RaftAddr}, {flag: "http-addr", addr: c.HTTPAddr}}
 	for i, p := range ports {
@@ -94,9 +94,9 @@ func (c *Config) validatePorts() error {
 	return nil
 }
 
-// validateListen returns an error if everybody on the network could use a port. authenticates says
-// that the port serves only owners of a certificate or a token. filesPrefix is the beginning of the
-// flags that name the certificates.
+// validateListen rejects an unauthenticated, non-loopback listen address unless Insecure is set.
+// authenticates is true if the port requires a certificate or token. filesPrefix is the prefix of
+// the port's TLS flags: "" or "peer-".
 func (c *Config) validateListen(flag, addr, filesPrefix string, authenticates bool) error {
 	host, err := hostport.Host(addr)
 	if err != nil {
@@ -114,8 +114,7 @@ func (c *Config) validateListen(flag, addr, filesPrefix string, authenticates bo
 	return nil
 }
 
-// validatePprof returns an error if other machines could reach the profiler. --insecure doesn't
-// change that.
+// validatePprof returns an error if the profiler address is not on loopback, even with --insecure.
 func (c *Config) validatePprof() error {
 	if c.PprofAddr == "" {
 		return nil
@@ -131,8 +130,8 @@ func (c *Config) validatePprof() error {
 	return nil
 }
 
-// validateAdvertised checks the address that others dial. If addr is empty, that is the address
-// listen.
+// validateAdvertised checks that the advertised address addr can be dialed. If addr is empty, it
+// checks the listen address.
 func validateAdvertised(flag, addr, listenFlag, listen string) error {
 	if addr == "" {
 		if host, err := hostport.Host(listen); err == nil && hostport.IsUnspecified(host) {
@@ -151,7 +150,7 @@ func validateAdvertised(flag, addr, listenFlag, listen string) error {
 	return nil
 }
 
-// ValidateBootstrap returns errors in InitialCluster. Only a member without data reads it.
+// ValidateBootstrap validates InitialCluster, which only matters for a member without data.
 func (c *Config) ValidateBootstrap() error {
 	if len(c.InitialCluster) == 0 {
 		return nil

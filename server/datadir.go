@@ -13,21 +13,21 @@ import (
 	"github.com/metasrv/metasrv/raftfsm"
 )
 
-// lockName is the file that locks a data folder. See lockContent.
+// lockName is the name of the lock file in the data directory. See lockContent.
 const lockName = "metasrv.lock"
 
 // lockContent is the parsed lock file.
 type lockContent struct {
 	// owner is the id of the member that owns the folder. It never changes.
 	owner string
-	// pid is the id of the last process.
+	// pid is the id of the process that last held the lock.
 	pid string
-	// http is the URL of the HTTP port of that process. It is empty until the port is open.
+	// http is the base URL of the member's HTTP server. It is empty until the server listens.
 	http string
 }
 
-// validateFolder returns an error if the data folder has no member data and InitialClusterState is
-// not set. It changes nothing.
+// validateFolder returns an error if the data directory has no member data and InitialClusterState
+// is unset. It does not modify the directory.
 func (c *Config) validateFolder() error {
 	if c.DataDir == "" || raftfsm.HasMember(c.DataDir) || c.InitialClusterState != "" {
 		return nil
@@ -43,8 +43,8 @@ type dataDir struct {
 	created bool
 }
 
-// openDataDir locks a data folder, and creates the folder if it is missing. If another process or
-// member has the folder, the error names it.
+// openDataDir creates the data directory if necessary and locks it. It returns an error if another
+// process holds the lock or another member owns the data.
 func openDataDir(path, memberID string) (*dataDir, error) {
 	_, err := os.Stat(path)
 	d := &dataDir{path: path, created: errors.Is(err, fs.ErrNotExist)}
@@ -63,14 +63,15 @@ func openDataDir(path, memberID string) (*dataDir, error) {
 		if d.locked() {
 			return d, nil
 		}
-		// Another process has removed the file since it was opened.
+		// Another process removed the lock file after it was opened here, so close it and retry.
 		if err := d.lock.Close(); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// locked reports whether the folder still has the lock file of this process.
+// locked reports whether the file that this process locked is still in the directory, neither
+// removed nor replaced.
 func (d *dataDir) locked() bool {
 	own, err := d.lock.Stat()
 	if err != nil {
@@ -136,8 +137,8 @@ func (d *dataDir) publish(url string) error {
 	return nil
 }
 
-// close unlocks the folder. The lock file stays if the folder has data, because the file names the
-// member that owns the data. Otherwise close leaves the folder as openDataDir found it.
+// close unlocks the directory. If there is member data, the lock file is kept, because it records
+// the owning member. Otherwise close removes what openDataDir created.
 func (d *dataDir) close() error {
 	if raftfsm.HasMember(d.path) || !d.locked() {
 		return d.lock.Close()

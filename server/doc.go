@@ -1,5 +1,6 @@
-// Package server runs a member: it has the configuration, connects the parts, and starts and stops
-// them. It also has the operations on a stopped member, such as Restore.
+// Package server configures, wires, starts and stops a metasrv member. It also provides offline
+// operations, such as Restore.
 //
-// The parts are the packages below server/internal. DESIGN.md shows how a request passes them.
+// The components are the packages under server/internal. DESIGN.md shows the path of a request
+// through them.
 package server

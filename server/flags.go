@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// compareFlags logs the differences between this member's flags and the settings of the cluster. It
-// does so once, as soon as the member knows the settings.
+// compareFlags waits until the cluster-wide settings are available, and logs once if this member's
+// flags differ from them.
 func (s *Server) compareFlags(ctx context.Context) error {
 	ticker := time.NewTicker(healthPeriod)
 	defer ticker.Stop()

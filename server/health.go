@@ -9,7 +9,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
-// canServe reports whether this member, or the metasrv leader that it names, serves clients.
+// canServe reports whether this member is ready and can either serve as leader or redirect clients
+// to the leader.
 func (s *Server) canServe() bool {
 	if !monitor.Passed(s.monitor.Readiness()) {
 		return false
@@ -21,7 +22,8 @@ func (s *Server) canServe() bool {
 	return ok && record.GetGrpcAddr() != ""
 }
 
-// watchHealth keeps the gRPC health service and the announcer up to date until ctx ends.
+// watchHealth periodically refreshes the gRPC health status, the announced member list and the
+// authorizer, until ctx is done.
 func (s *Server) watchHealth(ctx context.Context) error {
 	ticker := time.NewTicker(healthPeriod)
 	defer ticker.Stop()

@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/hostport"
 )
 
-// listeners has the ports of a member. pprof is nil if the profiler is off. The ports are opened
-// before anything else, so that a start with a port in use has no effects.
+// listeners holds a member's network listeners. pprof is nil if the profiler is off. They are
+// opened early, so that a port conflict fails the start without side effects.
 type listeners struct {
 	grpc, raft, http, pprof net.Listener
 }
@@ -37,7 +37,7 @@ func listen(c *Config) (*listeners, error) {
 	return l, nil
 }
 
-// port is a port that a member opens.
+// port describes one listener to open, and the flag that configures its address.
 type port struct {
 	flag, addr string
 	listen     func(addr string) (net.Listener, error)
@@ -46,8 +46,8 @@ type port struct {
 
 func listenTCP(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
 
-// listenError returns the error for a port that can't be opened. before has the ports that the
-// member has already opened.
+// listenError converts a failure to listen on p to a ConfigError with advice. before lists the
+// ports already opened.
 func (p port) listenError(before []port, err error) error {
 	flag, addr := p.flag, p.addr
 	switch {
@@ -65,12 +65,12 @@ func (p port) listenError(before []port, err error) error {
 	return flagError(flag, "listen on %s: %v", addr, err)
 }
 
-// conflictError returns the error for a port that another port of the member has.
+// conflictError returns the error for two of the member's listeners that use the same port.
 func (p port) conflictError(by port) error {
 	return flagError(p.flag, "%s has the same port as --%s %s; choose another port for one of them", p.addr, by.flag, by.addr)
 }
 
-// conflicts reports whether p can't be opened because opened is open.
+// conflicts reports whether p's address overlaps with the address that opened is listening on.
 func (p port) conflicts(opened port) bool {
 	if *opened.to == nil {
 		return false
@@ -94,7 +94,7 @@ func (l *listeners) close() error {
 	return errors.Join(errs...)
 }
 
-// preopenedNetwork is a network with one listener, which is open already.
+// preopenedNetwork is a Network whose Listen returns an already open listener.
 type preopenedNetwork struct {
 	peernet.Network
 	listener net.Listener
@@ -103,12 +103,12 @@ type preopenedNetwork struct {
 // Listen returns the open listener. It ignores the address.
 func (n preopenedNetwork) Listen(string) (net.Listener, error) { return n.listener, nil }
 
-// advertisedRaft returns the address that other members dial. That is the configured address, or
-// else the address that the member listens on. A host name is not resolved here, but at each dial.
+// advertisedRaft returns the raft address that peers dial: configured if set, or else the listen
+// address. A host name is kept, so that it is resolved on each dial.
 //
-// Clients get the resolved address of --grpc-addr, which the member publishes at each start. Their
-// machines may not know the host name. gRPC also asks DNS for a service config of each name. If no
-// DNS server responds, a connection by name takes ten seconds.
+// In contrast, the gRPC address is advertised as an IP address by default, because clients may be
+// unable to resolve the name. gRPC's DNS lookup of a service config can also delay a connection by
+// ten seconds.
 func advertisedRaft(configured, listen string, l net.Listener) string {
 	if configured != "" {
 		return configured
@@ -121,8 +121,8 @@ func advertisedRaft(configured, listen string, l net.Listener) string {
 	return net.JoinHostPort(host, port)
 }
 
-// advertisedHTTP returns the address of the HTTP port. If the port listens on all addresses, the
-// host comes from the advertised gRPC address.
+// advertisedHTTP returns the HTTP address to advertise. For a wildcard listener, it uses the host
+// of the advertised gRPC address.
 func advertisedHTTP(c *Config, l net.Listener) string {
 	addr := l.Addr().String()
 	host, port, err := net.SplitHostPort(addr)

@@ -28,11 +28,11 @@ import (
 	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
-// Restore creates the data folder of a member from a snapshot. The member is then a cluster of its
-// own, with a new incarnation. The folder must be missing or empty.
+// Restore initializes a data directory from a snapshot file. The result is a single-member cluster
+// with a new incarnation. The directory must be missing or empty.
 //
-// cfg needs NodeID, DataDir, and AdvertiseRaftAddr or RaftAddr. If leases were made longer after
-// the snapshot, it also needs LongestLease.
+// cfg needs NodeID, DataDir, and AdvertiseRaftAddr or RaftAddr. It also needs LongestLease if the
+// region lease was increased after the snapshot.
 func Restore(cfg *Config, file string) (found raftfsm.Found, err error) {
 	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err
@@ -45,7 +45,7 @@ func Restore(cfg *Config, file string) (found raftfsm.Found, err error) {
 	return RestoreFrom(cfg, f, file)
 }
 
-// RestoreFrom is like Restore, but reads the snapshot from r. file is its name in messages.
+// RestoreFrom is like Restore, but reads the snapshot from r. file is only used in messages.
 func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.Found, err error) {
 	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err
@@ -63,8 +63,8 @@ func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.Found, er
 	return found, cfg.claimDataDir()
 }
 
-// Rebuild is like Restore for a cluster whose members and backups are all lost. The state has only
-// the id of the cluster. Its tables come back from the datanodes.
+// Rebuild is like Restore, for a cluster that has lost all members and backups. The new state
+// contains only clusterID. Tables are reconstructed later from the datanodes' reports.
 func Rebuild(cfg *Config, clusterID uint64) (found raftfsm.Found, err error) {
 	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, err
@@ -81,7 +81,7 @@ func Rebuild(cfg *Config, clusterID uint64) (found raftfsm.Found, err error) {
 	return found, cfg.claimDataDir()
 }
 
-// claimDataDir writes the lock file, which names the owner of the folder and stays there.
+// claimDataDir records this member as the owner of the data directory, in the lock file.
 func (c *Config) claimDataDir() error {
 	dir, err := openDataDir(c.DataDir, c.NodeID)
 	if err != nil {
@@ -90,12 +90,10 @@ func (c *Config) claimDataDir() error {
 	return dir.close()
 }
 
-// Recover turns a member into a cluster of its own, in the same folder. It is for a cluster that
-// has lost its majority. Recover calls confirm before it changes anything. kept is the folder with
-// the old files.
+// Recover converts a surviving member to a single-member cluster after quorum loss, in place. It
+// calls confirm before changing anything. kept is the directory that preserves the old files.
 //
-// The member may lack the commands that were acknowledged last. So cfg needs LongestLease as in
-// Restore.
+// The member may have missed a recent lease change, so cfg needs LongestLease as in Restore.
 func Recover(cfg *Config, confirm func(raftfsm.Found) error) (found raftfsm.Found, kept string, err error) {
 	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, "", err
@@ -121,9 +119,8 @@ func Recover(cfg *Config, confirm func(raftfsm.Found) error) (found raftfsm.Foun
 	return found, kept, nil
 }
 
-// SetAddresses changes the raft addresses under which a stopped member will reach the members of
-// its cluster. members lists all members, in the format of ParseInitialCluster. cfg needs NodeID
-// and DataDir.
+// SetAddresses rewrites the peer raft addresses stored by a stopped member. members lists all
+// members, in the format of ParseInitialCluster. cfg needs NodeID and DataDir.
 func SetAddresses(cfg *Config, members string) (changes []raftfsm.AddressChange, err error) {
 	servers, err := parseMembers("members", members)
 	if err := errors.Join(err, cfg.validateIdentity(), validateMembers(servers)); err != nil {
@@ -187,8 +184,9 @@ func (c *Config) offlineMember() offline.Member {
 	}
 }
 
-// restoringMember returns the settings to begin a new incarnation of a cluster. Members that still
-// run are asked first, with the certificates of PeerTLS. The last restore hook sets warnings.
+// restoringMember returns the offline.Member used for restore, recovery and rebuild. It uses
+// PeerTLS to check whether old members are still running. Its last restore hook stores operator
+// warnings in *warnings.
 func (c *Config) restoringMember(warnings *[]string) (offline.Member, error) {
 	o := c.offlineMember()
 	var err error
@@ -205,7 +203,7 @@ func (c *Config) restoringMember(warnings *[]string) (offline.Member, error) {
 	return o, nil
 }
 
-// RestoreHooks returns the functions that prepare a restored or recovered state, in their order.
+// RestoreHooks returns the hooks that adjust a restored or recovered state, in execution order.
 // longestLease is Config.LongestLease.
 func RestoreHooks(longestLease time.Duration) []state.RestoreHook {
 	return []state.RestoreHook{

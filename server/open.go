@@ -28,7 +28,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
-// openNode opens the replicated node of a member.
+// openNode opens the raft node of s.
 func openNode(s *Server) (Node, error) {
 	cfg := &s.cfg
 	raftAddr := advertisedRaft(cfg.AdvertiseRaftAddr, cfg.RaftAddr, s.listeners.raft)
@@ -82,9 +82,9 @@ func openNode(s *Server) (Node, error) {
 	return node, nil
 }
 
-// singleBootstrapDelay returns how long the initial member of a one-member cluster waits for
-// members of an earlier cluster. Such members dial this member more than once in that time. If the
-// system chooses the port, no other member can know it, and there is no wait.
+// singleBootstrapDelay returns how long to wait before bootstrapping a single-member cluster. The
+// delay lets members of an existing cluster dial this address first, which they retry within that
+// time. It is 0 for port 0, because no peer can know an ephemeral port.
 func singleBootstrapDelay(raftAddr string) time.Duration {
 	if strings.HasSuffix(raftAddr, ":0") {
 		return 0
@@ -92,7 +92,7 @@ func singleBootstrapDelay(raftAddr string) time.Duration {
 	return 2500 * time.Millisecond
 }
 
-// Appliers returns the appliers of all packages that have commands.
+// Appliers returns the command handlers of the replicated state machine, one per domain package.
 func Appliers() []state.Applier {
 	return []state.Applier{
 		kv.NewApplier(), catalog.NewApplier(), router.NewApplier(new(heartbeat.Registrations).Of), heartbeat.NewApplier(), lock.NewApplier(),
@@ -105,16 +105,17 @@ func Appliers() []state.Applier {
 	}
 }
 
-// newSyncHistogram returns the metric for how long the disk takes to sync the raft log.
+// newSyncHistogram returns the histogram of raft log write and fsync latency.
 func newSyncHistogram() prometheus.Histogram {
 	return prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name:    "metasrv_disk_sync_duration_seconds",
 		Help:    "Time to write entries to the raft log and to sync them.",
-		Buckets: prometheus.ExponentialBuckets(.0005, 2, 15), // up to 8 s, when the member ends
+		Buckets: prometheus.ExponentialBuckets(.0005, 2, 15), // up to 8 s, by which time the disk timeout stops the member
 	})
 }
 
-// handlePeerRequest responds to the requests of other members that are not about raft.
+// handlePeerRequest serves the load history and audit requests that other members send to the raft
+// port.
 func (s *Server) handlePeerRequest(request *peerpb.Request) *peerpb.Response {
 	if loads := request.GetLoads(); loads != nil {
 		return &peerpb.Response{Loads: s.loads.Store.Respond(loads)}

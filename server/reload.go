@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// reloads has the options, except certificates, that can change while the member runs. Each has the
-// function that changes it.
+// reloads maps each reloadable flag, except the TLS files, to the function that applies its new
+// value.
 var reloads = map[string]func(s *Server, next *Config){
 	"min-free-disk": func(s *Server, next *Config) {
 		if node, ok := s.member.Node.(*raftfsm.Node); ok { // simulated nodes have no disk
@@ -42,7 +42,7 @@ func reloadAllowed(s *Server, next *Config) {
 	}
 }
 
-// certificateFiles has the options that name files for TLS.
+// certificateFiles maps each TLS file flag to a getter for its path.
 var certificateFiles = map[string]func(*Config) string{
 	"cert-file":            func(c *Config) string { return c.TLS.Cert },
 	"key-file":             func(c *Config) string { return c.TLS.Key },
@@ -53,14 +53,13 @@ var certificateFiles = map[string]func(*Config) string{
 	"peer-trusted-ca-file": func(c *Config) string { return c.PeerTLS.TrustedCA },
 }
 
-// Reloadable reports whether an option can change while a member runs.
+// Reloadable reports whether flag can be changed without a restart.
 func Reloadable(flag string) bool {
 	return reloads[flag] != nil || certificateFiles[flag] != nil
 }
 
-// Reloadable reports whether Reload changes an option to its value in next. A file for TLS can be
-// replaced by another one. To add the first one or to remove it, the member must be started again,
-// because that changes who may connect.
+// Reloadable reports whether Reload can apply the value that flag has in next. A TLS file path can
+// be changed. Setting or clearing one needs a restart, because that changes who may connect.
 func (s *Server) Reloadable(flag string, next *Config) bool {
 	if file := certificateFiles[flag]; file != nil {
 		return (file(&s.cfg) == "") == (file(next) == "")
@@ -68,8 +67,8 @@ func (s *Server) Reloadable(flag string, next *Config) bool {
 	return reloads[flag] != nil
 }
 
-// Reload changes the options for which Reloadable is true, and reads the certificates again. If a
-// certificate can't be used, it changes nothing and returns a ConfigError.
+// Reload applies the reloadable options in next and rereads the certificates. If a certificate is
+// invalid, it changes nothing and returns a ConfigError.
 func (s *Server) Reload(next *Config) error {
 	var apply []func()
 	if s.tls != nil {

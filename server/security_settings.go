@@ -15,7 +15,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-// securitySettings returns how this member protects its ports currently.
+// securitySettings returns this member's current TLS and authentication settings.
 func (s *Server) securitySettings() *metasrvpb.SecuritySettings {
 	c := &s.cfg
 	set := &metasrvpb.SecuritySettings{
@@ -35,7 +35,7 @@ func (s *Server) securitySettings() *metasrvpb.SecuritySettings {
 	return set
 }
 
-// digestOfCAs returns a short digest of the trusted CAs, whatever their order is.
+// digestOfCAs returns a short, order-independent hash of the store's trusted CAs.
 func digestOfCAs(store *certs.Store) string {
 	cas := seq.Map(store.CAs(), func(ca *x509.Certificate) string { return string(ca.Raw) })
 	slices.Sort(cas)

@@ -28,16 +28,16 @@ import (
 )
 
 const (
-	// auditFlushTimeout limits how long a member that stops still delivers audit records.
+	// auditFlushTimeout is how long shutdown waits for pending audit records to be flushed.
 	auditFlushTimeout = 3 * time.Second
-	// leaderService is the service name in health checks that ask whether this member is the
-	// metasrv leader.
+	// leaderService is the gRPC health service name that reports SERVING only on the metasrv
+	// leader.
 	leaderService = "metasrv.leader"
 	healthPeriod  = 100 * time.Millisecond
 	readyPeriod   = 5 * time.Millisecond
 )
 
-// Server is a running member. It owns the parts that wiring.go connects.
+// Server is a running metasrv member. Its components are wired together in wiring.go.
 type Server struct {
 	cfg       Config
 	dir       *dataDir
@@ -60,13 +60,13 @@ type Server struct {
 	// pprof is nil if the profiler is off.
 	pprof *http.Server
 
-	// These parts exist once the node is open.
+	// These fields are nil until the raft node is open.
 	services *services
 	pipeline *pipeline.Pipeline
 	grpc     *pipeline.Port
 
-	// background runs the loops of the parts. failed is its context, which ends when a loop has
-	// failed or the member stops.
+	// background runs the background goroutines. Its context is cancelled when one of them fails or
+	// the member stops.
 	background *errgroup.Group
 	failed     context.Context
 	end        context.CancelFunc
@@ -75,12 +75,11 @@ type Server struct {
 	closeErr  error
 }
 
-// Start opens a member and serves it. It returns when the ports are open and the data is read. At
-// that time there may be no metasrv leader yet. For a wrong option it returns a ConfigError. The
-// caller must close the server.
+// Start starts a member. It returns once the ports are open and the data is loaded, possibly before
+// a leader is elected. Invalid options yield a ConfigError. The caller must close the server.
 func Start(cfg Config) (*Server, error) { return start(cfg, openNode) }
 
-// nodeOpener opens the node of a server. The server's ports are open already.
+// nodeOpener opens the raft node of s. It is called after the listeners are open.
 type nodeOpener func(s *Server) (Node, error)
 
 func start(cfg Config, open nodeOpener) (*Server, error) {
@@ -107,7 +106,7 @@ func start(cfg Config, open nodeOpener) (*Server, error) {
 	ctx, end := context.WithCancel(context.Background())
 	s.end = end
 	s.background, s.failed = errgroup.WithContext(ctx)
-	s.serveHTTP() // reading the data may take long, and supervisors probe meanwhile
+	s.serveHTTP() // first, so that probes get a response while the data loads
 
 	node, err := open(s)
 	if err != nil {
@@ -122,22 +121,21 @@ func start(cfg Config, open nodeOpener) (*Server, error) {
 // Done returns a channel that is closed when the member has failed. Close then returns the reason.
 func (s *Server) Done() <-chan struct{} { return s.failed.Done() }
 
-// GRPCAddr returns the address that serves clients.
+// GRPCAddr returns the listen address of the gRPC port.
 func (s *Server) GRPCAddr() string { return s.listeners.grpc.Addr().String() }
 
 // HTTPAddr returns the address of the HTTP endpoints.
 func (s *Server) HTTPAddr() string { return s.listeners.http.Addr().String() }
 
-// RaftAddr returns the address that serves other members.
+// RaftAddr returns the listen address of the raft port.
 func (s *Server) RaftAddr() string { return s.listeners.raft.Addr().String() }
 
-// Node returns the replicated part of the member.
+// Node returns the member's raft node.
 func (s *Server) Node() Node { return s.member.Node }
 
-// Close stops the member gracefully. It hands the leadership over, and ends streams and waiting
-// calls. It waits up to Config.ShutdownTimeout for other requests, then writes the state to disk
-// and closes. If the member has failed, Close returns the reason. Further calls return the same
-// error.
+// Close shuts the member down gracefully. It transfers leadership and cancels streams and blocked
+// calls. It waits up to Config.ShutdownTimeout for other requests, and then checkpoints the state.
+// If the member has failed, Close returns the cause. Repeated calls return the same error.
 func (s *Server) Close() error {
 	s.closeOnce.Do(func() { s.closeErr = s.close() })
 	return s.closeErr
@@ -160,8 +158,8 @@ func (s *Server) close() error {
 	return errors.Join(err, auditErr, s.closePorts())
 }
 
-// handOver hands the leadership over if this member has it. It takes at most half of
-// ShutdownTimeout, and leaves the rest to the waiting calls.
+// handOver transfers leadership if this member is the leader. It uses at most half of
+// ShutdownTimeout, leaving the rest for draining requests.
 func (s *Server) handOver() {
 	if node, ok := s.member.Node.(interface{ Resign(context.Context) }); ok {
 		ctx, cancel := context.WithTimeout(context.Background(), s.cfg.ShutdownTimeout/2)
@@ -170,7 +168,7 @@ func (s *Server) handOver() {
 	}
 }
 
-// drain waits for running requests, and ends them when ctx ends.
+// drain stops the gRPC server gracefully, and aborts the remaining requests when ctx is done.
 func (s *Server) drain(ctx context.Context) {
 	drained := make(chan struct{})
 	go func() {
@@ -185,7 +183,8 @@ func (s *Server) drain(ctx context.Context) {
 	}
 }
 
-// closePorts closes the parts that were opened before the node.
+// closePorts stops the background goroutines and HTTP servers, closes the listeners, and unlocks
+// the data directory.
 func (s *Server) closePorts() error {
 	s.end()
 	httpErr := s.http.Close()
@@ -196,8 +195,8 @@ func (s *Server) closePorts() error {
 	return errors.Join(err, httpErr, s.greptime.Close(), s.listeners.close(), s.dir.close())
 }
 
-// WaitReady waits until this member can serve clients, or names a metasrv leader. It can't know
-// whether another metasrv leader is ready. It returns an error if the member fails or ctx ends.
+// WaitReady blocks until this member can serve clients or redirect them to a leader. It doesn't
+// check that a remote leader is ready. It returns an error if the member fails or ctx is done.
 func (s *Server) WaitReady(ctx context.Context) error {
 	ticker := time.NewTicker(readyPeriod)
 	defer ticker.Stop()
@@ -215,8 +214,8 @@ func (s *Server) WaitReady(ctx context.Context) error {
 	}
 }
 
-// Wait serves until ctx ends or the member fails. Then it closes the member. The end of ctx is not
-// an error.
+// Wait blocks until ctx is done or the member fails, and then closes the member. Cancellation of
+// ctx is not an error.
 func (s *Server) Wait(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -226,7 +225,8 @@ func (s *Server) Wait(ctx context.Context) error {
 	return s.Close()
 }
 
-// watchNode returns an error when the node fails, which stops the member.
+// watchNode blocks until the raft node fails or ctx is done. A failure is returned as an error,
+// which stops the member.
 func (s *Server) watchNode(ctx context.Context) error {
 	select {
 	case <-s.member.Done():
@@ -236,7 +236,7 @@ func (s *Server) watchNode(ctx context.Context) error {
 	}
 }
 
-// serveError returns the error that ended a server, or nil if the server was stopped.
+// serveError wraps an error returned by Serve. It returns nil for the errors of a normal shutdown.
 func serveError(what string, err error) error {
 	if err == nil || errors.Is(err, http.ErrServerClosed) || errors.Is(err, grpc.ErrServerStopped) || errors.Is(err, net.ErrClosed) {
 		return nil

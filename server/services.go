@@ -18,7 +18,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
-// services has the gRPC services of a member.
+// services holds a member's gRPC service implementations.
 type services struct {
 	hub *watch.Hub
 	// heartbeatSlots limits how many heartbeats are decoded and handled at the same time.
@@ -35,7 +35,7 @@ type services struct {
 	health    *health.Server
 }
 
-// newServices returns the services of a server whose node is open.
+// newServices creates the gRPC services of s. The raft node must be open.
 func newServices(s *Server) *services {
 	m, cfg := s.member, &s.cfg
 	hub, slots := watch.NewHub(m), heartbeat.NewSlots(heartbeat.DefaultSlots())
@@ -57,8 +57,8 @@ func newServices(s *Server) *services {
 	}
 }
 
-// registerServices registers all services with a gRPC server. A port may have several servers, so
-// only services without state are created here.
+// registerServices registers all gRPC services with r. It may run again after a reload of
+// --max-concurrent-streams, so it must only create stateless services.
 func (s *Server) registerServices(r grpc.ServiceRegistrar) {
 	api := s.services
 	metasrvpb.RegisterHeartbeatServer(r, api.heartbeat)

@@ -8,27 +8,26 @@ import (
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
-// Node is the replicated part of a member. It has the methods of raftfsm.Node that the services
-// need.
+// Node is the subset of raftfsm.Node that the services use.
 type Node = member.Node
 
 // Membership is the part of a Node that changes the members of the cluster.
 type Membership = member.Membership
 
-// TransferRequester is an optional interface of a Node. Without it, a follower redirects a request
-// to transfer the leadership.
+// TransferRequester is optionally implemented by a Node that can forward leadership transfer
+// requests. Otherwise a follower redirects the client to the leader.
 type TransferRequester = member.TransferRequester
 
-// Duties runs the duties of the metasrv leader for one term, until ctx ends. An error means that
-// the member can't lead.
+// Duties runs the leader-only background loops for one term, until ctx is done. An error means that
+// the member can't act as leader.
 type Duties func(ctx context.Context, l raftfsm.Leadership) error
 
-// StartOn is like Start, but with a node that the caller opens. Simulations use it to run without a
-// log and a disk. The node must run the duties while its member is the metasrv leader.
+// StartOn is like Start, but calls open to create the raft node. Simulations use it to run without
+// a log or a disk. The node must run duties whenever it is the metasrv leader.
 func StartOn(cfg Config, open func(duties Duties) (Node, error)) (*Server, error) {
 	return start(cfg, func(s *Server) (Node, error) { return open(s.duties.Run) })
 }
 
-// Report adds the problems and settings of this member to the report for the metasrv leader. The
-// node of StartOn may call it.
+// Report fills r with this member's problems and settings, for the metasrv leader. It is exported
+// for custom nodes passed to StartOn.
 func (s *Server) Report(r *peerpb.MemberReport) { s.monitor.Report(r) }

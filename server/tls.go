@@ -32,7 +32,7 @@ func (c *Config) validateTLS() error {
 	return errors.Join(errs...)
 }
 
-// validateAllowed checks the names that the certificates of other members need.
+// validateAllowed validates the allowlist of peer certificate CNs and URIs.
 func (c *Config) validateAllowed() error {
 	var errs []error
 	check := func(flag string, names []string) {
@@ -53,7 +53,8 @@ func (c *Config) validateAllowed() error {
 	return errors.Join(errs...)
 }
 
-// validateFiles checks the files of one port. prefix is the beginning of its flags.
+// validateFiles checks that the TLS file options of one port are consistent. prefix is the flag
+// prefix: "" or "peer-".
 func validateFiles(prefix string, f certs.Files, authenticates bool) error {
 	var errs []error
 	if f.Cert == "" && (f.Key != "" || f.TrustedCA != "" || authenticates) {
@@ -68,13 +69,12 @@ func validateFiles(prefix string, f certs.Files, authenticates bool) error {
 	return errors.Join(errs...)
 }
 
-// authenticates reports whether a port with these files serves only owners of a certificate.
+// authenticates reports whether a port configured with f requires client certificates.
 func (c *Config) authenticates(f certs.Files) bool {
 	return f.Cert != "" && f.TrustedCA != "" && !c.AllowPlaintext
 }
 
-// checkCertificate returns an error if clients and other members would refuse a member with this
-// certificate.
+// checkCertificate returns an error if the role or key usage of cert is invalid for a member.
 func (c *Config) checkCertificate(cert *x509.Certificate) error {
 	err := certs.CheckRole(cert, certs.RoleMember)
 	if err == nil && !certs.ForServers(cert) {
@@ -86,7 +86,7 @@ func (c *Config) checkCertificate(cert *x509.Certificate) error {
 	return nil
 }
 
-// openTLS reads the certificates for clients. It returns nil if there are none.
+// openTLS loads the TLS files of the gRPC and HTTP ports. It returns nil if TLS is not configured.
 func (c *Config) openTLS() (*access.TLS, error) {
 	if c.TLS.IsZero() {
 		return nil, nil
@@ -98,8 +98,7 @@ func (c *Config) openTLS() (*access.TLS, error) {
 	return &access.TLS{Certs: store, ClientCertAuth: c.authenticates(c.TLS), AllowPlaintext: c.AllowPlaintext, Log: c.Logger}, nil
 }
 
-// peerNetwork returns the network of the members. If PeerTLS is set, it encrypts the connections of
-// plain.
+// peerNetwork returns the transport between members: plain, wrapped in TLS if PeerTLS is set.
 func (c *Config) peerNetwork(plain peernet.Network) (peernet.Network, error) {
 	if c.PeerTLS.IsZero() {
 		return plain, nil
@@ -113,8 +112,8 @@ func (c *Config) peerNetwork(plain peernet.Network) (peernet.Network, error) {
 	return encrypted, nil
 }
 
-// peerAddrs returns the raft addresses of the other members, or of --initial-cluster while this
-// member has no cluster. It waits until the node is open.
+// peerAddrs returns the raft addresses of the other members. Before bootstrap, they come from
+// --initial-cluster. It blocks until the raft node is open.
 func (s *Server) peerAddrs(ctx context.Context) (addrs []string) {
 	select {
 	case <-s.member.Opened():
@@ -123,14 +122,14 @@ func (s *Server) peerAddrs(ctx context.Context) (addrs []string) {
 	}
 	status := s.member.PeerStatus()
 	addrs = seq.Map(status.Peers, func(p raftfsm.Server) string { return p.RaftAddr })
-	// This member may have been down while the current metasrv leader joined or moved.
+	// Include the addresses reported by peers, because the leader may have joined or moved while
+	// this member was down.
 	addrs = append(addrs, status.ReportedAddrs...)
 	slices.Sort(addrs)
 	return slices.Compact(addrs)
 }
 
-// certificatesOf returns the certificates that a member uses, by the port that uses them: client or
-// peer.
+// certificatesOf returns the member's certificate stores, keyed by port name ("client" or "peer").
 func certificatesOf(clients *access.TLS, peers peernet.Network) map[string]*certs.Store {
 	stores := map[string]*certs.Store{}
 	if clients != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/greptime"
 )
 
-// serverTracing returns the options that create a span for each request. Without a TracerProvider,
-// it returns none.
+// serverTracing returns the gRPC options that trace incoming requests, or nil without a
+// TracerProvider.
 func (c *Config) serverTracing() []grpc.ServerOption {
 	if c.TracerProvider == nil {
 		return nil
@@ -20,8 +20,8 @@ func (c *Config) serverTracing() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.StatsHandler(otelgrpc.NewServerHandler(c.spanOptions()...))}
 }
 
-// clientTracing returns the options that create a span for each request to another member. Without
-// a TracerProvider, it returns none.
+// clientTracing returns the gRPC options that trace requests to other members, or nil without a
+// TracerProvider.
 func (c *Config) clientTracing() []grpc.DialOption {
 	if c.TracerProvider == nil {
 		return nil
@@ -34,8 +34,8 @@ func (c *Config) spanOptions() []otelgrpc.Option {
 		otelgrpc.WithTracerProvider(c.TracerProvider),
 		otelgrpc.WithPropagators(propagation.TraceContext{}),
 		otelgrpc.WithFilter(hasSpan),
-		// otelgrpc would copy the messages of errors, which may contain names and keys of clients.
-		// Package pipeline adds only the reason of an error.
+		// Treat no code as an error, so that otelgrpc doesn't export error messages, which may
+		// contain user names and keys. Package pipeline records only the error's reason.
 		otelgrpc.WithNonErrorCodes(allCodes()...),
 	}
 }
@@ -47,9 +47,9 @@ func allCodes() (all []codes.Code) {
 	return all
 }
 
-// hasSpan reports whether a request gets a span. Streams get none: heartbeats and watches last for
-// days, and a span is only sent when it ends. The renewals of nodes and of holders of locks get
-// none either, because there are so many.
+// hasSpan reports whether an RPC is traced. Streams are not, because they last for days and a span
+// is exported only at its end. Lease and lock renewals are not traced either, because they are too
+// frequent.
 func hasSpan(info *stats.RPCTagInfo) bool {
 	method, _ := greptime.NativeMethod(info.FullMethodName)
 	return rpcspec.Of(method).ServerSpan

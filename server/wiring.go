@@ -28,8 +28,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/web"
 )
 
-// newServer connects the parts that need no node. It reads the files that cfg names, and starts
-// nothing.
+// newServer creates the components that don't depend on the raft node. It reads the files
+// referenced by cfg, but starts nothing.
 func newServer(cfg Config) (*Server, error) {
 	m := member.New(cfg.NodeID, cfg.Logger)
 	s := &Server{
@@ -78,7 +78,7 @@ func newServer(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// serveHTTP starts to serve the HTTP port and the profiler.
+// serveHTTP starts the HTTP server and, if configured, the pprof server.
 func (s *Server) serveHTTP() {
 	scheme := "http://"
 	if s.tls != nil {
@@ -98,7 +98,7 @@ func (s *Server) serveHTTP() {
 	}
 }
 
-// serveGRPC starts to serve the gRPC port, and registers the metrics that need the node.
+// serveGRPC starts the gRPC server, and registers the metrics that depend on the raft node.
 func (s *Server) serveGRPC() {
 	s.authorizer.Refresh()
 	s.member.AnnounceMembers()
@@ -122,7 +122,7 @@ func (s *Server) serveGRPC() {
 	s.background.Go(func() error { return serveError("gRPC", s.grpc.Serve()) })
 }
 
-// startLoops starts the loops that each member runs, leader or not.
+// startLoops starts the background loops that run on every member, including followers.
 func (s *Server) startLoops() {
 	for _, loop := range []func(context.Context) error{s.services.hub.Run, s.watchHealth, s.compareFlags, s.watchNode, s.loads.Follow} {
 		s.background.Go(func() error { return loop(s.failed) })
@@ -143,12 +143,10 @@ func (s *Server) startLoops() {
 	})
 }
 
-// newRegistry returns a registry with the metrics of the process. It doesn't use Prometheus's
-// global registry.
+// newRegistry returns a private Prometheus registry with the Go runtime and process collectors.
 func newRegistry() *prometheus.Registry {
 	r := prometheus.NewRegistry()
-	// This metric shows how long goroutines wait for a processor. With long waits, raft misses its
-	// timeouts.
+	// Also export the Go scheduler latency, because CPU starvation can trigger raft timeouts.
 	latencies := collectors.WithGoCollectorRuntimeMetrics(collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/sched/latencies:seconds$`)})
 	r.MustRegister(collectors.NewGoCollector(latencies), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return r

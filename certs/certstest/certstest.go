@@ -16,7 +16,7 @@ import (
 
 var loopback = []string{"127.0.0.1", "::1", "localhost"}
 
-// CA is a CA with a folder for the files that it signs.
+// CA is a test certificate authority that writes its certificates to a temporary directory.
 type CA struct {
 	t   testing.TB
 	ca  *issue.CA
@@ -35,29 +35,29 @@ func New(t testing.TB) *CA {
 	return c
 }
 
-// Member writes the files of a member that is reached on loopback.
+// Member writes a member certificate and key that are valid for the loopback addresses.
 func (c *CA) Member(id string) certs.Files {
 	c.t.Helper()
 	pair, err := c.ca.Member(id, loopback, time.Hour)
 	return c.files(id, pair, err)
 }
 
-// Client writes the files of a client.
+// Client writes a client certificate and key with the given name and role.
 func (c *CA) Client(name, role string) certs.Files {
 	c.t.Helper()
 	pair, err := c.ca.Client(name, role, 0, time.Hour)
 	return c.files(name, pair, err)
 }
 
-// Node writes the files of a datanode or a frontend that is reached on loopback.
+// Node writes a datanode or frontend certificate and key that are valid for the loopback addresses.
 func (c *CA) Node(name, role string) certs.Files {
 	c.t.Helper()
 	pair, err := c.ca.Serving(name, role, 0, loopback, time.Hour)
 	return c.files(name, pair, err)
 }
 
-// Expired writes the files of a client whose certificate has expired. The certificate of a datanode
-// or a frontend is also for serving.
+// Expired writes an expired client certificate and its key. For the datanode and frontend roles, it
+// is also a server certificate.
 func (c *CA) Expired(name, role string) certs.Files {
 	c.t.Helper()
 	var hosts []string
@@ -87,7 +87,7 @@ func (c *CA) Revoke(files ...certs.Files) (path string) {
 	return c.write("revoked.crl", list)
 }
 
-// Open opens files.
+// Open calls certs.Open and fails the test on an error.
 func Open(t testing.TB, files certs.Files) *certs.Store {
 	t.Helper()
 	s, err := certs.Open(files, nil)
@@ -112,8 +112,8 @@ func (c *CA) write(name string, content []byte) string {
 	return path
 }
 
-// Write creates or replaces a file. The new file has another inode, so a change is noticed even if
-// the clock of the file system is coarse.
+// Write creates or replaces the file at path. The file gets a new inode, so the change is
+// detectable even with coarse file timestamps.
 func Write(t testing.TB, path string, content []byte) {
 	t.Helper()
 	if err := errors.Join(os.WriteFile(path+".new", content, 0o600), os.Rename(path+".new", path)); err != nil {
@@ -121,7 +121,7 @@ func Write(t testing.TB, path string, content []byte) {
 	}
 }
 
-// Copy replaces the file to by a copy of the file from.
+// Copy copies the file at the path from over the file at the path to.
 func Copy(t testing.TB, to, from string) {
 	t.Helper()
 	content, err := os.ReadFile(from)
@@ -131,8 +131,7 @@ func Copy(t testing.TB, to, from string) {
 	Write(t, to, content)
 }
 
-// Serve starts a server on a free port of loopback, such as a *grpc.Server. The server stops when
-// the test ends.
+// Serve runs s, such as a *grpc.Server, on a free loopback port until the test ends.
 func Serve(t testing.TB, s interface {
 	Serve(l net.Listener) error
 	Stop()

@@ -17,17 +17,19 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// Company is a CA that signs any template, as the CA of a company or a service mesh does.
+// Company simulates an external CA, such as a corporate or service mesh CA. It signs any
+// certificate template.
 type Company struct {
 	t    testing.TB
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
-	// root is the root CA, and chain has the intermediates up to it, in the PEM format.
+	// root is the PEM-encoded root certificate. chain contains cert and its intermediate CAs, also
+	// as PEM.
 	root, chain []byte
 }
 
-// Template returns a certificate for servers and clients on loopback. Its validity began a year
-// ago, and ends after the duration left. role may be empty.
+// Template returns a certificate template for servers and clients on loopback. It is valid from a
+// year ago until now + left. role may be empty.
 func Template(name, role string, left time.Duration) *x509.Certificate {
 	c := &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-Year), NotAfter: time.Now().Add(left), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
@@ -38,7 +40,7 @@ func Template(name, role string, left time.Duration) *x509.Certificate {
 	return c
 }
 
-// Year is a remaining validity that causes no expiry warning.
+// Year is a certificate lifetime that is long enough to cause no expiry warning.
 const Year = 365 * 24 * time.Hour
 
 // NewCompany creates a root CA.
@@ -49,7 +51,7 @@ func NewCompany(t testing.TB, name string) *Company {
 	return c
 }
 
-// Intermediate creates a CA below c.
+// Intermediate creates an intermediate CA signed by c.
 func (c *Company) Intermediate(name string, left time.Duration) *Company {
 	c.t.Helper()
 	template := Template(name, "", left)
@@ -72,7 +74,7 @@ func (c *Company) Sign(template *x509.Certificate) certs.Files {
 	return files
 }
 
-// PEM returns the certificate of c, and those of the CAs above it.
+// PEM returns the certificate chain of c, including the root.
 func (c *Company) PEM() []byte { return slices.Concat(c.chain, c.root) }
 
 func (c *Company) sign(template *x509.Certificate) *Company {

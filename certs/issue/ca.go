@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// ParseCA returns the CA with a certificate and a key. The key is unencrypted, in PKCS #8, PKCS #1
-// or SEC 1 form. pair.Cert may also have the issuers of the CA and other CAs, in any order.
+// ParseCA parses a CA's certificate and key. The key must be unencrypted, in PKCS #8, PKCS #1 or
+// SEC 1 form. pair.Cert may also contain the CA's issuers and unrelated CAs, in any order.
 func ParseCA(pair Pair) (*CA, error) {
 	all, err := certs.ParseCertificates(pair.Cert)
 	if err != nil {
@@ -24,7 +24,8 @@ func ParseCA(pair Pair) (*CA, error) {
 	if err != nil {
 		return nil, fmt.Errorf("key of the CA: %w", err)
 	}
-	// If a CA was renewed with the same key, the certificate that expires last counts.
+	// Sort by descending expiry, so that the longest-lived certificate is chosen if a CA was
+	// renewed with the same key.
 	slices.SortStableFunc(all, func(a, b *x509.Certificate) int { return b.NotAfter.Compare(a.NotAfter) })
 	i := slices.IndexFunc(all, func(c *x509.Certificate) bool {
 		public, ok := c.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
@@ -48,7 +49,7 @@ func parseKey(text []byte) (crypto.Signer, error) {
 	if strings.Contains(block.Type+block.Headers["Proc-Type"], "ENCRYPTED") {
 		return nil, errors.New("it is encrypted; make a decrypted copy with: openssl pkey -in ENCRYPTED -out DECRYPTED")
 	}
-	// Some tools write the wrong type of block, so every form is tried.
+	// Try every key format, because some tools write the wrong PEM block type.
 	if key, err := x509.ParsePKCS1PrivateKey(block.Bytes); err == nil {
 		return key, nil
 	}
@@ -62,13 +63,14 @@ func parseKey(text []byte) (crypto.Signer, error) {
 	return nil, fmt.Errorf("the %s is damaged or not supported; it can be RSA, ECDSA with a NIST curve, or Ed25519", block.Type)
 }
 
-// isCA reports whether a certificate belongs to a CA. A root of version 1 has no extension that
-// could say so.
+// isCA reports whether cert is a CA certificate. X.509 v1 has no basic constraints extension, so
+// any v1 root counts as a CA.
 func isCA(cert *x509.Certificate) bool { return cert.IsCA || cert.Version == 1 && isRoot(cert) }
 
 func isRoot(cert *x509.Certificate) bool { return bytes.Equal(cert.RawSubject, cert.RawIssuer) }
 
-// chainOf returns a certificate and then its issuers, as far as the candidates have them.
+// chainOf returns cert followed by its issuers. The chain ends at a root, or when the next issuer
+// is not among candidates.
 func chainOf(cert *x509.Certificate, candidates []*x509.Certificate) []*x509.Certificate {
 	chain := []*x509.Certificate{cert}
 	for !isRoot(cert) {
@@ -91,8 +93,8 @@ func checkExpiry(ca *x509.Certificate, now time.Time) error {
 	return nil
 }
 
-// clampValidity shortens the validity of a new certificate to the time in which the whole chain is
-// valid.
+// clampValidity restricts the validity period of template to the period in which the CA's whole
+// chain is valid.
 func (ca *CA) clampValidity(template *x509.Certificate, now time.Time) error {
 	for _, c := range ca.chain {
 		if err := checkExpiry(c, now); err != nil {
@@ -108,8 +110,8 @@ func (ca *CA) clampValidity(template *x509.Certificate, now time.Time) error {
 	return nil
 }
 
-// withChain returns a new certificate and the intermediate CAs in the PEM format, so peers only
-// need the root. It returns an error if the constraints of the CA make the certificate useless.
+// withChain returns the certificate der and the intermediate CAs as PEM, so that peers only need
+// the root. It returns an error if the certificate violates the CA's constraints.
 func (ca *CA) withChain(der []byte) ([]byte, error) {
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {

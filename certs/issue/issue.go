@@ -27,34 +27,34 @@ type CA struct {
 	Pair
 	cert *x509.Certificate
 	key  crypto.Signer
-	// bundle has all certificates in Cert. chain has cert, and then its issuers in bundle.
+	// bundle contains all certificates parsed from Pair.Cert. chain contains cert followed by its
+	// issuers.
 	bundle, chain []*x509.Certificate
-	// renewed is nil unless the CA is a result of Renewing.
+	// renewed is the certificate being renewed, or nil. Renewing sets it.
 	renewed *x509.Certificate
 }
 
-// Renewing returns a CA whose certificates keep the common name and the URI names of an earlier
-// certificate, because lists of allowed names may have them. earlier may be nil.
+// Renewing returns a copy of ca that issues certificates with the common name and URIs of earlier,
+// which may be nil. The names are preserved because allowlists may reference them.
 func (ca *CA) Renewing(earlier *x509.Certificate) *CA {
 	renewing := *ca
 	renewing.renewed = earlier
 	return &renewing
 }
 
-// Roles are the roles that a client certificate may name.
+// Roles returns the roles that are valid in a client certificate.
 func Roles() []string { return []string{"admin", "operator", "frontend", "datanode", "reader"} }
 
-// ServingRoles are the roles whose owners may also serve others: see Serving.
+// ServingRoles returns the client roles that may also get a server certificate. See CA.Serving.
 func ServingRoles() []string { return []string{"frontend", "datanode"} }
 
 // RoleMember is the role in the certificates of members.
 const RoleMember = certs.RoleMember
 
-// clockSkew is how long before its creation a certificate is valid, because the clocks of machines
-// differ.
+// clockSkew is how far NotBefore is backdated, to tolerate clock differences between machines.
 const clockSkew = 5 * time.Minute
 
-// NewCA creates a CA that is valid for a time.
+// NewCA creates a self-signed CA that is valid for the given duration.
 func NewCA(name string, valid time.Duration) (*CA, error) {
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
@@ -67,8 +67,8 @@ func NewCA(name string, valid time.Duration) (*CA, error) {
 	return ParseCA(pair)
 }
 
-// Member returns a certificate for a member. Others reach the member at hosts, which are names or
-// IP addresses. A member is a client of the other members, too.
+// Member issues a member certificate for hosts, which are DNS names or IP addresses. It is also
+// valid for client authentication, because members connect to each other.
 func (ca *CA) Member(id string, hosts []string, valid time.Duration) (Pair, error) {
 	if id == "" {
 		return Pair{}, errors.New("the member has no id")
@@ -87,7 +87,7 @@ func (ca *CA) Member(id string, hosts []string, valid time.Duration) (Pair, erro
 	return create(template, valid, ca)
 }
 
-// addHosts makes a certificate valid for names and IP addresses.
+// addHosts adds hosts to the DNS and IP subject alternative names of template.
 func addHosts(template *x509.Certificate, hosts []string) error {
 	for _, host := range hosts {
 		ip := net.ParseIP(host)
@@ -105,13 +105,14 @@ func addHosts(template *x509.Certificate, hosts []string) error {
 	return nil
 }
 
-// Client returns a certificate for a client with one of Roles. node is the id of a datanode, or 0.
+// Client issues a client certificate. role must be one of Roles. node is a datanode id, or 0.
 func (ca *CA) Client(name, role string, node uint64, valid time.Duration) (Pair, error) {
 	return ca.Serving(name, role, node, nil, valid)
 }
 
-// Serving returns a certificate for a client with one of ServingRoles that is also a server. Others
-// reach it at hosts, which are names or IP addresses. Without hosts, it is the same as Client.
+// Serving issues a certificate for both client and server authentication. role must be one of
+// ServingRoles, and hosts are the server's DNS names or IP addresses. Without hosts, it is the same
+// as Client.
 func (ca *CA) Serving(name, role string, node uint64, hosts []string, valid time.Duration) (Pair, error) {
 	subject := pkix.Name{CommonName: name, Organization: []string{certs.RolePrefix + role}}
 	switch {
@@ -140,7 +141,8 @@ func (ca *CA) Serving(name, role string, node uint64, hosts []string, valid time
 	return create(template, valid, ca)
 }
 
-// create returns a certificate with a new key. If ca is nil, the certificate signs itself.
+// create generates a key and issues a certificate from template. If ca is nil, the certificate is
+// self-signed.
 func create(template *x509.Certificate, valid time.Duration, ca *CA) (Pair, error) {
 	if valid <= 0 {
 		return Pair{}, fmt.Errorf("a certificate can't be valid for %s", valid)
@@ -161,7 +163,7 @@ func create(template *x509.Certificate, valid time.Duration, ca *CA) (Pair, erro
 			return Pair{}, err
 		}
 	}
-	// Without a serial number, CreateCertificate chooses a random one.
+	// The template needs no serial number, because CreateCertificate generates a random one.
 	cert, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), signer)
 	if err != nil {
 		return Pair{}, err

@@ -17,17 +17,17 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// Revoke returns a certificate revocation list with the certificates of the earlier lists and one
-// more, in the PEM format. earlier is nil, or a file for certs.ParseRevocationLists. Its lists of
-// other CAs follow the new list unchanged. If cert is nil, nothing is added. CAs and members can't
+// Revoke returns a PEM-encoded certificate revocation list (CRL) with cert and all entries of this
+// CA in earlier. earlier is the content of the previous CRL file, or nil. CRLs of other CAs in that
+// file are appended unchanged. If cert is nil, no entry is added. CA and member certificates can't
 // be revoked.
 func (ca *CA) Revoke(earlier, cert []byte) ([]byte, error) {
 	now := time.Now()
 	if err := checkExpiry(ca.cert, now); err != nil {
 		return nil, err
 	}
-	// The list should not expire: a revoked certificate stays revoked, so an expiry would only
-	// cause alerts.
+	// Make the CRL valid as long as the CA. Revocations are permanent, so an earlier NextUpdate
+	// would only cause alerts.
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: now.Add(-clockSkew), NextUpdate: ca.cert.NotAfter}
 	own, foreign, err := ca.splitLists(earlier)
 	if err != nil {
@@ -55,8 +55,9 @@ func (ca *CA) Revoke(earlier, cert []byte) ([]byte, error) {
 	return append(encode(crlType, der), foreign...), nil
 }
 
-// splitLists returns the lists of this CA, and the other lists in the PEM format. If no CA of the
-// bundle has signed any list, the file is probably from another cluster, which is an error.
+// splitLists separates the CRLs in text into this CA's (parsed) and other CAs' (as PEM). It returns
+// an error if no CA in the bundle signed any of them, because the file probably belongs to another
+// cluster.
 func (ca *CA) splitLists(text []byte) (own []*x509.RevocationList, foreign []byte, err error) {
 	if text == nil {
 		return nil, nil, nil
@@ -83,9 +84,10 @@ func (ca *CA) splitLists(text []byte) (own []*x509.RevocationList, foreign []byt
 	return own, foreign, nil
 }
 
-// merge returns the first entry for each serial number, ready to be signed with its extensions.
+// merge deduplicates entries by serial number, keeping the first. It copies their extensions to
+// ExtraExtensions, so that they survive re-signing.
 func merge(entries []x509.RevocationListEntry) (merged []x509.RevocationListEntry) {
-	// Package x509 writes this extension itself, from ReasonCode.
+	// Omit the reason code extension, because package x509 generates it from ReasonCode.
 	isReason := func(e pkix.Extension) bool { return e.Id.Equal(asn1.ObjectIdentifier{2, 5, 29, 21}) }
 	seen := map[string]bool{}
 	for _, entry := range entries {
@@ -98,8 +100,9 @@ func merge(entries []x509.RevocationListEntry) (merged []x509.RevocationListEntr
 	return merged
 }
 
-// listIssuer returns the certificate of the CA with the extensions that x509.CreateRevocationList
-// requires. A certificate without a key usage may sign anything.
+// listIssuer returns a copy of the CA certificate with the key usage and key id that
+// x509.CreateRevocationList requires. Filling in the key usage is safe, because a certificate
+// without one may sign anything.
 func (ca *CA) listIssuer() *x509.Certificate {
 	issuer := *ca.cert
 	issuer.KeyUsage = cmp.Or(issuer.KeyUsage, x509.KeyUsageCRLSign)
@@ -110,7 +113,8 @@ func (ca *CA) listIssuer() *x509.Certificate {
 	return &issuer
 }
 
-// serialOf returns the serial number of a client's certificate that this CA has signed.
+// serialOf returns the serial number of the PEM certificate in text. It returns an error unless
+// that is a client certificate signed by this CA.
 func (ca *CA) serialOf(text []byte) (*big.Int, error) {
 	chain, err := certs.ParseCertificates(text)
 	if err != nil {
@@ -129,7 +133,7 @@ func (ca *CA) serialOf(text []byte) (*big.Int, error) {
 	return cert.SerialNumber, nil
 }
 
-// isMember reports whether members accept the owner of a certificate as one of them.
+// isMember reports whether cert would be accepted as the certificate of a cluster member.
 func isMember(cert *x509.Certificate) bool {
 	return certs.ForServers(cert) && certs.CheckRole(cert, RoleMember) == nil
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// Client returns credentials for connections to servers. Changed files apply to the next
+// Client returns client-side gRPC credentials. Reloaded certificates apply from the next
 // connection.
 func Client(store *certs.Store) credentials.TransportCredentials { return client{store: store} }
 
@@ -25,7 +25,7 @@ type client struct {
 	store *certs.Store
 }
 
-// ClientHandshake encrypts a connection. authority is the address that was dialled.
+// ClientHandshake performs the TLS handshake on raw. authority is the dialed address.
 func (c client) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (conn net.Conn, info credentials.AuthInfo, err error) {
 	host, _, err := net.SplitHostPort(authority)
 	if err != nil {
@@ -42,11 +42,11 @@ func (c client) ClientHandshake(ctx context.Context, authority string, raw net.C
 	return certs.WithAlerts(conn), info, nil
 }
 
-// Clone returns the credentials themselves, because they never change.
+// Clone returns the receiver, because the credentials are immutable.
 func (c client) Clone() credentials.TransportCredentials { return c }
 
-// Server returns credentials for accepted connections. With allowPlaintext, each client chooses
-// whether it encrypts.
+// Server returns server-side gRPC credentials. With allowPlaintext, clients without TLS are
+// accepted too.
 func Server(store *certs.Store, allowPlaintext bool, log *slog.Logger) credentials.TransportCredentials {
 	return &server{store: store, allowPlaintext: allowPlaintext, log: log}
 }
@@ -61,16 +61,17 @@ type server struct {
 }
 
 const (
-	// drainTimeout and maxDrainBytes limit what is read from a refused client.
+	// drainTimeout and maxDrainBytes bound the draining of a rejected plaintext connection before
+	// it is closed.
 	drainTimeout  = time.Second
 	maxDrainBytes = 64 << 10
 )
 
-// logInterval is the time between two log lines about refused connections.
+// logInterval is the minimum interval between log lines about rejected connections.
 const logInterval = 10 * time.Second
 
-// ServerHandshake waits for the first byte of the client, and encrypts the connection if the client
-// does.
+// ServerHandshake detects TLS from the client's first byte and performs the handshake. It rejects
+// plaintext clients unless allowPlaintext is set.
 func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, encrypted, err := certs.Peek(raw)
 	switch {
@@ -90,8 +91,8 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 	if now, last := time.Now().UnixNano(), s.lastLogged.Load(); now-last > int64(logInterval) && s.lastLogged.CompareAndSwap(last, now) {
 		s.log.Warn("refused a client that has no TLS", "remote_addr", raw.RemoteAddr())
 	}
-	// If the connection were closed before the client's first request is read, the client could see
-	// a reset or a broken pipe, which say nothing about TLS.
+	// Half-close and drain the connection. Closing it with unread data could give the client a
+	// reset or broken pipe, which hides that TLS is the problem.
 	if end, ok := raw.(interface{ CloseWrite() error }); ok && end.CloseWrite() == nil {
 		_ = raw.SetReadDeadline(time.Now().Add(drainTimeout))
 		_, _ = io.CopyN(io.Discard, conn, maxDrainBytes)
@@ -99,11 +100,11 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 	return nil, nil, certs.ErrPlaintext
 }
 
-// Clone returns the credentials themselves, because they never change.
+// Clone returns the receiver, because its configuration is immutable.
 func (s *server) Clone() credentials.TransportCredentials { return s }
 
-// common has the methods that client and server credentials share. Each overrides one handshake
-// method.
+// common is embedded in the client and server credentials. Both of its handshake methods fail, and
+// each embedding type overrides the one that it supports.
 type common struct{}
 
 var errOtherSide = errors.New("these credentials are for the other side of a connection")
@@ -120,5 +121,5 @@ func (common) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "tls"}
 }
 
-// OverrideServerName does nothing. The name is the address that was dialled.
+// OverrideServerName does nothing, because the server name always comes from the dialed address.
 func (common) OverrideServerName(string) error { return nil }

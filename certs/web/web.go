@@ -1,5 +1,5 @@
-// Package web encrypts HTTP connections with the certificates of package certs. Clients need no
-// certificate for the handshake, because platforms send none with health checks.
+// Package web serves HTTPS with the certificates of package certs. Client certificates are optional
+// in the handshake, because health probes, such as those of Kubernetes, send none.
 package web
 
 import (
@@ -11,17 +11,18 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// Serve serves encrypted requests until the server is closed.
+// Serve serves HTTPS on l until server is closed.
 func Serve(server *http.Server, l net.Listener, store *certs.Store) error {
 	return serve(server, l, store, refusePlaintext)
 }
 
-// ServeEither is like Serve, but clients decide whether they encrypt.
+// ServeEither is like Serve, but accepts both HTTPS and plain HTTP.
 func ServeEither(server *http.Server, l net.Listener, store *certs.Store) error {
 	return serve(server, l, store, nil)
 }
 
-// refusePlaintext responds as an HTTPS server of package http does.
+// refusePlaintext sends the same 400 response that a net/http TLS server sends to a plaintext
+// client.
 func refusePlaintext(plain net.Conn) error {
 	_, _ = plain.Read(make([]byte, 1))     // the byte that was peeked
 	_, _ = plain.Read(make([]byte, 4<<10)) // with an unread request, Close could discard the response
@@ -43,7 +44,7 @@ func serve(server *http.Server, l net.Listener, store *certs.Store, refuse func(
 		next = http.DefaultServeMux
 	}
 	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// The server of package http knows only the state of a *tls.Conn.
+		// Set r.TLS manually, because net/http only does so if the connection is a *tls.Conn.
 		if conn, is := r.Context().Value(connKey{}).(*certs.Accepted); is {
 			r.TLS = conn.TLS()
 		}
@@ -52,8 +53,8 @@ func serve(server *http.Server, l net.Listener, store *certs.Store, refuse func(
 	return server.Serve(certs.Listener{Listener: l, Config: store.ServerIfGiven, Refuse: refuse, Store: store})
 }
 
-// NeedCertificate returns a handler that refuses requests without a client certificate. isOpen
-// reports whether a path needs none.
+// NeedCertificate returns a handler that rejects requests without a verified client certificate.
+// Paths for which isOpen returns true are exempt.
 func NeedCertificate(next http.Handler, isOpen func(path string) bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isOpen(r.URL.Path) && (r.TLS == nil || len(r.TLS.VerifiedChains) == 0) {

@@ -17,7 +17,7 @@
 //
 // One of eight schedules runs with TLS and roles, and changes its CA every minute.
 //
-// A new feature adds its faults to kinds.
+// To test a new feature, add its fault types to the table named kinds.
 //
 // The package also has the tests of failover, leases and procedures. Each of them is a scenario, in
 // which the test causes the faults itself: see runScenario.

@@ -26,16 +26,17 @@ import (
 )
 
 const (
-	// recordWaitTimeout is how long the call of an admin or operator waits until its audit record
-	// is stored.
+	// recordWaitTimeout is how long an admin or operator call waits for its audit record to be
+	// stored.
 	recordWaitTimeout = time.Second
-	// storeTimeout limits an attempt to store records.
+	// storeTimeout is the timeout of one attempt to store audit records.
 	storeTimeout = 5 * time.Second
-	// ForwardedFor is the metadata key with the address of the caller of a forwarded request.
+	// ForwardedFor is the metadata key that carries the original client address in a forwarded
+	// request.
 	ForwardedFor = "metasrv-forwarded-for"
 )
 
-// AuditStore is what an Auditor needs of the member. See member.Member.
+// AuditStore is the subset of member.Member that an Auditor uses.
 type AuditStore interface {
 	Opened() <-chan struct{}
 	AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error)
@@ -51,8 +52,8 @@ type Auditor struct {
 	trail  *trail.Trail
 }
 
-// StartAuditor starts an auditor. log may be nil. The auditor also records the certificates that
-// the ports refuse. The caller must close it.
+// StartAuditor starts an auditor, which the caller must close. It also audits the certificates
+// rejected by the given stores, which are keyed by port name. log may be nil.
 func StartAuditor(m AuditStore, log trail.Log, ports map[string]*certs.Store, r prometheus.Registerer) *Auditor {
 	a := &Auditor{member: m}
 	a.trail = trail.Start(trail.Config{Member: a.member.ID(), Log: log, Logger: a.member.Log(), Store: a.storeCalls})
@@ -61,7 +62,7 @@ func StartAuditor(m AuditStore, log trail.Log, ports map[string]*certs.Store, r 
 	return a
 }
 
-// Close delivers the remaining records, for at most timeout.
+// Close flushes the pending records, waiting at most timeout.
 func (a *Auditor) Close(timeout time.Duration) error {
 	if a.trail == nil {
 		return nil
@@ -87,8 +88,8 @@ func (a *Auditor) storeCalls(ctx context.Context, calls *storagepb.RecordCalls) 
 	return err
 }
 
-// StoreForPeer stores the calls that another member has audited. The metasrv leader does so even if
-// it audits nothing itself.
+// StoreForPeer proposes audit records that another member has forwarded. It works even if auditing
+// is disabled on this member.
 func StoreForPeer(m AuditStore, calls *storagepb.RecordCalls) *peerpb.Response {
 	ctx, cancel := context.WithTimeout(context.Background(), storeTimeout)
 	defer cancel()
@@ -102,7 +103,7 @@ func StoreForPeer(m AuditStore, calls *storagepb.RecordCalls) *peerpb.Response {
 	return &peerpb.Response{}
 }
 
-// awaitOpen waits until the member has its node.
+// awaitOpen waits until the member's raft node is open, or ctx is done.
 func awaitOpen(ctx context.Context, m AuditStore) error {
 	select {
 	case <-m.Opened():
@@ -112,8 +113,8 @@ func awaitOpen(ctx context.Context, m AuditStore) error {
 	}
 }
 
-// Record records a call that has ended with err, if such calls are audited. The call of an admin or
-// an operator then waits a short time until its record is stored.
+// Record audits a finished call with the result err, if the audit policy covers it. For admin and
+// operator calls, it waits briefly for the record to be stored.
 func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller, req any, err error) {
 	if a.trail == nil {
 		return
@@ -122,7 +123,8 @@ func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller,
 	audited, bulk := auth.Audits(method, caller.Role)
 	owned := ""
 	if c := CallOf(ctx); c != nil && c.OtherOwner != "" {
-		// Each call of an operator gets a record. Calls of nodes may be frequent, and are counted.
+		// Always audit calls on another owner's lock holder. Operator calls get individual records.
+		// Node calls may be frequent, so they are aggregated.
 		audited, bulk, owned = true, !audited, " of "+c.OtherOwner
 	}
 	if !refused && (!audited || isRetried(err)) {
@@ -150,7 +152,8 @@ func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller,
 	}
 }
 
-// auditRefusals records the certificates that the ports refuse. The trail bounds their rate.
+// auditRefusals registers callbacks that audit rejected TLS certificates. The audit trail
+// rate-limits these records.
 func (a *Auditor) auditRefusals(ports map[string]*certs.Store) {
 	for port, store := range ports {
 		store.OnRefusal(func(r certs.Refusal) {
@@ -166,8 +169,8 @@ func (a *Auditor) auditRefusals(ports map[string]*certs.Store) {
 	}
 }
 
-// isRetried reports whether a call was not executed, and is to be repeated, here or at another
-// member.
+// isRetried reports whether err means that the call was not executed and the client should retry
+// it.
 func isRetried(err error) bool {
 	return err != nil && (errors.Is(err, metasrv.ErrNotLeader) || errors.Is(err, metasrv.ErrNotReady) || errors.Is(err, metasrv.ErrOverloaded))
 }
@@ -180,8 +183,8 @@ func outcomeOf(err error) string {
 	return rpcerr.Status(err, nil).Code().String()
 }
 
-// AddressOf returns the IP address of the caller. If a member has forwarded the request, it also
-// returns the address that the member has named.
+// AddressOf returns the caller's IP address. For a forwarded request, the result is "MEMBER for
+// CLIENT".
 func AddressOf(ctx context.Context) string {
 	p, ok := peer.FromContext(ctx)
 	if !ok {

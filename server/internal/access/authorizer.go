@@ -25,18 +25,18 @@ import (
 )
 
 const (
-	// AuthorizationKey is the gRPC metadata key, and the HTTP header, with the token of a caller.
+	// AuthorizationKey is the gRPC metadata key and HTTP header that carries the caller's token.
 	AuthorizationKey = "authorization"
 	bearerScheme     = "bearer"
-	// bootstrapName is the name of a caller with the bootstrap token.
+	// bootstrapName is the caller name assigned to users of the bootstrap token.
 	bootstrapName = "bootstrap"
-	// minBootstrapBytes is the shortest bootstrap token. A shorter one could be guessed.
+	// minBootstrapBytes is the minimum length of a bootstrap token, to prevent guessing.
 	minBootstrapBytes = 26
 	// tokenLookupTimeout is how long a request with an unknown token waits for the latest state.
 	tokenLookupTimeout = time.Second
 )
 
-// Tokens is what an Authorizer needs of the member. See member.Member.
+// Tokens is the subset of member.Member that an Authorizer uses to look up tokens.
 type Tokens interface {
 	state.Viewer
 	Glance(use func(state.View))
@@ -46,19 +46,19 @@ type Tokens interface {
 	ReadBarrier(ctx context.Context) (state.View, error)
 }
 
-// Authorizer checks the callers of a member.
+// Authorizer authenticates callers and checks their permissions.
 type Authorizer struct {
 	member Tokens
-	// certs has the list of revoked certificates. It is nil without TLS.
+	// certs provides the client certificate chains and the revocation list. It is nil without TLS.
 	certs *certs.Store
-	// bootstrapFile has the bootstrap token. It is empty if there is none.
+	// bootstrapFile is the path of the bootstrap token file, or "".
 	bootstrapFile string
-	// enabled says that callers need a role (--auth).
+	// enabled is true if access control is on (--auth).
 	enabled bool
-	// authMissing says that the member serves no client, because it lacks --auth and the cluster
-	// requires authentication.
+	// authMissing is true if the cluster requires authentication but this member runs without
+	// --auth. The member then rejects all clients.
 	authMissing atomic.Bool
-	// tokens has the tokens in use that expire.
+	// tokens tracks the recently used tokens that have an expiry time.
 	tokens tokenUses
 }
 
@@ -73,12 +73,12 @@ func NewAuthorizer(m Tokens, enabled bool, bootstrapFile string, clientCerts *ce
 	return a, nil
 }
 
-// Enabled reports whether callers need a role (--auth).
+// Enabled reports whether access control is on (--auth).
 func (a *Authorizer) Enabled() bool { return a.enabled }
 
-// Credential has the token and the TLS state with which a caller authenticates.
+// Credential holds the token and the TLS state that a caller presented.
 type Credential struct {
-	// Authorization has the values of the authorization header.
+	// Authorization holds the values of the authorization header.
 	Authorization []string
 	// tls is nil if the connection is not encrypted.
 	tls *tls.ConnectionState
@@ -95,8 +95,8 @@ func CredentialOf(ctx context.Context) Credential {
 	return c
 }
 
-// Authorize returns the caller of a method. It returns ErrUnauthenticated if the caller is unknown,
-// and ErrPermissionDenied if the caller's role may not call the method.
+// Authorize authenticates the credential and checks that its owner may call method. It returns
+// ErrUnauthenticated for an unknown caller, and ErrPermissionDenied for an insufficient role.
 func (a *Authorizer) Authorize(ctx context.Context, method string, sent Credential) (auth.Caller, error) {
 	if auth.Open(method) {
 		return auth.Caller{}, nil
@@ -116,8 +116,8 @@ func (a *Authorizer) Authorize(ctx context.Context, method string, sent Credenti
 	return caller, caller.Check(method)
 }
 
-// Reauthorize returns an error if the caller of a waiting gRPC call may no longer call the method,
-// for example because its token was revoked.
+// Reauthorize repeats the authorization of a long-running gRPC call. It fails if, for example, the
+// caller's token has been revoked meanwhile.
 func (a *Authorizer) Reauthorize(ctx context.Context) error {
 	var method string // without --auth, the method makes no difference
 	if c := CallOf(ctx); c != nil {
@@ -148,8 +148,8 @@ func (a *Authorizer) identify(ctx context.Context, sent Credential) (auth.Caller
 	return caller, err
 }
 
-// identifyToken returns the caller that has a token. This member may not know a new token yet. So
-// it asks for the latest state before it refuses one.
+// identifyToken returns the caller that token identifies. A new token may not have replicated to
+// this member yet, so a failed lookup is retried after a read barrier.
 func (a *Authorizer) identifyToken(ctx context.Context, token string) (auth.Caller, error) {
 	var opened bool
 	select {
@@ -207,12 +207,12 @@ func (a *Authorizer) isBootstrap(token string) bool {
 	return want != "" && subtle.ConstantTimeCompare([]byte(want), []byte(token)) == 1
 }
 
-// Call is the state that the pipeline and the handler of a unary call share.
+// Call holds the per-request state shared by the interceptors and the handler of a unary RPC.
 type Call struct {
 	method string
 	Caller auth.Caller
-	// OtherOwner is set by a handler that acts on the lock holder of another identity. Such a call
-	// is always audited.
+	// OtherOwner is set by a handler that acts on another caller's lock holder (session). It
+	// describes that holder's owner, and forces the call to be audited.
 	OtherOwner string
 }
 
@@ -226,13 +226,13 @@ func (a *Authorizer) WithCall(ctx context.Context, method string) context.Contex
 	return context.WithValue(ctx, callKey{}, &Call{method: method})
 }
 
-// CallOf returns the call of a context. It returns nil without --auth.
+// CallOf returns the Call stored in ctx by WithCall. It returns nil without --auth.
 func CallOf(ctx context.Context) *Call {
 	c, _ := ctx.Value(callKey{}).(*Call)
 	return c
 }
 
-// WithToken adds the token of an incoming call to the calls that ctx sends.
+// WithToken copies the caller's token from the incoming to the outgoing gRPC metadata of ctx.
 func WithToken(ctx context.Context) context.Context {
 	for _, value := range CredentialOf(ctx).Authorization {
 		ctx = metadata.AppendToOutgoingContext(ctx, AuthorizationKey, value)

@@ -1,3 +1,3 @@
-// Package access authenticates and authorizes the callers of a member, and audits their calls. It
-// also encrypts the ports for clients. The rules are in packages auth and audit.
+// Package access authenticates, authorizes and audits the calls to a member. It also sets up TLS on
+// the client ports. The policies are in packages auth and audit.
 package access

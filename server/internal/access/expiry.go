@@ -19,11 +19,12 @@ import (
 const (
 	// tokenUseAge is how long a token counts as in use after its last call.
 	tokenUseAge = 3 * time.Minute
-	// maxExpiries limits the credentials of each kind in the report of a member.
+	// maxExpiries is the maximum number of expiring credentials that a member reports per kind.
 	maxExpiries = 20
 )
 
-// CallerCredential is a token or a certificate on which a caller depends.
+// CallerCredential describes a token, client certificate or client CA that is in use, for expiry
+// monitoring.
 type CallerCredential struct {
 	// Kind is one of health.CredentialKinds.
 	Kind, name string
@@ -32,10 +33,11 @@ type CallerCredential struct {
 	token *metasrvpb.Token
 }
 
-// tokenUses has the tokens with an expiry that callers have sent lately.
+// tokenUses tracks the recently used tokens that have an expiry time.
 type tokenUses struct {
 	mu sync.Mutex
-	// byHash is pruned once in each tokenUseAge.
+	// byHash maps a token hash to its last use. Stale entries are pruned at most once per
+	// tokenUseAge.
 	byHash map[string]*tokenUse
 	pruned time.Time
 }
@@ -58,7 +60,8 @@ func (u *tokenUses) lookup(v state.View, secret string) (auth.Caller, error) {
 	return auth.Authenticate(token, now.UnixMilli())
 }
 
-// record records a use. token is nil if the state lacks it, as after its expiry.
+// record updates the last-use time of the token with the given hash. token is nil if it is not in
+// the state, for example because it expired and was deleted.
 func (u *tokenUses) record(hash []byte, token *metasrvpb.Token, now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -109,7 +112,8 @@ func (a *Authorizer) CallerCredentials(now time.Time) []CallerCredential {
 				if i == 0 {
 					c.Kind = health.CredentialCertificate
 				}
-				// Members and their CA have notices and metrics of their own.
+				// Skip member certificates and the members' CA, because their expiry is monitored
+				// separately.
 				if !seen[c] && certs.RoleOf(cert) != certs.RoleMember && (i == 0 || c.Validity != ownCA) {
 					all, seen[c] = append(all, c), true
 				}

@@ -7,8 +7,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Refresh reads from the state whether this member may serve clients. The result is cached, so that
-// requests don't compete with commands for the state.
+// Refresh rereads whether the cluster requires authentication, and caches the result for
+// CheckServing. The cache keeps requests from contending with the state machine.
 func (a *Authorizer) Refresh() {
 	if a.enabled {
 		return
@@ -23,7 +23,8 @@ func (a *Authorizer) Refresh() {
 	}
 }
 
-// CheckServing returns ErrNotReady if this member may serve no client, so that clients fail over.
+// CheckServing returns ErrNotReady if the cluster requires authentication but this member runs
+// without --auth. The error makes clients fail over.
 func (a *Authorizer) CheckServing() error {
 	if a.authMissing.Load() {
 		return a.errAuthMissing()
@@ -31,7 +32,7 @@ func (a *Authorizer) CheckServing() error {
 	return nil
 }
 
-// CheckRead is CheckServing for a read, whose state may be newer than the cached result.
+// CheckRead is like CheckServing, but consults v, which may be newer than the cached result.
 func (a *Authorizer) CheckRead(v state.View) error {
 	if !a.enabled && auth.Required(v) {
 		return a.errAuthMissing()

@@ -6,8 +6,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// ServeStream serves a stream if its caller may call the method. It checks the caller again with
-// each message. So a stream ends soon after its token was revoked or has expired.
+// ServeStream authorizes the caller and runs handler. It reauthorizes on every message, so the
+// stream fails soon after its token is revoked or expires.
 func (a *Authorizer) ServeStream(srv any, ss grpc.ServerStream, method string, handler grpc.StreamHandler) error {
 	s := &checkedStream{ServerStream: ss, authorizer: a, method: method, sent: CredentialOf(ss.Context())}
 	if _, err := a.Authorize(ss.Context(), method, s.sent); err != nil {
@@ -16,13 +16,13 @@ func (a *Authorizer) ServeStream(srv any, ss grpc.ServerStream, method string, h
 	return handler(srv, s)
 }
 
-// checkedStream is a stream that checks its caller with each message.
+// checkedStream is a stream that reauthorizes its caller on every message.
 type checkedStream struct {
 	grpc.ServerStream
 	authorizer *Authorizer
 	method     string
 	sent       Credential
-	// named is set after the first heartbeat that names a node. Only RecvMsg uses it.
+	// named is set after the first heartbeat that contains a node id. Only RecvMsg accesses it.
 	named bool
 }
 

@@ -17,17 +17,16 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// TLS encrypts the gRPC and the HTTP port of a member. A nil *TLS leaves them in
-// plaintext.
+// TLS is the TLS setup of a member's gRPC and HTTP ports. A nil *TLS means plaintext.
 type TLS struct {
 	Certs *certs.Store
-	// ClientCertAuth says that clients need a certificate. AllowPlaintext says that they may do
+	// ClientCertAuth makes client certificates mandatory. AllowPlaintext also accepts clients
 	// without TLS.
 	ClientCertAuth, AllowPlaintext bool
 	Log                            *slog.Logger
 }
 
-// GRPCOptions returns the options of the gRPC server.
+// GRPCOptions returns the gRPC server options that enable TLS, or nil if t is nil.
 func (t *TLS) GRPCOptions() []grpc.ServerOption {
 	if t == nil {
 		return nil
@@ -35,8 +34,8 @@ func (t *TLS) GRPCOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.Creds(rpc.Server(t.Certs, t.AllowPlaintext, t.Log))}
 }
 
-// Serve serves on l until the server is closed. Clients may have no certificate, because
-// Kubernetes sends none with health checks.
+// Serve runs server on l until it is closed. Health checks need no client certificate, because
+// Kubernetes probes send none.
 func (t *TLS) Serve(server *http.Server, l net.Listener) error {
 	if t == nil {
 		return server.Serve(l)
@@ -51,8 +50,8 @@ func (t *TLS) Serve(server *http.Server, l net.Listener) error {
 	return web.Serve(server, l, t.Certs)
 }
 
-// ServeProfiler serves on a loopback address until the server is closed. Callers may encrypt, so
-// that they can show a certificate.
+// ServeProfiler runs the pprof server on the loopback listener l until it is closed. TLS is
+// optional, and lets callers authenticate with a certificate.
 func (t *TLS) ServeProfiler(server *http.Server, l net.Listener) error {
 	if t == nil {
 		return server.Serve(l)
@@ -67,7 +66,7 @@ func (t *TLS) DialMember(addr string, trusted func(context.Context) []*x509.Cert
 	if t == nil {
 		return "passthrough:///" + addr, options // resolves a name at each dial
 	}
-	// The dialer encrypts. Unlike the credentials of gRPC, it can also do without, for members that
+	// Do TLS in the dialer, because gRPC credentials can't fall back to plaintext for members that
 	// have no TLS yet.
 	return "passthrough:///" + addr, append(options, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 		d := certs.Dialer{Store: t.Certs, Protocols: []string{"h2"}, AllowPlaintext: t.AllowPlaintext, Dial: peernet.TCP{}.Dial, AlsoTrusted: trusted(ctx)}

@@ -15,27 +15,29 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// ConnTracker tracks the open connections of clients. The context of a call ends when its handler
-// returns. So the context can't tell whether the connection ends while the response is being sent.
+// ConnTracker tracks open client connections and enforces the connection limits. It also detects a
+// disconnect while a response is being sent. The RPC context can't, because it is cancelled when
+// the handler returns.
 //
-// A connection is either admitted, or over the limit. A connection over the limit carries only
-// heartbeats, health checks and renewals of locks, until another connection ends. If too many are
-// over the limit, each new connection evicts one without heartbeats.
+// A connection is either admitted or over the limit. An over-limit connection serves only
+// heartbeats, health checks and lock renewals until a slot is free. If too many are over the limit,
+// each new connection evicts one that carries no heartbeats.
 type ConnTracker struct {
-	// open has a *Conn for each remote address.
+	// open maps each remote address to its *Conn.
 	open sync.Map
-	// onEvict is called for a connection that is closed to accept another one. It is set before the
-	// first connection, and may be nil.
+	// onEvict, if not nil, is called for each evicted connection. It must be set before the first
+	// Accept.
 	onEvict func()
-	// Files limits the connections, too. It is set before the first connection.
+	// Files is the file descriptor budget, which also caps connections. It must be set before the
+	// first Accept.
 	Files FileBudget
 
 	mu     sync.Mutex
 	limits Limits
-	// perClient has the number of admitted connections, by the address of the client.
+	// perClient counts the admitted connections per client IP address.
 	perClient map[netip.Addr]int
-	// admitted is the number of admitted connections, and overLimit has the others. overLimitCount
-	// is the length of overLimit, which requests read without a lock.
+	// admitted counts the connections within the limit, and overLimit contains the rest.
+	// overLimitCount mirrors len(overLimit) for lock-free reads.
 	admitted       int
 	overLimit      map[*Conn]struct{}
 	overLimitCount atomic.Int64
@@ -45,32 +47,33 @@ type ConnTracker struct {
 // connection is closed.
 const AckTimeout = 10 * time.Second
 
-// maxOverLimit is the number of connections over the limit above which some are closed.
+// maxOverLimit is the number of over-limit connections at which eviction starts.
 const maxOverLimit = 1000
 
-// OpenFilesLimit names the limit of open files in metrics and problems. Other limits are named
-// after their flags.
+// OpenFilesLimit is the label of the file descriptor limit in metrics and health reports. Other
+// limits use their flag name.
 const OpenFilesLimit = "open-files"
 
-// Conn is a connection with a context that ends when the connection is closed.
+// Conn is a tracked client connection. Its context is cancelled when it is closed.
 type Conn struct {
 	net.Conn
 	tracker *ConnTracker
 	ended   context.Context
 	end     context.CancelFunc
-	// Client is the address of the other side.
+	// Client is the client's IP address.
 	Client netip.Addr
-	// hasHeartbeats says that a node sends heartbeats on the connection. tracker.mu guards it,
-	// admitted and closed.
+	// hasHeartbeats is true if a node has opened a heartbeat stream on the connection. tracker.mu
+	// guards all three fields.
 	hasHeartbeats, admitted, closed bool
-	// extraPending is the number of pending calls that the connection has beyond the limit.
+	// extraPending counts this connection's pending calls in excess of the member-wide limit. See
+	// Limiter.AddPending.
 	extraPending atomic.Int64
 }
 
-// Closed returns a context that ends when the connection is closed.
+// Closed returns a context that is cancelled when the connection is closed.
 func (c *Conn) Closed() context.Context { return c.ended }
 
-// Close ends the connection.
+// Close closes the connection and removes it from the tracker.
 func (c *Conn) Close() error {
 	c.end()
 	c.tracker.open.CompareAndDelete(c.RemoteAddr().String(), c)
@@ -78,7 +81,7 @@ func (c *Conn) Close() error {
 	return c.Conn.Close()
 }
 
-// CloseWrite tells the client that no more data follows.
+// CloseWrite shuts down the writing side of the connection.
 func (c *Conn) CloseWrite() error {
 	if conn, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return conn.CloseWrite()
@@ -86,13 +89,13 @@ func (c *Conn) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
-// Listener accepts connections of clients.
+// Listener registers each accepted connection with a ConnTracker.
 type Listener struct {
 	net.Listener
 	tracker *ConnTracker
 }
 
-// Track returns a listener whose connections c tracks.
+// Track wraps l, so that c tracks the connections that l accepts.
 func (c *ConnTracker) Track(l net.Listener) Listener { return Listener{l, c} }
 
 // Accept returns the next connection.
@@ -111,9 +114,9 @@ func (l Listener) Accept() (net.Conn, error) {
 	return conn, nil
 }
 
-// add counts a new connection. If there are too many connections, add returns an older one,
-// which the caller must close. The new connection stays open, because a datanode may need it for
-// heartbeats, unless all files for clients are used by other datanodes.
+// add registers conn. If there are too many connections, it returns one that the caller must close.
+// It prefers to evict an older connection, because a datanode may need conn for heartbeats. It
+// returns conn itself only if the file budget is exhausted and no other connection is evictable.
 func (c *ConnTracker) add(conn *Conn) (surplus *Conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -142,7 +145,8 @@ func (c *ConnTracker) add(conn *Conn) (surplus *Conn) {
 	return surplus
 }
 
-// markHeartbeats notes that a node sends heartbeats on the connection of a call.
+// markHeartbeats marks the call's connection as carrying heartbeats, which protects it from
+// eviction.
 func (c *ConnTracker) markHeartbeats(call context.Context) {
 	if conn := c.ConnOf(call); conn != nil {
 		c.mu.Lock()
@@ -151,8 +155,8 @@ func (c *ConnTracker) markHeartbeats(call context.Context) {
 	}
 }
 
-// tryAdmit admits a connection. Otherwise it returns the flag of the limit that is reached.
-// c.mu is held.
+// tryAdmit admits conn and returns "", or returns the name of the limit that prevents it. The
+// caller must hold c.mu.
 func (c *ConnTracker) tryAdmit(conn *Conn) (flag string) {
 	if flag = c.reachedLimit(); flag != "" {
 		return flag
@@ -181,8 +185,8 @@ func (c *ConnTracker) reachedLimit() (flag string) {
 	return ""
 }
 
-// Exceeded returns the name of the limit that currently refuses clients, or "", and the number of
-// admitted connections.
+// Exceeded returns the name of the member-wide limit that is rejecting connections, or "". It also
+// returns the number of admitted connections.
 func (c *ConnTracker) Exceeded() (flag string, connections int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,7 +196,7 @@ func (c *ConnTracker) Exceeded() (flag string, connections int) {
 	return c.reachedLimit(), c.admitted
 }
 
-// remove forgets a connection. Further calls have no effect.
+// remove unregisters conn. It is idempotent.
 func (c *ConnTracker) remove(conn *Conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -223,7 +227,7 @@ func (c *ConnTracker) Count() int {
 	return c.admitted + int(c.overLimitCount.Load())
 }
 
-// WithHeartbeats returns the number of connections that heartbeats protect from eviction.
+// WithHeartbeats returns the number of connections that carry heartbeats and so can't be evicted.
 func (c *ConnTracker) WithHeartbeats() (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -235,8 +239,8 @@ func (c *ConnTracker) WithHeartbeats() (n int) {
 	return n
 }
 
-// admit returns ErrOverloaded and the flag of the limit if the connection of a call is over the
-// limit.
+// admit retries the admission of the call's connection. If the connection is still over a limit, it
+// returns the limit's name and ErrOverloaded.
 func (c *ConnTracker) admit(call context.Context) (flag string, err error) {
 	if c.overLimitCount.Load() == 0 {
 		return "", nil
@@ -262,7 +266,7 @@ func (c *ConnTracker) admit(call context.Context) (flag string, err error) {
 		c.admitted, c.perClient[conn.Client], conn.Client, limit)
 }
 
-// ConnOf returns the connection of a call, or nil if it has ended.
+// ConnOf returns the connection on which call arrived, or nil if the connection is closed.
 func (c *ConnTracker) ConnOf(call context.Context) *Conn {
 	p, remote := peer.FromContext(call)
 	if !remote {
@@ -275,8 +279,8 @@ func (c *ConnTracker) ConnOf(call context.Context) *Conn {
 	return conn.(*Conn)
 }
 
-// OnClose calls f when the connection of a call has ended. If it has ended already, OnClose calls
-// f at once. stop cancels the registration.
+// OnClose calls f when the call's connection closes, or immediately if it is already closed. stop
+// cancels the registration.
 func (c *ConnTracker) OnClose(call context.Context, f func()) (stop func() bool) {
 	stop = func() bool { return true }
 	if _, remote := peer.FromContext(call); !remote {

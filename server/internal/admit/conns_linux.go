@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// limitUnacknowledged makes the kernel end a TCP connection whose data stays unacknowledged for d.
-// gRPC sets this option itself only on a plain *net.TCPConn, and Conn is a wrapper.
+// limitUnacknowledged sets TCP_USER_TIMEOUT, so the kernel drops conn if data stays unacknowledged
+// for d. gRPC sets this option only on a bare *net.TCPConn, not on a wrapper such as Conn.
 func limitUnacknowledged(conn net.Conn, d time.Duration) {
 	tcp, is := conn.(*net.TCPConn)
 	if !is {
@@ -16,10 +16,10 @@ func limitUnacknowledged(conn net.Conn, d time.Duration) {
 	}
 	raw, err := tcp.SyscallConn()
 	if err != nil {
-		return // the connection has ended
+		return // the connection is already closed
 	}
 	_ = raw.Control(func(fd uintptr) {
-		// If this fails, the pings of gRPC detect a lost client.
+		// Ignore the error, because gRPC keepalive pings also detect dead clients.
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(d.Milliseconds()))
 	})
 }

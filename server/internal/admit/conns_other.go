@@ -7,5 +7,5 @@ import (
 	"time"
 )
 
-// limitUnacknowledged does nothing. The pings of gRPC detect a client that has vanished.
+// limitUnacknowledged is a no-op on this platform. gRPC keepalive pings detect dead clients.
 func limitUnacknowledged(net.Conn, time.Duration) {}

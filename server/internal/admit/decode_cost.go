@@ -9,22 +9,26 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// The decode cost of a request is the memory that it takes beyond its encoded size when it is
-// decoded. An empty message in a list has two bytes, and takes sixty times as much.
+// The decode cost of a request is the memory that decoding allocates beyond the encoded size. For
+// example, an empty message in a repeated field is 2 bytes on the wire but about 128 bytes in
+// memory.
 const (
-	// messageCost, stringCost and numberCost are the approximate decode costs in bytes of a
-	// message, of a string or bytes, and of a number in a list.
+	// Approximate decode costs in bytes of one message, one string or bytes value, and one repeated
+	// number.
 	messageCost, stringCost, numberCost = 128, 32, 8
-	// MaxDecodeCost is the limit for a request, in bytes. It allows a million messages.
+	// MaxDecodeCost is the maximum decode cost of a request, in bytes. It allows a million nested
+	// messages.
 	MaxDecodeCost = 128 << 20
-	// MaxUncheckedBytes is the encoded size up to which no request exceeds MaxDecodeCost.
+	// MaxUncheckedBytes is the largest encoded size that can't exceed MaxDecodeCost. Smaller
+	// requests need no check.
 	MaxUncheckedBytes = MaxDecodeCost / (messageCost / 2)
-	// maxDepth limits how deep messages are followed. The protocol has no message that deep.
+	// maxDepth limits the recursion into nested messages. No message of the protocol is nested this
+	// deeply.
 	maxDepth = 32
 )
 
-// DecodeCost returns the decode cost of an encoded request in bytes, or ErrTooLarge. It replaces
-// data by a single buffer, which decoding needs anyway.
+// DecodeCost estimates the bytes needed to decode data into request. It returns ErrTooLarge above
+// MaxDecodeCost. It also merges data into a single buffer, which decoding needs anyway.
 func DecodeCost(data *mem.BufferSlice, request any) (int, error) {
 	m, ok := request.(proto.Message)
 	if !ok {
@@ -40,8 +44,8 @@ func DecodeCost(data *mem.BufferSlice, request any) (int, error) {
 	return cost, nil
 }
 
-// costOf returns the decode cost of an encoded message. It stops above MaxDecodeCost, and at
-// damaged data, which the decoder will refuse.
+// costOf estimates the memory needed to decode b. It stops early above MaxDecodeCost, and at
+// malformed data, which the decoder will reject.
 func costOf(b []byte, message protoreflect.MessageDescriptor, depth int) (cost int) {
 	fields := message.Fields()
 	for len(b) > 0 && depth > 0 && cost <= MaxDecodeCost {
@@ -56,7 +60,7 @@ func costOf(b []byte, message protoreflect.MessageDescriptor, depth int) (cost i
 		value := b[tag : tag+size]
 		b = b[tag+size:]
 		switch field := fields.ByNumber(number); {
-		case field == nil: // stays encoded
+		case field == nil: // unknown fields are not decoded
 		case kind != protowire.BytesType:
 			cost += numberCost
 		case field.Kind() == protoreflect.MessageKind:
@@ -71,7 +75,7 @@ func costOf(b []byte, message protoreflect.MessageDescriptor, depth int) (cost i
 	return cost
 }
 
-// packedNumbers returns how many varints b has. Numbers of a fixed size count more than once.
+// packedNumbers counts the varints in the packed field b. Fixed-width numbers may be overcounted.
 func packedNumbers(b []byte) (n int) {
 	for _, c := range b {
 		if c < 0x80 {

@@ -5,18 +5,20 @@ import (
 	"syscall"
 )
 
-// FileBudget divides the open files that the process may have. Clients get most of them. The rest
-// is for the log, the other members, backups and probes, which must work however many clients
-// connect.
+// FileBudget partitions the file descriptor limit of the process. Client connections may use most
+// of it. The rest is reserved for the raft log, peers, backups and probes, so that clients can't
+// starve them.
 type FileBudget struct {
-	// Limit is the limit of the process. It is 0 if there is none.
+	// Limit is the RLIMIT_NOFILE of the process. 0 means unlimited.
 	Limit int
 }
 
-// The reserve is an eighth of the limit, within these bounds, but at most half of it.
+// Bounds for the file descriptors withheld from gRPC clients. The reserve is an eighth of the
+// limit, clamped to these bounds and to half of the limit.
 const minReservedFiles, maxReservedFiles = 96, 8192
 
-// OpenFileBudget returns the budget for the current limit. Go has raised it to the hard limit.
+// OpenFileBudget returns the budget for the current RLIMIT_NOFILE. The Go runtime has already
+// raised the soft limit to the hard limit.
 func OpenFileBudget() FileBudget {
 	var l syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l) != nil || l.Cur > math.MaxInt32 {
@@ -37,10 +39,12 @@ func (b FileBudget) maxGRPC() int {
 	return b.Limit - b.reserve()
 }
 
-// maxOverLimit returns the part of maxGRPC that is reserved for connections over the limit.
+// maxOverLimit returns how many gRPC connection slots are reserved for over-limit connections. See
+// ConnTracker.
 func (b FileBudget) maxOverLimit() int { return min(maxOverLimit, max(1, b.maxGRPC()/8)) }
 
-// MaxAdmitted returns how many of the connections to the gRPC port may be admitted.
+// MaxAdmitted returns the maximum number of fully served gRPC connections, excluding over-limit
+// ones.
 func (b FileBudget) MaxAdmitted() int { return b.maxGRPC() - b.maxOverLimit() }
 
 // MaxHTTP returns the maximum number of connections to an HTTP port.

@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv/internal/rpcspec"
 )
 
-// Limits has the fields of server.Limits, which documents them.
+// Limits mirrors server.Limits, where the fields are documented.
 type Limits struct {
 	Connections, ConnectionsPerClient int
 	ConcurrentStreams                 uint32
@@ -23,7 +23,7 @@ type Limits struct {
 	RequestRate                       int
 }
 
-// DefaultStreams is the default limit of streams.
+// DefaultStreams is the default for Limits.Streams.
 const DefaultStreams = 60_000
 
 // streamsPerCaller returns the number of streams that one caller may have. 0 means no limit.
@@ -36,13 +36,13 @@ type Limiter struct {
 	limits            atomic.Pointer[Limits]
 	conns             *ConnTracker
 	inflight, streams atomic.Int64
-	// pending counts the calls that no other limit counts, and that a client can keep open:
-	// requests that have not arrived yet, and streams that are always served. Each has a goroutine.
+	// pending counts requests whose body has not arrived, and streams exempt from the other limits.
+	// They need their own limit, because a client can keep them open and each uses a goroutine.
 	pending atomic.Int64
-	// MinPending is the lower bound for the limit of pending calls. A low --max-streams must not
-	// refuse bursts of requests.
+	// MinPending is the lower bound of the pending-call limit, so that a low --max-streams does not
+	// reject request bursts.
 	MinPending atomic.Int64
-	// Encoded is the budget for requests as they arrive, and Decoded the budget for decoding them.
+	// Encoded and Decoded are the memory budgets for receiving and for decoding requests.
 	Encoded, Decoded MemoryBudget
 	callerStreams    streamCounts
 	rates            rateLimiters
@@ -106,7 +106,7 @@ func (l *Limiter) Begin(ctx context.Context, method string, stream bool) (end fu
 	return func() { count.Add(-1) }, nil
 }
 
-// CheckRate returns ErrOverloaded if a caller sends too many requests a second.
+// CheckRate returns ErrOverloaded if caller exceeds its request rate limit.
 func (l *Limiter) CheckRate(ctx context.Context, method string, caller auth.Caller) error {
 	if rpcspec.Of(method).IsExempt() {
 		return nil
@@ -123,9 +123,9 @@ func (l *Limiter) CheckRate(ctx context.Context, method string, caller auth.Call
 	return metasrv.ErrOverloaded.With("%s sends more than %d requests a second, which is the limit (--max-request-rate): try again later", name, limit)
 }
 
-// AddStream counts a stream of a caller that may call the method. The caller must call release when
-// the stream ends. AddStream returns ErrOverloaded if the caller has too many streams. A heartbeat
-// stream protects its connection from being closed for other connections.
+// AddStream counts a stream against the per-caller limit, and returns ErrOverloaded if the limit is
+// reached. Call it after authorization, and call release when the stream closes. A heartbeat stream
+// also protects its connection from eviction.
 func (l *Limiter) AddStream(ctx context.Context, method string, caller auth.Caller) (release func(), err error) {
 	if rpcspec.Of(method).IsHeartbeat() {
 		l.conns.markHeartbeats(ctx)

@@ -14,45 +14,45 @@ import (
 )
 
 const (
-	// StreamWindow is the number of bytes of a request that a client may send before the member
-	// reads the request. It is the smallest window of gRPC.
+	// StreamWindow is the HTTP/2 flow-control window of a stream, set to gRPC's minimum. It bounds
+	// the bytes that a client can send before the member reads the request.
 	StreamWindow = 64 << 10
-	// SmallRequest is the largest size in bytes of a request that is always received. The limit of
-	// requests in flight bounds the memory for small requests.
+	// SmallRequest is the size in bytes up to which a request bypasses the memory budget. The
+	// in-flight request limit bounds the memory of these requests.
 	SmallRequest = 4 << 10
 	// memoryTimeout limits how long a request waits for memory.
 	memoryTimeout = 10 * time.Second
-	// retryInterval is the time between the retries of two refused requests, and maxRetryDelay the
-	// longest time until a retry.
+	// retryInterval is the spacing between the retry times suggested to rejected clients.
+	// maxRetryDelay caps the suggested delay.
 	retryInterval, maxRetryDelay = 5 * time.Millisecond, 5 * time.Second
 )
 
-// MemoryBudget limits the memory for large requests that arrive or are being handled.
+// MemoryBudget limits the total memory of large in-flight requests.
 type MemoryBudget struct {
-	// bytes is replaced when the limit changes.
+	// bytes is a weighted semaphore that counts bytes. It is replaced when the limit changes.
 	bytes   atomic.Pointer[semaphore.Semaphore]
 	retries retrySchedule
 	refused *prometheus.CounterVec
 }
 
-// Set changes the limit, and how long a request may wait. 0 bytes mean no limit. Requests keep the
-// memory that they have reserved.
+// Set changes the memory limit and the wait timeout. A limit of 0 means unlimited. Existing
+// reservations stay valid.
 func (m *MemoryBudget) Set(bytes uint64, timeout time.Duration) {
-	// gRPC has received the first StreamWindow bytes of each waiting request. Together, these bytes
-	// may take as much memory as the budget itself.
+	// gRPC buffers one flow-control window for each waiting request. Cap the queue so that these
+	// buffers don't exceed the size of the budget.
 	limits := semaphore.Limits{Capacity: int64(bytes), MaxWaiting: int64(bytes / StreamWindow), Timeout: timeout}
 	if current := m.bytes.Load(); current == nil || current.Limits() != limits {
 		m.bytes.Store(semaphore.New(limits))
 	}
 }
 
-// Reservation is the part of a budget that a request holds. The zero value holds nothing.
+// Reservation is the memory that a request holds in a MemoryBudget. The zero value holds nothing.
 type Reservation struct {
 	budget *semaphore.Semaphore
 	bytes  int64
 }
 
-// Shrink releases the memory above this number of bytes.
+// Shrink reduces the reservation to at most the given number of bytes and releases the rest.
 func (r *Reservation) Shrink(bytes int) {
 	if surplus := r.bytes - int64(bytes); surplus > 0 {
 		r.budget.Release(surplus)
@@ -60,14 +60,14 @@ func (r *Reservation) Shrink(bytes int) {
 	}
 }
 
-// Contended reports whether other requests wait for memory, under the current limit or under the
-// limit at the time of r.
+// Contended reports whether other requests are waiting for memory. It also checks the semaphore
+// that r came from, which a limit change may have replaced.
 func (m *MemoryBudget) Contended(r Reservation) bool {
 	return m.bytes.Load().Waiting() > 0 || r.budget != nil && r.budget.Waiting() > 0
 }
 
-// Reserve waits for memory for a request. A request above the limit gets the whole budget. The
-// error is ErrOverloaded if the wait times out, or if too many requests wait.
+// Reserve blocks until the given number of bytes is available. A request larger than the limit
+// reserves the whole budget. It returns ErrOverloaded on a timeout or if the queue is full.
 func (m *MemoryBudget) Reserve(ctx context.Context, bytes int) (Reservation, error) {
 	budget := m.bytes.Load()
 	limit := budget.Limits().Capacity
@@ -87,14 +87,14 @@ func (m *MemoryBudget) Reserve(ctx context.Context, bytes int) (Reservation, err
 		limit>>20))
 }
 
-// retrySchedule spreads the retries of refused requests over time. Each retry transfers the first
-// StreamWindow bytes again.
+// retrySchedule staggers the retries of rejected requests, because each retry resends up to a full
+// flow-control window.
 type retrySchedule struct {
 	mu   sync.Mutex
 	last time.Time
 }
 
-// next returns how long the client of a refused request should wait.
+// next returns the retry delay to suggest to the next rejected client.
 func (r *retrySchedule) next(now time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()

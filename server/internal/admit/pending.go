@@ -7,12 +7,13 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// maxExtraPending is the number of pending calls that each connection may have beyond the limit. So
-// one client can't keep others from sending heartbeats and requests.
+// maxExtraPending is each connection's allowance of pending calls above the member-wide limit. It
+// keeps one client from blocking the heartbeats and requests of other clients.
 const maxExtraPending = 16
 
-// AddPending counts a pending call. Without an error, the caller must subtract 1 from the returned
-// counter when the call has arrived or ended.
+// AddPending counts a pending call: a request still being received, or a stream exempt from other
+// limits. On success, decrement the returned counter once the request has arrived or the stream has
+// closed.
 func (l *Limiter) AddPending(ctx context.Context) (*atomic.Int64, error) {
 	limit := l.limits.Load().Streams
 	if n := l.pending.Add(1); limit == 0 || n <= max(int64(limit), l.MinPending.Load()) {

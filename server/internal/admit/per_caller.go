@@ -13,7 +13,8 @@ import (
 	"github.com/metasrv/metasrv/auth"
 )
 
-// callerName returns the name of a caller, or its IP address if callers are not checked.
+// callerName returns the key for per-caller limits: the caller's name, or its IP address if it is
+// unauthenticated.
 func callerName(ctx context.Context, caller auth.Caller) string {
 	if caller.Name != "" {
 		return caller.Name
@@ -37,19 +38,19 @@ func ipOf(a net.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// rateLimiters has the rate of each caller. A caller who was silent for a minute or two is
-// forgotten.
+// rateLimiters holds a token bucket per caller. The bucket of an idle caller is dropped after one
+// to two minutes.
 type rateLimiters struct {
 	mu              sync.Mutex
 	recent, earlier map[string]*rate.Limiter
 	rotatedAt       time.Time
 }
 
-// rateRetention is how long the rate of a silent caller is kept at least.
+// rateRetention is the minimum time for which an idle caller's token bucket is kept.
 const rateRetention = time.Minute
 
-// allow reports whether a caller may send a request now. In a burst, it may send the requests of
-// one second at once.
+// allow reports whether the named caller is within limit requests per second. The burst size equals
+// limit.
 func (r *rateLimiters) allow(name string, limit int, now time.Time) bool {
 	r.mu.Lock()
 	if r.recent == nil || now.Sub(r.rotatedAt) > rateRetention {
@@ -70,13 +71,14 @@ func (r *rateLimiters) allow(name string, limit int, now time.Time) bool {
 	return one.AllowN(now, 1)
 }
 
-// streamCounts has the number of open streams of each caller that has any.
+// streamCounts counts the open streams per caller.
 type streamCounts struct {
 	mu   sync.Mutex
 	open map[string]int
 }
 
-// add counts a stream, unless the caller has reached limit. 0 means no limit.
+// add increments the named caller's stream count. It returns false if the count is already at
+// limit. A limit of 0 means unlimited.
 func (s *streamCounts) add(name string, limit int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,28 +11,28 @@ import (
 )
 
 const (
-	// maxWaitingScans is the number of calls of one method that may wait. They count as requests in
-	// flight, so they must stay far below that limit.
+	// maxWaitingScans is the maximum number of queued scans per method. Keep it far below the
+	// in-flight request limit, which queued scans count against.
 	maxWaitingScans = 512
-	// MaxDownloads is the number of backups, and of debug bundles, that a member sends at a time. A
-	// slow reader keeps its slot, so there are more slots than for other scans.
+	// MaxDownloads limits concurrent snapshot downloads and, separately, debug bundle downloads. It
+	// is generous because a slow client occupies its slot for a long time.
 	MaxDownloads = 8
 )
 
-// MaxScans returns the number of calls of one method that run at a time. More calls than
-// processors would take more memory, and would not end sooner.
+// MaxScans returns the maximum number of concurrent scans per method. Running more scans than CPUs
+// would use more memory without improving throughput.
 func MaxScans() int { return max(2, runtime.GOMAXPROCS(0)) }
 
-// ScanLimiter limits the calls that look at a large part of the state, such as all nodes or all
-// regions. Each of them can take megabytes, although its request and its response are small. Each
-// method has its own queue, so that many lists don't delay "metactl status".
+// ScanLimiter limits the concurrency of scans: calls that read a large part of the state, such as
+// all regions. A scan can allocate megabytes even if its response is small. Each method has its own
+// queue, so that list calls can't delay "metactl status".
 type ScanLimiter struct {
-	// queues has a *semaphore.Semaphore for each method.
+	// queues maps each method name to its *semaphore.Semaphore.
 	queues sync.Map
 }
 
-// Acquire waits until fewer than limit calls of the method run. It returns ErrOverloaded if too
-// many others wait. Without an error, the caller must call release, and may do so more than once.
+// Acquire blocks until fewer than limit calls of method are running. It returns ErrOverloaded if
+// the queue is full. On success, the caller must call release, which is idempotent.
 func (s *ScanLimiter) Acquire(ctx context.Context, method string, limit int) (release func(), err error) {
 	known, ok := s.queues.Load(method)
 	if !ok {

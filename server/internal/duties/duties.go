@@ -29,19 +29,19 @@ import (
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
-// Authorizer says whether the member may serve clients. See access.Authorizer.
+// Authorizer reports whether the member may serve clients. See access.Authorizer.
 type Authorizer interface {
 	Refresh()
 	CheckServing() error
 }
 
-// Checks has the periodic checks of a term. See monitor.Monitor.
+// Checks provides the periodic health checks that the leader runs. See monitor.Monitor.
 type Checks interface {
 	WatchProcedures(ctx context.Context, t *member.Term)
 	WatchRisks(ctx context.Context, t *member.Term)
 }
 
-// Runner runs the loops of the metasrv leader, in each of its terms.
+// Runner runs the leader-only background loops whenever this member is the metasrv leader.
 type Runner struct {
 	Member     *member.Member
 	Authorizer Authorizer
@@ -49,10 +49,11 @@ type Runner struct {
 	Flags      control.Flags
 	Loads      *loadhistory.Keeper
 	Backups    *backup.Schedule
-	// Platform runs the datanodes. It is nil if no platform is configured.
+	// Platform receives advice to add or remove datanodes. It is nil if no platform URL is
+	// configured.
 	Platform *capacity.Platform
 
-	// The metrics count over all terms.
+	// These metrics accumulate across leadership terms.
 	HeartbeatMetrics *heartbeat.Counters
 	FailoverMetrics  *failover.Metrics
 	BalancerMetrics  *autoadmin.Metrics
@@ -62,8 +63,8 @@ type Runner struct {
 	placerOnce sync.Once
 }
 
-// Run runs the loops of one term until ctx ends. The services serve clients as soon as the term is
-// set. An error means that the member can't lead.
+// Run runs the leader-only loops for one term, until ctx is done. Leader RPCs are served once it
+// has called SetTerm. An error means that the member can't act as leader.
 func (r *Runner) Run(ctx context.Context, l raftfsm.Leadership) error {
 	ctx, cancel := withCause(ctx, metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", r.Member.ID(), l.Term))
 	defer cancel()
@@ -114,7 +115,7 @@ func (r *Runner) Run(ctx context.Context, l raftfsm.Leadership) error {
 	return nil
 }
 
-// withCause returns a context that ends with parent, but with the given cause.
+// withCause returns a context that is cancelled when parent is done, but reports the given cause.
 func withCause(parent context.Context, cause error) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(parent, func() { cancel(cause) })
@@ -124,9 +125,9 @@ func withCause(parent context.Context, cause error) (context.Context, context.Ca
 	}
 }
 
-// stepDown takes the place of the duties on a metasrv leader that may serve no client. It gets
-// no heartbeats, so the duties would take all nodes for failed. It hands the leadership over to a
-// voter with --auth, and returns when ctx ends.
+// stepDown tries to transfer leadership to a voter with --auth, until ctx is done. It replaces the
+// leader loops if this member lacks the required --auth. Such a member rejects heartbeats, so the
+// loops would consider all nodes failed.
 func (r *Runner) stepDown(ctx context.Context) {
 	for ok := true; ok; ok = control.Pause(ctx, time.Second) {
 		for _, m := range r.Member.Members() {

@@ -25,7 +25,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-// Member is what this package needs of the member. See member.Member.
+// Member is the subset of member.Member that this package uses.
 type Member interface {
 	ID() string
 	Leader() (*storagepb.MemberRecord, bool)
@@ -37,19 +37,19 @@ type Member interface {
 const (
 	// forwardedBy is the metadata key with the id of the member that has forwarded a request.
 	forwardedBy = "metasrv-forwarded-by"
-	// leaderTimeout is how long a request waits for a metasrv leader to forward it to.
+	// leaderTimeout is how long forwarding waits for a metasrv leader to be known.
 	leaderTimeout    = 3 * time.Second
 	leaderPollPeriod = 20 * time.Millisecond
 )
 
-// Config says how a member connects to the gRPC port of the metasrv leader.
+// Config configures the connection on which requests are forwarded to the metasrv leader.
 type Config struct {
-	// TLS is nil if members talk in plaintext.
+	// TLS is nil if the gRPC ports use plaintext.
 	TLS *access.TLS
-	// PeerCerts has the certificates of the raft port, or is nil.
+	// PeerCerts holds the certificates of the raft port. It may be nil.
 	PeerCerts *certs.Store
-	// Auth is true if callers need a role. HasClientCA is true if a flag names the CA of gRPC
-	// ports.
+	// Auth is true with --auth. HasClientCA is true if a trusted CA is configured for the gRPC
+	// port.
 	Auth, HasClientCA bool
 	DialOptions       []grpc.DialOption
 }
@@ -65,15 +65,15 @@ type Protocol struct {
 	conn *grpc.ClientConn
 }
 
-// New returns the protocol of a member. The caller must close it.
+// New returns the GreptimeDB protocol adapter for m. The caller must close it.
 func New(m Member, config Config) *Protocol {
 	return &Protocol{member: m, config: config}
 }
 
-// Forward sends a request that this member has refused to the metasrv leader, and returns its
-// response. It returns refusal if no metasrv leader is known, or if another member has forwarded
-// the request already. If the metasrv leader doesn't respond, it returns ErrOutcomeUnknown. The
-// certificate of a caller can't be forwarded, so a caller that needs a role needs a token.
+// Forward proxies request to the metasrv leader after this member rejected it with refusal. It
+// returns refusal if no leader is known or the request was already forwarded once. It returns
+// ErrOutcomeUnknown if the leader doesn't respond. With --auth, the caller needs a token, because
+// certificates can't be forwarded.
 func (p *Protocol) Forward(ctx context.Context, fullMethod string, request proto.Message, refusal error) (proto.Message, error) {
 	if md, ok := metadata.FromIncomingContext(ctx); ok && len(md.Get(forwardedBy)) > 0 {
 		return nil, refusal
@@ -103,7 +103,8 @@ func (p *Protocol) Forward(ctx context.Context, fullMethod string, request proto
 		leader.Addr, err)
 }
 
-// leaderConn returns a connection to the metasrv leader. It waits up to leaderTimeout for one.
+// leaderConn returns a connection to the metasrv leader. It waits up to leaderTimeout for a leader
+// to be known.
 func (p *Protocol) leaderConn(ctx context.Context) (*grpc.ClientConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
@@ -122,9 +123,9 @@ func (p *Protocol) leaderConn(ctx context.Context) (*grpc.ClientConn, error) {
 	}
 }
 
-// leaderTrust returns what identifies the gRPC port of the metasrv leader if clients have no
-// certificates, and so no flag names its CA. The leader reports its certificate on the raft port.
-// For leaders of earlier releases, the CAs of the members count, too.
+// leaderTrust returns the certificates to trust for the leader's gRPC port when no CA is configured
+// for it. It fetches the leader's certificate over the raft port. It also includes the peer CAs,
+// because older releases don't report a certificate.
 func (p *Protocol) leaderTrust(ctx context.Context) (trusted []*x509.Certificate) {
 	if p.config.HasClientCA {
 		return nil
@@ -139,7 +140,8 @@ func (p *Protocol) leaderTrust(ctx context.Context) (trusted []*x509.Certificate
 	return trusted
 }
 
-// connTo returns the connection to an address, and closes the connection to any other address.
+// connTo returns the cached connection to addr. If the address has changed, it replaces and closes
+// the old connection.
 func (p *Protocol) connTo(addr string) (*grpc.ClientConn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -150,8 +152,8 @@ func (p *Protocol) connTo(addr string) (*grpc.ClientConn, error) {
 	conn, err := grpc.NewClient(target, append(append(options, p.config.DialOptions...), grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(), // gRPC would ask DNS for a service config
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(respond.MaxMessageBytes)),
-		// If the machine of the metasrv leader fails, the connection is not closed. GreptimeDB
-		// clients may have no deadline.
+		// Use keepalives to detect a crashed leader host. Otherwise requests could hang, because
+		// GreptimeDB clients may set no deadline.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}))...)
 	if err != nil {
 		return nil, err

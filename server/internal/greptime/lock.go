@@ -7,7 +7,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// defaultLockTTL is how long a lock is held if a client of the GreptimeDB protocol gives no time.
+// defaultLockTTL is the TTL of a lock if the GreptimeDB client specifies none.
 const defaultLockTTL = 10 * time.Second
 
 // lockService is the Lock service for clients of the GreptimeDB protocol.

@@ -25,8 +25,8 @@ const (
 	MethodPrefix = "/greptime.v1.meta."
 )
 
-// NativeMethod returns the name of a method in metasrv.v1, and whether the caller used the
-// GreptimeDB name.
+// NativeMethod maps a GreptimeDB method name to its metasrv.v1 equivalent. For other names, it
+// returns fullMethod and false.
 func NativeMethod(fullMethod string) (method string, renamed bool) {
 	if name, ok := strings.CutPrefix(fullMethod, MethodPrefix); ok {
 		return nativePrefix + name, true
@@ -34,7 +34,7 @@ func NativeMethod(fullMethod string) (method string, renamed bool) {
 	return fullMethod, false
 }
 
-// descriptorOf returns the description of a method.
+// descriptorOf returns the protobuf descriptor of method.
 func descriptorOf(method string) (protoreflect.MethodDescriptor, error) {
 	service, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 	d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service + "." + name))
@@ -82,8 +82,7 @@ const (
 	CodeNotLeader         = 2
 )
 
-// errorCode returns the code of an error in the GreptimeDB protocol. An error without a code in
-// that protocol gets its gRPC code.
+// errorCode maps s to a GreptimeDB error code. Errors without an equivalent keep their gRPC code.
 func errorCode(s *status.Status) int32 {
 	for _, d := range s.Details() {
 		info, ok := d.(*errdetails.ErrorInfo)
@@ -109,13 +108,13 @@ var servedMethods = map[string][]string{
 	"Lock":      {"Lock", "Unlock"},
 }
 
-// Router is a Router service that can create tables without a commit.
+// Router is a Router service that can also create a table in one step, without CommitTable.
 type Router interface {
 	metasrvpb.RouterServer
 	CreatePublic(ctx context.Context, req *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error)
 }
 
-// Services has the native services that do the work of the protocol.
+// Services holds the native services to which GreptimeDB RPCs are delegated.
 type Services struct {
 	// Heartbeat must accept the handshake of GreptimeDB nodes.
 	Heartbeat metasrvpb.HeartbeatServer
@@ -123,7 +122,7 @@ type Services struct {
 	Catalog   metasrvpb.CatalogServer
 	Lock      metasrvpb.LockServer
 	Store     metasrvpb.StoreServer
-	// Budget is the memory budget of their responses.
+	// Budget is the response memory budget that these services use.
 	Budget *respond.Budget
 }
 
@@ -135,8 +134,8 @@ func (p *Protocol) Register(r grpc.ServiceRegistrar, s Services) {
 	r.RegisterService(serviceDesc("Store", metasrvpb.Store_ServiceDesc), s.Store)
 }
 
-// serviceDesc returns the description of a service under its GreptimeDB name. It has only the RPCs
-// that the GreptimeDB protocol has.
+// serviceDesc returns a copy of native under its GreptimeDB service name, restricted to
+// servedMethods.
 func serviceDesc(name string, native grpc.ServiceDesc) *grpc.ServiceDesc {
 	renamed := native
 	renamed.ServiceName = strings.Trim(MethodPrefix, "/") + name
@@ -157,8 +156,8 @@ func serviceDesc(name string, native grpc.ServiceDesc) *grpc.ServiceDesc {
 	return &renamed
 }
 
-// withMethodName wraps a generated handler, so that interceptors see the name that the caller used.
-// Generated handlers pass their own name.
+// withMethodName wraps handler so that interceptors see fullMethod. A generated handler would
+// otherwise pass its hard-coded metasrv.v1 method name.
 func withMethodName(fullMethod string, handler grpc.MethodHandler) grpc.MethodHandler {
 	return func(srv any, ctx context.Context, dec func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
 		return handler(srv, ctx, dec, func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {

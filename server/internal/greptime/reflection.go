@@ -27,7 +27,7 @@ func RegisterReflection(g *grpc.Server) {
 	reflectionalphapb.RegisterServerReflectionServer(g, reflection.NewServer(options))
 }
 
-// Names of packages and folders in descriptors.
+// The protobuf package names of both protocols, and the directories of their .proto files.
 var (
 	nativeName, greptimeName     = strings.Trim(nativePrefix, "/."), strings.Trim(MethodPrefix, "/.")
 	nativeFolder, greptimeFolder = folderOf(nativeName), folderOf(greptimeName)
@@ -35,8 +35,8 @@ var (
 
 func folderOf(pkg string) string { return strings.ReplaceAll(pkg, ".", "/") + "/" }
 
-// descriptorResolver finds descriptors. It builds the descriptors of the GreptimeDB protocol,
-// because the program has no generated code for it.
+// descriptorResolver resolves protobuf descriptors for gRPC reflection. It builds the GreptimeDB
+// descriptors at run time, because that protocol has no generated code.
 type descriptorResolver struct {
 	files func() (*protoregistry.Files, error)
 }
@@ -80,7 +80,8 @@ func buildFiles() (*protoregistry.Files, error) {
 	return files, nil
 }
 
-// addFile adds the GreptimeDB form of a file, after the GreptimeDB forms of its imports.
+// addFile registers a copy of native with GreptimeDB names in files. It recursively registers the
+// imports first.
 func addFile(files *protoregistry.Files, resolver protodesc.Resolver, native protoreflect.FileDescriptor) error {
 	file := protodesc.ToFileDescriptorProto(native)
 	file.Name = proto.String(toGreptime(file.GetName()))
@@ -104,8 +105,8 @@ func addFile(files *protoregistry.Files, resolver protodesc.Resolver, native pro
 	return files.RegisterFile(renamed)
 }
 
-// renameFile gives a file its GreptimeDB names. It removes the services and methods that the
-// GreptimeDB protocol lacks.
+// renameFile rewrites file to use the GreptimeDB package name, and removes the services and methods
+// that GreptimeDB lacks.
 func renameFile(file *descriptorpb.FileDescriptorProto) {
 	file.Package = proto.String(greptimeName)
 	file.Dependency = slices.DeleteFunc(file.GetDependency(), isSpecFile)
@@ -127,8 +128,8 @@ func renameFile(file *descriptorpb.FileDescriptorProto) {
 	}
 }
 
-// isSpecFile reports whether a file declares the method option of metasrv.v1. A renamed copy would
-// declare the same extension number twice.
+// isSpecFile reports whether path is method_spec.proto. That file must not be copied, because its
+// extension number would be declared twice.
 func isSpecFile(path string) bool { return path == metasrvpb.File_metasrv_v1_method_spec_proto.Path() }
 
 func renameFields(messages []*descriptorpb.DescriptorProto) {
@@ -142,8 +143,8 @@ func renameFields(messages []*descriptorpb.DescriptorProto) {
 	}
 }
 
-// toGreptime returns the GreptimeDB name of a file or a type. It doesn't change the names of other
-// packages.
+// toGreptime maps a metasrv.v1 file path or type name to its GreptimeDB equivalent. Other names are
+// returned unchanged.
 func toGreptime(name string) string {
 	if file, ok := strings.CutPrefix(name, nativeFolder); ok {
 		return greptimeFolder + file

@@ -16,9 +16,9 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-// routerService is the Router service for frontends of the GreptimeDB protocol. These frontends
-// create regions only on the leaders of a route. They use the id of a region as its number in the
-// table. They store catalogs and schemas under their own keys.
+// routerService adapts the Router service to GreptimeDB frontends. They create only the leader
+// replica of each region, and expect region ids to be per-table numbers. They keep catalogs and
+// schemas in the key-value store.
 type routerService struct {
 	Router
 	catalog metasrvpb.CatalogServer
@@ -26,7 +26,7 @@ type routerService struct {
 	budget  *respond.Budget
 }
 
-// Create also creates the catalog and the schema of the table if they don't exist.
+// Create creates a table with one replica per region. It also creates a missing catalog or schema.
 func (s routerService) Create(ctx context.Context, req *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error) {
 	req.Replicas = 1
 	resp, err := s.CreatePublic(ctx, req)
@@ -51,7 +51,7 @@ func (s routerService) createSchema(ctx context.Context, name *metasrvpb.TableNa
 	return err
 }
 
-// Route omits tables that don't exist.
+// Route returns the routes of the requested tables, skipping names that don't exist.
 func (s routerService) Route(ctx context.Context, req *metasrvpb.RouteRequest) (*metasrvpb.RouteResponse, error) {
 	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
@@ -72,14 +72,14 @@ func (s routerService) Delete(ctx context.Context, req *metasrvpb.DeleteRequest)
 	return s.convertResponse(s.Router.Delete(ctx, req))
 }
 
-// convertResponse converts the routes in a response to the form of the GreptimeDB protocol.
+// convertResponse rewrites the routes in resp to the GreptimeDB format.
 func (s routerService) convertResponse(resp *metasrvpb.RouteResponse, err error) (*metasrvpb.RouteResponse, error) {
 	if err != nil {
 		return nil, err
 	}
 	convertRoutes(resp)
 	encoded, err := convertEncodedRoutes(resp.ProtoReflect().GetUnknown())
-	if err != nil || len(encoded) <= respond.MaxCopiedBytes { // gRPC won't get the buffer
+	if err != nil || len(encoded) <= respond.MaxCopiedBytes { // gRPC won't free this buffer, so release its budget here
 		s.budget.Drop(resp)
 	}
 	if err != nil {
@@ -89,9 +89,9 @@ func (s routerService) convertResponse(resp *metasrvpb.RouteResponse, err error)
 	return resp, nil
 }
 
-// convertEncodedRoutes converts the encoded fields of a RouteResponse. It decodes one route at a
-// time, because a route takes ten times its size as a message. A converted route is never longer.
-// So the routes stay in their buffer, which keeps its slot or its memory until it is sent.
+// convertEncodedRoutes applies convertRoutes to an encoded RouteResponse. It decodes one route at a
+// time, because a decoded route is ten times larger. It works in place, because the response memory
+// budget tracks this buffer. That is safe, since a converted route never grows.
 func convertEncodedRoutes(encoded []byte) ([]byte, error) {
 	converted := encoded[:0]
 	for read := 0; read < len(encoded); {
@@ -115,7 +115,8 @@ func convertEncodedRoutes(encoded []byte) ([]byte, error) {
 	return converted, nil
 }
 
-// convertRoutes numbers the regions of the routes within their tables, and removes the followers.
+// convertRoutes replaces global region ids with per-table region numbers, and removes the
+// followers.
 func convertRoutes(resp *metasrvpb.RouteResponse) {
 	for _, table := range resp.GetTableRoutes() {
 		for _, r := range table.GetRegionRoutes() {

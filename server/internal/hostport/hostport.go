@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Host returns the host of an address. The error says why the address is not host:port.
+// Host returns the host part of addr, or a descriptive error if addr is not host:port.
 func Host(addr string) (host string, err error) {
 	if _, rest, isURL := strings.Cut(addr, "://"); isURL {
 		return "", fmt.Errorf("it is a URL; write %s", strings.TrimSuffix(rest, "/"))
@@ -23,7 +23,7 @@ func Host(addr string) (host string, err error) {
 	return host, nil
 }
 
-// IsLoopback reports whether only this machine reaches a host.
+// IsLoopback reports whether host is "localhost" or a loopback IP address.
 func IsLoopback(host string) bool {
 	if host == "localhost" {
 		return true
@@ -32,7 +32,7 @@ func IsLoopback(host string) bool {
 	return ip != nil && ip.IsLoopback()
 }
 
-// IsUnspecified reports whether a host means all addresses of this machine.
+// IsUnspecified reports whether host is empty or a wildcard address such as 0.0.0.0.
 func IsUnspecified(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "" || ip != nil && ip.IsUnspecified()

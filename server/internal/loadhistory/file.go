@@ -14,24 +14,26 @@ import (
 )
 
 const (
-	// fileName is the file with the load history, and tempName is the temporary file of a save.
+	// fileName is the name of the load history file. A save writes tempName and then renames it.
 	fileName, tempName = "loads", "loads.part"
-	// The pause between two saves is savePeriod, or longer to keep the mean below meanSaveRate.
-	// saveRate limits one save. Both rates are in bytes per second.
+	// Saves are at least savePeriod apart, and further if needed to keep the average write rate
+	// below meanSaveRate. saveRate limits the write rate during a save. Both rates are in bytes per
+	// second.
 	savePeriod, meanSaveRate, saveRate = time.Minute, 512 << 10, 16 << 20
-	// syncBytes is the maximum number of bytes that a sync of the raft log may have to wait for.
+	// syncBytes is the number of bytes written between fsyncs. It bounds the dirty data that can
+	// delay an fsync of the raft log.
 	syncBytes = 2 << 20
-	// pollPeriod is the time between two checks whether the cluster is known.
+	// pollPeriod is the polling interval while waiting for the cluster id at startup.
 	pollPeriod = 100 * time.Millisecond
-	// lastSaveTimeout limits the save at a graceful shutdown. The previous file stays if it takes
-	// longer.
+	// lastSaveTimeout is the timeout of the final save at shutdown. On a timeout, the previous file
+	// is kept.
 	lastSaveTimeout = time.Second
 )
 
-// SetMinFreeDisk changes the free space, in bytes, that the raft log needs.
+// SetMinFreeDisk sets the free disk space, in bytes, that is reserved for the raft log.
 func (k *Keeper) SetMinFreeDisk(bytes uint64) { k.minFreeDisk.Store(bytes) }
 
-// awaitLoaded waits until the file is read. It returns false if ctx ends first.
+// awaitLoaded waits until the saved history is loaded. It returns false if ctx is done first.
 func (k *Keeper) awaitLoaded(ctx context.Context) bool {
 	select {
 	case <-k.loaded:
@@ -41,8 +43,8 @@ func (k *Keeper) awaitLoaded(ctx context.Context) bool {
 	}
 }
 
-// Persist reads the saved history, and then saves it regularly and when ctx ends. If dir is
-// empty, the history stays in memory.
+// Persist loads the history from dir, then saves it periodically and once more when ctx is done. If
+// dir is empty, nothing is persisted.
 func (k *Keeper) Persist(ctx context.Context, dir string) {
 	if k.dir = dir; dir == "" {
 		close(k.loaded)
@@ -88,7 +90,7 @@ func (k *Keeper) readLoads(ctx context.Context, origin history.Origin) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = file.Close() }() // nothing is written through it
+	defer func() { _ = file.Close() }() // the file is read-only
 	if err := k.Store.Load(ctx, file, info.Size(), origin); err != nil {
 		return err
 	}
@@ -96,7 +98,8 @@ func (k *Keeper) readLoads(ctx context.Context, origin history.Origin) error {
 	return nil
 }
 
-// saveLoads replaces the file if the history has changed. It pauses after each syncBytes bytes.
+// saveLoads atomically rewrites the history file if the history has changed. It sleeps for pause
+// after every syncBytes bytes.
 func (k *Keeper) saveLoads(ctx context.Context, origin history.Origin, pause time.Duration) error {
 	latest := k.Store.Latest()
 	if latest == k.saved {
@@ -118,13 +121,14 @@ func (k *Keeper) saveLoads(ctx context.Context, origin history.Origin, pause tim
 	return disk.SyncDir(k.dir)
 }
 
-// throttledWriter writes a file, and leaves time and space on the disk for the raft log.
+// throttledWriter rate-limits writes to a file and fails if disk space is low, to protect the raft
+// log on the same disk.
 type throttledWriter struct {
 	ctx     context.Context
 	file    *os.File
 	pause   time.Duration
 	reserve uint64
-	// written and synced count bytes.
+	// written is the number of bytes written, and synced is its value at the last fsync.
 	written, synced int64
 }
 

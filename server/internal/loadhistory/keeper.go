@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 )
 
-// Peers is what a Keeper needs of the member. See member.Member.
+// Peers is the subset of member.Member that a Keeper uses.
 type Peers interface {
 	AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error)
 	ID() string
@@ -21,30 +21,33 @@ type Peers interface {
 	Status() raftfsm.Status
 }
 
-// Keeper has a member's copy of the load history. Its errors never stop the member.
+// Keeper replicates and persists a member's copy of the load history. Its errors are never fatal to
+// the member.
 type Keeper struct {
-	// Store has the loads that this member knows.
+	// Store is this member's in-memory load history.
 	Store *history.Store
 
 	member Peers
 	dir    string
-	// minFreeDisk is --min-free-disk. A save leaves twice as much free.
+	// minFreeDisk is the value of --min-free-disk. A save aborts if less than twice this space
+	// would remain.
 	minFreeDisk atomic.Uint64
 	// loaded is closed when the file has been read.
 	loaded chan struct{}
-	// saved is the number of the last record in the file, and size is the size of the file.
+	// saved is the sequence number of the last saved record. size is the file size in bytes.
 	saved uint64
 	size  int64
 }
 
-// New returns a keeper with an empty history. Its other loops wait until Persist runs.
+// New returns a Keeper with an empty history. Replication and recording block until Persist has
+// loaded the saved history.
 func New(m Peers, minFreeDisk uint64) *Keeper {
 	k := &Keeper{Store: history.NewStore(), member: m, loaded: make(chan struct{})}
 	k.SetMinFreeDisk(minFreeDisk)
 	return k
 }
 
-// Follow copies what the metasrv leader records about loads, until ctx ends.
+// Follow replicates the load history from the metasrv leader until ctx is done.
 func (k *Keeper) Follow(ctx context.Context) error {
 	if !k.awaitLoaded(ctx) {
 		return nil
@@ -58,7 +61,7 @@ func (k *Keeper) Follow(ctx context.Context) error {
 	return nil
 }
 
-// askLoads returns a function that asks a member for loads.
+// askLoads returns a function that fetches load history from the given member.
 func (k *Keeper) askLoads(memberID string) history.Ask {
 	return func(ctx context.Context, request *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 		response, err := k.member.AskMember(ctx, memberID, &peerpb.Request{Request: &peerpb.Request_Loads{Loads: request}})
@@ -66,8 +69,8 @@ func (k *Keeper) askLoads(memberID string) history.Ask {
 	}
 }
 
-// Record records the loads of a term. A member that has just started may become the metasrv leader
-// before it has copied the load history, so it asks the other members first.
+// Record runs the leader's load recording loop l. It first catches up from the other members,
+// because a newly started member can become leader before it has replicated the history.
 func (k *Keeper) Record(ctx context.Context, l *history.Loop) {
 	if !k.awaitLoaded(ctx) {
 		return

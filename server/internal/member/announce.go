@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 )
 
-// announcer tells clients that the members have changed. Each response has the digest of their
-// addresses, and heartbeat streams get a response as soon as it changes. Otherwise a node that
-// knows only one member would never find the others after that member has failed.
+// announcer notifies clients of membership changes. Every response carries a hash of the member
+// addresses, and a new hash is pushed on heartbeat streams. This lets a node with a single endpoint
+// discover the other members before that endpoint fails.
 type announcer struct {
 	digest atomic.Uint32
 
@@ -17,7 +17,7 @@ type announcer struct {
 	changed chan struct{}
 }
 
-// AnnounceMembers updates the digest of the members.
+// AnnounceMembers recomputes the hash of the member list, and signals MembersChanged if it differs.
 func (m *Member) AnnounceMembers() {
 	a := &m.announcer
 	a.mu.Lock()
@@ -32,7 +32,7 @@ func (m *Member) AnnounceMembers() {
 	}
 }
 
-// MembersChanged returns a channel that is closed when the digest of the members changes.
+// MembersChanged returns a channel that is closed on the next change of the member list.
 func (m *Member) MembersChanged() <-chan struct{} {
 	a := &m.announcer
 	a.mu.Lock()

@@ -8,16 +8,16 @@ import (
 )
 
 const (
-	// MaxWatchStaleness is the largest age of the state at which a member may serve watches without
-	// asking the metasrv leader.
+	// MaxWatchStaleness is the maximum staleness at which a member serves watches without
+	// contacting the metasrv leader.
 	MaxWatchStaleness = 10 * time.Second
 	// contactTimeout limits how long the member waits for the metasrv leader's response.
 	contactTimeout = 2 * time.Second
 )
 
-// CheckCurrent returns nil if this member learns of changes, so that a client may wait for them
-// here. It returns ErrNotReady if the member can't reach the metasrv leader or lags far behind. The
-// client then resumes the watch at another member.
+// CheckCurrent checks that this member is up to date enough to serve watches. It returns
+// ErrNotReady if the member can't reach the metasrv leader or lags far behind. That error makes the
+// client resume on another member.
 func (m *Member) CheckCurrent(ctx context.Context) error {
 	age, known := m.Age()
 	if known && age <= MaxWatchStaleness {

@@ -1,5 +1,5 @@
-// Package member is what the services of a member share: reads at each read level, proposals, the
-// term of the metasrv leader, response headers and the graceful shutdown.
+// Package member wraps the raft node with the facilities that all gRPC services share: reads,
+// proposals, leadership state, response headers and graceful shutdown.
 //
-// Each package above it declares the methods of Member that it needs as an interface.
+// Each consuming package declares its own interface with the Member methods that it uses.
 package member

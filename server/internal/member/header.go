@@ -6,7 +6,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// clusterIdentity distinguishes a cluster from other clusters, and from itself before a restore.
+// clusterIdentity identifies a cluster and its incarnation, which changes with each restore.
 type clusterIdentity struct{ id, incarnation, generation, restoredAtMs uint64 }
 
 // cluster returns the identity of the cluster. Its id is 0 if this member doesn't know it yet.
@@ -22,7 +22,7 @@ func (m *Member) cluster() *clusterIdentity {
 	return c
 }
 
-// CheckCluster returns ErrClusterMismatch if a request is for another cluster or incarnation.
+// CheckCluster returns ErrClusterMismatch if h specifies a different cluster id or incarnation.
 func (m *Member) CheckCluster(h *metasrvpb.RequestHeader) error {
 	c := m.cluster()
 	switch id, incarnation := h.GetClusterId(), h.GetClusterIncarnation(); {
@@ -46,7 +46,7 @@ func (m *Member) FillHeader(h *metasrvpb.ResponseHeader) {
 // protocolVersion is the protocol version in each response header.
 const protocolVersion = 1
 
-// HeaderAt returns a response header with the revision of a view.
+// HeaderAt returns a response header with the revision of view.
 func HeaderAt(view state.View) *metasrvpb.ResponseHeader {
 	return &metasrvpb.ResponseHeader{Revision: view.Revision()}
 }

@@ -10,7 +10,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// LeaderInfo returns the metasrv leader in the form of the API, or nil if this member knows none.
+// LeaderInfo returns the metasrv leader as an API message, or nil if no leader is known.
 func (m *Member) LeaderInfo() *metasrvpb.Member {
 	record, ok := m.Leader()
 	if !ok {
@@ -29,8 +29,8 @@ func (m *Member) OtherLeader() *metasrvpb.Member {
 	return nil
 }
 
-// RequireLeader returns nil if this member is the metasrv leader and its duties run. Otherwise it
-// returns ErrNotLeader, ErrNotReady or ErrDiskFull.
+// RequireLeader returns nil if this member is the metasrv leader and has started its leader loops.
+// Otherwise it returns ErrNotLeader, ErrNotReady or ErrDiskFull.
 func (m *Member) RequireLeader() error {
 	l, ok := m.Leadership()
 	if t := m.Term(); ok && t != nil && t.Number == l.Term {
@@ -39,7 +39,7 @@ func (m *Member) RequireLeader() error {
 	return m.NotLeaderError()
 }
 
-// NotLeaderError returns the error for requests that only the metasrv leader may serve.
+// NotLeaderError returns the error with which this member rejects a leader-only request.
 func (m *Member) NotLeaderError() error {
 	record, ok := m.Leader()
 	if !ok || record.GetId() == m.id {
@@ -59,8 +59,8 @@ func (m *Member) NotLeaderError() error {
 // transferTimeout limits one attempt to transfer the leadership.
 const transferTimeout = 10 * time.Second
 
-// TryTransfer transfers the leadership to a member, and reports whether that has worked. It logs a
-// failure.
+// TryTransfer transfers leadership to the given member and reports whether it succeeded. Failures
+// are logged.
 func (m *Member) TryTransfer(ctx context.Context, log *slog.Logger, to string) bool {
 	bounded, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
@@ -71,7 +71,7 @@ func (m *Member) TryTransfer(ctx context.Context, log *slog.Logger, to string) b
 	return err == nil
 }
 
-// AdmitWrite is like RequireLeader, and records that the write of a client has arrived.
+// AdmitWrite is like RequireLeader, but also records the write for leader reachability tracking.
 func (m *Member) AdmitWrite(h *metasrvpb.RequestHeader) error {
 	err := m.RequireLeader()
 	m.Reach().RecordWrite(h.GetLeaderUnreached() && errors.Is(err, metasrv.ErrNotLeader))

@@ -11,13 +11,13 @@ import (
 	"github.com/metasrv/metasrv/server/internal/reach"
 )
 
-// Member is the raft node together with the state that all services share. Before Open, only ID,
-// Log and Opened may be called.
+// Member wraps the raft node with the state that all services share. Only ID, Log and Opened may be
+// called before Open.
 type Member struct {
 	Node
-	// CheckRead returns an error if clients may not read a state. It must be set before Open.
+	// CheckRead authorizes each client read of the given view. It must be set before Open.
 	CheckRead func(state.View) error
-	// Scans limits the reads of large parts of the state.
+	// Scans limits the concurrency of expensive reads, such as list calls.
 	Scans admit.ScanLimiter
 
 	id         string
@@ -29,22 +29,23 @@ type Member struct {
 	replicas   *observed.Counter
 	reach      reach.Tracker
 	announcer  announcer
-	// identity is nil until the cluster is known. Then it never changes.
+	// identity caches the cluster identity. It is nil until that is known, and immutable
+	// afterwards.
 	identity atomic.Pointer[clusterIdentity]
 }
 
-// New returns a member that has no node yet.
+// New returns a Member without a raft node. Call Open to attach the node.
 func New(id string, log *slog.Logger) *Member {
 	return &Member{id: id, log: log, opened: make(chan struct{}), shutdown: newShutdown()}
 }
 
-// Open gives the member its node.
+// Open attaches the raft node and closes the Opened channel.
 func (m *Member) Open(node Node) {
 	m.Node, m.replicas = node, observed.NewCounter(node)
 	close(m.opened)
 }
 
-// Opened returns a channel that Open closes.
+// Opened returns a channel that is closed once the raft node is attached.
 func (m *Member) Opened() <-chan struct{} { return m.opened }
 
 // ID returns the member's name in the cluster.
@@ -53,18 +54,18 @@ func (m *Member) ID() string { return m.id }
 // Log returns the member's logger.
 func (m *Member) Log() *slog.Logger { return m.log }
 
-// Shutdown returns the phases of the member's graceful shutdown.
+// Shutdown returns the coordinator of the member's graceful shutdown.
 func (m *Member) Shutdown() *Shutdown { return m.shutdown }
 
-// Go runs f in a goroutine that may outlive its call. f must return when its stream has ended, or
-// when the member shuts down.
+// Go runs f in a tracked goroutine, which may outlive the RPC that starts it. f must return once
+// that RPC's stream closes or the member shuts down.
 func (m *Member) Go(f func()) { m.goroutines.Go(f) }
 
-// Wait waits for the goroutines that Go has started.
+// Wait blocks until all goroutines started by Member.Go have returned.
 func (m *Member) Wait() { m.goroutines.Wait() }
 
 // ReplicaCounter returns the counter of the replicas on each datanode.
 func (m *Member) ReplicaCounter() *observed.Counter { return m.replicas }
 
-// Reach returns the tracker of the clients that reach this member.
+// Reach returns the tracker that detects whether clients can reach the metasrv leader.
 func (m *Member) Reach() *reach.Tracker { return &m.reach }

@@ -10,7 +10,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Membership changes the members of the cluster. Only the metasrv leader can do it.
+// Membership is the set of raft membership operations. They succeed only on the metasrv leader.
 type Membership interface {
 	AddMember(ctx context.Context, server raftfsm.Server, change raftfsm.Change) (uint64, error)
 	PromoteMember(ctx context.Context, id string, change raftfsm.Change) (uint64, error)
@@ -19,10 +19,11 @@ type Membership interface {
 	TransferLeadership(ctx context.Context, id string) (string, error)
 }
 
-// TransferRequester is an optional interface of a Node. Without it, a follower redirects a request
-// to hand the leadership over.
+// TransferRequester is optionally implemented by a Node that can forward leadership transfer
+// requests. Otherwise a follower redirects the client to the leader.
 type TransferRequester interface {
-	// RequestTransfer is like TransferLeadership, but a follower passes the request on.
+	// RequestTransfer is like TransferLeadership, but a follower forwards the request to the
+	// leader.
 	RequestTransfer(ctx context.Context, id string) (string, error)
 }
 
@@ -31,8 +32,7 @@ var (
 	_ TransferRequester = (*raftfsm.Node)(nil)
 )
 
-// Node is the replicated part of a member. It has the methods of raftfsm.Node that the services
-// need.
+// Node is the subset of raftfsm.Node that the services use.
 type Node interface {
 	state.Proposer
 	state.Barrier
@@ -40,20 +40,20 @@ type Node interface {
 	state.Feed
 	Membership
 
-	// ReadBarrier returns a view with every command that any member acknowledged before the call.
-	// It works on each member that reaches the metasrv leader.
+	// ReadBarrier returns a linearizable view, which includes every command acknowledged before the
+	// call. It also works on followers that can reach the metasrv leader.
 	ReadBarrier(ctx context.Context) (state.View, error)
-	// Age returns an upper bound for the staleness of a view that is taken after the call. The view
-	// has every command that was acknowledged more than that age before the call. It returns false
-	// if the age is not known.
+	// Age returns an upper bound for the staleness of the local state, or false if it is unknown. A
+	// view taken after the call includes every command acknowledged longer ago than that.
 	Age() (time.Duration, bool)
-	// WaitRevision waits until the state of this member has a revision, and returns a view of it.
+	// WaitRevision waits until the local state reaches revision, and returns a view of the state.
 	WaitRevision(ctx context.Context, revision uint64) (state.View, error)
-	// Glance calls use with the current state, between two commands. It is for short reads that are
-	// repeated often. use must return within microseconds, and must not keep anything from the
+	// Glance calls use with the live state while no command is being applied. It is for short,
+	// frequent reads. use must return within microseconds and must not retain anything from the
 	// view.
 	Glance(use func(state.View))
-	// Leader returns the metasrv leader that this member knows. The record may lack addresses.
+	// Leader returns the current metasrv leader, or false if none is known. The record may lack
+	// addresses.
 	Leader() (*storagepb.MemberRecord, bool)
 	// Leadership returns this member's term as metasrv leader. It returns false if this member is
 	// not the metasrv leader, or is not ready yet.
@@ -62,7 +62,7 @@ type Node interface {
 	Status() raftfsm.Status
 	// Hashes returns the hashes of this member's state.
 	Hashes() raftfsm.Hashes
-	// Shortage returns ErrDiskFull if so many disks are full that no majority can write.
+	// Shortage returns ErrDiskFull if full disks prevent a quorum of members from writing.
 	Shortage() error
 	// Snapshot returns the current state for a backup.
 	Snapshot() snapshot.Snapshot
@@ -70,10 +70,10 @@ type Node interface {
 	//
 	// Deprecated: the server doesn't call it.
 	WhileMapped(use func())
-	// Done is closed when the node has failed and the process must end. Err then returns the
-	// reason.
+	// Done is closed when the node has failed fatally and the process must exit. Err then returns
+	// the cause.
 	Done() <-chan struct{}
 	Err() error
-	// Close hands the leadership over, writes the state to disk, and closes the node.
+	// Close transfers leadership, checkpoints the state, and closes the node.
 	Close(ctx context.Context) error
 }

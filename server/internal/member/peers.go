@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm"
 )
 
-// MemberInfos returns the members that this member knows, sorted by id.
+// MemberInfos returns the cluster members as API messages, sorted by id.
 func (m *Member) MemberInfos() []*metasrvpb.Member {
 	var members []*metasrvpb.Member
 	for _, other := range m.Members() {
@@ -32,7 +32,8 @@ func memberInfo(r *storagepb.MemberRecord) *metasrvpb.Member {
 	}
 }
 
-// memberAsker is a node that can ask other members. Nodes of simulations may lack it.
+// memberAsker is implemented by nodes that can send requests to peers. Simulated nodes may not
+// implement it.
 type memberAsker interface {
 	AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error)
 }
@@ -46,8 +47,8 @@ func (m *Member) AskMember(ctx context.Context, id string, request *peerpb.Reque
 	return node.AskMember(ctx, id, request)
 }
 
-// ReportOf returns the report of another member, and asks for it if other has none. It returns nil
-// if the member doesn't respond in time.
+// ReportOf returns the status report of the given member, fetching it if other.Report is nil. It
+// returns nil if the member doesn't respond in time.
 func (m *Member) ReportOf(ctx context.Context, other raftfsm.Member) *peerpb.MemberReport {
 	if other.Report != nil {
 		return other.Report
@@ -56,7 +57,7 @@ func (m *Member) ReportOf(ctx context.Context, other raftfsm.Member) *peerpb.Mem
 	return response.GetTerm().GetReport()
 }
 
-// ValidateID returns ErrInvalidArgument if id can't be the name of a member.
+// ValidateID returns ErrInvalidArgument if id is not a valid member name.
 func ValidateID(id string) error {
 	if err := metasrv.ValidateName("id", id); err != nil || strings.ContainsAny(id, "=, ") {
 		return metasrv.InvalidArgument("", "%q can't be the name of a member: use letters, digits and '-', for example m1", id)

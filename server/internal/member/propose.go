@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Execute executes a command for a client, decodes its result into result, and returns the response
+// Execute is like Submit, but decodes the command's result into result and returns a response
 // header.
 func (m *Member) Execute(
 	ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message,
@@ -27,7 +27,8 @@ func (m *Member) Execute(
 	return &metasrvpb.ResponseHeader{Revision: r.Revision}, nil
 }
 
-// Submit executes a command for a client.
+// Submit proposes command and waits until it is applied. The request id in h, if any, deduplicates
+// retries.
 func (m *Member) Submit(
 	ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command proto.Message,
 ) (state.Result, error) {
@@ -38,8 +39,9 @@ func (m *Member) Submit(
 	return m.Propose(ctx, state.Proposal{Kind: kind, Payload: command, ID: id})
 }
 
-// ResultOfRetry handles a request that was refused before the log. If the request is a retry of an
-// executed request, it fills result with the first result. Otherwise it returns refusal.
+// ResultOfRetry handles a request that failed with refusal before it was proposed. If an earlier
+// attempt with the same request id was applied, it decodes the stored result into result. Otherwise
+// it returns refusal.
 func (m *Member) ResultOfRetry(ctx context.Context, h *metasrvpb.RequestHeader, refusal error, result proto.Message) (*metasrvpb.ResponseHeader, error) {
 	id, err := commandID(h)
 	if err != nil || id == nil {
@@ -66,8 +68,8 @@ func (m *Member) ResultOfRetry(ctx context.Context, h *metasrvpb.RequestHeader, 
 	return &metasrvpb.ResponseHeader{Revision: r.Revision}, nil
 }
 
-// commandID returns the id under which the state remembers the result of a request. It returns nil
-// if the request has no id.
+// commandID validates the request id in h and converts it to the command's deduplication key. It
+// returns nil if h has no request id.
 func commandID(h *metasrvpb.RequestHeader) (*storagepb.CommandId, error) {
 	id := h.GetRequestId()
 	switch {

@@ -26,7 +26,7 @@ type Reading struct {
 	ageKnown bool
 }
 
-// Header returns the header of a response from this state.
+// Header returns a response header with the view's revision and, if known, its staleness.
 func (r Reading) Header() *metasrvpb.ResponseHeader {
 	h := HeaderAt(r.View)
 	if r.ageKnown {
@@ -35,14 +35,13 @@ func (r Reading) Header() *metasrvpb.ResponseHeader {
 	return h
 }
 
-// ReadState returns the state for a request, at the read level of the request. Every member can do
-// it.
+// ReadState returns a view at the consistency level requested in h. It works on any member.
 func (m *Member) ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (Reading, error) {
 	return m.readAfter(ctx, h, m.ReadBarrier)
 }
 
-// ReadAsLeader returns the state for a response that also has data from heartbeats. Only the
-// metasrv leader has this data. So a linearizable read fails on any other member.
+// ReadAsLeader is like ReadState, but a linearizable read fails on followers. Use it for responses
+// that include heartbeat data, which only the leader has.
 func (m *Member) ReadAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (Reading, error) {
 	if readLevel(h) == metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE {
 		if err := m.RequireLeader(); err != nil {
@@ -58,8 +57,8 @@ func (m *Member) readAfter(
 	var r Reading
 	switch readLevel(h) {
 	case metasrvpb.ReadLevel_READ_LEVEL_STALE:
-		// The age must be read before the state. Then the state can only be newer than the age
-		// says.
+		// Read the age before taking the view, so that the age is an upper bound for the view's
+		// staleness.
 		r.age, r.ageKnown = m.Age()
 		r.View = m.View()
 	case metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE:
@@ -91,8 +90,8 @@ func readLevel(h *metasrvpb.RequestHeader) metasrvpb.ReadLevel {
 	return metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE
 }
 
-// AwaitRevision waits until the state has a revision. It returns ErrNotReady after maxRevisionWait,
-// or when the member shuts down.
+// AwaitRevision waits until the local state reaches revision. It returns ErrNotReady after
+// maxRevisionWait or on shutdown.
 func (m *Member) AwaitRevision(ctx context.Context, revision uint64) (state.View, error) {
 	ctx, unlink := CancelWith(ctx, m.shutdown.Ending)
 	defer unlink()
@@ -109,14 +108,14 @@ func (m *Member) AwaitRevision(ctx context.Context, revision uint64) (state.View
 	return view, err
 }
 
-// AcquireScanSlot waits for a scan slot among the calls of the method that ctx belongs to.
+// AcquireScanSlot blocks until fewer than limit scans of the current RPC method are running. The
+// method is taken from ctx.
 func (m *Member) AcquireScanSlot(ctx context.Context, limit int) (release func(), err error) {
 	method, _ := grpc.Method(ctx)
 	return m.Scans.Acquire(ctx, method, limit)
 }
 
-// ScanAsLeader is like ReadAsLeader, but it also waits for a scan slot. Without an error, the
-// caller must call release.
+// ScanAsLeader combines ReadAsLeader and BeginScan. On success, the caller must call release.
 func (m *Member) ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view Reading, release func(), err error) {
 	if view, err = m.ReadAsLeader(ctx, h); err == nil {
 		release, err = m.BeginScan(ctx, &view)
@@ -124,8 +123,9 @@ func (m *Member) ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (
 	return view, release, err
 }
 
-// BeginScan waits for a scan slot after a read, so a slow read holds no slot. It replaces the view
-// by the current one, because an old view keeps old pages in memory while the call waits.
+// BeginScan waits for a slot in the scan concurrency limiter. Call it after the read, so that a
+// slow barrier holds no slot. It drops view while waiting, to avoid pinning old state in memory,
+// and then sets it to the current state.
 func (m *Member) BeginScan(ctx context.Context, view *Reading) (release func(), err error) {
 	view.View = nil
 	if release, err = m.AcquireScanSlot(ctx, admit.MaxScans()); err != nil {
@@ -138,8 +138,8 @@ func (m *Member) BeginScan(ctx context.Context, view *Reading) (release func(), 
 	return release, nil
 }
 
-// NodeAddresses returns a function that returns the address of a node, or "" if the node is not
-// registered.
+// NodeAddresses returns a lookup function for the node addresses in view. Unregistered nodes yield
+// "".
 func NodeAddresses(view state.View) func(metasrv.NodeID) string {
 	return func(id metasrv.NodeID) string { return heartbeat.Address(heartbeat.Value(view, id)) }
 }

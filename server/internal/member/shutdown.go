@@ -5,23 +5,23 @@ import (
 	"sync"
 )
 
-// Shutdown tells waiting calls which phase of a graceful shutdown has begun. The member serves
-// other requests in all phases.
+// Shutdown signals the phases of a graceful shutdown to blocked calls. Other requests are served in
+// all phases.
 //
-//  1. The member resigns. This ends the calls whose callers can't keep their place at another
-//     member. Their claims are withdrawn, which only the metasrv leader can do.
-//  2. The member hands the leadership over.
-//  3. The member ends all streams and waiting calls, and names the new metasrv leader to their
-//     callers.
+//  1. Cancel the lock waits that can't be resumed on another member. This comes first, because only
+//     the metasrv leader can remove them from their queues.
+//  2. Transfer leadership.
+//  3. Cancel all streams and remaining blocked calls, and redirect their clients to the new leader.
 type Shutdown struct {
-	// Resigning and Ending are contexts that end when the first and the last phase begin. Their
-	// cause is the error for clients.
+	// Resigning is cancelled when phase 1 begins, and Ending when phase 3 begins. Their cause is
+	// the error to return to clients.
 	Resigning, Ending context.Context
 	resign, end       context.CancelCauseFunc
 
-	// mu orders Join and the end of resigning. No call can join after resigning has ended.
+	// mu serializes Join with the cancellation of Resigning, so that no call joins after shutdown
+	// has begun.
 	mu sync.Mutex
-	// joined counts the calls that must end before the leadership is handed over.
+	// joined counts the calls that must finish before leadership is transferred.
 	joined sync.WaitGroup
 }
 
@@ -32,7 +32,8 @@ func newShutdown() *Shutdown {
 	return o
 }
 
-// Run runs the phases. handOver must return when another member leads, or when its time is over.
+// Run executes the shutdown phases in order. handOver must return once another member is leader, or
+// after a timeout.
 func (o *Shutdown) Run(cause error, handOver func()) {
 	o.mu.Lock()
 	o.resign(cause)
@@ -42,8 +43,8 @@ func (o *Shutdown) Run(cause error, handOver func()) {
 	o.end(cause)
 }
 
-// Join adds a call that must end before the leadership is handed over. The call must call Leave
-// when it ends. Join returns false once the member resigns.
+// Join registers a call that must finish before leadership is transferred. The caller must call
+// Leave when done. Join returns false if shutdown has already begun.
 func (o *Shutdown) Join() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -54,11 +55,11 @@ func (o *Shutdown) Join() bool {
 	return true
 }
 
-// Leave ends a call that Join has added.
+// Leave marks a call registered by Join as finished.
 func (o *Shutdown) Leave() { o.joined.Done() }
 
-// CancelWith returns a context that ends with ctx, or when a phase of the shutdown begins. In the
-// second case it has the cause of the phase.
+// CancelWith returns a child of ctx that is also cancelled when phase is done, with the cause of
+// phase.
 func CancelWith(ctx, phase context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	unlink := context.AfterFunc(phase, func() { cancel(context.Cause(phase)) })

@@ -18,8 +18,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/restore"
 )
 
-// Term is one term of this member as the metasrv leader. It has the scheduler loops that the
-// services call.
+// Term holds the scheduler loops of one leadership term of this member.
 type Term struct {
 	*control.Term
 	Creations *creation.Loop
@@ -30,15 +29,15 @@ type Term struct {
 	History   *history.Loop
 	Capacity  *capacity.Loop
 	Scheduler SchedulerLoop
-	// Observation is the observation for the latest list of regions. The next pages of the list
-	// reuse it.
+	// Observation caches the node liveness snapshot of the latest region listing, for reuse by its
+	// later pages.
 	Observation atomic.Pointer[observed.Cluster]
 }
 
 // Term returns the current term, or nil if this member is not the metasrv leader.
 func (m *Member) Term() *Term { return m.term.Load() }
 
-// SetTerm begins a term. With nil, it ends the current term.
+// SetTerm publishes t as the current leadership term. nil means that this member is not the leader.
 func (m *Member) SetTerm(t *Term) { m.term.Store(t) }
 
 // Tracker returns the heartbeat tracker, or nil if this member is not the metasrv leader.
@@ -49,8 +48,8 @@ func (m *Member) Tracker() *heartbeat.Tracker {
 	return nil
 }
 
-// Control returns what the loops of the current term share, or nil if this member is not the
-// metasrv leader.
+// Control returns the shared state of the scheduler loops, or nil if this member is not the metasrv
+// leader.
 func (m *Member) Control() *control.Term {
 	if t := m.Term(); t != nil {
 		return t.Term
@@ -58,21 +57,21 @@ func (m *Member) Control() *control.Term {
 	return nil
 }
 
-// PauseReason returns why no region is given to another node, or "" if nothing prevents it. Only
-// the metasrv leader knows whether too many nodes are silent at once.
+// PauseReason returns why failover and region moves are halted, or "" if they are not. Only the
+// metasrv leader can report a halt caused by many simultaneous node failures.
 func (m *Member) PauseReason(view state.View) string { return m.Control().Paused(view) }
 
-// SchedulerLoop is the loop of the metasrv leader that makes decisions. The services read its
-// in-memory status, which is not replicated.
+// SchedulerLoop exposes the in-memory status of the leader's load balancing loop. The status is not
+// replicated.
 type SchedulerLoop interface {
-	// Policies returns the status of each policy in this term. The service adds modes and numbers
-	// of decisions.
+	// Policies returns the runtime status of each scheduling policy. The caller fills in the modes
+	// and decision counts.
 	Policies() []*metasrvpb.PolicyStatus
 	// Balance returns how evenly the datanodes are used, or nil if that is not known yet.
 	Balance() *metasrvpb.LoadBalance
 	// Stays returns human-readable reasons why a region is not moved. It omits the reasons that
 	// package explain derives from the state.
 	Stays(metasrv.RegionID) []string
-	// Flapping returns the datanodes that have come back several times lately.
+	// Flapping returns the datanodes that have repeatedly failed and recovered in the recent past.
 	Flapping() []metasrv.NodeID
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// certificateCollector exports when the certificates of a member are valid. The key is the port
-// that uses them.
+// certificateCollector exports the validity periods of a member's certificates. It is keyed by port
+// name ("client" or "peer").
 type certificateCollector map[string]*certs.Store
 
 var (

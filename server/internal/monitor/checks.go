@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	// A procedure without progress for stallThreshold is a notice. stallCheckPeriod is the time
-	// between two checks.
+	// A procedure that makes no progress for stallThreshold raises a warning. The check runs every
+	// stallCheckPeriod.
 	stallThreshold   = 30 * time.Minute
 	stallCheckPeriod = 15 * time.Second
-	// The search for risks pauses for riskPeriod, or for riskCostFactor times as long as it took,
-	// if that is longer.
+	// The pause between risk scans is max(riskPeriod, riskCostFactor * duration of the last scan).
+	// This bounds their CPU use.
 	riskPeriod     = 15 * time.Second
 	riskCostFactor = 50
 )
@@ -24,11 +24,11 @@ const (
 // ProcedureProgress summarizes the progress of the running procedures.
 type ProcedureProgress struct {
 	Running int
-	// LongestStall names the procedure that has made no progress for the longest time.
+	// LongestStall identifies the procedure that has been stalled the longest.
 	LongestStall moves.Standstill
 }
 
-// WatchProcedures checks periodically for procedures that make no progress, until ctx ends.
+// WatchProcedures periodically checks for stalled procedures until ctx is done.
 func (m *Monitor) WatchProcedures(ctx context.Context, t *member.Term) {
 	defer m.Progress.Store(nil)
 	ticker := time.NewTicker(stallCheckPeriod)
@@ -47,7 +47,8 @@ func (m *Monitor) WatchProcedures(ctx context.Context, t *member.Term) {
 	}
 }
 
-// WatchRisks checks periodically for risks and violations, until ctx ends.
+// WatchRisks periodically scans for single-zone regions, stuck table drops and placement rule
+// violations, until ctx is done.
 func (m *Monitor) WatchRisks(ctx context.Context, t *member.Term) {
 	defer m.risks.Store(nil)
 	defer m.violations.Store(nil)

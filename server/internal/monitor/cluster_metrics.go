@@ -12,8 +12,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// clusterStats has what the metrics show of the cluster. Scrapes share it with the health status,
-// because the totals need a scan of all regions.
+// clusterStats holds the values of the cluster-wide metrics. It is cached with the health status,
+// because computing the totals scans all regions.
 type clusterStats struct {
 	totals  *metasrvpb.StatsResponse
 	members []*metasrvpb.Member
@@ -21,10 +21,11 @@ type clusterStats struct {
 	nodes map[nodeKind]int
 	// missing counts the datanodes that are down, except for drained ones.
 	missing int
-	// leaseWaits has the leases for which regions wait. at is the time at which they were read.
+	// leaseWaits lists the node leases that must expire before their regions can get a new leader.
+	// at is when the list was read.
 	leaseWaits []observed.NodeLeaseWait
 	at         time.Time
-	// procedures is nil until it is known.
+	// procedures is nil until the first progress check of the term has finished.
 	procedures *ProcedureProgress
 }
 
@@ -33,7 +34,7 @@ type nodeKind struct {
 	state metasrvpb.NodeState
 }
 
-// collectStats collects the stats of the metrics. Only the metasrv leader can do it.
+// collectStats gathers the values of the cluster-wide metrics. It fails on followers.
 func (m *Monitor) collectStats(ctx context.Context) (f clusterStats, err error) {
 	if f.totals, err = m.Totals(ctx, &metasrvpb.StatsRequest{}); err != nil {
 		return f, err
@@ -62,7 +63,7 @@ func (m *Monitor) collectStats(ctx context.Context) (f clusterStats, err error) 
 	return f, nil
 }
 
-// clusterDesc describes a metric of the whole cluster.
+// clusterDesc returns the descriptor of a cluster-wide metric, which only the leader exports.
 func clusterDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("metasrv_"+name, help+" Only on the metasrv leader.", labels, nil)
 }
@@ -158,7 +159,7 @@ func (f *clusterStats) collect(gauge func(desc *prometheus.Desc, value float64, 
 	}
 	gauge(waitingRegionsDesc, float64(waiting))
 	if waiting > 0 {
-		// The lease ends by the monotonic clock, and the metric has the wall-clock time.
+		// Convert the lease expiry from monotonic to wall-clock time.
 		gauge(leaseEndDesc, float64(time.Now().Add(time.Until(last)).UnixMilli())/1000)
 	}
 	if f.procedures != nil {

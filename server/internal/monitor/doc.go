@@ -1,4 +1,4 @@
-// Package monitor evaluates the health of a member and its cluster: readiness, problems, notices,
-// totals and the health status. It reports them to Cluster.Status, /v1/health and Prometheus. The
-// texts and fixes of problems are in package internal/health.
+// Package monitor evaluates the readiness of a member and the health of its cluster. It feeds
+// Cluster.Status, /v1/health and Prometheus. The problem descriptions and remedies are in package
+// internal/health.
 package monitor

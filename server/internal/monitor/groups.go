@@ -14,8 +14,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
-// GroupInfo returns a group in the form of the API. On the metasrv leader it includes what the
-// heartbeats of the group's nodes have reported.
+// GroupInfo converts the datanode group g to its API message. The metasrv leader adds the live
+// status from heartbeats.
 func (m *Monitor) GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrvpb.GroupInfo, error) {
 	t := m.member.Term()
 	if t == nil {
@@ -45,11 +45,11 @@ func (m *Monitor) GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrv
 	return info, nil
 }
 
-// maxGroupProblems is the highest number of groups that the status names.
+// maxGroupProblems is the maximum number of datanode group problems in a status response.
 const maxGroupProblems = 10
 
-// groupProblems returns a text for each group that can't be written, or that has nodes out of sync.
-// Groups whose nodes keep no leases have no elections, and are left out.
+// groupProblems describes each datanode group that is unwritable or has out-of-sync nodes. It skips
+// groups without lease support, because metasrv elects no writer for them.
 func (m *Monitor) groupProblems(view state.View) (problems []string) {
 	for g, err := range heartbeat.Groups(view) {
 		if err != nil || len(problems) == maxGroupProblems {

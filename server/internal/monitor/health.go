@@ -18,39 +18,38 @@ import (
 const (
 	// HealthPath is the HTTP path of the health status of the cluster.
 	HealthPath = "/v1/health"
-	// evaluationTimeout limits the time to work out one health status.
+	// evaluationTimeout is the timeout of one health evaluation.
 	evaluationTimeout = 5 * time.Second
-	// A health status is cached for minCacheTTL, or for cacheCostFactor times as long as it took to
-	// work out, if that is longer, up to maxCacheTTL. So frequent requests need little of a core,
-	// even if there are a million regions.
+	// The health status is cached for cacheCostFactor times its evaluation time, clamped to
+	// [minCacheTTL, maxCacheTTL]. This bounds the CPU cost of frequent requests, even with a
+	// million regions.
 	minCacheTTL     = time.Second
 	cacheCostFactor = 20
 	maxCacheTTL     = 15 * time.Second
 )
 
-// healthCache gives the health status of the cluster for HTTP and for the metrics. Only the metasrv
-// leader can evaluate the cluster.
+// healthCache computes and caches the cluster health for the HTTP endpoint and for metrics. Only
+// the metasrv leader can compute it.
 type healthCache struct {
 	monitor *Monitor
 
-	// evaluating makes concurrent callers share the work for a health status, and its error.
+	// evaluating merges concurrent evaluations into one.
 	evaluating singleflight.Group
 	latest     atomic.Pointer[healthStatus]
 }
 
-// healthStatus is a health status with the stats that the metrics show. It expires at the time
-// until.
+// healthStatus is a cached health evaluation, together with the values of the cluster-wide metrics.
 type healthStatus struct {
 	health.Status
 	stats clusterStats
-	// reported has the problems of the health status that have a kind.
+	// reported lists the structured problems, which are exported as metrics by kind and member.
 	reported []*metasrvpb.Problem
 	until    time.Time
 }
 
 var errNotStarted = errors.New("the member is starting or stopping")
 
-// get returns the health status. It returns an error if this member isn't the metasrv leader.
+// get returns the cached health status, recomputing it if it has expired. It fails on followers.
 func (h *healthCache) get() (*healthStatus, error) {
 	if !h.monitor.serving.Load() {
 		return nil, errNotStarted
@@ -68,7 +67,7 @@ func (h *healthCache) get() (*healthStatus, error) {
 	return result.(*healthStatus), nil
 }
 
-// evaluate works out a new health status.
+// evaluate computes the health status and caches it.
 func (h *healthCache) evaluate() (*healthStatus, error) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), evaluationTimeout)
@@ -88,7 +87,8 @@ func (h *healthCache) evaluate() (*healthStatus, error) {
 	return result, nil
 }
 
-// clusterHealth returns what the metasrv leader knows about the cluster, without the totals.
+// clusterHealth collects the leader's view of all members as input for health.Evaluate. It leaves
+// Stats unset.
 func (m *Monitor) clusterHealth(ctx context.Context) health.Cluster {
 	own := m.Status(ctx)
 	c := health.Cluster{Leader: own}
@@ -113,8 +113,8 @@ func (m *Monitor) clusterHealth(ctx context.Context) health.Cluster {
 	return c
 }
 
-// partialHealth returns what this member knows about the cluster if the evaluation has failed with
-// err.
+// partialHealth builds a fallback input for health.Evaluate from local information, after the full
+// evaluation failed with err.
 func (m *Monitor) partialHealth(ctx context.Context, err error) health.Cluster {
 	if m.member.RequireLeader() == nil {
 		c := m.clusterHealth(ctx)
@@ -164,5 +164,5 @@ func (h *healthCache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if status.State == health.Unavailable {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
-	_ = json.NewEncoder(w).Encode(status) // the caller may have gone away
+	_ = json.NewEncoder(w).Encode(status) // fails only if the client has disconnected
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/reach"
 )
 
-// Member is what a Monitor needs of the member. See member.Member.
+// Member is the subset of member.Member that a Monitor uses.
 type Member interface {
 	Age() (time.Duration, bool)
 	Done() <-chan struct{}
@@ -48,25 +48,25 @@ type Member interface {
 	View() state.View
 }
 
-// Authorizer is the access control of the member. See access.Authorizer.
+// Authorizer is the subset of access.Authorizer that a Monitor uses.
 type Authorizer interface {
 	CheckServing() error
 	CallerCredentials(now time.Time) []access.CallerCredential
 }
 
-// Sources has the other parts of a member that a Monitor inspects.
+// Sources holds the server components that a Monitor inspects.
 type Sources struct {
 	Authorizer Authorizer
 	Conns      *admit.ConnTracker
 	Backups    *backup.Schedule
-	// Certificates has the member's certificates by their port: client or peer.
+	// Certificates maps a port name ("client" or "peer") to its certificate store.
 	Certificates map[string]*certs.Store
 	// Settings returns the member's current security settings.
 	Settings func() *metasrvpb.SecuritySettings
 }
 
-// Monitor finds the problems of a member. On the metasrv leader, it also finds the problems of the
-// cluster.
+// Monitor detects health problems of this member. On the metasrv leader, it also detects
+// cluster-wide problems.
 type Monitor struct {
 	Sources
 	member  Member
@@ -75,14 +75,14 @@ type Monitor struct {
 	health  healthCache
 	// failedProbes is the latest result of ProbePeers, or nil.
 	failedProbes atomic.Pointer[[]raftfsm.TLSFailure]
-	// Progress, violations and risks are the latest results of the metasrv leader's checks. Each is
-	// nil until it is known in the current term.
+	// Progress, violations and risks hold the latest results of the leader's periodic checks. Each
+	// is nil until its first check in the current term.
 	Progress   atomic.Pointer[ProcedureProgress]
 	violations atomic.Pointer[violations]
 	risks      atomic.Pointer[observed.Risks]
 }
 
-// New returns a monitor of a member that doesn't serve yet.
+// New returns a Monitor, which reports the member as not ready until SetServing(true).
 func New(of Member, sources Sources) *Monitor {
 	m := &Monitor{Sources: sources, member: of, started: time.Now()}
 	m.health.monitor = m

@@ -6,10 +6,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm"
 )
 
-// nodeCollector exports the status of a node as metrics.
+// nodeCollector exports the status of the local raft node as metrics.
 type nodeCollector struct {
 	node Member
-	// ready reports whether clients may be sent to the member.
+	// ready reports whether the member passes its readiness checks.
 	ready   func() bool
 	metrics []nodeMetric
 }

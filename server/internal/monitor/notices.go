@@ -20,7 +20,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-// Notices returns warnings that don't affect the health status. Only the metasrv leader knows them.
+// Notices returns warnings that don't affect the health status. The list is complete only on the
+// metasrv leader.
 func (m *Monitor) Notices(now time.Time) (notices []string) {
 	if last, overdue := m.Backups.Overdue(now); overdue {
 		notices = append(notices, health.BackupOld(m.Backups.Store.String(), last).String())
@@ -32,7 +33,7 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 		if r := m.risks.Load(); r != nil {
 			notices = append(notices, riskNotices(r, m.member.View(), now)...)
 		}
-		nodes, _ := t.Tracker.Nodes(m.member.View(), now) // a damaged record fails each list of nodes
+		nodes, _ := t.Tracker.Nodes(m.member.View(), now) // ignore the error, which ListNodes reports
 		if store := m.Certificates["client"]; store != nil && slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.State != metasrvpb.NodeState_NODE_STATE_LIVE }) {
 			if refusal := store.LastRefusal(); refusal != "" {
 				notices = append(notices, health.NodesMayBeRefused(m.member.ID(), refusal).String())
@@ -49,7 +50,8 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 		}
 	}
 	notices = append(notices, schedulerNotices(m.member.View(), now)...)
-	// A backup may be restored in order to look at it, so here missing members are no problem.
+	// After a restore, missing members are only a warning, because the backup may have been
+	// restored just for inspection.
 	plan := machine.Plan(m.member.View())
 	if lost, missing := stillLost(plan, m.member.Members()), m.member.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
 		notices = append(notices, health.MembersMissing(missing, lost, "restore").String())
@@ -60,16 +62,15 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 		reported = append(reported, other.Notices...)
 	}
 	for _, notice := range reported {
-		if !slices.Contains(notices, notice) { // all members have the same CA
+		if !slices.Contains(notices, notice) { // members share a CA, so they report duplicates
 			notices = append(notices, notice)
 		}
 	}
 	return notices
 }
 
-// CertificateNotices returns a notice for each certificate that a member should renew. stores has
-// the certificates by the port that uses them. Ports whose certificates end at the same time share
-// a notice.
+// CertificateNotices returns a warning for each member or CA certificate that expires soon. stores
+// is keyed by port name. Certificates with the same expiry time share one warning.
 func CertificateNotices(stores map[string]*certs.Store, memberID string, now time.Time) (notices []string) {
 	own, cas := map[time.Time][]string{}, map[time.Time][]string{}
 	for _, port := range slices.Sorted(maps.Keys(stores)) {
@@ -90,9 +91,9 @@ func CertificateNotices(stores map[string]*certs.Store, memberID string, now tim
 	return notices
 }
 
-// riskNotices returns the risks as notices, with remedies for the current settings.
+// riskNotices formats r as warnings. The suggested remedies depend on the scheduler settings.
 func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []string) {
-	if set, err := decision.SettingsOf(view); r.OneZone > 0 && err == nil { // the loops log the error
+	if set, err := decision.SettingsOf(view); r.OneZone > 0 && err == nil { // the scheduler loops log the error
 		c := correctionOf(r.Table, set, now)
 		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To, c).String())
 	}
@@ -102,7 +103,8 @@ func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []s
 	return notices
 }
 
-// expiryNotices returns a notice for each kind of credential that expires soon at any member.
+// expiryNotices warns about client credentials that expire soon, across all members. It returns one
+// warning per credential kind.
 func (m *Monitor) expiryNotices(now time.Time) (notices []string) {
 	all := access.ExpiringSoon(m.Authorizer.CallerCredentials(now), now)
 	for _, other := range m.member.Members() {
@@ -128,7 +130,8 @@ func (m *Monitor) expiryNotices(now time.Time) (notices []string) {
 	return notices
 }
 
-// RestoredTokenNotices returns a notice if the state has restored tokens that nobody has confirmed.
+// RestoredTokenNotices returns a warning if v contains tokens from a backup that no admin has
+// confirmed.
 func RestoredTokenNotices(v state.View) []string {
 	if callers := auth.Unconfirmed(v, time.Now().UnixMilli()); len(callers) > 0 {
 		return []string{health.TokensRestored(seq.Map(callers, auth.Caller.String)).String()}
@@ -136,8 +139,8 @@ func RestoredTokenNotices(v state.View) []string {
 	return nil
 }
 
-// memberSettings returns the settings of the members that report them. Only the metasrv leader
-// knows the settings of other members.
+// memberSettings returns the reported security settings by member id. Only the metasrv leader has
+// the reports of other members.
 func (m *Monitor) memberSettings() health.MemberSettings {
 	all := health.MemberSettings{m.member.ID(): m.Settings()}
 	for _, other := range m.member.Members() {

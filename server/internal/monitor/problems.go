@@ -17,7 +17,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/reach"
 )
 
-// Report adds the findings of this member to its report for the metasrv leader.
+// Report fills r, this member's report to the metasrv leader, with local problems, security
+// settings and reachability data.
 func (m *Monitor) Report(r *peerpb.MemberReport) {
 	if !m.serving.Load() {
 		return
@@ -65,7 +66,7 @@ func (m *Monitor) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Prob
 	return problems
 }
 
-// clientAddr returns the client address that this member has published.
+// clientAddr returns this member's advertised gRPC address.
 func (m *Monitor) clientAddr() string {
 	for _, other := range m.member.Members() {
 		if other.Record.GetId() == m.member.ID() {
@@ -75,8 +76,8 @@ func (m *Monitor) clientAddr() string {
 	return ""
 }
 
-// clusterProblems returns the problems of the other members, and of the cluster. Only the metasrv
-// leader knows them.
+// clusterProblems returns cluster-wide problems and the problems reported by other members. It must
+// be called on the metasrv leader.
 func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (problems []*metasrvpb.Problem) {
 	members := m.member.Members()
 	for _, other := range members {
@@ -108,15 +109,16 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 	return append(problems, m.violations.Load().problems(view, time.Now())...)
 }
 
-// stillLost returns the lost members of a plan, without those whose ids are in use again.
+// stillLost returns the ids of the members that a restore or recovery dropped, and that have not
+// been added back.
 func stillLost(plan *storagepb.MemberPlan, members []raftfsm.Member) []string {
 	return slices.DeleteFunc(slices.Clone(plan.GetLost()), func(id string) bool {
 		return slices.ContainsFunc(members, func(m raftfsm.Member) bool { return m.Record.GetId() == id })
 	})
 }
 
-// sharedLoopbackAddr returns members that advertise the same loopback address to clients. Clients
-// reach at most one of them there.
+// sharedLoopbackAddr finds members that advertise the same loopback gRPC address. That is a
+// misconfiguration, because clients can reach at most one of them.
 func sharedLoopbackAddr(members []raftfsm.Member) (ids []string, addr string) {
 	by := map[string][]string{}
 	for _, m := range members {

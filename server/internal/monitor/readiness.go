@@ -73,15 +73,14 @@ func (m *Monitor) Readiness() []Check {
 	return checks
 }
 
-// MaxStaleness is the largest age of the state at which a member is ready for clients.
+// MaxStaleness is the maximum replication lag at which a member passes the readiness check.
 const MaxStaleness = 10 * time.Second
 
-// checkDisk returns an error if the member can't follow the metasrv leader because its disk is
-// full. The metasrv leader itself passes the check. It would have handed over if another member
-// could lead, so no member serves reads better.
+// checkDisk returns an error if a full disk keeps this follower from replicating. The leader always
+// passes: it would have transferred leadership if a healthier member existed.
 func checkDisk(status raftfsm.Status, leads bool) error {
-	// DiskOut and DiskFull are read one after the other. If the disk has just got free space,
-	// DiskFull is nil.
+	// Check both fields, because they are not read atomically. DiskFull may already be nil if space
+	// was just freed.
 	if !status.DiskOut || status.DiskFull == nil || leads {
 		return nil
 	}
@@ -91,7 +90,7 @@ func checkDisk(status raftfsm.Status, leads bool) error {
 // Passed reports whether all checks have passed.
 func Passed(checks []Check) bool { return Failures(checks) == "" }
 
-// Failures returns the errors of the checks that fail, or "" if all pass.
+// Failures returns the joined error messages of the failed checks, or "" if all passed.
 func Failures(checks []Check) string {
 	var failed []string
 	for _, c := range checks {

@@ -14,12 +14,12 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// schedulerNotices returns notices for a pause, and for the policies that metasrv has reverted to
-// advise mode.
+// schedulerNotices warns if the scheduler is paused, and about each policy that was automatically
+// reverted to advise mode.
 func schedulerNotices(view state.View, now time.Time) (notices []string) {
 	set, err := decision.SettingsOf(view)
 	if err != nil {
-		return nil // the loops log it
+		return nil // the scheduler loops log the error
 	}
 	if set.Paused(now) != "" {
 		notices = append(notices, health.SchedulerPaused(set.PauseEnd(), set.Pause.Reason).String())
@@ -44,8 +44,8 @@ var (
 	datanodesAdvisedDesc = clusterDesc("datanodes_advised", "Number of datanodes after all open advice.")
 )
 
-// schedulerCollector exports the settings of the scheduler and the wanted number of datanodes, on
-// the metasrv leader.
+// schedulerCollector exports the scheduler settings and the desired datanode count. Only the
+// metasrv leader emits these metrics.
 type schedulerCollector struct{ *Monitor }
 
 // Describe implements prometheus.Collector.

@@ -74,11 +74,11 @@ func (m *Monitor) Totals(ctx context.Context, req *metasrvpb.StatsRequest) (*met
 	return resp, nil
 }
 
-// observationTTL is how long further pages of a list reuse the observation of an earlier page.
+// observationTTL is how long the later pages of a listing reuse a cached node liveness snapshot.
 const observationTTL = 250 * time.Millisecond
 
-// Observe returns an observation of the cluster. With many nodes, observing them costs more than a
-// page of regions. So further pages reuse what an earlier page has observed of the nodes.
+// Observe combines view with a snapshot of node liveness. If nextPage is true, it reuses a recent
+// snapshot. In large clusters, taking a snapshot costs more than building a page of regions.
 func (m *Monitor) Observe(view member.Reading, nextPage bool) (*observed.Cluster, error) {
 	t, now := m.member.Term(), time.Now()
 	if t == nil {
@@ -97,7 +97,7 @@ func (m *Monitor) Observe(view member.Reading, nextPage bool) (*observed.Cluster
 		}
 		c.IgnoreFailoverTimeouts()
 		c.Remember()
-		t.Observation.Store(c.With(nil)) // a stored view would keep the old value of each later change in memory
+		t.Observation.Store(c.With(nil)) // omit the view, which would pin old state in memory
 	}
 	return c.With(view.View), nil
 }

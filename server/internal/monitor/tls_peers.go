@@ -13,11 +13,12 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// probePeriod is the time between two probes of the other members.
+// probePeriod is the interval between TLS probes of the other members.
 const probePeriod = 3 * time.Second
 
-// ProbePeers regularly opens a new connection to each other member, until ctx ends. Open
-// connections would hide an expired or a wrongly renewed certificate until the next restart.
+// ProbePeers periodically tests a fresh TLS connection to each peer, until ctx is done. Long-lived
+// connections would otherwise hide an expired or wrongly renewed certificate until the next
+// restart.
 func (m *Monitor) ProbePeers(ctx context.Context, peers *peernet.TLS) {
 	for control.Pause(ctx, probePeriod) {
 		var failures []raftfsm.TLSFailure
@@ -33,7 +34,8 @@ func (m *Monitor) ProbePeers(ctx context.Context, peers *peernet.TLS) {
 	}
 }
 
-// tlsProblems returns a problem for each member to which requests or probes fail because of TLS.
+// tlsProblems returns one problem for each peer with a TLS failure, whether in failures or in the
+// latest probe.
 func (m *Monitor) tlsProblems(failures []raftfsm.TLSFailure) (problems []*metasrvpb.Problem) {
 	if probed := m.failedProbes.Load(); probed != nil {
 		failures = slices.Concat(failures, *probed)

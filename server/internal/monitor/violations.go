@@ -14,14 +14,15 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// violations has the constraints of placement that the cluster violates.
+// violations lists the violated placement rules and the datanodes with more reserved throughput
+// than capacity.
 type violations struct {
 	rules      []observed.Violation
 	overbooked []metasrv.NodeID
 }
 
-// findViolations updates m.violations. It does nothing until each datanode has sent a heartbeat or
-// is down, because a rule would seem impossible to follow.
+// findViolations updates m.violations. It does nothing while any datanode's liveness is unknown,
+// because rules could wrongly appear unsatisfiable.
 func (m *Monitor) findViolations(ctx context.Context, index *observed.Index, nodes []heartbeat.NodeStatus) error {
 	if slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool {
 		return n.Role != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && n.State == metasrvpb.NodeState_NODE_STATE_UNKNOWN
@@ -49,14 +50,15 @@ func (m *Monitor) findViolations(ctx context.Context, index *observed.Index, nod
 	return nil
 }
 
-// problems returns the violations as problems, with remedies for the current settings. v may be
-// nil.
+// problems converts v to health problems. The suggested remedies depend on the scheduler settings.
+// v may be nil.
 func (v *violations) problems(view state.View, now time.Time) (problems []*metasrvpb.Problem) {
 	set, err := decision.SettingsOf(view)
-	if v == nil || err != nil { // the loops log the error
+	if v == nil || err != nil { // the scheduler loops log the error
 		return nil
 	}
-	// A kind is reported once. Rules that need a person come first.
+	// Report all violated rules as one problem. Lead with a rule that needs operator action, if
+	// there is one.
 	var worst *observed.Violation
 	others := map[string]uint64{}
 	for i, r := range v.rules {
@@ -79,7 +81,7 @@ func (v *violations) problems(view state.View, now time.Time) (problems []*metas
 	return problems
 }
 
-// correctionOf says whether the policy "rules" corrects the regions of a table.
+// correctionOf returns whether and how the scheduler fixes placement violations of the given table.
 func correctionOf(table metasrv.TableName, set decision.Settings, now time.Time) health.Correction {
 	if set.Excludes(table) {
 		return health.CorrectionExcluded
@@ -87,7 +89,8 @@ func correctionOf(table metasrv.TableName, set decision.Settings, now time.Time)
 	return correction(set, now)
 }
 
-// correction says whether the policy "rules" corrects tables that are not excluded.
+// correction returns whether and how the scheduler fixes placement violations, ignoring table
+// exclusions.
 func correction(set decision.Settings, now time.Time) health.Correction {
 	switch mode := set.Mode(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES); {
 	case mode == metasrvpb.PolicyMode_POLICY_MODE_OFF:

@@ -1,5 +1,5 @@
-// Package pipeline is what happens to each gRPC call before and after its handler. It receives the
-// request within the limits, authorizes the caller, and checks that this member may serve the call.
-// Afterwards it fills the response header, converts errors and panics, audits, measures and logs.
-// Package rpcspec says how each method is treated.
+// Package pipeline implements the interceptors around every gRPC handler. Before the handler, it
+// applies limits, authorizes the caller and checks leadership. Afterwards it fills the response
+// header, converts errors and panics, and records audit entries, metrics and logs. Package rpcspec
+// defines the per-method policy.
 package pipeline

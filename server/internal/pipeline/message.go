@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// messageReader reads the raw bytes of a request. gRPC's transport streams have these methods, but
-// they are not part of its public API. Without them, requests are received without a limit.
+// messageReader reads the raw bytes of a request. gRPC's transport stream implements it, but not as
+// a public API. If a stream lacks these methods, its requests bypass the memory budget.
 type messageReader interface {
 	ReadMessageHeader(header []byte) error
 	Read(n int) (mem.BufferSlice, error)
@@ -37,7 +37,8 @@ func readUnary(in messageReader, size int) (mem.BufferSlice, error) {
 	return nil, err
 }
 
-// decompress returns a decompressed request with at most this number of bytes, and frees data.
+// decompress decompresses data with the named compressor, and frees data. It fails if the result
+// exceeds limit bytes.
 func decompress(name string, data mem.BufferSlice, limit int) (mem.BufferSlice, error) {
 	defer data.Free()
 	compressor := encoding.GetCompressor(name)
@@ -64,9 +65,9 @@ func decompress(name string, data mem.BufferSlice, limit int) (mem.BufferSlice, 
 	return nil, tooLargeError(limit)
 }
 
-// receiveSmall decodes the next request on a stream into m. gRPC would accept large requests on any
-// number of streams. single says that the client sends only one request. After the last request,
-// receiveSmall returns io.EOF.
+// receiveSmall decodes the next stream request into m, and returns io.EOF after the last one. It
+// enforces maxStreamRequest, because gRPC's size limit is too high for thousands of streams. single
+// is true if the client sends only one request.
 func (p *Pipeline) receiveSmall(in messageReader, m any, single bool) error {
 	var header [5]byte
 	if err := in.ReadMessageHeader(header[:]); err != nil {
@@ -108,7 +109,8 @@ func tooLargeError(limit int) error {
 	return status.Errorf(codes.ResourceExhausted, "the request has more than the %d bytes that it can have", limit)
 }
 
-// incompleteError returns the error for a request that did not arrive as a whole.
+// incompleteError converts an EOF in the middle of a request to a gRPC status error. Other errors
+// are returned unchanged.
 func incompleteError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return status.Error(codes.Internal, "the request is not complete")

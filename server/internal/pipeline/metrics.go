@@ -8,10 +8,10 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// Metrics has the metrics of the gRPC services.
+// Metrics holds the gRPC request and stream metrics.
 type Metrics struct {
 	duration *prometheus.HistogramVec
-	// succeeded caches the observers for requests without an error. The key is the method.
+	// succeeded caches each method's histogram for status OK, to avoid a label lookup per request.
 	succeeded   sync.Map
 	openStreams *prometheus.GaugeVec
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-// Member is what the pipeline needs of the member. See member.Member.
+// Member is the subset of member.Member that the pipeline uses.
 type Member interface {
 	AdmitWrite(h *metasrvpb.RequestHeader) error
 	CheckCluster(h *metasrvpb.RequestHeader) error
@@ -35,31 +35,32 @@ type Member interface {
 	Shutdown() *member.Shutdown
 }
 
-// Authorizer checks the callers. See access.Authorizer.
+// Authorizer authenticates and authorizes callers. See access.Authorizer.
 type Authorizer interface {
 	WithCall(ctx context.Context, method string) context.Context
 	Authorize(ctx context.Context, method string, sent access.Credential) (auth.Caller, error)
 	ServeStream(srv any, ss grpc.ServerStream, method string, handler grpc.StreamHandler) error
 }
 
-// Auditor records calls. See access.Auditor.
+// Auditor records calls in the audit trail. See access.Auditor.
 type Auditor interface {
 	Record(ctx context.Context, method string, caller auth.Caller, req any, err error)
 }
 
-// Protocol is another system's API on the gRPC port. Each of its methods has the roles, limits and
-// audit of a native method.
+// Protocol adapts a compatibility API, such as GreptimeDB's, on the gRPC port. Each of its methods
+// inherits the roles, limits and audit policy of a native method.
 type Protocol interface {
-	// NativeMethod returns the method of metasrv.v1 that stands for a method. It returns false if
-	// the method is not in this protocol.
+	// NativeMethod maps fullMethod to its metasrv.v1 equivalent. It returns false if fullMethod is
+	// not part of this protocol.
 	NativeMethod(fullMethod string) (string, bool)
-	// Forward handles a unary request that this member has refused with ErrNotLeader.
+	// Forward proxies a unary request to the leader after this member rejected it with
+	// ErrNotLeader.
 	Forward(ctx context.Context, fullMethod string, req proto.Message, refusal error) (proto.Message, error)
-	// ErrorResponse returns a failure of a native method in the form that the clients understand.
+	// ErrorResponse encodes the error status s as a response message of this protocol.
 	ErrorResponse(method string, s *status.Status, h *metasrvpb.ResponseHeader) (proto.Message, error)
 }
 
-// Pipeline handles each RPC before and after its service.
+// Pipeline provides the unary and stream interceptors of the gRPC server.
 type Pipeline struct {
 	Member     Member
 	Authorizer Authorizer
@@ -71,12 +72,12 @@ type Pipeline struct {
 	Protocols  []Protocol
 }
 
-// streamWorkers is the number of goroutines that serve requests one after the other. A new
-// goroutine for each request would have to grow its stack again.
+// streamWorkers is the size of gRPC's worker pool. Reusing goroutines avoids growing a new stack
+// for each request.
 const streamWorkers = 256
 
 // NewServer returns a gRPC server whose calls pass through the pipeline. Services with unary
-// methods must be registered by register.
+// methods must be registered inside the register callback.
 func (p *Pipeline) NewServer(register func(grpc.ServiceRegistrar), options ...grpc.ServerOption) *grpc.Server {
 	server := grpc.NewServer(append([]grpc.ServerOption{
 		grpc.UnaryInterceptor(p.unary),
@@ -95,8 +96,8 @@ func (p *Pipeline) NewServer(register func(grpc.ServiceRegistrar), options ...gr
 	return server
 }
 
-// resolve returns the native name of a method, and its protocol. The protocol is nil for metasrv.v1
-// and for gRPC's own services.
+// resolve maps fullMethod to its native method name and its compatibility protocol. The protocol is
+// nil for metasrv.v1 and for gRPC's built-in services.
 func (p *Pipeline) resolve(fullMethod string) (string, Protocol) {
 	for _, protocol := range p.Protocols {
 		if method, ok := protocol.NativeMethod(fullMethod); ok {

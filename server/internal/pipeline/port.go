@@ -11,12 +11,12 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// Port serves the gRPC port. gRPC fixes the number of streams on a connection when it builds
-// a server. So each value of the limit has a server of its own. All of them share the port, one
-// after the other, and each one keeps the connections that it has accepted.
+// Port serves the gRPC port with a MaxConcurrentStreams limit that can change at run time. A
+// grpc.Server can't change that limit, so Port keeps one server per value. Only the active server
+// accepts new connections, and the others keep serving their existing ones.
 type Port struct {
 	listener admit.Listener
-	// build returns a server with this number of streams on each connection. 0 means no limit.
+	// build creates a server with the given MaxConcurrentStreams. 0 means unlimited.
 	build func(streams uint32) *grpc.Server
 
 	mu      sync.Mutex
@@ -24,12 +24,11 @@ type Port struct {
 	// active is the listener of the server that accepts connections.
 	active  *serverListener
 	stopped bool
-	// handoff has a connection that was accepted by a replaced listener. The next listener returns
-	// it.
+	// handoff passes a connection accepted by a just-replaced listener to its successor.
 	handoff chan net.Conn
 }
 
-// serverListener is the listener of one server, until another server takes over.
+// serverListener lets one grpc.Server accept on the shared listener until that server is replaced.
 type serverListener struct {
 	net.Listener
 	server   *grpc.Server
@@ -55,7 +54,7 @@ func (t *serverListener) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// Close closes the port, unless another server has taken over.
+// Close closes the shared listener, unless another server has taken it over.
 func (t *serverListener) Close() error {
 	if t.replaced.Load() {
 		return nil
@@ -70,7 +69,8 @@ func NewPort(l admit.Listener, streams uint32, build func(streams uint32) *grpc.
 	return p
 }
 
-// listenerFor returns a listener for the server with this number of streams. p.mu is held.
+// listenerFor returns a listener for the server with the given stream limit, creating that server
+// if needed. The caller must hold p.mu.
 func (p *Port) listenerFor(streams uint32) *serverListener {
 	if p.servers[streams] == nil {
 		p.servers[streams] = p.build(streams)
@@ -78,14 +78,15 @@ func (p *Port) listenerFor(streams uint32) *serverListener {
 	return &serverListener{Listener: p.listener, server: p.servers[streams], handoff: p.handoff}
 }
 
-// Latest returns the server that accepts connections.
+// Latest returns the server that currently accepts new connections.
 func (p *Port) Latest() *grpc.Server {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.active.server
 }
 
-// SetStreams changes the number of streams on a connection. Open connections keep their number.
+// SetStreams changes the limit of concurrent streams per connection. Existing connections keep
+// their old limit.
 func (p *Port) SetStreams(streams uint32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -97,8 +98,8 @@ func (p *Port) SetStreams(streams uint32) {
 	p.interrupt(time.Now())
 }
 
-// interrupt makes a waiting Accept return at a time. The zero time means never. A listener without
-// deadlines returns with the next connection.
+// interrupt sets the listener's deadline to unblock Accept. The zero time clears it. If the
+// listener doesn't support deadlines, Accept stays blocked until the next connection.
 func (p *Port) interrupt(at time.Time) {
 	if l, ok := p.listener.Listener.(interface{ SetDeadline(at time.Time) error }); ok {
 		_ = l.SetDeadline(at) // fails only if the port is closed, which ends Accept as well
@@ -133,13 +134,14 @@ func (p *Port) isStopped() bool {
 	return p.stopped
 }
 
-// Stop closes the port and ends all servers. A graceful stop waits for running requests.
+// Stop closes the listener and stops all servers. If graceful is true, it waits for in-flight
+// requests.
 func (p *Port) Stop(graceful bool) {
 	p.mu.Lock()
 	p.stopped = true
-	p.mu.Unlock() // nobody changes p.servers any more
-	// An earlier server may still wait for a connection, if the port has no deadlines. It doesn't
-	// close the port itself. Closing the port again has no effect.
+	p.mu.Unlock() // p.servers is immutable once stopped is set
+	// Close the listener here, because a replaced server may still be blocked in Accept and won't
+	// close it. A second Close is harmless.
 	_ = p.listener.Close()
 	var ending sync.WaitGroup
 	for _, server := range p.servers {

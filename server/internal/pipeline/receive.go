@@ -20,31 +20,32 @@ import (
 )
 
 const (
-	// connWindow is the number of bytes that a client may have on the way to the member, on one
-	// connection. gRPC reads them at once, so they take no memory.
+	// connWindow is the HTTP/2 flow-control window per connection, in bytes. A large window costs
+	// no memory, because gRPC drains the connection immediately.
 	connWindow = 4 << 20
-	// receiveTimeout is how long a large request may take to arrive while others wait for its
-	// memory.
+	// receiveTimeout is the time limit for receiving a large request. It applies only while other
+	// requests are waiting for memory.
 	receiveTimeout = 10 * time.Second
-	// deflateRatio is the highest compression ratio of gzip.
+	// deflateRatio is gzip's maximum compression ratio, which bounds the decompressed size of a
+	// request.
 	deflateRatio = 1032
-	// maxStreamRequest is the largest size in bytes of a request on a stream. Each watch keeps its
-	// request in memory. The largest such request has two keys of 4 KiB.
+	// maxStreamRequest is the maximum size of a stream request in bytes. It is small because each
+	// watch retains its request. The largest valid watch request has two 4 KiB keys.
 	maxStreamRequest = 16 << 10
 )
 
-// receiver receives the unary requests of clients. gRPC would receive all requests at the same
-// time, and show them to interceptors when they are complete. The receiver reads the size of a
-// request first. Then it waits until there is memory for the rest. Meanwhile, HTTP/2 holds the
-// request back at the client, and other requests on the connection go on.
+// receiver reads unary requests under the memory budget. By default, gRPC buffers every request
+// fully before any interceptor runs. The receiver reads only the length prefix, and reserves memory
+// before it reads the body. Meanwhile, HTTP/2 flow control holds that body back without blocking
+// other requests.
 type receiver struct {
 	grpc.ServiceRegistrar
 	*Pipeline
 }
 
-// RegisterService registers a service whose unary requests the receiver receives. gRPC gets them as
-// streams without a direction, for which it calls no stream interceptor. This behaviour is
-// undocumented. If it changed, unary requests would be counted twice.
+// RegisterService registers service so that its unary requests go through the receiver. It declares
+// them as streams with neither ClientStreams nor ServerStreams, for which gRPC skips the stream
+// interceptor. That behavior is undocumented. If it changed, unary requests would be counted twice.
 func (r *receiver) RegisterService(desc *grpc.ServiceDesc, service any) {
 	received := *desc
 	received.Methods, received.Streams = nil, slices.Clone(desc.Streams)
@@ -55,9 +56,9 @@ func (r *receiver) RegisterService(desc *grpc.ServiceDesc, service any) {
 	r.ServiceRegistrar.RegisterService(&received, service)
 }
 
-// asStreamHandler returns a handler that does what gRPC does for a unary request, and also notices
-// a response that gRPC drops. gRPC accepts a response and drops it without a report if the client
-// cancels the call at that moment. The context of the call has ended by then.
+// asStreamHandler adapts a unary handler to a stream handler. If the client cancels the call during
+// the send, gRPC silently drops the response. The adapter detects this from the context and
+// releases the response's memory budget.
 func (r *receiver) asStreamHandler(handler grpc.MethodHandler) grpc.StreamHandler {
 	return func(service any, stream grpc.ServerStream) error {
 		resp, err := handler(service, stream.Context(), stream.RecvMsg, r.unary)
@@ -66,8 +67,9 @@ func (r *receiver) asStreamHandler(handler grpc.MethodHandler) grpc.StreamHandle
 		}
 		m, isMessage := resp.(proto.Message)
 		if isMessage && len(m.ProtoReflect().GetUnknown()) > respond.MaxCopiedBytes {
-			// gRPC would compress the response to a compressed request. Nothing would count the
-			// compressed copy while the client doesn't read it. Only test streams fail here.
+			// Disable compression for large responses, because the memory budget would not cover
+			// the compressed copy. gRPC compresses by default if the request was compressed. This
+			// call fails only on test streams.
 			_ = grpc.SetSendCompressor(stream.Context(), encoding.Identity)
 		}
 		err = stream.SendMsg(resp)
@@ -78,7 +80,8 @@ func (r *receiver) asStreamHandler(handler grpc.MethodHandler) grpc.StreamHandle
 	}
 }
 
-// receiveFor wraps a generated handler.
+// receiveFor wraps the generated handler next, so that its request is read and decoded under the
+// memory budget.
 func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.MethodHandler {
 	method, _ := r.resolve(fullMethod)
 	return func(service any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
@@ -96,7 +99,7 @@ func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.M
 			if _, ours := errors.AsType[*metasrv.Error](err); ours {
 				refusal = err
 			}
-			if rpcspec.Of(method).IsBlocking() { // it may wait for minutes; claims have their own limit
+			if rpcspec.Of(method).IsBlocking() { // release early: it may block for minutes, and lock queues are bounded
 				memory.Shrink(0)
 				cost.Shrink(0)
 			}
@@ -109,8 +112,8 @@ func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.M
 	}
 }
 
-// receive decodes a request into m. memory and cost get the memory that is reserved for the
-// encoded request, and for decoding it.
+// receive reads a request and decodes it into m. It stores the reservation for the encoded bytes in
+// memory, and the reservation for decoding in cost.
 func (r *receiver) receive(ctx context.Context, fullMethod string, in messageReader, m any, memory, cost *admit.Reservation) error {
 	arriving, err := r.Limiter.AddPending(ctx)
 	if err != nil {
@@ -151,8 +154,8 @@ func (r *receiver) receive(ctx context.Context, fullMethod string, in messageRea
 	return r.decode(data, m)
 }
 
-// reserveDecodeCost waits for the memory that decoding a request takes. A request that needs more
-// than the limit is decoded alone.
+// reserveDecodeCost reserves the memory needed to decode data into m. A request that exceeds the
+// budget reserves all of it.
 func (r *receiver) reserveDecodeCost(ctx context.Context, data *mem.BufferSlice, m any) (admit.Reservation, error) {
 	cost, err := admit.DecodeCost(data, m)
 	if err != nil || cost <= admit.StreamWindow {
@@ -165,8 +168,8 @@ func (r *receiver) reserveDecodeCost(ctx context.Context, data *mem.BufferSlice,
 	return taken, err
 }
 
-// read returns the next size bytes of a request, when there is memory for the needed bytes. If this
-// member could not execute a large request, it doesn't receive the request.
+// read reserves needed bytes of memory and reads a request body of size bytes. A large request that
+// this member could not execute is rejected unread.
 func (r *receiver) read(ctx context.Context, fullMethod string, in messageReader, size, needed int, memory *admit.Reservation) (_ mem.BufferSlice, err error) {
 	if needed <= admit.SmallRequest {
 		return readUnary(in, size)
@@ -174,8 +177,8 @@ func (r *receiver) read(ctx context.Context, fullMethod string, in messageReader
 	if err := r.admitLarge(ctx, fullMethod); err != nil {
 		return nil, err
 	}
-	// A compressed request needs most of its memory when it is decompressed. So a small one is
-	// received before that memory is reserved.
+	// Read a small compressed body before reserving memory, because the reservation is only needed
+	// for decompression.
 	var arrived mem.BufferSlice
 	if size < needed && size <= admit.StreamWindow {
 		if arrived, err = readUnary(in, size); err != nil {
@@ -192,8 +195,7 @@ func (r *receiver) read(ctx context.Context, fullMethod string, in messageReader
 	return r.await(in, size, memory)
 }
 
-// admitLarge returns an error if the caller may not call the method now, or if this member can't
-// execute it.
+// admitLarge checks limits, authorization and leadership before a large request is read.
 func (r *receiver) admitLarge(ctx context.Context, fullMethod string) error {
 	method, protocol := r.resolve(fullMethod)
 	end, err := r.Limiter.Begin(ctx, method, false)
@@ -214,15 +216,15 @@ func (r *receiver) admitLarge(ctx context.Context, fullMethod string) error {
 	return nil
 }
 
-// await returns the next size bytes of a request. If they take longer than receiveTimeout and
-// others wait for memory, it returns ErrOverloaded.
+// await reads a request body of size bytes. It returns ErrOverloaded if that exceeds receiveTimeout
+// while other requests are waiting for memory.
 func (r *receiver) await(in messageReader, size int, memory *admit.Reservation) (mem.BufferSlice, error) {
 	type result struct {
 		data mem.BufferSlice
 		err  error
 	}
 	arrived := make(chan result, 1)
-	r.Member.Go(func() { // ends when the request is served
+	r.Member.Go(func() { // exits at the latest when the handler returns
 		data, err := readUnary(in, size)
 		arrived <- result{data, err}
 	})

@@ -70,11 +70,11 @@ type stream struct {
 	spec     *rpcspec.Spec
 	foreign  bool
 	admitted bool
-	// single says that the client sends only one request.
+	// single is true if the client sends only one request.
 	single bool
 }
 
-// Context returns the context of the stream. It also ends when the member stops.
+// Context returns the stream's context, which is also cancelled on member shutdown.
 func (s *stream) Context() context.Context { return s.ctx }
 
 func (s *stream) RecvMsg(m any) error {
@@ -88,9 +88,8 @@ func (s *stream) RecvMsg(m any) error {
 	return s.pipeline.checkRequest(s.spec, s.foreign, m)
 }
 
-// await receives a message into m. If the stream's context ends first, await returns the cause at
-// once. gRPC would wait for the client. The receiving goroutine ends after the handler has
-// returned.
+// await receives a message into m, but returns early if s.ctx is cancelled. gRPC's RecvMsg ignores
+// s.ctx, so it runs in a goroutine, which exits once the handler returns.
 func (s *stream) await(m any) error {
 	received := make(chan error, 1)
 	s.pipeline.Member.Go(func() { received <- s.receive(m) })
@@ -102,7 +101,8 @@ func (s *stream) await(m any) error {
 	}
 }
 
-// receive receives a message into m. Heartbeats may be large.
+// receive reads one message into m. It enforces maxStreamRequest, except for heartbeats, which may
+// be large.
 func (s *stream) receive(m any) error {
 	if in, ok := grpc.ServerTransportStreamFromContext(s.ServerStream.Context()).(messageReader); ok && !s.spec.IsHeartbeat() {
 		return s.pipeline.receiveSmall(in, m, s.single)

@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
-// traceError adds the name of an error to the span of a request. Refusals and redirects don't count
-// as faults of the member.
+// traceError records the error type on the request's span. Only server faults mark the span as
+// failed, not client errors or redirects.
 func traceError(ctx context.Context, code codes.Code, err error) {
 	span := trace.SpanFromContext(ctx)
 	if !span.IsRecording() {
@@ -30,7 +30,7 @@ func traceError(ctx context.Context, code codes.Code, err error) {
 	}
 }
 
-// traceID returns the id of the trace that a request belongs to, or "" if it is not recorded.
+// traceID returns the trace id in ctx, or "" if the trace is not sampled.
 func traceID(ctx context.Context) string {
 	if c := trace.SpanContextFromContext(ctx); c.IsSampled() {
 		return c.TraceID().String()

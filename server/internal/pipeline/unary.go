@@ -37,8 +37,8 @@ func (p *Pipeline) unary(ctx context.Context, req any, info *grpc.UnaryServerInf
 	return p.respond(ctx, info.FullMethod, started, resp, err)
 }
 
-// respond measures and logs a completed call. It returns the response or the error in the form that
-// the caller understands.
+// respond records metrics and logs for a finished call. It returns resp, or err converted for the
+// caller's protocol.
 func (p *Pipeline) respond(ctx context.Context, fullMethod string, started time.Time, resp any, err error) (any, error) {
 	method, protocol := p.resolve(fullMethod)
 	s := p.observe(ctx, method, started, err)
@@ -77,8 +77,8 @@ func (p *Pipeline) handle(
 	return resp, caller, err
 }
 
-// shedLoad changes the error OVERLOADED of a follower to NOT_READY. After OVERLOADED, clients ask
-// the same member again. After NOT_READY, they ask another member.
+// shedLoad converts an overload error to ErrNotReady if this member is a follower. That makes the
+// client try another member, whereas ErrOverloaded makes it retry the same one.
 func (p *Pipeline) shedLoad(err error) error {
 	if p.Member.OtherLeader() == nil {
 		return err
@@ -86,8 +86,8 @@ func (p *Pipeline) shedLoad(err error) error {
 	return metasrv.ErrNotReady.With("%v", err)
 }
 
-// admitCaller returns the caller of a method. It returns an error if the caller may not call the
-// method, or calls too often. Refused calls count, too.
+// admitCaller authorizes the call and applies the per-caller rate limit. Denied calls also count
+// against the rate limit.
 func (p *Pipeline) admitCaller(ctx context.Context, method string) (auth.Caller, error) {
 	caller, err := p.Authorizer.Authorize(ctx, method, access.CredentialOf(ctx))
 	if tooMany := p.Limiter.CheckRate(ctx, method, caller); tooMany != nil {
@@ -96,9 +96,9 @@ func (p *Pipeline) admitCaller(ctx context.Context, method string) (auth.Caller,
 	return caller, err
 }
 
-// checkRequest returns an error if this member must not serve the request. It ignores the cluster
-// id of a foreign request, which came by another Protocol. Such clients take the id from their own
-// configuration, where it doesn't identify this cluster.
+// checkRequest checks the request's cluster id and, where required, that this member is the leader.
+// It skips the cluster id if foreign is true, meaning a compatibility protocol. Those clients send
+// an unrelated id from their own configuration.
 func (p *Pipeline) checkRequest(spec *rpcspec.Spec, foreign bool, req any) error {
 	header := requestHeader(req)
 	if !foreign {
@@ -130,14 +130,14 @@ func requestHeader(req any) *metasrvpb.RequestHeader {
 	return nil
 }
 
-// header returns the header fields that all responses of this member share.
+// header returns a new response header with the fields common to all responses.
 func (p *Pipeline) header() *metasrvpb.ResponseHeader {
 	h := &metasrvpb.ResponseHeader{}
 	p.Member.FillHeader(h)
 	return h
 }
 
-// fillHeader fills the header of a response. The handler has set only the revision.
+// fillHeader adds the common fields to the header of resp. Handlers set only the revision.
 func (p *Pipeline) fillHeader(resp any) {
 	m, ok := resp.(interface {
 		proto.Message
@@ -154,7 +154,8 @@ func (p *Pipeline) fillHeader(resp any) {
 	p.Member.FillHeader(h)
 }
 
-// observe measures and logs a completed RPC. It returns the status of err, or nil if err is nil.
+// observe records metrics, trace attributes and logs for a finished RPC. It returns the gRPC status
+// of err, or nil on success.
 func (p *Pipeline) observe(ctx context.Context, method string, started time.Time, err error) *status.Status {
 	var s *status.Status
 	if err != nil {
@@ -182,15 +183,14 @@ func (p *Pipeline) observe(ctx context.Context, method string, started time.Time
 	return s
 }
 
-// recoverPanic converts a panic of a handler to an error, so that a bad request can't end the
-// member.
+// recoverPanic converts a handler panic to an error, so that a bad request can't crash the member.
 func recoverPanic(err *error) {
 	if p := recover(); p != nil {
 		*err = &panicError{value: p, stack: debug.Stack()}
 	}
 }
 
-// panicError is a panic of a handler. The stack is logged, but not sent to the caller.
+// panicError wraps a recovered handler panic. The stack is logged, but not sent to the caller.
 type panicError struct {
 	value any
 	stack []byte
@@ -202,9 +202,9 @@ func (e *panicError) Error() string {
 
 func (e *panicError) Unwrap() error { return metasrv.ErrInternal }
 
-// redirect returns the error for a request that this member has refused, or that has ended with
-// err. While the member hands the leadership over, redirect waits until it can name the new metasrv
-// leader. Clients can then retry there at once.
+// redirect delays a not-leader error during shutdown until the leadership transfer is over. The
+// error can then point to the new leader, so clients retry there immediately. Other errors are
+// returned unchanged.
 func (p *Pipeline) redirect(ctx context.Context, method string, err error) error {
 	if err == nil || p.Member.Shutdown().Resigning.Err() == nil {
 		return err

@@ -1,10 +1,11 @@
-// Package reach finds out whether clients reach the metasrv leader, and transfers the leadership if
-// they don't.
+// Package reach detects that clients can't reach the metasrv leader, and transfers leadership to a
+// member that they can reach.
 //
-// Raft works through its own port. So the metasrv leader keeps leading while a firewall drops the
-// packets for its client port, and all leases end. The nodes then keep asking the followers for the
-// leader, and the followers report that. The leader hands over to a follower that more nodes reach
-// than reach the leader. Datanodes count before frontends, because only they have leases. Each such
-// step reaches more nodes, so the leadership doesn't bounce. Other clients count only if nobody
-// reaches the leader.
+// Raft uses its own port, so a leader whose client port is blocked stays leader while all leases
+// expire. The affected nodes keep asking the followers for the leader, and the followers report
+// these nodes. The leader transfers to a follower that is reachable by more nodes than the leader
+// is. Each transfer increases that number, so leadership doesn't flap.
+//
+// Datanodes outweigh frontends, because only datanodes hold leases. Other clients count only if no
+// client reaches the leader.
 package reach

@@ -9,40 +9,42 @@ import (
 )
 
 const (
-	// A node searches for the metasrv leader at a follower if it has called there for
-	// searchingAfter, without a pause of searchingGap. A node that finds the leader stops calling.
+	// A node counts as searching for the leader once it has kept calling a follower for
+	// searchingAfter, with no gap above searchingGap. A node that reaches the leader stops calling
+	// followers.
 	searchingAfter, searchingGap = 2 * time.Second, 6 * time.Second
-	// For anyClient, both times are longer. So one command through a tunnel to a follower changes
-	// nothing, and a client may wait for the leader between two calls.
+	// Clients other than nodes get longer thresholds. A single command tunneled to a follower must
+	// not trigger a transfer, and clients may wait for the leader between calls.
 	clientsAfter, clientsGap = 15 * time.Second, 15 * time.Second
-	// anyClient stands for all clients that are not nodes. It is no valid node id.
+	// anyClient is a pseudo node id that represents all clients other than datanodes and frontends.
 	anyClient = 0
-	// maxSearching limits the nodes in a report, and maxTracked the nodes that are remembered.
+	// maxSearching limits the node ids reported to the leader. maxTracked limits the nodes in a
+	// Tracker.
 	maxSearching, maxTracked = 1000, 100_000
 )
 
-// Tracker records which nodes reach the client port of this member: they send heartbeats, or ask
-// for the metasrv leader. All other clients that write count as one node, anyClient.
+// Tracker records which nodes reach this member's client port, based on their heartbeats and
+// AskLeader calls. Writes of other clients are recorded under the pseudo node id anyClient.
 type Tracker struct {
 	mu    sync.Mutex
 	nodes map[uint64]callSeries
-	// stranded has nodes that didn't reach this member while it led. It is emptied when one of them
-	// does.
+	// stranded lists the nodes that could not reach this member while it was leader. It is cleared
+	// when any of them gets through.
 	stranded []uint64
 
-	// These flags let writes avoid the mutex. written says that a write has arrived since the last
-	// call of connected. clientsStranded says that stranded has anyClient.
+	// These flags keep the mutex off the write path. written is true if a write arrived since the
+	// last reachability check. clientsStranded is true if stranded contains anyClient.
 	written, clientsStranded atomic.Bool
 }
 
-// callSeries has the latest series of calls of a node.
+// callSeries is the time span of a node's latest uninterrupted run of calls.
 type callSeries struct {
 	first, last time.Time
-	// busy is the number of its heartbeats that are being handled.
+	// busy is the number of the node's heartbeats currently being handled.
 	busy int
 }
 
-// hasEnded reports whether the series of calls of a node is over.
+// hasEnded reports whether node has been idle long enough to end the series.
 func (at callSeries) hasEnded(node uint64, now time.Time) bool {
 	gap := searchingGap
 	if node == anyClient {
@@ -51,17 +53,17 @@ func (at callSeries) hasEnded(node uint64, now time.Time) bool {
 	return at.busy == 0 && now.Sub(at.last) > gap
 }
 
-// RecordCall records a call of a node. busy is 1 when a heartbeat begins to be handled, -1 when
-// that ends, and otherwise 0.
+// RecordCall records a call from node. busy adjusts the count of in-flight heartbeats: +1 at the
+// start, -1 at the end, and 0 for other calls.
 func (t *Tracker) RecordCall(node uint64, busy int) {
 	if node != anyClient {
 		t.record(node, busy)
 	}
 }
 
-// RecordWrite records that a write of any client has arrived. searching says that the client
-// doesn't reach the metasrv leader. Reads don't count: a monitor on this machine says nothing about
-// the path of the clients.
+// RecordWrite records a client write. searching is true if the client reports that it can't reach
+// the metasrv leader. Reads are not recorded, because local monitoring would make the member look
+// reachable.
 func (t *Tracker) RecordWrite(searching bool) {
 	if searching {
 		t.record(anyClient, 0)
@@ -76,12 +78,12 @@ func (t *Tracker) RecordWrite(searching bool) {
 	}
 }
 
-// WithoutClients returns a copy of nodes without anyClient.
+// WithoutClients returns a copy of nodes without the pseudo node id anyClient.
 func WithoutClients(nodes []uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node uint64) bool { return node == anyClient })
 }
 
-// record is like RecordCall, and accepts anyClient.
+// record is like RecordCall, but also accepts anyClient as the node id.
 func (t *Tracker) record(node uint64, busy int) {
 	now := time.Now()
 	t.mu.Lock()
@@ -103,7 +105,7 @@ func (t *Tracker) record(node uint64, busy int) {
 	}
 }
 
-// forEachRecent calls f for each node that has called lately, and forgets the others.
+// forEachRecent prunes idle nodes and calls f for each remaining node.
 func (t *Tracker) forEachRecent(now time.Time, f func(node uint64, at callSeries)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -125,9 +127,9 @@ func (t *Tracker) Searching(now time.Time) (nodes []uint64) {
 	return nodes[:min(len(nodes), maxSearching)]
 }
 
-// connected returns the nodes that have called lately. A node whose heartbeat waits to be handled
-// is among them, so an overloaded member doesn't look unreachable. If there is any such node, the
-// result also has anyClient, so clients never take the leadership away from nodes.
+// connected returns the set of nodes that have called recently. It includes nodes with a heartbeat
+// in progress, so that an overloaded member doesn't look unreachable. A non-empty result always
+// includes anyClient, so that other clients can't force a transfer away from connected nodes.
 func (t *Tracker) connected(now time.Time) map[uint64]bool {
 	if t.written.Swap(false) {
 		t.record(anyClient, 0)
@@ -137,7 +139,7 @@ func (t *Tracker) connected(now time.Time) map[uint64]bool {
 	return nodes
 }
 
-// setStranded records nodes that don't reach this member.
+// setStranded records the nodes that can't reach this member.
 func (t *Tracker) setStranded(nodes []uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -145,7 +147,8 @@ func (t *Tracker) setStranded(nodes []uint64) {
 	t.clientsStranded.Store(slices.Contains(nodes, anyClient))
 }
 
-// Stranded returns the nodes of the last call of setStranded, unless one of them has called since.
+// Stranded returns the nodes that could not reach this member while it was leader. It returns nil
+// once any of them has called.
 func (t *Tracker) Stranded() []uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

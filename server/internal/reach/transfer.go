@@ -14,20 +14,23 @@ import (
 
 const (
 	checkPeriod = time.Second
-	// strandedChecks is the number of checks in a row that must find stranded nodes.
+	// strandedChecks is the number of consecutive checks that must find cut-off nodes before
+	// leadership is transferred.
 	strandedChecks = 3
-	// retryPause is the pause after a failed attempt to hand over.
+	// retryPause is the delay after a failed leadership transfer.
 	retryPause = 10 * time.Second
 )
 
-// result says which nodes reach only other members than the metasrv leader.
+// result is the outcome of one reachability check. stranded lists the nodes that reach a follower
+// but not the leader.
 type result struct {
 	stranded []uint64
-	// target is the follower that should lead because of them, or "".
+	// target is the follower to transfer leadership to, or "" for no transfer.
 	target string
 }
 
-// evaluate compares the nodes that reach the leader with those that search for it elsewhere.
+// evaluate finds the nodes that reach only followers, and picks a follower to take over. A follower
+// qualifies if its stranded nodes outweigh the nodes connected to the leader.
 func evaluate(connected map[uint64]bool, members []raftfsm.Member, isFrontend func(node uint64) bool) (r result) {
 	weigh := func(nodes []uint64) (weight int) {
 		for _, node := range nodes {
@@ -60,24 +63,25 @@ func evaluate(connected map[uint64]bool, members []raftfsm.Member, isFrontend fu
 	return r
 }
 
-// Leader is the metasrv leader, as Run needs it.
+// Leader is the subset of member.Member that Tracker.Run uses.
 type Leader interface {
 	Members() []raftfsm.Member
-	// TryTransfer transfers the leadership, and reports whether that has worked.
+	// TryTransfer transfers leadership to the given member and reports whether it succeeded.
 	TryTransfer(ctx context.Context, log *slog.Logger, to string) bool
 }
 
-// Run hands the leadership over if nodes reach only other members, until ctx ends.
+// Run periodically checks whether nodes can reach this leader, and transfers leadership if a
+// follower is more reachable. It returns when ctx is done.
 func (t *Tracker) Run(ctx context.Context, leader Leader, isFrontend func(node uint64) bool, log *slog.Logger) {
-	// After a handover, the stranded nodes are remembered until one of them calls. If the term ends
-	// otherwise, the next leader decides again.
+	// Keep the stranded nodes on exit only if they caused a transfer. If leadership is lost for
+	// another reason, the next leader reevaluates reachability.
 	handsOver := false
 	defer func() {
 		if !handsOver {
 			t.setStranded(nil)
 		}
 	}()
-	// Nodes and other clients need some time to find a new leader.
+	// Wait before the first check, because clients need time to find a new leader.
 	t.record(anyClient, 0)
 	control.Pause(ctx, searchingGap)
 	for checks := 0; control.Pause(ctx, checkPeriod); {

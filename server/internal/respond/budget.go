@@ -13,95 +13,94 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// Conns finds the connections of calls.
+// Conns maps RPCs to their client connections. See admit.ConnTracker.
 type Conns interface {
-	// ConnOf returns the connection of a call, or nil if it is closed.
+	// ConnOf returns the connection on which call arrived, or nil if the connection is closed.
 	ConnOf(call context.Context) *admit.Conn
 	// OnClose calls f when the connection of a call is closed, unless stop is called first.
 	OnClose(call context.Context, f func()) (stop func() bool)
 }
 
-// Budget limits the memory for responses with many entries.
+// Budget limits the memory held by list responses, from their construction until the client has
+// read them.
 type Budget struct {
-	// MaxBytes is the size limit in bytes of a response without pages.
+	// MaxBytes is the maximum size of an unpaginated response.
 	MaxBytes int
-	// PageBytes is the size in bytes at which a page ends. By default, many gRPC libraries accept
-	// messages of up to 4 MB.
+	// PageBytes is the target size of a page. It stays below 4 MB, the default message limit of
+	// many gRPC clients.
 	PageBytes int
-	// LargeBytes is the size in bytes from which a response needs LargeSlot. A member prepares and
-	// sends one large response at a time.
+	// LargeBytes is the size at which a response counts as large and must acquire LargeSlot.
 	LargeBytes int
-	// LargeSlot is held by the one large response.
+	// LargeSlot allows only one large response to be built or sent at a time.
 	LargeSlot *semaphore.Semaphore
-	// memoryShort reports whether the process is short of memory. Large responses are refused then.
+	// memoryShort reports whether the process is near its memory limit, in which case large
+	// responses are rejected.
 	memoryShort func() bool
 	// Memory is the budget in bytes for responses below LargeBytes.
 	Memory *semaphore.Semaphore
-	// Slow has the responses that have exceeded their timeout.
+	// Slow tracks the responses that their clients have not read within the timeout.
 	Slow SlowResponses
-	// ReadTimeout is how long a response keeps its memory while its client doesn't read it.
+	// ReadTimeout is how long an unread response counts against Memory before it moves to Slow.
 	ReadTimeout time.Duration
-	// unsent has the function that releases the slot or the memory. Its key is a weak pointer to
-	// the first byte of the response.
+	// unsent maps each unsent response to the function that releases its budget. The key is a weak
+	// pointer to the response's first byte.
 	unsent sync.Map
-	// conns reports connections that end while a response is being sent.
+	// conns detects connections that close while a response is being sent.
 	conns Conns
 }
 
 const (
-	// maxResponseBytes is the size limit in bytes of a response. minResponseLimit is the limit in a
-	// member with little memory. The largest range of keys fits into it, unless its pairs are very
-	// small.
+	// maxResponseBytes is the size limit of a response. With little memory, the limit shrinks down
+	// to minResponseLimit. That still fits a Range response of MaxRangeBytes, unless its pairs are
+	// tiny.
 	maxResponseBytes, minResponseLimit = 128 << 20, MaxRangeBytes + MaxRangeBytes/8
 	// defaultLargeBytes is the default of Budget.LargeBytes.
 	defaultLargeBytes = 8 << 20
 )
 
-// NewBudget returns the limits for responses that fit the memory of this process.
+// NewBudget returns a Budget scaled to the Go memory limit of this process.
 func NewBudget(conns Conns) *Budget { return budgetWithin(debug.SetMemoryLimit(-1), conns) }
 
-// budgetWithin returns the limits for responses in a process with this memory limit, in bytes.
+// budgetWithin returns a Budget scaled to the given memory limit in bytes.
 func budgetWithin(limit int64, conns Conns) *Budget {
 	return &Budget{
 		MaxBytes: int(max(scaleToMemory(limit, maxResponseBytes), minResponseLimit)), PageBytes: 2 << 20,
 		memoryShort: heap.Short, LargeBytes: defaultLargeBytes, conns: conns,
-		// The queue has one extra place for the next holder of the slot.
+		// Allow one extra waiter, for the response that acquires the slot next.
 		LargeSlot: semaphore.New(semaphore.Limits{Capacity: 1, MaxWaiting: scaleToMemory(limit, maxWaitingLargeBytes)/defaultLargeBytes + 1}),
 		Memory:    semaphore.New(semaphore.Limits{Capacity: scaleToMemory(limit, budgetBytes), MaxWaiting: maxWaiting}),
 		Slow:      SlowResponses{MaxBytes: int(scaleToMemory(limit, maxSlowBytes))}, ReadTimeout: defaultReadTimeout,
 	}
 }
 
-// MaxRangeBytes limits the keys and values in one response.
+// MaxRangeBytes limits the total size of the keys and values in one response.
 const MaxRangeBytes = 64 << 20
 
 const (
-	// budgetBytes is the size in bytes of the responses below Budget.LargeBytes that a member makes
-	// and sends at a time.
+	// budgetBytes is the maximum capacity of Budget.Memory, which all responses below
+	// Budget.LargeBytes share.
 	budgetBytes = 128 << 20
-	// minBudgetedBytes is the size in bytes from which a response must reserve memory. Its final
-	// size is not known while it is made. So it first gets firstReservation. If it exceeds that, it
-	// gets Budget.LargeBytes, which is enough for each of these responses.
+	// minBudgetedBytes is the size at which a growing response must reserve memory. Because the
+	// final size is unknown, it reserves in two steps: firstReservation, and then
+	// Budget.LargeBytes.
 	minBudgetedBytes, firstReservation = MaxCopiedBytes, 256 << 10
-	// maxWaiting is the number of responses above firstReservation that may wait for more memory.
+	// maxWaiting limits how many responses may queue to enlarge their initial memory reservation.
 	maxWaiting = 256
-	// defaultReadTimeout is how long a response keeps its memory while its client doesn't read it.
+	// defaultReadTimeout is the default for Budget.ReadTimeout.
 	defaultReadTimeout = 5 * time.Second
-	// maxSlowBytes limits the size in bytes of the responses whose clients take longer than
-	// defaultReadTimeout.
+	// maxSlowBytes limits the total size of the responses that remain unread after their timeout.
 	maxSlowBytes = 128 << 20
 	// Each budget is at most 1/memoryDivisor of the process's memory limit, but at least
 	// minBudgetBytes.
 	memoryDivisor, minBudgetBytes = 16, 16 << 20
 )
 
-// scaleToMemory returns bytes, or less if the process has little memory. memory is Go's memory
-// limit.
+// scaleToMemory caps the budget size bytes at a fraction of memory, the Go memory limit.
 func scaleToMemory(memory int64, bytes int64) int64 {
 	return min(bytes, max(memory/memoryDivisor, minBudgetBytes))
 }
 
-// reservationFor returns how much memory a response needs while it is made.
+// reservationFor returns the bytes to reserve for a response that has grown to size.
 func (b *Budget) reservationFor(size int) int64 {
 	switch {
 	case size < minBudgetedBytes:
@@ -112,9 +111,9 @@ func (b *Budget) reservationFor(size int) int64 {
 	return int64(max(b.LargeBytes, firstReservation))
 }
 
-// reserveMemory gets the memory that a response of this size needs. Before it waits, it gives back
-// the memory that the response has, so that responses can't wait for each other. It returns
-// ErrOverloaded if too many others wait.
+// reserveMemory grows the page's reservation to cover size bytes. It releases the current
+// reservation before waiting, to avoid a deadlock between responses. It returns ErrOverloaded if
+// the wait queue is full.
 func (p *Page) reserveMemory(size int) error {
 	need := p.budget.reservationFor(size)
 	if need <= p.reserved {
@@ -122,7 +121,7 @@ func (p *Page) reserveMemory(size int) error {
 	}
 	p.shrinkReservation(0)
 	acquire := p.budget.Memory.Acquire
-	if need <= firstReservation { // such a response has almost nothing in memory while it waits
+	if need <= firstReservation { // skip the queue limit, because the response is still tiny
 		acquire = p.budget.Memory.Wait
 	}
 	switch err := acquire(p.ctx, need); {
@@ -135,7 +134,7 @@ func (p *Page) reserveMemory(size int) error {
 	return nil
 }
 
-// shrinkReservation gives back the memory above this number of bytes.
+// shrinkReservation reduces the page's reservation to at most the given number of bytes.
 func (p *Page) shrinkReservation(bytes int64) {
 	if p.reserved > bytes {
 		p.budget.Memory.Release(p.reserved - bytes)

@@ -17,19 +17,19 @@ import (
 // MaxMessageBytes is the size above which gRPC refuses to send a response.
 const MaxMessageBytes = 256 << 20
 
-// encoded is a response with a part that is encoded already. Protobuf merges messages whose
-// encodings are concatenated. So each response can have its own header before a part that many
-// responses share.
+// encoded is a response made of its own header and a pre-encoded body, which many responses can
+// share. This works because protobuf merges concatenated encodings.
 type encoded struct {
-	// Message has the type of the response. It is empty until the codec sets the header.
+	// Message is an empty message of the response type. The codec sets its header before
+	// marshaling.
 	proto.Message
 	header *metasrvpb.ResponseHeader
-	// shared is an encoded part of the response. Nobody may modify it.
+	// shared is the pre-encoded body. It must not be modified.
 	shared []byte
 }
 
-// Encoded returns a response that consists of a header and of an encoded part, which nobody may
-// modify. empty is a new message of the response's type.
+// Encoded returns a response made of header and the pre-encoded body shared, which must not be
+// modified. empty must be a new message of the response type.
 func Encoded(empty proto.Message, header *metasrvpb.ResponseHeader, shared []byte) proto.Message {
 	return &encoded{Message: empty, header: header, shared: shared}
 }
@@ -37,22 +37,22 @@ func Encoded(empty proto.Message, header *metasrvpb.ResponseHeader, shared []byt
 // GetHeader returns the header, so that the pipeline can fill it.
 func (e *encoded) GetHeader() *metasrvpb.ResponseHeader { return e.header }
 
-// Codec is gRPC's codec for protobuf. It sends encoded parts of responses without encoding them
-// again.
+// Codec wraps gRPC's protobuf codec to send pre-encoded response data without encoding it again.
 type Codec struct {
 	encoding.CodecV2
 	// slots limits how many large heartbeats are decoded at the same time.
 	slots *heartbeat.Slots
-	// budget tracks large responses. It is nil if there are none.
+	// budget is notified when gRPC has sent a response buffer. It may be nil.
 	budget *Budget
 }
 
-// NewCodec returns the codec of a member.
+// NewCodec returns the codec for the gRPC server.
 func NewCodec(slots *heartbeat.Slots, budget *Budget) Codec {
 	return Codec{CodecV2: encoding.GetCodecV2(encodingproto.Name), slots: slots, budget: budget}
 }
 
-// largeHeartbeatBytes is the size in bytes from which decoding a heartbeat needs a slot.
+// largeHeartbeatBytes is the size at which a heartbeat must acquire one of Codec.slots to be
+// decoded.
 const largeHeartbeatBytes = 4 << 10
 
 // Marshal implements encoding.CodecV2.
@@ -76,8 +76,8 @@ func (c Codec) Marshal(v any) (mem.BufferSlice, error) {
 	return c.CodecV2.Marshal(v)
 }
 
-// marshal encodes a message that may have an encoded part. Routes and the entries of lists are
-// encoded already, and stored as unknown fields.
+// marshal encodes m without copying large unknown fields. Handlers store pre-encoded routes and
+// list entries in those fields.
 func (c Codec) marshal(m proto.Message) (mem.BufferSlice, error) {
 	if done := m.ProtoReflect().GetUnknown(); len(done) > MaxCopiedBytes {
 		m.ProtoReflect().SetUnknown(nil)
@@ -90,7 +90,7 @@ func (c Codec) marshal(m proto.Message) (mem.BufferSlice, error) {
 // Unmarshal implements encoding.CodecV2.
 func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if _, beat := v.(*metasrvpb.HeartbeatRequest); beat && data.Len() >= largeHeartbeatBytes {
-		// The wait is short, because holders of a slot only compute.
+		// No timeout is needed, because slots are only held for CPU-bound work.
 		if err := c.slots.Acquire(context.Background()); err != nil {
 			return err
 		}
@@ -106,11 +106,11 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return c.CodecV2.Unmarshal(data, v)
 }
 
-// MaxCopiedBytes is the largest encoded part, in bytes, that is copied into the message. A larger
-// part gets a buffer of its own.
+// MaxCopiedBytes is the size up to which pre-encoded data is copied into the message buffer. Larger
+// data is passed to gRPC as a separate buffer.
 const MaxCopiedBytes = 4 << 10
 
-// marshalWith returns the encoding of m, followed by the encoded part rest.
+// marshalWith marshals m and appends the pre-encoded buffer rest.
 func marshalWith(m proto.Message, rest mem.Buffer) (mem.BufferSlice, error) {
 	head, err := proto.Marshal(m)
 	if err != nil {

@@ -8,19 +8,19 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// A client that reads slowly leaves messages in memory. So the messages of Store.Watch, and
-// responses with one pair, have no copies of large values. They refer to the values in the state.
+// This file encodes watch and single-key responses so that they reference large values in the state
+// without copying them. Slow clients would otherwise pin the copies in memory.
 
-// Field numbers of the messages in a WatchResponse, and of their parts.
+// Protobuf field numbers of WatchResponse, WatchEvent and KeyValue.
 const (
 	eventsField, typeField, kvField, prevField = 2, 1, 2, 3
 	valueField                                 = 2
-	// kvsField is the field with the pairs in a RangeResponse.
+	// kvsField is the field number of RangeResponse.Kvs.
 	kvsField = 2
 )
 
-// encodeWatch encodes a message of a watch. It returns false if no value is large, so that the
-// protobuf library can encode the message.
+// encodeWatch encodes m without copying its large values. It returns false if there are none, and
+// the caller should use the standard encoder.
 func encodeWatch(m *metasrvpb.WatchResponse) (mem.BufferSlice, bool) {
 	large := false
 	for _, e := range m.GetEvents() {
@@ -46,8 +46,8 @@ func encodeWatch(m *metasrvpb.WatchResponse) (mem.BufferSlice, bool) {
 	return w.end(), true
 }
 
-// encodeRange encodes a response with one pair, without a copy of its value. It returns false if
-// the protobuf library can encode the response. Larger responses are encoded by a Page.
+// encodeRange encodes a response with a single large value without copying that value. It returns
+// false for all other responses.
 func encodeRange(m *metasrvpb.RangeResponse) (mem.BufferSlice, bool) {
 	if len(m.GetKvs()) != 1 || len(m.GetKvs()[0].GetValue()) <= MaxCopiedBytes {
 		return nil, false
@@ -61,7 +61,7 @@ func encodeRange(m *metasrvpb.RangeResponse) (mem.BufferSlice, bool) {
 	return w.end(), true
 }
 
-// encodePairPrefix returns the encoding of a pair up to the content of its value, which comes last.
+// encodePairPrefix encodes all of p except the bytes of its value, which the caller must append.
 func encodePairPrefix(p *metasrvpb.KeyValue) []byte {
 	if p == nil {
 		return nil
@@ -73,7 +73,8 @@ func encodePairPrefix(p *metasrvpb.KeyValue) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, valueField, protowire.BytesType), uint64(len(p.GetValue())))
 }
 
-// pairLength returns the length of a field with a pair.
+// pairLength returns the encoded size of p as the given field. fields is the result of
+// encodePairPrefix.
 func pairLength(field protowire.Number, p *metasrvpb.KeyValue, fields []byte) int {
 	if p == nil {
 		return 0

@@ -1,6 +1,6 @@
-// Package respond builds and encodes responses. It splits lists into pages, and keeps responses
-// within a memory budget until their clients have read them.
+// Package respond builds and encodes responses. It paginates lists, and keeps responses within a
+// memory budget until their clients have read them.
 //
-// The entries of a page are stored encoded, as unknown fields of the response. So only a caller
-// behind a gRPC connection sees them as fields.
+// List entries are stored pre-encoded, as unknown fields of the response. They appear as regular
+// fields only after a gRPC round trip, so in-process callers don't see them.
 package respond

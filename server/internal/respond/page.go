@@ -10,31 +10,30 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// entriesField is the number of the field with the entries, in the responses of most lists.
+// entriesField is the protobuf field number that most list responses use for their entries.
 const entriesField = 2
 
-// ContextCheckPeriod is the number of candidates between two checks of the caller's context.
+// ContextCheckPeriod is the number of scanned items between checks for cancellation.
 const ContextCheckPeriod = 64
 
-// Page has the encoded entries of a list. Each entry is encoded as soon as it is found, because
-// the encoding takes much less memory than the message. The caller must call Close or Paginate.
+// Page accumulates the entries of a list response. It encodes each entry immediately, because
+// encoded entries use much less memory than messages. The caller must call Close or Paginate.
 type Page struct {
 	budget *Budget
 	ctx    context.Context
 	Field  protowire.Number
-	// limit is the largest number of entries on a page. 0 means that the response has the whole
-	// list.
+	// limit is the maximum number of entries on the page. 0 disables pagination.
 	limit int
 	// MaxScanned limits the items that Paginate examines for one page. 0 means no limit.
 	MaxScanned int
-	// Advice tells the caller what to do if the response would be too large.
+	// Advice is the hint appended to the error message if the response is too large.
 	Advice string
-	// Count is the number of entries. candidates is the number of calls of CheckContext.
+	// Count is the number of entries added. candidates counts the calls to CheckContext.
 	Count, candidates int
 	encoded           []byte
-	// filled has the full buffers, with the entries before those in encoded. Only a whole list has
-	// them: nobody knows its size in advance, and a single buffer would be copied each time it is
-	// full. filledBytes is the size of these buffers in bytes.
+	// filled holds the full buffers that precede encoded, and filledBytes is their total size. Only
+	// unpaginated responses use it: their size is unknown, and growing one buffer would copy it
+	// repeatedly.
 	filled      [][]byte
 	filledBytes int
 	scratch     []byte
@@ -42,20 +41,20 @@ type Page struct {
 	// nextMemoryCheck is the size in bytes at which a large response checks again for memory
 	// pressure.
 	nextMemoryCheck int
-	// releaseScan ends the scan that the list belongs to. It may be nil.
+	// releaseScan releases the request's slot in the scan limiter. It may be nil.
 	releaseScan func()
-	// reserved is the number of bytes that the page holds of Budget.Memory.
+	// reserved is the number of bytes acquired from Budget.Memory.
 	reserved int64
 }
 
 const (
 	// entryOverhead is the largest size in bytes of an entry's tag and length.
 	entryOverhead = 16
-	// minBufferBytes is the smallest first buffer, in bytes. maxBufferBytes is the largest buffer
-	// of a whole list.
+	// minBufferBytes is the minimum size of the first buffer. maxBufferBytes caps the buffer growth
+	// of an unpaginated response.
 	minBufferBytes, maxBufferBytes = 1 << 10, 1 << 20
-	// sampleEntries is the number of entries from which the average size predicts the rest of a
-	// page.
+	// sampleEntries is the number of entries needed before their average size is used to estimate
+	// the page size.
 	sampleEntries = 16
 )
 
@@ -64,8 +63,8 @@ func (b *Budget) NewPage(ctx context.Context, limit uint32) *Page {
 	return &Page{budget: b, ctx: ctx, Field: entriesField, limit: int(limit), Advice: defaultAdvice}
 }
 
-// InScan sets the function that releases the slot of a scan, and returns p. The page calls the
-// function before it waits for Budget.LargeSlot, so that smaller lists go on meanwhile.
+// InScan registers the function that releases the request's scan slot, and returns p. The page
+// calls release before it waits for Budget.LargeSlot, so that it doesn't block smaller lists.
 func (p *Page) InScan(release func()) *Page {
 	p.releaseScan = release
 	return p
@@ -77,8 +76,8 @@ const defaultAdvice = "read it in pages: set limit, and ask for the next page wi
 // Size returns the size of the entries so far, in bytes.
 func (p *Page) Size() int { return p.filledBytes + len(p.encoded) }
 
-// CheckContext returns an error if the caller has stopped waiting. A list must call it for each
-// candidate for an entry.
+// CheckContext returns an error if the request was cancelled. Call it for every scanned item. It
+// consults the context only every ContextCheckPeriod calls.
 func (p *Page) CheckContext() error {
 	if p.candidates++; p.candidates%ContextCheckPeriod == 0 && p.ctx.Err() != nil {
 		return context.Cause(p.ctx)
@@ -86,12 +85,12 @@ func (p *Page) CheckContext() error {
 	return nil
 }
 
-// Add adds an entry.
+// Add encodes m and appends it to the page.
 func (p *Page) Add(m proto.Message) error {
 	return p.AddFunc(func(b []byte) ([]byte, error) { return proto.MarshalOptions{}.MarshalAppend(b, m) })
 }
 
-// AddFunc adds an entry that appendTo encodes.
+// AddFunc is like Add, but calls appendTo to encode the entry.
 func (p *Page) AddFunc(appendTo func([]byte) ([]byte, error)) error {
 	var err error
 	if p.scratch, err = appendTo(p.scratch[:0]); err != nil {
@@ -109,9 +108,10 @@ func (p *Page) AddFunc(appendTo func([]byte) ([]byte, error)) error {
 	return nil
 }
 
-// grow allocates buffer space for need bytes, and for further entries.
+// grow makes room for at least need more bytes, plus headroom for later entries.
 func (p *Page) grow(need int) {
-	// append would grow by a quarter only, and allocate five times the response in total.
+	// Double the capacity. With append's 25% growth, allocations would total five times the
+	// response size.
 	extra := max(len(p.encoded), minBufferBytes)
 	if p.limit == 0 {
 		if len(p.encoded) > 0 {
@@ -122,8 +122,8 @@ func (p *Page) grow(need int) {
 		return
 	}
 	if p.Count >= sampleEntries {
-		// The other entries of a page have about the same size. The last one may exceed the size of
-		// a page, and a sixteenth is added for larger entries.
+		// Estimate the rest of the page from the average entry size. Allow one entry beyond
+		// PageBytes, plus a margin of 1/16.
 		entry := len(p.encoded)/p.Count + entryOverhead
 		rest := min(entry*(p.limit-p.Count), max(p.budget.PageBytes-len(p.encoded), 0)+entry)
 		extra = rest + rest/16
@@ -131,8 +131,8 @@ func (p *Page) grow(need int) {
 	p.encoded = slices.Grow(p.encoded, max(extra, need))
 }
 
-// Reserve returns an error if size exceeds the limit of a response. It waits until there is memory
-// for the response. For a large response it waits for Budget.LargeSlot.
+// Reserve blocks until the budget allows the response to grow to size bytes. A large response waits
+// for Budget.LargeSlot. It returns ErrTooLarge if size exceeds the response limit.
 func (p *Page) Reserve(size int) error {
 	if p.limit == 0 && size > p.budget.MaxBytes {
 		return metasrv.ErrTooLarge.With("the response has more than the %d bytes that it can have; %s", p.budget.MaxBytes, p.Advice)
@@ -143,7 +143,8 @@ func (p *Page) Reserve(size int) error {
 	if size >= p.nextMemoryCheck {
 		p.nextMemoryCheck = size + maxBufferBytes
 		if p.budget.memoryShort() {
-			// Not ErrOverloaded: memory may stay short, and clients would repeat the same request.
+			// Return ErrTooLarge rather than ErrOverloaded, so that clients don't retry. The memory
+			// pressure may persist.
 			return metasrv.ErrTooLarge.With("this member is short of memory, and builds no response above %d bytes now; %s", p.budget.LargeBytes, p.Advice)
 		}
 	}
@@ -159,7 +160,7 @@ func (p *Page) Reserve(size int) error {
 	return err
 }
 
-// Close releases the slot and the memory, unless a response has taken them over.
+// Close releases the page's budget, unless Attach has transferred it to a response.
 func (p *Page) Close() {
 	p.shrinkReservation(0)
 	if p.hasSlot {
@@ -168,8 +169,8 @@ func (p *Page) Close() {
 	}
 }
 
-// Attach puts the entries into the response of the list. They are stored as unknown fields, which
-// protobuf sends unchanged.
+// Attach moves the encoded entries into resp as unknown fields, which protobuf marshals verbatim.
+// Their budget stays reserved until resp is sent.
 func (p *Page) Attach(resp proto.Message) {
 	if len(p.filled) > 0 {
 		p.encoded = slices.Concat(append(p.filled, p.encoded)...)
@@ -180,17 +181,18 @@ func (p *Page) Attach(resp proto.Message) {
 	case p.hasSlot:
 		p.budget.holdSlot(p.ctx, p.encoded)
 		p.hasSlot = false
-	case len(p.encoded) <= MaxCopiedBytes: // takes no buffer of its own
+	case len(p.encoded) <= MaxCopiedBytes: // small enough to be copied, so it needs no tracking
 		p.shrinkReservation(0)
 	case p.reserved > 0:
 		p.shrinkReservation(int64(len(p.encoded)))
-		extra, memory := p.reserved, p.budget.Memory // track must not refer to the response, as p does
+		extra, memory := p.reserved, p.budget.Memory // don't capture p, which references the response
 		p.budget.track(p.ctx, p.encoded, p.budget.ReadTimeout, func() { memory.Release(extra) })
 		p.reserved = 0
 	}
 }
 
-// AttachEncoded is like Attach for fields that the caller has reserved and encoded itself.
+// AttachEncoded is like Attach, but attaches fields that the caller has encoded. The caller must
+// have called Reserve for their size.
 func (p *Page) AttachEncoded(resp proto.Message, fields []byte) {
 	p.encoded = fields
 	p.Attach(resp)

@@ -7,11 +7,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Paginate calls add for each item until the page is full. Then it attaches the page to resp. It
-// closes the page in any case.
+// Paginate calls add for each item until p is full, and attaches p to resp. add may append any
+// number of entries. p is always closed.
 //
-// add may add any number of entries. The result is the token of the last item on the page, or "" if
-// no items are left.
+// It returns the next page token, which is derived from the last item, or "" if no items are left.
 func Paginate[T any](p *Page, resp proto.Message, items iter.Seq2[T, error], add func(T) error, token func(T) string) (next string, _ error) {
 	defer p.Close()
 	var last T
@@ -34,7 +33,7 @@ func Paginate[T any](p *Page, resp proto.Message, items iter.Seq2[T, error], add
 	return next, nil
 }
 
-// full reports whether the page ends after this number of items.
+// full reports whether the page has reached its limit of entries, bytes or scanned items.
 func (p *Page) full(scanned int) bool {
 	return p.limit > 0 && (p.Count >= p.limit || len(p.encoded) >= p.budget.PageBytes || p.MaxScanned > 0 && scanned == p.MaxScanned)
 }

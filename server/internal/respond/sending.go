@@ -15,18 +15,16 @@ import (
 	"github.com/metasrv/metasrv/internal/semaphore"
 )
 
-// LargeReadTimeout limits how long a large response keeps the slot while it is sent. gRPC reports
-// that a response was sent or given up, but not that its connection has ended. Conns reports the
-// end of the connection, which releases the slot at once. The time limit is for clients that don't
-// read.
+// LargeReadTimeout limits how long an unread large response holds Budget.LargeSlot. It only affects
+// clients that stop reading. The slot is released earlier when gRPC frees the response or the
+// connection closes.
 const LargeReadTimeout = 30 * time.Second
 
-// maxWaitingLargeBytes is the size in bytes of the large responses that may wait for the slot. Each
-// of them has its first defaultLargeBytes bytes in memory.
+// maxWaitingLargeBytes bounds the memory of the responses queued for Budget.LargeSlot. Each has
+// already buffered defaultLargeBytes.
 const maxWaitingLargeBytes = 256 << 20
 
-// acquireSlot waits for the slot of a large response. It returns ErrOverloaded if too many others
-// wait.
+// acquireSlot waits for b.LargeSlot. It returns ErrOverloaded if the wait queue is full.
 func (b *Budget) acquireSlot(ctx context.Context) error {
 	err := b.LargeSlot.Acquire(ctx, 1)
 	if errors.Is(err, semaphore.ErrBusy) {
@@ -35,17 +33,17 @@ func (b *Budget) acquireSlot(ctx context.Context) error {
 	return err
 }
 
-// holdSlot keeps the slot for an encoded response until it is sent, its connection ends, or
-// LargeReadTimeout has passed.
+// holdSlot schedules the release of b.LargeSlot for when encoded is sent, its connection closes, or
+// LargeReadTimeout expires.
 func (b *Budget) holdSlot(call context.Context, encoded []byte) {
 	b.track(call, encoded, LargeReadTimeout, func() { b.LargeSlot.Release(1) })
 }
 
-// track calls release when an encoded response is sent, when its connection ends, or after timeout.
-// A response that takes longer than timeout is added to b.Slow.
+// track calls release once encoded is sent, its connection closes, or timeout expires. On a
+// timeout, the response moves to b.Slow.
 //
-// A response that is never given to gRPC is forgotten when the garbage collector frees it. So
-// nothing here may refer to encoded.
+// A response that never reaches gRPC is untracked by a GC cleanup. Therefore no closure here may
+// reference encoded.
 func (b *Budget) track(call context.Context, encoded []byte, timeout time.Duration, release func()) {
 	release = sync.OnceFunc(release)
 	key := weak.Make(&encoded[0])
@@ -77,8 +75,8 @@ func (b *Budget) track(call context.Context, encoded []byte, timeout time.Durati
 	})
 }
 
-// Drop releases the slot or the memory of a response that is not sent. It does nothing if the
-// response has neither.
+// Drop releases the budget held by resp, which will not be sent. It does nothing if resp holds no
+// budget.
 func (b *Budget) Drop(resp proto.Message) {
 	encoded := resp.ProtoReflect().GetUnknown()
 	if len(encoded) == 0 {
@@ -89,8 +87,7 @@ func (b *Budget) Drop(resp proto.Message) {
 	}
 }
 
-// buffer returns an encoded response as a buffer for gRPC. When gRPC frees the buffer, the slot or
-// the memory of the response is released.
+// buffer wraps encoded in a gRPC buffer that releases the response's budget when gRPC frees it.
 func (b *Budget) buffer(encoded []byte) mem.Buffer {
 	if b == nil {
 		return mem.SliceBuffer(encoded)
@@ -102,7 +99,7 @@ func (b *Budget) buffer(encoded []byte) mem.Buffer {
 	return mem.NewBuffer(&encoded, sentPool{sent.(func())})
 }
 
-// sentPool calls done when gRPC frees a buffer.
+// sentPool is a mem.BufferPool that pools nothing, but calls done when gRPC frees the buffer.
 type sentPool struct{ done func() }
 
 // Get implements mem.BufferPool.

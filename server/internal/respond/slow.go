@@ -8,13 +8,13 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// SlowResponses has the responses that clients take long to read. If they take too much memory, the
-// connection with the oldest one is closed.
+// SlowResponses tracks the responses that remain unread after their timeout. If their total size
+// exceeds MaxBytes, it closes the connection of the oldest response.
 type SlowResponses struct {
-	// MaxBytes is the size limit in bytes.
+	// MaxBytes limits the total size of the tracked responses.
 	MaxBytes int
-	// OnClose is called with the address of the client before a connection is closed. It is set
-	// before the first response, and may be nil.
+	// OnClose, if not nil, is called before a slow client's connection is closed. It must be set
+	// before the first response.
 	OnClose func(client netip.Addr)
 
 	mu        sync.Mutex
@@ -22,16 +22,16 @@ type SlowResponses struct {
 	responses []*slowResponse
 }
 
-// slowResponse is a response that is being sent. SlowResponses.mu guards done, which is set when it
-// is sent or given up.
+// slowResponse is a response in transit. done is set once it is sent or discarded, and is guarded
+// by SlowResponses.mu.
 type slowResponse struct {
 	bytes int
 	conn  *admit.Conn
 	done  bool
 }
 
-// add adds a response, unless it is done. Above MaxBytes, it closes the connections with the oldest
-// responses.
+// add starts tracking the response, unless it is already done. While the total exceeds MaxBytes, it
+// closes the connection of the oldest response.
 func (l *SlowResponses) add(a *slowResponse) {
 	l.mu.Lock()
 	var surplus []*admit.Conn
@@ -39,7 +39,7 @@ func (l *SlowResponses) add(a *slowResponse) {
 		l.responses = append(l.responses, a)
 		l.bytes += a.bytes
 	}
-	for l.bytes > l.MaxBytes && len(l.responses) > 1 { // a single response may be larger
+	for l.bytes > l.MaxBytes && len(l.responses) > 1 { // a single response may exceed the limit
 		conn := l.responses[0].conn
 		surplus = append(surplus, conn)
 		l.drop(func(other *slowResponse) bool { return other.conn == conn })
@@ -53,7 +53,7 @@ func (l *SlowResponses) add(a *slowResponse) {
 	}
 }
 
-// end records that a response is sent or given up.
+// end stops tracking a response that was sent or discarded.
 func (l *SlowResponses) end(a *slowResponse) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

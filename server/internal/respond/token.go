@@ -8,12 +8,13 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// A page token names the last item that the previous page looked at, by id or by name.
+// A page token encodes the id or name of the last item scanned for the previous page.
 
-// PageRequest is the request of a list with pages.
+// PageRequest is a paginated list request.
 type PageRequest interface{ GetPageToken() string }
 
-// AfterID returns the id after which a page begins, or 0 for the first page.
+// AfterID parses the page token of req as the last id of the previous page. It returns 0 for the
+// first page.
 func AfterID(req PageRequest) (uint64, error) {
 	token := req.GetPageToken()
 	if token == "" {
@@ -26,12 +27,13 @@ func AfterID(req PageRequest) (uint64, error) {
 	return id, nil
 }
 
-// IDToken returns the token of the page after an id.
+// IDToken returns the page token that resumes a list after the id last.
 func IDToken(last uint64) string {
 	return strconv.FormatUint(last, 10)
 }
 
-// AfterName returns the name after which a page begins, or "" for the first page.
+// AfterName parses the page token of req as the last name of the previous page. It returns "" for
+// the first page.
 func AfterName(req PageRequest) (string, error) {
 	name, err := base64.RawURLEncoding.DecodeString(req.GetPageToken())
 	if err != nil {
@@ -40,7 +42,7 @@ func AfterName(req PageRequest) (string, error) {
 	return string(name), nil
 }
 
-// NameToken returns the token of the page after a name.
+// NameToken returns the page token that resumes a list after the name last.
 func NameToken(last string) string { return base64.RawURLEncoding.EncodeToString([]byte(last)) }
 
 // InvalidToken returns the error for a page token that can't be parsed.

@@ -17,7 +17,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Domain is the domain of the ErrorInfo in each error.
+// Domain is the value of errdetails.ErrorInfo.Domain in metasrv errors.
 const Domain = "metasrv"
 
 // statusCodes maps the kinds of errors to gRPC status codes.
@@ -36,8 +36,7 @@ var statusCodes = map[metasrv.Kind]codes.Code{
 	metasrv.KindPermissionDenied:   codes.PermissionDenied,
 }
 
-// retryDelays has the errors after which the same request may succeed, by their reason. The value
-// is the time to wait before the retry.
+// retryDelays maps the reason of each retryable error to the suggested retry delay.
 var retryDelays = map[string]time.Duration{
 	metasrv.ErrNotReady.Reason:         100 * time.Millisecond,
 	metasrv.ErrOutcomeUnknown.Reason:   100 * time.Millisecond,
@@ -49,26 +48,25 @@ var retryDelays = map[string]time.Duration{
 	metasrv.ErrTooManyNodes.Reason:     10 * time.Second,
 }
 
-// OverloadDelay is how long a caller waits after ErrOverloaded, by default.
+// OverloadDelay is the default retry delay for ErrOverloaded.
 const OverloadDelay = 500 * time.Millisecond
 
 // electionDelay is how long a caller waits before a retry if there is no metasrv leader.
 const electionDelay = 200 * time.Millisecond
 
-// retryError is an error after which the caller should wait for delay before it tries again.
+// retryError wraps an error with a custom retry delay.
 type retryError struct {
 	delay time.Duration
 	error
 }
 
-// RetryAfter returns err with a delay that replaces the default of its reason.
+// RetryAfter wraps err to override its default retry delay.
 func RetryAfter(delay time.Duration, err error) error { return &retryError{delay, err} }
 
 func (e *retryError) Unwrap() error { return e.error }
 
-// Status returns the gRPC status of an error. leader is the metasrv leader, or nil if this member
-// knows none. Errors of metasrv, gRPC and contexts have their own codes. Any other error is a bug
-// and gets INTERNAL.
+// Status converts err to a gRPC status. leader is the redirect target for ErrNotLeader, and may be
+// nil. An error that is not from metasrv, gRPC or a context is a bug and maps to INTERNAL.
 func Status(err error, leader *metasrvpb.Member) *status.Status {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		delay, retry := retryDelays[e.Reason]
@@ -89,8 +87,8 @@ func Status(err error, leader *metasrvpb.Member) *status.Status {
 	return statusOfError(metasrv.ErrInternal, err.Error(), leader, 0, false)
 }
 
-// statusOfError returns the status of an error. If retry is true, it says that the same request may
-// succeed after delay.
+// statusOfError builds the gRPC status and details for e. If retry is true, it adds a RetryInfo
+// with delay.
 func statusOfError(e *metasrv.Error, message string, leader *metasrvpb.Member, delay time.Duration, retry bool) *status.Status {
 	code, ok := statusCodes[e.Kind]
 	if !ok {
@@ -121,8 +119,7 @@ func statusOfError(e *metasrv.Error, message string, leader *metasrvpb.Member, d
 	return s
 }
 
-// IsInternal reports whether a code means a fault in this member. Other codes mean a refused
-// request.
+// IsInternal reports whether c indicates a server fault rather than a rejected request.
 func IsInternal(c codes.Code) bool {
 	return c == codes.Internal || c == codes.Unknown || c == codes.DataLoss
 }

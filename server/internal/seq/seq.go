@@ -1,10 +1,10 @@
-// Package seq converts slices and iterators. Its iterators have the form that reads of the state
-// have: each element comes with an error.
+// Package seq provides helpers for slices and for iter.Seq2[T, error], the iterator type that state
+// reads return.
 package seq
 
 import "iter"
 
-// Map returns the results of f for all elements of in.
+// Map returns a new slice with f applied to each element.
 func Map[A, B any](in []A, f func(A) B) []B {
 	out := make([]B, len(in))
 	for i, a := range in {
@@ -13,7 +13,7 @@ func Map[A, B any](in []A, f func(A) B) []B {
 	return out
 }
 
-// Of returns the elements of a slice, without errors.
+// Of returns an iterator that yields each of items with a nil error.
 func Of[T any](items []T) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for _, item := range items {
@@ -24,7 +24,7 @@ func Of[T any](items []T) iter.Seq2[T, error] {
 	}
 }
 
-// Filter returns all errors of items, and the elements for which keep returns true.
+// Filter yields the items for which keep returns true. Errors are always passed through.
 func Filter[T any](items iter.Seq2[T, error], keep func(T) bool) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for item, err := range items {
@@ -35,7 +35,7 @@ func Filter[T any](items iter.Seq2[T, error], keep func(T) bool) iter.Seq2[T, er
 	}
 }
 
-// FromPairs returns the result of convert for each key and its value, without errors.
+// FromPairs yields convert(key, value) for each pair, with a nil error.
 func FromPairs[K, V, T any](pairs iter.Seq2[K, V], convert func(K, V) T) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for key, value := range pairs {

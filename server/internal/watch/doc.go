@@ -1,4 +1,4 @@
-// Package watch delivers the changes of the state to watchers. A Hub reads each revision once for
-// all of them. A Topic turns changes into the messages of one RPC, and Serve streams these
-// messages.
+// Package watch delivers state changes to watchers. A Hub reads each revision once from the change
+// feed and fans it out. A Topic converts changes to the messages of one RPC, and Serve streams
+// those messages.
 package watch

@@ -11,62 +11,63 @@ import (
 )
 
 const (
-	// watchLagBytes is how many bytes of the state may change while a lagging client accepts no
-	// message. It is less than the feed holds, so that the client can resume.
+	// watchLagBytes is how many bytes of changes may be dispatched during one blocked send before a
+	// lagging watch is cancelled. It is below the feed's capacity, so that the client can still
+	// resume.
 	watchLagBytes = 16 << 20
-	// watchStallBytes is the same limit for a client that lacks more than watchLagBytes of changes.
+	// watchStallBytes is the stricter limit for a client that is already more than watchLagBytes
+	// behind.
 	watchStallBytes = 4 << 20
-	// watchSearchBytes is how many bytes of the state change between two searches for lagging
+	// watchSearchBytes is how many bytes of changes are dispatched between checks for lagging
 	// watchers.
 	watchSearchBytes = 1 << 20
 )
 
-// Source is the member whose state is watched.
+// Source provides the state and the change feed to watch. See member.Member.
 type Source interface {
 	state.Feed
 	state.Viewer
-	// AwaitRevision waits a limited time until the state has a revision.
+	// AwaitRevision waits, with a timeout, until the state reaches revision.
 	AwaitRevision(ctx context.Context, revision uint64) (state.View, error)
 	// CheckCurrent returns an error if the member has no contact with the metasrv leader.
 	CheckCurrent(ctx context.Context) error
-	// Go runs f in a goroutine for which the member's shutdown waits.
+	// Go runs f in a goroutine that the member waits for at shutdown.
 	Go(f func())
 }
 
-// Hub distributes the changes of the state to watchers. It reads each revision once, for all
-// watchers. A watcher costs nothing while its keys don't change.
+// Hub reads each revision from the change feed once and fans it out to the watchers. A watcher
+// costs nothing while its keys don't change.
 //
-// A watcher is either synced or lagging. The hub puts changes into the queue of a synced watcher. A
-// lagging watcher reads and filters the feed itself, until it has caught up with the hub. Each
-// watcher begins as lagging, and lags again when its queue is full. So queues are bounded, and a
-// slow watcher delays neither the hub nor other watchers. If the feed has forgotten changes that a
-// lagging watcher needs, its watch ends.
+// A watcher is either synced or lagging. The hub pushes changes into a synced watcher's queue. A
+// lagging watcher reads the feed itself until it has caught up. Watchers start as lagging, and fall
+// back to lagging when their queue is full. This bounds the queues and keeps a slow watcher from
+// delaying others. A watch is cancelled if the changes that it needs have been compacted.
 type Hub struct {
 	source Source
 
 	mu       sync.Mutex
 	watchers map[*watcher]struct{}
-	// count is the number of watchers.
+	// count mirrors len(watchers) for lock-free reads.
 	count atomic.Int64
 	index *watchIndex
-	// next is the next revision to distribute.
+	// next is the next revision to dispatch.
 	next uint64
-	// done is the latest distributed revision. The synced watchers have all changes up to it in
-	// their queues.
+	// done is the latest dispatched revision. All changes up to it have been queued for the synced
+	// watchers.
 	done atomic.Uint64
-	// changed counts the bytes of all distributed changes. searched is the value of changed at the
-	// last search for lagging watchers.
+	// changed is the total size of all dispatched changes. searched is that total at the last check
+	// for lagging watchers.
 	changed  atomic.Uint64
 	searched uint64
-	// marks has values of changed at earlier revisions, oldest first. It covers the revisions in
-	// the feed.
+	// marks samples the dispatched byte total at past revisions, oldest first. It spans the
+	// revisions still in the feed.
 	marks []revisionOffset
 }
 
-// revisionOffset has the value of hub.changed after a revision was distributed.
+// revisionOffset records the total bytes dispatched up to and including a revision.
 type revisionOffset struct{ revision, changed uint64 }
 
-// NewHub returns a hub at the current revision. It distributes nothing before Run.
+// NewHub returns a hub that starts at the current revision. Call Run to start dispatching.
 func NewHub(source Source) *Hub {
 	revision := source.View().Revision()
 	h := &Hub{source: source, watchers: make(map[*watcher]struct{}), index: newWatchIndex(), next: revision + 1, marks: []revisionOffset{{revision: revision}}}
@@ -74,11 +75,12 @@ func NewHub(source Source) *Hub {
 	return h
 }
 
-// watch adds a watcher of the changes from a revision on. The caller must remove it.
+// watch registers a watcher for ranges, starting at the given revision. The caller must remove the
+// watcher.
 func (h *Hub) watch(ranges []KeyRange, from uint64) *watcher { return h.watchIf(ranges, nil, from) }
 
-// watchIf adds a watcher like watch, but only for changes for which filter returns true. The hub
-// calls filter for each change in the ranges, so it must be fast.
+// watchIf registers a watcher that only receives the changes that filter accepts. filter must be
+// fast, because the hub calls it for every change in ranges.
 func (h *Hub) watchIf(ranges []KeyRange, filter func(*state.Change) bool, from uint64) *watcher {
 	w := &watcher{
 		hub: h, ranges: ranges, filter: filter, next: from, lagging: true,
@@ -100,10 +102,10 @@ func (h *Hub) remove(w *watcher) {
 	h.index.remove(w)
 }
 
-// Run distributes changes until ctx ends.
+// Run dispatches changes to the watchers until ctx is done.
 func (h *Hub) Run(ctx context.Context) error {
 	for {
-		// Only this goroutine changes next, so it needs no lock here.
+		// Reading the next revision needs no lock, because only this goroutine writes it.
 		revisions, err := h.source.Read(ctx, h.next)
 		e, compacted := errors.AsType[*metasrv.Error](err)
 		switch {
@@ -119,7 +121,7 @@ func (h *Hub) Run(ctx context.Context) error {
 	}
 }
 
-// dispatch puts revisions into the queues of the watchers that they concern.
+// dispatch enqueues revisions for the matching watchers.
 func (h *Hub) dispatch(revisions []state.Revision) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -132,8 +134,8 @@ func (h *Hub) dispatch(revisions []state.Revision) {
 	h.done.Store(last)
 }
 
-// dispatchOne distributes one revision. Each watcher gets all its changes of the revision together,
-// because it must not see a part of a revision.
+// dispatchOne enqueues r for the matching watchers. Each watcher receives its changes as one unit,
+// so that it never sees a partial revision.
 func (h *Hub) dispatchOne(r *state.Revision) {
 	var concerned []*watcher
 	size := 0
@@ -146,9 +148,9 @@ func (h *Hub) dispatchOne(r *state.Revision) {
 			}
 			if w.collected == nil {
 				concerned = append(concerned, w)
-				// Most revisions have one change, which all watchers share. The change is copied,
-				// because r.Changes is a part of a larger slice with all changes of a log entry. A
-				// slow watcher would keep that slice in memory.
+				// Copy the change, because r.Changes aliases the changes of a whole log entry,
+				// which a slow watcher would pin in memory. All watchers share the copy, since most
+				// revisions have only one change.
 				if one == nil {
 					one = []state.Change{r.Changes[i]}
 				}
@@ -165,8 +167,8 @@ func (h *Hub) dispatchOne(r *state.Revision) {
 	}
 }
 
-// skipTo continues with a later revision. This happens if the state was replaced, or if changes
-// came faster than the hub could distribute them.
+// skipTo advances the hub to revision and cancels the watchers that need earlier changes. The feed
+// has such a gap after a snapshot install, or if the hub fell too far behind.
 func (h *Hub) skipTo(revision uint64, reason error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -182,10 +184,9 @@ func (h *Hub) skipTo(revision uint64, reason error) {
 	h.done.Store(revision - 1)
 }
 
-// cancelLagging ends two kinds of lagging watches. The first kind needs changes that the feed has
-// forgotten. In the second kind, the client accepts no message while much changes. That kind ends
-// early, while the client can still resume. Both kinds wait for their clients, and would not notice
-// the problem themselves. last is the latest distributed revision.
+// cancelLagging cancels lagging watchers whose next revision is compacted or whose client has
+// stalled. Stalled clients are cut off early, while they can still resume. The hub must do this,
+// because these watchers are blocked in a send. last is the latest dispatched revision.
 func (h *Hub) cancelLagging(last uint64) {
 	changed := h.changed.Load()
 	if changed-h.searched < watchSearchBytes {
@@ -207,8 +208,9 @@ func (h *Hub) cancelLagging(last uint64) {
 	}
 }
 
-// stalled reports whether the feed may soon forget changes that a watcher needs, because its client
-// accepts no message. A slow client that still accepts messages may be far behind.
+// stalled reports whether w has been blocked in one send so long that its pending changes may soon
+// be compacted. A slow client that keeps accepting messages is not stalled, even if it is far
+// behind.
 func (h *Hub) stalled(w *watcher, changed uint64) bool {
 	began := w.sending.Load()
 	if began == 0 {
@@ -218,8 +220,8 @@ func (h *Hub) stalled(w *watcher, changed uint64) bool {
 	return meanwhile > watchLagBytes || meanwhile > watchStallBytes && h.changedSince(w.resume.Load(), changed) > watchLagBytes
 }
 
-// changedSince returns about how many bytes have changed since a revision. The result may be too
-// high, but not too low.
+// changedSince returns an upper bound for the bytes dispatched since revision. changed is the
+// current byte total.
 func (h *Hub) changedSince(revision, changed uint64) uint64 {
 	since := h.marks[0].changed
 	for _, m := range h.marks {
@@ -233,11 +235,11 @@ func (h *Hub) changedSince(revision, changed uint64) uint64 {
 
 // Stats describes the progress of a hub.
 type Stats struct {
-	// Revision is the latest distributed revision.
+	// Revision is the latest dispatched revision.
 	Revision uint64
 	// Watchers counts the watchers that the hub has not canceled.
 	Watchers int
-	// Behind counts the watchers that have changes to read, and don't wait for their client.
+	// Behind counts the watchers that have pending changes and are not blocked in a send.
 	Behind int
 }
 

@@ -10,26 +10,26 @@ type KeyRange struct{ From, To string }
 
 func (r KeyRange) contains(key string) bool { return r.From <= key && key < r.To }
 
-// PrefixRange returns the range of all keys with a prefix. The prefix must end with '/', which '0'
-// follows in ASCII.
+// PrefixRange returns the range of all keys that start with prefix. prefix must end with '/',
+// because the range end is built with '0', the next ASCII character.
 func PrefixRange(prefix string) KeyRange { return KeyRange{prefix, prefix[:len(prefix)-1] + "0"} }
 
-// oneKey returns a range with a single key.
+// oneKey returns the range that contains only key.
 func oneKey(key string) KeyRange { return KeyRange{key, key + "\x00"} }
 
-// isOneKey reports whether the range has a single key.
+// isOneKey reports whether r contains exactly one key.
 func (r KeyRange) isOneKey() bool {
 	return len(r.To) == len(r.From)+1 && r.To[len(r.From)] == 0 && r.To[:len(r.From)] == r.From
 }
 
-// watchIndex finds the watchers of a key. Watchers of single keys are added and removed in constant
-// time, because there are many of them. For example, each caller that waits for a lock has one.
+// watchIndex maps a key to its watchers. Single-key watchers are added and removed in constant
+// time, because they are numerous: every lock waiter has one.
 type watchIndex struct {
 	keys map[string]map[*watcher]struct{}
-	// wide has the watchers of larger ranges.
+	// wide is the set of watchers with a multi-key range.
 	wide map[*watcher]struct{}
-	// ranges indexes the ranges of wide. It is nil after a change of wide, until the next call of
-	// find.
+	// ranges is an interval tree of the multi-key ranges. It is reset to nil when they change, and
+	// rebuilt by find.
 	ranges *rangeIndex
 }
 
@@ -63,7 +63,7 @@ func (x *watchIndex) remove(w *watcher) {
 	}
 }
 
-// find calls found for each watcher of a key. It may call found several times for the same watcher.
+// find calls found for each watcher of key, possibly more than once per watcher.
 func (x *watchIndex) find(key string, found func(*watcher)) {
 	if x.ranges == nil {
 		x.ranges = newRangeIndex(x.wide)
@@ -74,9 +74,8 @@ func (x *watchIndex) find(key string, found func(*watcher)) {
 	x.ranges.find(key, found)
 }
 
-// rangeIndex finds the watchers of a key without looking at all watchers. It is an interval tree: a
-// balanced binary tree of the ranges, sorted by From, in a slice. Each entry has the greatest end
-// in its subtree.
+// rangeIndex is a static interval tree of watched key ranges. It is stored as a slice sorted by
+// From, with the root of each subtree at its midpoint.
 type rangeIndex struct {
 	entries []indexEntry
 }
@@ -103,7 +102,8 @@ func newRangeIndex(watchers map[*watcher]struct{}) *rangeIndex {
 	return x
 }
 
-// setMaxEnd sets maxEnd in the subtree of entries[low:high], and returns the value of the root.
+// setMaxEnd computes maxEnd throughout the subtree entries[low:high], and returns the maxEnd of its
+// root.
 func (x *rangeIndex) setMaxEnd(low, high int) string {
 	if low >= high {
 		return ""
@@ -114,7 +114,7 @@ func (x *rangeIndex) setMaxEnd(low, high int) string {
 	return e.maxEnd
 }
 
-// find calls found for each range that contains a key.
+// find calls found with the watcher of each range that contains key.
 func (x *rangeIndex) find(key string, found func(*watcher)) { x.findIn(0, len(x.entries), key, found) }
 
 func (x *rangeIndex) findIn(low, high int, key string, found func(*watcher)) {

@@ -13,8 +13,8 @@ type KeyWatcher struct {
 	watcher *watcher
 }
 
-// WatchKeys returns a watcher for the changes of keys after the revision of since. If filter is not
-// nil, only changes for which filter returns true count.
+// WatchKeys watches keys for changes made after the view since. If filter is not nil, only the
+// changes that it accepts are reported.
 func (h *Hub) WatchKeys(since state.View, filter func(*state.Change) bool, keys ...string) *KeyWatcher {
 	ranges := make([]KeyRange, len(keys))
 	for i, key := range keys {
@@ -25,8 +25,8 @@ func (h *Hub) WatchKeys(since state.View, filter func(*state.Change) bool, keys 
 	return c
 }
 
-// begin starts a watcher. A new watcher lags behind the hub. The token in wake makes Next read the
-// feed, so that the watcher catches up with the hub.
+// begin registers the underlying watcher. New watchers start as lagging, so it signals wake to make
+// Next catch up from the feed.
 func (c *KeyWatcher) begin(ranges []KeyRange, filter func(*state.Change) bool, since uint64) {
 	c.watcher = c.hub.watchIf(ranges, filter, since+1)
 	c.watcher.wake <- struct{}{}
@@ -53,8 +53,8 @@ func (c *KeyWatcher) Next(ctx context.Context, timer <-chan time.Time) (changed 
 	return true, nil
 }
 
-// drain takes all changes that have arrived, and reports whether there were any. If the feed has
-// forgotten some revisions, drain returns true.
+// drain consumes all pending changes and reports whether there were any. If revisions were
+// compacted, it restarts the watcher and conservatively returns true.
 func (c *KeyWatcher) drain(ctx context.Context) (changed bool, err error) {
 	for {
 		next, err := c.watcher.take(ctx)

@@ -8,21 +8,21 @@ import (
 )
 
 const (
-	// listingBytes limits the encoded pages that a list keeps for its readers.
+	// listingBytes limits the total size of the pages that a shared listing buffers.
 	listingBytes = 16 << 20
-	// slowReaderTimeout is how long a full list waits for its slowest reader.
+	// slowReaderTimeout is how long a listing with a full buffer waits for its slowest reader.
 	slowReaderTimeout = time.Second
 )
 
-// listing is the initial state of a topic as encoded pages, which several watches share. A page is
-// made when the first reader asks for it, and kept until all readers have it.
+// listing is the initial state of a watch topic, as encoded pages that several watches share. Pages
+// are produced on demand and buffered for the other readers.
 //
-// When the list keeps listingBytes, the fastest reader waits for the slowest one. If the slowest
-// reader takes too long, its next page is dropped, and it continues with a list of its own.
+// When the buffer reaches listingBytes, the fastest reader waits for the slowest. After a timeout,
+// the oldest page is dropped, and the slow reader continues with a private listing.
 type listing struct {
 	revision uint64
 	began    time.Time
-	// restart begins the same list from its first page.
+	// restart creates a new listing of the same view, starting at the first page.
 	restart func() *listing
 	stop    func()
 
@@ -30,17 +30,16 @@ type listing struct {
 	readers map[*listReader]struct{}
 	produce func() (page []byte, last bool, err error)
 	pages   [][]byte
-	// first is the number of the first kept page. bytes is the size of all kept pages.
+	// first is the page number of pages[0]. bytes is the total size of pages.
 	first, bytes int
-	// complete is set when the last page is made, or when err has the reason why there are no more
-	// pages.
+	// complete is set once the last page is produced, or production has failed with err.
 	complete bool
 	err      error
 	// dropped is closed and replaced whenever a page is dropped.
 	dropped chan struct{}
 }
 
-// join adds a reader. It returns false if the first page is already dropped.
+// join adds r as a reader. It returns false if page 0 has already been dropped.
 func (l *listing) join(r *listReader) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -51,7 +50,7 @@ func (l *listing) join(r *listReader) bool {
 	return true
 }
 
-// drop drops the first kept page. l.mu is held.
+// drop evicts the oldest buffered page. The caller must hold l.mu.
 func (l *listing) drop() {
 	l.bytes -= len(l.pages[0])
 	l.pages, l.first = l.pages[1:], l.first+1
@@ -59,11 +58,12 @@ func (l *listing) drop() {
 	l.dropped = make(chan struct{})
 }
 
-// release drops pages that all readers have, until the list is no longer full. l.mu is held.
+// release evicts pages that all readers have consumed, until the buffer is below its limit. The
+// caller must hold l.mu.
 func (l *listing) release() {
 	lowest := l.first + len(l.pages)
 	for r := range l.readers {
-		if r.at >= l.first { // other readers were left behind
+		if r.at >= l.first { // skip readers whose next page was already evicted
 			lowest = min(lowest, r.at)
 		}
 	}
@@ -72,7 +72,7 @@ func (l *listing) release() {
 	}
 }
 
-// extend makes the next page. l.mu is held.
+// extend produces the next page and buffers it. The caller must hold l.mu.
 func (l *listing) extend() {
 	page, last, err := l.produce()
 	if l.complete = last || err != nil; err != nil {
@@ -84,8 +84,8 @@ func (l *listing) extend() {
 	if !l.complete {
 		return
 	}
-	// produce and restart hold the view in memory. restart is still needed if a reader was left
-	// behind. After the last page, no more readers can be left behind.
+	// Clear produce and restart, because they pin the view in memory. Keep restart if a reader has
+	// already missed a dropped page. No reader can miss one after the last page is produced.
 	l.produce = nil
 	for r := range l.readers {
 		if r.at < l.first {
@@ -95,19 +95,19 @@ func (l *listing) extend() {
 	l.restart = nil
 }
 
-// listReader reads a list.
+// listReader is one watch's cursor into a shared listing.
 type listReader struct {
 	lists *Listings
 	list  *listing
 	// at is the number of the next page to read. list.mu guards it.
 	at int
-	// own is the reader's own list, if the reader was left behind.
+	// own is the private listing used after this reader fell too far behind, or nil.
 	own *listing
 }
 
 func (r *listReader) revision() uint64 { return r.list.revision }
 
-// close ends the reading. Further calls have no effect.
+// close unregisters the reader. It is idempotent.
 func (r *listReader) close() {
 	if r.own != nil {
 		r.own.stop()
@@ -131,7 +131,7 @@ func (r *listReader) close() {
 	}
 }
 
-// errLeftBehind means that the list has dropped the reader's next page.
+// errLeftBehind means that the shared listing has already evicted the reader's next page.
 var errLeftBehind = errors.New("the reader was left behind")
 
 // next returns the next page, and whether it is the last one.
@@ -154,8 +154,8 @@ func (r *listReader) next(ctx context.Context) (page []byte, last bool, err erro
 	return r.own.produce()
 }
 
-// nextShared returns the next page of the shared list. If the list is full, it returns a channel
-// that is closed when a page is dropped.
+// nextShared returns the next page of the shared listing. If the buffer has no room for that page,
+// it returns a channel that is closed on the next eviction.
 func (r *listReader) nextShared() (page []byte, last bool, full <-chan struct{}, err error) {
 	l := r.list
 	l.mu.Lock()
@@ -179,8 +179,8 @@ func (r *listReader) nextShared() (page []byte, last bool, full <-chan struct{},
 	return page, last, nil, nil
 }
 
-// await waits until the list drops a page. After slowReaderTimeout it drops the first page itself,
-// which leaves the slowest reader behind.
+// await waits until the listing evicts a page. After slowReaderTimeout, it evicts the oldest page
+// itself, forcing the slowest reader to detach.
 func (r *listReader) await(ctx context.Context, full <-chan struct{}) error {
 	timeout := time.NewTimer(slowReaderTimeout)
 	defer timeout.Stop()
@@ -199,7 +199,7 @@ func (r *listReader) await(ctx context.Context, full <-chan struct{}) error {
 	return nil
 }
 
-// detach begins the reader's own list, and skips the pages that the reader has already.
+// detach switches r to a private listing and skips the pages that r has already read.
 func (r *listReader) detach(ctx context.Context) error {
 	r.own = r.list.restart()
 	for range r.at {

@@ -1,22 +1,22 @@
 package watch
 
-// The clients of all watches may read slowly at the same time. Then each watch keeps a message and
-// a queue in memory. Many watches share a total, but each has a minimum size.
+// In the worst case, every watch has a slow client and pins one message and a full queue. So each
+// limit below is a total divided by the number of watchers, clamped to a minimum and a maximum.
 const (
-	// maxMessageBytes is the size in bytes at which a message is sent.
+	// These values determine the size at which a batch of events is flushed as a message.
 	maxMessageBytes, minMessageBytes, totalMessageBytes = 128 << 10, 8 << 10, 64 << 20
-	// maxQueueBytes is the size limit of a watcher's queue. Beyond it, the watcher reads the feed
-	// itself.
+	// These values determine the size limit of a watcher's queue. On overflow, the watcher reads
+	// the feed itself.
 	maxQueueBytes, minQueueBytes, totalQueueBytes = 4 << 20, 16 << 10, 512 << 20
 )
 
-// messageBytes returns the size in bytes at which the message of a watch is sent.
+// messageBytes returns the size in bytes at which a batch of events is flushed.
 func (h *Hub) messageBytes() int { return h.share(totalMessageBytes, minMessageBytes, maxMessageBytes) }
 
 // queueBytes returns the size limit of a watcher's queue, in bytes.
 func (h *Hub) queueBytes() int { return h.share(totalQueueBytes, minQueueBytes, maxQueueBytes) }
 
-// share returns the part of a total that each watcher has, between lowest and highest.
+// share returns total divided by the number of watchers, clamped to [lowest, highest].
 func (h *Hub) share(total, lowest, highest int) int {
 	return min(max(total/int(max(h.count.Load(), 1)), lowest), highest)
 }

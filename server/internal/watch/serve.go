@@ -17,34 +17,36 @@ import (
 const (
 	// ProgressInterval is how often an idle watch gets a message with the latest revision.
 	ProgressInterval = 5 * time.Second
-	// sendTimeout is how long a client may take to accept a message. After that its watch ends.
+	// sendTimeout is how long a send may block before the watch is cancelled.
 	sendTimeout = 30 * time.Second
 )
 
-// Topic describes a kind of watch. E is the type of its events, and M the type of its messages.
+// Topic defines how state changes are converted for one watch RPC. M is the response message type,
+// and E is the event type.
 type Topic[M, E any] struct {
-	// Ranges are the keys of the state that the watch depends on. They must not overlap.
+	// Ranges lists the state key ranges to watch. They must not overlap.
 	Ranges []KeyRange
-	// Initial returns the events that describe a whole state. It is nil if the watch sends only
-	// changes.
+	// Initial returns the events for the existing state, which are sent first. It is nil if the
+	// watch sends only changes.
 	Initial func(state.View) iter.Seq2[E, error]
-	// Changed returns the events for the changes of one revision in Ranges. The view is at or after
-	// the revision. The view is nil unless WantsView is set.
+	// Changed converts one revision's changes within Ranges to events. The view is nil unless
+	// WantsView is set, and may be newer than the revision.
 	Changed func(state.View, state.Revision) ([]E, error)
-	// Lists shares the first list of events between watches that begin together. It is nil if each
-	// watch makes its own list.
+	// Lists lets watches that start together share the encoded Initial events. If it is nil, each
+	// watch encodes its own.
 	Lists *Listings
-	// WantsView is set if Changed needs a view. A view costs copy-on-write pages.
+	// WantsView must be set if Changed needs a view. It is opt-in, because taking a view causes
+	// copy-on-write overhead.
 	WantsView bool
 	// Size returns the approximate size of an event in a message, in bytes.
 	Size func(E) int
-	// Message returns a message with events. revision is the revision after which a client can
-	// resume. It is 0 if more messages with events of the same revision follow.
+	// Message builds a response from events. revision is the client's resume point, or 0 if the
+	// current revision continues in the next message.
 	Message func(view state.View, h *metasrvpb.ResponseHeader, events []E, revision uint64) *M
 }
 
-// Serve streams the changes of a topic, beginning with revision from. If from is 0, it first sends
-// the current state. Every member can serve a watch from its own state.
+// Serve streams the changes of t, starting at the revision from. If from is 0, it first sends the
+// current state. Followers can serve watches too.
 func Serve[M, E any](
 	h *Hub, stream grpc.ServerStreamingServer[M], header *metasrvpb.RequestHeader, from uint64, t Topic[M, E],
 ) error {
@@ -71,7 +73,8 @@ func Serve[M, E any](
 	})
 }
 
-// serve runs begin, which sends the first messages. Then it sends the changes from a revision on.
+// serve registers a watcher at the given revision, calls begin to send the initial messages, and
+// then streams changes.
 func (m *batcher[M, E]) serve(
 	ctx context.Context, stream grpc.ServerStreamingServer[M], from uint64, begin func() error,
 ) error {
@@ -97,8 +100,8 @@ type batcher[M, E any] struct {
 	sentRevision uint64
 }
 
-// begin sends the current state, if the topic has one, and its revision. A client can resume only
-// after the last of these messages.
+// begin sends the topic's Initial events, if any, and the revision of view. The client can resume
+// only after the last of these messages.
 func (m *batcher[M, E]) begin(ctx context.Context, view state.View) error {
 	m.sentRevision = view.Revision()
 	if m.Initial != nil {
@@ -114,7 +117,7 @@ func (m *batcher[M, E]) begin(ctx context.Context, view state.View) error {
 	return m.send(ctx, view, view.Revision())
 }
 
-// beginShared sends a list that other watches read too.
+// beginShared sends the initial state from a listing shared with other watches.
 func (m *batcher[M, E]) beginShared(ctx context.Context, list *listReader) error {
 	m.sentRevision = list.revision()
 	for {
@@ -132,7 +135,7 @@ func (m *batcher[M, E]) beginShared(ctx context.Context, list *listReader) error
 	}
 }
 
-// follow sends changes until the watch ends.
+// follow streams changes and progress notifications until the watch fails or ctx is done.
 func (m *batcher[M, E]) follow(ctx context.Context, w *watcher) error {
 	progress := time.NewTicker(ProgressInterval)
 	defer progress.Stop()
@@ -166,8 +169,8 @@ func (m *batcher[M, E]) follow(ctx context.Context, w *watcher) error {
 	}
 }
 
-// sendRevisions sends whole revisions. One message can have several revisions, and a large revision
-// takes several messages.
+// sendRevisions sends the events of a batch. Small revisions share a message, and a large revision
+// is split across messages.
 func (m *batcher[M, E]) sendRevisions(ctx context.Context, t batch) error {
 	view := m.view()
 	for i, r := range t.revisions {
@@ -213,7 +216,7 @@ func (m *batcher[M, E]) view() state.View {
 	return nil
 }
 
-// add adds an event to the message. If the message is full, add sends it first.
+// add appends e to the pending message, flushing that message first if it is full.
 func (m *batcher[M, E]) add(ctx context.Context, view state.View, e E) error {
 	if m.bytes >= m.hub.messageBytes() {
 		if err := m.send(ctx, view, 0); err != nil {
@@ -238,8 +241,8 @@ func (m *batcher[M, E]) send(ctx context.Context, view state.View, revision uint
 	return nil
 }
 
-// sender sends the messages of a watch from its own goroutine. If the client doesn't read, only
-// this goroutine blocks, and the watch can still end. That ends the stream, and then the goroutine.
+// sender sends a watch's messages from a separate goroutine, so that the watch can be cancelled
+// while SendMsg blocks. When the handler returns, the stream closes and unblocks the goroutine.
 type sender struct {
 	watcher  *watcher
 	messages chan any
@@ -257,7 +260,7 @@ func newSender(stream grpc.ServerStream, w *watcher) *sender {
 	return o
 }
 
-// close ends the goroutine after the current message is sent or the stream has ended.
+// close makes the goroutine exit once its current SendMsg returns.
 func (o *sender) close() {
 	o.stall.Stop()
 	close(o.messages)
@@ -281,7 +284,7 @@ func (o *sender) send(ctx context.Context, m any) error {
 	}
 }
 
-// ValidateStart returns ErrInvalidArgument if the options of a watch contradict each other.
+// ValidateStart returns ErrInvalidArgument if both startRevision and changesOnly are set.
 func ValidateStart(startRevision uint64, changesOnly bool) error {
 	if startRevision > 0 && changesOnly {
 		return metasrv.InvalidArgument("changes_only", "is for watches from the present on, but start_revision is %d", startRevision)

@@ -10,26 +10,26 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Shared has the data that all watches of a topic share.
+// Shared holds the caches that all watches of one topic share.
 type Shared[E any] struct {
 	Listings Listings
 	Cache    EventCache[E]
 }
 
-// Listings shares one list of the current state between watches of a topic that begin at about the
-// same time. When a member restarts, all frontends ask for this list at once. Each page is encoded
-// once.
+// Listings lets watches that start at about the same time share one encoding of the initial state.
+// This matters after a member restart, when all frontends reconnect at once.
 type Listings struct {
 	mu      sync.Mutex
 	current *listing
 }
 
-// maxListingAge is how long a list accepts new readers. After it has read the list, a watch needs
-// the later changes from the feed.
+// maxListingAge is how long a listing accepts new readers. It is short, because each reader must
+// then catch up on all later changes from the feed.
 const maxListingAge = time.Second
 
-// join returns a reader of the current list if the list is young, has its first page, and is at or
-// after revision lowest. Otherwise it calls begin for a new list. The caller must close the reader.
+// join returns a reader, which the caller must close. It reuses the current listing if that is
+// recent, still buffers page 0, and has a revision >= lowest. Otherwise it calls begin to create a
+// listing.
 func (l *Listings) join(lowest uint64, begin func() *listing) *listReader {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -42,7 +42,8 @@ func (l *Listings) join(lowest uint64, begin func() *listing) *listReader {
 	return r
 }
 
-// newListing returns a list of the state in view. A client can resume only after the last page.
+// newListing returns a listing of t's initial events in view. Only the last page carries a resume
+// revision.
 func newListing[M, E any](t Topic[M, E], view state.View) *listing {
 	next, stop := iter.Pull2(t.Initial(view))
 	revision := view.Revision()
@@ -90,8 +91,8 @@ type EventCache[E any] struct {
 	}
 }
 
-// Events returns the events of a revision. If they are not cached, it calls make. The caller must
-// not modify the events.
+// Events returns the cached events of r, computing them with the given function on a miss. The
+// caller must not modify the events.
 func (m *EventCache[E]) Events(view state.View, r state.Revision, make func(state.View, state.Revision) ([]E, error)) ([]E, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

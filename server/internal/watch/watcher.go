@@ -10,30 +10,30 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// watcher receives the changes in some ranges of keys.
+// watcher is one subscription to the changes in a set of key ranges.
 type watcher struct {
 	hub    *Hub
 	ranges []KeyRange
-	// filter reports whether a change in the ranges concerns the watcher. If it is nil, all of
-	// them do.
+	// filter selects the changes to deliver. nil accepts all changes in ranges.
 	filter func(*state.Change) bool
 	wake   chan struct{}
-	// canceled is closed when the hub ends the watch. Then err has the reason.
+	// canceled is closed when the hub cancels the watch. err then holds the reason.
 	canceled chan struct{}
-	// collected has the watcher's changes in the revision that the hub is distributing. Only the
-	// hub uses it.
+	// collected accumulates this watcher's changes in the revision being dispatched. Only the hub
+	// accesses it.
 	collected []state.Change
-	// sending is 0 while no message is being sent. Otherwise it is 1 + the value of hub.changed
-	// when sending began.
+	// sending is 1 + the hub's dispatched byte total at the start of the current send, or 0 if no
+	// send is in progress.
 	sending atomic.Uint64
-	// resume is the revision from which the client can resume. 0 means that it must begin again.
+	// resume is the revision from which the client can resume. 0 means that it must restart from
+	// the initial state.
 	resume atomic.Uint64
 
 	mu      sync.Mutex
 	queue   []state.Revision
 	queued  int
 	lagging bool
-	// next is the first revision that the watcher has not taken yet.
+	// next is the first revision that the watcher has not consumed yet.
 	next uint64
 	err  error
 }
@@ -48,7 +48,7 @@ func (w *watcher) errSlow(reason string, args ...any) error {
 	return metasrv.ErrSlowWatcher.With("the watch was cut off because its client reads too slowly ("+reason+"); "+how, args...).At(resume)
 }
 
-// push adds a revision to the queue. If the queue is full, push empties it, and the watcher lags.
+// push enqueues r. On overflow, it discards the queue and marks the watcher as lagging.
 func (w *watcher) push(r state.Revision) {
 	size := 0
 	for i := range r.Changes {
@@ -72,7 +72,7 @@ func (w *watcher) push(r state.Revision) {
 	}
 }
 
-// cancel ends the watch with an error. w.mu is held.
+// cancel terminates the watch with reason. The caller must hold w.mu.
 func (w *watcher) cancel(reason error) {
 	if w.err == nil {
 		w.err = reason
@@ -81,19 +81,20 @@ func (w *watcher) cancel(reason error) {
 	}
 }
 
-// batch has the changes that a watcher has taken.
+// batch is a group of revisions dequeued by a watcher.
 type batch struct {
-	// revisions has the revisions that concern the watcher, with only the changes that concern it.
+	// revisions contains only the changes that match the watcher's ranges and filter.
 	revisions []state.Revision
-	// upTo is the revision up to which the watcher has all its changes.
+	// upTo is the revision through which the watcher has received all matching changes.
 	upTo uint64
-	// idle is set if there is nothing more to take until the watcher is woken.
+	// idle is true if no changes are pending, so the caller should wait on wake.
 	idle bool
 }
 
-// take returns the changes that have arrived for the watcher.
+// take returns the watcher's pending changes, from its queue or, if it is lagging, from the feed.
 func (w *watcher) take(ctx context.Context) (batch, error) {
-	// done must be read before the queue. Then the queue has all changes up to done.
+	// Load the dispatched revision before reading the queue, so that the queue is complete up to
+	// that revision.
 	done := w.hub.done.Load()
 	w.mu.Lock()
 	if w.err == nil && w.lagging {
@@ -141,7 +142,7 @@ func (w *watcher) takeFromFeed(ctx context.Context, next uint64) (batch, error) 
 	return batch{revisions: revisions, upTo: next - 1}, w.err
 }
 
-// trySync makes the watcher synced if it has caught up with the hub, and reports whether it has.
+// trySync clears the lagging flag and returns true if the watcher has caught up with the hub.
 func (w *watcher) trySync(next uint64) bool {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
@@ -154,11 +155,10 @@ func (w *watcher) trySync(next uint64) bool {
 	return true
 }
 
-// wants reports whether a change in the watcher's ranges concerns the watcher.
+// wants reports whether c passes the watcher's filter. It doesn't check the key ranges.
 func (w *watcher) wants(c *state.Change) bool { return w.filter == nil || w.filter(c) }
 
-// filterRevision returns a revision with only the changes that concern the watcher. It returns
-// false if there are none.
+// filterRevision returns r reduced to the changes that match w. It returns false if none match.
 func (w *watcher) filterRevision(r *state.Revision) (state.Revision, bool) {
 	var changes []state.Change
 	for i := range r.Changes {
@@ -172,7 +172,7 @@ func (w *watcher) filterRevision(r *state.Revision) (state.Revision, bool) {
 	return state.Revision{Number: r.Number, Changes: changes}, len(changes) > 0
 }
 
-// cause returns the reason why the hub has ended the watch.
+// cause returns the error with which the hub cancelled the watch.
 func (w *watcher) cause() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -1,2 +1,2 @@
-// Package web has the HTTP servers of a member: health checks, metrics and Go's profiler.
+// Package web implements a member's HTTP servers for health checks, metrics and pprof.
 package web

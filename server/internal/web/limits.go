@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Limits of the HTTP ports. Supervisors and scrapers have one or two connections each. They send a
-// request at least every few minutes.
+// Limits of the HTTP servers. They are sized for health probes and metric scrapers, which use one
+// or two connections each and poll at least every few minutes.
 const (
 	// readHeaderTimeout and readTimeout limit how long a caller may take to send the header, and
 	// the whole request.
@@ -23,9 +23,8 @@ const (
 	maxIdleConns = 100
 )
 
-// limitHTTP limits the time and the idle connections of callers. It never refuses a request,
-// because a supervisor must always get its response. So above maxConns connections, it closes the
-// connection that has been quiet for the longest time.
+// limitHTTP sets timeouts and connection limits on s. Above maxConns, it closes the least recently
+// active connection. It never rejects a new one, because health probes must always get through.
 func limitHTTP(s *http.Server, maxConns int) *http.Server {
 	s.ReadHeaderTimeout, s.ReadTimeout, s.IdleTimeout = readHeaderTimeout, readTimeout, idleTimeout
 	open := &httpConns{maxConns: maxConns}
@@ -40,7 +39,7 @@ func limitHTTP(s *http.Server, maxConns int) *http.Server {
 	return s
 }
 
-// httpConns has the open connections of an HTTP port, in the order of their last activity.
+// httpConns tracks the open connections of an HTTP server in LRU order.
 type httpConns struct {
 	maxConns int
 

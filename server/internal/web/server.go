@@ -12,8 +12,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
-// maxScrapes is the number of requests for metrics that are served at a time. Each of them takes
-// about a megabyte. Further ones get 503.
+// maxScrapes limits concurrent /metrics requests, because each uses about 1 MB. Excess requests get
+// 503.
 const maxScrapes = 16
 
 // Guard wraps the handler of a method, such as "GET /metrics", with access control.
@@ -51,6 +51,6 @@ func checkHandler(name string, checks func() []monitor.Check) http.HandlerFunc {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.WriteHeader(code)
-		_, _ = w.Write([]byte(body.String())) // the caller may have gone away
+		_, _ = w.Write([]byte(body.String())) // fails only if the client has disconnected
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-// AuditService implements the Audit service with package audit.
+// AuditService implements the Audit gRPC service, which lists audited calls.
 type AuditService struct {
 	metasrvpb.UnimplementedAuditServer
 	member Backend
@@ -21,12 +21,13 @@ func NewAudit(m Backend, budget *respond.Budget) *AuditService {
 	return &AuditService{member: m, budget: budget}
 }
 
-// tokenFormat is the format of page tokens: the position of the last call of a page.
+// tokenFormat is the format of an audit page token: the timestamp and id of the page's last record.
 const tokenFormat = "%d.%d"
 
 func callToken(p audit.Position) string { return fmt.Sprintf(tokenFormat, p.TimeMs, p.ID) }
 
-// afterCall returns the position after which a page begins. It is zero for the first page.
+// afterCall parses the page token of req into an audit log position. It returns zero for the first
+// page.
 func afterCall(req respond.PageRequest) (audit.Position, error) {
 	var p audit.Position
 	if token := req.GetPageToken(); token != "" {

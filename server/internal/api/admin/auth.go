@@ -16,7 +16,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-// AuthService implements the Auth service with package auth.
+// AuthService implements the Auth gRPC service, which manages tokens.
 type AuthService struct {
 	metasrvpb.UnimplementedAuthServer
 	member      Backend
@@ -101,8 +101,8 @@ func (s *AuthService) ConfirmTokens(ctx context.Context, req *metasrvpb.ConfirmT
 	return &metasrvpb.ConfirmTokensResponse{Header: h, Confirmed: result.GetConfirmed()}, nil
 }
 
-// tokenInPlaceOfName returns the error for a request that has a token in place of the token's name.
-// A command with that name would store the token in the raft log.
+// tokenInPlaceOfName returns the error for a request that passes a secret token where its name is
+// expected. Proposing such a request would leak the token into the raft log.
 func (s *AuthService) tokenInPlaceOfName(ctx context.Context, token string) error {
 	view, err := s.member.ReadState(ctx, nil)
 	if err != nil {
@@ -115,8 +115,9 @@ func (s *AuthService) tokenInPlaceOfName(ctx context.Context, token string) erro
 	return metasrv.InvalidArgument("name", "is a token, not the name of one; its name is %q, and it was not revoked", owner.Name)
 }
 
-// RequireAuth stores whether the cluster requires authentication. Only a metasrv leader with --auth
-// turns that on. So an admin has a working credential, and at least one member serves.
+// RequireAuth sets whether the cluster requires authentication. Enabling it needs a leader that
+// runs with --auth. That prevents a lockout: it proves that an admin can authenticate and that one
+// member keeps serving.
 func (s *AuthService) RequireAuth(ctx context.Context, req *metasrvpb.RequireAuthRequest) (*metasrvpb.RequireAuthResponse, error) {
 	switch {
 	case req.Required == nil:

@@ -21,27 +21,28 @@ import (
 // maxProfile is the longest duration of a CPU or mutex profile.
 const maxProfile = 5 * time.Minute
 
-// DefaultDebugTimeout is the usual value of DebugSources.Timeout.
+// DefaultDebugTimeout is the default for DebugSources.Timeout.
 const DefaultDebugTimeout = 3 * time.Second
 
-// DebugSources has the inputs of a debug bundle that the Go runtime doesn't provide.
+// DebugSources holds the inputs of a debug bundle that don't come from the Go runtime.
 type DebugSources struct {
-	// LogLines and Settings may be nil.
+	// LogLines returns the recent log output, and Settings the configuration. Both may be nil.
 	LogLines, Settings func() []byte
 	Metrics            prometheus.Gatherer
 	DataDir            string
-	// Timeout limits the time for one file. A member that hangs can still send the other files.
+	// Timeout limits the time to generate each file, so that one hung source doesn't block the rest
+	// of the bundle.
 	Timeout time.Duration
 }
 
-// debugFile is a file of Maintenance.Debug.
+// debugFile is one file of a debug bundle, with the function that generates it.
 type debugFile struct {
 	name  string
 	write func(w io.Writer) error
 }
 
-// files returns the files that need no profiling period. Files that don't depend on the node come
-// first.
+// files returns the debug bundle's files, except the timed CPU and mutex profiles. Files that don't
+// depend on the raft node come first.
 func (d *DebugSources) files() []debugFile {
 	profile := func(name string) func(io.Writer) error {
 		return func(w io.Writer) error { return diagnosis.Profile(w, name) }
@@ -75,8 +76,8 @@ func optionalText(text func() []byte, missing string) func(io.Writer) error {
 	}
 }
 
-// writeMetrics writes the metrics as /metrics has them. If some can't be read, it writes the
-// others.
+// writeMetrics writes the metrics in the Prometheus text format. If gathering partly fails, it
+// writes the available metrics and returns the error.
 func (d *DebugSources) writeMetrics(w io.Writer) error {
 	families, err := d.Metrics.Gather()
 	e := expfmt.NewEncoder(w, expfmt.NewFormat(expfmt.TypeTextPlain))
@@ -88,7 +89,7 @@ func (d *DebugSources) writeMetrics(w io.Writer) error {
 	return err
 }
 
-// Debug sends one file after the other, and the profiles that take time at the end.
+// Debug streams the files of a debug bundle. The timed CPU and mutex profiles come last.
 func (s *MaintenanceService) Debug(req *metasrvpb.DebugRequest, stream grpc.ServerStreamingServer[metasrvpb.DebugResponse]) error {
 	if ms := req.GetProfileMs(); ms > uint64(maxProfile.Milliseconds()) {
 		return metasrv.InvalidArgument("profile_ms", "is %d; a profile takes at most %s", ms, maxProfile)
@@ -118,8 +119,8 @@ func (s *MaintenanceService) Debug(req *metasrvpb.DebugRequest, stream grpc.Serv
 	return sendFile(stream, "mutex.pprof", profiles.Mutex, err)
 }
 
-// writeWithTimeout returns the content of a file. If that takes too long, it returns an error, and
-// what is written later is lost.
+// writeWithTimeout runs write and returns its output. On a timeout, it returns an error and
+// discards the output.
 func writeWithTimeout(ctx context.Context, timeout time.Duration, write func(io.Writer) error) ([]byte, error) {
 	type result struct {
 		content []byte
@@ -143,7 +144,7 @@ func writeWithTimeout(ctx context.Context, timeout time.Duration, write func(io.
 	}
 }
 
-// sendFile sends the content of a file in parts, and then failed, if it is not nil.
+// sendFile streams content in chunks. If failed is not nil, a final message carries that error.
 func sendFile(stream grpc.ServerStreamingServer[metasrvpb.DebugResponse], name string, content []byte, failed error) error {
 	for first := true; first && failed == nil || len(content) > 0; first = false {
 		n := min(len(content), maxChunk)

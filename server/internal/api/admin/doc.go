@@ -1,2 +1,2 @@
-// Package admin has the gRPC services for operators: Auth, Audit and Maintenance.
+// Package admin implements the gRPC services for operators: Auth, Audit and Maintenance.
 package admin

@@ -8,7 +8,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Hash returns the hashes of this member's state at several indexes.
+// Hash returns this member's state hashes at the current and at earlier log indexes, for
+// consistency checks.
 func (s *MaintenanceService) Hash(context.Context, *metasrvpb.HashRequest) (*metasrvpb.HashResponse, error) {
 	status, hashes := s.member.Status(), s.member.Hashes()
 	resp := &metasrvpb.HashResponse{

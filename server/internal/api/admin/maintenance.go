@@ -17,7 +17,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-// Backend is what this package needs of the member. See member.Member.
+// Backend is the subset of member.Member that this package uses.
 type Backend interface {
 	AcquireScanSlot(ctx context.Context, limit int) (release func(), err error)
 	AddMember(ctx context.Context, server raftfsm.Server, change raftfsm.Change) (uint64, error)
@@ -42,7 +42,8 @@ type Backend interface {
 	View() state.View
 }
 
-// MaintenanceService implements the Maintenance service.
+// MaintenanceService implements the Maintenance gRPC service, which covers membership changes,
+// snapshots and diagnostics.
 type MaintenanceService struct {
 	metasrvpb.UnimplementedMaintenanceServer
 	member Backend
@@ -55,7 +56,8 @@ func NewMaintenance(m Backend, budget *respond.Budget, debug *DebugSources) *Mai
 	return &MaintenanceService{member: m, budget: budget, debug: debug}
 }
 
-// Snapshot streams the whole state. The state is at least as new as the request demands.
+// Snapshot streams a snapshot of the whole state, with the read consistency given in the request
+// header.
 func (s *MaintenanceService) Snapshot(req *metasrvpb.SnapshotRequest, stream grpc.ServerStreamingServer[metasrvpb.SnapshotResponse]) error {
 	if _, err := s.member.ReadState(stream.Context(), req.GetHeader()); err != nil {
 		return err
@@ -76,10 +78,10 @@ func (s *MaintenanceService) Snapshot(req *metasrvpb.SnapshotRequest, stream grp
 	return snap.Write(chunkWriter{stream})
 }
 
-// maxChunk is the largest part of a snapshot in one message, in bytes.
+// maxChunk is the maximum number of snapshot or file bytes in one stream message.
 const maxChunk = 1 << 20
 
-// chunkWriter sends the written bytes in messages.
+// chunkWriter is an io.Writer that sends its data as chunks on a snapshot stream.
 type chunkWriter struct {
 	stream grpc.ServerStreamingServer[metasrvpb.SnapshotResponse]
 }
@@ -87,7 +89,7 @@ type chunkWriter struct {
 func (w chunkWriter) Write(p []byte) (int, error) {
 	for sent := 0; sent < len(p); {
 		chunk := p[sent:min(len(p), sent+maxChunk)]
-		// The caller may reuse p after Send, because gRPC has encoded the message by then.
+		// No copy is needed, because gRPC encodes the message before Send returns.
 		if err := w.stream.Send(&metasrvpb.SnapshotResponse{Chunk: chunk}); err != nil {
 			return sent, err
 		}

@@ -34,12 +34,12 @@ func (s *MaintenanceService) PromoteMember(ctx context.Context, req *metasrvpb.P
 	if err != nil {
 		return nil, err
 	}
-	s.member.AnnounceMembers() // from now on, the cluster may outlive this member
+	s.member.AnnounceMembers() // clients must learn of the new voter in case this member fails
 	s.member.Log().Info("member promoted to a voter", "promoted", req.GetId(), "index", index)
 	return &metasrvpb.PromoteMemberResponse{Header: member.HeaderAt(s.member.View()), ConfigurationIndex: index}, nil
 }
 
-// RemoveMember removes a member for good.
+// RemoveMember permanently removes a member from the cluster.
 func (s *MaintenanceService) RemoveMember(ctx context.Context, req *metasrvpb.RemoveMemberRequest) (*metasrvpb.RemoveMemberResponse, error) {
 	if err := member.ValidateID(req.GetId()); err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (s *MaintenanceService) UpdateMember(ctx context.Context, req *metasrvpb.Up
 	return &metasrvpb.UpdateMemberResponse{Header: member.HeaderAt(s.member.View()), ConfigurationIndex: index}, nil
 }
 
-// TransferLeadership makes another voter the metasrv leader. Every member serves it.
+// TransferLeadership makes another voter the metasrv leader. It can be called on any member.
 func (s *MaintenanceService) TransferLeadership(
 	ctx context.Context, req *metasrvpb.TransferLeadershipRequest,
 ) (*metasrvpb.TransferLeadershipResponse, error) {

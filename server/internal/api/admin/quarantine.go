@@ -20,8 +20,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-// Quarantine returns whether the state must still be confirmed, and which replicas would then be
-// dropped.
+// Quarantine reports whether a restored state still awaits an operator's confirmation, and which
+// replicas the confirmation would drop.
 func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.QuarantineRequest) (*metasrvpb.QuarantineResponse, error) {
 	after, err := respond.AfterID(req)
 	if err != nil {
@@ -73,10 +73,11 @@ func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quar
 	return resp, err
 }
 
-// unknownField is the number of the field with the unknown replicas in QuarantineResponse.
+// unknownField is the protobuf field number of the unknown replicas in QuarantineResponse.
 const unknownField = 5
 
-// addUnknownReplicas adds the replicas that a node has reported, but that the state doesn't have.
+// addUnknownReplicas adds to page the replicas that the given node reports but that are missing
+// from the state.
 func addUnknownReplicas(ctx context.Context, page *respond.Page, view state.View, t *member.Term, unknownOf router.UnknownReplicas, id metasrv.NodeID) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -122,7 +123,7 @@ func (s *MaintenanceService) EndQuarantine(ctx context.Context, req *metasrvpb.E
 		s.member.Log().Warn("the state was confirmed: removed replicas are dropped from now on", "cluster_id", cluster.GetClusterId(),
 			"origin", cluster.GetQuarantine().GetOrigin())
 	}
-	// The state is confirmed, even if there is no time for the report.
+	// The report is best effort, because the confirmation has already been committed.
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	report, _ := t.Restore.Report(ctx, s.member.View(), 0)

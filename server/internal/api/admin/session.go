@@ -13,18 +13,18 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-// Limits of the time after which idle sessions expire. A shorter time could pass between two
-// attempts of the same request.
+// Bounds of the TTL of idle sessions. Below the minimum, a session could expire between two retries
+// of a request.
 const (
 	MinSessionTTL = 10 * time.Second
 	MaxSessionTTL = 7 * 24 * time.Hour
 )
 
-// sessionsField is the number of the field with the sessions in SessionsResponse.
+// sessionsField is the protobuf field number of the session list in SessionsResponse.
 const sessionsField = 5
 
-// Sessions returns the open sessions. Only the metasrv leader serves it, because its clock tells
-// how long a session was idle.
+// Sessions lists the open client sessions. Only the metasrv leader serves it, because idle times
+// are measured on the leader's clock.
 func (s *MaintenanceService) Sessions(ctx context.Context, req *metasrvpb.SessionsRequest) (*metasrvpb.SessionsResponse, error) {
 	after, err := respond.AfterID(req)
 	if err != nil {

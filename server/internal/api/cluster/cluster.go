@@ -21,7 +21,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
-// Backend is what this package needs of the member. See member.Member.
+// Backend is the subset of member.Member that this package uses.
 type Backend interface {
 	AcquireScanSlot(ctx context.Context, limit int) (release func(), err error)
 	Barrier(ctx context.Context) (state.View, error)
@@ -72,7 +72,8 @@ func (s *Service) Status(ctx context.Context, _ *metasrvpb.StatusRequest) (*meta
 }
 
 func (s *Service) ListMembers(ctx context.Context, req *metasrvpb.ListMembersRequest) (*metasrvpb.ListMembersResponse, error) {
-	// After the read, raft on this member knows every configuration up to the index of the state.
+	// Read the state first, so that the raft configuration returned below is at least as recent as
+	// that state.
 	r, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err

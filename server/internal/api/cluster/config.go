@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-// GetConfig returns the settings of the cluster. On the metasrv leader, the response also has the
-// status of failover.
+// GetConfig returns the cluster-wide settings. The metasrv leader also includes the failover
+// status.
 func (s *Service) GetConfig(ctx context.Context, req *metasrvpb.GetConfigRequest) (*metasrvpb.GetConfigResponse, error) {
 	view, err := s.member.ReadAsLeader(ctx, req.GetHeader())
 	if err != nil {
@@ -71,8 +71,8 @@ func (s *Service) Configure(ctx context.Context, req *metasrvpb.ConfigureRequest
 	return &metasrvpb.ConfigureResponse{Header: h, Config: s.configOf(result)}, nil
 }
 
-// configOf returns the settings of the whole cluster. For a setting that is not recorded yet, it
-// returns the default or this member's flag.
+// configOf converts the stored cluster settings to their API message. Unset values fall back to the
+// default or to this member's flag.
 func (s *Service) configOf(c *storagepb.ClusterConfig) *metasrvpb.ClusterConfig {
 	set := s.flags.SettingsOf(c)
 	out := &metasrvpb.ClusterConfig{

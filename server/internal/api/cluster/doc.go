@@ -1,3 +1,3 @@
-// Package cluster is the gRPC service Cluster: status, settings, sessions, nodes, groups, regions,
-// their load, and procedures.
+// Package cluster implements the Cluster gRPC service: status, settings, sessions, nodes, groups,
+// regions, load and procedures.
 package cluster

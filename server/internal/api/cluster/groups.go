@@ -37,8 +37,8 @@ func (s *Service) ListGroups(ctx context.Context, req *metasrvpb.ListGroupsReque
 	return resp, err
 }
 
-// ElectGroupWriter gives a group another writer. It may return before the new writer writes. The
-// metasrv leader then completes the change, even if another member becomes metasrv leader.
+// ElectGroupWriter changes the writer (primary) of a datanode group. It may return before the new
+// writer is active. The change completes in the background, even across a metasrv leader change.
 func (s *Service) ElectGroupWriter(
 	ctx context.Context, req *metasrvpb.ElectGroupWriterRequest,
 ) (*metasrvpb.ElectGroupWriterResponse, error) {

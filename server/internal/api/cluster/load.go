@@ -65,7 +65,7 @@ func (s *Service) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*
 	return resp, nil
 }
 
-// requestedIntervals returns the part of the load history that a request names.
+// requestedIntervals returns the load history for the time range and resolution in req.
 func requestedIntervals(known history.Report, req *metasrvpb.GetLoadRequest, now time.Time) ([]*metasrvpb.LoadInterval, error) {
 	begin, end := req.GetFromMs(), now.UnixMilli()
 	if req.UntilMs != nil {
@@ -86,7 +86,8 @@ func requestedIntervals(known history.Report, req *metasrvpb.GetLoadRequest, now
 	return out, nil
 }
 
-// maxResolution is longer than the load history.
+// maxResolution caps the requested resolution. It exceeds the retention of the load history, so
+// larger values are pointless.
 const maxResolution = 28 * 24 * time.Hour
 
 func (s *Service) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsRequest) (*metasrvpb.ListLoadsResponse, error) {
@@ -132,7 +133,7 @@ func toRegionLoads(r history.RegionSeries) *metasrvpb.RegionLoads {
 	return out
 }
 
-// addReport adds a report to a response.
+// addReport copies the load history and forecasts from r into resp.
 func addReport(resp *metasrvpb.GetLoadResponse, r history.Report) {
 	resp.Minutes, resp.Hours = toIntervals(r.Minutes), toIntervals(r.Hours)
 	for _, s := range r.Samples {

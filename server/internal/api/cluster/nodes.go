@@ -70,8 +70,8 @@ func (s *Service) GetNode(ctx context.Context, req *metasrvpb.GetNodeRequest) (*
 	return &metasrvpb.GetNodeResponse{Header: view.Header(), Node: node}, err
 }
 
-// nodeInfo returns a node in the form of the API. On the metasrv leader it includes the node's
-// problem and its lease.
+// nodeInfo converts status to its API message. The metasrv leader adds the node's health problem
+// and remaining lease time.
 func (s *Service) nodeInfo(counts observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node {
 	node := toNode(counts, status)
 	t := s.member.Term()
@@ -85,7 +85,7 @@ func (s *Service) nodeInfo(counts observed.Counts, status heartbeat.NodeStatus) 
 	return node
 }
 
-// toNode returns a node in the form of the API. p has the number of replicas on each node.
+// toNode converts status to its API message, including the node's replica counts.
 func toNode(p observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node {
 	node := &metasrvpb.Node{
 		Peer:               status.Record.GetPeer(),

@@ -20,8 +20,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-// StartProcedure checks the request, chooses a node if the request names none, and creates the
-// procedure. Each step checks again what may have changed since.
+// StartProcedure validates req, picks a target node if none is given, and creates the procedure.
+// Each step later rechecks its own preconditions.
 func (s *Service) StartProcedure(ctx context.Context, req *metasrvpb.StartProcedureRequest) (*metasrvpb.StartProcedureResponse, error) {
 	t := s.member.Term()
 	if t == nil {
@@ -78,7 +78,7 @@ func (s *Service) ListProcedures(ctx context.Context, req *metasrvpb.ListProcedu
 	return resp, err
 }
 
-// proceduresAfter returns the requested procedures with an id above after, sorted by id.
+// proceduresAfter returns the procedures that match req and have id > after, sorted by id.
 func proceduresAfter(view member.Reading, req *metasrvpb.ListProceduresRequest, after uint64) ([]*storagepb.ProcedureRecord, error) {
 	known := []iter.Seq2[*storagepb.ProcedureRecord, error]{procedure.Running(view)}
 	if req.GetEnded() {
@@ -130,7 +130,7 @@ func (s *Service) CancelProcedure(ctx context.Context, req *metasrvpb.CancelProc
 	return &metasrvpb.CancelProcedureResponse{Header: h, Procedure: out}, err
 }
 
-// UndrainNode lets a drained node get replicas again.
+// UndrainNode makes a drained node eligible for replicas again.
 func (s *Service) UndrainNode(ctx context.Context, req *metasrvpb.UndrainNodeRequest) (*metasrvpb.UndrainNodeResponse, error) {
 	kind, command, err := moves.Undrain(s.member.View(), metasrv.NodeID(req.GetNodeId()))
 	if err != nil {
@@ -143,14 +143,14 @@ func (s *Service) UndrainNode(ctx context.Context, req *metasrvpb.UndrainNodeReq
 	return &metasrvpb.UndrainNodeResponse{Header: &metasrvpb.ResponseHeader{Revision: r.Revision}}, nil
 }
 
-// procedureWithProgress returns a procedure in the form of the API. Only the metasrv leader knows
-// its progress.
+// procedureWithProgress converts r to its API message. Progress is included only on the metasrv
+// leader, where t is not nil.
 func procedureWithProgress(ctx context.Context, t *member.Term, view state.View, r *storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) {
 	return procedureConverter(ctx, t, view)(r)
 }
 
-// procedureConverter returns a function that converts the procedures of a view to the form of the
-// API.
+// procedureConverter returns a function that converts procedure records to API messages. It
+// includes their progress if t is not nil.
 func procedureConverter(ctx context.Context, t *member.Term, view state.View) func(*storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) {
 	if t == nil {
 		return func(r *storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) { return procedureInfo(view, r), nil }
@@ -165,7 +165,7 @@ func procedureConverter(ctx context.Context, t *member.Term, view state.View) fu
 	}
 }
 
-// procedureInfo returns a procedure in the form of the API, without its progress.
+// procedureInfo converts r to its API message, without live progress.
 func procedureInfo(view state.View, r *storagepb.ProcedureRecord) *metasrvpb.Procedure {
 	p := &metasrvpb.Procedure{
 		ProcedureId: r.Id, Kind: r.Spec.GetKind(), State: r.State, Step: r.Step,

@@ -90,16 +90,16 @@ func (s *Service) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest
 	return resp, nil
 }
 
-// regionList makes the regions of a response.
+// regionList builds the RegionInfo messages of a response, reusing its buffers.
 type regionList struct {
 	*observed.Cluster
 	problems observed.Problems
 	// node and onlyProblems are the filters of the request.
 	node         uint64
 	onlyProblems bool
-	// route is reused for each table.
+	// route is a scratch record for decoding each table's route.
 	route storagepb.RouteRecord
-	// region and replicas are reused for each region of the response.
+	// region and replicas are scratch messages, overwritten for each region.
 	region   metasrvpb.RegionInfo
 	replicas []*replicaBuffer
 }
@@ -108,7 +108,8 @@ func (s *Service) regionList(c *observed.Cluster) *regionList {
 	return &regionList{Cluster: c, problems: c.Problems(s.member.PauseReason(c.View))}
 }
 
-// routes returns the routes after an id that may match the filters. index is nil without filters.
+// routes returns the candidate routes for the filters, starting after the given table id. index may
+// be nil if no filter is set.
 func (l *regionList) routes(index *observed.Index, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
 	switch {
 	case l.node != 0:
@@ -134,7 +135,7 @@ func (l *regionList) addStored(page *respond.Page, stored router.StoredRoute) er
 	return l.add(page, router.Record{Table: table.Outline(), Route: &l.route})
 }
 
-// add adds the regions of a table that match the request.
+// add appends the regions of table r that match the filters to page.
 func (l *regionList) add(page *respond.Page, r router.Record) error {
 	for _, region := range router.RegionsByID(r.Route) {
 		if err := page.CheckContext(); err != nil {
@@ -154,8 +155,8 @@ func (l *regionList) add(page *respond.Page, r router.Record) error {
 	return nil
 }
 
-// info returns a region in the form of the API. The next call overwrites the result, so the caller
-// must encode it first.
+// info converts region to its API message. The next call overwrites the result, so the caller must
+// encode it first.
 func (l *regionList) info(r router.Record, region *storagepb.RegionRecord, problem string) *metasrvpb.RegionInfo {
 	info := &l.region
 	info.RegionId = region.GetRegionId()
@@ -176,14 +177,14 @@ func (l *regionList) info(r router.Record, region *storagepb.RegionRecord, probl
 	return info
 }
 
-// replicaBuffer is a replica in a response, together with the memory for its statistics.
+// replicaBuffer is a reusable Replica message with preallocated storage for its Stat field.
 type replicaBuffer struct {
 	metasrvpb.Replica
 	stat metasrvpb.RegionStat
 }
 
-// replica fills out with a replica, and returns it. It overwrites all fields of the earlier
-// replica.
+// replica converts r to its API message, using out as storage. It overwrites the previous content
+// of out.
 func (l *regionList) replica(out *replicaBuffer, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) *metasrvpb.Replica {
 	node := metasrv.NodeID(r.GetNodeId())
 	out.ReplicaId = r.GetReplicaId()

@@ -59,8 +59,8 @@ func initialNodes(view state.View, role metasrvpb.NodeRole) iter.Seq2[*metasrvpb
 	}
 }
 
-// nodeEvents returns the changes of one revision to nodes with a role. The role of a node never
-// changes while the node is registered.
+// nodeEvents converts the node changes in r to watch events, filtered by role. The filter is
+// stable, because a registered node never changes its role.
 func nodeEvents(r state.Revision, role metasrvpb.NodeRole) ([]*metasrvpb.NodeEvent, error) {
 	var events []*metasrvpb.NodeEvent
 	for i := range r.Changes {
@@ -78,8 +78,8 @@ func nodeEvents(r state.Revision, role metasrvpb.NodeRole) ([]*metasrvpb.NodeEve
 	return events, nil
 }
 
-// onlyAnnounced reports whether a change of a record only confirms its address, which the API
-// doesn't show.
+// onlyAnnounced reports whether a node update only marks the node's address as announced. The API
+// doesn't expose that flag, so the update needs no event.
 func onlyAnnounced(before, after *storagepb.NodeRecord) bool {
 	return heartbeat.IsUnannounced(before) && after.GetAddressState() == storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
 }
@@ -88,7 +88,7 @@ func registered(record *storagepb.NodeRecord) *metasrvpb.NodeEvent_Registered {
 	return &metasrvpb.NodeEvent_Registered{Registered: nodeOf(record)}
 }
 
-// nodeOf returns the registration of a node in the form of the API.
+// nodeOf converts a node's registration record to its API message.
 func nodeOf(record *storagepb.NodeRecord) *metasrvpb.Node {
 	return &metasrvpb.Node{
 		Peer: record.GetPeer(), Info: record.GetInfo(), Incarnation: record.GetIncarnation(), Legacy: record.GetLegacy(),

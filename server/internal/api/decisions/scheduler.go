@@ -1,4 +1,5 @@
-// Package decisions is the gRPC service Scheduler: the balancer's settings and decisions.
+// Package decisions implements the Scheduler gRPC service, which exposes the balancer's settings
+// and decisions.
 package decisions
 
 import (
@@ -23,7 +24,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
-// Backend is what this package needs of the member. See member.Member.
+// Backend is the subset of member.Member that this package uses.
 type Backend interface {
 	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
 	ID() string
@@ -48,7 +49,7 @@ func New(m Backend, budget *respond.Budget) *Service {
 	return &Service{member: m, budget: budget}
 }
 
-// schedulerLoop returns the loop that makes decisions, or nil if it doesn't run on this member.
+// schedulerLoop returns the load balancing loop, or nil if this member is not the leader.
 func (s *Service) schedulerLoop() member.SchedulerLoop {
 	if t := s.member.Term(); t != nil {
 		return t.Scheduler
@@ -101,7 +102,7 @@ func (s *Service) ConfigureScheduler(
 	command := &storagepb.ConfigureScheduler{}
 	switch change := req.GetChange().(type) {
 	case *metasrvpb.ConfigureSchedulerRequest_Policy:
-		command.Change = &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{ // only metasrv sets a policy back
+		command.Change = &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{ // omit SetBack, which clients may not set
 			Policy: change.Policy.GetPolicy(), Mode: change.Policy.GetMode(), Reason: change.Policy.GetReason(),
 		}}
 	case *metasrvpb.ConfigureSchedulerRequest_Limits:
@@ -179,8 +180,8 @@ func (s *Service) ReviewDecision(ctx context.Context, req *metasrvpb.ReviewDecis
 	return &metasrvpb.ReviewDecisionResponse{Header: h, Decision: result.GetDecisions()[0]}, nil
 }
 
-// ReportDecision records the platform's progress on a decision. A repeated report changes nothing,
-// so it needs no request id.
+// ReportDecision records the progress that the external platform reports for a scaling decision. It
+// is idempotent, so it needs no request id.
 func (s *Service) ReportDecision(ctx context.Context, req *metasrvpb.ReportDecisionRequest) (*metasrvpb.ReportDecisionResponse, error) {
 	for {
 		view, err := s.member.ReadState(ctx, nil)
@@ -216,11 +217,12 @@ func (s *Service) ReportDecision(ctx context.Context, req *metasrvpb.ReportDecis
 		if stored = result.GetDecisions()[0]; stored.GetDecisionId() != 0 {
 			s.member.Log().Info("the platform has reported on a decision", "decision", stored.DecisionId, "state", stored.State.String(), "reporter", req.GetReporter())
 			return &metasrvpb.ReportDecisionResponse{Header: h, Decision: stored}, nil
-		} // the decision has changed since it was read
+		} // the decision changed concurrently, so retry
 	}
 }
 
-// confirm checks advice again before the platform begins. See capacity.Loop.Confirm.
+// confirm rechecks that the scaling decision d is still valid before the platform executes it. See
+// capacity.Loop.Confirm.
 func (s *Service) confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bool, err error) {
 	t := s.member.Term()
 	if t == nil {
@@ -229,7 +231,8 @@ func (s *Service) confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn
 	return t.Capacity.Confirm(ctx, d)
 }
 
-// ExplainRegion also works in clusters whose version has no decisions yet.
+// ExplainRegion explains the placement of a region's replicas. It works even if the cluster version
+// is too low for scheduler decisions.
 func (s *Service) ExplainRegion(ctx context.Context, req *metasrvpb.ExplainRegionRequest) (*metasrvpb.ExplainRegionResponse, error) {
 	view, release, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
@@ -264,8 +267,8 @@ func (s *Service) ExplainRegion(ctx context.Context, req *metasrvpb.ExplainRegio
 	return resp, nil
 }
 
-// requireDecisions returns an error if the cluster version is too low for decisions. The error
-// names the members that must be upgraded.
+// requireDecisions returns an error if the cluster version is too low for scheduler decisions. The
+// error lists the members to upgrade.
 func (s *Service) requireDecisions(view state.View) error {
 	if view.ClusterVersion() >= decision.Since {
 		return nil

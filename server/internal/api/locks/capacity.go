@@ -9,10 +9,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/locks"
 )
 
-// awaitCapacity waits until there is capacity for another claim on a name. When many candidates
-// have died together, their claims take up the capacity until they expire. awaitCapacity returns
-// ErrTooManyClaims if there is no capacity, and every holder with a claim was renewed after the
-// call began.
+// awaitCapacity blocks until the wait queue for name has room for another claim. The queue may be
+// full of crashed candidates that will soon expire. It returns ErrTooManyClaims if the queue is
+// still full once every queued holder has proven alive by renewing.
 func (s *Claims) awaitCapacity(ctx context.Context, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
 	t := s.member.Term()
 	err := lock.CheckCapacity(s.member.View(), kind, name, holder, value)

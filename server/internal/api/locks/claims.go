@@ -16,7 +16,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
-// Backend is what this package needs of the member. See member.Member.
+// Backend is the subset of member.Member that this package uses.
 type Backend interface {
 	AwaitRevision(ctx context.Context, revision uint64) (state.View, error)
 	Barrier(ctx context.Context) (state.View, error)
@@ -32,30 +32,32 @@ type Backend interface {
 	View() state.View
 }
 
-// Authorizer checks the caller of a waiting call again. See access.Authorizer.
+// Authorizer reauthorizes the caller of a blocked RPC. See access.Authorizer.
 type Authorizer interface {
 	Reauthorize(ctx context.Context) error
 }
 
-// Claims has what locks and elections share. Both are queues of claims on a name.
+// Claims implements the logic shared by locks and elections. Both are FIFO queues of claims
+// (acquire requests) on a name.
 type Claims struct {
-	// ResumeTimeout is how long a claim stays in its queue after its request has ended.
+	// ResumeTimeout is how long a waiter keeps its queue position after its RPC returns, so that a
+	// retry can resume it.
 	ResumeTimeout time.Duration
 
 	member     Backend
 	hub        *watch.Hub
 	authorizer Authorizer
-	// resumed has the last *claimWait of each resumable claim, by its holder.
+	// resumed maps a holder id to the latest *claimWait of its resumable lock request.
 	resumed sync.Map
 }
 
-// NewClaims returns the part that the Lock and Election services share.
+// NewClaims returns the shared core of the Lock and Election services.
 func NewClaims(m Backend, hub *watch.Hub, authorizer Authorizer) *Claims {
 	return &Claims{ResumeTimeout: defaultResumeTimeout, member: m, hub: hub, authorizer: authorizer}
 }
 
-// renewHolder renews a holder of locks and candidacies. If the log refuses the renewal, the loop of
-// package scheduler/locks decides whether it counts.
+// renewHolder renews a holder (a lock session, like an etcd lease). If the raft write is rejected,
+// package scheduler/locks may accept the renewal in memory.
 func (s *Claims) renewHolder(
 	ctx context.Context, h *metasrvpb.RequestHeader, holder uint64,
 ) (*metasrvpb.ResponseHeader, *storagepb.HolderRecord, error) {

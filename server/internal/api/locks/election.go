@@ -17,7 +17,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
-// ElectionService implements the Election service with package lock.
+// ElectionService implements the Election gRPC service on top of package lock.
 type ElectionService struct {
 	metasrvpb.UnimplementedElectionServer
 	*Claims
@@ -126,8 +126,8 @@ func (s *ElectionService) Observe(req *metasrvpb.LeaderRequest, stream grpc.Serv
 	}
 }
 
-// awaitLeaderChange waits for a change of the elected candidate. At each tick of contact it checks
-// whether this member still learns of changes. If not, it returns ErrNotReady.
+// awaitLeaderChange waits until the elected candidate changes. On each tick, it checks that this
+// member still receives updates from the metasrv leader, and returns ErrNotReady otherwise.
 func (s *ElectionService) awaitLeaderChange(ctx context.Context, changes *watch.KeyWatcher, contact <-chan time.Time) error {
 	for {
 		changed, err := changes.Next(ctx, contact)

@@ -17,14 +17,14 @@ const (
 	lockKind     = storagepb.ClaimKind_CLAIM_KIND_LOCK
 	electionKind = storagepb.ClaimKind_CLAIM_KIND_ELECTION
 
-	// withdrawTimeout limits how long it may take to withdraw the claim of a caller that has gone.
-	// If that fails, the claim expires.
+	// withdrawTimeout is the timeout for dequeuing an abandoned lock request. If dequeuing fails,
+	// the request expires with its TTL.
 	withdrawTimeout = time.Second
-	// defaultListLimit is the number of names in a response if the request has no limit.
+	// defaultListLimit is the default page size of ListLocks.
 	defaultListLimit = 1000
 )
 
-// LockService implements the Lock service with package lock.
+// LockService implements the Lock gRPC service on top of package lock.
 type LockService struct {
 	metasrvpb.UnimplementedLockServer
 	*Claims
@@ -75,7 +75,7 @@ func (s *LockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*me
 	return &metasrvpb.LockResponse{Header: h, Key: lock.UnlockKey(holder, req.GetName()), FencingToken: claim.GetFencingToken()}, nil
 }
 
-// claimOfLock validates a request and returns its command.
+// claimOfLock validates req and converts it to a Claim command.
 func claimOfLock(req *metasrvpb.LockRequest) (*storagepb.Claim, error) {
 	if err := lock.ValidateName(req.GetName()); err != nil {
 		return nil, err
@@ -163,8 +163,8 @@ func (s *LockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksReq
 	return resp, err
 }
 
-// namedClaims returns the claims on a name in the form of the API. Only the metasrv leader knows
-// the age of claims, because it has the leader time.
+// namedClaims converts the queue of one lock or election to its API message. Ages are set only on
+// the metasrv leader, because they are measured on its clock.
 func (s *LockService) namedClaims(view member.Reading, named lock.Named) *metasrvpb.NamedClaims {
 	claims := &metasrvpb.NamedClaims{Name: named.Name}
 	leadership, leads := s.member.Leadership()

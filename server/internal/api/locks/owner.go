@@ -14,10 +14,11 @@ import (
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
-// The owner of a holder never changes, and ids are never used again. So a check before the command
-// still holds when the command is applied.
+// Ownership of a holder (lock session) is checked before the command is proposed. That is free of
+// races, because owners never change and holder ids are never reused.
 
-// newOwner returns the owner for a holder that the caller opens, or nil if there can be none.
+// newOwner returns the caller's identity, to be stored in a new holder (lock session). It returns
+// nil without --auth, or if the cluster version doesn't support owners.
 func (s *Claims) newOwner(ctx context.Context) *storagepb.Owner {
 	c := access.CallOf(ctx)
 	if c == nil || s.member.View().ClusterVersion() < lock.OwnersSince {
@@ -26,7 +27,8 @@ func (s *Claims) newOwner(ctx context.Context) *storagepb.Owner {
 	return c.Caller.Owner()
 }
 
-// holderAction is what a caller does with a holder. It is the verb in messages.
+// holderAction is an operation on a holder (lock session). Its value is the verb used in error
+// messages.
 type holderAction string
 
 const (
@@ -36,8 +38,9 @@ const (
 	closesHolder     holderAction = "close"
 )
 
-// checkOwner returns ErrPermissionDenied if the caller may not do an action with a holder. It
-// returns ErrHolderNotFound for a future id, which another caller could get before the command.
+// checkOwner returns ErrPermissionDenied if the caller may not perform action on holder. It returns
+// ErrHolderNotFound for an id that is not allocated yet, because another caller could receive that
+// id before the command is applied.
 func (s *Claims) checkOwner(ctx context.Context, holder uint64, action holderAction) (err error) {
 	c := access.CallOf(ctx)
 	if c == nil {
@@ -53,7 +56,7 @@ func (s *Claims) checkOwner(ctx context.Context, holder uint64, action holderAct
 	owner := record.GetOwner()
 	switch {
 	case errors.Is(err, metasrv.ErrHolderNotFound) && lock.WasOpened(view, holder):
-		return nil // a retry must get its first result
+		return nil // the holder is closed; let a retry get its stored result
 	case err != nil:
 		return err
 	case owner == nil, c.Caller.Is(owner), action == renewsHolder && c.Caller.MayRenew(owner):
@@ -67,7 +70,8 @@ func (s *Claims) checkOwner(ctx context.Context, holder uint64, action holderAct
 	return nil
 }
 
-// withdraw removes a claim for a caller. If there is no such claim, it does nothing.
+// withdraw checks ownership, then releases the lock or candidacy that command identifies. A missing
+// claim is not an error.
 func (s *Claims) withdraw(ctx context.Context, h *metasrvpb.RequestHeader, command *storagepb.Withdraw) (*metasrvpb.ResponseHeader, error) {
 	if err := s.checkOwner(ctx, command.GetHolder(), usesHolder); err != nil {
 		return member.HeaderAt(s.member.View()), ignoreUnknownHolder(err)

@@ -11,37 +11,37 @@ import (
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
-// claimWait waits until a claim is the first on its name.
+// claimWait is the state of an RPC that waits to reach the front of a lock or election queue.
 type claimWait struct {
 	*Claims
 	kind   storagepb.ClaimKind
 	name   []byte
 	holder uint64
-	// renewPeriod is the time between two renewals of the holder while it waits. 0 means that the
-	// caller renews the holder.
+	// renewPeriod is the interval at which the server renews the holder (lock session) during the
+	// wait. 0 means that the client renews it.
 	renewPeriod time.Duration
-	// stopping is the phase of the graceful shutdown that ends this wait.
+	// stopping is the context of the shutdown phase that aborts this wait.
 	stopping context.Context
-	// resumable is set if the caller can repeat the request, at this or another member. The member
-	// finds the claim by the request id.
+	// resumable is true if the request has an id, so that a retry on any member keeps its queue
+	// position.
 	resumable bool
 	held      bool
 }
 
-// deadlineParts divides the time until the caller's deadline. One part is reserved for the
-// response, so that a caller with a waiting claim still gets one.
+// deadlineParts makes a wait stop when a quarter of the caller's timeout remains, so that the
+// response arrives before the deadline.
 const deadlineParts = 4
 
 const (
-	// defaultResumeTimeout is how long a resumable claim keeps its place after its request has
-	// ended. It is longer than the pauses of the client library.
+	// defaultResumeTimeout is the default for ResumeTimeout. It exceeds the retry backoff of the
+	// client library.
 	defaultResumeTimeout = 3 * time.Second
-	// maxNewHolderAgeMs is an age in milliseconds. If the holder is older, the caller has repeated
-	// its request.
+	// maxNewHolderAgeMs distinguishes first attempts from retries. If the holder was last renewed
+	// longer ago than this, the request counts as a retry.
 	maxNewHolderAgeMs = 100
 )
 
-// awaitHeld waits until the claim holds its name, and returns the claim. Its errors are:
+// awaitHeld blocks until the claim wins its lock or election, and returns it. Its errors are:
 //
 //   - ErrNotHeld: the claim is gone.
 //   - ErrNotLeader: this member can't renew the holder.
@@ -72,8 +72,8 @@ func (w *claimWait) awaitBeforeDeadline(ctx context.Context) (*storagepb.ClaimRe
 	return claim, err
 }
 
-// await waits until no claim is before this one. It watches only its own claim and the claim
-// directly before it. So the end of a claim wakes one caller, even if many wait.
+// await blocks until the claim is first in its queue. To avoid a thundering herd, it watches only
+// the claim itself and its direct predecessor.
 func (w *claimWait) await(ctx context.Context) (*storagepb.ClaimRecord, error) {
 	if err := w.resume(ctx); err != nil {
 		return nil, err
@@ -103,9 +103,9 @@ func (w *claimWait) await(ctx context.Context) (*storagepb.ClaimRecord, error) {
 	}
 }
 
-// resume renews the holder if the caller has repeated its request. Between the two requests, nobody
-// has renewed the holder, and the claim may have become the first. The renewal gives the caller the
-// full time of the lock.
+// resume renews the holder if this request is a retry. The holder was not renewed between the
+// attempts, and may have acquired the lock meanwhile. The renewal gives the caller the lock's full
+// TTL.
 func (w *claimWait) resume(ctx context.Context) error {
 	leadership, leads := w.member.Leadership()
 	if !w.resumable || !leads {
@@ -118,8 +118,8 @@ func (w *claimWait) resume(ctx context.Context) error {
 	return w.keepAlive(ctx)
 }
 
-// awaitChange waits until this claim or its predecessor in the queue ends. before is the
-// predecessor's holder. Both claims exist in view.
+// awaitChange blocks until this claim or its predecessor leaves the queue. before is the
+// predecessor's holder id. Both claims must exist in view.
 func (w *claimWait) awaitChange(ctx context.Context, view state.View, before uint64, renewal <-chan time.Time) error {
 	changes := w.hub.WatchKeys(view, nil, lock.ClaimKey(w.kind, w.name, before), lock.ClaimKey(w.kind, w.name, w.holder))
 	defer changes.Close()
@@ -134,7 +134,7 @@ func (w *claimWait) awaitChange(ctx context.Context, view state.View, before uin
 	}
 }
 
-// keepAlive renews the holder for its caller.
+// keepAlive reauthorizes the waiting caller and renews its holder (lock session).
 func (w *claimWait) keepAlive(ctx context.Context) error {
 	if err := w.authorizer.Reauthorize(ctx); err != nil {
 		return err
@@ -143,8 +143,8 @@ func (w *claimWait) keepAlive(ctx context.Context) error {
 	return err
 }
 
-// end withdraws the claim if its caller has stopped waiting without getting the lock. The caller of
-// a resumable claim may repeat the request, so that claim is withdrawn only after ResumeTimeout.
+// end cleans up when the RPC returns. If the lock was not acquired, it removes the claim from the
+// queue. A resumable claim is removed only after ResumeTimeout, to allow a retry.
 func (w *claimWait) end(ctx context.Context) {
 	switch {
 	case w.held:
@@ -164,10 +164,11 @@ func (w *claimWait) end(ctx context.Context) {
 	}
 }
 
-// withdraw withdraws the claim. If that fails, the holder expires.
+// withdraw removes the claim from the queue. A failure is only logged, because the claim expires
+// with its TTL.
 func (w *claimWait) withdraw(ctx context.Context) {
 	if _, leads := w.member.Leadership(); !leads {
-		return // the caller may wait at the next metasrv leader
+		return // keep the claim, because the caller may resume on the new leader
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()

@@ -1,3 +1,3 @@
-// Package nodes is the gRPC service Heartbeat: the streams of datanodes and frontends. Liveness and
+// Package nodes implements the Heartbeat gRPC service for datanodes and frontends. Liveness and
 // leases are in package heartbeat.
 package nodes

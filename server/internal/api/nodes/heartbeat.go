@@ -20,7 +20,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/reach"
 )
 
-// Backend is what this package needs of the member. See member.Member.
+// Backend is the subset of member.Member that this package uses.
 type Backend interface {
 	state.Proposer
 	state.Viewer
@@ -34,13 +34,14 @@ type Backend interface {
 	Term() *member.Term
 }
 
-// Service implements the Heartbeat service with the sessions of package heartbeat.
+// Service implements the Heartbeat gRPC service, with one heartbeat.Session per stream.
 type Service struct {
 	metasrvpb.UnimplementedHeartbeatServer
 	member  Backend
 	slots   *heartbeat.Slots
 	metrics *Metrics
-	// expectsHandshake is true if nodes may send requests before they send their node id.
+	// expectsHandshake is true if a stream may start with requests that have no node id, as in the
+	// GreptimeDB protocol.
 	expectsHandshake bool
 }
 
@@ -56,7 +57,7 @@ func (s *Service) WithHandshake() *Service {
 	return &c
 }
 
-// AskLeader returns the client address of the metasrv leader. Every member serves it.
+// AskLeader returns the gRPC address of the metasrv leader. It can be called on any member.
 func (s *Service) AskLeader(_ context.Context, req *metasrvpb.AskLeaderRequest) (*metasrvpb.AskLeaderResponse, error) {
 	s.member.Reach().RecordCall(req.GetHeader().GetMemberId(), 0)
 	resp := &metasrvpb.AskLeaderResponse{Header: member.HeaderAt(s.member.View())}
@@ -66,8 +67,8 @@ func (s *Service) AskLeader(_ context.Context, req *metasrvpb.AskLeaderRequest) 
 	return resp, nil
 }
 
-// Heartbeat serves one node. It returns when the stream ends, when the node opens another stream,
-// or when the term ends.
+// Heartbeat serves the heartbeat stream of one node. It returns when the stream closes, the node
+// opens a new stream, or this member loses leadership.
 func (s *Service) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]) error {
 	req, err := stream.Recv()
 	if err != nil {
@@ -101,8 +102,8 @@ func (s *Service) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.HeartbeatR
 	return err
 }
 
-// handshake responds to all requests before the first request that names a node, and returns that
-// request. Nodes of the GreptimeDB protocol first send a header alone, and wait for the response.
+// handshake acknowledges requests until one contains a node id, and returns that request.
+// GreptimeDB nodes start with a header-only request and wait for its response.
 func (s *Service) handshake(
 	stream grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse], req *metasrvpb.HeartbeatRequest,
 ) (*metasrvpb.HeartbeatRequest, error) {
@@ -118,8 +119,8 @@ func (s *Service) handshake(
 	return req, nil
 }
 
-// minPushInterval is the shortest time between two pushed responses. Changes in between are sent
-// together.
+// minPushInterval is the minimum interval between unsolicited responses. Changes within the
+// interval are batched.
 const minPushInterval = 50 * time.Millisecond
 
 // nodeStream is the heartbeat stream of one node.
@@ -165,7 +166,7 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 	return err
 }
 
-// handle responds to one request.
+// handle processes one heartbeat and sends the response.
 func (n *nodeStream) handle(ctx context.Context, req *metasrvpb.HeartbeatRequest) error {
 	defer n.metrics.observe(time.Now())
 	node := cmp.Or(uint64(n.session.NodeID()), req.GetPeer().GetId())
@@ -176,9 +177,8 @@ func (n *nodeStream) handle(ctx context.Context, req *metasrvpb.HeartbeatRequest
 	return n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.HandleBeat(ctx, req) })
 }
 
-// respond builds a response, and sends it unless it is nil. The end of the term waits for build,
-// but not for the send. Otherwise a node that doesn't read could keep this member from leading
-// again.
+// respond calls build and sends the result, unless it is nil. Leader step-down waits for build but
+// not for Send. Otherwise a node that stops reading could keep this member from leading again.
 func (n *nodeStream) respond(build func() (*metasrvpb.HeartbeatResponse, error)) error {
 	if !n.term.Join() {
 		return n.member.NotLeaderError()
@@ -195,8 +195,8 @@ func (n *nodeStream) respond(build func() (*metasrvpb.HeartbeatResponse, error))
 	return n.stream.Send(resp)
 }
 
-// discardUnknown removes the fields that this version doesn't know. Newer nodes may connect, but
-// their unknown fields must not enter the log.
+// discardUnknown strips unknown protobuf fields from m. Newer nodes may send such fields, which
+// must not enter the raft log.
 func discardUnknown(m proto.Message) {
 	if !m.ProtoReflect().IsValid() || state.Known(m) == nil {
 		return
@@ -210,7 +210,7 @@ func discardUnknown(m proto.Message) {
 	}
 }
 
-// streamEnd returns the error of a stream, or nil if the client closed the stream.
+// streamEnd maps io.EOF, a normal close by the client, to nil.
 func streamEnd(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil

@@ -11,29 +11,29 @@ import (
 )
 
 const (
-	// inboxRequests is the highest number of requests in an inbox. A node sends at most 20 in an
+	// inboxRequests is the maximum number of queued requests. A node sends at most 20 per heartbeat
 	// interval.
 	inboxRequests = 32
-	// inboxBytes is the highest encoded size of all requests behind the first one in an inbox. A
-	// larger request counts as this size.
+	// inboxBytes limits the total encoded size of the queued requests, excluding the first. A
+	// single larger request is counted as inboxBytes.
 	inboxBytes = 128 << 10
 )
 
-// heartbeatInbox reads the requests of a stream ahead, while an earlier request is served. So the
-// session sees which requests have a newer one behind them, and skips them. If it served
-// each one, a slow metasrv leader would fall ever further behind, and grant its leases too late.
+// heartbeatInbox is a read-ahead queue for a heartbeat stream. It lets the session skip a heartbeat
+// if a newer one has already arrived. Otherwise a slow leader would build up a backlog and grant
+// leases too late.
 type heartbeatInbox struct {
 	queue  chan received
 	budget *semaphore.Weighted
-	// waiting counts the requests that have arrived, but were not taken yet.
+	// waiting counts the requests that were received but not yet dequeued.
 	waiting atomic.Int32
 }
 
-// received is a request of a stream, or the error that ended the stream.
+// received is the result of one Recv on a heartbeat stream: a request or an error.
 type received struct {
 	request *metasrvpb.HeartbeatRequest
 	err     error
-	// size is the part of inboxBytes that the request takes.
+	// size is the number of bytes charged to the inbox's budget.
 	size int64
 }
 
@@ -41,8 +41,8 @@ func newHeartbeatInbox() *heartbeatInbox {
 	return &heartbeatInbox{queue: make(chan received, inboxRequests), budget: semaphore.NewWeighted(inboxBytes)}
 }
 
-// fill queues the results of recv, until ctx ends or recv fails. gRPC makes it fail at the latest
-// when the handler returns.
+// fill enqueues the results of recv until ctx is done or recv fails. It can't leak, because gRPC
+// fails recv once the handler returns.
 func (in *heartbeatInbox) fill(ctx context.Context, recv func() (*metasrvpb.HeartbeatRequest, error)) {
 	for {
 		req, err := recv()
@@ -50,7 +50,7 @@ func (in *heartbeatInbox) fill(ctx context.Context, recv func() (*metasrvpb.Hear
 			in.waiting.Add(1)
 		}
 		var size int64
-		if len(in.queue) > 0 { // without a backlog, measuring would only cost time
+		if len(in.queue) > 0 { // skip the costly size computation if there is no backlog
 			size = int64(min(proto.Size(req), inboxBytes))
 		}
 		if in.budget.Acquire(ctx, size) != nil {
@@ -67,11 +67,11 @@ func (in *heartbeatInbox) fill(ctx context.Context, recv func() (*metasrvpb.Hear
 	}
 }
 
-// release must be called with each request from the queue.
+// release returns the budget of r. It must be called for every dequeued request.
 func (in *heartbeatInbox) release(r received) {
 	in.waiting.Add(-1)
 	in.budget.Release(r.size)
 }
 
-// hasRequest reports whether a request has arrived that was not taken yet.
+// hasRequest reports whether a received request is waiting to be dequeued.
 func (in *heartbeatInbox) hasRequest() bool { return in.waiting.Load() > 0 }

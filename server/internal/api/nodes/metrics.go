@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 )
 
-// Metrics counts heartbeats and leases in all terms of this member.
+// Metrics holds the heartbeat and lease metrics, accumulated across leadership terms.
 type Metrics struct {
 	heartbeat.Counters
 	duration prometheus.Histogram
@@ -24,7 +24,7 @@ func NewMetrics() *Metrics {
 	})}
 }
 
-// observe records how long a heartbeat took from its arrival until now.
+// observe records the latency of a heartbeat that arrived at the given time.
 func (m *Metrics) observe(arrived time.Time) {
 	m.duration.Observe(time.Since(arrived).Seconds())
 }

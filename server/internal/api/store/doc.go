@@ -1,2 +1,3 @@
-// Package store is the gRPC service Store: keys and values for the database's own metadata.
+// Package store implements the Store gRPC service, a key-value store for the database's own
+// metadata.
 package store

@@ -16,7 +16,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
-// Backend is what this package needs of the member. See member.Member.
+// Backend is the subset of member.Member that this package uses.
 type Backend interface {
 	AdmitWrite(h *metasrvpb.RequestHeader) error
 	BeginScan(ctx context.Context, view *member.Reading) (release func(), err error)
@@ -25,7 +25,7 @@ type Backend interface {
 	Submit(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command proto.Message) (state.Result, error)
 }
 
-// Service implements the Store service with package kv.
+// Service implements the Store gRPC service on top of package kv.
 type Service struct {
 	metasrvpb.UnimplementedStoreServer
 	member Backend
@@ -63,16 +63,16 @@ func (s *Service) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*meta
 	if err != nil {
 		return nil, err
 	}
-	if len(pairs) > 0 && len(pairs[0].Value) > respond.MaxCopiedBytes { // needs memory until the client has read it
+	if len(pairs) > 0 && len(pairs[0].Value) > respond.MaxCopiedBytes { // large values count against the response budget
 		return s.rangeOf(ctx, view, r, o)
 	}
 	return &metasrvpb.RangeResponse{Header: view.Header(), Kvs: pairsOf(pairs), More: more, Count: int64(len(pairs))}, nil
 }
 
-// ScanThreshold is the number of keys that a request may look at without being a scan.
+// ScanThreshold is the number of keys above which a read is subject to the scan concurrency limit.
 const ScanThreshold = 1000
 
-// beginScanIfLarge is like BeginScan, but it waits only if the ranges have many keys.
+// beginScanIfLarge acquires a scan slot if ranges cover more than ScanThreshold keys.
 func (s *Service) beginScanIfLarge(ctx context.Context, view *member.Reading, ranges ...kv.Range) (release func(), err error) {
 	if !kv.HaveMore(view, ScanThreshold, ranges...) {
 		return func() {}, nil
@@ -80,8 +80,8 @@ func (s *Service) beginScanIfLarge(ctx context.Context, view *member.Reading, ra
 	return s.member.BeginScan(ctx, view)
 }
 
-// rangeOf returns the response for a range of keys. It encodes each pair at once, because small
-// pairs take ten times their size as messages.
+// rangeOf builds the response for the key range r. It encodes pairs as it reads them, because a
+// small pair needs ten times its size as a Go message.
 func (s *Service) rangeOf(ctx context.Context, view member.Reading, r kv.Range, o kv.Options) (*metasrvpb.RangeResponse, error) {
 	page := s.budget.NewPage(ctx, 0)
 	defer page.Close()
@@ -151,8 +151,8 @@ func (s *Service) DeleteRange(ctx context.Context, req *metasrvpb.DeleteRangeReq
 	return &metasrvpb.DeleteRangeResponse{Header: h, Deleted: result.GetDeleted(), PrevKvs: keyValues(result.GetPrev())}, nil
 }
 
-// pairOf returns a pair in the form of the API, or nil if p is nil. The result shares the bytes of
-// p.
+// pairOf converts p to its API message, or returns nil if p is nil. The result aliases the key and
+// value of p.
 func pairOf(p *kv.Pair) *metasrvpb.KeyValue {
 	if p == nil {
 		return nil

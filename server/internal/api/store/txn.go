@@ -13,8 +13,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Txn executes a transaction. A transaction that only reads doesn't go through the log. It is
-// served in the same way as Range.
+// Txn executes a transaction. A read-only transaction bypasses the raft log, like Range.
 func (s *Service) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*metasrvpb.TxnResponse, error) {
 	command := &storagepb.Txn{Compares: req.GetCompare()}
 	var err error
@@ -30,7 +29,7 @@ func (s *Service) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*metasrvp
 	if kv.ReadsOnly(command) {
 		return s.readTxn(ctx, req, command)
 	}
-	// The pipeline can't do this check, because it admits Txn as a read.
+	// Run the write admission check here, because the interceptors admit every Txn as a read.
 	if err := s.member.AdmitWrite(req.GetHeader()); err != nil {
 		return nil, err
 	}
@@ -42,10 +41,10 @@ func (s *Service) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*metasrvp
 	return txnResponse(h, req, result)
 }
 
-// responsesField is the number of the field with the results in TxnResponse.
+// responsesField is the protobuf field number of TxnResponse.Responses.
 const responsesField = 3
 
-// readTxn responds to a transaction that only reads. The results are sent like a list.
+// readTxn executes a read-only transaction. Its results count against the response memory budget.
 func (s *Service) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, command *storagepb.Txn) (*metasrvpb.TxnResponse, error) {
 	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
@@ -68,7 +67,7 @@ func (s *Service) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, comman
 	defer page.Close()
 	page.Field, page.Advice = responsesField, "read fewer keys in one transaction"
 	for _, r := range resp.GetResponses() {
-		if err := page.Reserve(page.Size() + proto.Size(r)); err != nil { // before a copy is made
+		if err := page.Reserve(page.Size() + proto.Size(r)); err != nil { // reserve before Add copies r
 			return nil, err
 		}
 		if err := page.Add(r); err != nil {
@@ -91,7 +90,7 @@ func rangesOf(command *storagepb.Txn) (ranges []kv.Range) {
 	return ranges
 }
 
-// txnOps converts operations to their form in the log. It returns an error for fields that are not
+// txnOps converts API operations to their raft log representation. It rejects fields that are not
 // allowed in a transaction.
 func txnOps(list string, ops []*metasrvpb.TxnOp) ([]*storagepb.TxnOp, error) {
 	out := make([]*storagepb.TxnOp, len(ops))
@@ -134,7 +133,8 @@ func nestedHeaderError(field string) error {
 	return metasrv.InvalidArgument(field, "can't be in a transaction: the header of the whole request counts")
 }
 
-// txnResponse returns the response to a transaction. Each result gets the type of its operation.
+// txnResponse converts result to a TxnResponse. It takes the type of each entry from the matching
+// operation in req.
 func txnResponse(h *metasrvpb.ResponseHeader, req *metasrvpb.TxnRequest, result *storagepb.TxnResult) (*metasrvpb.TxnResponse, error) {
 	ops := req.GetSuccess()
 	if !result.GetSucceeded() {

@@ -41,7 +41,7 @@ func storeTopic(req *metasrvpb.WatchRequest, r kv.Range) watch.Topic[metasrvpb.W
 	return t
 }
 
-// initialEvents returns an event for each pair in a range.
+// initialEvents returns a PRESENT event for each existing key in r.
 func initialEvents(view state.View, r kv.Range) iter.Seq2[*metasrvpb.WatchEvent, error] {
 	return func(yield func(*metasrvpb.WatchEvent, error) bool) {
 		for pair, err := range kv.Scan(view, r) {
@@ -52,7 +52,7 @@ func initialEvents(view state.View, r kv.Range) iter.Seq2[*metasrvpb.WatchEvent,
 	}
 }
 
-// storeEvents returns an event for each change of a revision that the watch has asked for.
+// storeEvents converts the changes in r to watch events, applying the filters of req.
 func storeEvents(req *metasrvpb.WatchRequest, r state.Revision) ([]*metasrvpb.WatchEvent, error) {
 	events := make([]*metasrvpb.WatchEvent, 0, len(r.Changes))
 	for i := range r.Changes {
@@ -76,5 +76,5 @@ func storeEvents(req *metasrvpb.WatchRequest, r state.Revision) ([]*metasrvpb.Wa
 	return events, nil
 }
 
-// pairSize returns the approximate size of a pair in a message, in bytes.
+// pairSize returns the approximate encoded size of p in bytes.
 func pairSize(p *metasrvpb.KeyValue) int { return len(p.GetKey()) + len(p.GetValue()) + 32 }

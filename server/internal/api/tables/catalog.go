@@ -17,7 +17,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
-// Backend is what this package needs of the member. See member.Member.
+// Backend is the subset of member.Member that this package uses.
 type Backend interface {
 	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
 	NotLeaderError() error
@@ -27,8 +27,8 @@ type Backend interface {
 	View() state.View
 }
 
-// CatalogService implements the Catalog service with package catalog. Package router owns the life
-// cycle of tables.
+// CatalogService implements the Catalog gRPC service on top of package catalog. The table life
+// cycle is in package router.
 type CatalogService struct {
 	metasrvpb.UnimplementedCatalogServer
 	member  Backend

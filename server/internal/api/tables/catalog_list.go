@@ -43,8 +43,8 @@ func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTabl
 	return resp, err
 }
 
-// afterTable returns the position after which a page begins. If the request doesn't sort by name,
-// only the id of the position is set.
+// afterTable parses the page token of req into a catalog position. Unless req sorts by name, only
+// the ID field is set.
 func afterTable(req *metasrvpb.ListTablesRequest) (catalog.Position, error) {
 	if !req.GetByName() {
 		id, err := respond.AfterID(req)

@@ -21,7 +21,8 @@ func (s *CatalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableRe
 	if err != nil {
 		return nil, err
 	}
-	// A table may be as large as a request, so it is sent like a list, without being decoded.
+	// A table definition can be large, so copy it undecoded into a page, which counts against the
+	// response memory budget.
 	page := s.budget.NewPage(ctx, 0)
 	defer page.Close()
 	if err := page.Reserve(len(catalog.TableValue(view, id))); err != nil {
@@ -39,8 +40,8 @@ func (s *CatalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableRe
 	return resp, nil
 }
 
-// publicTable returns the id of the PUBLIC table that a request names. It decodes a table only to
-// say why it is not PUBLIC.
+// publicTable resolves the table name or id in req to the id of a PUBLIC (committed) table. It
+// decodes the table record only to build an error.
 func publicTable(view state.View, req *metasrvpb.GetTableRequest) (id metasrv.TableID, err error) {
 	name := catalog.NameOf(req.GetTableName())
 	if id = metasrv.TableID(req.GetTableId()); req.GetTableName() != nil {
@@ -56,7 +57,8 @@ func publicTable(view state.View, req *metasrvpb.GetTableRequest) (id metasrv.Ta
 	return id, err
 }
 
-// IsPublic reports whether a table exists and is PUBLIC. It doesn't decode the table.
+// IsPublic reports whether the table exists and is PUBLIC (committed). It doesn't decode the
+// record.
 func IsPublic(view state.View, id metasrv.TableID) bool {
 	return catalog.StateIn(catalog.TableValue(view, id)) == metasrvpb.TableState_TABLE_STATE_PUBLIC
 }
@@ -84,9 +86,9 @@ func (s *CatalogService) AlterTable(ctx context.Context, req *metasrvpb.AlterTab
 	return &metasrvpb.AlterTableResponse{Header: h, Table: catalog.ToTable(result.GetTable())}, nil
 }
 
-// reserve checks that the datanodes of a table have enough capacity left for what a new schema
-// reserves. The caller must call done with the revision of the change, or with 0 if it has failed.
-// Only the metasrv leader can check that, and only it can change tables.
+// reserve sets aside datanode capacity for the throughput that schema requests, or fails if there
+// is too little. Call done with the revision of the change, or 0 on failure. On followers it is a
+// no-op, because they can't change tables.
 func (s *CatalogService) reserve(ctx context.Context, table uint64, schema *metasrvpb.TableSchema) (done func(uint64), err error) {
 	t := s.member.Term()
 	if t == nil || schema == nil {
@@ -115,7 +117,7 @@ func (s *CatalogService) CommitTable(ctx context.Context, req *metasrvpb.CommitT
 	if err := router.ValidateCommit(req); err != nil {
 		return nil, err
 	}
-	// A table can have many replicas, so they share one allocation.
+	// Allocate all replica records in one slab, because a table can have many.
 	var slab wire.Slab[storagepb.CommittedReplica]
 	replicas := slab.Take(nil, len(req.GetReplicas()), 1)
 	for i, r := range req.GetReplicas() {

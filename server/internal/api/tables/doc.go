@@ -1,3 +1,3 @@
-// Package tables has the gRPC services Catalog and Router: catalogs, schemas, tables and their
+// Package tables implements the Catalog and Router gRPC services: catalogs, schemas, tables and
 // routes.
 package tables

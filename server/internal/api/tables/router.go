@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	// maxPlans limits how often the placement of a table is planned. A plan fails if a chosen node
-	// registers again before the table is created.
+	// maxPlans is the maximum number of placement attempts per table creation. An attempt fails if
+	// a chosen node re-registers before the table is created.
 	maxPlans = 4
 )
 
-// RouterService implements the Router service with packages router and scheduler. Watch is in
-// router_watch.go.
+// RouterService implements the Router gRPC service, which creates and drops tables and serves their
+// routes.
 type RouterService struct {
 	metasrvpb.UnimplementedRouterServer
 	member  Backend
@@ -32,7 +32,7 @@ type RouterService struct {
 	watches watch.Shared[routeChange]
 	// routes caches the encoded routes of tables.
 	routes *router.Encoder
-	// routePool has reusable RouteRecords.
+	// routePool is a pool of *storagepb.RouteRecord.
 	routePool sync.Pool
 }
 
@@ -41,13 +41,14 @@ func NewRouter(m Backend, budget *respond.Budget, hub *watch.Hub) *RouterService
 	return &RouterService{member: m, budget: budget, hub: hub, routes: newEncoder()}
 }
 
-// Create gets a plan for a table, and reserves everything in one command. The response is made from
-// the command's result. If the request is a retry, that is the result of the first attempt.
+// Create plans the placement of a new table, and stores the table and its route in one command. A
+// retried request gets the result of its first attempt.
 func (s *RouterService) Create(ctx context.Context, req *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error) {
 	return s.create(ctx, req, false)
 }
 
-// CreatePublic is like Create for protocols without a commit: the table is PUBLIC at once.
+// CreatePublic is like Create, but makes the table visible immediately. It is for protocols that
+// have no commit step.
 func (s *RouterService) CreatePublic(ctx context.Context, req *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error) {
 	return s.create(ctx, req, true)
 }
@@ -60,7 +61,7 @@ func (s *RouterService) create(ctx context.Context, req *metasrvpb.CreateRequest
 	if err := t.Restore.AwaitNames(ctx); err != nil {
 		return nil, err
 	}
-	// The response copies all it needs from the route, so the record can be reused.
+	// Use a pooled route record. That is safe because the response keeps no reference to it.
 	blank, _ := s.routePool.Get().(*storagepb.RouteRecord)
 	if blank == nil {
 		blank = &storagepb.RouteRecord{}
@@ -79,8 +80,8 @@ func (s *RouterService) create(ctx context.Context, req *metasrvpb.CreateRequest
 		}
 		h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command, &result)
 		done(h.GetRevision())
-		// This error is about the plan and not the request. It is not remembered under the
-		// request's id, so the same request can try another plan.
+		// A chosen node has re-registered, so plan again. The request id can be reused, because
+		// this error is not stored for deduplication.
 		if errors.Is(err, metasrv.ErrStaleIncarnation) && plans < maxPlans {
 			continue
 		}
@@ -91,11 +92,11 @@ func (s *RouterService) create(ctx context.Context, req *metasrvpb.CreateRequest
 	}
 }
 
-// createResponse returns the response to a creation.
+// createResponse builds the response of Create from the command's result.
 func (s *RouterService) createResponse(h *metasrvpb.ResponseHeader, t *member.Term, result *storagepb.TableResult) *metasrvpb.RouteResponse {
 	resp := &metasrvpb.RouteResponse{Header: h}
 	record := router.Record{Table: result.GetTable(), Route: result.GetRoute()}
-	// The route is encoded already. Unknown fields are sent unchanged, as in Route.
+	// Attach the pre-encoded route as unknown fields, which protobuf marshals verbatim.
 	resp.ProtoReflect().SetUnknown(s.routes.EncodeCreation(s.member.View(), record, t.Now()))
 	return resp
 }
@@ -140,7 +141,8 @@ func (s *RouterService) Delete(ctx context.Context, req *metasrvpb.DeleteRequest
 	return &metasrvpb.RouteResponse{Header: h, Peers: b.Peers(), TableRoutes: []*metasrvpb.TableRoute{route}}, nil
 }
 
-// inField prefixes the field in an error with the field of the enclosing message.
+// inField prepends field to the field path of a validation error. Other errors are returned
+// unchanged.
 func inField(field string, err error) error {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	if !ok || e.Field == "" {

@@ -37,7 +37,7 @@ func (s *RouterService) Watch(req *metasrvpb.WatchRoutesRequest, stream grpc.Ser
 	return watch.Serve(s.hub, stream, req.GetHeader(), req.GetStartRevision(), t)
 }
 
-// routeChange is a change of a table's route, or a change of the address of a node in routes.
+// routeChange is a route watch event: either a changed table route or a changed node address.
 type routeChange struct {
 	router.Change
 	moved *metasrvpb.Peer
