@@ -39,7 +39,7 @@ var fences = []fence{
 	{
 		name:   "the lease is checked before a write is acknowledged",
 		module: "examples/tsdb", file: "datanode/write_group.go", pkg: "./datanode", test: "TestNoLease",
-		with: `err := lease.End(); err != nil && !broken("lease")`, without: `err := lease.End(); err != nil && false`,
+		with: `err := lease.End(); err != nil && !isFenceDisabled("lease")`, without: `err := lease.End(); err != nil && false`,
 	},
 	{
 		name:   "a region that is being taken away is in no grant",
@@ -65,7 +65,7 @@ var fences = []fence{
 	{
 		name:   "followers refuse an older epoch",
 		module: "examples/tsdb", file: "store/replay.go", pkg: "./store", test: "TestReplay",
-		with: `epoch < s.LeaderEpoch && !broken("epoch")`, without: "false",
+		with: `epoch < s.LeaderEpoch && !isFenceDisabled("epoch")`, without: "false",
 	},
 	{
 		name:   "DropRegion names the replica",

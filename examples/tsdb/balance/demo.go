@@ -35,7 +35,7 @@ const (
 
 // demo is one run.
 type demo struct {
-	out      *local.Steps
+	out      *local.StepPrinter
 	bin      local.Binaries
 	duration time.Duration
 	// writes is the number of writes per second.
@@ -225,7 +225,7 @@ func (d *demo) wait(ctx context.Context, length time.Duration) (span, error) {
 		if !loadgen.Sleep(ctx, time.Second) {
 			return s, ctx.Err()
 		}
-		if err := d.cluster.Healthy(); err != nil {
+		if err := d.cluster.CheckRunning(); err != nil {
 			return s, err
 		}
 	}
@@ -233,7 +233,8 @@ func (d *demo) wait(ctx context.Context, length time.Duration) (span, error) {
 	return s, nil
 }
 
-// watch records every second how busy the datanodes are, and prints new decisions, until ctx ends.
+// watch records every second how busy the datanodes are, and prints new decisions, until ctx is
+// done.
 func (d *demo) watch(ctx context.Context) {
 	for loadgen.Sleep(ctx, time.Second) {
 		nodes, err := d.client.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
@@ -253,10 +254,10 @@ func (d *demo) watch(ctx context.Context) {
 // report prints the results. It returns an error if they miss the targets. The first two periods
 // are before and after metasrv has balanced the same load.
 func (d *demo) report(before span, periods []period) error {
-	d.out.Plain("Use of the datanodes, relative to their speed:\n\n" + d.usages.table(speeds, periods))
+	d.out.PrintRaw("Use of the datanodes, relative to their speed:\n\n" + d.usages.table(speeds, periods))
 	written, moves := &d.load.written, d.changes.spans()
 	quiet, moving := written.during(before), written.during(moves...)
-	d.out.Plain(fmt.Sprintf("\n%d changes were executed. Writes of clients:\n\nbefore         %s\nduring moves   %s\nin the end     %s\n\n",
+	d.out.PrintRaw(fmt.Sprintf("\n%d changes were executed. Writes of clients:\n\nbefore         %s\nduring moves   %s\nin the end     %s\n\n",
 		len(moves), quiet, moving, written.during(periods[len(periods)-1].span)))
 	if failed, err := written.failures(); failed > 0 {
 		return fmt.Errorf("%d writes failed; the last error: %w", failed, err)
@@ -281,6 +282,6 @@ func (d *demo) reportReplay(ctx context.Context, p phases) error {
 	if err != nil {
 		return err
 	}
-	d.out.Plain("Spread (CV) in the cluster, and in metactl simulate from the recorded scenario:\n\n" + comparisonTable(spreads) + "\n")
+	d.out.PrintRaw("Spread (CV) in the cluster, and in metactl simulate from the recorded scenario:\n\n" + comparisonTable(spreads) + "\n")
 	return checkReplay(spreads)
 }

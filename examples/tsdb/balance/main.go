@@ -29,7 +29,7 @@ func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 func run(args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("balance", flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	d := &demo{out: local.NewSteps(stdout)}
+	d := &demo{out: local.NewStepPrinter(stdout)}
 	flags.StringVar(&d.bin.Metasrv, "metasrv", "", "path of the metasrv binary")
 	flags.StringVar(&d.bin.Metactl, "metactl", "", "path of the metactl binary")
 	flags.StringVar(&d.bin.TSDB, "tsdb", "", "path of the tsdb binary")
@@ -57,7 +57,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		d.out.Print("interrupted")
 		return exitInterrupted
 	}
-	d.out.Fail(err)
+	d.out.PrintFailure(err)
 	return 1
 }
 

@@ -55,7 +55,7 @@ func (b *Builder) Append(values []any) error {
 	}
 	row := b.Len()
 	for i, v := range values {
-		b.bytes += add(b.batch.Columns[i], row, v)
+		b.bytes += appendValue(b.batch.Columns[i], row, v)
 	}
 	b.batch.RowCount++
 	return nil
@@ -93,9 +93,9 @@ func hasType(t metasrvpb.DataType, v any) bool {
 	return false
 }
 
-// add appends a value and returns its size in bytes. For NULL, it appends the zero value and sets
-// the null bit.
-func add(c *tsdbpb.ColumnValues, row int, v any) int {
+// appendValue appends a value and returns its size in bytes. For NULL, it appends the zero value
+// and sets the null bit.
+func appendValue(c *tsdbpb.ColumnValues, row int, v any) int {
 	if v == nil {
 		c.Nulls = append(c.Nulls, make([]byte, max(0, row/8+1-len(c.Nulls)))...)
 		c.Nulls[row/8] |= 1 << (row % 8)
@@ -162,7 +162,7 @@ func Value(c *tsdbpb.ColumnValues, row int) any {
 func CheckShape(b *tsdbpb.RowBatch) error {
 	rows := int(b.GetRowCount())
 	for _, c := range b.GetColumns() {
-		n, known := length(c)
+		n, known := valueCount(c)
 		if !known {
 			return metasrv.InvalidArgument("rows", "column %q has the unknown type %s", c.GetName(), c.GetType())
 		}
@@ -233,7 +233,7 @@ func Needed(schema *metasrvpb.TableSchema, column *metasrvpb.Column) bool {
 	return !column.GetNullable() || slices.Contains(schema.GetPrimaryKey(), column.GetName())
 }
 
-func length(c *tsdbpb.ColumnValues) (n int, known bool) {
+func valueCount(c *tsdbpb.ColumnValues) (n int, known bool) {
 	switch c.GetType() {
 	case metasrvpb.DataType_DATA_TYPE_BOOL:
 		return len(c.GetBools()), true

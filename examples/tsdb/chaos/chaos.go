@@ -45,7 +45,7 @@ var errWrongData = fmt.Errorf("%w: rows or journals are wrong", errViolation)
 // chaos is the state of one chaos run.
 type chaos struct {
 	config
-	out     *local.Steps
+	out     *local.StepPrinter
 	cluster *local.Cluster
 	links   *links.Links
 	client  *client.Client
@@ -292,7 +292,7 @@ func (c *chaos) start(ctx context.Context) (err error) {
 		if c.balance {
 			d.Speed = balanceSpeeds[i]
 		}
-		if d.Dial, err = c.links.Listen(datanodeName(d), d.Addr); err != nil {
+		if d.DialAddr, err = c.links.Listen(datanodeName(d), d.Addr); err != nil {
 			return err
 		}
 		d.Zone = fmt.Sprintf("zone-%d", d.ID%3)

@@ -19,7 +19,7 @@ func newIdleRun(t *testing.T, c config) (*chaos, context.Context) {
 	t.Helper()
 	ctx, end := context.WithCancel(t.Context())
 	t.Cleanup(end)
-	run := &chaos{config: c, out: local.NewSteps(io.Discard), stopFaults: end, cluster: &local.Cluster{}, record: newJournalIndex()}
+	run := &chaos{config: c, out: local.NewStepPrinter(io.Discard), stopFaults: end, cluster: &local.Cluster{}, record: newJournalIndex()}
 	run.load, run.faults = newLoad(nil, run.foundWrongData), newFaults(run)
 	return run, ctx
 }

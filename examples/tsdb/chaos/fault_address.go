@@ -20,7 +20,7 @@ var datanodeAddressFaults = []fault{
 	{"new address of datanode", 2, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
 		away := randomDuration(r, 0, 5*time.Second)
 		d.Process.Kill()
-		d.Dial = f.moveAddress(d.Dial, datanodeName(d), d.Addr)
+		d.DialAddr = f.moveAddress(d.DialAddr, datanodeName(d), d.Addr)
 		loadgen.Sleep(ctx, away)
 		f.restart(d)
 		return fmt.Sprintf("%s was away for %s", datanodeName(d), away)
@@ -34,10 +34,10 @@ var datanodeAddressFaults = []fault{
 		away := randomDuration(r, 0, 3*time.Second)
 		d.Process.Kill()
 		other.Process.Kill()
-		d.Dial, other.Dial = other.Dial, d.Dial
+		d.DialAddr, other.DialAddr = other.DialAddr, d.DialAddr
 		loadgen.Sleep(ctx, away)
 		for _, n := range []*local.Datanode{d, other} {
-			f.links.Route(n.Dial, datanodeName(n), n.Addr)
+			f.links.Route(n.DialAddr, datanodeName(n), n.Addr)
 			f.restart(n)
 		}
 		return fmt.Sprintf("%s and %s were away for %s", datanodeName(d), datanodeName(other), away)
@@ -51,7 +51,7 @@ var memberAddressFaults = []fault{
 		m.Process.Kill()
 		m.DialRaft = f.moveAddress(m.DialRaft, m.ID, m.Raft)
 		if m != f.cluster.Members[0] { // a node that is cut off for long needs one endpoint that stays
-			f.cluster.Advertise(m, f.moveAddress(m.DialGRPC, m.ID, m.GRPC))
+			f.cluster.SetAdvertisedAddr(m, f.moveAddress(m.DialGRPC, m.ID, m.GRPC))
 		}
 		f.retry(m.Name+" has its new address", func(ctx context.Context) error {
 			_, err := f.client.Maintenance().UpdateMember(ctx, &metasrvpb.UpdateMemberRequest{Id: m.Name, RaftAddr: m.DialRaft})

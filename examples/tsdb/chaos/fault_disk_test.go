@@ -128,7 +128,7 @@ func scriptedDatanode(t *testing.T, script string) (*injector, *local.Datanode, 
 		t.Fatal(err)
 	}
 	out := &strings.Builder{}
-	f := &injector{chaos: &chaos{cluster: cluster, links: links.New(), out: local.NewSteps(out), stopFaults: func() {}}}
+	f := &injector{chaos: &chaos{cluster: cluster, links: links.New(), out: local.NewStepPrinter(out), stopFaults: func() {}}}
 	t.Cleanup(f.close)
 	if err := f.startDatanode(cluster.Datanodes[0]); err != nil {
 		t.Fatal(err)

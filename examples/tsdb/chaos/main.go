@@ -140,7 +140,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	out := local.NewSteps(stdout)
+	out := local.NewStepPrinter(stdout)
 	do := (&chaos{config: c, out: out}).run
 	if *times {
 		do = func(ctx context.Context) error { return measure(ctx, c.bin, out) }
@@ -160,7 +160,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		out.Print("FAILED with seed %d", c.seed)
 		return 1
 	case err != nil:
-		out.Fail(err)
+		out.PrintFailure(err)
 		return 1
 	case c.broken != "":
 		out.Print("FAILED: datanodes without the fence %q were not caught", c.broken)

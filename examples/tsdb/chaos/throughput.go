@@ -37,7 +37,7 @@ var (
 
 // throughput measures the rows per second and the queries per second of one frontend and two
 // datanodes. It repeats this with more and more clients.
-func throughput(ctx context.Context, bin local.Binaries, out *local.Steps) (err error) {
+func throughput(ctx context.Context, bin local.Binaries, out *local.StepPrinter) (err error) {
 	_ = mysql.SetLogger(discardLogger{}) // the only error is a nil logger
 	dir, err := os.MkdirTemp("", "metasrv-load-")
 	if err != nil {
@@ -102,7 +102,7 @@ func throughput(ctx context.Context, bin local.Binaries, out *local.Steps) (err 
 	}
 	table.WriteString(queryRow(readerCounts, queries))
 	out.Print("the rows for docs/performance.md:")
-	out.Plain(table.String())
+	out.PrintRaw(table.String())
 	return nil
 }
 

@@ -44,13 +44,13 @@ const (
 // of all programs. After a kill, it measures how long the regions accept no writes. During a drain,
 // it measures what clients notice.
 type timingRun struct {
-	out     *local.Steps
+	out     *local.StepPrinter
 	cluster *local.Cluster
 	client  *client.Client
 	db      *sql.DB
 }
 
-func measure(ctx context.Context, bin local.Binaries, out *local.Steps) (err error) {
+func measure(ctx context.Context, bin local.Binaries, out *local.StepPrinter) (err error) {
 	dir, err := os.MkdirTemp("", "metasrv-times-")
 	if err != nil {
 		return err
@@ -213,7 +213,7 @@ func (t *timingRun) awaitElections(ctx context.Context, node uint64) <-chan time
 
 // awaitInSync waits until all replicas are in sync.
 func (t *timingRun) awaitInSync(ctx context.Context) error {
-	return t.cluster.Wait(ctx, "all replicas are in sync", func() bool { return local.InSync(ctx, t.client) })
+	return t.cluster.Wait(ctx, "all replicas are in sync", func() bool { return local.AllReplicasInSync(ctx, t.client) })
 }
 
 // leaderCount returns how many regions a datanode leads.

@@ -61,13 +61,13 @@ func releaseIn(dir string) local.Binaries {
 // useRelease lets the processes begin with the programs of the release.
 func (c *chaos) useRelease() {
 	for _, m := range c.cluster.Members {
-		m.Release = c.old.Metasrv
+		m.ReleaseBinary = c.old.Metasrv
 	}
 	for _, d := range c.cluster.Datanodes[:datanodes-1] {
-		d.Release = c.old.TSDB
+		d.ReleaseBinary = c.old.TSDB
 	}
 	for _, f := range c.cluster.Frontends {
-		f.Release = c.old.TSDB
+		f.ReleaseBinary = c.old.TSDB
 	}
 }
 
@@ -92,14 +92,14 @@ func (f *injector) upgrade(ctx context.Context) error {
 
 // install restarts a member with the given released binary. "" means the current build.
 func (f *injector) install(m *local.Member, release string) {
-	m.Release = release
+	m.ReleaseBinary = release
 	f.restartGracefully(m)
 }
 
 // installDatanode is install for a datanode. It waits until all replicas are in sync again.
 func (f *injector) installDatanode(d *local.Datanode, release string) {
 	f.check(d.Process.Stop())
-	d.Release = release
+	d.ReleaseBinary = release
 	f.restart(d)
 	f.check(errors.Join(f.awaitWrites(context.Background(), time.Now()), f.settle(context.Background())))
 }
@@ -110,8 +110,8 @@ func onFrontend(i int, old bool) func(*injector) {
 		e := f.cluster.Frontends[i]
 		f.check(e.Process.Stop())
 		f.load.killed.Add(1)
-		if e.Release = ""; old {
-			e.Release = f.old.TSDB
+		if e.ReleaseBinary = ""; old {
+			e.ReleaseBinary = f.old.TSDB
 		}
 		f.check(f.startFrontend(e))
 	}

@@ -49,7 +49,7 @@ func (c *chaos) settle(ctx context.Context) error {
 			c.out.Print("every region is led and has its replicas in sync, and no procedure runs, after %s", time.Since(began).Round(100*time.Millisecond))
 			return nil
 		}
-		if err := c.cluster.Healthy(); err != nil {
+		if err := c.cluster.CheckRunning(); err != nil {
 			return err
 		}
 		if within := settleTimeout + c.slack; time.Since(began) > within {

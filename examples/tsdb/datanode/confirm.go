@@ -23,35 +23,35 @@ const confirmTimeout = time.Second
 // some point during the call. Local state alone can't show that: during a pause or partition, the
 // replica may have lost its leadership or left the in-sync set.
 func (g *region) confirmUpToDate(ctx context.Context) error {
-	return g.reads.join(ctx, g.service, func(ctx context.Context) error {
+	return g.readBarrier.awaitNextRun(ctx, g.service, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 		defer cancel()
 		if l := g.leadership(); l != nil {
-			return l.confirm(ctx)
+			return l.confirmLeadership(ctx)
 		}
-		return g.askLeader(ctx)
+		return g.confirmWithLeader(ctx)
 	})
 }
 
-// confirm returns nil if no other leader could acknowledge writes at some point during the call. A
-// valid lease guarantees that.
+// confirmLeadership returns nil if no other leader could acknowledge writes at some point during
+// the call. A valid lease guarantees that.
 //
 // Without a lease, for example while metasrv is down, confirm checks that no other in-sync replica
 // has a newer epoch. That suffices because only in-sync replicas are elected. It fails if the
 // in-sync set is not known yet.
-func (l *leadership) confirm(ctx context.Context) error {
+func (l *leadership) confirmLeadership(ctx context.Context) error {
 	r := l.region.replica
 	if err := l.awaitLogEnds(ctx, confirmTimeout); err != nil {
 		return err
 	}
-	if l.leased() {
+	if l.hasLease() {
 		return nil
 	}
 	l.mu.Lock()
-	endErr, inSyncKnown := l.endErr, l.inSyncKnown
+	endErr, inSyncKnown := l.stepDownErr, l.inSyncKnown
 	peers := map[uint64]*metasrvpb.Peer{}
 	for id, f := range l.followers {
-		if f.required() {
+		if f.isRequired() {
 			peers[id] = f.peer
 		}
 	}
@@ -78,8 +78,8 @@ func (l *leadership) confirm(ctx context.Context) error {
 	return nil
 }
 
-// askLeader asks the region leader to confirm that this replica has every acknowledged row.
-func (g *region) askLeader(ctx context.Context) error {
+// confirmWithLeader asks the region leader to confirm that this replica has every acknowledged row.
+func (g *region) confirmWithLeader(ctx context.Context) error {
 	r := g.replica
 	state := r.State()
 	if state.Role != followerRole || !state.InSync(r.ID()) {
@@ -94,17 +94,17 @@ func (g *region) askLeader(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			return g.checkEnd(resp.GetCommittedSeq())
+			return g.checkStoredUpTo(resp.GetCommittedSeq())
 		}
 	}
 	return withReason(status.Newf(codes.Unavailable, "region %s: this node does not know yet which node leads it in epoch %d",
 		r.Region(), state.LeaderEpoch), "LEADER_UNKNOWN")
 }
 
-// checkEnd returns an error if the replica's log ends before the sequence number committed. This
-// happens if its disk was restored from an older copy, or if a new region leader has not replicated
-// a write yet.
-func (g *region) checkEnd(committed uint64) error {
+// checkStoredUpTo returns an error if the replica's log ends before the sequence number committed.
+// This happens if its disk was restored from an older copy, or if a new region leader has not
+// replicated a write yet.
+func (g *region) checkStoredUpTo(committed uint64) error {
 	if stored := g.replica.State().StoredSeq; stored < committed {
 		return withReason(status.Newf(codes.Unavailable, "region %s: the replica on this datanode ends at write %d, and write %d may be "+
 			"acknowledged: it is being brought up to date", g.replica.Region(), stored, committed), "SET_BACK")
@@ -113,7 +113,7 @@ func (g *region) checkEnd(committed uint64) error {
 }
 
 func (s *Service) callConfirm(ctx context.Context, peer *metasrvpb.Peer, request *tsdbpb.ConfirmRequest) (*tsdbpb.ConfirmResponse, error) {
-	c, err := s.peer(peer)
+	c, err := s.peerClient(peer)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func (s *Service) callConfirm(ctx context.Context, peer *metasrvpb.Peer, request
 
 // Confirm confirms the leader epoch for another datanode that is about to serve a query.
 func (s *Service) Confirm(ctx context.Context, request *tsdbpb.ConfirmRequest) (*tsdbpb.ConfirmResponse, error) {
-	r, err := s.replica(request.GetRoute())
+	r, err := s.replicaForRoute(request.GetRoute())
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -138,49 +138,50 @@ func (s *Service) Confirm(ctx context.Context, request *tsdbpb.ConfirmRequest) (
 	g := s.region(r)
 	l := g.leadership()
 	if l == nil || l.epoch != request.GetRoute().GetLeaderEpoch() {
-		return nil, toStatus(errHandedOver(g))
+		return nil, toStatus(errLeadershipLost(g))
 	}
 	// Confirm the leadership before checking that the reading replica is in sync. This order is
 	// safe, because between the checks the replica can join the in-sync set but not leave it.
 	if err := g.confirmUpToDate(ctx); err != nil {
 		return nil, toStatus(err)
 	}
-	if !l.requires(request.GetReaderReplicaId()) {
+	if !l.isFollowerRequired(request.GetReaderReplicaId()) {
 		return nil, toStatus(invalidRoute(r.Region(), r, fmt.Sprintf("replica %d is not in sync", request.GetReaderReplicaId())))
 	}
 	return &tsdbpb.ConfirmResponse{CommittedSeq: l.acknowledgedSeq()}, nil
 }
 
-// requires reports whether replica id must store each write before the leader acknowledges it.
-func (l *leadership) requires(id uint64) bool {
+// isFollowerRequired reports whether replica id must store each write before the leader
+// acknowledges it.
+func (l *leadership) isFollowerRequired(id uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := l.followers[id]
-	return l.endErr == nil && f != nil && f.required()
+	return l.stepDownErr == nil && f != nil && f.isRequired()
 }
 
 // checkBatcher lets concurrent callers share one run of a check. Unlike singleflight, a caller only
 // receives the result of a run that started after its call.
 type checkBatcher struct {
 	mu      sync.Mutex
-	next    *round
+	next    *checkRun
 	running bool
 }
 
-type round struct {
+type checkRun struct {
 	done chan struct{}
 	err  error
 }
 
-// join waits for the next shared run of the check, and returns its result.
-func (r *checkBatcher) join(ctx context.Context, s *Service, ask func(context.Context) error) error {
+// awaitNextRun waits for the next shared run of the check, and returns its result.
+func (r *checkBatcher) awaitNextRun(ctx context.Context, s *Service, check func(context.Context) error) error {
 	r.mu.Lock()
 	if r.next == nil {
-		r.next = &round{done: make(chan struct{})}
+		r.next = &checkRun{done: make(chan struct{})}
 	}
 	mine := r.next
 	if !r.running {
-		if !s.spawn(func() { r.run(s.ctx, ask) }) {
+		if !s.spawn(func() { r.run(s.ctx, check) }) {
 			r.mu.Unlock()
 			return status.Error(codes.Unavailable, "the datanode is stopping")
 		}
@@ -195,7 +196,7 @@ func (r *checkBatcher) join(ctx context.Context, s *Service, ask func(context.Co
 	}
 }
 
-func (r *checkBatcher) run(ctx context.Context, ask func(context.Context) error) {
+func (r *checkBatcher) run(ctx context.Context, check func(context.Context) error) {
 	for {
 		r.mu.Lock()
 		current := r.next
@@ -205,7 +206,7 @@ func (r *checkBatcher) run(ctx context.Context, ask func(context.Context) error)
 		if current == nil {
 			return
 		}
-		current.err = ask(ctx)
+		current.err = check(ctx)
 		close(current.done)
 	}
 }

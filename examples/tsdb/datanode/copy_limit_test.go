@@ -13,10 +13,10 @@ func TestOnlyTheBacklogOfALearnerIsLimited(t *testing.T) {
 		Replicas: []*metasrvpb.ReplicaConfig{{ReplicaId: 1}, {ReplicaId: 2, Learner: true}},
 	}}
 	lagging, learner := newFollower(l, 1), newFollower(l, 2)
-	if lagging.isBacklog(5) || !learner.isBacklog(5) || learner.isBacklog(6) {
-		t.Errorf("limited: a follower %t, the backlog %t, a new write %t", lagging.isBacklog(5), learner.isBacklog(5), learner.isBacklog(6))
+	if lagging.isRateLimitedSeq(5) || !learner.isRateLimitedSeq(5) || learner.isRateLimitedSeq(6) {
+		t.Errorf("limited: a follower %t, the backlog %t, a new write %t", lagging.isRateLimitedSeq(5), learner.isRateLimitedSeq(5), learner.isRateLimitedSeq(6))
 	}
-	if learner.joining = true; learner.isBacklog(5) {
+	if learner.joining = true; learner.isRateLimitedSeq(5) {
 		t.Error("a learner that writes wait for is limited")
 	}
 }
@@ -24,7 +24,7 @@ func TestOnlyTheBacklogOfALearnerIsLimited(t *testing.T) {
 func TestALowLimitMakesPartsSmall(t *testing.T) {
 	limiter, parts := &client.CopyLimiter{}, 0
 	limiter.SetLimit(100_000)
-	err := eachPart(bytes.NewReader(make([]byte, 100_000)), limiter, func([]byte) error { parts++; return nil })
+	err := forEachChunk(bytes.NewReader(make([]byte, 100_000)), limiter, func([]byte) error { parts++; return nil })
 	if err != nil || parts != 10 {
 		t.Errorf("%d parts, %v", parts, err)
 	}

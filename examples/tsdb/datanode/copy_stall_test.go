@@ -42,7 +42,7 @@ func TestCopyToAHungDiskIsGivenUp(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			server := grpc.NewServer(grpc.MaxRecvMsgSize(maxMessage))
+			server := grpc.NewServer(grpc.MaxRecvMsgSize(maxMessageBytes))
 			tsdbpb.RegisterDatanodeServer(server, hungDisk{parts: parts})
 			defer l.Close()
 			if parts > 0 {
@@ -51,17 +51,17 @@ func TestCopyToAHungDiskIsGivenUp(t *testing.T) {
 			defer server.Stop()
 			g := newLedRegion(t)
 			g.service.copyTimeout = 100 * time.Millisecond
-			g.lead()
+			g.startLeading()
 			path := filepath.Join(t.TempDir(), "copy")
-			if err := os.WriteFile(path, make([]byte, 2*copyBytes), 0o600); err != nil {
+			if err := os.WriteFile(path, make([]byte, 2*copyChunkBytes), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			done := make(chan error, 1)
 			go func() { done <- newFollower(g.leadership(), 11).copyTo(&metasrvpb.Peer{Addr: l.Addr().String()}, path) }()
 			select {
 			case err := <-done:
-				if !errors.Is(err, errCopyStalls) {
-					t.Errorf("the copy ends with %v, want %v", err, errCopyStalls)
+				if !errors.Is(err, errCopyStalled) {
+					t.Errorf("the copy ends with %v, want %v", err, errCopyStalled)
 				}
 			case <-time.After(time.Minute):
 				t.Error("the copy is still waited for")

@@ -19,8 +19,8 @@ func TestFullDiskIsNotReported(t *testing.T) { fulldisk.Run(t, testFullDiskIsNot
 
 func testFullDiskIsNotReported(t *testing.T) {
 	g := newLedRegion(t)
-	g.lead()
-	reported := func() int { return len(g.service.report().RegionStats) }
+	g.startLeading()
+	reported := func() int { return len(g.service.heartbeatReport().RegionStats) }
 	if reported() != 1 {
 		t.Fatal("the region is not reported")
 	}
@@ -29,7 +29,7 @@ func testFullDiskIsNotReported(t *testing.T) {
 	if n := reported(); n != 0 {
 		t.Errorf("%d regions on a full disk are reported", n)
 	}
-	if n := g.service.report().NodeStat.GetUnlistedReplicas(); n != 1 {
+	if n := g.service.heartbeatReport().NodeStat.GetUnlistedReplicas(); n != 1 {
 		t.Errorf("%d replicas on a full disk are counted as unlisted, want 1", n)
 	}
 	free()
@@ -85,7 +85,7 @@ func newLeaderOfOne(t *testing.T) (*leadership, *follower, *changeRecorder) {
 	t.Helper()
 	g, asked := newLedRegion(t), &changeRecorder{}
 	g.service.registration = asked
-	g.lead()
+	g.startLeading()
 	l := g.leadership()
 	f := newFollower(l, 11)
 	f.peer = &metasrvpb.Peer{Id: 2}
@@ -104,13 +104,13 @@ func testFullDiskKeepsFollowersInSync(t *testing.T) {
 	l, f, asked := newLeaderOfOne(t)
 	f.inSync = true
 	free := fulldisk.Fill(t)
-	l.reviewInSync(2 * shrinkAfter)
+	l.reconcileInSyncSet(2 * followerStallTimeout)
 	free()
 	if len(asked.changes) > 0 {
 		t.Fatalf("with a full disk, the leader asks for %v", asked.changes)
 	}
 	for deadline := time.Now().Add(time.Minute); len(asked.changes) == 0 && time.Now().Before(deadline); <-time.After(watchInterval) {
-		l.reviewInSync(watchInterval)
+		l.reconcileInSyncSet(watchInterval)
 	}
 	if len(asked.changes) != 1 || !slices.Equal(asked.changes[0].GetInSyncReplicaIds(), []uint64{10}) {
 		t.Errorf("with space on its disk, the leader asks for %v, want replica 10 alone", asked.changes)
@@ -125,9 +125,9 @@ func TestFullDiskBringsFollowersBack(t *testing.T) { fulldisk.Run(t, testFullDis
 
 func testFullDiskBringsFollowersBack(t *testing.T) {
 	l, f, asked := newLeaderOfOne(t)
-	f.known, f.confirmed = true, 1
+	f.matchKnown, f.matchSeq = true, 1
 	fulldisk.Fill(t)
-	l.reviewInSync(2 * growAfter)
+	l.reconcileInSyncSet(2 * inSyncRejoinDelay)
 	if err := l.region.replica.Change(t.Context(), func(*store.State) error { return nil }); !errors.Is(err, store.ErrNoWrites) {
 		t.Fatalf("a change on a full disk: %v, want ErrNoWrites", err)
 	}
@@ -142,7 +142,7 @@ func testFullDiskBringsFollowersBack(t *testing.T) {
 			t.Fatalf("OpenRegion on a full disk: %v, want ErrNoWrites", err)
 		}
 	}
-	l.reviewInSync(watchInterval)
+	l.reconcileInSyncSet(watchInterval)
 	if last := asked.changes[len(asked.changes)-1]; last.GetConfVersion() != 7 || !slices.Equal(last.GetInSyncReplicaIds(), []uint64{10, 11}) {
 		t.Errorf("the leader last asked for %v, want replicas 10 and 11 at conf_version 7", last)
 	}
@@ -154,7 +154,7 @@ func TestReplicaIsStoredBeforeItIsFilled(t *testing.T) {
 	t.Parallel()
 	l, f, _ := newLeaderOfOne(t)
 	f.stop() // so each attempt to send fails, and nothing waits
-	if err := f.step(); err != nil {
+	if err := f.replicateOnce(); err != nil {
 		t.Errorf("the leader has tried to send: %v", err)
 	}
 	err := l.region.replica.Change(t.Context(), func(s *store.State) error {
@@ -164,7 +164,7 @@ func TestReplicaIsStoredBeforeItIsFilled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f.step() == nil {
+	if f.replicateOnce() == nil {
 		t.Error("the leader sends nothing to a replica that it has stored")
 	}
 }

@@ -30,32 +30,33 @@ const (
 // errTooFarBehind means that a follower needs writes that were already trimmed from the log.
 var errTooFarBehind = errors.New("it lacks writes that are no longer kept")
 
-// errNotStored means that the leader has not been able to persist the region configuration that
-// adds a new replica.
-var errNotStored = errors.New("the region leader can't record the new replica, because its disk takes no writes")
+// errConfigNotPersisted means that the leader has not been able to persist the region configuration
+// that adds a new replica.
+var errConfigNotPersisted = errors.New("the region leader can't record the new replica, because its disk takes no writes")
 
 // follower is the region leader's view of another replica. A goroutine sends the log to the
 // replica.
 type follower struct {
 	l  *leadership
 	id uint64
-	// backlog is the leader's last sequence number at the time this follower was added.
-	backlog uint64
-	ctx     context.Context
-	stop    context.CancelFunc
+	// backlogEndSeq is the leader's last sequence number at the time this follower was added.
+	backlogEndSeq uint64
+	ctx           context.Context
+	stop          context.CancelFunc
 
 	// l.mu guards the fields below.
 	peer *metasrvpb.Peer
 	// inSync means that the replica is in the committed in-sync set. joining means that the leader
 	// has asked metasrv to add the replica, and the outcome is unknown.
 	inSync, joining bool
-	// reportedEnd is true once the follower has reported its last log position to this leader.
-	reportedEnd bool
-	// known is true if the next two fields are valid. They hold the sequence number and the
+	// hasReportedLogEnd is true once the follower has reported its last log position to this
+	// leader.
+	hasReportedLogEnd bool
+	// matchKnown is true if the next two fields are valid. They hold the sequence number and the
 	// position of the last record that the follower is known to share with the leader.
-	known     bool
-	confirmed uint64
-	position  store.Position
+	matchKnown    bool
+	matchSeq      uint64
+	matchPosition store.Position
 	// err is the error of the last attempt to send, or nil.
 	err error
 	// stalledFor is how long the follower has lagged without progress. errorFreeFor is the time
@@ -65,24 +66,24 @@ type follower struct {
 	// up after a full copy. 0 means none.
 	retainFrom uint64
 
-	// pace adapts the message size to the follower's throughput.
-	pace partSizer
+	// sizer adapts the message size to the follower's throughput.
+	sizer batchSizer
 }
 
 func newFollower(l *leadership, id uint64) *follower {
-	f := &follower{l: l, id: id, backlog: l.last}
+	f := &follower{l: l, id: id, backlogEndSeq: l.last}
 	f.ctx, f.stop = context.WithCancel(l.ctx)
 	return f
 }
 
-// required reports whether this follower must store a write before it is acknowledged. The caller
+// isRequired reports whether this follower must store a write before it is acknowledged. The caller
 // must hold l.mu.
-func (f *follower) required() bool { return f.inSync || f.joining }
+func (f *follower) isRequired() bool { return f.inSync || f.joining }
 
-// isComplete reports whether the follower has every write that this or an earlier leader may have
+// isCaughtUp reports whether the follower has every write that this or an earlier leader may have
 // acknowledged. The caller must hold l.mu.
-func (f *follower) isComplete() bool {
-	return f.known && f.confirmed >= max(f.l.committed, f.l.inherited)
+func (f *follower) isCaughtUp() bool {
+	return f.matchKnown && f.matchSeq >= max(f.l.committed, f.l.inheritedSeq)
 }
 
 func (f *follower) start() {
@@ -95,7 +96,7 @@ func (f *follower) start() {
 func (f *follower) run() {
 	pause := minBackoff
 	for f.ctx.Err() == nil {
-		err := f.step()
+		err := f.replicateOnce()
 		if f.ctx.Err() != nil {
 			return
 		}
@@ -119,7 +120,7 @@ func (f *follower) recordResult(err error) {
 	l.mu.Lock()
 	f.err = err
 	if err != nil {
-		f.known, f.errorFreeFor = false, 0
+		f.matchKnown, f.errorFreeFor = false, 0
 	}
 	l.mu.Unlock()
 	if e, ok := routing.FromError(err); ok && e.LeaderEpoch > l.epoch {
@@ -129,20 +130,20 @@ func (f *follower) recordResult(err error) {
 	}
 }
 
-// step performs one replication step. It probes the follower's log, sends missing writes, sends a
-// full copy of the replica, or waits for new writes.
-func (f *follower) step() error {
+// replicateOnce performs one replication step. It probes the follower's log, sends missing writes,
+// sends a full copy of the replica, or waits for new writes.
+func (f *follower) replicateOnce() error {
 	f.l.mu.Lock()
-	known, next, last, changed, peer := f.known, f.confirmed+1, f.l.last, f.l.changed, f.peer
-	recent := f.l.recent
+	known, next, last, changed, peer := f.matchKnown, f.matchSeq+1, f.l.last, f.l.changed, f.peer
+	recent := f.l.recentWrites
 	f.l.mu.Unlock()
-	limited := f.isBacklog(next)
+	limited := f.isRateLimitedSeq(next)
 	switch {
-	case !known && !f.isStored():
+	case !known && !f.isInPersistedConfig():
 		select {
 		case <-changed:
 		case <-time.After(maxBackoff):
-			return errNotStored
+			return errConfigNotPersisted
 		case <-f.ctx.Done():
 		}
 		return nil
@@ -157,7 +158,7 @@ func (f *follower) step() error {
 	case !limited && recent != nil && recent.Previous.Seq+1 == next:
 		return f.applyResponse(f.send(peer, recent.Previous, recent.Records))
 	}
-	size := f.pace.size()
+	size := f.sizer.size()
 	if limited {
 		size = f.l.region.service.limiter.PartSize(size)
 	}
@@ -169,21 +170,22 @@ func (f *follower) step() error {
 		return f.rebuild(peer, errTooFarBehind)
 	}
 	if limited {
-		f.awaitLimit(records)
+		f.awaitCopyRateLimit(records)
 	}
 	return f.applyResponse(f.send(peer, previous, records))
 }
 
-// isStored reports whether the follower is in the region configuration on the leader's disk.
-// Replication must not start earlier, because a metasrv restored from backup finds replicas through
-// these configurations. It would overlook an unlisted follower that has since become leader.
-func (f *follower) isStored() bool {
+// isInPersistedConfig reports whether the follower is in the region configuration on the leader's
+// disk. Replication must not start earlier, because a metasrv restored from backup finds replicas
+// through these configurations. It would overlook an unlisted follower that has since become
+// leader.
+func (f *follower) isInPersistedConfig() bool {
 	return slices.ContainsFunc(f.l.region.replica.State().Config.GetReplicas(), func(r *metasrvpb.ReplicaConfig) bool { return r.GetReplicaId() == f.id })
 }
 
 // resetProgress makes the leader probe the follower's log again. The caller must hold l.mu.
 func (f *follower) resetProgress() {
-	f.known = false
+	f.matchKnown = false
 	f.l.broadcast()
 }
 
@@ -215,9 +217,9 @@ type sendResult struct {
 	matched bool
 	// logEnd is the end of the follower's log.
 	logEnd store.Position
-	// end is the position of the last record sent, or the request's Previous position if none was
-	// sent.
-	end store.Position
+	// lastSent is the position of the last record sent, or the request's Previous position if none
+	// was sent.
+	lastSent store.Position
 	// hint is where to search next if the logs didn't match.
 	hint store.Position
 }
@@ -225,7 +227,7 @@ type sendResult struct {
 // send replicates records, which follow the position previous, and waits until the follower has
 // stored them.
 func (f *follower) send(peer *metasrvpb.Peer, previous store.Position, records []*tsdbpb.LogRecord) (sendResult, error) {
-	c, err := f.l.region.service.peer(peer)
+	c, err := f.l.region.service.peerClient(peer)
 	if err != nil {
 		return sendResult{}, err
 	}
@@ -234,10 +236,10 @@ func (f *follower) send(peer *metasrvpb.Peer, previous store.Position, records [
 	began := time.Now()
 	response, err := c.Replicate(ctx, &tsdbpb.ReplicateRequest{
 		Route: f.route(), Records: records, Previous: &tsdbpb.Position{Epoch: previous.Epoch, Seq: previous.Seq},
-		EpochStart: f.l.start, CommittedSeq: f.l.committedSeq(),
+		EpochStart: f.l.epochStartSeq, CommittedSeq: f.l.committedSeq(),
 	})
 	if len(records) > 0 && (err == nil || ctx.Err() != nil) {
-		f.pace.observe(sizeOf(records), time.Since(began))
+		f.sizer.observe(recordsSize(records), time.Since(began))
 	}
 	if err != nil {
 		return sendResult{}, err
@@ -247,12 +249,12 @@ func (f *follower) send(peer *metasrvpb.Peer, previous store.Position, records [
 		end = store.Position{Epoch: records[n-1].GetEpoch(), Seq: records[n-1].GetSeq()}
 	}
 	return sendResult{
-		matched: response.GetMatched(), end: end, logEnd: store.Position{Epoch: response.GetEnd().GetEpoch(), Seq: response.GetEnd().GetSeq()},
+		matched: response.GetMatched(), lastSent: end, logEnd: store.Position{Epoch: response.GetEnd().GetEpoch(), Seq: response.GetEnd().GetSeq()},
 		hint: store.Position{Epoch: response.GetHint().GetEpoch(), Seq: response.GetHint().GetSeq()},
 	}, nil
 }
 
-func sizeOf(records []*tsdbpb.LogRecord) int {
+func recordsSize(records []*tsdbpb.LogRecord) int {
 	size := 0
 	for _, r := range records {
 		size += proto.Size(r)
@@ -275,17 +277,17 @@ func (f *follower) applyResponse(resp sendResult, err error) error {
 	}
 	f.l.mu.Lock()
 	defer f.l.mu.Unlock()
-	f.reportedEnd = f.reportedEnd || resp.matched
+	f.hasReportedLogEnd = f.hasReportedLogEnd || resp.matched
 	if !resp.matched {
-		f.known = false
+		f.matchKnown = false
 		return nil
 	}
-	f.known, f.confirmed, f.position, f.stalledFor = true, resp.end.Seq, resp.end, 0
-	if f.retainFrom > 0 && f.isComplete() {
+	f.matchKnown, f.matchSeq, f.matchPosition, f.stalledFor = true, resp.lastSent.Seq, resp.lastSent, 0
+	if f.retainFrom > 0 && f.isCaughtUp() {
 		f.retainFrom = 0
 		f.l.retainLog()
 	}
-	f.l.commit()
+	f.l.advanceCommitted()
 	f.l.broadcast()
 	return nil
 }

@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// shrinkAfter is how long a follower may lag without progress before it is removed from the
-	// in-sync set. The limit is extended after a write that was slow on the leader.
-	shrinkAfter = 1500 * time.Millisecond
-	// growAfter is how long replication to a follower must be error-free before it may join the
-	// in-sync set.
-	growAfter = 500 * time.Millisecond
+	// followerStallTimeout is how long a follower may lag without progress before it is removed
+	// from the in-sync set. The limit is extended after a write that was slow on the leader.
+	followerStallTimeout = 1500 * time.Millisecond
+	// inSyncRejoinDelay is how long replication to a follower must be error-free before it may join
+	// the in-sync set.
+	inSyncRejoinDelay = 500 * time.Millisecond
 )
 
-// reviewInSync asks metasrv to change the in-sync set if followers have stalled or caught up. At
-// most one change is pending at a time. elapsed is the time since the previous call.
-func (l *leadership) reviewInSync(passed time.Duration) {
-	l.leased() // called to set inSyncKnown, which reads need during a later metasrv outage
+// reconcileInSyncSet asks metasrv to change the in-sync set if followers have stalled or caught up.
+// At most one change is pending at a time. elapsed is the time since the previous call.
+func (l *leadership) reconcileInSyncSet(elapsed time.Duration) {
+	l.hasLease() // called to set inSyncKnown, which reads need during a later metasrv outage
 	s := l.region.service
 	// If the leader's own disk is failing, keep stalled followers in the in-sync set, so that they
 	// remain eligible to take over.
-	mayShrink := l.advanceTimers(passed) && s.store.TryDisk() == nil
+	mayShrink := l.advanceTimers(elapsed) && s.store.TryDisk() == nil
 	change := l.planInSyncChange(mayShrink)
 	if change == nil {
 		return
@@ -40,15 +40,15 @@ func (l *leadership) reviewInSync(passed time.Duration) {
 
 // advanceTimers adds the elapsed time to each follower's timers. It returns true if an in-sync
 // follower has stalled while no in-sync change is pending.
-func (l *leadership) advanceTimers(passed time.Duration) (stalled bool) {
+func (l *leadership) advanceTimers(elapsed time.Duration) (stalled bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, f := range l.followers {
-		f.errorFreeFor += passed
-		if f.known && f.confirmed >= l.last {
+		f.errorFreeFor += elapsed
+		if f.matchKnown && f.matchSeq >= l.last {
 			f.stalledFor = 0
 		} else {
-			f.stalledFor += passed
+			f.stalledFor += elapsed
 		}
 		stalled = stalled || l.hasStalled(f)
 	}
@@ -58,7 +58,7 @@ func (l *leadership) advanceTimers(passed time.Duration) (stalled bool) {
 // hasStalled reports whether f is in the in-sync set but has lagged without progress for too long.
 // The caller must hold l.mu.
 func (l *leadership) hasStalled(f *follower) bool {
-	return f.inSync && f.stalledFor > shrinkAfter+followTime(l.took)
+	return f.inSync && f.stalledFor > followerStallTimeout+followerGracePeriod(l.recentStoreTime)
 }
 
 // planInSyncChange returns the in-sync set change to request from metasrv, or nil. Writes
@@ -76,11 +76,11 @@ func (l *leadership) planInSyncChange(mayShrink bool) *metasrvpb.InSyncChange {
 			shrinks = true
 		case f.inSync:
 			set = append(set, f.id)
-		case f.isComplete() && f.stalledFor < growAfter && f.errorFreeFor > growAfter:
+		case f.isCaughtUp() && f.stalledFor < inSyncRejoinDelay && f.errorFreeFor > inSyncRejoinDelay:
 			grows = append(grows, f)
 		}
 	}
-	if l.endErr != nil || l.pendingChange != nil || !shrinks && len(grows) == 0 {
+	if l.stepDownErr != nil || l.pendingChange != nil || !shrinks && len(grows) == 0 {
 		return nil
 	}
 	for _, f := range grows {
@@ -95,17 +95,17 @@ func (l *leadership) planInSyncChange(mayShrink bool) *metasrvpb.InSyncChange {
 	return l.pendingChange
 }
 
-// applyResult handles metasrv's response to the pending in-sync change. It returns the new
+// applyInSyncResult handles metasrv's response to the pending in-sync change. It returns the new
 // configuration, or nil if the change was not made.
 //
 // metasrv may refuse the retry of a change that already succeeded, so only the in-sync set in
 // result counts. If it matches neither the old nor the requested set, the change stays pending
 // until metasrv's next instruction.
-func (l *leadership) applyResult(result *metasrvpb.InSyncResult) *metasrvpb.RegionConfig {
+func (l *leadership) applyInSyncResult(result *metasrvpb.InSyncResult) *metasrvpb.RegionConfig {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	asked := l.pendingChange
-	if asked == nil || l.endErr != nil || result.GetLeaderEpoch() != l.epoch {
+	if asked == nil || l.stepDownErr != nil || result.GetLeaderEpoch() != l.epoch {
 		return nil
 	}
 	ids := slices.Sorted(slices.Values(result.GetInSyncReplicaIds()))
@@ -116,7 +116,7 @@ func (l *leadership) applyResult(result *metasrvpb.InSyncResult) *metasrvpb.Regi
 			f.joining = f.joining && slices.Contains(ids, f.id)
 			f.errorFreeFor = -maxBackoff // wait before the next attempt
 		}
-		l.commit()
+		l.advanceCommitted()
 		l.broadcast()
 		return nil
 	case result.GetConfVersion() != asked.GetConfVersion()+1 || !slices.Equal(ids, asked.GetInSyncReplicaIds()):
@@ -131,9 +131,9 @@ func (l *leadership) applyResult(result *metasrvpb.InSyncResult) *metasrvpb.Regi
 	return config
 }
 
-// inSyncResult handles metasrv's response to an in-sync change, and persists the new configuration
-// in the background.
-func (s *Service) inSyncResult(result *metasrvpb.InSyncResult) {
+// handleInSyncResult handles metasrv's response to an in-sync change, and persists the new
+// configuration in the background.
+func (s *Service) handleInSyncResult(result *metasrvpb.InSyncResult) {
 	r, err := s.store.Replica(metasrv.RegionID(result.GetRegionId()))
 	if err != nil || uint64(r.ID()) != result.GetReplicaId() {
 		return
@@ -146,11 +146,11 @@ func (s *Service) inSyncResult(result *metasrvpb.InSyncResult) {
 	if result.GetRefused() != "" {
 		s.logger.Warn("another in-sync set was refused", "region_id", r.Region(), "replica_id", r.ID(), "reason", result.GetRefused())
 	}
-	config := l.applyResult(result)
+	config := l.applyInSyncResult(result)
 	if config == nil {
 		return
 	}
-	l.configure(config)
+	l.applyConfig(config)
 	s.spawn(func() {
 		if err := s.persistConfig(s.ctx, r, config); err != nil && s.ctx.Err() == nil {
 			s.logger.Warn("configuration of a region was not stored, metasrv will name it again",

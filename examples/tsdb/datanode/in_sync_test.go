@@ -14,10 +14,10 @@ import (
 func TestFollowerLeavesSoonAfterASlowWrite(t *testing.T) {
 	t.Parallel()
 	g := newLedRegion(t)
-	g.lead()
+	g.startLeading()
 	l := g.leadership()
 	l.mu.Lock()
-	l.took, l.last = 5*time.Minute, 1
+	l.recentStoreTime, l.last = 5*time.Minute, 1
 	f := newFollower(l, 11)
 	f.peer, f.inSync = &metasrvpb.Peer{Id: 2}, true
 	l.followers[f.id] = f
@@ -57,12 +57,12 @@ func TestFollowerJoinsOnlyWithInheritedWrites(t *testing.T) {
 	away.inSync = true
 	l.followers[11], l.followers[12] = away, behind
 	l.config = &metasrvpb.RegionConfig{Replicas: []*metasrvpb.ReplicaConfig{{ReplicaId: 12}}}
-	l.advanceTimers(growAfter)
+	l.advanceTimers(inSyncRejoinDelay)
 	for has := range uint64(2) {
-		if err := behind.applyResponse(sendResult{matched: true, end: store.Position{Epoch: 3, Seq: has}}, nil); err != nil {
+		if err := behind.applyResponse(sendResult{matched: true, lastSent: store.Position{Epoch: 3, Seq: has}}, nil); err != nil {
 			t.Fatal(err)
 		}
-		joins, caughtUp := l.planInSyncChange(l.advanceTimers(watchInterval)) != nil, l.states()[0].GetCaughtUp()
+		joins, caughtUp := l.planInSyncChange(l.advanceTimers(watchInterval)) != nil, l.followerStates()[0].GetCaughtUp()
 		if want := has == 1; joins != want || caughtUp != want {
 			t.Errorf("a follower with %d of 1 writes joins: %t, and has caught up: %t", has, joins, caughtUp)
 		}

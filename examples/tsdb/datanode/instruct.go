@@ -25,7 +25,7 @@ func (s *Service) Instruct(ctx context.Context, instruction *metasrvpb.Instructi
 	}
 	switch i := instruction.GetInstruction().(type) {
 	case *metasrvpb.Instruction_DropRegion:
-		return s.dropInstructed(ctx, i.DropRegion)
+		return s.handleDropInstruction(ctx, i.DropRegion)
 	case *metasrvpb.Instruction_OpenRegion:
 		return s.openRegion(i.OpenRegion)
 	case *metasrvpb.Instruction_CloseRegion:
@@ -44,9 +44,9 @@ func (s *Service) Instruct(ctx context.Context, instruction *metasrvpb.Instructi
 	return metasrv.InvalidArgument("instruction", "is none that this datanode knows")
 }
 
-// instructedReplica returns the local replica with the given region and replica ids. A damaged
+// replicaByID returns the local replica with the given region and replica ids. A damaged
 // replica is returned together with an error.
-func (s *Service) instructedReplica(region, replica uint64) (*store.Replica, error) {
+func (s *Service) replicaByID(region, replica uint64) (*store.Replica, error) {
 	r, err := s.store.Replica(metasrv.RegionID(region))
 	switch {
 	case err != nil:
@@ -77,7 +77,7 @@ func setConfig(state *store.State, config *metasrvpb.RegionConfig) {
 // beyond that point.
 func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error {
 	config := i.GetConfig()
-	r, err := s.instructedReplica(config.GetRegionId(), i.GetReplicaId())
+	r, err := s.replicaByID(config.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err
 	}
@@ -85,19 +85,19 @@ func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error
 		return metasrv.InvalidArgument("config.leader_replica_id", "is %d, not replica %d that is to lead", config.GetLeaderReplicaId(), i.GetReplicaId())
 	}
 	g := s.region(r)
-	if err := g.mayLead(config.GetLeaderEpoch()); err != nil {
+	if err := g.checkNotResigned(config.GetLeaderEpoch()); err != nil {
 		return err
 	}
 	if l := g.leadership(); l != nil && l.epoch == config.GetLeaderEpoch() {
 		// Apply the configuration before a heartbeat can report it, because metasrv assumes that
 		// all later writes obey a reported configuration.
-		l.configure(config)
+		l.applyConfig(config)
 	}
-	g.stopLeading(config.GetLeaderEpoch(), errHandedOver(g))
-	if err := g.storing.Acquire(ctx, 1); err != nil {
+	g.stopLeading(config.GetLeaderEpoch(), errLeadershipLost(g))
+	if err := g.replayLock.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer g.storing.Release(1)
+	defer g.replayLock.Release(1)
 	err = r.Change(ctx, func(state *store.State) error {
 		if err := checkNotStale(state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 			return err
@@ -112,7 +112,7 @@ func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error
 	if err != nil {
 		return err
 	}
-	g.lead()
+	g.startLeading()
 	if l := g.leadership(); l != nil && l.epoch == config.GetLeaderEpoch() {
 		l.markInSyncKnown()
 	}
@@ -125,7 +125,7 @@ func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error
 // writes.
 func (s *Service) demote(ctx context.Context, i *metasrvpb.DemoteRegion) error {
 	config := i.GetConfig()
-	r, err := s.instructedReplica(config.GetRegionId(), i.GetReplicaId())
+	r, err := s.replicaByID(config.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (s *Service) demote(ctx context.Context, i *metasrvpb.DemoteRegion) error {
 		return err
 	}
 	g := s.region(r)
-	g.stopLeading(config.GetLeaderEpoch()+1, errHandedOver(g))
+	g.stopLeading(config.GetLeaderEpoch()+1, errLeadershipLost(g))
 	err = r.Change(ctx, func(state *store.State) error {
 		if err := checkNotStale(state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 			return err
@@ -171,7 +171,7 @@ func setFollowerConfig(state *store.State, config *metasrvpb.RegionConfig, repli
 // the missing writes.
 func (s *Service) catchUp(ctx context.Context, i *metasrvpb.CatchUpRegion) error {
 	config := i.GetConfig()
-	r, err := s.instructedReplica(config.GetRegionId(), i.GetReplicaId())
+	r, err := s.replicaByID(config.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func (s *Service) catchUp(ctx context.Context, i *metasrvpb.CatchUpRegion) error
 		return err
 	}
 	g := s.region(r)
-	g.stopLeading(config.GetLeaderEpoch()+1, errHandedOver(g))
+	g.stopLeading(config.GetLeaderEpoch()+1, errLeadershipLost(g))
 	return r.Change(ctx, func(state *store.State) error {
 		if err := checkNotStale(state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 			return err
@@ -200,13 +200,13 @@ func (s *Service) catchUp(ctx context.Context, i *metasrvpb.CatchUpRegion) error
 // follower in sync as its successor.
 func (s *Service) openRegion(i *metasrvpb.OpenRegion) error {
 	config := i.GetConfig()
-	r, err := s.instructedReplica(config.GetRegionId(), i.GetReplicaId())
+	r, err := s.replicaByID(config.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err
 	}
 	s.reopen(r)
 	if l := s.region(r).leadership(); l != nil && l.epoch == config.GetLeaderEpoch() {
-		l.configure(config)
+		l.applyConfig(config)
 	}
 	return s.store.Disk()
 }
@@ -214,7 +214,7 @@ func (s *Service) openRegion(i *metasrvpb.OpenRegion) error {
 // closeRegion hides a replica. It is neither reported nor served until it is opened again. Its data
 // stays.
 func (s *Service) closeRegion(i *metasrvpb.CloseRegion) error {
-	r, err := s.instructedReplica(i.GetRegionId(), i.GetReplicaId())
+	r, err := s.replicaByID(i.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err
 	}
@@ -239,13 +239,13 @@ func (s *Service) reopen(r *store.Replica) {
 	g.mu.Lock()
 	g.closed = false
 	g.mu.Unlock()
-	g.lead()
+	g.startLeading()
 }
 
 // flush checkpoints SQLite's write-ahead log into the database file. Durability doesn't depend on
 // it.
 func (s *Service) flush(ctx context.Context, i *metasrvpb.FlushRegion) error {
-	r, err := s.instructedReplica(i.GetRegionId(), i.GetReplicaId())
+	r, err := s.replicaByID(i.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err
 	}
@@ -256,8 +256,8 @@ func (s *Service) flush(ctx context.Context, i *metasrvpb.FlushRegion) error {
 	return r.Flush(ctx)
 }
 
-func (s *Service) dropInstructed(ctx context.Context, d *metasrvpb.DropRegion) error {
-	r, err := s.instructedReplica(d.GetRegionId(), d.GetReplicaId())
+func (s *Service) handleDropInstruction(ctx context.Context, d *metasrvpb.DropRegion) error {
+	r, err := s.replicaByID(d.GetRegionId(), d.GetReplicaId())
 	if err != nil && !errors.Is(err, store.ErrDamaged) && !errors.Is(err, store.ErrFormat) {
 		if errors.Is(err, store.ErrNotFound) && r == nil {
 			return s.checkAlreadyDropped(d, err)
@@ -268,15 +268,15 @@ func (s *Service) dropInstructed(ctx context.Context, d *metasrvpb.DropRegion) e
 	if err := checkNotStale(&state, d.GetLeaderEpoch(), d.GetConfVersion()); err != nil {
 		return err
 	}
-	_, err = s.drop(ctx, r.Region(), r.ID(), d.GetLeaderEpoch(), d.GetReason())
+	_, err = s.dropReplica(ctx, r.Region(), r.ID(), d.GetLeaderEpoch(), d.GetReason())
 	return err
 }
 
 // checkAlreadyDropped returns nil if this node has no replica of d's region. Otherwise it returns
 // lookupErr.
-func (s *Service) checkAlreadyDropped(d *metasrvpb.DropRegion, other error) error {
+func (s *Service) checkAlreadyDropped(d *metasrvpb.DropRegion, lookupErr error) error {
 	if _, err := s.store.Replica(metasrv.RegionID(d.GetRegionId())); err != nil {
 		return nil // already dropped
 	}
-	return other
+	return lookupErr
 }

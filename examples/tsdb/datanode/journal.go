@@ -45,9 +45,9 @@ func openJournal(path string) (*journal, error) {
 	return &journal{file: file}, nil
 }
 
-// acknowledge records writes that are about to be acknowledged. It doesn't sync the file, so the
+// recordAcks records writes that are about to be acknowledged. It doesn't sync the file, so the
 // lines survive a crash of the process, but not of the machine.
-func (j *journal) acknowledge(at time.Time, r *store.Replica, epoch uint64, seqs []uint64, writes []store.Write) error {
+func (j *journal) recordAcks(at time.Time, r *store.Replica, epoch uint64, seqs []uint64, writes []store.Write) error {
 	if j == nil {
 		return nil
 	}
@@ -58,9 +58,9 @@ func (j *journal) acknowledge(at time.Time, r *store.Replica, epoch uint64, seqs
 	return j.append(lines.String())
 }
 
-// stored appends a "store" line: follower r has stored all writes up to seq from the leader of
-// epoch.
-func (j *journal) stored(at time.Time, r *store.Replica, epoch, seq uint64) error {
+// recordStored appends a "store" line: follower r has stored all writes up to seq from the leader
+// of epoch.
+func (j *journal) recordStored(at time.Time, r *store.Replica, epoch, seq uint64) error {
 	if j == nil {
 		return nil
 	}

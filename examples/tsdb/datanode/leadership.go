@@ -21,10 +21,10 @@ import (
 type leadership struct {
 	region *region
 	epoch  uint64
-	// start is the sequence number of the last write before this epoch.
-	start uint64
-	ctx   context.Context
-	stop  context.CancelFunc
+	// epochStartSeq is the sequence number of the last write before this epoch.
+	epochStartSeq uint64
+	ctx           context.Context
+	stop          context.CancelFunc
 
 	mu sync.Mutex
 	// changed is closed and replaced when one of the fields below changes.
@@ -35,42 +35,43 @@ type leadership struct {
 	// last is the sequence number of the last write stored locally. committed is the last one that
 	// all required followers have stored too. Only committed writes are acknowledged.
 	last, committed uint64
-	// inherited is the sequence number at which the local log ended when this leadership began.
-	inherited uint64
-	// recent caches the latest batch of writes for replication. recentStoreTime is how long storing
-	// that batch took locally.
-	recent *store.Appended
-	took   time.Duration
+	// inheritedSeq is the sequence number at which the local log ended when this leadership began.
+	inheritedSeq uint64
+	// recentWrites caches the latest batch of writes for replication. recentStoreTime is how long
+	// storing that batch took locally.
+	recentWrites    *store.Appended
+	recentStoreTime time.Duration
 	// pendingChange is the in-sync set change that awaits metasrv's response, or nil.
 	pendingChange *metasrvpb.InSyncChange
 	// inSyncKnown is true once metasrv has granted this leader a lease or sent it the
 	// configuration. Until then the stored in-sync set may be stale, because a change may have been
 	// pending before a restart.
 	inSyncKnown bool
-	// resumed is true from a restart of the leader until all required followers have reported their
-	// last log position.
-	resumed bool
-	// endErr is why the leader stepped down, or nil while it still leads.
-	endErr error
+	// awaitingLogEnds is true from a restart of the leader until all required followers have
+	// reported their last log position.
+	awaitingLogEnds bool
+	// stepDownErr is why the leader stepped down, or nil while it still leads.
+	stepDownErr error
 }
 
 func newLeadership(g *region, s store.State) *leadership {
 	l := &leadership{
-		region: g, epoch: s.LeaderEpoch, start: s.EpochStart, changed: make(chan struct{}), followers: map[uint64]*follower{},
-		config: &metasrvpb.RegionConfig{}, last: s.StoredSeq, committed: s.Committed, inherited: s.StoredSeq,
+		region: g, epoch: s.LeaderEpoch, epochStartSeq: s.EpochStart, changed: make(chan struct{}), followers: map[uint64]*follower{},
+		config: &metasrvpb.RegionConfig{}, last: s.StoredSeq, committed: s.Committed, inheritedSeq: s.StoredSeq,
 	}
 	l.ctx, l.stop = context.WithCancel(g.service.ctx)
 	return l
 }
 
-// end steps down: it fails in-flight writes with err and releases the log retained for followers.
-// The caller must hold region.mu, so that end can't release what the next leadership has retained.
-func (l *leadership) end(err error) {
+// stepDown steps down: it fails in-flight writes with err and releases the log retained for
+// followers. The caller must hold region.mu, so that end can't release what the next leadership has
+// retained.
+func (l *leadership) stepDown(err error) {
 	l.stop()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.endErr == nil {
-		l.endErr = err
+	if l.stepDownErr == nil {
+		l.stepDownErr = err
 		l.region.replica.Hold(0)
 	}
 	l.broadcast()
@@ -83,9 +84,9 @@ func (l *leadership) markInSyncKnown() {
 	l.inSyncKnown = true
 }
 
-// leased reports whether the leader holds a valid lease for its epoch. If so, it also marks the
+// hasLease reports whether the leader holds a valid lease for its epoch. If so, it also marks the
 // in-sync set as known.
-func (l *leadership) leased() bool {
+func (l *leadership) hasLease() bool {
 	w, err := l.region.service.keeper.BeginWrite(l.region.replica.Region())
 	if err != nil || w.Epoch() != l.epoch {
 		return false
@@ -100,12 +101,12 @@ func (l *leadership) broadcast() {
 	l.changed = make(chan struct{})
 }
 
-// configure applies c unless it is stale. It starts and stops replication to followers, and updates
-// the in-sync set.
-func (l *leadership) configure(c *metasrvpb.RegionConfig) {
+// applyConfig applies c unless it is stale. It starts and stops replication to followers, and
+// updates the in-sync set.
+func (l *leadership) applyConfig(c *metasrvpb.RegionConfig) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.endErr != nil || c.GetConfVersion() < l.config.GetConfVersion() {
+	if l.stepDownErr != nil || c.GetConfVersion() < l.config.GetConfVersion() {
 		return
 	}
 	l.config = c
@@ -137,17 +138,17 @@ func (l *leadership) configure(c *metasrvpb.RegionConfig) {
 		}
 	}
 	l.retainLog()
-	l.commit()
+	l.advanceCommitted()
 	l.broadcast()
 }
 
-// commit advances l.committed to the last write that all required followers have stored. The caller
-// must hold l.mu.
-func (l *leadership) commit() {
+// advanceCommitted advances l.committed to the last write that all required followers have stored.
+// The caller must hold l.mu.
+func (l *leadership) advanceCommitted() {
 	lowest := l.last
 	for _, f := range l.followers {
-		if f.required() {
-			lowest = min(lowest, f.confirmed)
+		if f.isRequired() {
+			lowest = min(lowest, f.matchSeq)
 		}
 	}
 	l.committed = max(l.committed, lowest)
@@ -168,7 +169,7 @@ func (l *leadership) committedSeq() uint64 {
 
 // acknowledgedSeq returns the sequence number of the last write that may have been acknowledged.
 // Writes that predate this leadership all count, because their outcome is unknown.
-func (l *leadership) acknowledgedSeq() uint64 { return max(l.committedSeq(), l.inherited) }
+func (l *leadership) acknowledgedSeq() uint64 { return max(l.committedSeq(), l.inheritedSeq) }
 
 // recordStored publishes locally stored writes for replication, and records how long storing took.
 // It returns the sequence number of the last write.
@@ -177,21 +178,21 @@ func (l *leadership) recordStored(out *store.Appended, took time.Duration) uint6
 	defer l.mu.Unlock()
 	last := out.Previous.Seq + uint64(len(out.Records))
 	if last > l.last {
-		l.last, l.recent, l.took = last, out, took
-		l.commit()
+		l.last, l.recentWrites, l.recentStoreTime = last, out, took
+		l.advanceCommitted()
 		l.broadcast()
 	}
 	return last
 }
 
-// await waits until all required followers have stored the log up to seq. It fails on timeout or if
-// the leader steps down.
-func (l *leadership) await(ctx context.Context, seq uint64, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// awaitCommitted waits until all required followers have stored the log up to seq. It fails on
+// timeout or if the leader steps down.
+func (l *leadership) awaitCommitted(ctx context.Context, seq uint64, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		l.mu.Lock()
-		endErr, done, changed := l.endErr, l.committed >= seq, l.changed
+		endErr, done, changed := l.stepDownErr, l.committed >= seq, l.changed
 		l.mu.Unlock()
 		switch {
 		case endErr != nil:
@@ -213,20 +214,20 @@ func (l *leadership) laggingError(seq uint64) error {
 	defer l.mu.Unlock()
 	var late []string
 	for id, f := range l.followers {
-		if !f.required() || f.confirmed >= seq {
+		if !f.isRequired() || f.matchSeq >= seq {
 			continue
 		}
-		why := "it doesn't respond"
+		cause := "it doesn't respond"
 		if f.err != nil {
-			why = f.err.Error()
+			cause = f.err.Error()
 		}
-		late = append(late, fmt.Sprintf("follower replica %d on node %d at %s: %s", id, f.peer.GetId(), f.peer.GetAddr(), why))
+		late = append(late, fmt.Sprintf("follower replica %d on node %d at %s: %s", id, f.peer.GetId(), f.peer.GetAddr(), cause))
 	}
 	return withReason(status.Newf(codes.Unavailable, "region %s: %s", l.region.replica.Region(), strings.Join(late, "; ")), "FOLLOWER_FAILED")
 }
 
-// states returns each follower's replication progress, for the heartbeat.
-func (l *leadership) states() []*metasrvpb.ReplicaState {
+// followerStates returns each follower's replication progress, for the heartbeat.
+func (l *leadership) followerStates() []*metasrvpb.ReplicaState {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var list []*metasrvpb.ReplicaState
@@ -236,8 +237,8 @@ func (l *leadership) states() []*metasrvpb.ReplicaState {
 			continue
 		}
 		state := &metasrvpb.ReplicaState{
-			ReplicaId: f.id, LogEpoch: f.position.Epoch, LogSequence: f.position.Seq,
-			CaughtUp: f.isComplete(),
+			ReplicaId: f.id, LogEpoch: f.matchPosition.Epoch, LogSequence: f.matchPosition.Seq,
+			CaughtUp: f.isCaughtUp(),
 		}
 		if f.err != nil {
 			state.Error = f.err.Error()

@@ -21,20 +21,20 @@ func (s *Service) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 	r, err := s.store.Replica(region)
 	switch {
 	case err == nil && uint64(r.ID()) != i.GetReplicaId():
-		if err := cmp.Or(s.store.Disk(), checkLeftover(r, i)); err != nil {
+		if err := cmp.Or(s.store.Disk(), checkLeftoverDeletable(r, i)); err != nil {
 			return err
 		}
-		if _, err := s.drop(ctx, region, r.ID(), config.GetLeaderEpoch(), "it can't be read, and was removed from the region"); err != nil {
+		if _, err := s.dropReplica(ctx, region, r.ID(), config.GetLeaderEpoch(), "it can't be read, and was removed from the region"); err != nil {
 			return err
 		}
 	case err == nil && r.Damage() == nil:
 		s.reopen(r)
 		return s.store.Disk() // a disk error explains why heartbeats omit the replica
 	case err == nil:
-		if err := checkUnreadable(r, config); err != nil {
+		if err := checkLearnerRecreatable(r, config); err != nil {
 			return err
 		}
-		if _, err := s.drop(ctx, region, r.ID(), config.GetLeaderEpoch(), "a learner that can't be read is made anew"); err != nil {
+		if _, err := s.dropReplica(ctx, region, r.ID(), config.GetLeaderEpoch(), "a learner that can't be read is made anew"); err != nil {
 			return err
 		}
 	}
@@ -56,13 +56,13 @@ func (s *Service) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 	})
 }
 
-// checkLeftover returns nil if r may be deleted to make room for a new learner with another replica
-// id. r must be unreadable and already removed from the region. metasrv never drops such a replica,
-// because heartbeats omit it.
+// checkLeftoverDeletable returns nil if r may be deleted to make room for a new learner with
+// another replica id. r must be unreadable and already removed from the region. metasrv never drops
+// such a replica, because heartbeats omit it.
 //
 // Replica ids only increase, so a lower id that is missing from the configuration is never used
 // again.
-func checkLeftover(r *store.Replica, i *metasrvpb.AddLearner) error {
+func checkLeftoverDeletable(r *store.Replica, i *metasrvpb.AddLearner) error {
 	isNamed := slices.ContainsFunc(i.GetConfig().GetReplicas(), func(c *metasrvpb.ReplicaConfig) bool { return c.GetReplicaId() == uint64(r.ID()) })
 	if r.Damage() != nil && uint64(r.ID()) < i.GetReplicaId() && !isNamed {
 		state := r.State()
@@ -71,12 +71,13 @@ func checkLeftover(r *store.Replica, i *metasrvpb.AddLearner) error {
 	return fmt.Errorf("region %s: replica %s is here: %w", r.Region(), r.ID(), store.ErrExists)
 }
 
-// checkUnreadable returns nil if the damaged replica r may be recreated as an empty learner. It
-// fails if r had already become a follower or leader, because the instruction must be outdated.
+// checkLearnerRecreatable returns nil if the damaged replica r may be recreated as an empty
+// learner. It fails if r had already become a follower or leader, because the instruction must be
+// outdated.
 //
 // If r's file was never readable, its role is unknown. Recreating it is still safe, because metasrv
 // can't have promoted a replica that heartbeats omit.
-func checkUnreadable(r *store.Replica, config *metasrvpb.RegionConfig) error {
+func checkLearnerRecreatable(r *store.Replica, config *metasrvpb.RegionConfig) error {
 	state := r.State()
 	if state.LeaderEpoch == 0 || state.Role == learnerRole {
 		return checkNotStale(&state, config.GetLeaderEpoch(), config.GetConfVersion())

@@ -114,20 +114,20 @@ func (c Config) Security() (*security.Node, error) {
 
 // advertisedAddr returns the default advertise address, given the configured and the actually bound
 // listen address. A host name is left unresolved, because its IP address may change.
-func advertisedAddr(listen, listensOn string) string {
+func advertisedAddr(listen, boundAddr string) string {
 	host, _, err := net.SplitHostPort(listen)
-	_, port, failed := net.SplitHostPort(listensOn) // the port that was chosen for port 0
+	_, port, failed := net.SplitHostPort(boundAddr) // the port that was chosen for port 0
 	if err != nil || failed != nil || net.ParseIP(host) != nil {
-		return listensOn
+		return boundAddr
 	}
 	return net.JoinHostPort(host, port)
 }
 
-// Run serves until ctx ends. Then it finishes the requests in progress, closes the files and
-// returns nil.
+// Run serves until ctx is done. It then drains in-flight requests, closes the store and returns
+// nil.
 //
-// Run returns an error if the node can't serve. The error may come from Config.Validate, be
-// store.ErrLocked, or name a port in use. Or metasrv reports one of these problems:
+// Run returns an error if c is invalid, the data folder is locked (store.ErrLocked) or the port is
+// in use. It also fails if metasrv rejects the node for one of these reasons:
 //   - The folder belongs to another cluster (metasrv.ErrClusterMismatch).
 //   - Another process has the node id (metasrv.ErrNodeIDTaken).
 //   - The registration has ended (metasrv.ErrStaleIncarnation).
@@ -184,10 +184,10 @@ func Run(ctx context.Context, c Config) (err error) {
 	}
 	defer func() { err = errors.Join(err, cl.Close()) }()
 	n.config, n.store = c, s
-	n.task = client.NewHeartbeatTask(cl, n.heartbeatConfig(ctx))
+	n.heartbeatTask = client.NewHeartbeatTask(cl, n.heartbeatConfig(ctx))
 	n.service, err = NewService(ServiceConfig{
-		Node: c.NodeID, Store: s, Registration: n.task, Keeper: n.keeper, Logger: c.Logger, Journal: c.Journal, Security: own,
-		Network: c.Network, Client: cl, CopyLimiter: n.task.CopyLimiter(),
+		Node: c.NodeID, Store: s, Registration: n.heartbeatTask, Keeper: n.keeper, Logger: c.Logger, Journal: c.Journal, Security: own,
+		Network: c.Network, Client: cl, CopyLimiter: n.heartbeatTask.CopyLimiter(),
 	})
 	if err != nil {
 		return err
@@ -216,13 +216,13 @@ func listenError(addr string, err error) error {
 }
 
 type node struct {
-	config   Config
-	security *security.Node
-	store    *store.Store
-	keeper   *client.RegionKeeper
-	service  *Service
-	task     *client.HeartbeatTask
-	units    *client.UnitCounter
+	config        Config
+	security      *security.Node
+	store         *store.Store
+	keeper        *client.RegionKeeper
+	service       *Service
+	heartbeatTask *client.HeartbeatTask
+	units         *client.UnitCounter
 	// processor throttles CPU use. It is nil unless Config.Speed is set.
 	processor *processor.Processor
 	// health is the gRPC health service. The overall status is always SERVING. The Datanode service
@@ -243,32 +243,32 @@ func (n *node) heartbeatConfig(ctx context.Context) client.HeartbeatConfig {
 		ClusterID: n.store.ClusterID(),
 		NodeInfo: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Version: Version, Labels: labels,
-			Capacity: capacity(ctx, n.store.Path(), n.config.Speed), StorageUuid: n.store.StorageUUID(),
+			Capacity: hostCapacity(ctx, n.store.Path(), n.config.Speed), StorageUuid: n.store.StorageUUID(),
 		},
 		Interval: n.config.Interval,
 		Units:    n.units,
 		Collect: func(ctx context.Context) (client.HeartbeatReport, error) {
-			report := n.service.report()
+			report := n.service.heartbeatReport()
 			gauges.fill(ctx, report.NodeStat)
 			return report, nil
 		},
 		Describe: func(_ context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
-			return n.service.describe(region, replica)
+			return n.service.describeReplica(region, replica)
 		},
 		OnInstruction: func(ctx context.Context, i *metasrvpb.Instruction) error { return n.service.Instruct(ctx, i) },
 		// Execute instructions in parallel, because a failover promotes many regions at once and
 		// each promotion syncs the disk.
 		InstructionWorkers: 16,
 		Keeper:             n.keeper,
-		OnInSyncResult:     func(result *metasrvpb.InSyncResult) { n.service.inSyncResult(result) },
-		OnRegistered:       func(uint64) { n.bind() },
+		OnInSyncResult:     func(result *metasrvpb.InSyncResult) { n.service.handleInSyncResult(result) },
+		OnRegistered:       func(uint64) { n.bindCluster() },
 	}
 }
 
-// bind records metasrv's cluster id in the data folder, or verifies the recorded id, and starts
-// serving the replicas.
-func (n *node) bind() {
-	id := n.task.ClusterID()
+// bindCluster records metasrv's cluster id in the data folder, or verifies the recorded id, and
+// starts serving the replicas.
+func (n *node) bindCluster() {
+	id := n.heartbeatTask.ClusterID()
 	if id == 0 {
 		n.config.Logger.Warn("metasrv did not say which cluster it is; nothing is served until it does")
 		return
@@ -284,11 +284,11 @@ func (n *node) bind() {
 	n.health.SetServingStatus(tsdbpb.Datanode_ServiceDesc.ServiceName, healthpb.HealthCheckResponse_SERVING)
 }
 
-// serve handles requests and sends heartbeats until ctx ends or the heartbeats fail.
+// serve handles requests and sends heartbeats until ctx is done or the heartbeats fail.
 func (n *node) serve(ctx context.Context, listener net.Listener) error {
-	own := client.Addressee{Cluster: n.task.ClusterID, Node: n.config.NodeID}
+	own := client.Addressee{Cluster: n.heartbeatTask.ClusterID, Node: n.config.NodeID}
 	server := grpc.NewServer(append(slices.Concat(n.security.ServerOptions(), spans.ServerOptions(), own.ServerOptions()),
-		grpc.MaxRecvMsgSize(maxMessage), grpc.MaxSendMsgSize(maxMessage),
+		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.MaxSendMsgSize(maxMessageBytes),
 		// Use keepalive, so that a client that hangs during a copy or query can't hold a file open
 		// forever.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTime / 2}),
@@ -307,7 +307,7 @@ func (n *node) serve(ctx context.Context, listener net.Listener) error {
 		return nil
 	})
 	group.Go(func() error {
-		return n.heartbeatError(n.task.Run(beats))
+		return n.heartbeatError(n.heartbeatTask.Run(beats))
 	})
 	group.Go(func() error {
 		select {

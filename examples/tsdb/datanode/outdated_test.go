@@ -14,7 +14,7 @@ import (
 func TestSetBackLeaderGivesUp(t *testing.T) {
 	t.Parallel()
 	g := newLedRegion(t)
-	g.resume()
+	g.resumeLeading()
 	l := g.leadership()
 	if err := l.checkNotRolledBack(11, store.Position{Epoch: 2, Seq: 7}); err != nil || g.leadership() == nil {
 		t.Fatalf("a write of an earlier epoch, which the leader takes back: %v", err)
@@ -22,7 +22,7 @@ func TestSetBackLeaderGivesUp(t *testing.T) {
 	if err := l.checkNotRolledBack(11, store.Position{Epoch: 3, Seq: 7}); err == nil || !strings.Contains(err.Error(), "older copy") || g.leadership() != nil {
 		t.Fatalf("a follower has write 7 of this epoch, the leader has none: %v", err)
 	}
-	if stat := g.service.report().RegionStats[0]; !stat.GetDemoted() {
+	if stat := g.service.heartbeatReport().RegionStats[0]; !stat.GetDemoted() {
 		t.Error("metasrv is told that the replica leads")
 	}
 	promote := func(epoch uint64) error {

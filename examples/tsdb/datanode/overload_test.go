@@ -21,7 +21,7 @@ import (
 func TestOverloadIsRefusedAtOnce(t *testing.T) {
 	t.Parallel()
 	g := newLedRegion(t)
-	g.pace.observe(1<<20, time.Second) // a slow disk: 1 MiB per second
+	g.sizer.observe(1<<20, time.Second) // a slow disk: 1 MiB per second
 	b := batch.New(testTable.GetSchema().GetColumns())
 	if err := b.Append([]any{strings.Repeat("x", 100_000)}); err != nil {
 		t.Fatal(err)
@@ -59,8 +59,8 @@ func TestOverloadIsRefusedAtOnce(t *testing.T) {
 		}
 		left -= len(group)
 	}
-	if g.waitingBytes != 0 {
-		t.Errorf("%d bytes wait behind the last group", g.waitingBytes)
+	if g.queuedBytes != 0 {
+		t.Errorf("%d bytes wait behind the last group", g.queuedBytes)
 	}
 }
 
@@ -72,7 +72,7 @@ func TestAbandonedWritesTakeNoPlace(t *testing.T) {
 	g.running = true // no goroutine handles the queue
 	left, giveUp := context.WithCancel(t.Context())
 	write := func(ctx context.Context) error {
-		return g.enqueue(&pendingWrite{callerDone: ctx.Done(), size: 1 << 20, done: make(chan outcome, 1)})
+		return g.enqueue(&pendingWrite{callerDone: ctx.Done(), size: 1 << 20, done: make(chan writeResult, 1)})
 	}
 	for write(left) == nil {
 	}
@@ -83,7 +83,7 @@ func TestAbandonedWritesTakeNoPlace(t *testing.T) {
 	if err := write(t.Context()); err != nil {
 		t.Errorf("write after all others have given up: %v", err)
 	}
-	if len(g.waiting) != 1 || g.waitingBytes != 1<<20 {
-		t.Errorf("%d writes wait, of %d bytes", len(g.waiting), g.waitingBytes)
+	if len(g.queue) != 1 || g.queuedBytes != 1<<20 {
+		t.Errorf("%d writes wait, of %d bytes", len(g.queue), g.queuedBytes)
 	}
 }

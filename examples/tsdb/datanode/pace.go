@@ -6,104 +6,105 @@ import (
 )
 
 const (
-	// partTime is the target time for processing one batch (a write group or a replication
+	// targetBatchTime is the target time for processing one batch (a write group or a replication
 	// message). It bounds how long other work is blocked.
-	partTime = 500 * time.Millisecond
-	// minPartBytes and maxPartBytes bound the adaptive batch size.
-	minPartBytes = 64 << 10
-	maxPartBytes = 8 << 20
-	// initialRate is the assumed throughput before the first measurement, in bytes per second.
-	initialRate = 16 << 20
-	// measuredParts is the number of recent batches used to estimate throughput.
-	measuredParts = 8
+	targetBatchTime = 500 * time.Millisecond
+	// minBatchBytes and maxBatchBytes bound the adaptive batch size.
+	minBatchBytes = 64 << 10
+	maxBatchBytes = 8 << 20
+	// initialBytesPerSecond is the assumed throughput before the first measurement, in bytes per
+	// second.
+	initialBytesPerSecond = 16 << 20
+	// sampleWindow is the number of recent batches used to estimate throughput.
+	sampleWindow = 8
 	// probeEvery and probeDivisor shrink every fourth batch to a quarter of its size. The estimator
 	// needs varying sizes to separate the fixed cost from the per-byte cost.
 	probeEvery   = 4
 	probeDivisor = 4
 )
 
-// partSizer adapts the size of write groups and replication messages to the measured throughput. It
-// models a batch's duration as a fixed cost, such as an fsync, plus a per-byte cost.
+// batchSizer adapts the size of write groups and replication messages to the measured throughput.
+// It models a batch's duration as a fixed cost, such as an fsync, plus a per-byte cost.
 //
 // It fits the model with the Theil-Sen estimator (the median of pairwise slopes), which is robust
 // against outliers.
-type partSizer struct {
+type batchSizer struct {
 	// samples is a ring buffer of recent measurements. sampleCount is the total number taken.
-	latest [measuredParts]measuredPart
-	parts  int
+	samples     [sampleWindow]batchSample
+	sampleCount int
 	// fixedCost and perByteCost are the estimated time per batch and per byte, in seconds.
-	fixed, perByte float64
-	// next is the current batch size in bytes. Every probeEvery-th batch is smaller.
-	next int
+	fixedCost, perByteCost float64
+	// batchBytes is the current batch size in bytes. Every probeEvery-th batch is smaller.
+	batchBytes int
 }
 
-// measuredPart is the measured size and duration of one batch.
-type measuredPart struct{ bytes, took float64 }
+// batchSample is the measured size and duration of one batch.
+type batchSample struct{ bytes, seconds float64 }
 
 // queueLimit returns how many bytes can be processed within maxQueueTime at the estimated
 // throughput.
-func (p *partSizer) queueLimit() int {
-	if p.parts == 0 {
-		return int(initialRate * maxQueueTime.Seconds())
+func (p *batchSizer) queueLimit() int {
+	if p.sampleCount == 0 {
+		return int(initialBytesPerSecond * maxQueueTime.Seconds())
 	}
-	size := float64(p.next)
-	return int(size / (p.fixed + size*p.perByte) * maxQueueTime.Seconds())
+	size := float64(p.batchBytes)
+	return int(size / (p.fixedCost + size*p.perByteCost) * maxQueueTime.Seconds())
 }
 
 // size returns the maximum size of the next batch, in bytes.
-func (p *partSizer) size() int {
+func (p *batchSizer) size() int {
 	switch {
-	case p.parts == 0:
-		return maxPartBytes
-	case p.parts%probeEvery == 0:
-		return p.next / probeDivisor
+	case p.sampleCount == 0:
+		return maxBatchBytes
+	case p.sampleCount%probeEvery == 0:
+		return p.batchBytes / probeDivisor
 	}
-	return p.next
+	return p.batchBytes
 }
 
 // observe records the size and duration of a batch, and recomputes the batch size.
-func (p *partSizer) observe(bytes int, took time.Duration) {
-	if p.parts == 0 {
-		p.perByte, p.next = 1.0/initialRate, maxPartBytes
-		if bytes >= minPartBytes {
-			p.perByte = took.Seconds() / float64(bytes)
+func (p *batchSizer) observe(bytes int, took time.Duration) {
+	if p.sampleCount == 0 {
+		p.perByteCost, p.batchBytes = 1.0/initialBytesPerSecond, maxBatchBytes
+		if bytes >= minBatchBytes {
+			p.perByteCost = took.Seconds() / float64(bytes)
 		}
 	}
-	part := measuredPart{bytes: float64(max(bytes, 1)), took: max(took, time.Millisecond).Seconds()}
-	p.latest[p.parts%measuredParts] = part
-	p.parts++
-	p.estimate(part)
+	part := batchSample{bytes: float64(max(bytes, 1)), seconds: max(took, time.Millisecond).Seconds()}
+	p.samples[p.sampleCount%sampleWindow] = part
+	p.sampleCount++
+	p.estimateCosts(part)
 
-	// If the fixed cost uses up most of partTime, allow the payload as much time again, up to
-	// partTime. Smaller batches would lower throughput and barely improve latency.
-	target := partTime.Seconds()
-	forBytes := max(target-p.fixed, min(p.fixed, target))
-	p.next = int(min(max(forBytes/p.perByte, minPartBytes), 2*float64(p.next), maxPartBytes))
+	// If the fixed cost uses up most of targetBatchTime, allow the payload as much time again, up
+	// to targetBatchTime. Smaller batches would lower throughput and barely improve latency.
+	target := targetBatchTime.Seconds()
+	forBytes := max(target-p.fixedCost, min(p.fixedCost, target))
+	p.batchBytes = int(min(max(forBytes/p.perByteCost, minBatchBytes), 2*float64(p.batchBytes), maxBatchBytes))
 }
 
-// estimate refits the fixed and per-byte costs to the recent samples, of which last is the newest.
-// If all samples have similar sizes, it reuses the previous per-byte cost.
-func (p *partSizer) estimate(last measuredPart) {
-	latest := p.latest[:min(p.parts, measuredParts)]
+// estimateCosts refits the fixed and per-byte costs to the recent samples, of which last is the
+// newest. If all samples have similar sizes, it reuses the previous per-byte cost.
+func (p *batchSizer) estimateCosts(last batchSample) {
+	latest := p.samples[:min(p.sampleCount, sampleWindow)]
 	var slopes, intercepts []float64
 	for i, a := range latest {
 		for _, b := range latest[:i] {
-			if larger := max(a.bytes, b.bytes); larger >= minPartBytes/2 && min(a.bytes, b.bytes) < larger*3/4 {
-				slopes = append(slopes, (a.took-b.took)/(a.bytes-b.bytes))
+			if larger := max(a.bytes, b.bytes); larger >= minBatchBytes/2 && min(a.bytes, b.bytes) < larger*3/4 {
+				slopes = append(slopes, (a.seconds-b.seconds)/(a.bytes-b.bytes))
 			}
 		}
 	}
 	if len(slopes) > 0 {
-		p.perByte = median(slopes)
+		p.perByteCost = median(slopes)
 	}
 	// Cap the per-byte cost, so that it doesn't predict more time than the last batch actually
 	// took.
 	const minPerByte = 1e-10
-	p.perByte = min(max(p.perByte, minPerByte), last.took/last.bytes)
+	p.perByteCost = min(max(p.perByteCost, minPerByte), last.seconds/last.bytes)
 	for _, a := range latest {
-		intercepts = append(intercepts, a.took-a.bytes*p.perByte)
+		intercepts = append(intercepts, a.seconds-a.bytes*p.perByteCost)
 	}
-	p.fixed = max(0, median(intercepts))
+	p.fixedCost = max(0, median(intercepts))
 }
 
 // median returns the lower median of the values, which it sorts.

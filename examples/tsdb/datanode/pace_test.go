@@ -9,17 +9,17 @@ import (
 )
 
 // TestPartsTakeAboutTheirTime checks that the size of the parts adapts until a part takes about
-// partTime.
+// targetBatchTime.
 func TestPartsTakeAboutTheirTime(t *testing.T) {
-	var p partSizer
+	var p batchSizer
 	for _, perSecond := range []int{1 << 20, 100 << 20, 4 << 20, 10 << 10} {
 		var took time.Duration
 		for range 20 {
 			took = time.Duration(p.size()) * time.Second / time.Duration(perSecond)
 			p.observe(p.size(), took)
 		}
-		minSize, maxSize := minPartBytes*time.Second/time.Duration(perSecond), maxPartBytes*time.Second/time.Duration(perSecond)
-		if want := min(max(partTime, minSize), maxSize); took < want*9/10 || took > want*11/10 {
+		minSize, maxSize := minBatchBytes*time.Second/time.Duration(perSecond), maxBatchBytes*time.Second/time.Duration(perSecond)
+		if want := min(max(targetBatchTime, minSize), maxSize); took < want*9/10 || took > want*11/10 {
 			t.Errorf("at %d bytes/s a part of %d bytes takes %s, want %s", perSecond, p.size(), took, want)
 		}
 	}
@@ -34,16 +34,16 @@ func TestPartsFollowTheDisk(t *testing.T) {
 		perSecond        int
 		minSize, maxSize int // limits for the size of most parts
 	}
-	fast := disk{time.Millisecond, 200 << 20, maxPartBytes, maxPartBytes}
-	slowSync := disk{500 * time.Millisecond, 200 << 20, maxPartBytes, maxPartBytes}
-	verySlowSync := disk{2 * time.Second, 50 << 20, maxPartBytes, maxPartBytes}
+	fast := disk{time.Millisecond, 200 << 20, maxBatchBytes, maxBatchBytes}
+	slowSync := disk{500 * time.Millisecond, 200 << 20, maxBatchBytes, maxBatchBytes}
+	verySlowSync := disk{2 * time.Second, 50 << 20, maxBatchBytes, maxBatchBytes}
 	slow := disk{5 * time.Millisecond, 1 << 20, 400 << 10, 600 << 10}
-	verySlow := disk{5 * time.Millisecond, 50 << 10, minPartBytes, minPartBytes}
+	verySlow := disk{5 * time.Millisecond, 50 << 10, minBatchBytes, minBatchBytes}
 	both := disk{500 * time.Millisecond, 1 << 20, 400 << 10, 600 << 10}
 	disks := []disk{fast, slowSync, verySlowSync, slow, verySlow, both}
 	for i, before := range disks {
 		for k, after := range disks {
-			var p partSizer
+			var p batchSizer
 			store := func(d disk) (size int) {
 				size = p.size()
 				p.observe(size, d.sync+time.Duration(size)*time.Second/time.Duration(d.perSecond))
@@ -72,13 +72,13 @@ func TestPartsFollowTheDisk(t *testing.T) {
 // TestOnePauseKeepsPartsLarge checks that a single part that took long, for example because the
 // process was paused, doesn't make the next parts much smaller.
 func TestOnePauseKeepsPartsLarge(t *testing.T) {
-	var p partSizer
+	var p batchSizer
 	for range 10 {
 		p.observe(p.size(), 100*time.Millisecond)
 	}
 	p.observe(p.size(), 20*time.Second)
 	for range 4 {
-		if p.size() < maxPartBytes/4 {
+		if p.size() < maxBatchBytes/4 {
 			t.Errorf("after a pause the next part may have %d bytes", p.size())
 		}
 		p.observe(p.size(), 100*time.Millisecond)
@@ -88,8 +88,8 @@ func TestOnePauseKeepsPartsLarge(t *testing.T) {
 // TestSmallWritesDoNotSlowLargeOnes checks that small writes don't lower the measured rate. Their
 // time says nothing about the throughput of the disk.
 func TestSmallWritesDoNotSlowLargeOnes(t *testing.T) {
-	var p partSizer
-	p.observe(maxPartBytes, partTime/4)
+	var p batchSizer
+	p.observe(maxBatchBytes, targetBatchTime/4)
 	before := p.size()
 	for range 100 {
 		p.observe(100, 10*time.Millisecond)
@@ -102,35 +102,35 @@ func TestSmallWritesDoNotSlowLargeOnes(t *testing.T) {
 // TestSmallWritesRecoverFromAPause checks that small writes are accepted again after a pause, for
 // example while a follower was away.
 func TestSmallWritesRecoverFromAPause(t *testing.T) {
-	var p partSizer
+	var p batchSizer
 	for range 3 {
 		p.observe(1000, 4*time.Second)
 	}
 	for range 100 {
 		p.observe(min(1000, p.queueLimit()), 5*time.Millisecond)
 	}
-	if limit := p.queueLimit(); limit < minPartBytes {
-		t.Errorf("%d bytes of writes may wait, want %d at least", limit, minPartBytes)
+	if limit := p.queueLimit(); limit < minBatchBytes {
+		t.Errorf("%d bytes of writes may wait, want %d at least", limit, minBatchBytes)
 	}
 }
 
 // TestSmallWritesRecoverFromASlowGroup checks that small writes are accepted again after a slow
 // larger group. The fast small writes after it show that the disk is faster.
 func TestSmallWritesRecoverFromASlowGroup(t *testing.T) {
-	var p partSizer
-	p.observe(minPartBytes, 20*time.Second)
+	var p batchSizer
+	p.observe(minBatchBytes, 20*time.Second)
 	for range 20 {
 		p.observe(min(1000, p.queueLimit()), 5*time.Millisecond)
 	}
-	if limit := p.queueLimit(); limit < minPartBytes {
-		t.Errorf("%d bytes of writes may wait, want %d at least", limit, minPartBytes)
+	if limit := p.queueLimit(); limit < minBatchBytes {
+		t.Errorf("%d bytes of writes may wait, want %d at least", limit, minBatchBytes)
 	}
 }
 
 // TestAnyHistoryIsForgotten checks that the estimates recover from any earlier parts, such as empty
 // ones, parts of the same size, and parts that took no time or an hour.
 func TestAnyHistoryIsForgotten(t *testing.T) {
-	sizes := []int{0, 1, 1000, minPartBytes, minPartBytes, maxPartBytes, 64 << 20}
+	sizes := []int{0, 1, 1000, minBatchBytes, minBatchBytes, maxBatchBytes, 64 << 20}
 	times := []time.Duration{0, time.Microsecond, 10 * time.Millisecond, 10 * time.Millisecond, 4 * time.Second, time.Hour}
 	first, count := seed.First(t), uint64(2000)
 	if one, ok := seed.Replay(t); ok {
@@ -138,12 +138,12 @@ func TestAnyHistoryIsForgotten(t *testing.T) {
 	}
 	for seed := first; seed < first+count; seed++ {
 		random := rand.New(rand.NewPCG(seed, 0))
-		var large, small partSizer
+		var large, small batchSizer
 		for range random.IntN(12) {
 			bytes, took := sizes[random.IntN(len(sizes))], times[random.IntN(len(times))]
 			large.observe(bytes, took)
 			small.observe(bytes, took)
-			if size := large.size(); size < minPartBytes/probeDivisor || size > maxPartBytes || large.queueLimit() < 0 {
+			if size := large.size(); size < minBatchBytes/probeDivisor || size > maxBatchBytes || large.queueLimit() < 0 {
 				t.Fatalf("seed %d: a part may have %d bytes, and %d bytes may wait", seed, size, large.queueLimit())
 			}
 		}
@@ -155,7 +155,7 @@ func TestAnyHistoryIsForgotten(t *testing.T) {
 		if limit := large.queueLimit(); limit < 50<<20 || limit > 200<<20 {
 			t.Errorf("seed %d: %d bytes may wait for a disk that stores 50 MiB a second", seed, limit)
 		}
-		if limit := small.queueLimit(); limit < minPartBytes {
+		if limit := small.queueLimit(); limit < minBatchBytes {
 			t.Errorf("seed %d: %d bytes of small writes may wait", seed, limit)
 		}
 	}

@@ -15,11 +15,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// newPeers returns the pool of connections to other datanodes.
-func (s *Service) newPeers(c ServiceConfig) *conns.Pool {
+// newPeerPool returns the pool of connections to other datanodes.
+func (s *Service) newPeerPool(c ServiceConfig) *conns.Pool {
 	options := s.security.DialOptions()
 	if c.Network != nil {
-		options = s.security.DialOptionsOver(c.Network.Dial)
+		options = s.security.DialOptionsWithDialer(c.Network.Dial)
 	}
 	var onWrongNode func(metasrv.NodeID, string, error)
 	if c.Client != nil {
@@ -31,9 +31,9 @@ func (s *Service) newPeers(c ServiceConfig) *conns.Pool {
 		Options: append(options,
 			grpc.WithNoProxy(),              // ignore HTTPS_PROXY inside the cluster
 			grpc.WithDisableServiceConfig(), // skip DNS service config lookups
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
+			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.MaxCallSendMsgSize(maxMessageBytes)),
 			// Detect hung datanodes with keepalive. Otherwise a copy to one would hold one of the
-			// maxCopies slots forever.
+			// maxConcurrentCopies slots forever.
 			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTime / 2}),
 			// Reconnect quickly, because writes fail while an in-sync follower is unreachable.
 			grpc.WithConnectParams(grpc.ConnectParams{
@@ -41,13 +41,13 @@ func (s *Service) newPeers(c ServiceConfig) *conns.Pool {
 				MinConnectTimeout: 2 * time.Second,
 			}),
 		),
-		Opened: func(to conns.Node, c *grpc.ClientConn) { s.spawn(func() { s.watchConnection(to, c) }) },
+		OnOpen: func(to conns.Node, c *grpc.ClientConn) { s.spawn(func() { s.watchConnection(to, c) }) },
 	})
 }
 
-// peer returns a gRPC client for the datanode p.
-func (s *Service) peer(p *metasrvpb.Peer) (tsdbpb.DatanodeClient, error) {
-	c, err := s.peers.Get(conns.Of(p))
+// peerClient returns a gRPC client for the datanode p.
+func (s *Service) peerClient(p *metasrvpb.Peer) (tsdbpb.DatanodeClient, error) {
+	c, err := s.peers.Get(conns.NodeFromPeer(p))
 	if errors.Is(err, conns.ErrClosed) {
 		return nil, metasrv.ErrNotReady.With("node %s is stopping", s.node)
 	}
@@ -65,21 +65,21 @@ func (s *Service) watchConnection(to conns.Node, c *grpc.ClientConn) {
 		state = c.GetState()
 		switch state {
 		case connectivity.Idle, connectivity.Shutdown: // reconnect if followers are there
-			if !s.followersAt(to, func(*follower) {}) {
+			if !s.forEachFollowerOn(to, func(*follower) {}) {
 				continue
 			}
 			if current, err := s.peers.Get(to); err == nil {
 				current.Connect()
 			}
 		case connectivity.Ready:
-			s.followersAt(to, (*follower).resetProgress)
+			s.forEachFollowerOn(to, (*follower).resetProgress)
 		}
 	}
 }
 
-// followersAt calls fn for each follower on the given node whose region is led locally. It reports
-// whether there was any.
-func (s *Service) followersAt(to conns.Node, fn func(*follower)) (found bool) {
+// forEachFollowerOn calls fn for each follower on the given node whose region is led locally. It
+// reports whether there was any.
+func (s *Service) forEachFollowerOn(to conns.Node, fn func(*follower)) (found bool) {
 	for _, g := range s.allRegions() {
 		l := g.leadership()
 		if l == nil {
@@ -87,7 +87,7 @@ func (s *Service) followersAt(to conns.Node, fn func(*follower)) (found bool) {
 		}
 		l.mu.Lock()
 		for _, f := range l.followers {
-			if conns.Of(f.peer) == to {
+			if conns.NodeFromPeer(f.peer) == to {
 				found = true
 				fn(f)
 			}

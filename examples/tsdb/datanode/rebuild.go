@@ -18,28 +18,28 @@ import (
 )
 
 const (
-	// copyBytes is the chunk size for streaming a replica's file.
-	copyBytes = 1 << 20
-	// maxCopies limits how many full replica copies a node sends concurrently.
-	maxCopies = 2
+	// copyChunkBytes is the chunk size for streaming a replica's file.
+	copyChunkBytes = 1 << 20
+	// maxConcurrentCopies limits how many full replica copies a node sends concurrently.
+	maxConcurrentCopies = 2
 	// defaultCopyTimeout is how long a follower may take to accept one chunk of a replica copy.
 	defaultCopyTimeout = 2 * time.Minute
-	// minCheckRate is the assumed minimum speed of a follower's integrity check of a received copy,
-	// in bytes per second. It determines the timeout of that check.
-	minCheckRate = 1 << 20
+	// minCopyVerifyRate is the assumed minimum speed of a follower's integrity check of a received
+	// copy, in bytes per second. It determines the timeout of that check.
+	minCopyVerifyRate = 1 << 20
 )
 
-// errCopyStalls means that a reachable follower stopped accepting a replica copy, perhaps because
+// errCopyStalled means that a reachable follower stopped accepting a replica copy, perhaps because
 // its disk hangs.
-var errCopyStalls = errors.New("the follower takes nothing more of it")
+var errCopyStalled = errors.New("the follower takes nothing more of it")
 
 // rebuild replaces the follower's data with a full copy of the leader's replica. cause explains why
 // log replication is not enough. An in-sync or joining follower is never overwritten, because it
 // holds acknowledged writes; rebuild returns cause for it.
-func (f *follower) rebuild(peer *metasrvpb.Peer, why error) error {
+func (f *follower) rebuild(peer *metasrvpb.Peer, cause error) error {
 	l := f.l
 	l.mu.Lock()
-	required := f.required()
+	required := f.isRequired()
 	if !required {
 		// Retain the log from this point, so that the follower can catch up after the copy.
 		f.retainFrom = l.committed + 1
@@ -47,11 +47,11 @@ func (f *follower) rebuild(peer *metasrvpb.Peer, why error) error {
 	}
 	l.mu.Unlock()
 	if required {
-		return why
+		return cause
 	}
 	s := l.region.service
 	slots := s.copySlots
-	if f.isLimited() {
+	if f.isRateLimited() {
 		slots = s.learnerCopySlots
 	}
 	select {
@@ -61,7 +61,7 @@ func (f *follower) rebuild(peer *metasrvpb.Peer, why error) error {
 		return f.ctx.Err()
 	}
 	r := l.region.replica
-	s.logger.Info("replica is rebuilt from a copy", "region_id", r.Region(), "replica_id", f.id, "target_node_id", peer.GetId(), "reason", why)
+	s.logger.Info("replica is rebuilt from a copy", "region_id", r.Region(), "replica_id", f.id, "target_node_id", peer.GetId(), "reason", cause)
 	path, err := r.Snapshot(f.ctx)
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func (f *follower) rebuild(peer *metasrvpb.Peer, why error) error {
 	}
 	s.logger.Info("replica was rebuilt", "region_id", r.Region(), "replica_id", f.id, "target_node_id", peer.GetId())
 	l.mu.Lock()
-	f.known = false // probe the follower's log again
+	f.matchKnown = false // probe the follower's log again
 	l.mu.Unlock()
 	return nil
 }
@@ -80,7 +80,7 @@ func (f *follower) rebuild(peer *metasrvpb.Peer, why error) error {
 // retainLog prevents trimming of the log records that followers need to catch up after a full copy.
 // It is a no-op after stepping down. The caller must hold l.mu.
 func (l *leadership) retainLog() {
-	if l.endErr != nil {
+	if l.stepDownErr != nil {
 		return
 	}
 	from := uint64(0)
@@ -93,7 +93,7 @@ func (l *leadership) retainLog() {
 }
 
 func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
-	c, err := f.l.region.service.peer(peer)
+	c, err := f.l.region.service.peerClient(peer)
 	if err != nil {
 		return err
 	}
@@ -105,11 +105,11 @@ func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
 	ctx, cancel := context.WithCancelCause(f.ctx)
 	defer cancel(nil)
 	timeout := f.l.region.service.copyTimeout
-	stalls := time.AfterFunc(timeout, func() { cancel(errCopyStalls) })
+	stalls := time.AfterFunc(timeout, func() { cancel(errCopyStalled) })
 	defer func() {
 		stalls.Stop()
-		if err != nil && errors.Is(context.Cause(ctx), errCopyStalls) {
-			err = errCopyStalls
+		if err != nil && errors.Is(context.Cause(ctx), errCopyStalled) {
+			err = errCopyStalled
 		}
 	}()
 	stream, err := c.Install(ctx)
@@ -117,13 +117,13 @@ func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
 		return err
 	}
 	var limiter *client.CopyLimiter
-	if f.isLimited() {
+	if f.isRateLimited() {
 		limiter = f.l.region.service.limiter
 	}
 	sent := 0
 	err = stream.Send(&tsdbpb.InstallRequest{Route: f.route()})
 	if err == nil {
-		err = eachPart(file, limiter, func(part []byte) error {
+		err = forEachChunk(file, limiter, func(part []byte) error {
 			stalls.Stop()
 			if err := limiter.Wait(ctx, len(part)); err != nil {
 				return err
@@ -136,18 +136,18 @@ func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
 	// Close the stream normally only after success or io.EOF. Any other error cancels it, so that
 	// the follower discards the partial copy.
 	if err == nil || errors.Is(err, io.EOF) {
-		stalls.Reset(timeout + time.Duration(sent/minCheckRate)*time.Second)
+		stalls.Reset(timeout + time.Duration(sent/minCopyVerifyRate)*time.Second)
 		_, err = stream.CloseAndRecv() // also returns the reason if the follower stopped receiving
 	}
 	return err
 }
 
-// eachPart calls fn for each chunk of file, and stops at the first error. Chunks are copyBytes
-// long, or shorter if the rate limit is low.
-func eachPart(file io.Reader, limiter *client.CopyLimiter, fn func(part []byte) error) error {
-	buffer := make([]byte, copyBytes)
+// forEachChunk calls fn for each chunk of file, and stops at the first error. Chunks are
+// copyChunkBytes long, or shorter if the rate limit is low.
+func forEachChunk(file io.Reader, limiter *client.CopyLimiter, fn func(part []byte) error) error {
+	buffer := make([]byte, copyChunkBytes)
 	for {
-		n, err := io.ReadFull(file, buffer[:limiter.PartSize(copyBytes)])
+		n, err := io.ReadFull(file, buffer[:limiter.PartSize(copyChunkBytes)])
 		switch {
 		case errors.Is(err, io.EOF):
 			return nil
@@ -194,7 +194,7 @@ func (s *Service) install(
 	}
 	defer func() { err = errors.Join(err, in.Discard()) }()
 	g := s.region(r)
-	defer g.received.Store(0)
+	defer g.copyBytesReceived.Store(0)
 	for {
 		part, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -206,17 +206,17 @@ func (s *Service) install(
 		if _, err := in.Write(part.GetData()); err != nil {
 			return end, err
 		}
-		g.received.Add(uint64(len(part.GetData())))
+		g.copyBytesReceived.Add(uint64(len(part.GetData())))
 	}
 	if err := in.Check(stream.Context()); err != nil {
 		return end, err
 	}
-	g.stopLeading(epoch, errHandedOver(g))
+	g.stopLeading(epoch, errLeadershipLost(g))
 	ctx, cancel := context.WithTimeout(stream.Context(), dropTimeout)
 	defer cancel()
 	fresh, err := in.Install(ctx, epoch)
 	if current, e := s.store.Replica(region); e == nil && current != r {
-		s.forget(r)
+		s.removeRegionState(r)
 	}
 	if errors.Is(err, store.ErrStaleEpoch) {
 		return end, invalidRoute(region, r, err.Error())

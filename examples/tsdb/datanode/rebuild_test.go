@@ -8,8 +8,8 @@ import (
 	"testing/iotest"
 )
 
-// TestParts checks that eachPart reads a file completely. A read error at the border of a part must
-// not look like the end of the file.
+// TestParts checks that forEachChunk reads a file completely. A read error at the border of a part
+// must not look like the end of the file.
 func TestParts(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("the disk is broken")
@@ -18,11 +18,11 @@ func TestParts(t *testing.T) {
 		end   error
 	}{
 		"nothing":                 {0, nil},
-		"one part":                {copyBytes, nil},
-		"some parts":              {2*copyBytes + 1, nil},
+		"one part":                {copyChunkBytes, nil},
+		"some parts":              {2*copyChunkBytes + 1, nil},
 		"broken at the start":     {0, broken},
-		"broken behind a part":    {copyBytes, broken},
-		"broken within the third": {2*copyBytes + 1, broken},
+		"broken behind a part":    {copyChunkBytes, broken},
+		"broken within the third": {2*copyChunkBytes + 1, broken},
 	} {
 		data := bytes.Repeat([]byte("copy"), c.bytes/4+1)[:c.bytes]
 		var file io.Reader = bytes.NewReader(data)
@@ -30,7 +30,7 @@ func TestParts(t *testing.T) {
 			file = io.MultiReader(file, iotest.ErrReader(c.end))
 		}
 		var got []byte
-		err := eachPart(file, nil, func(part []byte) error {
+		err := forEachChunk(file, nil, func(part []byte) error {
 			got = append(got, part...)
 			return nil
 		})
@@ -39,7 +39,7 @@ func TestParts(t *testing.T) {
 		}
 	}
 	full := errors.New("the other disk is full")
-	if err := eachPart(bytes.NewReader(make([]byte, copyBytes)), nil, func([]byte) error { return full }); !errors.Is(err, full) {
+	if err := forEachChunk(bytes.NewReader(make([]byte, copyChunkBytes)), nil, func([]byte) error { return full }); !errors.Is(err, full) {
 		t.Errorf("%v, want %v", err, full)
 	}
 }

@@ -16,26 +16,26 @@ type region struct {
 	replica *store.Replica
 	// size caches the size of the replica. Only the heartbeat reports use it.
 	size cachedSize
-	// received counts the bytes received of an incoming replica copy. Heartbeats add it to the
-	// replica's size, so that metasrv sees progress.
-	received atomic.Uint64
+	// copyBytesReceived counts the bytes received of an incoming replica copy. Heartbeats add it to
+	// the replica's size, so that metasrv sees progress.
+	copyBytesReceived atomic.Uint64
 
-	// reads lets concurrent queries share one confirmUpToDate check.
-	reads checkBatcher
+	// readBarrier lets concurrent queries share one confirmUpToDate check.
+	readBarrier checkBatcher
 
-	// storing is held while replicated writes are stored and journaled, and during a promotion.
-	storing *semaphore.Weighted
+	// replayLock is held while replicated writes are stored and journaled, and during a promotion.
+	replayLock *semaphore.Weighted
 
 	mu sync.Mutex
 	// leading is the current leadership. It is nil if the replica doesn't lead its region.
 	leading *leadership
 	// queue holds the writes that wait for a group commit. running is true while a goroutine drains
 	// it.
-	waiting      []*pendingWrite
-	waitingBytes int
-	running      bool
-	// pace sizes the write groups by their measured duration.
-	pace partSizer
+	queue       []*pendingWrite
+	queuedBytes int
+	running     bool
+	// sizer sizes the write groups by their measured duration.
+	sizer batchSizer
 	// closed means that the replica is neither served nor reported until it is opened again.
 	closed bool
 	// resignedEpoch is the highest epoch in which this replica resigned as leader. It refuses to
@@ -44,14 +44,14 @@ type region struct {
 	resignReason  error
 }
 
-// resume resumes leading the region after a restart, in the same epoch.
-func (g *region) resume() { g.leadAs(true) }
+// resumeLeading resumes leading the region after a restart, in the same epoch.
+func (g *region) resumeLeading() { g.ensureLeadership(true) }
 
-// lead starts leading the region in the replica's persisted epoch. If it already leads in that
-// epoch, it only applies the persisted configuration.
-func (g *region) lead() { g.leadAs(false) }
+// startLeading starts leading the region in the replica's persisted epoch. If it already leads in
+// that epoch, it only applies the persisted configuration.
+func (g *region) startLeading() { g.ensureLeadership(false) }
 
-func (g *region) leadAs(resumed bool) {
+func (g *region) ensureLeadership(resumed bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	// Read the state while holding g.mu. Otherwise a stale state could replace the leadership of a
@@ -62,24 +62,24 @@ func (g *region) leadAs(resumed bool) {
 	}
 	if g.leading == nil || g.leading.epoch != s.LeaderEpoch {
 		if g.leading != nil {
-			g.leading.end(errHandedOver(g))
+			g.leading.stepDown(errLeadershipLost(g))
 		}
 		g.leading = newLeadership(g, s)
-		g.leading.resumed = resumed
+		g.leading.awaitingLogEnds = resumed
 	}
-	g.leading.configure(s.Config)
+	g.leading.applyConfig(s.Config)
 	g.service.keeper.Lead(g.replica.Region(), g.replica.ID(), s.LeaderEpoch)
 }
 
 // stopLeading steps down if the replica leads in an epoch lower than belowEpoch. In-flight writes
 // fail with err.
-func (g *region) stopLeading(below uint64, err error) {
+func (g *region) stopLeading(belowEpoch uint64, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if l := g.leading; l != nil && l.epoch < below {
+	if l := g.leading; l != nil && l.epoch < belowEpoch {
 		g.service.keeper.Stop(g.replica.Region())
 		g.leading = nil
-		l.end(err)
+		l.stepDown(err)
 	}
 }
 
@@ -90,14 +90,14 @@ func (g *region) leadership() *leadership {
 	return g.leading
 }
 
-// errHandedOver returns the error for a replica that has lost the leadership.
-func errHandedOver(g *region) error {
+// errLeadershipLost returns the error for a replica that has lost the leadership.
+func errLeadershipLost(g *region) error {
 	return invalidRoute(g.replica.Region(), g.replica, "the replica on this datanode leads the region no longer")
 }
 
-// watch periodically checks the followers of all locally led regions. It has stalled followers
-// removed from the in-sync set, and caught-up followers added.
-func (s *Service) watch() {
+// watchFollowers periodically checks the followers of all locally led regions. It has stalled
+// followers removed from the in-sync set, and caught-up followers added.
+func (s *Service) watchFollowers() {
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
 	last := time.Now()
@@ -108,11 +108,11 @@ func (s *Service) watch() {
 		case now := <-ticker.C:
 			// Cap the elapsed time, so that a pause of this process doesn't make the followers look
 			// stalled.
-			passed := min(now.Sub(last), 2*watchInterval)
+			elapsed := min(now.Sub(last), 2*watchInterval)
 			last = now
 			for _, g := range s.allRegions() {
 				if l := g.leadership(); l != nil {
-					l.reviewInSync(passed)
+					l.reconcileInSyncSet(elapsed)
 				}
 			}
 		}

@@ -70,12 +70,12 @@ func newLedRegion(t *testing.T) *region {
 func TestLeadsByTheLatestState(t *testing.T) {
 	t.Parallel()
 	g := newLedRegion(t)
-	g.lead()
+	g.startLeading()
 	g.mu.Lock() // blocks lead while the replica gets newer epochs
 	led := make(chan struct{})
 	go func() {
 		defer close(led)
-		g.lead()
+		g.startLeading()
 	}()
 	for range 20 { // each change waits for the disk, so that the other goroutine reaches the lock
 		err := g.replica.Change(t.Context(), func(s *store.State) error {
@@ -101,14 +101,14 @@ func TestAbandonedWrites(t *testing.T) {
 	gone, leave := context.WithCancel(t.Context())
 	leave()
 	for id, ctx := range map[string]context.Context{"waits": t.Context(), "gone": gone, "gone too": gone} {
-		g.waiting = append(g.waiting, &pendingWrite{callerDone: ctx.Done(), write: store.Write{ID: []byte(id)}})
+		g.queue = append(g.queue, &pendingWrite{callerDone: ctx.Done(), write: store.Write{ID: []byte(id)}})
 	}
 	if group := g.nextGroup(); len(group) != 1 || string(group[0].write.ID) != "waits" {
 		t.Errorf("%d writes are stored, want the one that somebody waits for", len(group))
 	}
-	g.waiting = append(g.waiting, &pendingWrite{callerDone: gone.Done()})
-	if group := g.nextGroup(); len(group) != 0 || len(g.waiting) != 0 || g.running {
-		t.Errorf("%d writes are stored, %d wait, running: %t; want none", len(group), len(g.waiting), g.running)
+	g.queue = append(g.queue, &pendingWrite{callerDone: gone.Done()})
+	if group := g.nextGroup(); len(group) != 0 || len(g.queue) != 0 || g.running {
+		t.Errorf("%d writes are stored, %d wait, running: %t; want none", len(group), len(g.queue), g.running)
 	}
 }
 
@@ -117,7 +117,7 @@ func TestAbandonedWrites(t *testing.T) {
 func TestHeldLogIsLetGo(t *testing.T) {
 	t.Parallel()
 	g := newLedRegion(t)
-	g.lead()
+	g.startLeading()
 	l := g.leadership()
 	f := newFollower(l, 11)
 	hold := func(want uint64) {
@@ -131,7 +131,7 @@ func TestHeldLogIsLetGo(t *testing.T) {
 		}
 	}
 	hold(5)
-	g.stopLeading(l.epoch+1, errHandedOver(g))
+	g.stopLeading(l.epoch+1, errLeadershipLost(g))
 	if held := g.replica.Held(); held != 0 {
 		t.Errorf("the log is still held from place %d on", held)
 	}

@@ -14,21 +14,21 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 )
 
-// maxWriteID is the longest write id, in bytes.
-const maxWriteID = 64
+// maxWriteIDBytes is the longest write id, in bytes.
+const maxWriteIDBytes = 64
 
 // Write stores rows on all in-sync replicas of a region that this node leads.
 func (s *Service) Write(ctx context.Context, request *tsdbpb.WriteRequest) (*tsdbpb.WriteResponse, error) {
 	s.awaitLeadership(ctx, request.GetRoute())
-	r, err := s.replica(request.GetRoute())
+	r, err := s.replicaForRoute(request.GetRoute())
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	if n := len(request.GetWriteId()); n == 0 || n > maxWriteID {
-		return nil, toStatus(metasrv.InvalidArgument("write_id", "has %d bytes, 1 to %d are allowed", n, maxWriteID))
+	if n := len(request.GetWriteId()); n == 0 || n > maxWriteIDBytes {
+		return nil, toStatus(metasrv.InvalidArgument("write_id", "has %d bytes, 1 to %d are allowed", n, maxWriteIDBytes))
 	}
-	if n := proto.Size(request); n > maxWrite {
-		return nil, toStatus(metasrv.InvalidArgument("rows", "have %d bytes, at most %d are allowed", n, maxWrite))
+	if n := proto.Size(request); n > maxWriteBytes {
+		return nil, toStatus(metasrv.InvalidArgument("rows", "have %d bytes, at most %d are allowed", n, maxWriteBytes))
 	}
 	if err := batch.Check(request.GetRows(), r.Definition().GetSchema()); err != nil {
 		return nil, toStatus(err)
@@ -78,7 +78,7 @@ func (s *Service) Replicate(
 	}
 	g := s.region(r)
 	// Step down if this replica still leads in an older epoch than the sender's.
-	g.stopLeading(request.GetRoute().GetLeaderEpoch(), errHandedOver(g))
+	g.stopLeading(request.GetRoute().GetLeaderEpoch(), errLeadershipLost(g))
 	matched, hint, err := g.replay(ctx, store.Tail{
 		Epoch: request.GetRoute().GetLeaderEpoch(), EpochStart: request.GetEpochStart(),
 		Previous: store.Position{Epoch: request.GetPrevious().GetEpoch(), Seq: request.GetPrevious().GetSeq()},
@@ -99,13 +99,13 @@ func (s *Service) Replicate(
 
 // replay stores a part of the leader's log and records it in the journal.
 func (g *region) replay(ctx context.Context, t store.Tail) (matched bool, hint store.Position, err error) {
-	if err := g.storing.Acquire(ctx, 1); err != nil {
+	if err := g.replayLock.Acquire(ctx, 1); err != nil {
 		return false, hint, err
 	}
-	defer g.storing.Release(1)
+	defer g.replayLock.Release(1)
 	matched, hint, err = g.replica.Replay(ctx, t)
 	if n := len(t.Records); err == nil && matched && n > 0 {
-		err = g.service.journal.stored(time.Now(), g.replica, t.Epoch, t.Records[n-1].GetSeq())
+		err = g.service.journal.recordStored(time.Now(), g.replica, t.Epoch, t.Records[n-1].GetSeq())
 	}
 	return matched, hint, err
 }
@@ -113,7 +113,7 @@ func (g *region) replay(ctx context.Context, t store.Tail) (matched bool, hint s
 // Query streams the rows that match the request. Only the region leader and in-sync followers serve
 // queries, so the result reflects every acknowledged write.
 func (s *Service) Query(request *tsdbpb.QueryRequest, stream grpc.ServerStreamingServer[tsdbpb.QueryResponse]) error {
-	r, err := s.replica(request.GetRoute())
+	r, err := s.replicaForRoute(request.GetRoute())
 	if err != nil {
 		return toStatus(err)
 	}

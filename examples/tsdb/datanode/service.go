@@ -26,11 +26,11 @@ import (
 const Version = "0.1.0"
 
 const (
-	// maxWrite is the largest write that a datanode accepts, in bytes.
-	maxWrite = 64 << 20
-	// maxMessage is the largest gRPC message that a datanode accepts or sends, in bytes. It leaves
-	// space for the other fields around the largest write.
-	maxMessage = maxWrite + 2<<20
+	// maxWriteBytes is the largest write that a datanode accepts, in bytes.
+	maxWriteBytes = 64 << 20
+	// maxMessageBytes is the largest gRPC message that a datanode accepts or sends, in bytes. It
+	// leaves space for the other fields around the largest write.
+	maxMessageBytes = maxWriteBytes + 2<<20
 )
 
 // keepaliveTime is how long a connection may be silent before a keepalive ping is sent. If there is
@@ -67,7 +67,7 @@ type Service struct {
 	// ctx is cancelled by Close to stop the background goroutines, which wg tracks.
 	ctx  context.Context
 	stop context.CancelFunc
-	work sync.WaitGroup
+	wg   sync.WaitGroup
 	// copySlots limits how many copies of replicas are sent at the same time.
 	copySlots chan struct{}
 	// learnerCopySlots limits concurrent copies to learners. It is separate from copySlots, so that
@@ -117,10 +117,10 @@ func NewService(c ServiceConfig) (*Service, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	s := &Service{
 		node: c.Node, store: c.Store, logger: c.Logger, registration: c.Registration, keeper: c.Keeper, journal: j, security: c.Security,
-		ctx: ctx, stop: stop, copySlots: make(chan struct{}, maxCopies), copyTimeout: defaultCopyTimeout,
-		learnerCopySlots: make(chan struct{}, maxCopies), limiter: c.CopyLimiter, regions: map[*store.Replica]*region{},
+		ctx: ctx, stop: stop, copySlots: make(chan struct{}, maxConcurrentCopies), copyTimeout: defaultCopyTimeout,
+		learnerCopySlots: make(chan struct{}, maxConcurrentCopies), limiter: c.CopyLimiter, regions: map[*store.Replica]*region{},
 	}
-	s.peers = s.newPeers(c)
+	s.peers = s.newPeerPool(c)
 	return s, nil
 }
 
@@ -136,10 +136,10 @@ func (s *Service) Open() {
 	}
 	for _, r := range s.store.Replicas() {
 		if r.Damage() == nil {
-			s.region(r).resume()
+			s.region(r).resumeLeading()
 		}
 	}
-	s.spawn(s.watch)
+	s.spawn(s.watchFollowers)
 	s.spawn(s.watchDisk)
 	s.spawn(s.countRows)
 }
@@ -159,7 +159,7 @@ func (s *Service) Close() error {
 	s.closed = true
 	s.mu.Unlock()
 	s.stop()
-	s.work.Wait()
+	s.wg.Wait()
 	return errors.Join(s.journal.close(), s.peers.Close())
 }
 
@@ -183,7 +183,7 @@ func (s *Service) CreateRegion(
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	s.region(r).lead() // writes wait for a lease, which metasrv grants after the table is committed
+	s.region(r).startLeading() // writes wait for a lease, which metasrv grants after the table is committed
 	s.logger.Info("region created", "region_id", r.Region(), "replica_id", r.ID(), "role", request.GetRole())
 	s.registration.Beat()
 	return &tsdbpb.CreateRegionResponse{Incarnation: incarnation}, nil
@@ -193,7 +193,7 @@ func (s *Service) CreateRegion(
 func (s *Service) DropRegion(
 	ctx context.Context, request *tsdbpb.DropRegionRequest,
 ) (*tsdbpb.DropRegionResponse, error) {
-	existed, err := s.drop(ctx, metasrv.RegionID(request.GetRegionId()),
+	existed, err := s.dropReplica(ctx, metasrv.RegionID(request.GetRegionId()),
 		metasrv.ReplicaID(request.GetReplicaId()), request.GetLeaderEpoch(), "asked by a client")
 	if err != nil {
 		return nil, toStatus(err)
@@ -202,7 +202,7 @@ func (s *Service) DropRegion(
 	return &tsdbpb.DropRegionResponse{Existed: existed}, nil
 }
 
-func (s *Service) drop(
+func (s *Service) dropReplica(
 	ctx context.Context, id metasrv.RegionID, replica metasrv.ReplicaID, epoch uint64, reason string,
 ) (existed bool, err error) {
 	if err := s.checkOpen(); err != nil {
@@ -224,16 +224,16 @@ func (s *Service) drop(
 	case err != nil:
 		return false, err
 	}
-	s.forget(r)
+	s.removeRegionState(r)
 	if existed {
 		s.logger.Info("region dropped", "region_id", id, "replica_id", replica, "reason", reason)
 	}
 	return existed, nil
 }
 
-// replica returns the local replica addressed by route. It returns INVALID_ROUTE if the replica id
-// or leader epoch differs, or if the route version is stale.
-func (s *Service) replica(route *tsdbpb.Route) (*store.Replica, error) {
+// replicaForRoute returns the local replica addressed by route. It returns INVALID_ROUTE if the
+// replica id or leader epoch differs, or if the route version is stale.
+func (s *Service) replicaForRoute(route *tsdbpb.Route) (*store.Replica, error) {
 	r, err := s.lookUpReplica(route)
 	if err != nil {
 		return nil, err
@@ -298,7 +298,7 @@ func (s *Service) region(r *store.Replica) *region {
 	if g := s.regions[r]; g != nil {
 		return g
 	}
-	g := &region{service: s, replica: r, storing: semaphore.NewWeighted(1)}
+	g := &region{service: s, replica: r, replayLock: semaphore.NewWeighted(1)}
 	if current, err := s.store.Replica(r.Region()); err == nil && current == r {
 		s.regions[r] = g
 	}
@@ -312,7 +312,7 @@ func (s *Service) allRegions() []*region {
 	return slices.Collect(maps.Values(s.regions))
 }
 
-func (s *Service) forget(r *store.Replica) {
+func (s *Service) removeRegionState(r *store.Replica) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.regions, r)

@@ -15,13 +15,13 @@ import (
 // checkNotRolledBack resigns and returns an error if a follower is ahead of the leader within the
 // current epoch. A leader stores each write before sending it, so this proves that its data folder
 // was rolled back.
-func (l *leadership) checkNotRolledBack(follower uint64, has store.Position) error {
+func (l *leadership) checkNotRolledBack(follower uint64, followerEnd store.Position) error {
 	own := l.region.replica.State().StoredSeq
-	if has.Epoch != l.epoch || has.Seq <= own {
+	if followerEnd.Epoch != l.epoch || followerEnd.Seq <= own {
 		return nil
 	}
 	err := fmt.Errorf("region %s: the data folder is an older copy: it has the region leader's writes up to %d, replica %d has them up to %d",
-		l.region.replica.Region(), own, follower, has.Seq)
+		l.region.replica.Region(), own, follower, followerEnd.Seq)
 	l.region.service.logger.Error("the data folder was set back; another replica is to lead the region",
 		"region_id", l.region.replica.Region(), "replica_id", l.region.replica.ID(), "error", err)
 	l.region.resign(l.epoch, err)
@@ -34,12 +34,13 @@ func (g *region) resign(epoch uint64, err error) {
 	g.mu.Lock()
 	g.resignedEpoch, g.resignReason = epoch, err
 	g.mu.Unlock()
-	g.stopLeading(epoch+1, errHandedOver(g))
+	g.stopLeading(epoch+1, errLeadershipLost(g))
 	g.service.registration.Beat()
 }
 
-// mayLead returns an error if the replica has resigned as leader in the given epoch or a later one.
-func (g *region) mayLead(epoch uint64) error {
+// checkNotResigned returns an error if the replica has resigned as leader in the given epoch or a
+// later one.
+func (g *region) checkNotResigned(epoch uint64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if epoch <= g.resignedEpoch {
@@ -50,18 +51,18 @@ func (g *region) mayLead(epoch uint64) error {
 
 // awaitLogEnds makes a restarted leader wait until all required followers have reported their last
 // log position. For a newly promoted leader it returns immediately.
-func (l *leadership) awaitLogEnds(ctx context.Context, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func (l *leadership) awaitLogEnds(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		l.mu.Lock()
-		endErr, met, changed := l.endErr, !l.resumed, l.changed
+		endErr, met, changed := l.stepDownErr, !l.awaitingLogEnds, l.changed
 		if !met {
 			met = true
 			for _, f := range l.followers {
-				met = met && (f.reportedEnd || !f.required())
+				met = met && (f.hasReportedLogEnd || !f.isRequired())
 			}
-			l.resumed = !met
+			l.awaitingLogEnds = !met
 		}
 		l.mu.Unlock()
 		switch {

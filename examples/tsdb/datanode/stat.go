@@ -22,18 +22,18 @@ import (
 )
 
 const (
-	// measureTime is one heartbeat's time budget for reading replica sizes, because a slow
+	// sizeRefreshBudget is one heartbeat's time budget for reading replica sizes, because a slow
 	// heartbeat delays the lease renewal. Later heartbeats refresh the remaining sizes.
-	measureTime = 100 * time.Millisecond
-	// measureEvery is how long a replica's size is cached. It keeps the frequent heartbeats during
+	sizeRefreshBudget = 100 * time.Millisecond
+	// sizeCacheTTL is how long a replica's size is cached. It keeps the frequent heartbeats during
 	// role changes cheap.
-	measureEvery = 500 * time.Millisecond
+	sizeCacheTTL = 500 * time.Millisecond
 )
 
 // cachedSize caches the size of a replica, because reading the size takes system calls.
 type cachedSize struct {
-	at   time.Time
-	size uint64
+	measuredAt time.Time
+	size       uint64
 }
 
 // countRows refreshes the row counts of all replicas every second. It runs separately from
@@ -55,11 +55,12 @@ func (s *Service) countRows() {
 	}
 }
 
-// report builds the replica statistics for a heartbeat. Load is counted separately, by the store.
+// heartbeatReport builds the replica statistics for a heartbeat. Load is counted separately, by the
+// store.
 //
 // It omits damaged and closed replicas, which the node can't serve. While the disk rejects writes
 // it omits all replicas, because none could acknowledge a write or persist a new epoch.
-func (s *Service) report() client.HeartbeatReport {
+func (s *Service) heartbeatReport() client.HeartbeatReport {
 	tables := map[metasrv.TableID]bool{}
 	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}}
 	began, replicas := time.Now(), s.store.Replicas()
@@ -74,22 +75,22 @@ func (s *Service) report() client.HeartbeatReport {
 		if s.isClosed(r) {
 			continue
 		}
-		if now := time.Now(); now.Sub(began) < measureTime && now.Sub(g.size.at) >= measureEvery {
-			g.size = cachedSize{at: now, size: r.Size()}
+		if now := time.Now(); now.Sub(began) < sizeRefreshBudget && now.Sub(g.size.measuredAt) >= sizeCacheTTL {
+			g.size = cachedSize{measuredAt: now, size: r.Size()}
 		}
 		d := r.Definition()
 		tables[r.Region().Table()] = true
 		stat := &metasrvpb.RegionStat{
 			RegionId: uint64(r.Region()), ReplicaId: uint64(r.ID()), TableName: d.GetTableName(),
-			ApproximateSize: g.size.size + g.received.Load(),
+			ApproximateSize: g.size.size + g.copyBytesReceived.Load(),
 		}
 		state := r.State() // one consistent copy
 		stat.ApproximateRows = state.Rows
 		stat.Role, stat.LeaderEpoch, stat.ConfVersion, stat.Demoted = state.Role, state.LeaderEpoch, state.ConfVersion, state.Demoted
-		stat.Demoted = stat.Demoted || state.Leads() && g.mayLead(state.LeaderEpoch) != nil
+		stat.Demoted = stat.Demoted || state.Leads() && g.checkNotResigned(state.LeaderEpoch) != nil
 		stat.LogEpoch, stat.LogSequence = state.LogEpoch, state.StoredSeq
 		if l := g.leadership(); l != nil {
-			stat.ReplicaStates = l.states()
+			stat.ReplicaStates = l.followerStates()
 		}
 		report.RegionStats = append(report.RegionStats, stat)
 	}
@@ -97,10 +98,10 @@ func (s *Service) report() client.HeartbeatReport {
 	return report
 }
 
-// describe returns a replica's table definition and region configuration. metasrv uses them to
-// rebuild tables and routes after a restore.
-func (s *Service) describe(region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
-	r, err := s.instructedReplica(uint64(region), uint64(replica))
+// describeReplica returns a replica's table definition and region configuration. metasrv uses them
+// to rebuild tables and routes after a restore.
+func (s *Service) describeReplica(region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
+	r, err := s.replicaByID(uint64(region), uint64(replica))
 	if err != nil {
 		return client.ReplicaDescription{}
 	}
@@ -139,14 +140,14 @@ type hostMetrics struct {
 	process *process.Process
 	// processor supplies the CPU usage of a throttled datanode. It is nil unless Config.Speed is
 	// set.
-	processor *processor.Processor
-	at        time.Time
-	read      uint64
-	written   uint64
+	processor    *processor.Processor
+	sampledAt    time.Time
+	bytesRead    uint64
+	bytesWritten uint64
 }
 
-func newHostMetrics(ctx context.Context, folder string, slow *processor.Processor) *hostMetrics {
-	m := &hostMetrics{folder: folder, processor: slow}
+func newHostMetrics(ctx context.Context, folder string, throttle *processor.Processor) *hostMetrics {
+	m := &hostMetrics{folder: folder, processor: throttle}
 	if p, err := process.NewProcessWithContext(ctx, int32(os.Getpid())); err == nil {
 		m.process = p
 	}
@@ -178,11 +179,11 @@ func (m *hostMetrics) fill(ctx context.Context, stat *metasrvpb.NodeStat) {
 		return
 	}
 	now := time.Now()
-	if seconds := now.Sub(m.at).Seconds(); !m.at.IsZero() && seconds > 0 {
-		stat.ReadIoRate = float64(io.DiskReadBytes-min(m.read, io.DiskReadBytes)) / seconds
-		stat.WriteIoRate = float64(io.DiskWriteBytes-min(m.written, io.DiskWriteBytes)) / seconds
+	if seconds := now.Sub(m.sampledAt).Seconds(); !m.sampledAt.IsZero() && seconds > 0 {
+		stat.ReadIoRate = float64(io.DiskReadBytes-min(m.bytesRead, io.DiskReadBytes)) / seconds
+		stat.WriteIoRate = float64(io.DiskWriteBytes-min(m.bytesWritten, io.DiskWriteBytes)) / seconds
 	}
-	m.at, m.read, m.written = now, io.DiskReadBytes, io.DiskWriteBytes
+	m.sampledAt, m.bytesRead, m.bytesWritten = now, io.DiskReadBytes, io.DiskWriteBytes
 }
 
 const (
@@ -193,9 +194,9 @@ const (
 	writesPerCore = 1400
 )
 
-// capacity returns the disk, memory and CPU capacity to register with metasrv. A nonzero speed
+// hostCapacity returns the disk, memory and CPU capacity to register with metasrv. A nonzero speed
 // (Config.Speed) replaces the core count.
-func capacity(ctx context.Context, folder string, speed float64) *metasrvpb.Capacity {
+func hostCapacity(ctx context.Context, folder string, speed float64) *metasrvpb.Capacity {
 	c := &metasrvpb.Capacity{}
 	if d, err := disk.UsageWithContext(ctx, folder); err == nil {
 		c.DiskBytes = d.Total

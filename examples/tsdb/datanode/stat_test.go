@@ -81,7 +81,7 @@ func TestManyRowsHoldUpNothing(t *testing.T) {
 		counted <- err
 	}()
 	inTime(t, "a heartbeat", func() {
-		if stats := s.report().RegionStats; len(stats) != 1 || stats[0].GetApproximateRows() != 1 {
+		if stats := s.heartbeatReport().RegionStats; len(stats) != 1 || stats[0].GetApproximateRows() != 1 {
 			t.Errorf("reported: %v", stats)
 		}
 	})
@@ -91,7 +91,7 @@ func TestManyRowsHoldUpNothing(t *testing.T) {
 		}
 	})
 	inTime(t, "a drop", func() {
-		if existed, err := s.drop(t.Context(), testRegion, metasrv.ReplicaID(10), 3, "test"); !existed || err != nil {
+		if existed, err := s.dropReplica(t.Context(), testRegion, metasrv.ReplicaID(10), 3, "test"); !existed || err != nil {
 			t.Errorf("drop: existed %t, %v", existed, err)
 		}
 	})
@@ -104,7 +104,7 @@ func TestManyRowsHoldUpNothing(t *testing.T) {
 // speed.
 func TestSpeed(t *testing.T) {
 	t.Parallel()
-	full, tenth := capacity(t.Context(), t.TempDir(), 1), capacity(t.Context(), t.TempDir(), 0.1)
+	full, tenth := hostCapacity(t.Context(), t.TempDir(), 1), hostCapacity(t.Context(), t.TempDir(), 0.1)
 	if full.GetCcusPerSecond() != 1000 || tenth.GetCcusPerSecond() != 100 ||
 		tenth.GetRcusPerSecond() != full.GetRcusPerSecond()/10 || tenth.GetWcusPerSecond() != full.GetWcusPerSecond()/10 {
 		t.Errorf("capacities at full speed and at a tenth: %v, %v", full, tenth)

@@ -11,18 +11,18 @@ import (
 // tracer creates spans for the stages of a write, if the process has a tracer provider.
 var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/datanode")
 
-// stages holds the timestamps of a write group's stages, for tracing. A stage that was not reached
-// has the zero time.
-type stages struct {
+// stageTimes holds the timestamps of a write group's stages, for tracing. A stage that was not
+// reached has the zero time.
+type stageTimes struct {
 	// storeStart and storeEnd delimit the local write on the region leader.
-	storing, stored time.Time
-	// replicated is when the leader stopped waiting for its followers.
-	replicated time.Time
+	storeStart, storeEnd time.Time
+	// replicationEnd is when the leader stopped waiting for its followers.
+	replicationEnd time.Time
 }
 
-// addTo adds a span for each completed stage to the trace in ctx. enqueuedAt is when the write was
-// queued; the other times are shared by its whole group.
-func (s stages) addTo(ctx context.Context, waited time.Time) {
+// recordSpans adds a span for each completed stage to the trace in ctx. enqueuedAt is when the
+// write was queued; the other times are shared by its whole group.
+func (s stageTimes) recordSpans(ctx context.Context, enqueuedAt time.Time) {
 	if !trace.SpanFromContext(ctx).IsRecording() {
 		return
 	}
@@ -30,9 +30,9 @@ func (s stages) addTo(ctx context.Context, waited time.Time) {
 		name     string
 		from, to time.Time
 	}{
-		{"region.wait", waited, s.storing},
-		{"region.store", s.storing, s.stored},
-		{"region.replicate", s.stored, s.replicated},
+		{"region.wait", enqueuedAt, s.storeStart},
+		{"region.store", s.storeStart, s.storeEnd},
+		{"region.replicate", s.storeEnd, s.replicationEnd},
 	} {
 		if stage.to.IsZero() {
 			return

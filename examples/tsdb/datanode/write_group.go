@@ -20,21 +20,21 @@ import (
 )
 
 const (
-	// followTimeout is the base time that a write group waits for the followers; followTime extends
-	// it. It is shorter than the frontend's timeout, so that the frontend receives the error that
-	// identifies the slow follower.
-	followTimeout = 4 * time.Second
-	// followFactor is how many times slower than the leader a follower may be at storing a write
-	// group.
-	followFactor = 3
-	// maxFollowTime caps the result of followTime. A slower follower is removed from the in-sync
-	// set until it catches up.
-	maxFollowTime = 10 * time.Second
+	// replicationTimeout is the base time that a write group waits for the followers;
+	// followerGracePeriod extends it. It is shorter than the frontend's timeout, so that the
+	// frontend receives the error that identifies the slow follower.
+	replicationTimeout = 4 * time.Second
+	// followerSlowdownFactor is how many times slower than the leader a follower may be at storing
+	// a write group.
+	followerSlowdownFactor = 3
+	// maxFollowerGracePeriod caps the result of followerGracePeriod. A slower follower is removed
+	// from the in-sync set until it catches up.
+	maxFollowerGracePeriod = 10 * time.Second
 	// maxQueueTime is the maximum estimated delay in a region's write queue. Excess writes are
 	// rejected immediately, because their callers would only time out and retry.
 	maxQueueTime = 2 * time.Second
-	// overloadPause is the retry delay suggested in an OVERLOADED error.
-	overloadPause = partTime
+	// overloadRetryDelay is the retry delay suggested in an OVERLOADED error.
+	overloadRetryDelay = targetBatchTime
 )
 
 // pendingWrite is a write whose caller waits for its outcome.
@@ -43,13 +43,13 @@ type pendingWrite struct {
 	callerDone <-chan struct{}
 	write      store.Write
 	size       int
-	done       chan outcome
+	done       chan writeResult
 }
 
-type outcome struct {
+type writeResult struct {
 	repeated bool
 	err      error
-	stages   stages
+	stages   stageTimes
 }
 
 // write queues w and waits until all in-sync replicas have stored it. If ctx is done first, the
@@ -59,14 +59,14 @@ func (g *region) write(ctx context.Context, w store.Write) (repeated bool, err e
 	if _, _, err := g.beginWrite(); err != nil {
 		return false, err
 	}
-	waited := time.Now()
-	p := &pendingWrite{callerDone: ctx.Done(), write: w, size: proto.Size(w.Rows), done: make(chan outcome, 1)}
+	enqueuedAt := time.Now()
+	p := &pendingWrite{callerDone: ctx.Done(), write: w, size: proto.Size(w.Rows), done: make(chan writeResult, 1)}
 	if err := g.enqueue(p); err != nil {
 		return false, err
 	}
 	select {
 	case o := <-p.done:
-		o.stages.addTo(ctx, waited)
+		o.stages.recordSpans(ctx, enqueuedAt)
 		return o.repeated, o.err
 	case <-ctx.Done():
 		return false, ctx.Err()
@@ -76,26 +76,26 @@ func (g *region) write(ctx context.Context, w store.Write) (repeated bool, err e
 func (g *region) enqueue(p *pendingWrite) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.waitingBytes > g.pace.queueLimit() {
+	if g.queuedBytes > g.sizer.queueLimit() {
 		g.dropAbandoned()
 	}
-	if g.waitingBytes > g.pace.queueLimit() {
+	if g.queuedBytes > g.sizer.queueLimit() {
 		return errOverloaded(g.replica.Region())
 	}
 	if !g.running {
-		if !g.service.spawn(g.run) {
+		if !g.service.spawn(g.drainWriteQueue) {
 			return status.Error(codes.Unavailable, "the datanode is stopping")
 		}
 		g.running = true
 	}
-	g.waiting, g.waitingBytes = append(g.waiting, p), g.waitingBytes+p.size
+	g.queue, g.queuedBytes = append(g.queue, p), g.queuedBytes+p.size
 	return nil
 }
 
 func errOverloaded(region metasrv.RegionID) error {
 	s := status.Newf(codes.ResourceExhausted, "region %s gets more writes than it can store: write less, or to more regions", region)
 	with, err := s.WithDetails(&errdetails.ErrorInfo{Reason: "OVERLOADED", Domain: routing.Domain},
-		&errdetails.RetryInfo{RetryDelay: durationpb.New(overloadPause)})
+		&errdetails.RetryInfo{RetryDelay: durationpb.New(overloadRetryDelay)})
 	if err != nil {
 		return s.Err()
 	}
@@ -107,36 +107,36 @@ func (s *Service) spawn(fn func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.closed {
-		s.work.Go(fn)
+		s.wg.Go(fn)
 	}
 	return !s.closed
 }
 
-// run commits the queued writes in groups until the queue is empty.
-func (g *region) run() {
+// drainWriteQueue commits the queued writes in groups until the queue is empty.
+func (g *region) drainWriteQueue() {
 	for {
 		group := g.nextGroup()
 		if len(group) == 0 {
 			return
 		}
 		ctx, began := g.service.ctx, time.Now()
-		out, reached, err := g.handle(ctx, group)
+		out, reached, err := g.commitGroup(ctx, group)
 		if err != nil && ctx.Err() != nil && status.Code(err) == codes.Unknown {
 			err = withReason(status.Newf(codes.Unavailable, "region %s: %v", g.replica.Region(), err), "WRITE_INTERRUPTED")
 		}
 		// Exclude fast failures from the throughput estimate, because they don't reflect the
 		// storage speed.
-		if took := time.Since(began); err == nil || took >= partTime {
+		if took := time.Since(began); err == nil || took >= targetBatchTime {
 			g.observeGroup(group, took)
 		}
 		for i, p := range group {
-			p.done <- outcome{repeated: err == nil && out.Seqs[i] <= out.Previous.Seq, err: err, stages: reached}
+			p.done <- writeResult{repeated: err == nil && out.Seqs[i] <= out.Previous.Seq, err: err, stages: reached}
 		}
 	}
 }
 
-// abandoned reports whether the caller has stopped waiting.
-func (p *pendingWrite) abandoned() bool {
+// isAbandoned reports whether the caller has stopped waiting.
+func (p *pendingWrite) isAbandoned() bool {
 	select {
 	case <-p.callerDone:
 		return true
@@ -153,16 +153,16 @@ func (g *region) observeGroup(group []*pendingWrite, took time.Duration) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.pace.observe(bytes, took)
+	g.sizer.observe(bytes, took)
 }
 
 // dropAbandoned dequeues the writes whose callers have stopped waiting. Otherwise retries would
 // pile up while a follower stalls. The caller must hold g.mu.
 func (g *region) dropAbandoned() {
-	g.waiting = slices.DeleteFunc(g.waiting, (*pendingWrite).abandoned)
-	g.waitingBytes = 0
-	for _, p := range g.waiting {
-		g.waitingBytes += p.size
+	g.queue = slices.DeleteFunc(g.queue, (*pendingWrite).isAbandoned)
+	g.queuedBytes = 0
+	for _, p := range g.queue {
+		g.queuedBytes += p.size
 	}
 }
 
@@ -173,12 +173,12 @@ func (g *region) nextGroup() []*pendingWrite {
 	defer g.mu.Unlock()
 	g.dropAbandoned()
 	n, size := 0, 0
-	for n < len(g.waiting) && (n == 0 || size+g.waiting[n].size <= g.pace.size()) {
-		size += g.waiting[n].size
+	for n < len(g.queue) && (n == 0 || size+g.queue[n].size <= g.sizer.size()) {
+		size += g.queue[n].size
 		n++
 	}
-	group := g.waiting[:n:n]
-	g.waiting, g.waitingBytes = g.waiting[n:], g.waitingBytes-size
+	group := g.queue[:n:n]
+	g.queue, g.queuedBytes = g.queue[n:], g.queuedBytes-size
 	g.running = n > 0
 	return group
 }
@@ -195,7 +195,7 @@ func (g *region) beginWrite() (*leadership, client.Write, error) {
 	w, err := g.service.keeper.BeginWrite(g.replica.Region())
 	switch {
 	case errors.Is(err, metasrv.ErrNotRegionLeader):
-		return nil, w, errHandedOver(g)
+		return nil, w, errLeadershipLost(g)
 	case err != nil:
 		return nil, w, err
 	case w.Epoch() != l.epoch:
@@ -204,42 +204,42 @@ func (g *region) beginWrite() (*leadership, client.Write, error) {
 	return l, w, nil
 }
 
-// handle stores and replicates a group of writes. A nil error means that they may be acknowledged:
-// all in-sync replicas have stored them, and the lease is still valid.
+// commitGroup stores and replicates a group of writes. A nil error means that they may be
+// acknowledged: all in-sync replicas have stored them, and the lease is still valid.
 //
 // It first waits for earlier writes to replicate, so that at most one group exists only on the
 // leader. The leader stores the group before sending it. Otherwise, after a crash, it might reuse
 // sequence numbers that followers already store.
-func (g *region) handle(ctx context.Context, group []*pendingWrite) (_ *store.Appended, reached stages, _ error) {
+func (g *region) commitGroup(ctx context.Context, group []*pendingWrite) (_ *store.Appended, reached stageTimes, _ error) {
 	l, lease, err := g.beginWrite()
 	if err != nil {
 		return nil, reached, err
 	}
-	if err := l.awaitLogEnds(ctx, followTimeout); err != nil {
+	if err := l.awaitLogEnds(ctx, replicationTimeout); err != nil {
 		return nil, reached, err
 	}
-	if err := l.await(ctx, g.replica.State().StoredSeq, followTimeout); err != nil {
+	if err := l.awaitCommitted(ctx, g.replica.State().StoredSeq, replicationTimeout); err != nil {
 		return nil, reached, err
 	}
 	writes := make([]store.Write, len(group))
 	for i, p := range group {
 		writes[i] = p.write
 	}
-	reached.storing = time.Now()
+	reached.storeStart = time.Now()
 	out, err := g.replica.Append(ctx, lease.Epoch(), writes, l.retainsLog(), l.committedSeq())
-	reached.stored = time.Now()
+	reached.storeEnd = time.Now()
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return nil, reached, invalidRoute(g.replica.Region(), nil, "the replica is not on this datanode")
 	case errors.Is(err, store.ErrStaleEpoch):
-		return nil, reached, errHandedOver(g)
+		return nil, reached, errLeadershipLost(g)
 	case err != nil:
 		return nil, reached, err
 	}
-	took := reached.stored.Sub(reached.storing)
+	took := reached.storeEnd.Sub(reached.storeStart)
 	last := l.recordStored(out, took)
-	err = l.await(ctx, last, followTimeout+followTime(took))
-	reached.replicated = time.Now()
+	err = l.awaitCommitted(ctx, last, replicationTimeout+followerGracePeriod(took))
+	reached.replicationEnd = time.Now()
 	if err != nil {
 		return nil, reached, err
 	}
@@ -249,17 +249,19 @@ func (g *region) handle(ctx context.Context, group []*pendingWrite) (_ *store.Ap
 	return out, reached, nil
 }
 
-// followTime returns the extra time allowed for a follower to store a write group, given how long
-// the leader took.
-func followTime(took time.Duration) time.Duration { return min(followFactor*took, maxFollowTime) }
+// followerGracePeriod returns the extra time allowed for a follower to store a write group, given
+// how long the leader took.
+func followerGracePeriod(took time.Duration) time.Duration {
+	return min(followerSlowdownFactor*took, maxFollowerGracePeriod)
+}
 
 // endWrite verifies that the lease is still valid, and records the acknowledgements in the journal.
 func (g *region) endWrite(lease client.Write, seqs []uint64, writes []store.Write) error {
 	g.mu.Lock() // keeps the journal entries in epoch order
 	defer g.mu.Unlock()
 	at := time.Now()
-	if err := lease.End(); err != nil && !broken("lease") {
+	if err := lease.End(); err != nil && !isFenceDisabled("lease") {
 		return err
 	}
-	return g.service.journal.acknowledge(at, g.replica, lease.Epoch(), seqs, writes)
+	return g.service.journal.recordAcks(at, g.replica, lease.Epoch(), seqs, writes)
 }

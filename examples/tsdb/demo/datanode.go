@@ -14,7 +14,7 @@ import (
 // read and written. Then it restarts the datanode.
 func (d *demo) killDatanode(ctx context.Context, w *writer) error {
 	// On a busy machine, a follower may have left the in-sync set. It could not take over.
-	inSync := func() bool { return local.InSync(ctx, d.client) }
+	inSync := func() bool { return local.AllReplicasInSync(ctx, d.client) }
 	if err := d.wait(ctx, "all replicas to be in sync", inSync); err != nil {
 		return err
 	}
@@ -28,7 +28,7 @@ func (d *demo) killDatanode(ctx context.Context, w *writer) error {
 	d.out.Print("datanode %d killed (kill -9), which led %d regions, still writing", victim.ID, led)
 	read := time.Now()
 	var rows int
-	done := d.out.Waiting("a read without the datanode")
+	done := d.out.ReportWaiting("a read without the datanode")
 	err = d.db.QueryRowContext(ctx, "SELECT COUNT(*) FROM metrics").Scan(&rows)
 	done()
 	if err != nil {

@@ -77,7 +77,7 @@ type fleet struct {
 	decisions map[uint64]metasrvpb.DecisionState
 }
 
-// watch prints each piece of advice, and each change of the datanodes, until ctx ends.
+// watch prints each piece of advice, and each change of the datanodes, until ctx is done.
 func (d *demo) watch(ctx context.Context, f *fleet) {
 	for sleep(ctx, time.Second) == nil {
 		decisions, err := d.client.Scheduler().ListDecisions(ctx, &metasrvpb.ListDecisionsRequest{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY})
@@ -163,7 +163,7 @@ func (f *fleet) settled() bool {
 	return true
 }
 
-// putLoad puts load on the cluster until ctx ends. It returns the number of acknowledged rows.
+// putLoad puts load on the cluster until ctx is done. It returns the number of acknowledged rows.
 func (d *demo) putLoad(ctx context.Context) (int, error) {
 	d.out.Print("clients write more and more, up to %d WCU/s. A datanode can take %d WCU/s", fullLoad, nodeUnits)
 	rows, err := load.Write(ctx, d.db, fullLoad)
@@ -216,7 +216,7 @@ func (d *demo) checkAutoscaling(ctx context.Context) error {
 
 // awaitSize waits until the cluster has a number of datanodes, and all advice has been followed.
 func (d *demo) awaitSize(ctx context.Context, f *fleet, size int) error {
-	defer d.out.Waiting(fmt.Sprintf("the cluster to have %d datanodes, which takes minutes", size))()
+	defer d.out.ReportWaiting(fmt.Sprintf("the cluster to have %d datanodes, which takes minutes", size))()
 	last, since := f.size(), time.Now()
 	for f.size() != size || !f.settled() {
 		if now := f.size(); now != last {
@@ -225,7 +225,7 @@ func (d *demo) awaitSize(ctx context.Context, f *fleet, size int) error {
 		if time.Since(since) > resizeTimeout {
 			return fmt.Errorf("the cluster has %d datanodes for %s, want %d; see the logs in %s", last, resizeTimeout, size, d.cluster.Dir)
 		}
-		if err := errors.Join(sleep(ctx, time.Second), d.cluster.Healthy()); err != nil {
+		if err := errors.Join(sleep(ctx, time.Second), d.cluster.CheckRunning()); err != nil {
 			return err
 		}
 	}

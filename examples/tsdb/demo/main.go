@@ -52,7 +52,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	d := &demo{out: local.NewSteps(stdout), bin: bin, keep: *keep, encrypt: *encrypt}
+	d := &demo{out: local.NewStepPrinter(stdout), bin: bin, keep: *keep, encrypt: *encrypt}
 	scenario := d.checkFailover
 	if *stay || *fleet {
 		d.platform = &local.Platform{Bin: *platform, Speed: speed}
@@ -71,7 +71,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		d.out.Print("interrupted")
 		return exitInterrupted
 	}
-	d.out.Fail(err)
+	d.out.PrintFailure(err)
 	return 1
 }
 

@@ -48,7 +48,7 @@ type demo struct {
 	// keepRunning means that the cluster runs until it is interrupted. Then an interrupt is not an
 	// error.
 	keepRunning bool
-	out         *local.Steps
+	out         *local.StepPrinter
 	bin         local.Binaries
 	keep        bool
 	// platform starts and ends the datanodes. If it is nil, the demo does that.
@@ -118,7 +118,7 @@ func (d *demo) end() error {
 	if d.client != nil {
 		errs = append(errs, d.client.Close())
 	}
-	done := d.out.Waiting("the processes to end")
+	done := d.out.ReportWaiting("the processes to end")
 	errs = append(errs, d.cluster.Stop())
 	done()
 	d.out.Print("all processes ended")
@@ -128,7 +128,7 @@ func (d *demo) end() error {
 // wait waits until condition returns true. If that takes more than a moment, it says what it is
 // waiting for.
 func (d *demo) wait(ctx context.Context, what string, condition func() bool) error {
-	defer d.out.Waiting(what)()
+	defer d.out.ReportWaiting(what)()
 	return d.cluster.Wait(ctx, what, condition)
 }
 
@@ -197,13 +197,13 @@ func (d *demo) connect() (err error) {
 	if d.client, err = client.New(client.Config{Endpoints: d.cluster.Endpoints(), TLS: d.cluster.TLS()}); err != nil {
 		return err
 	}
-	d.db, err = d.cluster.Frontends[0].SQL("public")
+	d.db, err = d.cluster.Frontends[0].OpenDB("public")
 	return err
 }
 
 // createTable creates a table and checks its route.
 func (d *demo) createTable(ctx context.Context, statement, name string, wantRegions int) error {
-	defer d.out.Waiting("the creation of table " + name)()
+	defer d.out.ReportWaiting("the creation of table " + name)()
 	begin := time.Now()
 	if _, err := d.db.ExecContext(ctx, statement); err != nil {
 		return fmt.Errorf("create table %s: %w", name, err)
@@ -271,7 +271,7 @@ func (d *demo) checkFailover(ctx context.Context) error {
 		return err
 	}
 	stopWriting()
-	done := d.out.Waiting("the last write")
+	done := d.out.ReportWaiting("the last write")
 	result := <-written
 	done()
 	if result.err != nil {
@@ -282,7 +282,7 @@ func (d *demo) checkFailover(ctx context.Context) error {
 	if err := d.verify(ctx, result.ledger); err != nil {
 		return err
 	}
-	return d.cluster.Healthy()
+	return d.cluster.CheckRunning()
 }
 
 func (d *demo) killLeader(ctx context.Context) (*local.Member, error) {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// runUntilInterrupted keeps the cluster running and writes the machine's metrics until ctx ends.
+// runUntilInterrupted keeps the cluster running and writes the machine's metrics until ctx is done.
 func (d *demo) runUntilInterrupted(ctx context.Context) error {
 	var background sync.WaitGroup
 	defer background.Wait()
@@ -23,7 +23,7 @@ func (d *demo) runUntilInterrupted(ctx context.Context) error {
 		_, err := w.run(ctx)
 		failed <- err
 	}()
-	d.out.Plain(d.usageHints())
+	d.out.PrintRaw(d.usageHints())
 	background.Go(func() { d.watch(ctx, &fleet{}) })
 	if d.loaded {
 		background.Go(func() {
@@ -41,7 +41,7 @@ func (d *demo) runUntilInterrupted(ctx context.Context) error {
 		case err := <-failed:
 			return err
 		case <-ticker.C:
-			if err := d.cluster.Healthy(); err != nil && ctx.Err() == nil {
+			if err := d.cluster.CheckRunning(); err != nil && ctx.Err() == nil {
 				d.out.Print("%v", err)
 				return err
 			}

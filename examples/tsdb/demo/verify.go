@@ -9,7 +9,7 @@ import (
 
 // verify reads all rows through the MySQL protocol and compares them with the acknowledged rows.
 func (d *demo) verify(ctx context.Context, l *ledger) error {
-	defer d.out.Waiting("the rows to be read back")()
+	defer d.out.ReportWaiting("the rows to be read back")()
 	if err := d.compareRows(ctx, l); err != nil {
 		return err
 	}

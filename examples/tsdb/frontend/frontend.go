@@ -102,7 +102,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	}
 	unnamed := cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Logger = unnamed.With("node_id", c.NodeID)
-	own, err := c.Security()
+	nodeTLS, err := c.Security()
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	c.Logger.Info("frontend starts", "mysql", mysqlListener.Addr().String(), "http", httpListener.Addr().String(),
 		"metasrv", c.Metasrv)
 
-	own.WarnIfPlaintext()
+	nodeTLS.WarnIfPlaintext()
 
 	c.Client.Endpoints, c.Client.Logger = c.Metasrv, c.Logger
 	cl, err := client.New(c.Client)
@@ -127,19 +127,19 @@ func Run(ctx context.Context, c Config) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, cl.Close()) }()
-	tables := cluster.New(cluster.Config{Client: cl, Logger: c.Logger, Timeout: c.Timeout, Security: own})
+	tables := cluster.New(cluster.Config{Client: cl, Logger: c.Logger, Timeout: c.Timeout, Security: nodeTLS})
 	defer func() { err = errors.Join(err, tables.Close()) }()
 	var encryption engine.Encryption
-	encryption.TLS, encryption.Required = own.MySQL()
+	encryption.TLS, encryption.Required = nodeTLS.MySQLTLSConfig()
 	sqlServer, err := engine.New(mysqlListener, tables, encryption, c.Logger)
 	if err != nil {
 		return err
 	}
 	f := &frontend{
-		config: c, security: own, tables: tables, sql: sqlServer,
-		task: client.NewHeartbeatTask(cl, heartbeats(c, unnamed, mysqlListener.Addr(), httpListener.Addr())),
+		config: c, security: nodeTLS, tables: tables, sql: sqlServer,
+		heartbeatTask: client.NewHeartbeatTask(cl, heartbeatConfig(c, unnamed, mysqlListener.Addr(), httpListener.Addr())),
 		http: &http.Server{
-			Handler: handler(tables, c), ReadHeaderTimeout: stopTimeout,
+			Handler: newHTTPHandler(tables, c), ReadHeaderTimeout: stopTimeout,
 			ErrorLog: slog.NewLogLogger(c.Logger.Handler(), slog.LevelDebug),
 		},
 	}
@@ -150,12 +150,12 @@ func Run(ctx context.Context, c Config) (err error) {
 }
 
 type frontend struct {
-	config   Config
-	security *security.Node
-	tables   *cluster.Cluster
-	sql      *engine.Server
-	http     *http.Server
-	task     *client.HeartbeatTask
+	config        Config
+	security      *security.Node
+	tables        *cluster.Cluster
+	sql           *engine.Server
+	http          *http.Server
+	heartbeatTask *client.HeartbeatTask
 }
 
 // healthPath is the HTTP path for health checks.
@@ -174,9 +174,9 @@ func listen(ctx context.Context, flag, addr string) (net.Listener, error) {
 	return l, nil
 }
 
-// heartbeats returns the configuration for the heartbeats of the frontend. logger must not have the
-// attribute node_id yet, because the heartbeat task adds it.
-func heartbeats(c Config, logger *slog.Logger, mysqlAddr, httpAddr net.Addr) client.HeartbeatConfig {
+// heartbeatConfig returns the configuration for the heartbeats of the frontend. logger must not
+// have the attribute node_id yet, because the heartbeat task adds it.
+func heartbeatConfig(c Config, logger *slog.Logger, mysqlAddr, httpAddr net.Addr) client.HeartbeatConfig {
 	return client.HeartbeatConfig{
 		Peer: &metasrvpb.Peer{Id: uint64(c.NodeID), Addr: mysqlAddr.String()},
 		NodeInfo: &metasrvpb.NodeInfo{
@@ -187,7 +187,7 @@ func heartbeats(c Config, logger *slog.Logger, mysqlAddr, httpAddr net.Addr) cli
 	}
 }
 
-func handler(tables *cluster.Cluster, c Config) http.Handler {
+func newHTTPHandler(tables *cluster.Cluster, c Config) http.Handler {
 	mux := http.NewServeMux()
 	influx.New(tables, influx.Config{
 		DefaultSchema: metasrv.DefaultSchema, Partitions: c.AutoPartitions, Logger: c.Logger,
@@ -198,7 +198,7 @@ func handler(tables *cluster.Cluster, c Config) http.Handler {
 	return mux
 }
 
-// serve handles requests and sends heartbeats until ctx ends or one of these tasks fails.
+// serve handles requests and sends heartbeats until ctx is done or one of these tasks fails.
 func (f *frontend) serve(ctx context.Context, httpListener net.Listener) error {
 	background, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
@@ -211,7 +211,7 @@ func (f *frontend) serve(ctx context.Context, httpListener net.Listener) error {
 	})
 	group.Go(f.sql.Serve)
 	group.Go(func() error {
-		if err := f.task.Run(background); err != nil {
+		if err := f.heartbeatTask.Run(background); err != nil {
 			return fmt.Errorf("heartbeats: %w", err)
 		}
 		return nil

@@ -229,7 +229,7 @@ func (s *system) startFrontend() {
 // openSQL returns a pool of connections to the frontend. With files, they are encrypted.
 func (s *system) openSQL(files client.TLSFiles) *sql.DB {
 	s.t.Helper()
-	connector, err := security.ToMySQL(s.sqlAddr, "public", files)
+	connector, err := security.NewMySQLConnector(s.sqlAddr, "public", files)
 	if err != nil {
 		s.t.Fatal(err)
 	}

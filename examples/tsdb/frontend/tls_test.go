@@ -21,7 +21,7 @@ import (
 // web sends a request to the frontend with the files of a client.
 func (s *system) web(url, body string, files client.TLSFiles) (status int, text string) {
 	s.t.Helper()
-	config, err := security.ToFrontend(strings.TrimPrefix(s.http, "https://"), files)
+	config, err := security.FrontendClientTLS(strings.TrimPrefix(s.http, "https://"), files)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -16,13 +16,13 @@ import (
 const Table = "traffic"
 
 const (
-	// regions is the table's region count. It exceeds the number of datanodes, so that the load can
-	// be spread evenly.
-	regions = 16
-	// replicas is the table's replication factor.
-	replicas = 2
-	// hosts is the number of distinct values in the host column, which is the partition key.
-	hosts = 16 * regions
+	// regionCount is the table's region count. It exceeds the number of datanodes, so that the load
+	// can be spread evenly.
+	regionCount = 16
+	// replicaCount is the table's replication factor.
+	replicaCount = 2
+	// hostCount is the number of distinct values in the host column, which is the partition key.
+	hostCount = 16 * regionCount
 	// rowUnits is the size of a row in write capacity units (1 KB each). Rows are large, so that
 	// the target rate needs few disk writes.
 	rowUnits = 32
@@ -31,8 +31,8 @@ const (
 	maxInFlight = 16
 	// rampUp is the time over which the load increases to the target rate.
 	rampUp = time.Minute
-	// retryPause is the delay before retrying a failed write.
-	retryPause = time.Second
+	// retryDelay is the delay before retrying a failed write.
+	retryDelay = time.Second
 )
 
 // padding fills each row up to rowUnits KB, leaving 192 bytes for the other columns.
@@ -42,14 +42,14 @@ var padding = strings.Repeat("x", rowUnits<<10-192)
 // units is the target rate across all datanodes, in write capacity units per second.
 func Write(ctx context.Context, db *sql.DB, units float64) (rows int, err error) {
 	if _, err := db.ExecContext(ctx, fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (host VARCHAR(64) NOT NULL, ts TIMESTAMP(6) NOT NULL, note TEXT, "+
-		"PRIMARY KEY (host, ts)) COMMENT 'replicas=%d' PARTITION BY HASH (host) PARTITIONS %d", Table, replicas, regions)); err != nil {
+		"PRIMARY KEY (host, ts)) COMMENT 'replicas=%d' PARTITION BY HASH (host) PARTITIONS %d", Table, replicaCount, regionCount)); err != nil {
 		return 0, fmt.Errorf("create table %s: %w", Table, err)
 	}
 	var (
 		writing sync.WaitGroup
 		slots   = make(chan struct{}, maxInFlight)
 		written atomic.Int64
-		full    = units / replicas / rowUnits // rows per second
+		full    = units / replicaCount / rowUnits // rows per second
 		began   = time.Now()
 	)
 	next := began
@@ -57,7 +57,7 @@ func Write(ctx context.Context, db *sql.DB, units float64) (rows int, err error)
 		part := max(0.1, min(1, float64(time.Since(began))/float64(rampUp)))
 		// Skip writes that are more than a second overdue, so that a stall is not followed by a
 		// burst.
-		next = later(next, time.Now().Add(-time.Second)).Add(time.Duration(float64(time.Second) / (full * part)))
+		next = maxTime(next, time.Now().Add(-time.Second)).Add(time.Duration(float64(time.Second) / (full * part)))
 		select {
 		case <-ctx.Done():
 			writing.Wait()
@@ -69,26 +69,26 @@ func Write(ctx context.Context, db *sql.DB, units float64) (rows int, err error)
 		case <-ctx.Done():
 			continue
 		}
-		row := fmt.Sprintf("INSERT INTO %s VALUES ('host-%d', '%s', '%s')", Table, n%hosts, time.Now().UTC().Format("2006-01-02 15:04:05.000000"), padding)
+		row := fmt.Sprintf("INSERT INTO %s VALUES ('host-%d', '%s', '%s')", Table, n%hostCount, time.Now().UTC().Format("2006-01-02 15:04:05.000000"), padding)
 		writing.Go(func() {
 			defer func() { <-slots }()
-			if write(ctx, db, row) {
+			if insertWithRetry(ctx, db, row) {
 				written.Add(1)
 			}
 		})
 	}
 }
 
-func later(a, b time.Time) time.Time {
+func maxTime(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}
 	return b
 }
 
-// write retries an INSERT until it succeeds or ctx is done, and reports success. Retries are
-// idempotent, because they use the same primary key.
-func write(ctx context.Context, db *sql.DB, row string) bool {
+// insertWithRetry retries an INSERT until it succeeds or ctx is done, and reports success. Retries
+// are idempotent, because they use the same primary key.
+func insertWithRetry(ctx context.Context, db *sql.DB, row string) bool {
 	for {
 		if _, err := db.ExecContext(context.WithoutCancel(ctx), row); err == nil {
 			return true
@@ -96,7 +96,7 @@ func write(ctx context.Context, db *sql.DB, row string) bool {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-time.After(retryPause):
+		case <-time.After(retryDelay):
 		}
 	}
 }

@@ -9,11 +9,11 @@ import (
 // credentials holds the paths of the token, certificate and key used to authenticate to metasrv.
 type credentials struct{ tokenFile, cert, key string }
 
-// register defines the flags token-file, cert and key with the given prefix. owner describes whose
-// credentials they are, for the help text.
-func (a *credentials) register(prefix, of string) {
-	flag.StringVar(&a.tokenFile, prefix+"token-file", "", "file with the token of "+of+", if the members run with --auth")
-	flag.StringVar(&a.cert, prefix+"cert", "", "certificate of "+of+", if the members ask for one")
+// registerFlags defines the flags token-file, cert and key with the given prefix. owner describes
+// whose credentials they are, for the help text.
+func (a *credentials) registerFlags(prefix, owner string) {
+	flag.StringVar(&a.tokenFile, prefix+"token-file", "", "file with the token of "+owner+", if the members run with --auth")
+	flag.StringVar(&a.cert, prefix+"cert", "", "certificate of "+owner+", if the members ask for one")
 	flag.StringVar(&a.key, prefix+"key", "", "private key of -"+prefix+"cert")
 }
 

@@ -21,9 +21,9 @@ type fleet struct {
 	metasrv metasrvpb.ClusterClient
 	mu      sync.Mutex // guards cluster and supervisedIDs
 	cluster local.Cluster
-	// live lists the ids of the datanodes that have been live at least once. Only these are
-	// restarted when they exit.
-	live []uint64
+	// supervisedIDs lists the ids of the datanodes that have been live at least once. Only these
+	// are restarted when they exit.
+	supervisedIDs []uint64
 	// environment lists extra environment variables for the datanode processes.
 	environment []string
 	// speed is the fraction of a CPU core that each datanode may use. 0 means no limit.
@@ -33,17 +33,17 @@ type fleet struct {
 // startAll restarts this machine's existing datanodes. If there are none, it creates count new
 // ones.
 func (f *fleet) startAll(ctx context.Context, count uint64, log *slog.Logger) error {
-	found, err := f.resume(ctx)
+	found, err := f.startExisting(ctx)
 	if found || err != nil {
 		return err
 	}
-	return f.create(ctx, count, log)
+	return f.startNew(ctx, count, log)
 }
 
-// resume starts a datanode for each existing data folder, and reports whether it started any. It
-// doesn't wait for them, because supervise handles failures. Datanodes that were removed from
-// metasrv are skipped, but their folders are kept.
-func (f *fleet) resume(ctx context.Context) (found bool, err error) {
+// startExisting starts a datanode for each existing data folder, and reports whether it started
+// any. It doesn't wait for them, because supervise handles failures. Datanodes that were removed
+// from metasrv are skipped, but their folders are kept.
+func (f *fleet) startExisting(ctx context.Context) (found bool, err error) {
 	folders, err := filepath.Glob(filepath.Join(f.cluster.Dir, "datanode-*[0-9]"))
 	if err != nil {
 		return false, err
@@ -53,14 +53,14 @@ func (f *fleet) resume(ctx context.Context) (found bool, err error) {
 		if _, err := fmt.Sscanf(filepath.Base(folder), "datanode-%d", &id); err != nil {
 			continue
 		}
-		known, err := f.known(ctx, id)
+		known, err := f.isRegistered(ctx, id)
 		if err != nil {
 			return found, err
 		}
 		if !known {
 			continue
 		}
-		if err := f.startAgain(id); err != nil {
+		if err := f.resumeDatanode(id); err != nil {
 			return found, err
 		}
 		found = true
@@ -68,9 +68,9 @@ func (f *fleet) resume(ctx context.Context) (found bool, err error) {
 	return found, nil
 }
 
-// create starts new datanodes with the numbers 1 to count, and waits until they are live. It
+// startNew starts new datanodes with the numbers 1 to count, and waits until they are live. It
 // returns an error if all of them fail.
-func (f *fleet) create(ctx context.Context, count uint64, log *slog.Logger) error {
+func (f *fleet) startNew(ctx context.Context, count uint64, log *slog.Logger) error {
 	errs := make([]error, count)
 	var starting sync.WaitGroup
 	for i := range errs {
@@ -88,20 +88,21 @@ func (f *fleet) create(ctx context.Context, count uint64, log *slog.Logger) erro
 	return errors.Join(errs...)
 }
 
-// startAgain starts a datanode left by a previous run of the platform. It fails only for causes
+// resumeDatanode starts a datanode left by a previous run of the platform. It fails only for causes
 // that affect all datanodes, such as a missing binary.
-func (f *fleet) startAgain(id uint64) error {
+func (f *fleet) resumeDatanode(id uint64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.add(id); err != nil {
+	if err := f.launchLocked(id); err != nil {
 		return err
 	}
-	f.live = append(f.live, id)
+	f.supervisedIDs = append(f.supervisedIDs, id)
 	return nil
 }
 
-// add starts a datanode process and, on success, adds it to the fleet. The caller must hold f.mu.
-func (f *fleet) add(id uint64) error {
+// launchLocked starts a datanode process and, on success, adds it to the fleet. The caller must
+// hold f.mu.
+func (f *fleet) launchLocked(id uint64) error {
 	d, err := f.cluster.AddDatanode(id)
 	if err != nil {
 		return err
@@ -125,9 +126,9 @@ func (f *fleet) stop() {
 	stopping.Wait()
 }
 
-// known reports whether datanode id is registered with metasrv. It retries errors for up to a
-// minute.
-func (f *fleet) known(ctx context.Context, id uint64) (known bool, err error) {
+// isRegistered reports whether datanode id is registered with metasrv. It retries errors for up to
+// a minute.
+func (f *fleet) isRegistered(ctx context.Context, id uint64) (known bool, err error) {
 	err = poll(ctx, time.Minute, "metasrv responds", func() (bool, error) {
 		_, err := f.metasrv.GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: id})
 		known = err == nil
@@ -144,15 +145,15 @@ const startTimeout = 10 * time.Minute
 // become live is stopped again.
 func (f *fleet) start(ctx context.Context, id uint64) error {
 	f.mu.Lock()
-	if f.position(id) < 0 {
-		if err := f.add(id); err != nil {
+	if f.indexOf(id) < 0 {
+		if err := f.launchLocked(id); err != nil {
 			f.mu.Unlock()
 			return err
 		}
 	}
 	f.mu.Unlock()
 	err := poll(ctx, startTimeout, fmt.Sprintf("datanode %d is live", id), func() (bool, error) {
-		if err := f.failed(id); err != nil {
+		if err := f.startupError(id); err != nil {
 			return false, err
 		}
 		resp, err := f.metasrv.GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: id})
@@ -160,10 +161,10 @@ func (f *fleet) start(ctx context.Context, id uint64) error {
 	})
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	switch i := f.position(id); {
-	case slices.Contains(f.live, id):
+	switch i := f.indexOf(id); {
+	case slices.Contains(f.supervisedIDs, id):
 	case err == nil:
-		f.live = append(f.live, id)
+		f.supervisedIDs = append(f.supervisedIDs, id)
 	case i >= 0 && ctx.Err() == nil:
 		_ = f.cluster.Datanodes[i].Process.Stop() // the process exits even on error
 		f.cluster.Datanodes = slices.Delete(f.cluster.Datanodes, i, i+1)
@@ -171,12 +172,12 @@ func (f *fleet) start(ctx context.Context, id uint64) error {
 	return err
 }
 
-// failed returns an error if datanode id exited before it ever became live.
-func (f *fleet) failed(id uint64) error {
+// startupError returns an error if datanode id exited before it ever became live.
+func (f *fleet) startupError(id uint64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	i := f.position(id)
-	if i < 0 || slices.Contains(f.live, id) {
+	i := f.indexOf(id)
+	if i < 0 || slices.Contains(f.supervisedIDs, id) {
 		return nil
 	}
 	return f.cluster.Datanodes[i].Process.Running()
@@ -184,16 +185,16 @@ func (f *fleet) failed(id uint64) error {
 
 // remove drains a datanode, stops it, removes it from metasrv and deletes its data. It can resume a
 // removal that a platform restart interrupted.
-func (f *fleet) remove(ctx context.Context, id uint64, why string) error {
-	if !f.has(id) {
-		known, err := f.known(ctx, id)
+func (f *fleet) remove(ctx context.Context, id uint64, reason string) error {
+	if !f.hasDatanode(id) {
+		known, err := f.isRegistered(ctx, id)
 		if known {
 			return fmt.Errorf("datanode %d doesn't run on this machine", id)
 		}
 		return err // nil if the datanode was already removed
 	}
 	if err := f.runProcedure(ctx, id, metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, &metasrvpb.StartProcedureRequest{
-		Reason: why, Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: id}},
+		Reason: reason, Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: id}},
 	}); err != nil {
 		return err
 	}
@@ -201,7 +202,7 @@ func (f *fleet) remove(ctx context.Context, id uint64, why string) error {
 		return err
 	}
 	if err := f.runProcedure(ctx, id, metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE, &metasrvpb.StartProcedureRequest{
-		Reason: why, Procedure: &metasrvpb.StartProcedureRequest_RemoveNode{RemoveNode: &metasrvpb.RemoveNode{NodeId: id}},
+		Reason: reason, Procedure: &metasrvpb.StartProcedureRequest_RemoveNode{RemoveNode: &metasrvpb.RemoveNode{NodeId: id}},
 	}); err != nil {
 		return err
 	}
@@ -214,18 +215,18 @@ func (f *fleet) retiredDir(id uint64) string {
 	return filepath.Join(f.cluster.Dir, fmt.Sprintf("retired-%d", id))
 }
 
-// has reports whether datanode id is in the fleet, or is drained and awaits deletion on this
-// machine.
-func (f *fleet) has(id uint64) bool {
+// hasDatanode reports whether datanode id is in the fleet, or is drained and awaits deletion on
+// this machine.
+func (f *fleet) hasDatanode(id uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	_, err := os.Stat(f.retiredDir(id))
-	return err == nil || f.position(id) >= 0
+	return err == nil || f.indexOf(id) >= 0
 }
 
-// position returns the index of datanode id in f.cluster.Datanodes, or -1. The caller must hold
+// indexOf returns the index of datanode id in f.cluster.Datanodes, or -1. The caller must hold
 // f.mu.
-func (f *fleet) position(id uint64) int {
+func (f *fleet) indexOf(id uint64) int {
 	return slices.IndexFunc(f.cluster.Datanodes, func(d *local.Datanode) bool { return d.ID == id })
 }
 
@@ -233,7 +234,7 @@ func (f *fleet) position(id uint64) int {
 func (f *fleet) retire(id uint64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	i := f.position(id)
+	i := f.indexOf(id)
 	if i < 0 {
 		return nil
 	}
@@ -280,9 +281,9 @@ func (f *fleet) runProcedure(ctx context.Context, node uint64, kind metasrvpb.Pr
 
 // poll calls condition every second until it returns true or an error, or until the timeout
 // expires.
-func poll(ctx context.Context, limit time.Duration, what string, ask func() (bool, error)) error {
-	for end := time.Now().Add(limit); time.Now().Before(end); {
-		if ok, err := ask(); ok || err != nil {
+func poll(ctx context.Context, timeout time.Duration, what string, condition func() (bool, error)) error {
+	for end := time.Now().Add(timeout); time.Now().Before(end); {
+		if ok, err := condition(); ok || err != nil {
 			return err
 		}
 		select {
@@ -291,5 +292,5 @@ func poll(ctx context.Context, limit time.Duration, what string, ask func() (boo
 		case <-time.After(time.Second):
 		}
 	}
-	return fmt.Errorf("not within %s: %s", limit, what)
+	return fmt.Errorf("not within %s: %s", timeout, what)
 }

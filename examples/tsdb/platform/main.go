@@ -37,8 +37,8 @@ func run() error {
 	ca := flag.String("cacert", "", "CA of the metasrv members and the datanodes, which turns TLS on (default plaintext)")
 	plaintext := flag.Bool("allow-plaintext-token", false, "send tokens to other machines without encryption, where others on the network can read them")
 	var own, datanodes credentials
-	own.register("", "the platform, which needs the role operator")
-	datanodes.register("datanode-", "the datanodes")
+	own.registerFlags("", "the platform, which needs the role operator")
+	datanodes.registerFlags("datanode-", "the datanodes")
 	flag.Parse()
 	text, err := os.ReadFile(*secretFile)
 	if err != nil {
@@ -79,6 +79,6 @@ func run() error {
 	var keeping sync.WaitGroup
 	keeping.Go(func() { nodes.supervise(ctx, slog.Default()) })
 	defer keeping.Wait() // serve cancels ctx, which stops supervise
-	r := &receiver{ctx: ctx, secret: secret, scheduler: c.Scheduler(), datanodes: nodes, log: slog.Default(), seen: map[uint64]bool{}}
+	r := &adviceReceiver{ctx: ctx, secret: secret, scheduler: c.Scheduler(), datanodes: nodes, log: slog.Default(), seen: map[uint64]bool{}}
 	return r.serve(*listen, stop)
 }

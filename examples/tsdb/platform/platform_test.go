@@ -84,13 +84,13 @@ func startMetasrv(t *testing.T, platform string, ca *certstest.CA, changes ...fu
 }
 
 // receiverOf returns the receiver of a platform with some datanodes. It has no scheduler yet.
-func receiverOf(t *testing.T, nodes datanodes) *receiver {
+func receiverOf(t *testing.T, nodes datanodeManager) *adviceReceiver {
 	t.Helper()
 	secret, err := parseSecret(secretText)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &receiver{ctx: t.Context(), secret: secret, datanodes: nodes, log: slog.New(slog.DiscardHandler), seen: map[uint64]bool{}}
+	return &adviceReceiver{ctx: t.Context(), secret: secret, datanodes: nodes, log: slog.New(slog.DiscardHandler), seen: map[uint64]bool{}}
 }
 
 // writeSecret returns a file with the secret.
@@ -231,7 +231,7 @@ func TestVerify(t *testing.T) {
 		h.Set("webhook-id", "77-12")
 		h.Set("webhook-timestamp", "1772452800")
 		h.Set("webhook-signature", test.signature)
-		if err := verify(secret, h, []byte(test.body), sent.Add(test.late)); (err == nil) != (test.refusal == "") ||
+		if err := verifySignature(secret, h, []byte(test.body), sent.Add(test.late)); (err == nil) != (test.refusal == "") ||
 			err != nil && !strings.Contains(err.Error(), test.refusal) {
 			t.Errorf("%s: %v", test.name, err)
 		}

@@ -215,7 +215,7 @@ func TestDatanodeProcessIsRemoved(t *testing.T) {
 	if left, _ := filepath.Glob(filepath.Join(dir, fmt.Sprintf("*-%d", removed))); len(left) > 0 {
 		t.Errorf("the datanode has left %v", left)
 	}
-	if n := replicasOn(ctx, t, c, removed); n > 0 || !local.InSync(ctx, c) {
+	if n := replicasOn(ctx, t, c, removed); n > 0 || !local.AllReplicasInSync(ctx, c) {
 		t.Errorf("%d replicas are on the removed datanode, or others are not in sync", n)
 	}
 	if n := count(ctx, t, db, table); n != rows {

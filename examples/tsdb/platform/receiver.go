@@ -28,34 +28,34 @@ type advice struct {
 	Reason     string `json:"reason"`
 }
 
-// datanodes starts and removes datanodes. Both operations are idempotent.
-type datanodes interface {
+// datanodeManager starts and removes datanodes. Both operations are idempotent.
+type datanodeManager interface {
 	start(ctx context.Context, id uint64) error
-	remove(ctx context.Context, id uint64, why string) error
+	remove(ctx context.Context, id uint64, reason string) error
 }
 
-// receiver is the webhook handler for metasrv's scaling events. It executes each decision once,
-// ignoring duplicates.
-type receiver struct {
+// adviceReceiver is the webhook handler for metasrv's scaling events. It executes each decision
+// once, ignoring duplicates.
+type adviceReceiver struct {
 	ctx       context.Context // cancels running decisions
 	secret    []byte
 	scheduler metasrvpb.SchedulerClient
-	datanodes datanodes
+	datanodes datanodeManager
 	log       *slog.Logger
 
-	mu      sync.Mutex
-	seen    map[uint64]bool // keyed by decision id
-	working sync.WaitGroup
+	mu   sync.Mutex
+	seen map[uint64]bool // keyed by decision id
+	wg   sync.WaitGroup
 }
 
-func (r *receiver) wait() { r.working.Wait() }
+func (r *adviceReceiver) wait() { r.wg.Wait() }
 
 // serve resumes unfinished decisions, and then serves the webhook until r.ctx is done. stop must
 // cancel r.ctx.
-func (r *receiver) serve(listen string, stop func()) error {
+func (r *adviceReceiver) serve(listen string, stop func()) error {
 	defer r.wait()
 	defer stop() // don't wait for drains, which can take a day; the next run resumes them
-	if err := r.resume(); err != nil && r.ctx.Err() == nil {
+	if err := r.resumeDecisions(); err != nil && r.ctx.Err() == nil {
 		return err
 	}
 	server := &http.Server{Addr: listen, Handler: r, ReadHeaderTimeout: 5 * time.Second}
@@ -67,10 +67,10 @@ func (r *receiver) serve(listen string, stop func()) error {
 }
 
 // ServeHTTP verifies and acknowledges an event, and executes it in the background.
-func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+func (r *adviceReceiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, 1<<20))
 	if err == nil {
-		err = verify(r.secret, req.Header, body, time.Now())
+		err = verifySignature(r.secret, req.Header, body, time.Now())
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusUnauthorized)
@@ -84,7 +84,7 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		http.Error(w, "this is no advice about datanodes", http.StatusBadRequest)
 		return
 	}
-	r.begin(event.Type, event.Data)
+	r.startDecision(event.Type, event.Data)
 	w.WriteHeader(http.StatusNoContent)
 }
 
@@ -95,36 +95,37 @@ var eventTypes = []string{
 	metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE: "metasrv.datanode.replace",
 }
 
-// resume continues the decisions that a previous run of the platform accepted but did not finish.
-func (r *receiver) resume() error {
+// resumeDecisions continues the decisions that a previous run of the platform accepted but did not
+// finish.
+func (r *adviceReceiver) resumeDecisions() error {
 	list, err := r.scheduler.ListDecisions(r.ctx, &metasrvpb.ListDecisionsRequest{
 		Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY, State: metasrvpb.DecisionState_DECISION_STATE_RUNNING,
 	})
 	for _, d := range list.GetDecisions() {
-		r.begin(eventTypes[d.Kind], advice{d.DecisionId, d.FromNodeId, d.Reason})
+		r.startDecision(eventTypes[d.Kind], advice{d.DecisionId, d.FromNodeId, d.Reason})
 	}
 	return err
 }
 
-// begin executes a decision in the background, unless it was already started.
-func (r *receiver) begin(kind string, a advice) {
+// startDecision executes a decision in the background, unless it was already started.
+func (r *adviceReceiver) startDecision(kind string, a advice) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.seen[a.DecisionID] {
 		return
 	}
 	r.seen[a.DecisionID] = true
-	r.working.Go(func() {
+	r.wg.Go(func() {
 		if err := r.execute(kind, a); err != nil {
 			r.log.Error("the advice was not followed", "decision", a.DecisionID, "error", err)
 		}
 	})
 }
 
-func (r *receiver) execute(kind string, a advice) error {
+func (r *adviceReceiver) execute(kind string, a advice) error {
 	// Accept the decision before acting on it, because metasrv rejects this if the decision has
 	// expired or is still only advisory.
-	if err := r.report(a, metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED, ""); err != nil {
+	if err := r.reportOutcome(a, metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED, ""); err != nil {
 		return err
 	}
 	r.log.Info("following advice", "decision", a.DecisionID, "kind", kind, "node_id", a.NodeID, "reason", a.Reason)
@@ -141,41 +142,41 @@ func (r *receiver) execute(kind string, a advice) error {
 	case r.ctx.Err() != nil:
 		return r.ctx.Err() // the next run resumes the decision
 	case err != nil:
-		return errors.Join(err, r.report(a, metasrvpb.DecisionOutcome_DECISION_OUTCOME_REFUSED, err.Error()))
+		return errors.Join(err, r.reportOutcome(a, metasrvpb.DecisionOutcome_DECISION_OUTCOME_REFUSED, err.Error()))
 	}
-	return r.report(a, metasrvpb.DecisionOutcome_DECISION_OUTCOME_DONE, "")
+	return r.reportOutcome(a, metasrvpb.DecisionOutcome_DECISION_OUTCOME_DONE, "")
 }
 
 const (
-	// reportPause is the delay between retries of ReportDecision.
-	reportPause = 5 * time.Second
+	// reportRetryDelay is the delay between retries of ReportDecision.
+	reportRetryDelay = 5 * time.Second
 	// maxReasonBytes is metasrv's size limit for the reason in ReportDecision.
 	maxReasonBytes = 1000
 )
 
-// report sends a decision's outcome to metasrv. It retries transient errors indefinitely, because
-// an unreported decision blocks further decisions for two days.
-func (r *receiver) report(a advice, outcome metasrvpb.DecisionOutcome, reason string) error {
+// reportOutcome sends a decision's outcome to metasrv. It retries transient errors indefinitely,
+// because an unreported decision blocks further decisions for two days.
+func (r *adviceReceiver) reportOutcome(a advice, outcome metasrvpb.DecisionOutcome, reason string) error {
 	reason = strings.ToValidUTF8(reason, "?")
 	req := &metasrvpb.ReportDecisionRequest{
 		DecisionId: a.DecisionID, Outcome: outcome, Reporter: "tsdb platform", Reason: strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], ""),
 	}
 	for {
 		_, err := r.scheduler.ReportDecision(r.ctx, req)
-		if err == nil || isRefusal(err) {
+		if err == nil || isPermanentError(err) {
 			return err
 		}
 		r.log.Warn("metasrv has not taken a report yet", "decision", a.DecisionID, "outcome", outcome.String(), "error", err)
 		select {
 		case <-r.ctx.Done():
 			return r.ctx.Err()
-		case <-time.After(reportPause):
+		case <-time.After(reportRetryDelay):
 		}
 	}
 }
 
-// isRefusal reports whether err is a permanent metasrv error that a retry can't fix.
-func isRefusal(err error) bool {
+// isPermanentError reports whether err is a permanent metasrv error that a retry can't fix.
+func isPermanentError(err error) bool {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	return ok && slices.Contains([]metasrv.Kind{metasrv.KindInvalidArgument, metasrv.KindNotFound, metasrv.KindFailedPrecondition, metasrv.KindUnimplemented}, e.Kind)
 }
@@ -189,9 +190,9 @@ func parseSecret(text string) ([]byte, error) {
 	return secret, nil
 }
 
-// verify checks a request's signature and timestamp according to the Standard Webhooks
+// verifySignature checks a request's signature and timestamp according to the Standard Webhooks
 // specification.
-func verify(secret []byte, h http.Header, body []byte, now time.Time) error {
+func verifySignature(secret []byte, h http.Header, body []byte, now time.Time) error {
 	timestamp := h.Get("webhook-timestamp")
 	seconds, err := strconv.ParseInt(timestamp, 10, 64)
 	if err != nil || now.Sub(time.Unix(seconds, 0)).Abs() > 5*time.Minute {

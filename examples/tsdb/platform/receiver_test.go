@@ -56,7 +56,7 @@ func (f *fakeScheduler) outcomes() (all []metasrvpb.DecisionOutcome) {
 	return all
 }
 
-func newReceiver(t *testing.T, kind metasrvpb.DecisionKind, nodes datanodes) (*receiver, *fakeScheduler) {
+func newReceiver(t *testing.T, kind metasrvpb.DecisionKind, nodes datanodeManager) (*adviceReceiver, *fakeScheduler) {
 	t.Helper()
 	r, s := receiverOf(t, nodes), &fakeScheduler{decision: &metasrvpb.Decision{DecisionId: 12, Kind: kind, FromNodeId: 4}}
 	r.scheduler = s
@@ -85,7 +85,7 @@ func TestReportsAreRepeated(t *testing.T) {
 				nodes := &fakeDatanodes{}
 				r, s := newReceiver(t, metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE, nodes)
 				s.errors = slices.DeleteFunc(test.errors, func(err error) bool { return err == nil })
-				if err := r.resume(); err != nil {
+				if err := r.resumeDecisions(); err != nil {
 					t.Fatal(err)
 				}
 				r.wait()
@@ -103,7 +103,7 @@ func TestEventIsExecutedOnce(t *testing.T) {
 		nodes := &fakeDatanodes{}
 		r, s := newReceiver(t, metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE, nodes)
 		s.decision.FromNodeId = 0
-		if err := r.resume(); err != nil {
+		if err := r.resumeDecisions(); err != nil {
 			t.Fatal(err)
 		}
 		for range 3 {
@@ -135,7 +135,7 @@ func (*brokenDatanodes) remove(context.Context, uint64, string) error {
 func TestReasonIsCutBetweenCharacters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, s := newReceiver(t, metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE, &brokenDatanodes{})
-		if err := r.resume(); err != nil {
+		if err := r.resumeDecisions(); err != nil {
 			t.Fatal(err)
 		}
 		r.wait()

@@ -12,7 +12,7 @@ import (
 // supervisePeriod is how often the fleet checks for exited datanodes.
 const supervisePeriod = 5 * time.Second
 
-// supervise restarts datanodes that have exited, until ctx ends.
+// supervise restarts datanodes that have exited, until ctx is done.
 func (f *fleet) supervise(ctx context.Context, log *slog.Logger) {
 	for {
 		select {
@@ -27,14 +27,14 @@ func (f *fleet) supervise(ctx context.Context, log *slog.Logger) {
 // restartExited restarts the datanodes that were live and have exited. It skips datanodes that were
 // removed from metasrv, and keeps their folders.
 func (f *fleet) restartExited(ctx context.Context, log *slog.Logger) {
-	for id, reason := range f.exited() {
-		known, err := f.known(ctx, id)
+	for id, reason := range f.exitErrors() {
+		known, err := f.isRegistered(ctx, id)
 		if err != nil {
 			log.Warn("a datanode has ended, and metasrv can't be asked about it", "node_id", id, "error", err)
 			continue
 		}
 		f.mu.Lock()
-		if i := f.position(id); i >= 0 && ctx.Err() == nil { // don't restart during shutdown
+		if i := f.indexOf(id); i >= 0 && ctx.Err() == nil { // don't restart during shutdown
 			if known {
 				log.Warn("a datanode has ended, and is started again", "node_id", id, "error", reason)
 				f.restart(f.cluster.Datanodes[i], log)
@@ -47,14 +47,14 @@ func (f *fleet) restartExited(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-// exited returns the exit errors of previously live datanodes, by node id. Each error includes the
-// tail of the process's log.
-func (f *fleet) exited() map[uint64]error {
+// exitErrors returns the exit errors of previously live datanodes, by node id. Each error includes
+// the tail of the process's log.
+func (f *fleet) exitErrors() map[uint64]error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	all := map[uint64]error{}
 	for _, d := range f.cluster.Datanodes {
-		if err := d.Process.Running(); err != nil && slices.Contains(f.live, d.ID) {
+		if err := d.Process.Running(); err != nil && slices.Contains(f.supervisedIDs, d.ID) {
 			all[d.ID] = err
 		}
 	}

@@ -22,14 +22,14 @@ func TestEndedDatanodesAreStartedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodes.restartExited(t.Context(), log)
-	if err := nodes.cluster.Healthy(); err == nil || !strings.Contains(err.Error(), "datanode-1 ended") {
+	if err := nodes.cluster.CheckRunning(); err == nil || !strings.Contains(err.Error(), "datanode-1 ended") {
 		t.Errorf("a datanode without its program: %v", err)
 	}
 	if err := os.Rename(bin+"-away", bin); err != nil {
 		t.Fatal(err)
 	}
 	nodes.restartExited(t.Context(), log)
-	if err := nodes.cluster.Healthy(); err != nil || !slices.Equal(nodes.ids(), []uint64{1}) {
+	if err := nodes.cluster.CheckRunning(); err != nil || !slices.Equal(nodes.ids(), []uint64{1}) {
 		t.Errorf("datanodes %v are left, want 1: %v", nodes.ids(), err)
 	}
 }
@@ -51,15 +51,15 @@ func TestBrokenDatanodeDoesNotStopTheOthers(t *testing.T) {
 	if err := nodes.startAll(t.Context(), 2, log); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "datanode 2 ends", func() bool { return nodes.exited()[2] != nil })
-	if all := nodes.exited(); len(all) != 1 {
+	eventually(t, "datanode 2 ends", func() bool { return nodes.exitErrors()[2] != nil })
+	if all := nodes.exitErrors(); len(all) != 1 {
 		t.Errorf("these datanodes have ended: %v", all)
 	}
 	if err := os.Remove(broken); err != nil {
 		t.Fatal(err)
 	}
 	nodes.restartExited(t.Context(), log)
-	if err := nodes.cluster.Healthy(); err != nil || !slices.Equal(nodes.ids(), []uint64{1, 2}) {
+	if err := nodes.cluster.CheckRunning(); err != nil || !slices.Equal(nodes.ids(), []uint64{1, 2}) {
 		t.Errorf("datanodes %v are left, want 1 and 2: %v", nodes.ids(), err)
 	}
 }

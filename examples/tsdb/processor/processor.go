@@ -17,22 +17,22 @@ type Processor struct {
 	mu sync.Mutex
 	// busyUntil is when the simulated core will finish all queued work.
 	busyUntil time.Time
-	// worked is the CPU time used since the last call of Usage.
-	worked   time.Duration
-	reported time.Time
+	// cpuUsed is the CPU time used since the last call of Usage.
+	cpuUsed     time.Duration
+	lastUsageAt time.Time
 }
 
 // New returns a Processor that runs at the given fraction of one core. speed must be in (0, 1].
-func New(speed float64) *Processor { return &Processor{speed: speed, reported: time.Now()} }
+func New(speed float64) *Processor { return &Processor{speed: speed, lastUsageAt: time.Now()} }
 
 // Usage returns the simulated core's utilization since the previous call, from 0 to 1.
 func (p *Processor) Usage() float64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	could := p.speed * now.Sub(p.reported).Seconds()
-	worked := p.worked.Seconds()
-	p.worked, p.reported = 0, now
+	could := p.speed * now.Sub(p.lastUsageAt).Seconds()
+	worked := p.cpuUsed.Seconds()
+	p.cpuUsed, p.lastUsageAt = 0, now
 	if could <= 0 {
 		return 0
 	}
@@ -62,7 +62,7 @@ func (w *Work) Wait(ctx context.Context) {
 		return
 	}
 	cpu := threadTime()
-	timer := time.NewTimer(time.Until(w.processor.add(w.began, cpu-w.cpu)))
+	timer := time.NewTimer(time.Until(w.processor.scheduleWork(w.began, cpu-w.cpu)))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -80,14 +80,14 @@ func (w *Work) End(ctx context.Context) {
 	runtime.UnlockOSThread()
 }
 
-// add queues the given CPU time on the simulated core, and returns its completion time.
-func (p *Processor) add(began time.Time, cpu time.Duration) time.Time {
+// scheduleWork queues the given CPU time on the simulated core, and returns its completion time.
+func (p *Processor) scheduleWork(began time.Time, cpu time.Duration) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.busyUntil.Before(began) {
 		p.busyUntil = began
 	}
 	p.busyUntil = p.busyUntil.Add(time.Duration(float64(cpu) / p.speed))
-	p.worked += cpu
+	p.cpuUsed += cpu
 	return p.busyUntil
 }

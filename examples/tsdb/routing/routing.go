@@ -17,7 +17,7 @@ import (
 // Domain is the ErrorInfo.Domain of all datanode errors.
 const Domain = "tsdb"
 
-const reason = "INVALID_ROUTE"
+const invalidRouteReason = "INVALID_ROUTE"
 
 // Invalid is the error INVALID_ROUTE. The route of the request doesn't match the datanode's
 // replica. In gRPC, the error is a FAILED_PRECONDITION with ErrorInfo.
@@ -52,7 +52,7 @@ func (e *Invalid) GRPCStatus() *status.Status {
 			metadata[key] = strconv.FormatUint(v, 10)
 		}
 	}
-	detailed, err := s.WithDetails(&errdetails.ErrorInfo{Reason: reason, Domain: Domain, Metadata: metadata})
+	detailed, err := s.WithDetails(&errdetails.ErrorInfo{Reason: invalidRouteReason, Domain: Domain, Metadata: metadata})
 	if err != nil {
 		return s
 	}
@@ -67,7 +67,7 @@ func FromError(err error) (*Invalid, bool) {
 	}
 	for _, d := range status.Convert(err).Details() {
 		info, ok := d.(*errdetails.ErrorInfo)
-		if !ok || info.GetReason() != reason || info.GetDomain() != Domain {
+		if !ok || info.GetReason() != invalidRouteReason || info.GetDomain() != Domain {
 			continue
 		}
 		number := func(key string) uint64 {

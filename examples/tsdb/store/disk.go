@@ -21,39 +21,39 @@ var ErrNoWrites = errors.New("the disk takes no writes")
 const (
 	// diskCheckBytes is the size of the probe file. A disk with less free space counts as full.
 	diskCheckBytes = 1 << 20
-	// diskCheckPause is the minimum interval between disk probes.
-	diskCheckPause = time.Second
-	diskCheckFile  = "disk-check" + tempSuffix
+	// diskCheckInterval is the minimum interval between disk probes.
+	diskCheckInterval = time.Second
+	diskCheckFile     = "disk-check" + tempSuffix
 )
 
-// disk tracks whether the data folder is writable. SQLite's errors don't reveal the cause, so the
-// disk is probed after a failed write, and repeatedly until it recovers.
-type disk struct {
+// diskMonitor tracks whether the data folder is writable. SQLite's errors don't reveal the cause,
+// so the disk is probed after a failed write, and repeatedly until it recovers.
+type diskMonitor struct {
 	folder string
 	logger *slog.Logger
 
-	// checking serializes probes. It is separate from mu, because a probe can be slow.
-	checking sync.Mutex
-	checked  time.Time
+	// checkMu serializes probes. It is separate from mu, because a probe can be slow.
+	checkMu   sync.Mutex
+	checkedAt time.Time
 
 	mu  sync.Mutex
 	err error
 }
 
 // check probes the disk by writing and deleting a file, and returns a wrapped ErrNoWrites on
-// failure. The result is cached for diskCheckPause.
-func (d *disk) check() error {
-	d.checking.Lock()
-	defer d.checking.Unlock()
-	before := d.last()
-	if time.Since(d.checked) < diskCheckPause {
+// failure. The result is cached for diskCheckInterval.
+func (d *diskMonitor) check() error {
+	d.checkMu.Lock()
+	defer d.checkMu.Unlock()
+	before := d.lastError()
+	if time.Since(d.checkedAt) < diskCheckInterval {
 		return before
 	}
-	err := tryDisk(d.folder)
+	err := probeDisk(d.folder)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", ErrNoWrites, err)
 	}
-	d.checked = time.Now()
+	d.checkedAt = time.Now()
 	d.mu.Lock()
 	d.err = err
 	d.mu.Unlock()
@@ -66,15 +66,15 @@ func (d *disk) check() error {
 	return err
 }
 
-// last returns the result of the last check.
-func (d *disk) last() error {
+// lastError returns the result of the last check.
+func (d *diskMonitor) lastError() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.err
 }
 
-// free returns the free space of the disk in bytes, or 0 if it is unknown.
-func (d *disk) free() uint64 {
+// freeBytes returns the free space of the disk in bytes, or 0 if it is unknown.
+func (d *diskMonitor) freeBytes() uint64 {
 	usage, err := diskinfo.Usage(d.folder)
 	if err != nil {
 		return 0
@@ -82,7 +82,7 @@ func (d *disk) free() uint64 {
 	return usage.Free
 }
 
-func tryDisk(folder string) error {
+func probeDisk(folder string) error {
 	path := filepath.Join(folder, diskCheckFile)
 	err := writeSynced(path, make([]byte, diskCheckBytes))
 	if removed := os.Remove(path); err == nil {
@@ -91,10 +91,10 @@ func tryDisk(folder string) error {
 	return err
 }
 
-// explain probes the disk if err may be an I/O error. If the probe fails, it adds the probe's error
-// to err.
-func (d *disk) explain(err error) error {
-	if !mayBeDisk(err) {
+// annotateError probes the disk if err may be an I/O error. If the probe fails, it adds the probe's
+// error to err.
+func (d *diskMonitor) annotateError(err error) error {
+	if !mayBeDiskError(err) {
 		return err
 	}
 	if reason := d.check(); reason != nil {
@@ -103,8 +103,8 @@ func (d *disk) explain(err error) error {
 	return err
 }
 
-// mayBeDisk reports whether err is an SQLite file access error, as opposed to corruption.
-func mayBeDisk(err error) bool {
+// mayBeDiskError reports whether err is an SQLite file access error, as opposed to corruption.
+func mayBeDiskError(err error) bool {
 	e, ok := errors.AsType[*sqlite.Error](err)
 	if !ok {
 		return false
@@ -117,7 +117,7 @@ func mayBeDisk(err error) bool {
 }
 
 // Disk returns the result of the last disk probe: a wrapped ErrNoWrites, or nil. It does no I/O.
-func (s *Store) Disk() error { return s.disk.last() }
+func (s *Store) Disk() error { return s.disk.lastError() }
 
 // TryDisk probes the disk with a test write, at most once per second. It returns a wrapped
 // ErrNoWrites on failure.
@@ -126,7 +126,7 @@ func (s *Store) TryDisk() error { return s.disk.check() }
 // CheckDisk probes a failed disk for recovery, at most once per second. If the last probe
 // succeeded, it returns nil without I/O.
 func (s *Store) CheckDisk() error {
-	if s.disk.last() == nil {
+	if s.disk.lastError() == nil {
 		return nil
 	}
 	return s.disk.check()

@@ -31,8 +31,8 @@ var (
 	ErrOtherCluster = errors.New("data folder of another cluster")
 )
 
-// isDamage reports whether err indicates a corrupt file, which a retry can't fix.
-func isDamage(err error) bool {
+// isCorruptionError reports whether err indicates a corrupt file, which a retry can't fix.
+func isCorruptionError(err error) bool {
 	if errors.Is(err, ErrDamaged) {
 		return true
 	}

@@ -5,7 +5,7 @@ var ErrOutdatedCopy = errOutdatedCopy
 
 // Use runs fn while the replica's file is in use, like a long count of rows.
 func (r *Replica) Use(fn func()) error {
-	return r.use(func(*file) error {
+	return r.withFile(func(*sqliteFile) error {
 		fn()
 		return nil
 	})
@@ -15,11 +15,11 @@ func (r *Replica) Use(fn func()) error {
 func (r *Replica) InUse() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.users > 0
+	return r.activeOps > 0
 }
 
 // PauseQueries makes the store count the maximum number of queries as waiting for their readers.
-func (s *Store) PauseQueries() { s.paused.Store(maxPausedQueries) }
+func (s *Store) PauseQueries() { s.pausedQueries.Store(maxPausedQueries) }
 
 // OccupySlots makes further queries of the replica wait until free is called.
 func (r *Replica) OccupySlots() (free func()) {

@@ -19,40 +19,41 @@ const (
 	// maxOpenReplicas caps the default of Config.MaxOpen, because each open replica uses about 100
 	// KB of memory.
 	maxOpenReplicas = 1024
-	// handlesPerFile is the file descriptor budget per open replica. It covers the database file
+	// fdsPerReplica is the file descriptor budget per open replica. It covers the database file
 	// and the WAL for both the reader and the writer, the shared-memory index, and concurrent
 	// queries.
-	handlesPerFile = 8
+	fdsPerReplica = 8
 )
 
-// defaultOpen derives the default of Config.MaxOpen from the file descriptor limit. Keeping files
-// open matters, because closing and reopening checkpoints and recreates the WAL, which costs as
-// much as several writes.
-func defaultOpen() int {
+// defaultMaxOpen derives the default of Config.MaxOpen from the file descriptor limit. Keeping
+// files open matters, because closing and reopening checkpoints and recreates the WAL, which costs
+// as much as several writes.
+func defaultMaxOpen() int {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		return maxOpenReplicas / handlesPerFile
+		return maxOpenReplicas / fdsPerReplica
 	}
-	return max(1, int(min(maxOpenReplicas, uint64(limit.Cur)/handlesPerFile))) //nolint:unconvert // bounded; signed on some systems
+	return max(1, int(min(maxOpenReplicas, uint64(limit.Cur)/fdsPerReplica))) //nolint:unconvert // bounded; signed on some systems
 }
 
-// file is an open SQLite file. It has one connection for writes, and a pool of connections for
-// concurrent reads.
-type file struct {
+// sqliteFile is an open SQLite file. It has one connection for writes, and a pool of connections
+// for concurrent reads.
+type sqliteFile struct {
 	writer, reader *sql.DB
-	// spills is true while the writer connection keeps savepoint data on disk (temp_store = FILE).
-	spills bool
+	// tempStoreOnDisk is true while the writer connection keeps savepoint data on disk (temp_store
+	// = FILE).
+	tempStoreOnDisk bool
 }
 
-// rowsInMemory is the largest write, in rows, whose savepoint data is kept in memory. SQLite saves
-// a copy of each modified page, which can take 4 kB per row.
-const rowsInMemory = 2_500
+// maxInMemorySavepointRows is the largest write, in rows, whose savepoint data is kept in memory.
+// SQLite saves a copy of each modified page, which can take 4 kB per row.
+const maxInMemorySavepointRows = 2_500
 
 // setTempStore selects memory or disk for the next transaction's savepoint data, depending on the
 // row count. It prefers memory, because on disk savepoints account for a third of the write time.
-func (f *file) setTempStore(ctx context.Context, rows int) error {
-	spills, place := rows > rowsInMemory, "MEMORY"
-	if spills == f.spills {
+func (f *sqliteFile) setTempStore(ctx context.Context, rows int) error {
+	spills, place := rows > maxInMemorySavepointRows, "MEMORY"
+	if spills == f.tempStoreOnDisk {
 		return nil
 	}
 	if spills {
@@ -60,7 +61,7 @@ func (f *file) setTempStore(ctx context.Context, rows int) error {
 	}
 	_, err := f.writer.ExecContext(ctx, "PRAGMA temp_store = "+place)
 	if err == nil {
-		f.spills = spills
+		f.tempStoreOnDisk = spills
 	}
 	return err
 }
@@ -70,7 +71,7 @@ func (f *file) setTempStore(ctx context.Context, rows int) error {
 //
 // It sets synchronous=FULL, because a region leader must never have fewer writes than its
 // followers, even after a power failure.
-func openFile(path string, create bool) (*file, error) {
+func openFile(path string, create bool) (*sqliteFile, error) {
 	mode := "rw"
 	if create {
 		mode = "rwc"
@@ -91,10 +92,10 @@ func openFile(path string, create bool) (*file, error) {
 	// Limit only idle connections, not open ones, so that replication and heartbeats never wait
 	// behind queries.
 	reader.SetMaxIdleConns(1)
-	return &file{writer: writer, reader: reader}, nil
+	return &sqliteFile{writer: writer, reader: reader}, nil
 }
 
-func (f *file) close() error {
+func (f *sqliteFile) close() error {
 	// Close the writer last, so that it checkpoints the write-ahead log.
 	return errors.Join(f.reader.Close(), f.writer.Close())
 }
@@ -135,8 +136,8 @@ func (o *openFiles) touch(r *Replica) error {
 	return errors.Join(errs...)
 }
 
-// forget removes r from the LRU list when its file is closed.
-func (o *openFiles) forget(r *Replica) {
+// remove removes r from the LRU list when its file is closed.
+func (o *openFiles) remove(r *Replica) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if e := o.elements[r]; e != nil {

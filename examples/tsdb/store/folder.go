@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	lockFile  = "LOCK"
-	ownerFile = "node.json"
+	lockFile     = "LOCK"
+	identityFile = "node.json"
 	// tempSuffix marks temporary files, which hold no acknowledged state and can be deleted after a
 	// crash.
 	tempSuffix = ".tmp"
@@ -26,8 +26,9 @@ const (
 // ErrLocked means that another process uses the data folder.
 var ErrLocked = errors.New("data folder is in use by another process")
 
-// owner is the content of node.json. It records which node and cluster the data folder belongs to.
-type owner struct {
+// folderIdentity is the content of node.json. It records which node and cluster the data folder
+// belongs to.
+type folderIdentity struct {
 	Format      int            `json:"format"`
 	NodeID      metasrv.NodeID `json:"node_id"`
 	StorageUUID string         `json:"storage_uuid"`
@@ -35,13 +36,13 @@ type owner struct {
 	ClusterID uint64 `json:"cluster_id,omitempty"`
 }
 
-const ownerFormat = 1
+const identityFormat = 1
 
 // folder is a data folder that this process has locked.
 type folder struct {
-	path  string
-	lock  *os.File
-	owner owner
+	path     string
+	lock     *os.File
+	identity folderIdentity
 }
 
 // openFolder locks the data folder and reads its identity file, creating both if necessary. It
@@ -64,23 +65,23 @@ func openFolder(path string, node metasrv.NodeID) (_ *folder, err error) {
 		}
 	}()
 	f := &folder{path: path, lock: lock}
-	data, err := os.ReadFile(filepath.Join(path, ownerFile))
+	data, err := os.ReadFile(filepath.Join(path, identityFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return f, f.claim(node)
+		return f, f.initIdentity(node)
 	case err != nil:
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
-	if err := json.Unmarshal(data, &f.owner); err != nil || f.owner.StorageUUID == "" {
+	if err := json.Unmarshal(data, &f.identity); err != nil || f.identity.StorageUUID == "" {
 		return nil, fmt.Errorf("data folder %s: %s is damaged: restore it from a copy, or start with an empty folder",
-			path, ownerFile)
+			path, identityFile)
 	}
 	switch {
-	case f.owner.Format != ownerFormat:
+	case f.identity.Format != identityFormat:
 		return nil, fmt.Errorf("data folder %s has format %d, this program reads format %d",
-			path, f.owner.Format, ownerFormat)
-	case f.owner.NodeID != node:
-		return nil, fmt.Errorf("data folder %s belongs to node %s, not to node %s", path, f.owner.NodeID, node)
+			path, f.identity.Format, identityFormat)
+	case f.identity.NodeID != node:
+		return nil, fmt.Errorf("data folder %s belongs to node %s, not to node %s", path, f.identity.NodeID, node)
 	}
 	return f, nil
 }
@@ -101,37 +102,37 @@ func lockPath(path string) (*os.File, error) {
 	return nil, fmt.Errorf("lock data folder %s: %w", filepath.Dir(path), err)
 }
 
-// claim writes the identity file of a new data folder. It fails if the folder already contains
-// replicas.
-func (f *folder) claim(node metasrv.NodeID) error {
+// initIdentity writes the identity file of a new data folder. It fails if the folder already
+// contains replicas.
+func (f *folder) initIdentity(node metasrv.NodeID) error {
 	names, err := f.replicaFiles()
 	if err != nil {
 		return err
 	}
 	if len(names) > 0 {
 		return fmt.Errorf("data folder %s holds %d replicas but no %s: restore it from a copy, or start with an empty folder",
-			f.path, len(names), ownerFile)
+			f.path, len(names), identityFile)
 	}
-	return f.setOwner(owner{Format: ownerFormat, NodeID: node, StorageUUID: uuid.NewString()})
+	return f.saveIdentity(folderIdentity{Format: identityFormat, NodeID: node, StorageUUID: uuid.NewString()})
 }
 
-// setOwner replaces the identity file atomically and durably.
-func (f *folder) setOwner(o owner) error {
+// saveIdentity replaces the identity file atomically and durably.
+func (f *folder) saveIdentity(o folderIdentity) error {
 	data, err := json.MarshalIndent(o, "", "  ")
 	if err != nil {
 		return err
 	}
-	temporary := filepath.Join(f.path, ownerFile+tempSuffix)
+	temporary := filepath.Join(f.path, identityFile+tempSuffix)
 	if err := writeSynced(temporary, append(data, '\n')); err != nil {
 		return fmt.Errorf("data folder: %w", err)
 	}
-	if err := os.Rename(temporary, filepath.Join(f.path, ownerFile)); err != nil {
+	if err := os.Rename(temporary, filepath.Join(f.path, identityFile)); err != nil {
 		return fmt.Errorf("data folder: %w", err)
 	}
 	if err := f.sync(); err != nil {
 		return err
 	}
-	f.owner = o
+	f.identity = o
 	return nil
 }
 

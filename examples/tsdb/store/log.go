@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// keptWrites and keptBytes limit the log retained for lagging replicas. The log may exceed them
-	// while Hold is in effect.
-	keptWrites = 20_000
-	keptBytes  = 64 << 20
-	// During a replica copy, the log may grow to heldBytes or to 1/heldShare of the free disk
-	// space, whichever is larger.
-	heldBytes = 512 << 20
-	heldShare = 4
+	// maxRetainedWrites and maxRetainedBytes limit the log retained for lagging replicas. The log
+	// may exceed them while Hold is in effect.
+	maxRetainedWrites = 20_000
+	maxRetainedBytes  = 64 << 20
+	// During a replica copy, the log may grow to heldLogBytes or to 1/heldLogDiskDivisor of the
+	// free disk space, whichever is larger.
+	heldLogBytes       = 512 << 20
+	heldLogDiskDivisor = 4
 )
 
 // Position identifies a log record by leader epoch and sequence number, like Raft's term and index.
@@ -31,7 +31,7 @@ type Position struct{ Epoch, Seq uint64 }
 
 // addRecord records a write whose rows are already stored, and advances s. The full record is saved
 // for replication only if keepInLog is set.
-func addRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, keep bool) error {
+func addRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, keepInLog bool) error {
 	seq := int64(record.GetSeq())
 	// Use OR REPLACE, because the write id may already exist on a follower. The leader expires ids
 	// on its own schedule, and may then accept the same write again.
@@ -43,7 +43,7 @@ func addRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogReco
 			return err
 		}
 	}
-	if keep {
+	if keepInLog {
 		data, err := proto.Marshal(record.GetRows())
 		if err != nil {
 			return err
@@ -64,13 +64,13 @@ func addRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogReco
 // compactLog deletes the undo rows of committed writes, expired write ids, and committed log
 // records beyond the retention limits.
 func (r *Replica) compactLog(ctx context.Context, tx *sql.Tx, before State, s *State) error {
-	if s.Committed > before.Committed && r.table.keyed() {
+	if s.Committed > before.Committed && r.table.hasPrimaryKey() {
 		if _, err := tx.ExecContext(ctx, "DELETE FROM undo WHERE seq <= ?", int64(s.Committed)); err != nil {
 			return err
 		}
 	}
 	if s.StoredSeq != before.StoredSeq {
-		if err := r.forgetIDs(ctx, tx, s.StoredSeq, s.StoredSeq-min(s.StoredSeq, before.StoredSeq)); err != nil {
+		if err := r.expireWriteIDs(ctx, tx, s.StoredSeq, s.StoredSeq-min(s.StoredSeq, before.StoredSeq)); err != nil {
 			return err
 		}
 	}
@@ -80,16 +80,16 @@ func (r *Replica) compactLog(ctx context.Context, tx *sql.Tx, before State, s *S
 		_, err := tx.ExecContext(ctx, "DELETE FROM log WHERE seq < ?", int64(s.LogFirst))
 		return err
 	}
-	return r.trim(ctx, tx, s)
+	return r.trimLog(ctx, tx, s)
 }
 
-// trim deletes the oldest committed records if the log exceeds its retention limits.
-func (r *Replica) trim(ctx context.Context, tx *sql.Tx, s *State) error {
+// trimLog deletes the oldest committed records if the log exceeds its retention limits.
+func (r *Replica) trimLog(ctx context.Context, tx *sql.Tx, s *State) error {
 	long := func(slack uint64) bool {
-		return s.StoredSeq+1-s.LogFirst > keptWrites+slack*keptWrites/10 || s.LogBytes > keptBytes+slack*keptBytes/10
+		return s.StoredSeq+1-s.LogFirst > maxRetainedWrites+slack*maxRetainedWrites/10 || s.LogBytes > maxRetainedBytes+slack*maxRetainedBytes/10
 	}
 	last := s.Committed
-	if held := r.Held(); held > 0 && (s.LogBytes < heldBytes || s.LogBytes < r.store.disk.free()/heldShare) {
+	if held := r.Held(); held > 0 && (s.LogBytes < heldLogBytes || s.LogBytes < r.store.disk.freeBytes()/heldLogDiskDivisor) {
 		last = min(last, held-1)
 	}
 	if s.LogFirst > s.StoredSeq || s.LogFirst > last || !long(1) { // 10% slack batches deletions
@@ -117,19 +117,19 @@ func (r *Replica) trim(ctx context.Context, tx *sql.Tx, s *State) error {
 
 // Hold protects the log records from seq onward against trimming, within a disk space limit.
 // Hold(0) releases them.
-func (r *Replica) Hold(seq uint64) { r.held.Store(seq) }
+func (r *Replica) Hold(seq uint64) { r.heldFromSeq.Store(seq) }
 
 // Held returns the sequence number last passed to Hold, or 0.
-func (r *Replica) Held() uint64 { return r.held.Load() }
+func (r *Replica) Held() uint64 { return r.heldFromSeq.Load() }
 
 // epochAt returns the epoch of log record seq, or 0 if seq is 0.
 func epochAt(ctx context.Context, q querier, seq uint64) (uint64, error) {
-	p, err := commonAt(ctx, q, Position{Epoch: 1<<63 - 1, Seq: seq})
+	p, err := lastPositionAtMost(ctx, q, Position{Epoch: 1<<63 - 1, Seq: seq})
 	return p.Epoch, err
 }
 
-// commonAt returns the last log position with Seq <= p.Seq and Epoch <= p.Epoch.
-func commonAt(ctx context.Context, q querier, p Position) (Position, error) {
+// lastPositionAtMost returns the last log position with Seq <= p.Seq and Epoch <= p.Epoch.
+func lastPositionAtMost(ctx context.Context, q querier, p Position) (Position, error) {
 	var first, epoch int64
 	err := q.QueryRowContext(ctx, "SELECT first_seq, epoch FROM epochs WHERE first_seq <= ? AND epoch <= ? ORDER BY first_seq DESC LIMIT 1",
 		int64(p.Seq), int64(p.Epoch)).Scan(&first, &epoch)
@@ -153,8 +153,8 @@ func commonAt(ctx context.Context, q querier, p Position) (Position, error) {
 // Common returns the last local log position with Seq <= p.Seq and Epoch <= p.Epoch. It is the last
 // point at which this log can match a log that contains p.
 func (r *Replica) Common(ctx context.Context, p Position) (found Position, err error) {
-	err = r.use(func(f *file) error {
-		found, err = commonAt(ctx, f.reader, p)
+	err = r.withFile(func(f *sqliteFile) error {
+		found, err = lastPositionAtMost(ctx, f.reader, p)
 		return err
 	})
 	if err != nil {
@@ -171,7 +171,7 @@ const MaxLogRecords = 512
 // total size is at most maxBytes, unless the first record alone is larger. It returns no records if
 // first is not in the log.
 func (r *Replica) Log(ctx context.Context, first uint64, maxBytes int) (records []*tsdbpb.LogRecord, previous Position, err error) {
-	err = r.use(func(f *file) error {
+	err = r.withFile(func(f *sqliteFile) error {
 		epoch, err := epochAt(ctx, f.reader, first-1)
 		if err != nil {
 			return err

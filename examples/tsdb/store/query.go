@@ -34,14 +34,14 @@ func (r *Replica) Query(ctx context.Context, q *tsdbpb.QueryRequest, yield func(
 	ctx, cancel := context.WithCancel(ctx)
 	a := newResultBuffer(r.store)
 	var reading sync.WaitGroup
-	reading.Go(func() { a.end(r.read(ctx, q, a)) })
+	reading.Go(func() { a.finish(r.queryIntoBuffer(ctx, q, a)) })
 	defer func() {
 		cancel()
 		reading.Wait()
 		err = errors.Join(err, a.close())
 	}()
 	for read := false; ; read = true {
-		rows, err := a.take(ctx)
+		rows, err := a.nextBatch(ctx)
 		if errors.Is(err, context.Canceled) && caller.Err() == nil {
 			return fmt.Errorf("query region %s: %w: the replica was dropped or replaced meanwhile", r.region, ErrNotFound)
 		}
@@ -57,9 +57,9 @@ func (r *Replica) Query(ctx context.Context, q *tsdbpb.QueryRequest, yield func(
 	}
 }
 
-// read waits for a query slot, and then runs q into the result buffer. It takes the slot first,
-// because a running query pins an OS thread.
-func (r *Replica) read(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuffer) error {
+// queryIntoBuffer waits for a query slot, and then runs q into the result buffer. It takes the slot
+// first, because a running query pins an OS thread.
+func (r *Replica) queryIntoBuffer(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuffer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(r.lifetime(), cancel)()
@@ -68,14 +68,15 @@ func (r *Replica) read(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuf
 		return fmt.Errorf("query region %s: %w", r.region, err)
 	}
 	defer t.release()
-	return r.units.Query(func() error { return r.run(ctx, q, a, &t) })
+	return r.units.Query(func() error { return r.executeQuery(ctx, q, a, &t) })
 }
 
-// run executes q and adds its rows to the result buffer. The caller must have acquired the slot t.
-func (r *Replica) run(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuffer, t *querySlot) error {
+// executeQuery executes q and adds its rows to the result buffer. The caller must have acquired the
+// slot t.
+func (r *Replica) executeQuery(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuffer, t *querySlot) error {
 	work := r.store.processor.Begin()
 	defer work.End(ctx)
-	return r.use(func(f *file) error {
+	return r.withFile(func(f *sqliteFile) error {
 		query, args, columns, err := r.table.querySQL(q)
 		if err != nil {
 			return err
@@ -85,7 +86,7 @@ func (r *Replica) run(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuff
 			return fmt.Errorf("query region %s: %w", r.region, err)
 		}
 		defer func() { _ = rows.Close() }() // rows.Err reports any error
-		return stream(rows, columns, func(b *tsdbpb.RowBatch) error {
+		return streamBatches(rows, columns, func(b *tsdbpb.RowBatch) error {
 			work.Wait(ctx)
 			if added, err := a.add(b); added || err != nil {
 				return err
@@ -136,8 +137,8 @@ const (
 
 // awaitSpace waits until b fits into the result buffer, and adds it.
 func (r *Replica) awaitSpace(ctx context.Context, a *resultBuffer, b *tsdbpb.RowBatch) error {
-	defer r.store.paused.Add(-1)
-	if r.store.paused.Add(1) > maxPausedQueries {
+	defer r.store.pausedQueries.Add(-1)
+	if r.store.pausedQueries.Add(1) > maxPausedQueries {
 		return metasrv.ErrNotReady.With("region %s: %d query results wait for their readers already, and there is no space for more: "+
 			"read faster, or ask for less", r.region, maxPausedQueries)
 	}
@@ -152,7 +153,7 @@ func (r *Replica) awaitSpace(ctx context.Context, a *resultBuffer, b *tsdbpb.Row
 			}
 			since = time.Now()
 		case now := <-ticker.C:
-			if now.Sub(since) > pausedReaderTimeout && r.logSize() > maxPausedWALBytes {
+			if now.Sub(since) > pausedReaderTimeout && r.walSize() > maxPausedWALBytes {
 				return metasrv.ErrNotReady.With("region %s: nothing of the result was read for %s, while the region was written: "+
 					"read faster, or ask for less", r.region, pausedReaderTimeout)
 			}
@@ -162,9 +163,9 @@ func (r *Replica) awaitSpace(ctx context.Context, a *resultBuffer, b *tsdbpb.Row
 	}
 }
 
-// logSize returns the size in bytes of SQLite's write-ahead log, which grows while a running query
+// walSize returns the size in bytes of SQLite's write-ahead log, which grows while a running query
 // blocks checkpoints.
-func (r *Replica) logSize() int64 {
+func (r *Replica) walSize() int64 {
 	info, err := os.Stat(r.path() + "-wal")
 	if err != nil {
 		return 0
@@ -172,7 +173,7 @@ func (r *Replica) logSize() int64 {
 	return info.Size()
 }
 
-func stream(rows *sql.Rows, columns []*metasrvpb.Column, yield func(*tsdbpb.RowBatch) error) error {
+func streamBatches(rows *sql.Rows, columns []*metasrvpb.Column, yield func(*tsdbpb.RowBatch) error) error {
 	b := batch.New(columns)
 	row := make([]any, max(1, len(columns)))
 	targets := make([]any, len(row))
@@ -214,9 +215,9 @@ func stream(rows *sql.Rows, columns []*metasrvpb.Column, yield func(*tsdbpb.RowB
 func (r *Replica) Rows(ctx context.Context) (uint64, error) {
 	const cheap = 10_000
 	r.mu.Lock()
-	rows, uncounted := r.state.Rows, r.uncounted
+	rows, uncounted := r.state.Rows, r.rowsSinceCount
 	count := uncounted > 0 && r.damage == nil && len(r.table.schema.GetPrimaryKey()) > 0 &&
-		(rows < cheap || uncounted > rows/4) && time.Since(r.counted) > time.Second
+		(rows < cheap || uncounted > rows/4) && time.Since(r.rowsCountedAt) > time.Second
 	r.mu.Unlock()
 	if !count {
 		return rows, nil
@@ -226,16 +227,16 @@ func (r *Replica) Rows(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(life, cancel)()
-	err := r.use(func(f *file) error {
+	err := r.withFile(func(f *sqliteFile) error {
 		var n int64
 		if err := f.reader.QueryRowContext(ctx, "SELECT count(*) FROM data").Scan(&n); err != nil {
 			return fmt.Errorf("count rows of region %s: %w", r.region, err)
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.uncounted -= uncounted
-		r.state.Rows = uint64(n) + r.uncounted
-		r.counted = time.Now()
+		r.rowsSinceCount -= uncounted
+		r.state.Rows = uint64(n) + r.rowsSinceCount
+		r.rowsCountedAt = time.Now()
 		rows = r.state.Rows
 		return nil
 	})

@@ -22,8 +22,8 @@ type Tail struct {
 	Committed uint64
 }
 
-// end returns the sequence number of t's last record, or t.Previous.Seq if there is none.
-func (t Tail) end() uint64 { return t.Previous.Seq + uint64(len(t.Records)) }
+// lastSeq returns the sequence number of t's last record, or t.Previous.Seq if there is none.
+func (t Tail) lastSeq() uint64 { return t.Previous.Seq + uint64(len(t.Records)) }
 
 // Replay applies the leader's records in t to a follower. It rolls back conflicting writes,
 // including older-epoch writes after t.EpochStart. If matched is true, the replica durably has the
@@ -34,7 +34,7 @@ func (t Tail) end() uint64 { return t.Previous.Seq + uint64(len(t.Records)) }
 // epoch or itself leads in t.Epoch. It returns ErrDiverged if a conflicting write can't be rolled
 // back.
 func (r *Replica) Replay(ctx context.Context, t Tail) (matched bool, hint Position, err error) {
-	if s := r.State(); len(t.Records) == 0 && s.LeaderEpoch == t.Epoch && !s.Leads() && t.Previous == s.End() && s.Committed >= min(t.Committed, t.end()) {
+	if s := r.State(); len(t.Records) == 0 && s.LeaderEpoch == t.Epoch && !s.Leads() && t.Previous == s.End() && s.Committed >= min(t.Committed, t.lastSeq()) {
 		return true, hint, r.Damage()
 	}
 	work := r.store.processor.Begin()
@@ -45,7 +45,7 @@ func (r *Replica) Replay(ctx context.Context, t Tail) (matched bool, hint Positi
 		largest = max(largest, int(record.GetRows().GetRowCount()))
 	}
 	err = r.update(ctx, largest, func(tx *sql.Tx, s *State) error {
-		if err := follow(s, t.Epoch); err != nil {
+		if err := acceptLeaderEpoch(s, t.Epoch); err != nil {
 			return err
 		}
 		if err := r.truncateStaleTail(ctx, tx, s, t); err != nil {
@@ -62,7 +62,7 @@ func (r *Replica) Replay(ctx context.Context, t Tail) (matched bool, hint Positi
 			}
 			work.Wait(ctx) // a follower that catches up must not hold up all other work
 		}
-		s.Committed = max(s.Committed, min(t.Committed, t.end()))
+		s.Committed = max(s.Committed, min(t.Committed, t.lastSeq()))
 		learns = s.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
 		return nil
 	})
@@ -75,10 +75,10 @@ func (r *Replica) Replay(ctx context.Context, t Tail) (matched bool, hint Positi
 	return matched, hint, nil
 }
 
-// follow updates s to follow the leader of epoch, demoting a former leader. It returns
+// acceptLeaderEpoch updates s to follow the leader of epoch, demoting a former leader. It returns
 // ErrStaleEpoch if epoch is outdated.
-func follow(s *State, epoch uint64) error {
-	if epoch < s.LeaderEpoch && !broken("epoch") {
+func acceptLeaderEpoch(s *State, epoch uint64) error {
+	if epoch < s.LeaderEpoch && !isFenceDisabled("epoch") {
 		return fmt.Errorf("%w: %d, the replica has %d", ErrStaleEpoch, epoch, s.LeaderEpoch)
 	}
 	if s.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {
@@ -114,7 +114,7 @@ func matchesAt(ctx context.Context, tx *sql.Tx, s *State, p Position) (matched b
 	if err != nil || epoch == p.Epoch {
 		return err == nil, Position{}, err
 	}
-	hint, err = commonAt(ctx, tx, p)
+	hint, err = lastPositionAtMost(ctx, tx, p)
 	return false, hint, err
 }
 

@@ -28,37 +28,37 @@ type Replica struct {
 	// be loaded.
 	definition *tsdbpb.CreateRegionRequest
 	table      *table
-	// writing serializes write transactions. It also guards ages.
-	writing *semaphore.Weighted
-	ages    writeAges
+	// writeLock serializes write transactions. It also guards ages.
+	writeLock *semaphore.Weighted
+	ages      writeAges
 	// querySlots is a semaphore with a token for each running query.
 	querySlots chan struct{}
 	units      *client.ReplicaCounter
-	// held is the first sequence number that Hold protects from log trimming, or 0.
-	held atomic.Uint64
+	// heldFromSeq is the first sequence number that Hold protects from log trimming, or 0.
+	heldFromSeq atomic.Uint64
 
-	mu        sync.Mutex
-	state     State
-	counted   time.Time // when state.Rows was last counted
-	uncounted uint64    // rows written since the last count
-	file      *file     // nil while closed
-	users     int
-	damage    error
+	mu             sync.Mutex
+	state          State
+	rowsCountedAt  time.Time   // when state.Rows was last counted
+	rowsSinceCount uint64      // rows written since the last count
+	file           *sqliteFile // nil while closed
+	activeOps      int
+	damage         error
 	// retired is true once the replica rejects new operations. Retiring cancels lifetimeCtx, which
-	// aborts running queries. drained is closed when the last operation finishes. serveAgain resets
-	// all of these.
-	retired bool
-	life    context.Context
-	end     context.CancelFunc
-	unused  chan struct{}
+	// aborts running queries. drained is closed when the last operation finishes. returnToService
+	// resets all of these.
+	retired        bool
+	lifetimeCtx    context.Context
+	cancelLifetime context.CancelFunc
+	drained        chan struct{}
 }
 
 func newReplica(s *Store, region metasrv.RegionID, id metasrv.ReplicaID) *Replica {
 	r := &Replica{
-		store: s, region: region, id: id, name: fileName(region, id), unused: make(chan struct{}),
-		units: s.units.Replica(region, id), querySlots: make(chan struct{}, maxRunningQueries), writing: semaphore.NewWeighted(1),
+		store: s, region: region, id: id, name: fileName(region, id), drained: make(chan struct{}),
+		units: s.units.Replica(region, id), querySlots: make(chan struct{}, maxRunningQueries), writeLock: semaphore.NewWeighted(1),
 	}
-	r.life, r.end = context.WithCancel(context.Background())
+	r.lifetimeCtx, r.cancelLifetime = context.WithCancel(context.Background())
 	return r
 }
 
@@ -102,29 +102,29 @@ func (r *Replica) Size() uint64 {
 
 func (r *Replica) path() string { return filepath.Join(r.store.folder.path, r.name) }
 
-// use calls fn with the replica's file, which stays open until fn returns. If fn returns a
+// withFile calls fn with the replica's file, which stays open until fn returns. If fn returns a
 // corruption error, the replica is marked as damaged.
-func (r *Replica) use(fn func(*file) error) error {
-	f, err := r.acquire()
+func (r *Replica) withFile(fn func(*sqliteFile) error) error {
+	f, err := r.acquireFile()
 	if err != nil {
 		return err
 	}
-	err = errors.Join(r.store.open.touch(r), fn(f))
-	if isDamage(err) {
+	err = errors.Join(r.store.openFiles.touch(r), fn(f))
+	if isCorruptionError(err) {
 		r.markDamaged(err)
 		err = r.Damage()
 	}
-	err = r.store.disk.explain(err)
+	err = r.store.disk.annotateError(err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.users--
-	if r.users == 0 && r.retired {
-		close(r.unused)
+	r.activeOps--
+	if r.activeOps == 0 && r.retired {
+		close(r.drained)
 	}
 	return err
 }
 
-func (r *Replica) acquire() (*file, error) {
+func (r *Replica) acquireFile() (*sqliteFile, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
@@ -140,7 +140,7 @@ func (r *Replica) acquire() (*file, error) {
 		}
 		r.file = f
 	}
-	r.users++
+	r.activeOps++
 	return r.file, nil
 }
 
@@ -148,10 +148,10 @@ func (r *Replica) acquire() (*file, error) {
 func (r *Replica) closeIdle() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.users > 0 {
+	if r.activeOps > 0 {
 		return nil
 	}
-	r.store.open.forget(r)
+	r.store.openFiles.remove(r)
 	if r.file == nil {
 		return nil
 	}
@@ -167,12 +167,12 @@ func (r *Replica) closeIdle() error {
 // operations finish. It returns an error if ctx is done first.
 func (r *Replica) retire(ctx context.Context) error {
 	r.mu.Lock()
-	if !r.retired && r.users == 0 {
-		close(r.unused)
+	if !r.retired && r.activeOps == 0 {
+		close(r.drained)
 	}
 	r.retired = true
-	unused := r.unused
-	r.end()
+	unused := r.drained
+	r.cancelLifetime()
 	r.mu.Unlock()
 	select {
 	case <-unused:
@@ -182,18 +182,18 @@ func (r *Replica) retire(ctx context.Context) error {
 	}
 }
 
-// serveAgain returns the replica to service after retire failed to close its file.
-func (r *Replica) serveAgain() {
+// returnToService returns the replica to service after retire failed to close its file.
+func (r *Replica) returnToService() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.retired {
 		return
 	}
 	r.retired = false
-	r.life, r.end = context.WithCancel(context.Background())
+	r.lifetimeCtx, r.cancelLifetime = context.WithCancel(context.Background())
 	select {
-	case <-r.unused:
-		r.unused = make(chan struct{})
+	case <-r.drained:
+		r.drained = make(chan struct{})
 	default: // drained is still open, so reuse it
 	}
 }
@@ -202,7 +202,7 @@ func (r *Replica) serveAgain() {
 func (r *Replica) lifetime() context.Context {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.life
+	return r.lifetimeCtx
 }
 
 func (r *Replica) markDamaged(err error) {
@@ -222,8 +222,9 @@ func (r *Replica) markDamaged(err error) {
 	r.store.logger.Error(message, "region_id", r.region, "replica_id", r.id, "file", r.path(), "error", err)
 }
 
-// sameAs returns ErrExists unless the replica is intact and was created with the definition d.
-func (r *Replica) sameAs(d *tsdbpb.CreateRegionRequest) error {
+// checkSameDefinition returns ErrExists unless the replica is intact and was created with the
+// definition d.
+func (r *Replica) checkSameDefinition(d *tsdbpb.CreateRegionRequest) error {
 	if err := r.Damage(); err != nil {
 		return fmt.Errorf("%w: %w", ErrExists, err)
 	}

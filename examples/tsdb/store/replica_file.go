@@ -20,12 +20,12 @@ import (
 // fileFormat is the format version of replica files. Version 1 lacks the replication log.
 const fileFormat = 2
 
-// layout lists the statements that create a replica's bookkeeping tables. "writes" stores write ids
-// for deduplication, "log" stores records for lagging replicas, and "epochs" stores each epoch's
-// first sequence number.
-var layout = []string{
+// bookkeepingTablesDDL lists the statements that create a replica's bookkeeping tables. "writes"
+// stores write ids for deduplication, "log" stores records for lagging replicas, and "epochs"
+// stores each epoch's first sequence number.
+var bookkeepingTablesDDL = []string{
 	`CREATE TABLE meta (key TEXT PRIMARY KEY, value ANY NOT NULL) STRICT, WITHOUT ROWID`,
-	stateLayout,
+	stateTableDDL,
 	`CREATE TABLE writes (seq INTEGER PRIMARY KEY, write_id BLOB NOT NULL UNIQUE) STRICT`,
 	`CREATE TABLE log (seq INTEGER PRIMARY KEY, epoch INTEGER NOT NULL, write_id BLOB NOT NULL, rows BLOB NOT NULL) STRICT`,
 	`CREATE TABLE epochs (first_seq INTEGER PRIMARY KEY, epoch INTEGER NOT NULL UNIQUE) STRICT`,
@@ -46,7 +46,7 @@ func (r *Replica) create(ctx context.Context, d *tsdbpb.CreateRegionRequest) err
 	if err := writeNewFile(ctx, temporary, d, t); err != nil {
 		return err
 	}
-	if err := checkMerged(temporary); err != nil {
+	if err := checkWALCheckpointed(temporary); err != nil {
 		return err
 	}
 	if _, err := os.Lstat(r.path()); err == nil {
@@ -74,7 +74,7 @@ func writeNewFile(ctx context.Context, path string, d *tsdbpb.CreateRegionReques
 		return err
 	}
 	defer func() { _ = tx.Rollback() }() // =
-	for _, statement := range append(append([]string{}, layout...), t.createSQL()...) {
+	for _, statement := range append(append([]string{}, bookkeepingTablesDDL...), t.createSQL()...) {
 		if _, err := tx.ExecContext(ctx, statement); err != nil {
 			return err
 		}
@@ -123,9 +123,9 @@ func withoutTable(d *tsdbpb.CreateRegionRequest) *tsdbpb.CreateRegionRequest {
 	return d
 }
 
-// checkMerged returns an error if the closed database at path still has a non-empty write-ahead
-// log. SQLite checkpoints on close, but fails silently if the disk is full.
-func checkMerged(path string) error {
+// checkWALCheckpointed returns an error if the closed database at path still has a non-empty
+// write-ahead log. SQLite checkpoints on close, but fails silently if the disk is full.
+func checkWALCheckpointed(path string) error {
 	if info, err := os.Stat(path + "-wal"); err == nil && info.Size() > 0 {
 		return fmt.Errorf("%s could not be merged into the file: the disk may be full", info.Name())
 	}
@@ -170,7 +170,7 @@ func (r *Replica) load(ctx context.Context) error {
 	if err := checkHeader(r.path()); err != nil {
 		return err
 	}
-	return r.use(func(f *file) error {
+	return r.withFile(func(f *sqliteFile) error {
 		meta, err := readMeta(ctx, f.writer)
 		if err != nil {
 			return err
@@ -207,11 +207,11 @@ func (r *Replica) load(ctx context.Context) error {
 			return err
 		}
 		r.definition, r.table = d, t
-		r.ages.mark(time.Now(), state.StoredSeq)
+		r.ages.addSample(time.Now(), state.StoredSeq)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.state = state
-		r.uncounted = 1 // count once, because the stored number is only an upper bound
+		r.rowsSinceCount = 1 // count once, because the stored number is only an upper bound
 		return nil
 	})
 }

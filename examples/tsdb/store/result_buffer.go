@@ -18,8 +18,8 @@ const (
 	maxResultMemory      = 2 << 20
 	maxTotalResultMemory = 64 << 20
 	defaultSpoolBytes    = 1 << 30
-	// Results spilled to disk may use at most 1/spooledShare of the free space.
-	spooledShare = 4
+	// Results spilled to disk may use at most 1/spoolDiskDivisor of the free space.
+	spoolDiskDivisor = 4
 )
 
 // resultBuffer queues row batches between a query and its consumer, in memory first and then in a
@@ -30,10 +30,10 @@ type resultBuffer struct {
 	// rows.
 	ready, spaceFreed chan struct{}
 
-	mu     sync.Mutex
-	memory []*tsdbpb.RowBatch
-	bytes  int // total size of batches
-	spool  spool
+	mu      sync.Mutex
+	batches []*tsdbpb.RowBatch
+	bytes   int // total size of batches
+	spool   spool
 	// ended is true once the query has finished. err is its error, or nil if the result is
 	// complete.
 	ended bool
@@ -41,7 +41,7 @@ type resultBuffer struct {
 }
 
 func newResultBuffer(s *Store) *resultBuffer {
-	return &resultBuffer{store: s, ready: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1), spool: spool{used: &s.spooled, limit: s.spoolBytes}}
+	return &resultBuffer{store: s, ready: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1), spool: spool{used: &s.spooledBytes, limit: s.maxSpoolBytes}}
 }
 
 // add appends rows to the buffer. It returns false if they don't fit.
@@ -50,8 +50,8 @@ func (a *resultBuffer) add(b *tsdbpb.RowBatch) (bool, error) {
 	defer a.mu.Unlock()
 	defer notify(a.ready)
 	size := proto.Size(b)
-	if a.spool.isEmpty() && a.bytes+size <= maxResultMemory && a.store.buffered.Load()+int64(size) <= maxTotalResultMemory {
-		a.hold(b, size)
+	if a.spool.isEmpty() && a.bytes+size <= maxResultMemory && a.store.bufferedBytes.Load()+int64(size) <= maxTotalResultMemory {
+		a.appendInMemory(b, size)
 		return true, nil
 	}
 	data, err := proto.Marshal(b)
@@ -61,41 +61,41 @@ func (a *resultBuffer) add(b *tsdbpb.RowBatch) (bool, error) {
 	if a.spool.add(a.store.disk, data) {
 		return true, nil
 	}
-	if len(a.memory) > 0 || !a.spool.isEmpty() {
+	if len(a.batches) > 0 || !a.spool.isEmpty() {
 		return false, nil
 	}
 	// Exceed the limits if the buffer is empty, because otherwise an oversized batch could never be
 	// delivered.
-	a.hold(b, size)
+	a.appendInMemory(b, size)
 	return true, nil
 }
 
-// hold appends b to the in-memory queue. The caller must hold a.mu.
-func (a *resultBuffer) hold(b *tsdbpb.RowBatch, size int) {
-	a.memory = append(a.memory, b)
-	a.count(size)
+// appendInMemory appends b to the in-memory queue. The caller must hold a.mu.
+func (a *resultBuffer) appendInMemory(b *tsdbpb.RowBatch, size int) {
+	a.batches = append(a.batches, b)
+	a.addMemoryUsage(size)
 }
 
-// count adds bytes, which may be negative, to the buffer's and the store's memory usage. The caller
-// must hold a.mu.
-func (a *resultBuffer) count(bytes int) {
+// addMemoryUsage adds bytes, which may be negative, to the buffer's and the store's memory usage.
+// The caller must hold a.mu.
+func (a *resultBuffer) addMemoryUsage(bytes int) {
 	a.bytes += bytes
-	a.store.buffered.Add(int64(bytes))
+	a.store.bufferedBytes.Add(int64(bytes))
 }
 
-// end marks the query as finished with the result err, and wakes the consumer.
-func (a *resultBuffer) end(err error) {
+// finish marks the query as finished with the result err, and wakes the consumer.
+func (a *resultBuffer) finish(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.ended, a.err = true, err
 	notify(a.ready)
 }
 
-// take blocks until it can return the next batch or the query's error. It returns nil, nil at the
-// end of the result.
-func (a *resultBuffer) take(ctx context.Context) (*tsdbpb.RowBatch, error) {
+// nextBatch blocks until it can return the next batch or the query's error. It returns nil, nil at
+// the end of the result.
+func (a *resultBuffer) nextBatch(ctx context.Context) (*tsdbpb.RowBatch, error) {
 	for {
-		if b, ended, err := a.next(); b != nil || ended {
+		if b, ended, err := a.tryNextBatch(); b != nil || ended {
 			notify(a.spaceFreed)
 			return b, err
 		}
@@ -107,24 +107,24 @@ func (a *resultBuffer) take(ctx context.Context) (*tsdbpb.RowBatch, error) {
 	}
 }
 
-// next returns the next batch without blocking, or nil if none is buffered. ended is true if no
-// more will come.
-func (a *resultBuffer) next() (b *tsdbpb.RowBatch, ended bool, err error) {
+// tryNextBatch returns the next batch without blocking, or nil if none is buffered. ended is true
+// if no more will come.
+func (a *resultBuffer) tryNextBatch() (b *tsdbpb.RowBatch, ended bool, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {
 	case a.err != nil:
 		return nil, true, a.err
-	case len(a.memory) > 0:
-		b := a.memory[0]
-		a.memory[0], a.memory = nil, a.memory[1:]
-		a.count(-proto.Size(b))
+	case len(a.batches) > 0:
+		b := a.batches[0]
+		a.batches[0], a.batches = nil, a.batches[1:]
+		a.addMemoryUsage(-proto.Size(b))
 		return b, false, nil
 	case a.spool.isEmpty():
 		return nil, a.ended, nil
 	}
 	b = &tsdbpb.RowBatch{}
-	data, err := a.spool.take()
+	data, err := a.spool.pop()
 	if err == nil {
 		err = proto.Unmarshal(data, b)
 	}
@@ -138,7 +138,7 @@ func (a *resultBuffer) next() (b *tsdbpb.RowBatch, ended bool, err error) {
 func (a *resultBuffer) close() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.count(-a.bytes)
+	a.addMemoryUsage(-a.bytes)
 	return a.spool.close()
 }
 
@@ -154,8 +154,8 @@ type spool struct {
 	file *os.File
 	// sizes lists the lengths of the unread records, which occupy the file from readOffset to
 	// writeOffset.
-	sizes   []int
-	at, end int64
+	sizes                   []int
+	readOffset, writeOffset int64
 	// used is the store-wide total of spooled bytes, which must not exceed limit.
 	used  *atomic.Int64
 	limit int64
@@ -165,7 +165,7 @@ func (s *spool) isEmpty() bool { return len(s.sizes) == 0 }
 
 // add appends a record. It returns false if the spools have reached their limit or the disk accepts
 // no writes.
-func (s *spool) add(d *disk, record []byte) bool {
+func (s *spool) add(d *diskMonitor, record []byte) bool {
 	size := int64(len(record))
 	if s.file == nil && !s.open(d) {
 		return false
@@ -174,18 +174,18 @@ func (s *spool) add(d *disk, record []byte) bool {
 		s.used.Add(-size)
 		return false
 	}
-	if _, err := s.file.WriteAt(record, s.end); err != nil {
+	if _, err := s.file.WriteAt(record, s.writeOffset); err != nil {
 		s.used.Add(-size)
 		return false
 	}
-	s.sizes, s.end = append(s.sizes, len(record)), s.end+size
+	s.sizes, s.writeOffset = append(s.sizes, len(record)), s.writeOffset+size
 	return true
 }
 
 // open creates a temporary file and unlinks it immediately, so that a crash leaves nothing behind.
 // It reports success.
-func (s *spool) open(d *disk) bool {
-	s.limit = min(s.limit, int64(d.free()/spooledShare))
+func (s *spool) open(d *diskMonitor) bool {
+	s.limit = min(s.limit, int64(d.freeBytes()/spoolDiskDivisor))
 	file, err := os.CreateTemp(d.folder, "region-answer-*"+tempSuffix)
 	if err != nil {
 		return false
@@ -198,18 +198,18 @@ func (s *spool) open(d *disk) bool {
 	return true
 }
 
-// take removes and returns the oldest record. It truncates the file when the queue becomes empty.
-func (s *spool) take() ([]byte, error) {
+// pop removes and returns the oldest record. It truncates the file when the queue becomes empty.
+func (s *spool) pop() ([]byte, error) {
 	record := make([]byte, s.sizes[0])
-	if _, err := s.file.ReadAt(record, s.at); err != nil {
+	if _, err := s.file.ReadAt(record, s.readOffset); err != nil {
 		return nil, err
 	}
-	s.at, s.sizes = s.at+int64(len(record)), s.sizes[1:]
+	s.readOffset, s.sizes = s.readOffset+int64(len(record)), s.sizes[1:]
 	if len(s.sizes) > 0 {
 		return record, nil
 	}
-	s.used.Add(-s.end)
-	s.at, s.end, s.sizes = 0, 0, nil
+	s.used.Add(-s.writeOffset)
+	s.readOffset, s.writeOffset, s.sizes = 0, 0, nil
 	return record, s.file.Truncate(0)
 }
 
@@ -217,6 +217,6 @@ func (s *spool) close() error {
 	if s.file == nil {
 		return nil
 	}
-	s.used.Add(-s.end)
+	s.used.Add(-s.writeOffset)
 	return s.file.Close()
 }

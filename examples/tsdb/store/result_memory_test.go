@@ -13,7 +13,7 @@ import (
 // memory together. No row may be lost.
 func TestMemoryOfManyResults(t *testing.T) {
 	t.Parallel()
-	s := &Store{disk: &disk{folder: t.TempDir(), logger: slog.New(slog.DiscardHandler)}, spoolBytes: defaultSpoolBytes}
+	s := &Store{disk: &diskMonitor{folder: t.TempDir(), logger: slog.New(slog.DiscardHandler)}, maxSpoolBytes: defaultSpoolBytes}
 	body := strings.Repeat("x", 1<<20)
 	var buffers []*resultBuffer
 	for range 2 * maxTotalResultMemory >> 20 {
@@ -24,16 +24,16 @@ func TestMemoryOfManyResults(t *testing.T) {
 				t.Fatal(added, err)
 			}
 		}
-		a.end(nil)
+		a.finish(nil)
 		buffers = append(buffers, a)
 	}
-	if held := s.buffered.Load(); held > maxTotalResultMemory || held < maxTotalResultMemory/2 {
+	if held := s.bufferedBytes.Load(); held > maxTotalResultMemory || held < maxTotalResultMemory/2 {
 		t.Errorf("%d results have %d MiB in memory, want up to %d", len(buffers), held>>20, maxTotalResultMemory>>20)
 	}
 	for i, a := range buffers {
 		if i%2 == 0 { // the other buffers are closed early
 			var rows []uint32
-			for b, err := a.take(t.Context()); b != nil || err != nil; b, err = a.take(t.Context()) {
+			for b, err := a.nextBatch(t.Context()); b != nil || err != nil; b, err = a.nextBatch(t.Context()) {
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -47,7 +47,7 @@ func TestMemoryOfManyResults(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if s.buffered.Load() != 0 || s.spooled.Load() != 0 {
-		t.Errorf("%d bytes in memory and %d in files are still counted", s.buffered.Load(), s.spooled.Load())
+	if s.bufferedBytes.Load() != 0 || s.spooledBytes.Load() != 0 {
+		t.Errorf("%d bytes in memory and %d in files are still counted", s.bufferedBytes.Load(), s.spooledBytes.Load())
 	}
 }

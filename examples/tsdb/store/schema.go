@@ -77,13 +77,13 @@ func (t *table) createSQL() []string {
 		columns = append(columns, definition)
 	}
 	options := "STRICT"
-	key := t.key()
+	key := t.keyColumnNames()
 	if len(key) > 0 {
 		columns = append(columns, "PRIMARY KEY ("+strings.Join(key, ", ")+")")
 		options += ", WITHOUT ROWID"
 	}
 	statements := []string{fmt.Sprintf("CREATE TABLE data (%s) %s", strings.Join(columns, ", "), options)}
-	if t.keyed() {
+	if t.hasPrimaryKey() {
 		statements = append(statements, t.undoSQL())
 	}
 	if name := t.schema.GetTimeIndex(); name != "" && !slices.Equal(key[:min(1, len(key))], []string{sqlName(t.index[name])}) {
@@ -92,11 +92,11 @@ func (t *table) createSQL() []string {
 	return statements
 }
 
-// replaceRows and keepRows are the INSERT variants that, on a primary key conflict, overwrite or
-// keep the existing row.
+// insertOrReplace and insertOrIgnore are the INSERT variants that, on a primary key conflict,
+// overwrite or keep the existing row.
 const (
-	replaceRows = "INSERT OR REPLACE"
-	keepRows    = "INSERT OR IGNORE"
+	insertOrReplace = "INSERT OR REPLACE"
+	insertOrIgnore  = "INSERT OR IGNORE"
 )
 
 // insertSQL returns the statement that inserts the given number of rows with all columns.
@@ -105,8 +105,9 @@ func (t *table) insertSQL(verb string, rows int) string {
 	return verb + " INTO data VALUES " + strings.TrimSuffix(strings.Repeat(row+",", rows), ",")
 }
 
-// order returns the columns of a batch in the order of the schema. Missing columns are nil.
-func (t *table) order(rows *tsdbpb.RowBatch) []*tsdbpb.ColumnValues {
+// columnsInSchemaOrder returns the columns of a batch in the order of the schema. Missing columns
+// are nil.
+func (t *table) columnsInSchemaOrder(rows *tsdbpb.RowBatch) []*tsdbpb.ColumnValues {
 	columns := make([]*tsdbpb.ColumnValues, len(t.schema.GetColumns()))
 	for _, c := range rows.GetColumns() {
 		columns[t.index[c.GetName()]] = c

@@ -20,7 +20,7 @@ var tempFileCounter atomic.Uint64
 // a crash, the next start deletes it.
 func (r *Replica) Snapshot(ctx context.Context) (path string, err error) {
 	path = fmt.Sprintf("%s.copy-%d%s", r.path(), tempFileCounter.Add(1), tempSuffix)
-	err = r.use(func(*file) error {
+	err = r.withFile(func(*sqliteFile) error {
 		// Open a separate connection, because VACUUM INTO would block writes on the writer
 		// connection, and the reader connections are read-only.
 		f, err := openFile(r.path(), false)
@@ -39,11 +39,11 @@ func (r *Replica) Snapshot(ctx context.Context) (path string, err error) {
 
 // Flush checkpoints SQLite's write-ahead log into the database file.
 func (r *Replica) Flush(ctx context.Context) error {
-	if err := r.writing.Acquire(ctx, 1); err != nil {
+	if err := r.writeLock.Acquire(ctx, 1); err != nil {
 		return fmt.Errorf("flush region %s: %w", r.region, err)
 	}
-	defer r.writing.Release(1)
-	return r.use(func(f *file) error {
+	defer r.writeLock.Release(1)
+	return r.withFile(func(f *sqliteFile) error {
 		if _, err := f.writer.ExecContext(ctx, "PRAGMA wal_checkpoint(TRUNCATE)"); err != nil {
 			return fmt.Errorf("flush region %s: %w", r.region, err)
 		}
@@ -137,25 +137,25 @@ func (c *Receiving) checkFile(ctx context.Context) (err error) {
 func (c *Receiving) Install(ctx context.Context, epoch uint64) (*Replica, error) {
 	old := c.replica
 	s := old.store
-	if err := old.writing.Acquire(ctx, 1); err != nil { // protects the state that is carried over
+	if err := old.writeLock.Acquire(ctx, 1); err != nil { // protects the state that is carried over
 		return nil, fmt.Errorf("copy of region %s: %w", old.region, err)
 	}
-	defer old.writing.Release(1)
-	if err := c.rewrite(ctx, epoch); err != nil {
+	defer old.writeLock.Release(1)
+	if err := c.applyLocalIdentity(ctx, epoch); err != nil {
 		return nil, fmt.Errorf("copy of region %s: %w", old.region, err)
 	}
 	s.mu.Lock()
-	if s.replicas[old.region] != old || s.changing[old.region] {
+	if s.replicas[old.region] != old || s.busyRegions[old.region] {
 		s.mu.Unlock()
 		return nil, fmt.Errorf("region %s: %w", old.region, ErrNotFound)
 	}
 	delete(s.replicas, old.region)
-	s.changing[old.region] = true
+	s.busyRegions[old.region] = true
 	s.mu.Unlock()
-	fresh, err := c.swap(ctx)
+	fresh, err := c.swapReplica(ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.changing, old.region)
+	delete(s.busyRegions, old.region)
 	if fresh != nil {
 		s.replicas[old.region] = fresh
 	} else {
@@ -164,8 +164,9 @@ func (c *Receiving) Install(ctx context.Context, epoch uint64) (*Replica, error)
 	return fresh, err
 }
 
-// rewrite writes the local replica's id, role, configuration and definition into the received file.
-func (c *Receiving) rewrite(ctx context.Context, epoch uint64) (err error) {
+// applyLocalIdentity writes the local replica's id, role, configuration and definition into the
+// received file.
+func (c *Receiving) applyLocalIdentity(ctx context.Context, epoch uint64) (err error) {
 	own := c.replica.State()
 	if epoch < own.LeaderEpoch {
 		return fmt.Errorf("%w: %d, the replica has %d", ErrStaleEpoch, epoch, own.LeaderEpoch)
@@ -192,7 +193,7 @@ func (c *Receiving) rewrite(ctx context.Context, epoch uint64) (err error) {
 	if own.LogEpoch == epoch && own.StoredSeq > state.StoredSeq {
 		return fmt.Errorf("%w: it ends at write %d, the replica has %d writes of the same epoch", errOutdatedCopy, state.StoredSeq, own.StoredSeq)
 	}
-	common, err := commonAt(ctx, tx, own.End())
+	common, err := lastPositionAtMost(ctx, tx, own.End())
 	if err != nil {
 		return err
 	}
@@ -234,15 +235,15 @@ func checkLength(path string) error {
 	return nil
 }
 
-// swap replaces the replica's file with the received file and loads it. If the replacement fails,
-// the old file is served again.
-func (c *Receiving) swap(ctx context.Context) (*Replica, error) {
+// swapReplica replaces the replica's file with the received file and loads it. If the replacement
+// fails, the old file is served again.
+func (c *Receiving) swapReplica(ctx context.Context) (*Replica, error) {
 	old := c.replica
 	if err := old.retire(ctx); err != nil {
-		old.serveAgain()
+		old.returnToService()
 		return nil, err
 	}
-	err := c.rename()
+	err := c.replaceFile()
 	fresh := newReplica(old.store, old.region, old.id)
 	if e := fresh.load(context.WithoutCancel(ctx)); e != nil {
 		fresh.markDamaged(e)
@@ -250,12 +251,12 @@ func (c *Receiving) swap(ctx context.Context) (*Replica, error) {
 	return fresh, err
 }
 
-// rename moves the received file over the replica's file. It first checks that both are fully
+// replaceFile moves the received file over the replica's file. It first checks that both are fully
 // checkpointed, and syncs the copy. On a full disk, deleting a write-ahead log could otherwise lose
 // rows.
-func (c *Receiving) rename() error {
+func (c *Receiving) replaceFile() error {
 	path := c.replica.path()
-	if err := errors.Join(checkMerged(path), checkMerged(c.path)); err != nil {
+	if err := errors.Join(checkWALCheckpointed(path), checkWALCheckpointed(c.path)); err != nil {
 		return err
 	}
 	file, err := os.OpenFile(c.path, os.O_RDWR, 0)
@@ -265,7 +266,7 @@ func (c *Receiving) rename() error {
 	if err := errors.Join(file.Sync(), file.Close()); err != nil {
 		return err
 	}
-	if err := c.keepFormer(); err != nil {
+	if err := c.preserveSupersededFile(); err != nil {
 		return err
 	}
 	for _, suffix := range sqliteSuffixes { // or SQLite would apply them to the new file
@@ -279,16 +280,16 @@ func (c *Receiving) rename() error {
 	return c.replica.store.folder.sync()
 }
 
-// superseded is the suffix under which a replaced file is preserved if it contains committed writes
-// that its replacement lacks.
-const superseded = ".superseded"
+// supersededSuffix is the suffix under which a replaced file is preserved if it contains committed
+// writes that its replacement lacks.
+const supersededSuffix = ".superseded"
 
-// keepFormer preserves the old file if it contains committed writes that the incoming copy lacks,
-// because it may be their only copy. This happens if a replica restored from an old disk image was
-// elected leader.
-func (c *Receiving) keepFormer() error {
+// preserveSupersededFile preserves the old file if it contains committed writes that the incoming
+// copy lacks, because it may be their only copy. This happens if a replica restored from an old
+// disk image was elected leader.
+func (c *Receiving) preserveSupersededFile() error {
 	path := c.replica.path()
-	kept := path + superseded
+	kept := path + supersededSuffix
 	// Never overwrite an already preserved file, because the earliest one contains the most writes.
 	if _, err := os.Lstat(kept); c.missingWrites == 0 || err == nil {
 		return nil

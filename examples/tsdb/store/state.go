@@ -107,11 +107,11 @@ func (r *Replica) Change(ctx context.Context, fn func(s *State) error) error {
 // On error nothing changes, unless the commit's outcome is unknown. That is safe, because the next
 // update rereads the state from the file.
 func (r *Replica) update(ctx context.Context, rows int, fn func(tx *sql.Tx, s *State) error) error {
-	if err := r.writing.Acquire(ctx, 1); err != nil {
+	if err := r.writeLock.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer r.writing.Release(1)
-	return r.use(func(f *file) error {
+	defer r.writeLock.Release(1)
+	return r.withFile(func(f *sqliteFile) error {
 		if err := f.setTempStore(ctx, rows); err != nil {
 			return err
 		}
@@ -144,7 +144,7 @@ func (r *Replica) update(ctx context.Context, rows int, fn func(tx *sql.Tx, s *S
 		r.state = s
 		r.state.Rows = max(counted+s.Rows, before.Rows) - before.Rows
 		if before.StoredSeq != s.StoredSeq {
-			r.uncounted += max(s.Rows, before.Rows) - min(s.Rows, before.Rows) + 1
+			r.rowsSinceCount += max(s.Rows, before.Rows) - min(s.Rows, before.Rows) + 1
 		}
 		return nil
 	})
@@ -156,7 +156,7 @@ type querier interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-const stateLayout = `CREATE TABLE state (id INTEGER PRIMARY KEY CHECK (id = 1), leader_epoch INTEGER NOT NULL, conf_version INTEGER NOT NULL,
+const stateTableDDL = `CREATE TABLE state (id INTEGER PRIMARY KEY CHECK (id = 1), leader_epoch INTEGER NOT NULL, conf_version INTEGER NOT NULL,
 	role INTEGER NOT NULL, demoted INTEGER NOT NULL, epoch_start INTEGER NOT NULL, log_epoch INTEGER NOT NULL,
 	stored_seq INTEGER NOT NULL, committed_seq INTEGER NOT NULL, log_first INTEGER NOT NULL, log_bytes INTEGER NOT NULL,
 	rows INTEGER NOT NULL, config BLOB NOT NULL) STRICT`

@@ -41,24 +41,24 @@ type Config struct {
 
 // Store manages the replicas of one node. Its methods are safe for concurrent use.
 type Store struct {
-	folder *folder
-	logger *slog.Logger
-	open   *openFiles
-	disk   *disk
+	folder    *folder
+	logger    *slog.Logger
+	openFiles *openFiles
+	disk      *diskMonitor
 	// units is never nil. processor may be nil.
 	units     *client.UnitCounter
 	processor *processor.Processor
 	// bufferedBytes and spooledBytes are the total size of query results held in memory and in
-	// temporary files. spoolBytes limits spooledBytes.
-	buffered, spooled atomic.Int64
-	spoolBytes        int64
-	// paused counts the queries that are blocked on slow clients.
-	paused atomic.Int64
+	// temporary files. maxSpoolBytes limits spooledBytes.
+	bufferedBytes, spooledBytes atomic.Int64
+	maxSpoolBytes               int64
+	// pausedQueries counts the queries that are blocked on slow clients.
+	pausedQueries atomic.Int64
 
 	mu       sync.Mutex
 	replicas map[metasrv.RegionID]*Replica
-	// changing is the set of regions whose file is being created, replaced or deleted.
-	changing map[metasrv.RegionID]bool
+	// busyRegions is the set of regions whose file is being created, replaced or deleted.
+	busyRegions map[metasrv.RegionID]bool
 }
 
 // Open locks the data folder and loads its replicas. It returns ErrLocked if another process uses
@@ -76,12 +76,12 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{
-		folder: f, logger: c.Logger, open: newOpenFiles(cmp.Or(c.MaxOpen, defaultOpen())),
-		replicas: map[metasrv.RegionID]*Replica{}, changing: map[metasrv.RegionID]bool{},
+		folder: f, logger: c.Logger, openFiles: newOpenFiles(cmp.Or(c.MaxOpen, defaultMaxOpen())),
+		replicas: map[metasrv.RegionID]*Replica{}, busyRegions: map[metasrv.RegionID]bool{},
 		units: cmp.Or(c.Units, &client.UnitCounter{}), processor: c.Processor,
-		disk: &disk{folder: f.path, logger: c.Logger}, spoolBytes: cmp.Or(c.SpoolBytes, defaultSpoolBytes),
+		disk: &diskMonitor{folder: f.path, logger: c.Logger}, maxSpoolBytes: cmp.Or(c.SpoolBytes, defaultSpoolBytes),
 	}
-	if err := tryDisk(f.path); err != nil {
+	if err := probeDisk(f.path); err != nil {
 		return nil, errors.Join(fmt.Errorf("data folder %s: %w: %w", f.path, ErrNoWrites, err), s.Close())
 	}
 	if err := s.load(ctx); err != nil {
@@ -136,13 +136,13 @@ func (s *Store) Close() error {
 }
 
 // StorageUUID returns the unique id of the folder. A copy of the folder has the same id.
-func (s *Store) StorageUUID() string { return s.folder.owner.StorageUUID }
+func (s *Store) StorageUUID() string { return s.folder.identity.StorageUUID }
 
 // ClusterID returns the cluster that the folder belongs to, or 0 before the first BindCluster.
 func (s *Store) ClusterID() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.folder.owner.ClusterID
+	return s.folder.identity.ClusterID
 }
 
 // BindCluster durably and permanently records the cluster id in the data folder. It returns
@@ -151,13 +151,13 @@ func (s *Store) ClusterID() uint64 {
 func (s *Store) BindCluster(id uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	o := s.folder.owner
+	o := s.folder.identity
 	switch o.ClusterID {
 	case id:
 		return nil
 	case 0:
 		o.ClusterID = id
-		return s.folder.setOwner(o)
+		return s.folder.saveIdentity(o)
 	}
 	return fmt.Errorf("data folder %s belongs to cluster %d, not to %d: %w", s.folder.path, o.ClusterID, id, ErrOtherCluster)
 }
@@ -200,15 +200,15 @@ func (s *Store) Create(ctx context.Context, definition *tsdbpb.CreateRegionReque
 	region := metasrv.RegionID(definition.GetRoute().GetRegionId())
 	s.mu.Lock()
 	existing := s.replicas[region]
-	if existing == nil && s.changing[region] {
+	if existing == nil && s.busyRegions[region] {
 		s.mu.Unlock()
 		return nil, metasrv.ErrNotReady.With("region %s is being created or dropped", region)
 	}
 	if existing != nil {
 		s.mu.Unlock()
-		return existing, existing.sameAs(definition)
+		return existing, existing.checkSameDefinition(definition)
 	}
-	s.changing[region] = true
+	s.busyRegions[region] = true
 	s.mu.Unlock()
 
 	r := newReplica(s, region, metasrv.ReplicaID(definition.GetRoute().GetReplicaId()))
@@ -216,9 +216,9 @@ func (s *Store) Create(ctx context.Context, definition *tsdbpb.CreateRegionReque
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.changing, region)
+	delete(s.busyRegions, region)
 	if err != nil {
-		return nil, fmt.Errorf("create replica %s of region %s: %w", r.id, region, s.disk.explain(err))
+		return nil, fmt.Errorf("create replica %s of region %s: %w", r.id, region, s.disk.annotateError(err))
 	}
 	s.replicas[region] = r
 	return r, nil
@@ -236,7 +236,7 @@ func (s *Store) Drop(
 	s.mu.Lock()
 	r := s.replicas[region]
 	switch {
-	case s.changing[region]:
+	case s.busyRegions[region]:
 		err = metasrv.ErrNotReady.With("region %s is being created or dropped", region)
 	case r == nil:
 	case r.id != id:
@@ -250,7 +250,7 @@ func (s *Store) Drop(
 		return false, err
 	}
 	delete(s.replicas, region)
-	s.changing[region] = true
+	s.busyRegions[region] = true
 	s.mu.Unlock()
 
 	if err = r.retire(ctx); err == nil {
@@ -258,7 +258,7 @@ func (s *Store) Drop(
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.changing, region)
+	delete(s.busyRegions, region)
 	if err != nil {
 		s.replicas[region] = r // so that Drop can be called again
 		return true, fmt.Errorf("drop replica %s of region %s: %w", id, region, err)

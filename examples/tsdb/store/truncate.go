@@ -22,7 +22,7 @@ func (r *Replica) truncateLog(ctx context.Context, tx *sql.Tx, s *State, to uint
 	}
 	r.ages.truncate(to)
 	for s.StoredSeq > to {
-		if err := r.undo(ctx, tx, s); err != nil {
+		if err := r.undoLastWrite(ctx, tx, s); err != nil {
 			return err
 		}
 	}
@@ -41,8 +41,8 @@ func (r *Replica) truncateLog(ctx context.Context, tx *sql.Tx, s *State, to uint
 	return err
 }
 
-// undo rolls back the last stored write, restoring any rows that it overwrote.
-func (r *Replica) undo(ctx context.Context, tx *sql.Tx, s *State) error {
+// undoLastWrite rolls back the last stored write, restoring any rows that it overwrote.
+func (r *Replica) undoLastWrite(ctx context.Context, tx *sql.Tx, s *State) error {
 	seq := int64(s.StoredSeq)
 	var data []byte
 	err := tx.QueryRowContext(ctx, "SELECT rows FROM log WHERE seq = ?", seq).Scan(&data)
@@ -56,7 +56,7 @@ func (r *Replica) undo(ctx context.Context, tx *sql.Tx, s *State) error {
 	if err := proto.Unmarshal(data, rows); err != nil {
 		return fmt.Errorf("%w: record %d: %w", ErrDamaged, seq, err)
 	}
-	if r.table.keyed() {
+	if r.table.hasPrimaryKey() {
 		err = r.undoKeyed(ctx, tx, seq, rows)
 	} else {
 		_, err = tx.ExecContext(ctx, "DELETE FROM data WHERE rowid IN (SELECT rowid FROM data ORDER BY rowid DESC LIMIT ?)", int64(rows.GetRowCount()))
@@ -71,14 +71,14 @@ func (r *Replica) undo(ctx context.Context, tx *sql.Tx, s *State) error {
 }
 
 func (r *Replica) undoKeyed(ctx context.Context, tx *sql.Tx, seq int64, rows *tsdbpb.RowBatch) error {
-	err := r.table.eachKeys(rows, func(values string, keys []any) error {
-		_, err := tx.ExecContext(ctx, "DELETE FROM data WHERE ("+r.table.keyNames("")+") IN (VALUES "+values+")", keys...)
+	err := r.table.forEachKeyChunk(rows, func(values string, keys []any) error {
+		_, err := tx.ExecContext(ctx, "DELETE FROM data WHERE ("+r.table.keyColumnList("")+") IN (VALUES "+values+")", keys...)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if _, err := tx.ExecContext(ctx, "INSERT INTO data SELECT "+r.table.names("")+" FROM undo WHERE seq = ?", seq); err != nil {
+	if _, err := tx.ExecContext(ctx, "INSERT INTO data SELECT "+r.table.columnList("")+" FROM undo WHERE seq = ?", seq); err != nil {
 		return err
 	}
 	_, err = tx.ExecContext(ctx, "DELETE FROM undo WHERE seq = ?", seq)
@@ -88,23 +88,23 @@ func (r *Replica) undoKeyed(ctx context.Context, tx *sql.Tx, seq int64, rows *ts
 // saveUndoRows copies the rows that write seq will overwrite into the undo table, so that the write
 // can be rolled back.
 func (r *Replica) saveUndoRows(ctx context.Context, tx *sql.Tx, seq uint64, rows *tsdbpb.RowBatch) error {
-	return r.table.eachKeys(rows, func(values string, keys []any) error {
+	return r.table.forEachKeyChunk(rows, func(values string, keys []any) error {
 		var on []string
-		for i, name := range r.table.key() {
+		for i, name := range r.table.keyColumnNames() {
 			on = append(on, fmt.Sprintf("d.%s = v.column%d", name, i+1))
 		}
-		_, err := tx.ExecContext(ctx, "INSERT OR IGNORE INTO undo SELECT ?, "+r.table.names("d.")+
+		_, err := tx.ExecContext(ctx, "INSERT OR IGNORE INTO undo SELECT ?, "+r.table.columnList("d.")+
 			" FROM (VALUES "+values+") AS v CROSS JOIN data AS d ON "+strings.Join(on, " AND "),
 			append([]any{int64(seq)}, keys...)...)
 		return err
 	})
 }
 
-// keyed reports whether the table has a primary key, in which case writes are upserts.
-func (t *table) keyed() bool { return len(t.schema.GetPrimaryKey()) > 0 }
+// hasPrimaryKey reports whether the table has a primary key, in which case writes are upserts.
+func (t *table) hasPrimaryKey() bool { return len(t.schema.GetPrimaryKey()) > 0 }
 
-// key returns the SQL names of the primary key columns.
-func (t *table) key() []string {
+// keyColumnNames returns the SQL names of the primary key columns.
+func (t *table) keyColumnNames() []string {
 	var key []string
 	for _, name := range t.schema.GetPrimaryKey() {
 		key = append(key, sqlName(t.index[name]))
@@ -112,12 +112,12 @@ func (t *table) key() []string {
 	return key
 }
 
-func (t *table) keyNames(prefix string) string {
-	return prefix + strings.Join(t.key(), ", "+prefix)
+func (t *table) keyColumnList(prefix string) string {
+	return prefix + strings.Join(t.keyColumnNames(), ", "+prefix)
 }
 
-// names returns a comma-separated list of all SQLite column names, each preceded by prefix.
-func (t *table) names(prefix string) string {
+// columnList returns a comma-separated list of all SQLite column names, each preceded by prefix.
+func (t *table) columnList(prefix string) string {
 	var names []string
 	for i := range t.schema.GetColumns() {
 		names = append(names, prefix+sqlName(i))
@@ -132,13 +132,13 @@ func (t *table) undoSQL() string {
 	for i, c := range t.schema.GetColumns() {
 		columns = append(columns, sqlName(i)+" "+sqlTypes[c.GetType()])
 	}
-	return "CREATE TABLE undo (" + strings.Join(columns, ", ") + ", PRIMARY KEY (seq, " + t.keyNames("") + ")) STRICT, WITHOUT ROWID"
+	return "CREATE TABLE undo (" + strings.Join(columns, ", ") + ", PRIMARY KEY (seq, " + t.keyColumnList("") + ")) STRICT, WITHOUT ROWID"
 }
 
-// eachKeys calls fn with the primary keys of the rows, in chunks. values is an SQL list of
+// forEachKeyChunk calls fn with the primary keys of the rows, in chunks. values is an SQL list of
 // placeholders for VALUES, and keys are its arguments.
-func (t *table) eachKeys(rows *tsdbpb.RowBatch, fn func(values string, keys []any) error) error {
-	all := t.order(rows)
+func (t *table) forEachKeyChunk(rows *tsdbpb.RowBatch, fn func(values string, keys []any) error) error {
+	all := t.columnsInSchemaOrder(rows)
 	var columns []*tsdbpb.ColumnValues
 	for _, name := range t.schema.GetPrimaryKey() {
 		columns = append(columns, all[t.index[name]])

@@ -37,7 +37,7 @@ type Appended struct {
 // back until committed. committed is the last committed sequence number.
 //
 // Append returns ErrStaleEpoch unless the replica leads in the given epoch.
-func (r *Replica) Append(ctx context.Context, epoch uint64, writes []Write, keep bool, committed uint64) (*Appended, error) {
+func (r *Replica) Append(ctx context.Context, epoch uint64, writes []Write, keepInLog bool, committed uint64) (*Appended, error) {
 	var out *Appended
 	work := r.store.processor.Begin()
 	defer work.End(ctx)
@@ -52,7 +52,7 @@ func (r *Replica) Append(ctx context.Context, epoch uint64, writes []Write, keep
 		s.Committed = max(s.Committed, min(committed, s.StoredSeq))
 		out = &Appended{Previous: s.End()}
 		for _, w := range writes {
-			seq, err := r.appendOne(ctx, tx, s, w, keep)
+			seq, err := r.appendOne(ctx, tx, s, w, keepInLog)
 			if err != nil {
 				return err
 			}
@@ -77,7 +77,7 @@ func (r *Replica) countWrites(records []*tsdbpb.LogRecord) {
 	}
 }
 
-func (r *Replica) appendOne(ctx context.Context, tx *sql.Tx, s *State, w Write, keep bool) (uint64, error) {
+func (r *Replica) appendOne(ctx context.Context, tx *sql.Tx, s *State, w Write, keepInLog bool) (uint64, error) {
 	var stored int64
 	err := tx.QueryRowContext(ctx, "SELECT seq FROM writes WHERE write_id = ?", w.ID).Scan(&stored)
 	if err == nil {
@@ -87,33 +87,33 @@ func (r *Replica) appendOne(ctx context.Context, tx *sql.Tx, s *State, w Write, 
 		return 0, err
 	}
 	record := &tsdbpb.LogRecord{Seq: s.StoredSeq + 1, Epoch: s.LeaderEpoch, WriteId: w.ID, Rows: w.Rows}
-	return record.GetSeq(), r.storeRecord(ctx, tx, s, record, keep, keep)
+	return record.GetSeq(), r.storeRecord(ctx, tx, s, record, keepInLog, keepInLog)
 }
 
 // storeRecord stores the next log record and advances s. If undoable is set, it also saves the rows
 // needed for a rollback.
-func (r *Replica) storeRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, keep, undoable bool) error {
+func (r *Replica) storeRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, keepInLog, undoable bool) error {
 	if record.GetSeq() != s.StoredSeq+1 || record.GetEpoch() < s.LogEpoch {
 		return fmt.Errorf("write %d of epoch %d follows write %d of epoch %d", record.GetSeq(), record.GetEpoch(), s.StoredSeq, s.LogEpoch)
 	}
 	if err := r.storeRows(ctx, tx, record, undoable); err != nil {
 		return err
 	}
-	return addRecord(ctx, tx, s, record, keep)
+	return addRecord(ctx, tx, s, record, keepInLog)
 }
 
 // storeRows stores record's rows. If undoable is set, it also saves the rows that they overwrite.
 // Time series rarely overwrite rows, so it first tries a plain insert and saves rows only on
 // conflict.
 func (r *Replica) storeRows(ctx context.Context, tx *sql.Tx, record *tsdbpb.LogRecord, undoable bool) error {
-	if !undoable || !r.table.keyed() {
-		_, err := r.insertRows(ctx, tx, record.GetRows(), replaceRows)
+	if !undoable || !r.table.hasPrimaryKey() {
+		_, err := r.insertRows(ctx, tx, record.GetRows(), insertOrReplace)
 		return err
 	}
 	if _, err := tx.ExecContext(ctx, "SAVEPOINT rows"); err != nil {
 		return err
 	}
-	n, err := r.insertRows(ctx, tx, record.GetRows(), keepRows)
+	n, err := r.insertRows(ctx, tx, record.GetRows(), insertOrIgnore)
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (r *Replica) storeRows(ctx context.Context, tx *sql.Tx, record *tsdbpb.LogR
 		if err := r.saveUndoRows(ctx, tx, record.GetSeq(), record.GetRows()); err != nil {
 			return err
 		}
-		if _, err := r.insertRows(ctx, tx, record.GetRows(), replaceRows); err != nil {
+		if _, err := r.insertRows(ctx, tx, record.GetRows(), insertOrReplace); err != nil {
 			return err
 		}
 	}
@@ -132,9 +132,10 @@ func (r *Replica) storeRows(ctx context.Context, tx *sql.Tx, record *tsdbpb.LogR
 	return err
 }
 
-// insertRows inserts rows with verb (replaceRows or keepRows), and returns the number inserted.
+// insertRows inserts rows with verb (insertOrReplace or insertOrIgnore), and returns the number
+// inserted.
 func (r *Replica) insertRows(ctx context.Context, tx *sql.Tx, rows *tsdbpb.RowBatch, verb string) (stored uint64, err error) {
-	columns := r.table.order(rows)
+	columns := r.table.columnsInSchemaOrder(rows)
 	total := int(rows.GetRowCount())
 	chunk := max(1, min(total, valuesPerInsert/len(columns)))
 	var many *sql.Stmt

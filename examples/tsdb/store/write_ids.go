@@ -14,54 +14,55 @@ const (
 	// writeIDRetention. Each id uses about 60 bytes on disk.
 	minWriteIDs = 1_000
 	maxWriteIDs = 500_000
-	// markEvery is the minimum interval between the samples used to estimate the age of writes.
-	markEvery = 15 * time.Second
+	// ageSampleInterval is the minimum interval between the samples used to estimate the age of
+	// writes.
+	ageSampleInterval = 15 * time.Second
 )
 
 // writeAges estimates the age of writes from periodic (time, sequence number) samples. Writes that
 // existed when the replica was loaded are dated to that time.
-type writeAges struct{ marks []ageMark }
+type writeAges struct{ samples []ageSample }
 
-// ageMark records the last sequence number that had been stored at a given time.
-type ageMark struct {
+// ageSample records the last sequence number that had been stored at a given time.
+type ageSample struct {
 	at  time.Time
 	seq uint64
 }
 
-// mark samples the last stored sequence number, at most once per markEvery.
-func (a *writeAges) mark(now time.Time, stored uint64) {
-	if n := len(a.marks); n == 0 || now.Sub(a.marks[n-1].at) >= markEvery {
-		a.marks = append(a.marks, ageMark{now, stored})
+// addSample samples the last stored sequence number, at most once per ageSampleInterval.
+func (a *writeAges) addSample(now time.Time, stored uint64) {
+	if n := len(a.samples); n == 0 || now.Sub(a.samples[n-1].at) >= ageSampleInterval {
+		a.samples = append(a.samples, ageSample{now, stored})
 	}
 }
 
 // truncate clamps the samples after a log rollback, so that new writes that reuse sequence numbers
 // don't look old.
 func (a *writeAges) truncate(to uint64) {
-	for i := range a.marks {
-		a.marks[i].seq = min(a.marks[i].seq, to)
+	for i := range a.samples {
+		a.samples[i].seq = min(a.samples[i].seq, to)
 	}
 }
 
 // lastExpired returns the highest sequence number whose write id may be deleted.
 func (a *writeAges) lastExpired(now time.Time, stored uint64) uint64 {
-	isOld := func(m ageMark) bool { return now.Sub(m.at) >= writeIDRetention }
-	for len(a.marks) > 1 && isOld(a.marks[1]) {
-		a.marks = a.marks[1:]
+	isOld := func(m ageSample) bool { return now.Sub(m.at) >= writeIDRetention }
+	for len(a.samples) > 1 && isOld(a.samples[1]) {
+		a.samples = a.samples[1:]
 	}
 	old := uint64(0)
-	if len(a.marks) > 0 && isOld(a.marks[0]) {
-		old = a.marks[0].seq
+	if len(a.samples) > 0 && isOld(a.samples[0]) {
+		old = a.samples[0].seq
 	}
 	old = max(old, stored-min(stored, maxWriteIDs))
 	return min(old, stored-min(stored, minWriteIDs))
 }
 
-// forgetIDs deletes expired write ids. It deletes at most about two ids per newly added write, so
-// that a large deletion never delays a write.
-func (r *Replica) forgetIDs(ctx context.Context, tx *sql.Tx, stored, added uint64) error {
+// expireWriteIDs deletes expired write ids. It deletes at most about two ids per newly added write,
+// so that a large deletion never delays a write.
+func (r *Replica) expireWriteIDs(ctx context.Context, tx *sql.Tx, stored, added uint64) error {
 	now := time.Now()
-	r.ages.mark(now, stored)
+	r.ages.addSample(now, stored)
 	old := r.ages.lastExpired(now, stored)
 	if old == 0 {
 		return nil

@@ -35,17 +35,17 @@ func TestWriteAges(t *testing.T) {
 		if s.cut > 0 {
 			a.truncate(s.cut)
 		}
-		a.mark(at(s.after), s.stored)
+		a.addSample(at(s.after), s.stored)
 		if got := a.lastExpired(at(s.after), s.stored); got != s.old {
 			t.Errorf("step %d: %d, want %d", i, got, s.old)
 		}
 	}
 	for i := range uint64(100_000) {
 		now := at(10*writeIDRetention + time.Duration(i)*time.Second)
-		a.mark(now, 720_000+i)
+		a.addSample(now, 720_000+i)
 		a.lastExpired(now, 720_000+i)
 	}
-	if n := len(a.marks); n > int(writeIDRetention/markEvery)+2 {
+	if n := len(a.samples); n > int(writeIDRetention/ageSampleInterval)+2 {
 		t.Errorf("%d marks are kept", n)
 	}
 }

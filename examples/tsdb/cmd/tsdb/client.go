@@ -8,9 +8,9 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// registerClient adds the flags for a node's certificates and token. They have the same names as in
-// metactl.
-func registerClient(flags *pflag.FlagSet, c *client.Config, allowPlaintext *bool) {
+// addMetasrvClientFlags adds the flags for a node's certificates and token. They have the same
+// names as in metactl.
+func addMetasrvClientFlags(flags *pflag.FlagSet, c *client.Config, allowPlaintext *bool) {
 	flags.StringVar(&c.TLS.TrustedCA, "cacert", "", "CA of the metasrv members, datanodes and frontends, which turns TLS on (default plaintext)")
 	flags.StringVar(&c.TLS.Cert, "cert", "", `certificate of this process, for metasrv and other nodes; if it was created with "metactl cert create-client --host",
 this process also serves with it`)
@@ -22,16 +22,16 @@ this process also serves with it`)
 		"send the token to other machines without encryption, where others on the network can read it")
 }
 
-// registerTLS adds the TLS flags for commands that connect to a frontend.
-func registerTLS(flags *pflag.FlagSet, files *client.TLSFiles) {
+// addTLSFlags adds the TLS flags for commands that connect to a frontend.
+func addTLSFlags(flags *pflag.FlagSet, files *client.TLSFiles) {
 	flags.StringVar(&files.TrustedCA, "cacert", "", "CA of the frontend, which turns TLS on (default plaintext)")
 	flags.StringVar(&files.Cert, "cert", "", "certificate of this client, if the frontend asks for one")
 	flags.StringVar(&files.Key, "key", "", "private key of --cert")
 }
 
-// checkClient validates the metasrv client flags, and checks that the certificate and token files
-// are readable. It doesn't check the endpoints.
-func checkClient(c client.Config) error {
+// checkClientConfig validates the metasrv client flags, and checks that the certificate and token
+// files are readable. It doesn't check the endpoints.
+func checkClientConfig(c client.Config) error {
 	c.Endpoints = []string{"127.0.0.1:1"}
 	err := c.Validate()
 	if err == nil {

@@ -24,21 +24,21 @@ With --cacert, --cert and --key, all connections are encrypted. Then only fronte
 			if c.NodeID == 0 {
 				return &usageError{errors.New("--node-id is required: a number of its own for each datanode, for example 1")}
 			}
-			if err := checkClient(c.Client); err != nil {
+			if err := checkClientConfig(c.Client); err != nil {
 				return err
 			}
-			own, err := c.Security()
+			nodeTLS, err := c.Security()
 			if err != nil {
 				return &usageError{err}
 			}
-			if err := checkBind("listen", c.Listen, insecure, own); err != nil {
+			if err := checkListenAddr("listen", c.Listen, insecure, nodeTLS); err != nil {
 				return err
 			}
 			c.Logger = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
 			if err := c.Validate(); err != nil {
 				return &usageError{fmt.Errorf("--%w", err)}
 			}
-			defer openTraces(cmd, c.NodeID, c.Logger)()
+			defer startTracing(cmd, c.NodeID, c.Logger)()
 			return datanode.Run(cmd.Context(), c)
 		},
 	}
@@ -49,7 +49,7 @@ With --cacert, --cert and --key, all connections are encrypted. Then only fronte
 	flags.StringVar(&c.Listen, "listen", "127.0.0.1:4001", "address to serve gRPC on")
 	flags.StringVar(&c.Advertise, "advertise", "", "address that frontends and other datanodes dial (default that of --listen)")
 	flags.StringSliceVar(&c.Metasrv, "metasrv", []string{"127.0.0.1:3002"}, "gRPC addresses of metasrv members")
-	registerClient(flags, &c.Client, &c.AllowPlaintext)
+	addMetasrvClientFlags(flags, &c.Client, &c.AllowPlaintext)
 	flags.StringVar(&c.Zone, "zone", "", "failure domain that this datanode stands in")
 	flags.IntVar(&c.OpenReplicas, "open-replicas", 0, `replicas whose files stay open while nobody uses them; opening one again costs several times
 a write (default an eighth of the open files that the process is allowed, 1024 at most)`)

@@ -19,10 +19,10 @@ func envName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// fromEnvironment sets flags from TSDB_* variables. Flags on the command line take precedence. It
+// setFlagsFromEnv sets flags from TSDB_* variables. Flags on the command line take precedence. It
 // prints a warning for each variable that matches no flag of any command.
-func fromEnvironment(cmd *cobra.Command) error {
-	for _, warning := range unknownVariables(cmd.Root(), os.Environ()) {
+func setFlagsFromEnv(cmd *cobra.Command) error {
+	for _, warning := range unknownEnvWarnings(cmd.Root(), os.Environ()) {
 		_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "tsdb: warning:", warning)
 	}
 	var failed error
@@ -38,14 +38,14 @@ func fromEnvironment(cmd *cobra.Command) error {
 	return failed
 }
 
-// serviceVariable matches the environment variables that Kubernetes injects for each Service. For a
-// Service named tsdb they start with TSDB_, but must not cause a warning.
-var serviceVariable = regexp.MustCompile(
+// kubernetesServiceEnv matches the environment variables that Kubernetes injects for each Service.
+// For a Service named tsdb they start with TSDB_, but must not cause a warning.
+var kubernetesServiceEnv = regexp.MustCompile(
 	`^\w+(_SERVICE_HOST|_SERVICE_PORT(_\w+)?|_PORT_\d+_(TCP|UDP|SCTP)_(PROTO|PORT|ADDR))=|^\w+_PORT(_\d+_(TCP|UDP|SCTP))?=\w+://`)
 
-// unknownVariables returns a warning for each TSDB_* variable that matches no flag. It exempts
+// unknownEnvWarnings returns a warning for each TSDB_* variable that matches no flag. It exempts
 // TSDB_VERSION (used by container image builds) and TSDB_BROKEN (used for fault injection).
-func unknownVariables(root *cobra.Command, environ []string) []string {
+func unknownEnvWarnings(root *cobra.Command, environ []string) []string {
 	known := []string{envName("version"), envName("broken")}
 	// Register each variable as a dummy command, to reuse Cobra's "did you mean" suggestions.
 	variables := &cobra.Command{SuggestionsMinimumDistance: 2}
@@ -58,7 +58,7 @@ func unknownVariables(root *cobra.Command, environ []string) []string {
 	var warnings []string
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")
-		if !strings.HasPrefix(name, envPrefix) || value == "" || slices.Contains(known, name) || serviceVariable.MatchString(variable) {
+		if !strings.HasPrefix(name, envPrefix) || value == "" || slices.Contains(known, name) || kubernetesServiceEnv.MatchString(variable) {
 			continue
 		}
 		warning := name + " has no effect"

@@ -21,17 +21,17 @@ itself: metasrv says where the tables are, and datanodes hold their rows. Any us
 
 With --cacert, --cert and --key, all connections are encrypted. Clients need a certificate only with --trusted-ca-file.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := checkClient(c.Client); err != nil {
+			if err := checkClientConfig(c.Client); err != nil {
 				return err
 			}
-			own, err := c.Security()
+			nodeTLS, err := c.Security()
 			if err != nil {
 				return &usageError{err}
 			}
 			for _, l := range []struct{ flag, addr string }{
 				{"mysql-listen", c.MySQLListen}, {"http-listen", c.HTTPListen},
 			} {
-				if err := checkBind(l.flag, l.addr, insecure, own); err != nil {
+				if err := checkListenAddr(l.flag, l.addr, insecure, nodeTLS); err != nil {
 					return err
 				}
 			}
@@ -43,7 +43,7 @@ With --cacert, --cert and --key, all connections are encrypted. Clients need a c
 			if err := c.Validate(); err != nil {
 				return &usageError{fmt.Errorf("--%w", err)}
 			}
-			defer openTraces(cmd, c.NodeID, c.Logger)()
+			defer startTracing(cmd, c.NodeID, c.Logger)()
 			return frontend.Run(cmd.Context(), c)
 		},
 	}
@@ -54,7 +54,7 @@ With --cacert, --cert and --key, all connections are encrypted. Clients need a c
 	flags.StringVar(&c.MySQLListen, "mysql-listen", "127.0.0.1:4002", "address to serve MySQL clients on")
 	flags.StringVar(&c.HTTPListen, "http-listen", "127.0.0.1:4000", "address to take line protocol on")
 	flags.StringSliceVar(&c.Metasrv, "metasrv", []string{"127.0.0.1:3002"}, "gRPC addresses of metasrv members")
-	registerClient(flags, &c.Client, &c.AllowPlaintext)
+	addMetasrvClientFlags(flags, &c.Client, &c.AllowPlaintext)
 	flags.StringVar(&c.ClientCA, "trusted-ca-file", "", "CA of the MySQL and HTTP clients; with it, they need a certificate")
 	flags.Uint32Var(&c.AutoPartitions, "auto-partitions", 1, "regions of tables that line protocol creates, by the hash of their tags")
 	flags.DurationVar(&c.Timeout, "write-timeout", cluster.DefaultTimeout, "time after which a write that is not acknowledged fails")

@@ -25,7 +25,7 @@ load. The rate rises for a minute.`,
 			if !(units > 0) {
 				return &usageError{errors.New("--wcus must be above 0")}
 			}
-			connector, err := security.ToMySQL(addr, "public", files)
+			connector, err := security.NewMySQLConnector(addr, "public", files)
 			if err != nil {
 				return &usageError{err}
 			}
@@ -43,7 +43,7 @@ load. The rate rises for a minute.`,
 		},
 	}
 	cmd.Flags().StringVar(&addr, "addr", "127.0.0.1:4002", "MySQL address of a frontend")
-	registerTLS(cmd.Flags(), &files)
+	addTLSFlags(cmd.Flags(), &files)
 	cmd.Flags().Float64Var(&units, "wcus", 100, "write capacity units (KB) for each second, on all datanodes together")
 	return cmd
 }

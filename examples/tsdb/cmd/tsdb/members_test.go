@@ -64,7 +64,7 @@ func TestMembersAreReplaced(t *testing.T) {
 	startTSDB(t, "datanode", "datanode", "--node-id", "1", "--metasrv", endpoints[0], "--listen", addrs[0], "--data-dir", t.TempDir())
 	startTSDB(t, "frontend", "frontend", "--metasrv", endpoints[0], "--mysql-listen", addrs[1], "--http-listen", addrs[2], "--write-timeout", "1s")
 	eventually(t, "the nodes are live", func() bool { return isLive(t, cl, 1, addrs[0]) && isLive(t, cl, 101, addrs[1]) })
-	db, err := (&local.Frontend{MySQL: addrs[1]}).SQL("public")
+	db, err := (&local.Frontend{MySQL: addrs[1]}).OpenDB("public")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -36,7 +36,7 @@ func TestProcessesTakeNoProxy(t *testing.T) {
 	eventually(t, "the nodes are live", func() bool {
 		return isLive(t, cl, 1, named(addrs[0])) && isLive(t, cl, 2, named(addrs[1])) && isLive(t, cl, 101, addrs[2])
 	})
-	db, err := (&local.Frontend{MySQL: addrs[2]}).SQL("public")
+	db, err := (&local.Frontend{MySQL: addrs[2]}).OpenDB("public")
 	if err != nil {
 		t.Fatal(err)
 	}

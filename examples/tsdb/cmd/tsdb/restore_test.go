@@ -39,7 +39,7 @@ func startDatabase(t *testing.T) *database {
 	startTSDB(t, "frontend", "frontend", "--metasrv", d.cfg.GRPCAddr, "--mysql-listen", d.addrs[0], "--http-listen", d.addrs[5])
 	eventually(t, "the frontend is live", func() bool { return isLive(t, d.client, 101, d.addrs[0]) })
 	var err error
-	if d.db, err = (&local.Frontend{MySQL: d.addrs[0]}).SQL("public"); err != nil {
+	if d.db, err = (&local.Frontend{MySQL: d.addrs[0]}).OpenDB("public"); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = d.db.Close() })

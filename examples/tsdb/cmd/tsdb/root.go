@@ -28,10 +28,10 @@ TSDB_DATA_DIR.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Version:       datanode.Version,
-		Args:          noArgs,
+		Args:          rejectArgs,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			return fromEnvironment(cmd)
+			return setFlagsFromEnv(cmd)
 		},
 	}
 	root.SetOut(stdout)
@@ -43,15 +43,15 @@ TSDB_DATA_DIR.`,
 	for _, command := range commands {
 		cmd := command()
 		if cmd.Args == nil {
-			cmd.Args = noArgs
+			cmd.Args = rejectArgs
 		}
 		root.AddCommand(cmd)
 	}
 	return root
 }
 
-// noArgs rejects positional arguments. On the root command, this catches unknown subcommands.
-func noArgs(cmd *cobra.Command, args []string) error {
+// rejectArgs rejects positional arguments. On the root command, this catches unknown subcommands.
+func rejectArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
@@ -59,9 +59,9 @@ func noArgs(cmd *cobra.Command, args []string) error {
 		args[0], cmd.CommandPath(), cmd.CommandPath()+" --help")}
 }
 
-// checkBind rejects a non-loopback listen address, unless insecure is set or client certificates
-// are required.
-func checkBind(flag, addr string, insecure bool, own *security.Node) error {
+// checkListenAddr rejects a non-loopback listen address, unless insecure is set or client
+// certificates are required.
+func checkListenAddr(flag, addr string, insecure bool, nodeTLS *security.Node) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return &usageError{fmt.Errorf("--%s: %q is not host:port", flag, addr)}
@@ -70,7 +70,7 @@ func checkBind(flag, addr string, insecure bool, own *security.Node) error {
 	if insecure || host == "localhost" || ip.IsLoopback() {
 		return nil
 	}
-	why := own.CheckProtected()
+	why := nodeTLS.CheckClientCertRequired()
 	if why == nil {
 		return nil
 	}

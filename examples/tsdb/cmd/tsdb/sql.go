@@ -33,7 +33,7 @@ the standard input, where on a terminal it prompts for them. It stops at the fir
 terminal it goes on until exit or quit. In csv, NULL is \N.`,
 		Example: `  tsdb sql -e "SELECT host, avg(busy) FROM cpu GROUP BY host"
   tsdb sql -o csv < report.sql`,
-		Args: noStatement,
+		Args: rejectStatementArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c.out, c.err = cmd.OutOrStdout(), cmd.ErrOrStderr()
 			return c.run(cmd.Context(), cmd.InOrStdin(), cmd.Flags().Changed("execute"))
@@ -42,7 +42,7 @@ terminal it goes on until exit or quit. In csv, NULL is \N.`,
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.StringVar(&c.addr, "addr", "127.0.0.1:4002", "MySQL address of a frontend")
-	registerTLS(flags, &c.tls)
+	addTLSFlags(flags, &c.tls)
 	flags.StringVarP(&c.execute, "execute", "e", "", "statements to execute")
 	flags.StringVar(&c.database, "database", "public", "database that statements begin in")
 	flags.StringVarP(&c.output, "output", "o", "table", "table, json or csv")
@@ -53,7 +53,7 @@ func (c *sqlCommand) run(ctx context.Context, in io.Reader, oneShot bool) error 
 	if printers[c.output] == nil {
 		return &usageError{fmt.Errorf("--output: %q is none of table, json, csv", c.output)}
 	}
-	connector, err := security.ToMySQL(c.addr, c.database, c.tls)
+	connector, err := security.NewMySQLConnector(c.addr, c.database, c.tls)
 	if err != nil {
 		return &usageError{err}
 	}
@@ -66,11 +66,11 @@ func (c *sqlCommand) run(ctx context.Context, in io.Reader, oneShot bool) error 
 	defer conn.Close() //nolint:errcheck // no writes are pending
 	switch {
 	case oneShot:
-		return c.script(ctx, conn, strings.NewReader(c.execute))
+		return c.runScript(ctx, conn, strings.NewReader(c.execute))
 	case isTerminal(in):
-		return c.interact(ctx, conn, in)
+		return c.runPrompt(ctx, conn, in)
 	}
-	return c.script(ctx, conn, in)
+	return c.runScript(ctx, conn, in)
 }
 
 func isTerminal(in io.Reader) bool {
@@ -82,8 +82,8 @@ func isTerminal(in io.Reader) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// script executes all statements from a reader until one fails.
-func (c *sqlCommand) script(ctx context.Context, conn *sql.Conn, in io.Reader) error {
+// runScript executes all statements from a reader until one fails.
+func (c *sqlCommand) runScript(ctx context.Context, conn *sql.Conn, in io.Reader) error {
 	text, err := io.ReadAll(in)
 	if err != nil {
 		return err
@@ -93,15 +93,15 @@ func (c *sqlCommand) script(ctx context.Context, conn *sql.Conn, in io.Reader) e
 		statements = append(statements, rest)
 	}
 	for _, s := range statements {
-		if err := c.statement(ctx, conn, s); err != nil {
+		if err := c.runStatement(ctx, conn, s); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// interact runs the interactive prompt until the user exits, the input reaches EOF or ctx is done.
-func (c *sqlCommand) interact(ctx context.Context, conn *sql.Conn, in io.Reader) error {
+// runPrompt runs the interactive prompt until the user exits, the input reaches EOF or ctx is done.
+func (c *sqlCommand) runPrompt(ctx context.Context, conn *sql.Conn, in io.Reader) error {
 	lines := make(chan string)
 	// A read from a terminal can't be interrupted, so this goroutine runs until the process ends.
 	go func() {
@@ -133,8 +133,8 @@ func (c *sqlCommand) interact(ctx context.Context, conn *sql.Conn, in io.Reader)
 	}
 }
 
-// help is printed when the user types "help" at the prompt.
-const help = `Statements end with ';' and may have several lines. For example:
+// promptHelp is printed when the user types "help" at the prompt.
+const promptHelp = `Statements end with ';' and may have several lines. For example:
   SHOW TABLES;
   SELECT host, avg(busy) FROM cpu GROUP BY host;
 exit or quit leaves.
@@ -148,13 +148,13 @@ func (c *sqlCommand) handleLine(ctx context.Context, conn *sql.Conn, pending, li
 		case "exit", "quit":
 			return "", true
 		case "help":
-			_, _ = fmt.Fprint(c.out, help)
+			_, _ = fmt.Fprint(c.out, promptHelp)
 			return "", false
 		}
 	}
 	statements, pending := splitStatements(pending + line + "\n")
 	for _, s := range statements {
-		if err := c.statement(ctx, conn, s); err != nil {
+		if err := c.runStatement(ctx, conn, s); err != nil {
 			_, _ = fmt.Fprintln(c.err, "error:", escapeControls(err.Error()))
 		}
 	}
@@ -164,20 +164,20 @@ func (c *sqlCommand) handleLine(ctx context.Context, conn *sql.Conn, pending, li
 	return pending, false
 }
 
-// returnsRows is the set of keywords that start a row-returning statement.
-var returnsRows = map[string]bool{
+// queryKeywords is the set of keywords that start a row-returning statement.
+var queryKeywords = map[string]bool{
 	"select": true, "show": true, "describe": true, "desc": true, "explain": true, "with": true, "values": true,
 	"table": true, "(": true,
 }
 
-func (c *sqlCommand) statement(ctx context.Context, conn *sql.Conn, statement string) error {
-	if !returnsRows[firstWord(statement)] {
+func (c *sqlCommand) runStatement(ctx context.Context, conn *sql.Conn, statement string) error {
+	if !queryKeywords[firstWord(statement)] {
 		result, err := conn.ExecContext(ctx, statement)
 		if err != nil {
 			return err
 		}
 		if n, err := result.RowsAffected(); err == nil && c.output == "table" {
-			_, err = fmt.Fprintf(c.out, "OK, %s affected\n", countRows(n))
+			_, err = fmt.Fprintf(c.out, "OK, %s affected\n", formatRowCount(n))
 			return err
 		}
 		return nil
@@ -267,8 +267,8 @@ func endOfQuote(text string, i int) int {
 	return len(text)
 }
 
-// noStatement rejects positional arguments, with a hint to pass the statement with -e.
-func noStatement(cmd *cobra.Command, args []string) error {
+// rejectStatementArgs rejects positional arguments, with a hint to pass the statement with -e.
+func rejectStatementArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}

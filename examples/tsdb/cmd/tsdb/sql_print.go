@@ -69,16 +69,16 @@ func printTable(w io.Writer, rows *sql.Rows) error {
 // escapeControls replaces terminal control characters, such as ESC and bidirectional marks, with Go
 // escape sequences. Newlines are preserved.
 func escapeControls(text string) string {
-	acts := func(r rune) bool {
+	isControl := func(r rune) bool {
 		joins := r == '\u200c' || r == '\u200d' // keep zero-width joiners, used in words and emoji
 		return r != '\n' && !joins && (r == utf8.RuneError || unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp))
 	}
-	if !strings.ContainsFunc(text, acts) {
+	if !strings.ContainsFunc(text, isControl) {
 		return text
 	}
 	var b strings.Builder
 	for _, r := range text {
-		if acts(r) {
+		if isControl(r) {
 			b.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
 		} else {
 			b.WriteRune(r)
@@ -112,12 +112,12 @@ func drawTable(lines [][]string) string {
 		}
 	}
 	rule()
-	b.WriteString(countRows(len(lines)-1) + "\n")
+	b.WriteString(formatRowCount(len(lines)-1) + "\n")
 	return b.String()
 }
 
-// countRows returns the number with its unit, for example "1 row" or "2 rows".
-func countRows[T int | int64](n T) string {
+// formatRowCount returns the number with its unit, for example "1 row" or "2 rows".
+func formatRowCount[T int | int64](n T) string {
 	if n == 1 {
 		return "1 row"
 	}
@@ -143,8 +143,8 @@ func drawLine(b *strings.Builder, line []string, widths []int) {
 	}
 }
 
-// jsonNumbers lists the MySQL types that are printed as JSON numbers.
-var jsonNumbers = []string{"TINYINT", "SMALLINT", "MEDIUMINT", "INT", "BIGINT", "UNSIGNED TINYINT",
+// numericTypes lists the MySQL types that are printed as JSON numbers.
+var numericTypes = []string{"TINYINT", "SMALLINT", "MEDIUMINT", "INT", "BIGINT", "UNSIGNED TINYINT",
 	"UNSIGNED SMALLINT", "UNSIGNED MEDIUMINT", "UNSIGNED INT", "UNSIGNED BIGINT", "DECIMAL", "FLOAT", "DOUBLE"}
 
 // printJSON prints an array with one object per row.
@@ -186,7 +186,7 @@ func jsonValue(v *string, databaseType string) ([]byte, error) {
 	switch {
 	case v == nil:
 		return []byte("null"), nil
-	case slices.Contains(jsonNumbers, databaseType) && json.Valid([]byte(*v)):
+	case slices.Contains(numericTypes, databaseType) && json.Valid([]byte(*v)):
 		return []byte(*v), nil
 	}
 	return json.Marshal(*v)

@@ -128,8 +128,8 @@ func TestInteract(t *testing.T) {
 	}{
 		{"", "exit", "", true, ""},
 		{"", " QUIT ; ", "", true, ""},
-		{"", "help", "", false, help},
-		{"", "help;", "", false, help},
+		{"", "help", "", false, promptHelp},
+		{"", "help;", "", false, promptHelp},
 		{"", "select", "select\n", false, ""},
 		{"select\n", "exit", "select\nexit\n", false, ""},
 	} {
@@ -140,7 +140,7 @@ func TestInteract(t *testing.T) {
 		}
 	}
 	var out bytes.Buffer
-	if err := (&sqlCommand{addr: "a:1", out: &out}).interact(t.Context(), nil, strings.NewReader("exit\n")); err != nil ||
+	if err := (&sqlCommand{addr: "a:1", out: &out}).runPrompt(t.Context(), nil, strings.NewReader("exit\n")); err != nil ||
 		!strings.Contains(out.String(), "exit leaves") {
 		t.Errorf("%v, %q", err, out.String())
 	}
@@ -148,7 +148,7 @@ func TestInteract(t *testing.T) {
 
 func TestCountRows(t *testing.T) {
 	for n, want := range map[int]string{0: "0 rows", 1: "1 row", 2: "2 rows"} {
-		if got := countRows(n); got != want {
+		if got := formatRowCount(n); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

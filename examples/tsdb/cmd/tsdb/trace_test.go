@@ -60,7 +60,7 @@ func TestTraceFromFrontendToDisks(t *testing.T) {
 	}
 	received := tracingtest.Start(t, "http/protobuf")
 	c, leader := startProcesses(t)
-	db, err := c.Frontends[0].SQL("public")
+	db, err := c.Frontends[0].OpenDB("public")
 	if err != nil {
 		t.Fatal(err)
 	}

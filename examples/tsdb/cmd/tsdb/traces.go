@@ -12,9 +12,9 @@ import (
 	"github.com/metasrv/metasrv/internal/tracing"
 )
 
-// openTraces starts the trace exporter configured by the OTEL_* variables. The returned function
+// startTracing starts the trace exporter configured by the OTEL_* variables. The returned function
 // flushes the remaining spans.
-func openTraces(cmd *cobra.Command, id metasrv.NodeID, logger *slog.Logger) (end func()) {
+func startTracing(cmd *cobra.Command, id metasrv.NodeID, logger *slog.Logger) (end func()) {
 	spans := tracing.Open(cmd.Context(), tracing.Config{
 		Service: "tsdb-" + cmd.Name(), Version: datanode.Version, Instance: strconv.FormatUint(uint64(id), 10),
 		Console: cmd.OutOrStdout(), Logger: logger,

@@ -7,10 +7,10 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// admission implements admission control for writes. Each region has its own queue, so a stalled
-// region doesn't block the others. A full queue rejects writes immediately, which preserves
+// admissionController implements admission control for writes. Each region has its own queue, so a
+// stalled region doesn't block the others. A full queue rejects writes immediately, which preserves
 // throughput under overload.
-type admission struct {
+type admissionController struct {
 	log overloadLog
 
 	mu sync.Mutex
@@ -18,44 +18,45 @@ type admission struct {
 	queues map[metasrv.RegionID]*regionQueue
 }
 
-// demand is the number of bytes that one write sends to one region.
-type demand struct {
+// regionWriteSize is the number of bytes that one write sends to one region.
+type regionWriteSize struct {
 	region metasrv.RegionID
 	bytes  int
 }
 
-// enter enqueues a write at each of the given regions, and returns their tickets in the same order.
+// admit enqueues a write at each of the given regions, and returns their tickets in the same order.
 // The caller must release each ticket. If any queue is full, it returns OverloadedError and no
 // tickets.
-func (a *admission) enter(demands ...demand) ([]*ticket, error) {
+func (a *admissionController) admit(demands ...regionWriteSize) ([]*admissionTicket, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := time.Now()
-	if err := a.refusal(demands, now); err != nil {
+	if err := a.checkCapacityLocked(demands, now); err != nil {
 		return nil, err
 	}
-	tickets := make([]*ticket, len(demands))
+	tickets := make([]*admissionTicket, len(demands))
 	for i, d := range demands {
-		tickets[i] = a.add(d, now)
+		tickets[i] = a.enqueueLocked(d, now)
 	}
 	return tickets, nil
 }
 
-// check returns OverloadedError if the queue of any given region is full. It enqueues nothing.
-func (a *admission) check(demands []demand) error {
+// checkCapacity returns OverloadedError if the queue of any given region is full. It enqueues
+// nothing.
+func (a *admissionController) checkCapacity(demands []regionWriteSize) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.refusal(demands, time.Now())
+	return a.checkCapacityLocked(demands, time.Now())
 }
 
-// refusal returns OverloadedError if the queue of any given region is full. The caller must hold
-// a.mu.
-func (a *admission) refusal(demands []demand, now time.Time) error {
+// checkCapacityLocked returns OverloadedError if the queue of any given region is full. The caller
+// must hold a.mu.
+func (a *admissionController) checkCapacityLocked(demands []regionWriteSize, now time.Time) error {
 	var longest time.Duration
 	for _, d := range demands {
 		q := a.queues[d.region]
 		p := newTicket(q, d.bytes)
-		if q == nil || q.accepts(p) {
+		if q == nil || q.canAdmit(p) {
 			continue
 		}
 		longest = max(longest, q.retryAfter(p, now))
@@ -67,23 +68,23 @@ func (a *admission) refusal(demands []demand, now time.Time) error {
 	return &OverloadedError{longest}
 }
 
-// join enqueues a write at one region even if the queue is full. It is used when a route change
-// moves rows of an admitted write to another region.
-func (a *admission) join(d demand) *ticket {
+// forceAdmit enqueues a write at one region even if the queue is full. It is used when a route
+// change moves rows of an admitted write to another region.
+func (a *admissionController) forceAdmit(d regionWriteSize) *admissionTicket {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.add(d, time.Now())
+	return a.enqueueLocked(d, time.Now())
 }
 
-// add appends a new ticket to the queue of d's region, creating the queue if needed. The caller
-// must hold a.mu.
-func (a *admission) add(d demand, now time.Time) *ticket {
+// enqueueLocked appends a new ticket to the queue of d's region, creating the queue if needed. The
+// caller must hold a.mu.
+func (a *admissionController) enqueueLocked(d regionWriteSize, now time.Time) *admissionTicket {
 	q := a.queues[d.region]
 	if q == nil {
 		if a.queues == nil {
 			a.queues = map[metasrv.RegionID]*regionQueue{}
 		}
-		q = &regionQueue{admission: a, region: d.region, measured: now, counted: now}
+		q = &regionQueue{admission: a, region: d.region, sampleStart: now, sampleEnd: now}
 		a.queues[d.region] = q
 	}
 	p := newTicket(q, d.bytes)
@@ -91,19 +92,19 @@ func (a *admission) add(d demand, now time.Time) *ticket {
 	return p
 }
 
-// anyFull reports whether any region would refuse a write of the given size.
-func (a *admission) anyFull(bytes int) bool {
+// isAnyQueueFull reports whether any region would refuse a write of the given size.
+func (a *admissionController) isAnyQueueFull(bytes int) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	p := newTicket(nil, bytes)
 	for _, q := range a.queues {
-		if !q.accepts(p) {
+		if !q.canAdmit(p) {
 			return true
 		}
 	}
 	return false
 }
 
-func (a *admission) logRefusal(q *regionQueue) {
-	a.log.warn("writes are refused: there are more than the region can store", "region_id", q.region, "waiting_bytes", q.backlog)
+func (a *admissionController) logRefusal(q *regionQueue) {
+	a.log.warn("writes are refused: there are more than the region can store", "region_id", q.region, "waiting_bytes", q.backlogBytes)
 }

@@ -56,22 +56,22 @@ type Cluster struct {
 	catalog metasrvpb.CatalogClient
 	router  metasrvpb.RouterClient
 	routes  *client.RouteCache
-	nodes   nodes
+	nodes   datanodePool
 	// admission limits in-flight writes per region. memory limits the total size of buffered
 	// writes.
-	admission admission
+	admission admissionController
 	memory    memoryBudget
 	schemas   schemaCache
-	// spellings caches the results of case-insensitive table name lookups.
-	spellings   spellings
+	// exactNames caches the results of case-insensitive table name lookups.
+	exactNames  exactNameCache
 	refreshes   routeRefreshes
 	unreachable unreachableCache
-	// silentUntil is set when metasrv fails to respond. Until this time (in Unix nanoseconds),
-	// scans use a short timeout for metasrv.
-	silentUntil atomic.Int64
-	// background is the context for background work. Close cancels it.
-	background context.Context
-	end        context.CancelFunc
+	// metasrvSuspectUntil is set when metasrv fails to respond. Until this time (in Unix
+	// nanoseconds), scans use a short timeout for metasrv.
+	metasrvSuspectUntil atomic.Int64
+	// backgroundCtx is the context for background work. Close cancels it.
+	backgroundCtx    context.Context
+	cancelBackground context.CancelFunc
 }
 
 // New returns a Cluster. The caller remains responsible for closing the client.
@@ -96,14 +96,14 @@ func New(cfg Config) *Cluster {
 	}
 	background, end := context.WithCancel(context.Background())
 	return &Cluster{
-		background: background, end: end,
+		backgroundCtx: background, cancelBackground: end,
 		cfg:     cfg,
 		catalog: cfg.Client.Catalog(),
 		router:  cfg.Client.Router(),
 		routes:  client.NewRouteCache(cfg.Client, client.WithRouteLogger(cfg.Logger)),
-		nodes:   newNodes(cfg.Security, conns.Config{Cluster: cfg.Client.ClusterID, OnWrongNode: cfg.Client.ReportWrongNode}),
+		nodes:   newDatanodePool(cfg.Security, conns.Config{Cluster: cfg.Client.ClusterID, OnWrongNode: cfg.Client.ReportWrongNode}),
 
-		admission: admission{log: overloadLog{logger: cfg.Logger}},
+		admission: admissionController{log: overloadLog{logger: cfg.Logger}},
 		memory:    memoryBudget{log: overloadLog{logger: cfg.Logger}},
 	}
 }
@@ -114,7 +114,7 @@ func (c *Cluster) Run(ctx context.Context) error { return c.routes.Run(ctx) }
 
 // Close ends the background work and closes the connections to datanodes.
 func (c *Cluster) Close() error {
-	c.end()
+	c.cancelBackground()
 	c.schemas.calls.Wait()
 	return c.nodes.Close()
 }
@@ -124,17 +124,17 @@ func (c *Cluster) Name(schema, table string) metasrv.TableName {
 	return metasrv.TableName{Catalog: metasrv.DefaultCatalog, Schema: schema, Table: table}
 }
 
-// namesPage is the page size for lists of table names.
-const namesPage = 10_000
+// tableNamesPageSize is the page size for lists of table names.
+const tableNamesPageSize = 10_000
 
 // TableNames returns the sorted names of the public tables in schema. It fetches only names to stay
 // cheap, because the SQL engine calls it for every reference to a missing table.
 func (c *Cluster) TableNames(ctx context.Context, schema string) ([]string, error) {
 	resp, err := c.cfg.Client.ListTables(ctx, &metasrvpb.ListTablesRequest{
-		CatalogName: metasrv.DefaultCatalog, SchemaName: schema, View: metasrvpb.TableView_TABLE_VIEW_NAME, Limit: namesPage,
+		CatalogName: metasrv.DefaultCatalog, SchemaName: schema, View: metasrvpb.TableView_TABLE_VIEW_NAME, Limit: tableNamesPageSize,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list tables of %s: %w", schema, readable(err))
+		return nil, fmt.Errorf("list tables of %s: %w", schema, toReadableError(err))
 	}
 	var names []string
 	for _, t := range resp.GetTables() {
@@ -144,14 +144,14 @@ func (c *Cluster) TableNames(ctx context.Context, schema string) ([]string, erro
 	return names, nil
 }
 
-// tableNamed returns the public table with exactly this name, or metasrv.ErrTableNotFound.
-func (c *Cluster) tableNamed(ctx context.Context, name metasrv.TableName) (*Table, error) {
+// tableByExactName returns the public table with exactly this name, or metasrv.ErrTableNotFound.
+func (c *Cluster) tableByExactName(ctx context.Context, name metasrv.TableName) (*Table, error) {
 	if err := name.Validate(); err != nil {
 		return nil, err
 	}
 	r, err := c.routes.Get(ctx, name)
 	if err != nil {
-		return nil, readable(err)
+		return nil, toReadableError(err)
 	}
 	return &Table{Name: r.Name, ID: r.ID, Schema: r.Schema, SchemaVersion: r.SchemaVersion}, nil
 }
@@ -170,7 +170,7 @@ func (c *Cluster) DropTable(ctx context.Context, name metasrv.TableName) error {
 	_, err := c.router.Delete(ctx, &metasrvpb.DeleteRequest{TableName: nameProto(name)})
 	c.routes.Invalidate(name, 0)
 	if err != nil {
-		return fmt.Errorf("drop table %s: %w", name, readable(err))
+		return fmt.Errorf("drop table %s: %w", name, toReadableError(err))
 	}
 	return nil
 }
@@ -202,16 +202,16 @@ const (
 	maxBackoff = 300 * time.Millisecond
 )
 
-// backoffOf returns how long to wait before retry n, counted from 1.
-func backoffOf(n int) time.Duration {
+// retryBackoff returns how long to wait before retry n, counted from 1.
+func retryBackoff(n int) time.Duration {
 	d := min(maxBackoff, minBackoff<<min(n, 10))
 	return d/2 + rand.N(d/2)
 }
 
-// pause sleeps for the backoff of retry n, counted from 1. If ctx is done first, it returns
-// context.Cause(ctx).
-func pause(ctx context.Context, n int) error {
-	timer := time.NewTimer(backoffOf(n))
+// sleepBeforeRetry sleeps for the backoff of retry n, counted from 1. If ctx is done first, it
+// returns context.Cause(ctx).
+func sleepBeforeRetry(ctx context.Context, n int) error {
+	timer := time.NewTimer(retryBackoff(n))
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():

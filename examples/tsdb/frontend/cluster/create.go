@@ -21,8 +21,8 @@ import (
 const (
 	// createConcurrency is how many replicas of a table are created at the same time.
 	createConcurrency = 16
-	// commitTime is the part of the creation deadline that is reserved for the commit.
-	commitTime = 3 * time.Second
+	// commitTimeReserve is the part of the creation deadline that is reserved for the commit.
+	commitTimeReserve = 3 * time.Second
 	// abortTimeout limits the attempt to abort a failed creation. If the attempt fails, metasrv
 	// aborts the creation at its deadline.
 	abortTimeout = 3 * time.Second
@@ -35,42 +35,42 @@ func (c *Cluster) CreateTable(ctx context.Context, t *NewTable) error {
 	if err := c.checkNameFree(ctx, t.Name); err != nil {
 		return err
 	}
-	without := c.findUnreachable(ctx, c.unreachable.list(), reconnectTimeout)
+	excluded := c.findUnreachable(ctx, c.unreachable.list(), reconnectTimeout)
 	for {
-		plan, peers, err := c.plan(ctx, t, without)
+		plan, peers, err := c.planTable(ctx, t, excluded)
 		if err != nil {
-			return without.explain(err)
+			return excluded.annotateError(err)
 		}
-		if err := c.checkNoEarlierName(ctx, plan.GetTable().GetId(), t.Name); err != nil {
-			return c.abort(ctx, t, plan, err)
+		if err := c.checkConcurrentNameClash(ctx, plan.GetTable().GetId(), t.Name); err != nil {
+			return c.abortCreation(ctx, t, plan, err)
 		}
 		found := c.findUnreachable(ctx, peers, connectTimeout)
 		if len(found) == 0 {
-			return c.create(ctx, t, plan, peers)
+			return c.createPlannedTable(ctx, t, plan, peers)
 		}
-		known := len(without)
-		maps.Copy(without, found)
-		err = c.abort(ctx, t, plan, errors.New(without.String()))
+		known := len(excluded)
+		maps.Copy(excluded, found)
+		err = c.abortCreation(ctx, t, plan, errors.New(excluded.String()))
 		// Give up if no new unreachable datanode was found. An older metasrv ignores the
 		// exclusions, so the loop could repeat forever.
-		if err == nil || len(without) == known || ctx.Err() != nil {
+		if err == nil || len(excluded) == known || ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
-// plan asks metasrv to reserve the table's name and to place its replicas, avoiding the excluded
-// datanodes.
-func (c *Cluster) plan(ctx context.Context, t *NewTable, without unreachable) (*metasrvpb.TableRoute, []*metasrvpb.Peer, error) {
+// planTable asks metasrv to reserve the table's name and to place its replicas, avoiding the
+// excluded datanodes.
+func (c *Cluster) planTable(ctx context.Context, t *NewTable, excluded unreachableNodes) (*metasrvpb.TableRoute, []*metasrvpb.Peer, error) {
 	resp, err := c.router.Create(ctx, &metasrvpb.CreateRequest{
 		TableName:          nameProto(t.Name),
 		PartitionRule:      t.Rule,
 		Schema:             t.Schema,
 		Replicas:           t.Replicas,
-		UnreachableNodeIds: without.ids(),
+		UnreachableNodeIds: excluded.ids(),
 	})
 	if err != nil {
-		return nil, nil, fmt.Errorf("create table %s: %w", t.Name, readable(err))
+		return nil, nil, fmt.Errorf("create table %s: %w", t.Name, toReadableError(err))
 	}
 	if len(resp.GetTableRoutes()) != 1 {
 		return nil, nil, metasrv.ErrInternal.With("create table %s: response has %d routes", t.Name, len(resp.GetTableRoutes()))
@@ -78,14 +78,14 @@ func (c *Cluster) plan(ctx context.Context, t *NewTable, without unreachable) (*
 	return resp.GetTableRoutes()[0], resp.GetPeers(), nil
 }
 
-// create creates the replicas of a planned table and commits the table.
-func (c *Cluster) create(ctx context.Context, t *NewTable, plan *metasrvpb.TableRoute, peers []*metasrvpb.Peer) error {
+// createPlannedTable creates the replicas of a planned table and commits the table.
+func (c *Cluster) createPlannedTable(ctx context.Context, t *NewTable, plan *metasrvpb.TableRoute, peers []*metasrvpb.Peer) error {
 	created, err := c.createReplicas(ctx, plan, peers)
 	if err == nil {
-		err = c.commit(ctx, plan, created)
+		err = c.commitTable(ctx, plan, created)
 	}
 	if err != nil {
-		return c.abort(ctx, t, plan, err)
+		return c.abortCreation(ctx, t, plan, err)
 	}
 	c.routes.Invalidate(t.Name, 0)
 	return nil
@@ -99,7 +99,7 @@ func (c *Cluster) createReplicas(
 		return nil, err
 	}
 	deadline := time.Duration(plan.GetCreationDeadlineMs()) * time.Millisecond
-	ctx, cancel := context.WithTimeout(ctx, max(deadline/2, deadline-commitTime))
+	ctx, cancel := context.WithTimeout(ctx, max(deadline/2, deadline-commitTimeReserve))
 	defer cancel()
 	var mu sync.Mutex
 	var created []*metasrvpb.CreatedReplica
@@ -166,10 +166,10 @@ func (c *Cluster) createReplica(
 // createRegion calls CreateRegion on a datanode. The RPC is idempotent, so transient errors are
 // retried.
 func (c *Cluster) createRegion(
-	ctx context.Context, on client.Endpoint, request *tsdbpb.CreateRegionRequest,
+	ctx context.Context, endpoint client.Endpoint, request *tsdbpb.CreateRegionRequest,
 ) (*tsdbpb.CreateRegionResponse, error) {
 	for attempt := 1; ; attempt++ {
-		node, err := c.nodes.datanode(on)
+		node, err := c.nodes.datanode(endpoint)
 		if err != nil {
 			return nil, err
 		}
@@ -179,13 +179,13 @@ func (c *Cluster) createRegion(
 		if err == nil || !isTransient(err) || ctx.Err() != nil {
 			return resp, err
 		}
-		if pause(ctx, attempt) != nil {
+		if sleepBeforeRetry(ctx, attempt) != nil {
 			return nil, err
 		}
 	}
 }
 
-func (c *Cluster) commit(ctx context.Context, plan *metasrvpb.TableRoute, created []*metasrvpb.CreatedReplica) error {
+func (c *Cluster) commitTable(ctx context.Context, plan *metasrvpb.TableRoute, created []*metasrvpb.CreatedReplica) error {
 	_, err := c.catalog.CommitTable(ctx, &metasrvpb.CommitTableRequest{
 		TableId:       plan.GetTable().GetId(),
 		CreationToken: plan.GetCreationToken(),
@@ -197,14 +197,14 @@ func (c *Cluster) commit(ctx context.Context, plan *metasrvpb.TableRoute, create
 	return nil
 }
 
-// abort cancels the table's creation in metasrv, and returns an error that wraps cause. If the
-// table turns out to be committed, it returns nil.
-func (c *Cluster) abort(ctx context.Context, t *NewTable, plan *metasrvpb.TableRoute, cause error) error {
+// abortCreation cancels the table's creation in metasrv, and returns an error that wraps cause. If
+// the table turns out to be committed, it returns nil.
+func (c *Cluster) abortCreation(ctx context.Context, t *NewTable, plan *metasrvpb.TableRoute, cause error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
 	id := plan.GetTable().GetId()
 	_, err := c.catalog.AbortTable(ctx, &metasrvpb.AbortTableRequest{
-		TableId: id, CreationToken: plan.GetCreationToken(), Reason: shorten(cause.Error()),
+		TableId: id, CreationToken: plan.GetCreationToken(), Reason: truncateAbortReason(cause.Error()),
 	})
 	if errors.Is(err, metasrv.ErrCreationEnded) {
 		got, err := c.catalog.GetTable(ctx, &metasrvpb.GetTableRequest{TableId: id})
@@ -225,15 +225,15 @@ func routeProto(t *client.TableRoute, r *client.Region, e client.Endpoint) *tsdb
 	}
 }
 
-// maxReason is the maximum length of the reason in an AbortTable request, in bytes. It is below
-// metasrv's limit.
-const maxReason = 1000
+// maxAbortReasonBytes is the maximum length of the reason in an AbortTable request, in bytes. It is
+// below metasrv's limit.
+const maxAbortReasonBytes = 1000
 
-// shorten truncates text to maxReason. metasrv rejects an AbortTable with an overlong reason, which
-// would leave the table name reserved until the creation deadline.
-func shorten(text string) string {
-	if len(text) <= maxReason {
+// truncateAbortReason truncates text to maxAbortReasonBytes. metasrv rejects an AbortTable with an
+// overlong reason, which would leave the table name reserved until the creation deadline.
+func truncateAbortReason(text string) string {
+	if len(text) <= maxAbortReasonBytes {
 		return text
 	}
-	return strings.ToValidUTF8(text[:maxReason], "") + "…"
+	return strings.ToValidUTF8(text[:maxAbortReasonBytes], "") + "…"
 }

@@ -446,13 +446,13 @@ func TestTableReplaced(t *testing.T) {
 			t.Errorf("write by an old route: %v, %d rows stored", err, n.rows)
 		}
 	})
-	if _, err := scan(b.Cluster, old); !errors.Is(err, metasrv.ErrSchemaVersionChanged) {
+	if _, err := scanIter(b.Cluster, old); !errors.Is(err, metasrv.ErrSchemaVersionChanged) {
 		t.Errorf("scan by an old route: %v", err)
 	}
 }
 
-// scan counts the rows of a table.
-func scan(c *cluster.Cluster, table *cluster.Table) (int, error) {
+// scanIter counts the rows of a table.
+func scanIter(c *cluster.Cluster, table *cluster.Table) (int, error) {
 	iter, err := c.Scan(context.Background(), table, cluster.Query{})
 	if err != nil {
 		return 0, err
@@ -480,7 +480,7 @@ func TestScanFallsBack(t *testing.T) {
 			table := create(t, b, 1, 2)
 			for _, n := range b.nodes {
 				n.set(func() { n.queries = []error{fault} })
-				if rows, err := scan(b.Cluster, table); err != nil || rows != 4 {
+				if rows, err := scanIter(b.Cluster, table); err != nil || rows != 4 {
 					t.Errorf("%d rows, %v; want 4", rows, err)
 				}
 				n.set(func() { n.queries = nil })
@@ -500,7 +500,7 @@ func TestScanLeavesAFrozenDatanode(t *testing.T) {
 		frozen := make(chan struct{})
 		n.set(func() { n.frozen = frozen })
 		for range 2 { // so that each replica is asked first once
-			if rows, err := scan(c, table); err != nil || rows != 4 {
+			if rows, err := scanIter(c, table); err != nil || rows != 4 {
 				t.Errorf("%d rows, %v; want 4", rows, err)
 			}
 		}
@@ -521,7 +521,7 @@ func TestScanIsWhole(t *testing.T) {
 			for _, n := range b.nodes {
 				n.set(func() { n.midway = fault })
 			}
-			if rows, err := scan(b.Cluster, table); !errors.Is(err, fault) {
+			if rows, err := scanIter(b.Cluster, table); !errors.Is(err, fault) {
 				t.Errorf("%d rows, %v; want %v", rows, err, fault)
 			}
 			asked := 0
@@ -541,7 +541,7 @@ func TestScanEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	b := begin(t, 1)
 	table := create(t, b, 3, 1)
-	if rows, err := scan(b.Cluster, table); err != nil || rows != 12 {
+	if rows, err := scanIter(b.Cluster, table); err != nil || rows != 12 {
 		t.Fatal(rows, err) // also caches the route
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -563,7 +563,7 @@ func TestScanWaits(t *testing.T) {
 	table := create(t, b, 1, 1)
 	n := b.nodes[0]
 	n.set(func() { n.queries = []error{unavailable, invalidRoute(0), unavailable} })
-	if rows, err := scan(b.Cluster, table); err != nil || rows != 4 {
+	if rows, err := scanIter(b.Cluster, table); err != nil || rows != 4 {
 		t.Errorf("%d rows, %v; want 4", rows, err)
 	}
 	n.set(func() {
@@ -571,7 +571,7 @@ func TestScanWaits(t *testing.T) {
 			n.queries = append(n.queries, unavailable)
 		}
 	})
-	if _, err := scan(b.withShortTimeout(t, table), table); status.Code(err) != codes.Unavailable {
+	if _, err := scanIter(b.withShortTimeout(t, table), table); status.Code(err) != codes.Unavailable {
 		t.Errorf("a scan while no replica responds: %v, want UNAVAILABLE", err)
 	}
 }
@@ -615,7 +615,7 @@ func TestMetasrvAway(t *testing.T) {
 		if err := b.Write(t.Context(), cluster.Insert{Table: table, Rows: rows(3)}); err != nil {
 			t.Errorf("away %t: write: %v", away, err)
 		}
-		if n, err := scan(b.Cluster, table); n != 8 || err != nil {
+		if n, err := scanIter(b.Cluster, table); n != 8 || err != nil {
 			t.Errorf("away %t: scan: %d, %v", away, n, err)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// errMoved means that an RPC was cancelled because the region's leader changed.
-var errMoved = status.Error(codes.Unavailable, "no response, and the region has another leader")
+// errLeaderChanged means that an RPC was cancelled because the region's leader changed.
+var errLeaderChanged = status.Error(codes.Unavailable, "no response, and the region has another leader")
 
 // minRefreshInterval rate-limits route refreshes per table. When a node fails, many writers would
 // otherwise refresh the same route repeatedly.
@@ -43,9 +43,9 @@ func (c *Cluster) refreshRoute(name metasrv.TableName) {
 	c.routes.Invalidate(name, 0)
 }
 
-// untilMoved returns a context that is cancelled with errMoved when r's leader changes. This aborts
-// RPCs to a hung former leader. The caller must call done.
-func (c *Cluster) untilMoved(ctx context.Context, t *client.TableRoute, r *client.Region) (_ context.Context, done func()) {
+// cancelOnLeaderChange returns a context that is cancelled with errLeaderChanged when r's leader
+// changes. This aborts RPCs to a hung former leader. The caller must call done.
+func (c *Cluster) cancelOnLeaderChange(ctx context.Context, t *client.TableRoute, r *client.Region) (_ context.Context, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() {
@@ -60,7 +60,7 @@ func (c *Cluster) untilMoved(ctx context.Context, t *client.TableRoute, r *clien
 				return // let the RPC run; it reports its own errors
 			}
 			if now := regionOf(next, r.ID); now == nil || now.LeaderEpoch != r.LeaderEpoch || now.Leader != r.Leader {
-				cancel(errMoved)
+				cancel(errLeaderChanged)
 				return
 			}
 			route = next
@@ -72,8 +72,9 @@ func (c *Cluster) untilMoved(ctx context.Context, t *client.TableRoute, r *clien
 	}
 }
 
-// pauseUnlessChanged waits before a retry. The wait ends early if the route of the table changes.
-func (c *Cluster) pauseUnlessChanged(ctx context.Context, pause time.Duration, t *client.TableRoute) error {
+// sleepUnlessRouteChanges waits before a retry. The wait ends early if the route of the table
+// changes.
+func (c *Cluster) sleepUnlessRouteChanges(ctx context.Context, pause time.Duration, t *client.TableRoute) error {
 	minWait := time.NewTimer(minBackoff / 2)
 	defer minWait.Stop()
 	select {

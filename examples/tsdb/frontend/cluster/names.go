@@ -30,7 +30,7 @@ func (c *Cluster) FindSchema(ctx context.Context, name string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("schema %s: %w", name, err)
 	}
-	exact, err := find(schemas, name)
+	exact, err := findIgnoringCase(schemas, name)
 	if exact == "" && err == nil {
 		err = metasrv.ErrSchemaNotFound.With("schema %q", name)
 	}
@@ -40,73 +40,73 @@ func (c *Cluster) FindSchema(ctx context.Context, name string) (string, error) {
 // Table looks up a public table case-insensitively, using the route cache. It returns
 // metasrv.ErrTableNotFound if there is none.
 func (c *Cluster) Table(ctx context.Context, name metasrv.TableName) (*Table, error) {
-	if exact, known := c.spellings.get(name); known {
-		t, err := c.tableNamed(ctx, exact)
+	if exact, known := c.exactNames.get(name); known {
+		t, err := c.tableByExactName(ctx, exact)
 		if !errors.Is(err, metasrv.ErrTableNotFound) {
 			return t, err
 		}
-		c.spellings.forget(name)
+		c.exactNames.forget(name)
 	}
-	t, err := c.tableNamed(ctx, name)
+	t, err := c.tableByExactName(ctx, name)
 	if !errors.Is(err, metasrv.ErrTableNotFound) {
 		return t, err
 	}
-	exact, findErr := c.findTable(ctx, name)
+	exact, findErr := c.resolveTableName(ctx, name)
 	if exact == name || findErr != nil {
 		return nil, errors.Join(findErr, err)
 	}
-	t, err = c.tableNamed(ctx, exact)
+	t, err = c.tableByExactName(ctx, exact)
 	if err == nil {
-		c.spellings.put(name, exact, c.cfg.SchemaAge)
+		c.exactNames.put(name, exact, c.cfg.SchemaAge)
 	}
 	return t, err
 }
 
-// spellings caches case-insensitive table name lookups. Without it, every write that uses a
+// exactNameCache caches case-insensitive table name lookups. Without it, every write that uses a
 // different letter case would have to list all tables.
-type spellings struct {
+type exactNameCache struct {
 	mu    sync.Mutex
-	exact map[metasrv.TableName]spelling
+	exact map[metasrv.TableName]exactNameEntry
 }
 
-// spelling is a cache entry with a table's stored name and an expiry time.
-type spelling struct {
-	name  metasrv.TableName
-	until time.Time
+// exactNameEntry is a cache entry with a table's stored name and an expiry time.
+type exactNameEntry struct {
+	name      metasrv.TableName
+	expiresAt time.Time
 }
 
-func (s *spellings) get(name metasrv.TableName) (exact metasrv.TableName, known bool) {
+func (s *exactNameCache) get(name metasrv.TableName) (exact metasrv.TableName, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	found, known := s.exact[name]
-	return found.name, known && time.Now().Before(found.until)
+	return found.name, known && time.Now().Before(found.expiresAt)
 }
 
-func (s *spellings) put(name, exact metasrv.TableName, age time.Duration) {
+func (s *exactNameCache) put(name, exact metasrv.TableName, ttl time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	maps.DeleteFunc(s.exact, func(_ metasrv.TableName, old spelling) bool { return !now.Before(old.until) })
+	maps.DeleteFunc(s.exact, func(_ metasrv.TableName, old exactNameEntry) bool { return !now.Before(old.expiresAt) })
 	if s.exact == nil {
-		s.exact = map[metasrv.TableName]spelling{}
+		s.exact = map[metasrv.TableName]exactNameEntry{}
 	}
-	s.exact[name] = spelling{exact, now.Add(age)}
+	s.exact[name] = exactNameEntry{exact, now.Add(ttl)}
 }
 
-func (s *spellings) forget(name metasrv.TableName) {
+func (s *exactNameCache) forget(name metasrv.TableName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.exact, name)
 }
 
-// findTable returns the stored table name that matches name case-insensitively, or name itself if
-// there is none.
-func (c *Cluster) findTable(ctx context.Context, name metasrv.TableName) (metasrv.TableName, error) {
+// resolveTableName returns the stored table name that matches name case-insensitively, or name
+// itself if there is none.
+func (c *Cluster) resolveTableName(ctx context.Context, name metasrv.TableName) (metasrv.TableName, error) {
 	names, err := c.TableNames(ctx, name.Schema)
 	if err != nil {
 		return name, err
 	}
-	exact, err := find(names, name.Table)
+	exact, err := findIgnoringCase(names, name.Table)
 	if exact != "" {
 		name.Table = exact
 	}
@@ -116,21 +116,21 @@ func (c *Cluster) findTable(ctx context.Context, name metasrv.TableName) (metasr
 // checkNameFree returns an error if the schema has a table whose name differs from the new name
 // only in letter case.
 func (c *Cluster) checkNameFree(ctx context.Context, name metasrv.TableName) error {
-	exact, err := c.findTable(ctx, name)
+	exact, err := c.resolveTableName(ctx, name)
 	if err == nil && exact != name {
 		err = metasrv.ErrTableExists.With("table %s: there is %s, and names that differ by case alone are the same", name, exact)
 	}
 	return err
 }
 
-// checkNoEarlierName returns an error if a table with a lower id has the same name in a different
-// letter case. It breaks the tie when two concurrent creations both pass checkNameFree.
-func (c *Cluster) checkNoEarlierName(ctx context.Context, id uint64, name metasrv.TableName) error {
+// checkConcurrentNameClash returns an error if a table with a lower id has the same name in a
+// different letter case. It breaks the tie when two concurrent creations both pass checkNameFree.
+func (c *Cluster) checkConcurrentNameClash(ctx context.Context, id uint64, name metasrv.TableName) error {
 	resp, err := c.cfg.Client.ListTables(ctx, &metasrvpb.ListTablesRequest{
-		CatalogName: name.Catalog, SchemaName: name.Schema, AllStates: true, View: metasrvpb.TableView_TABLE_VIEW_NAME, Limit: namesPage,
+		CatalogName: name.Catalog, SchemaName: name.Schema, AllStates: true, View: metasrvpb.TableView_TABLE_VIEW_NAME, Limit: tableNamesPageSize,
 	})
 	if err != nil {
-		return fmt.Errorf("list tables of %s: %w", name.Schema, readable(err))
+		return fmt.Errorf("list tables of %s: %w", name.Schema, toReadableError(err))
 	}
 	for _, t := range resp.GetTables() {
 		other, state := t.GetTableName().GetTableName(), t.GetState()
@@ -142,9 +142,9 @@ func (c *Cluster) checkNoEarlierName(ctx context.Context, id uint64, name metasr
 	return nil
 }
 
-// find returns the element of names that equals name case-insensitively, or "" if there is none. An
-// exact match wins; otherwise multiple matches are an error.
-func find(names []string, name string) (string, error) {
+// findIgnoringCase returns the element of names that equals name case-insensitively, or "" if there
+// is none. An exact match wins; otherwise multiple matches are an error.
+func findIgnoringCase(names []string, name string) (string, error) {
 	if slices.Contains(names, name) {
 		return name, nil
 	}

@@ -21,23 +21,24 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
-// maxMessage is the gRPC message size limit for datanode RPCs. It leaves headroom above the largest
-// possible row.
-const maxMessage = 66 << 20
+// maxMessageBytes is the gRPC message size limit for datanode RPCs. It leaves headroom above the
+// largest possible row.
+const maxMessageBytes = 66 << 20
 
 // attemptTimeout is the timeout of a single unary RPC to a datanode. It is short enough to leave
 // time for a retry.
 const attemptTimeout = 5 * time.Second
 
-// nodes is the pool of connections to datanodes.
-type nodes struct{ *conns.Pool }
+// datanodePool is the pool of connections to datanodes.
+type datanodePool struct{ *conns.Pool }
 
-// newNodes adds the frontend's dial options to config, and returns the resulting connection pool.
-func newNodes(own *security.Node, config conns.Config) nodes {
-	config.Options = append(append(own.DialOptions(), spans.DialOptions()...),
+// newDatanodePool adds the frontend's dial options to config, and returns the resulting connection
+// pool.
+func newDatanodePool(nodeTLS *security.Node, config conns.Config) datanodePool {
+	config.Options = append(append(nodeTLS.DialOptions(), spans.DialOptions()...),
 		grpc.WithNoProxy(),              // ignore HTTPS_PROXY inside the cluster
 		grpc.WithDisableServiceConfig(), // skip DNS service config lookups
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.MaxCallSendMsgSize(maxMessageBytes)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
 				BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second,
@@ -46,11 +47,11 @@ func newNodes(own *security.Node, config conns.Config) nodes {
 		}),
 		// Use keepalive, so that queries to a hung datanode fail rather than block forever.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: attemptTimeout}))
-	return nodes{conns.New(config)}
+	return datanodePool{conns.New(config)}
 }
 
 // datanode returns a gRPC client for the datanode at e.
-func (n nodes) datanode(e client.Endpoint) (tsdbpb.DatanodeClient, error) {
+func (n datanodePool) datanode(e client.Endpoint) (tsdbpb.DatanodeClient, error) {
 	conn, err := n.Get(conns.Node{ID: e.NodeID, Addr: e.Addr})
 	if err != nil {
 		return nil, err

@@ -48,7 +48,7 @@ func (l *overloadLog) warn(text string, args ...any) {
 
 // Busy reports whether the queue of any region would reject a write of the given size. It is a
 // cheap pre-check for Overloaded.
-func (c *Cluster) Busy(bytes int) bool { return c.admission.anyFull(bytes) }
+func (c *Cluster) Busy(bytes int) bool { return c.admission.isAnyQueueFull(bytes) }
 
 // Overloaded returns OverloadedError if a full region queue would reject a write. bytes is the
 // write's total size, and sample is a subset of its rows, used to find the affected regions.
@@ -57,15 +57,15 @@ func (c *Cluster) Overloaded(ctx context.Context, bytes int, sample ...Insert) e
 	unsplit := make([]client.Insert, len(sample))
 	for i, in := range sample {
 		rows += len(in.Rows)
-		unsplit[i] = newWrite(c, in).all()
+		unsplit[i] = newWrite(c, in).allRoutingKeys()
 	}
 	groups, err := c.routes.SplitInsert(ctx, unsplit)
 	if err != nil {
 		return nil // the write itself reports the error
 	}
-	demands := make([]demand, len(groups))
+	demands := make([]regionWriteSize, len(groups))
 	for i, g := range groups {
-		demands[i] = demand{g.Region.ID, bytes * len(g.Rows) / rows}
+		demands[i] = regionWriteSize{g.Region.ID, bytes * len(g.Rows) / rows}
 	}
-	return c.admission.check(demands)
+	return c.admission.checkCapacity(demands)
 }

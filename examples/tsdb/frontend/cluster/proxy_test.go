@@ -26,7 +26,7 @@ const proxiedVar = "TSDB_TEST_PROXIED"
 // environment.
 func TestConnectionsTakeNoProxy(t *testing.T) {
 	if addr := os.Getenv(proxiedVar); addr != "" {
-		n := newNodes(nil, conns.Config{Cluster: func() uint64 { return 0 }})
+		n := newDatanodePool(nil, conns.Config{Cluster: func() uint64 { return 0 }})
 		defer func() { _ = n.Close() }()
 		node, err := n.datanode(client.Endpoint{Addr: addr})
 		if err != nil {

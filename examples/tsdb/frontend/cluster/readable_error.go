@@ -15,16 +15,16 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 )
 
-// dialError matches gRPC's error message for a failed dial, and captures the reason.
-var dialError = regexp.MustCompile(
+// dialErrorPattern matches gRPC's error message for a failed dial, and captures the reason.
+var dialErrorPattern = regexp.MustCompile(
 	`connection error: desc = \\?"transport: [^"]*?dial tcp [^ "]+: (?:connect: )?([^"\\]*)\\?"(?: \(Unavailable\))?`)
 
 // statusPrefix matches the prefix that gRPC adds when it formats a status as an error message.
 var statusPrefix = regexp.MustCompile(`rpc error: code = \w+ desc = `)
 
-// notSent reports whether an RPC failed for lack of a connection, which means that the request was
-// never sent.
-func notSent(err error) bool {
+// wasNeverSent reports whether an RPC failed for lack of a connection, which means that the request
+// was never sent.
+func wasNeverSent(err error) bool {
 	st, ok := status.FromError(err)
 	if !ok {
 		return false
@@ -50,9 +50,9 @@ func (e *readableError) Error() string { return e.text }
 // Unwrap returns the error whose text was replaced.
 func (e *readableError) Unwrap() error { return e.err }
 
-// unquoted extracts the quoted reason, such as a bad certificate, from a gRPC "connection error"
-// message. It returns any other message unchanged.
-func unquoted(text string) string {
+// connectionErrorReason extracts the quoted reason, such as a bad certificate, from a gRPC
+// "connection error" message. It returns any other message unchanged.
+func connectionErrorReason(text string) string {
 	rest, is := strings.CutPrefix(text, "connection error: desc = ")
 	quoted, err := strconv.QuotedPrefix(rest)
 	if !is || err != nil {
@@ -62,9 +62,9 @@ func unquoted(text string) string {
 	return strings.TrimPrefix(reason, "transport: Error while dialing: ") + rest[len(quoted):]
 }
 
-// readable wraps err with a user-facing message that omits gRPC jargon. A *metasrv.Error is
+// toReadableError wraps err with a user-facing message that omits gRPC jargon. A *metasrv.Error is
 // returned unchanged.
-func readable(err error) error {
+func toReadableError(err error) error {
 	if _, refused := errors.AsType[*metasrv.Error](err); refused {
 		return err
 	}
@@ -73,15 +73,15 @@ func readable(err error) error {
 		if _, tried, ok := strings.Cut(text, "; tried "); ok {
 			text = "tried " + tried
 		}
-		text = "metasrv does not respond: " + dialError.ReplaceAllString(text, "$1")
+		text = "metasrv does not respond: " + dialErrorPattern.ReplaceAllString(text, "$1")
 		return &readableError{strings.Replace(err.Error(), call.Error(), text, 1), err}
 	}
 	st, ok := status.FromError(err)
 	if !ok {
 		return err
 	}
-	text := statusPrefix.ReplaceAllString(unquoted(dialError.ReplaceAllString(st.Message(), "$1")), "")
-	if st.Code() == codes.DeadlineExceeded || security.IsSilent(err) {
+	text := statusPrefix.ReplaceAllString(connectionErrorReason(dialErrorPattern.ReplaceAllString(st.Message(), "$1")), "")
+	if st.Code() == codes.DeadlineExceeded || security.IsHandshakeTimeout(err) {
 		text = "no response in time"
 	}
 	return &readableError{text, err}

@@ -16,7 +16,7 @@ func TestPlainConnectionErrors(t *testing.T) {
 		`connection error: desc = "error reading server preface: read tcp 127.0.0.1:1->127.0.0.1:2: use of closed network connection"`:      "no response in time",
 		"region 1024/0: no lease": "region 1024/0: no lease",
 	} {
-		if got := readable(status.Error(codes.Unavailable, text)).Error(); got != want {
+		if got := toReadableError(status.Error(codes.Unavailable, text)).Error(); got != want {
 			t.Errorf("got %s\nwant %s", got, want)
 		}
 	}

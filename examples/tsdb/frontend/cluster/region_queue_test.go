@@ -11,9 +11,9 @@ import (
 )
 
 // enterOne takes a ticket for a write to one region.
-func enterOne(t *testing.T, a *admission, region metasrv.RegionID, bytes int) *ticket {
+func enterOne(t *testing.T, a *admissionController, region metasrv.RegionID, bytes int) *admissionTicket {
 	t.Helper()
-	tickets, err := a.enter(demand{region, bytes})
+	tickets, err := a.admit(regionWriteSize{region, bytes})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,23 +23,23 @@ func enterOne(t *testing.T, a *admission, region metasrv.RegionID, bytes int) *t
 // TestRefusalsSlowDown checks that the limit for requests falls while a datanode refuses some. It
 // must rise again when the datanode accepts them.
 func TestRefusalsSlowDown(t *testing.T) {
-	var a admission
+	var a admissionController
 	q := enterOne(t, &a, 1, 1).queue
 	now, full := time.Now(), q.inFlightLimit()
-	q.slowDown(now)
+	q.shrinkWindow(now)
 	slower := q.inFlightLimit()
 	if slower >= full {
 		t.Errorf("%d bytes may be under way after a refusal, %d before", slower, full)
 	}
-	q.slowDown(now)
+	q.shrinkWindow(now)
 	if q.inFlightLimit() != slower {
 		t.Error("refusals at the same time count more than once")
 	}
 	for i := range 100 {
-		q.slowDown(now.Add(time.Duration(i) * time.Second))
+		q.shrinkWindow(now.Add(time.Duration(i) * time.Second))
 	}
-	if q.inFlightLimit() != minWindow {
-		t.Errorf("%d bytes may be under way after many refusals, want %d", q.inFlightLimit(), minWindow)
+	if q.inFlightLimit() != minWindowBytes {
+		t.Errorf("%d bytes may be under way after many refusals, want %d", q.inFlightLimit(), minWindowBytes)
 	}
 	for range 100 {
 		q.recordStored(1<<20, now)
@@ -54,22 +54,22 @@ func TestRefusalsSlowDown(t *testing.T) {
 func TestLargeWritesTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const writes, requests, perSecond = 2, 30, 4 << 20
-		var a admission
+		var a admissionController
 		disk := make(chan struct{}, 1) // the region stores one request at a time
 		ended := make(chan int, writes*requests)
 		for i := range writes {
 			p := enterOne(t, &a, 1, requests*chunkBytes)
 			go func() {
-				defer p.leave()
+				defer p.release()
 				for range requests {
-					if err := p.begin(t.Context()); err != nil {
+					if err := p.beginRequest(t.Context()); err != nil {
 						t.Error(err)
 						return
 					}
 					disk <- struct{}{}
 					time.Sleep(chunkBytes * time.Second / perSecond)
 					<-disk
-					p.end(chunkBytes)
+					p.endRequest(chunkBytes)
 					ended <- i
 				}
 			}()
@@ -101,26 +101,26 @@ func TestLargeWritesTakeTurns(t *testing.T) {
 // TestSmallWritesOvertakeLargeOnes checks that a small write doesn't wait for large writes, unless
 // there are many small writes.
 func TestSmallWritesOvertakeLargeOnes(t *testing.T) {
-	var a admission
+	var a admissionController
 	const large, small = 1 << 20, 1 << 10
 	for {
-		tickets, err := a.enter(demand{1, large})
+		tickets, err := a.admit(regionWriteSize{1, large})
 		if err != nil {
 			break
 		}
-		if p := tickets[0]; !p.queue.mustWait(p.request) {
-			if err := p.begin(t.Context()); err != nil {
+		if p := tickets[0]; !p.queue.mustWait(p.requestBytes) {
+			if err := p.beginRequest(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	var admitted []*ticket
+	var admitted []*admissionTicket
 	for {
-		tickets, err := a.enter(demand{1, small})
+		tickets, err := a.admit(regionWriteSize{1, small})
 		if err != nil {
 			break
 		}
-		if err := tickets[0].begin(t.Context()); err != nil {
+		if err := tickets[0].beginRequest(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		admitted = append(admitted, tickets[0])
@@ -129,10 +129,10 @@ func TestSmallWritesOvertakeLargeOnes(t *testing.T) {
 		t.Errorf("%d small writes were admitted beside large ones", n)
 	}
 	for _, p := range admitted {
-		p.end(small)
-		p.leave()
+		p.endRequest(small)
+		p.release()
 	}
-	if n := a.queues[1].overtaking; n != 0 {
+	if n := a.queues[1].bypassBytes; n != 0 {
 		t.Errorf("%d bytes are under way after all small writes have ended", n)
 	}
 }
@@ -140,19 +140,19 @@ func TestSmallWritesOvertakeLargeOnes(t *testing.T) {
 // TestManyRegionsShareTheLimits checks that writes to many regions are refused too when all regions
 // together get too much.
 func TestManyRegionsShareTheLimits(t *testing.T) {
-	var a admission
+	var a admissionController
 	const regions, each = 500, 1000
-	demands := make([]demand, regions)
+	demands := make([]regionWriteSize, regions)
 	for i := range demands {
-		demands[i] = demand{metasrv.RegionID(i), each}
+		demands[i] = regionWriteSize{metasrv.RegionID(i), each}
 	}
 	writes := 0
 	for ; writes < 1000; writes++ {
-		if _, err := a.enter(demands...); err != nil {
+		if _, err := a.admit(demands...); err != nil {
 			break
 		}
 	}
-	if total := writes * regions * each; total < minInFlight || total > 16<<20 {
+	if total := writes * regions * each; total < minInFlightBytes || total > 16<<20 {
 		t.Errorf("writes of %d bytes were accepted, in %d writes", total, writes)
 	}
 }
@@ -160,34 +160,34 @@ func TestManyRegionsShareTheLimits(t *testing.T) {
 // TestGivingUpFreesThePlace checks that a write that gives up while it waits leaves no trace.
 func TestGivingUpFreesThePlace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var a admission
-		first := enterOne(t, &a, 1, minInFlight)
-		if err := first.begin(t.Context()); err != nil {
+		var a admissionController
+		first := enterOne(t, &a, 1, minInFlightBytes)
+		if err := first.beginRequest(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		second := enterOne(t, &a, 1, minInFlight)
+		second := enterOne(t, &a, 1, minInFlightBytes)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := second.begin(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		if err := second.beginRequest(ctx); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("waiting until the end of the context: %v", err)
 		}
-		second.leave()
-		first.end(0)
-		if q := first.queue; q.inFlight != 0 || len(q.waiting) != 0 || q.writes != 1 {
-			t.Errorf("%d bytes are under way, %d requests wait, %d writes have a place", q.inFlight, len(q.waiting), q.writes)
+		second.release()
+		first.endRequest(0)
+		if q := first.queue; q.inFlightBytes != 0 || len(q.waiting) != 0 || q.writes != 1 {
+			t.Errorf("%d bytes are under way, %d requests wait, %d writes have a place", q.inFlightBytes, len(q.waiting), q.writes)
 		}
-		first.leave()
+		first.release()
 	})
 }
 
 // TestRetryDelayFollowsTheRegion checks that refused large writes hardly raise the retry delays of
 // the writes that are refused after them. The writes to other regions must not be refused.
 func TestRetryDelayFollowsTheRegion(t *testing.T) {
-	var a admission
+	var a admissionController
 	refused := func(bytes int) time.Duration {
 		t.Helper()
 		for {
-			_, err := a.enter(demand{1, bytes})
+			_, err := a.admit(regionWriteSize{1, bytes})
 			if refusal, ok := errors.AsType[*OverloadedError](err); ok {
 				return refusal.RetryAfter
 			}
@@ -211,16 +211,16 @@ func TestOutageIsNotSlowness(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const perSecond = 8 << 20
-				var a admission
+				var a admissionController
 				p := enterOne(t, &a, 1, 100*chunkBytes)
 				send := func() {
-					if err := p.begin(t.Context()); err != nil {
+					if err := p.beginRequest(t.Context()); err != nil {
 						t.Fatal(err)
 					}
 				}
 				store := func() {
 					time.Sleep(chunkBytes * time.Second / perSecond)
-					p.end(chunkBytes)
+					p.endRequest(chunkBytes)
 				}
 				for range before {
 					send()
@@ -229,17 +229,17 @@ func TestOutageIsNotSlowness(t *testing.T) {
 				send()
 				for range 20 {
 					time.Sleep(time.Second)
-					p.interrupted()
+					p.recordUnavailable()
 				}
 				store()
 				for range 2 {
 					send()
 					store()
 				}
-				if rate := p.queue.assumedRate(); rate < initialRate || before > 0 && rate < perSecond*0.8 || rate > perSecond*1.2 {
+				if rate := p.queue.estimatedRate(); rate < initialRate || before > 0 && rate < perSecond*0.8 || rate > perSecond*1.2 {
 					t.Errorf("after an outage, the region is taken to store %.0f bytes a second", rate)
 				}
-				p.leave()
+				p.release()
 			})
 		})
 	}

@@ -38,16 +38,16 @@ func (c *Cluster) Scan(ctx context.Context, t *Table, q Query) (RowIter, error) 
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	s := &scan{
-		c: c, table: t, query: q, filters: filters(q.Conditions),
+	s := &scanIter{
+		c: c, table: t, query: q, filters: toFilterProtos(q.Conditions),
 		batches: make(chan *tsdbpb.RowBatch, 1), cancel: cancel, done: make(chan struct{}),
 	}
 	go s.run(ctx, route, tasks)
 	return s, nil
 }
 
-// scan is the RowIter returned by Scan. Close stops its goroutines.
-type scan struct {
+// scanIter is the RowIter returned by Scan. Close stops its goroutines.
+type scanIter struct {
 	c       *Cluster
 	table   *Table
 	query   Query
@@ -62,7 +62,7 @@ type scan struct {
 	next    int
 }
 
-func (s *scan) run(ctx context.Context, route *client.TableRoute, tasks []client.ReadTask) {
+func (s *scanIter) run(ctx context.Context, route *client.TableRoute, tasks []client.ReadTask) {
 	defer close(s.done)
 	defer close(s.batches)
 	g, reading := errgroup.WithContext(ctx)
@@ -80,7 +80,7 @@ func (s *scan) run(ctx context.Context, route *client.TableRoute, tasks []client
 }
 
 // Next implements RowIter.
-func (s *scan) Next() ([]any, error) {
+func (s *scanIter) Next() ([]any, error) {
 	for s.current == nil || s.next >= int(s.current.GetRowCount()) {
 		b, ok := <-s.batches
 		if !ok {
@@ -100,7 +100,7 @@ func (s *scan) Next() ([]any, error) {
 }
 
 // Close implements RowIter.
-func (s *scan) Close() {
+func (s *scanIter) Close() {
 	s.cancel()
 	<-s.done
 }
@@ -109,7 +109,7 @@ func (s *scan) Close() {
 //
 // Before falling back to followers it refreshes the route, because a follower in the cached route
 // may have left the in-sync set. If metasrv doesn't respond, it uses the cached route anyway.
-func (s *scan) readRegion(ctx context.Context, route *client.TableRoute, task client.ReadTask) error {
+func (s *scanIter) readRegion(ctx context.Context, route *client.TableRoute, task client.ReadTask) error {
 	begin, cancel := context.WithTimeout(ctx, s.c.cfg.Timeout)
 	defer cancel()
 	again, failed := true, error(client.ErrRegionUnavailable.With("region %s has no leader", task.Region.ID))
@@ -123,7 +123,7 @@ func (s *scan) readRegion(ctx context.Context, route *client.TableRoute, task cl
 		if failed == nil || !again || ctx.Err() != nil {
 			return failed
 		}
-		if attempt > 1 && s.c.pauseUnlessChanged(begin, backoffOf(attempt-1), route) != nil {
+		if attempt > 1 && s.c.sleepUnlessRouteChanges(begin, retryBackoff(attempt-1), route) != nil {
 			return failed
 		}
 		newRoute, routeErr := s.freshRoute(begin)
@@ -142,14 +142,14 @@ func (s *scan) readRegion(ctx context.Context, route *client.TableRoute, task cl
 			task.Endpoints = append(task.Endpoints, r.Leader)
 		}
 		task.Endpoints = append(task.Endpoints, r.Followers...)
-		again, failed = s.anyReplica(ctx, route, task)
+		again, failed = s.readAnyReplica(ctx, route, task)
 	}
 }
 
 // freshRoute reads the current route from metasrv.
-func (s *scan) freshRoute(ctx context.Context) (*client.TableRoute, error) {
+func (s *scanIter) freshRoute(ctx context.Context) (*client.TableRoute, error) {
 	timeout := s.c.cfg.RoutePatience
-	if time.Now().UnixNano() < s.c.silentUntil.Load() {
+	if time.Now().UnixNano() < s.c.metasrvSuspectUntil.Load() {
 		timeout = shortRouteTimeout
 	}
 	asking, cancel := context.WithTimeout(ctx, timeout)
@@ -160,9 +160,9 @@ func (s *scan) freshRoute(ctx context.Context) (*client.TableRoute, error) {
 	}
 	switch {
 	case err == nil:
-		s.c.silentUntil.Store(0)
+		s.c.metasrvSuspectUntil.Store(0)
 	case asking.Err() != nil && ctx.Err() == nil && timeout > shortRouteTimeout:
-		s.c.silentUntil.Store(time.Now().Add(shortTimeoutPeriod).UnixNano())
+		s.c.metasrvSuspectUntil.Store(time.Now().Add(shortTimeoutPeriod).UnixNano())
 	}
 	return route, err
 }
@@ -183,9 +183,9 @@ func regionOf(r *client.TableRoute, id metasrv.RegionID) *client.Region {
 	return nil
 }
 
-// anyReplica tries the task's replicas in order until one serves the query. The error is retryable
-// if no rows were delivered, and some replica rejected the route or failed transiently.
-func (s *scan) anyReplica(
+// readAnyReplica tries the task's replicas in order until one serves the query. The error is
+// retryable if no rows were delivered, and some replica rejected the route or failed transiently.
+func (s *scanIter) readAnyReplica(
 	ctx context.Context, route *client.TableRoute, task client.ReadTask,
 ) (again bool, err error) {
 	var errs []error
@@ -209,7 +209,7 @@ var errNoResponse = status.Error(codes.Unavailable, "no response in time")
 
 // readReplica streams the rows of replica e into s.batches. received reports whether any rows were
 // delivered.
-func (s *scan) readReplica(
+func (s *scanIter) readReplica(
 	ctx context.Context, route *client.TableRoute, r *client.Region, e client.Endpoint,
 ) (received bool, err error) {
 	defer func() {
@@ -244,7 +244,7 @@ func (s *scan) readReplica(
 			return received, nil
 		}
 		if err == nil {
-			err = s.check(resp.GetRows())
+			err = s.checkBatch(resp.GetRows())
 		}
 		if err != nil {
 			return received, err
@@ -258,8 +258,8 @@ func (s *scan) readReplica(
 	}
 }
 
-// check verifies that b is well-formed and has exactly the requested columns.
-func (s *scan) check(b *tsdbpb.RowBatch) error {
+// checkBatch verifies that b is well-formed and has exactly the requested columns.
+func (s *scanIter) checkBatch(b *tsdbpb.RowBatch) error {
 	if b.GetRowCount() == 0 {
 		return nil
 	}
@@ -300,7 +300,7 @@ func partitionConditions(conditions []Condition) []partition.Condition {
 	return out
 }
 
-func filters(conditions []Condition) []*tsdbpb.Filter {
+func toFilterProtos(conditions []Condition) []*tsdbpb.Filter {
 	out := make([]*tsdbpb.Filter, len(conditions))
 	for i, c := range conditions {
 		values := make([]*metasrvpb.Value, len(c.Values))

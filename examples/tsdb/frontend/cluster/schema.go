@@ -19,24 +19,24 @@ const schemaRefreshTimeout = 500 * time.Millisecond
 // schemaCache caches the schema list, which the SQL engine needs for every statement. It saves a
 // round trip, and keeps cached tables usable while metasrv is unavailable.
 type schemaCache struct {
-	mu    sync.Mutex
-	list  []string
-	known bool
+	mu     sync.Mutex
+	list   []string
+	loaded bool
 	// refreshedAt is the start of the list's TTL. A refresh that times out resets it too, so that
 	// the stale list is used for another period.
 	refreshedAt time.Time
 	// generation is incremented whenever this Cluster creates or drops a schema. A list fetched
 	// under an older generation is not cached.
-	changes int
+	generation int
 	// pending is the in-flight ListSchemas RPC, or nil.
-	pending *listCall
+	pending *listSchemasCall
 	// calls tracks the goroutines that call ListSchemas.
 	calls sync.WaitGroup
 }
 
-// listCall is a ListSchemas RPC shared by concurrent callers. list and err are valid after done is
-// closed.
-type listCall struct {
+// listSchemasCall is a ListSchemas RPC shared by concurrent callers. list and err are valid after
+// done is closed.
+type listSchemasCall struct {
 	done chan struct{}
 	list []string
 	err  error
@@ -46,7 +46,7 @@ type listCall struct {
 // metasrv doesn't respond, the list may be older, and it is read again in the background. Callers
 // must not change the list.
 func (c *Cluster) Schemas(ctx context.Context) ([]string, error) {
-	list, known, q := c.knownSchemas()
+	list, known, q := c.cachedSchemas()
 	if q == nil {
 		return list, nil
 	}
@@ -65,7 +65,7 @@ func (c *Cluster) Schemas(ctx context.Context) ([]string, error) {
 		case q.err == nil:
 			return q.list, nil
 		case !known || !isTransient(q.err):
-			return nil, fmt.Errorf("list schemas: %w", readable(q.err))
+			return nil, fmt.Errorf("list schemas: %w", toReadableError(q.err))
 		}
 	}
 	c.schemas.mu.Lock()
@@ -74,27 +74,27 @@ func (c *Cluster) Schemas(ctx context.Context) ([]string, error) {
 	return c.schemas.list, nil
 }
 
-// knownSchemas returns the cached schema list. If that is expired or missing, it also returns an
+// cachedSchemas returns the cached schema list. If that is expired or missing, it also returns an
 // in-flight refresh, starting one if needed.
-func (c *Cluster) knownSchemas() (list []string, known bool, q *listCall) {
+func (c *Cluster) cachedSchemas() (list []string, known bool, q *listSchemasCall) {
 	s := &c.schemas
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.known && time.Since(s.refreshedAt) < c.cfg.SchemaAge {
+	if s.loaded && time.Since(s.refreshedAt) < c.cfg.SchemaAge {
 		return s.list, true, nil
 	}
 	if s.pending == nil {
-		s.pending = &listCall{done: make(chan struct{})}
-		asked, changes := s.pending, s.changes
-		s.calls.Go(func() { c.fetchSchemas(asked, changes) })
+		s.pending = &listSchemasCall{done: make(chan struct{})}
+		asked, generation := s.pending, s.generation
+		s.calls.Go(func() { c.fetchSchemas(asked, generation) })
 	}
-	return s.list, s.known, s.pending
+	return s.list, s.loaded, s.pending
 }
 
 // fetchSchemas calls ListSchemas and completes q. It caches the result only if the cache is still
 // at the given generation.
-func (c *Cluster) fetchSchemas(q *listCall, changes int) {
-	resp, err := c.catalog.ListSchemas(c.background, &metasrvpb.ListSchemasRequest{CatalogName: metasrv.DefaultCatalog})
+func (c *Cluster) fetchSchemas(q *listSchemasCall, generation int) {
+	resp, err := c.catalog.ListSchemas(c.backgroundCtx, &metasrvpb.ListSchemasRequest{CatalogName: metasrv.DefaultCatalog})
 	if q.err = err; errors.Is(err, metasrv.ErrCatalogNotFound) {
 		q.err = nil // the catalog doesn't exist, so it has no schemas
 	}
@@ -107,8 +107,8 @@ func (c *Cluster) fetchSchemas(q *listCall, changes int) {
 	if s.pending == q {
 		s.pending = nil
 	}
-	if q.err == nil && s.changes == changes {
-		s.list, s.known, s.refreshedAt = q.list, true, time.Now()
+	if q.err == nil && s.generation == generation {
+		s.list, s.loaded, s.refreshedAt = q.list, true, time.Now()
 	}
 	close(q.done)
 }
@@ -118,7 +118,7 @@ func (c *Cluster) fetchSchemas(q *listCall, changes int) {
 func (s *schemaCache) recordChange(schema string, exists bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.changes++
+	s.generation++
 	s.refreshedAt, s.pending = time.Time{}, nil
 	if err != nil {
 		return
@@ -141,7 +141,7 @@ func (c *Cluster) CreateSchema(ctx context.Context, schema string) error {
 	})
 	c.schemas.recordChange(schema, true, err)
 	if err != nil {
-		return fmt.Errorf("create schema %s: %w", schema, readable(err))
+		return fmt.Errorf("create schema %s: %w", schema, toReadableError(err))
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func (c *Cluster) DropSchema(ctx context.Context, schema string) error {
 	})
 	c.schemas.recordChange(schema, false, err)
 	if err != nil {
-		return fmt.Errorf("drop schema %s: %w", schema, readable(err))
+		return fmt.Errorf("drop schema %s: %w", schema, toReadableError(err))
 	}
 	return nil
 }

@@ -25,8 +25,8 @@ func (silentCatalog) ListSchemas(ctx context.Context, _ *metasrvpb.ListSchemasRe
 // together. Then they go on with the known schemas.
 func TestSchemasWhileMetasrvIsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &Cluster{cfg: Config{SchemaAge: DefaultSchemaAge}, catalog: silentCatalog{}, background: t.Context()}
-		c.schemas.list, c.schemas.known = []string{"public"}, true
+		c := &Cluster{cfg: Config{SchemaAge: DefaultSchemaAge}, catalog: silentCatalog{}, backgroundCtx: t.Context()}
+		c.schemas.list, c.schemas.loaded = []string{"public"}, true
 		began := time.Now()
 		for range 3 {
 			if list, err := c.Schemas(t.Context()); !slices.Equal(list, []string{"public"}) || err != nil {

@@ -26,11 +26,11 @@ const (
 	reconnectTimeout = 200 * time.Millisecond
 )
 
-// unreachable maps the id of each unreachable datanode to its connection error message.
-type unreachable map[uint64]string
+// unreachableNodes maps the id of each unreachable datanode to its connection error message.
+type unreachableNodes map[uint64]string
 
 // String joins all error messages into one line.
-func (u unreachable) String() string {
+func (u unreachableNodes) String() string {
 	why := make([]string, 0, len(u))
 	for _, id := range slices.Sorted(maps.Keys(u)) {
 		why = append(why, u[id])
@@ -39,10 +39,10 @@ func (u unreachable) String() string {
 }
 
 // ids returns the ids of the datanodes, sorted.
-func (u unreachable) ids() []uint64 { return slices.Sorted(maps.Keys(u)) }
+func (u unreachableNodes) ids() []uint64 { return slices.Sorted(maps.Keys(u)) }
 
-// explain appends the datanodes' connection errors to err.
-func (u unreachable) explain(err error) error {
+// annotateError appends the datanodes' connection errors to err.
+func (u unreachableNodes) annotateError(err error) error {
 	if err == nil || len(u) == 0 {
 		return err
 	}
@@ -57,7 +57,7 @@ type unreachableCache struct {
 }
 
 // update records which of the peers can't be reached.
-func (l *unreachableCache) update(peers []*metasrvpb.Peer, found unreachable) {
+func (l *unreachableCache) update(peers []*metasrvpb.Peer, found unreachableNodes) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.peers == nil {
@@ -79,32 +79,32 @@ func (l *unreachableCache) list() []*metasrvpb.Peer {
 
 // findUnreachable probes peers concurrently, and returns those that it could not connect to within
 // the timeout.
-func (c *Cluster) findUnreachable(ctx context.Context, peers []*metasrvpb.Peer, limit time.Duration) unreachable {
+func (c *Cluster) findUnreachable(ctx context.Context, peers []*metasrvpb.Peer, limit time.Duration) unreachableNodes {
 	attempts, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	found := unreachable{}
+	found := unreachableNodes{}
 	var mu sync.Mutex
 	var asked sync.WaitGroup
 	for _, p := range peers {
 		asked.Go(func() {
-			if err := c.nodes.reach(attempts, conns.Of(p)); err != nil {
+			if err := c.nodes.awaitReachable(attempts, conns.NodeFromPeer(p)); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
-				found[p.GetId()] = fmt.Sprintf("datanode %d can't be reached at %s: %v", p.GetId(), p.GetAddr(), readable(err))
+				found[p.GetId()] = fmt.Sprintf("datanode %d can't be reached at %s: %v", p.GetId(), p.GetAddr(), toReadableError(err))
 			}
 		})
 	}
 	asked.Wait()
 	if ctx.Err() != nil { // cancelled by the caller, so the failed probes prove nothing
-		return unreachable{}
+		return unreachableNodes{}
 	}
 	c.unreachable.update(peers, found)
 	return found
 }
 
-// reach retries a health check until the datanode responds. If ctx is done first, it returns the
-// last error.
-func (n nodes) reach(ctx context.Context, to conns.Node) error {
+// awaitReachable retries a health check until the datanode responds. If ctx is done first, it
+// returns the last error.
+func (n datanodePool) awaitReachable(ctx context.Context, to conns.Node) error {
 	var refused error
 	for attempt := 1; ; attempt++ {
 		conn, err := n.Get(to)
@@ -122,7 +122,7 @@ func (n nodes) reach(ctx context.Context, to conns.Node) error {
 		default:
 			return nil
 		}
-		if pause(ctx, attempt) != nil {
+		if sleepBeforeRetry(ctx, attempt) != nil {
 			return refused
 		}
 	}

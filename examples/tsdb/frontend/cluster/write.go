@@ -26,9 +26,9 @@ const (
 	// chunkBytes and chunkRows limit the size of one request to a datanode.
 	chunkBytes = 2 << 20
 	chunkRows  = 10_000
-	// refetchEvery is the number of transient write failures after which the route is refreshed,
-	// even though no datanode rejected it.
-	refetchEvery = 3
+	// failuresPerRouteRefresh is the number of transient write failures after which the route is
+	// refreshed, even though no datanode rejected it.
+	failuresPerRouteRefresh = 3
 )
 
 // Write stores rows. It returns nil when the region leaders have acknowledged all rows. After an
@@ -38,21 +38,21 @@ const (
 // Rows are sent in chunks, and Config.Timeout applies to each chunk. So a large write may take
 // longer. If a region gets too many writes, Write returns OverloadedError and stores nothing.
 func (c *Cluster) Write(ctx context.Context, inserts ...Insert) error {
-	ws := make([]*write, len(inserts))
+	ws := make([]*tableWrite, len(inserts))
 	unsplit := make([]client.Insert, len(inserts))
 	for i, in := range inserts {
 		ws[i] = newWrite(c, in)
-		unsplit[i] = ws[i].all()
+		unsplit[i] = ws[i].allRoutingKeys()
 	}
-	groups, err := c.splitInQueue(ctx, ws, unsplit)
+	groups, err := c.splitWithAdmission(ctx, ws, unsplit)
 	if err != nil {
 		return err
 	}
-	demands := make([]demand, len(groups))
+	demands := make([]regionWriteSize, len(groups))
 	for i, g := range groups {
-		demands[i] = ws[g.Insert].demand(&g)
+		demands[i] = ws[g.Insert].sizeForRegion(&g)
 	}
-	tickets, err := c.admission.enter(demands...)
+	tickets, err := c.admission.admit(demands...)
 	if err != nil {
 		return err
 	}
@@ -60,26 +60,26 @@ func (c *Cluster) Write(ctx context.Context, inserts ...Insert) error {
 	g.SetLimit(writeConcurrency)
 	for i := range groups {
 		g.Go(func() error {
-			defer tickets[i].leave()
+			defer tickets[i].release()
 			return ws[groups[i].Insert].writeRegion(ctx, &groups[i], tickets[i])
 		})
 	}
 	return g.Wait()
 }
 
-// write holds the state of one Insert while it is being written.
-type write struct {
+// tableWrite holds the state of one Insert while it is being written.
+type tableWrite struct {
 	c  *Cluster
 	in Insert
-	// rowBytes is the average size of a row in bytes.
-	rowBytes int
+	// avgRowBytes is the average size of a row in bytes.
+	avgRowBytes int
 	// keys holds each row converted to partition values, for routing it to a region.
 	keys    [][]partition.Value
 	columns []string
 }
 
-func newWrite(c *Cluster, in Insert) *write {
-	w := &write{c: c, in: in, rowBytes: sizeOf(in.Rows) / max(1, len(in.Rows)), keys: make([][]partition.Value, len(in.Rows))}
+func newWrite(c *Cluster, in Insert) *tableWrite {
+	w := &tableWrite{c: c, in: in, avgRowBytes: approxRowsSize(in.Rows) / max(1, len(in.Rows)), keys: make([][]partition.Value, len(in.Rows))}
 	for _, col := range in.Table.Schema.GetColumns() {
 		w.columns = append(w.columns, col.GetName())
 	}
@@ -92,11 +92,11 @@ func newWrite(c *Cluster, in Insert) *write {
 	return w
 }
 
-func (w *write) all() client.Insert {
+func (w *tableWrite) allRoutingKeys() client.Insert {
 	return client.Insert{Table: w.in.Table.Name, Columns: w.columns, Rows: w.keys}
 }
 
-func (w *write) insert(rows []int) client.Insert {
+func (w *tableWrite) routingKeysFor(rows []int) client.Insert {
 	keys := make([][]partition.Value, len(rows))
 	for i, r := range rows {
 		keys[i] = w.keys[r]
@@ -104,14 +104,14 @@ func (w *write) insert(rows []int) client.Insert {
 	return client.Insert{Table: w.in.Table.Name, Columns: w.columns, Rows: keys}
 }
 
-// demand returns g's region and the estimated size of g's rows, for admission control.
-func (w *write) demand(g *client.WriteGroup) demand {
-	return demand{g.Region.ID, w.rowBytes * len(g.Rows)}
+// sizeForRegion returns g's region and the estimated size of g's rows, for admission control.
+func (w *tableWrite) sizeForRegion(g *client.WriteGroup) regionWriteSize {
+	return regionWriteSize{g.Region.ID, w.avgRowBytes * len(g.Rows)}
 }
 
 // writeRegion writes one region's rows in sequential chunks. It preserves their order, so that the
 // last row with a given primary key wins.
-func (w *write) writeRegion(ctx context.Context, g *client.WriteGroup, p *ticket) error {
+func (w *tableWrite) writeRegion(ctx context.Context, g *client.WriteGroup, p *admissionTicket) error {
 	b := batch.New(w.in.Table.Schema.GetColumns())
 	var chunk []int
 	flush := func() error {
@@ -145,60 +145,60 @@ func newWriteID() []byte {
 
 // writeChunk sends rows to their region in one request, and retries transient errors with the same
 // write id. If the route changes, it reroutes the rows.
-func (w *write) writeChunk(ctx context.Context, g *client.WriteGroup, p *ticket, rows *tsdbpb.RowBatch, id []byte) error {
+func (w *tableWrite) writeChunk(ctx context.Context, g *client.WriteGroup, p *admissionTicket, rows *tsdbpb.RowBatch, id []byte) error {
 	parent := ctx
 	ctx, cancel := context.WithTimeout(ctx, w.c.cfg.Timeout)
 	defer cancel()
 	attempts := writeErrors{began: time.Now(), table: w.in.Table.Name, region: g.Region.ID}
-	if err := p.begin(ctx); err != nil {
+	if err := p.beginRequest(ctx); err != nil {
 		if parent.Err() != nil {
 			return err
 		}
-		attempts.last = errEarlierWrites
-		return attempts.failed(nil)
+		attempts.last = errQueueTimeout
+		return attempts.finalError(nil)
 	}
 	stored := 0
-	defer func() { p.end(stored) }()
+	defer func() { p.endRequest(stored) }()
 	for attempt := 1; ; attempt++ {
 		if err := checkSameTable(w.in.Table, g.Route); err != nil {
 			return err
 		}
 		err := w.send(ctx, g, rows, id)
 		if err == nil {
-			stored = w.demand(g).bytes
+			stored = w.sizeForRegion(g).bytes
 			return nil
 		}
 		overloaded := isOverloaded(err)
 		if overloaded {
-			p.refused()
+			p.recordOverload()
 		}
 		invalid, refused := routing.FromError(err)
 		err = attempts.add(ctx, g.Endpoint, err, refused)
 		switch {
-		case refused && isBehind(invalid, g): // the new leader will learn of its election soon
+		case refused && isPromotionPending(invalid, g): // the new leader will learn of its election soon
 		case refused && newerRouteVersion(invalid, g.Route) > 0:
 			w.c.routes.Invalidate(w.in.Table.Name, newerRouteVersion(invalid, g.Route))
 		case refused:
 			w.c.refreshRoute(w.in.Table.Name)
 		case !isTransient(err):
 			return fmt.Errorf("write to region %s of %s: %w", g.Region.ID, w.in.Table.Name, err)
-		case attempt%refetchEvery == 0:
+		case attempt%failuresPerRouteRefresh == 0:
 			w.c.refreshRoute(w.in.Table.Name)
 		}
-		if w.c.pauseUnlessChanged(ctx, max(retryDelay(err), backoffOf(attempt)), g.Route) != nil {
-			return attempts.failed(nil)
+		if w.c.sleepUnlessRouteChanges(ctx, max(retryDelay(err), retryBackoff(attempt)), g.Route) != nil {
+			return attempts.finalError(nil)
 		}
-		groups, splitErr := w.c.split(ctx, []client.Insert{w.insert(g.Rows)})
+		groups, splitErr := w.c.splitByRegion(ctx, []client.Insert{w.routingKeysFor(g.Rows)})
 		switch {
-		case isOver(ctx): // report the timeout, not the splitErr that it caused
-			return attempts.failed(nil)
+		case isExpired(ctx): // report the timeout, not the splitErr that it caused
+			return attempts.finalError(nil)
 		case splitErr != nil:
-			return attempts.failed(splitErr)
+			return attempts.finalError(splitErr)
 		case len(groups) != 1:
-			p.end(0) // free the slot, because the rows move to other regions' queues
-			return w.writeRegions(parent, g, groups)
+			p.endRequest(0) // free the slot, because the rows move to other regions' queues
+			return w.writeRerouted(parent, g, groups)
 		case !overloaded:
-			p.interrupted()
+			p.recordUnavailable()
 		}
 		again := groups[0]
 		again.Rows = g.Rows
@@ -209,16 +209,16 @@ func (w *write) writeChunk(ctx context.Context, g *client.WriteGroup, p *ticket,
 	}
 }
 
-// isOver reports whether ctx is cancelled or past its deadline, even if the deadline timer has not
-// fired yet.
-func isOver(ctx context.Context) bool {
+// isExpired reports whether ctx is cancelled or past its deadline, even if the deadline timer has
+// not fired yet.
+func isExpired(ctx context.Context) bool {
 	deadline, limited := ctx.Deadline()
 	return ctx.Err() != nil || limited && !time.Now().Before(deadline)
 }
 
-// isBehind reports whether the write was rejected by a newly elected leader that has not learned of
-// its election yet.
-func isBehind(invalid *routing.Invalid, g *client.WriteGroup) bool {
+// isPromotionPending reports whether the write was rejected by a newly elected leader that has not
+// learned of its election yet.
+func isPromotionPending(invalid *routing.Invalid, g *client.WriteGroup) bool {
 	return invalid.Replica == g.Endpoint.ReplicaID && invalid.LeaderEpoch < g.Region.LeaderEpoch
 }
 
@@ -231,16 +231,16 @@ func newerRouteVersion(invalid *routing.Invalid, r *client.TableRoute) uint64 {
 	return 0
 }
 
-// writeRegions writes rows that a route change has spread over several regions. The row indexes in
+// writeRerouted writes rows that a route change has spread over several regions. The row indexes in
 // groups refer to original.Rows.
-func (w *write) writeRegions(ctx context.Context, of *client.WriteGroup, groups []client.WriteGroup) error {
+func (w *tableWrite) writeRerouted(ctx context.Context, original *client.WriteGroup, groups []client.WriteGroup) error {
 	for _, g := range groups {
 		for k, i := range g.Rows {
-			g.Rows[k] = of.Rows[i]
+			g.Rows[k] = original.Rows[i]
 		}
-		p := w.c.admission.join(w.demand(&g))
+		p := w.c.admission.forceAdmit(w.sizeForRegion(&g))
 		err := w.writeRegion(ctx, &g, p)
-		p.leave()
+		p.release()
 		if err != nil {
 			return err
 		}
@@ -248,18 +248,18 @@ func (w *write) writeRegions(ctx context.Context, of *client.WriteGroup, groups 
 	return nil
 }
 
-func (w *write) send(ctx context.Context, g *client.WriteGroup, rows *tsdbpb.RowBatch, id []byte) error {
+func (w *tableWrite) send(ctx context.Context, g *client.WriteGroup, rows *tsdbpb.RowBatch, id []byte) error {
 	node, err := w.c.nodes.datanode(g.Endpoint)
 	if err != nil {
 		return err
 	}
-	ctx, done := w.c.untilMoved(ctx, g.Route, g.Region)
+	ctx, done := w.c.cancelOnLeaderChange(ctx, g.Route, g.Region)
 	defer done()
 	_, err = node.Write(ctx, &tsdbpb.WriteRequest{
 		Route: routeProto(g.Route, g.Region, g.Endpoint), WriteId: id, Rows: rows,
 	})
-	if err != nil && errors.Is(context.Cause(ctx), errMoved) {
-		return errMoved
+	if err != nil && errors.Is(context.Cause(ctx), errLeaderChanged) {
+		return errLeaderChanged
 	}
 	return err
 }

@@ -26,24 +26,24 @@ type writeErrors struct {
 	mayBeStored bool
 }
 
-// errEarlierWrites means that a request timed out in the region's queue and was never sent.
-var errEarlierWrites = errors.New("earlier writes to the region have not ended")
+// errQueueTimeout means that a request timed out in the region's queue and was never sent.
+var errQueueTimeout = errors.New("earlier writes to the region have not ended")
 
 // add records the error of one attempt, and returns it prefixed with the node's id and address.
 // refused means that the datanode rejected the route, and so stored nothing.
-func (t *writeErrors) add(ctx context.Context, on client.Endpoint, err error, refused bool) error {
-	why := readable(err)
-	at := &readableError{fmt.Sprintf("node %s at %s: %s", on.NodeID, on.Addr,
+func (t *writeErrors) add(ctx context.Context, endpoint client.Endpoint, err error, refused bool) error {
+	why := toReadableError(err)
+	at := &readableError{fmt.Sprintf("node %s at %s: %s", endpoint.NodeID, endpoint.Addr,
 		strings.TrimPrefix(why.Error(), fmt.Sprintf("region %s: ", t.region))), why}
-	t.mayBeStored = t.mayBeStored || !refused && !notSent(err) && !notBegun(err)
+	t.mayBeStored = t.mayBeStored || !refused && !wasNeverSent(err) && !wasRejectedBeforeStoring(err)
 	if t.last == nil || ctx.Err() == nil {
 		t.last = at
 	}
 	return at
 }
 
-// notBegun reports whether a datanode refused a write before it stored anything.
-func notBegun(err error) bool {
+// wasRejectedBeforeStoring reports whether a datanode refused a write before it stored anything.
+func wasRejectedBeforeStoring(err error) bool {
 	return isOverloaded(err) || client.IsWrongNode(err) || reasonOf(err) == metasrv.ErrNoLease.Reason
 }
 
@@ -60,14 +60,14 @@ func reasonOf(err error) string {
 	return ""
 }
 
-// failed returns the write's final error as a one-line message. routeErr is the route lookup error
-// that stopped the retries, or nil if they timed out.
-func (t *writeErrors) failed(routeErr error) error {
+// finalError returns the write's final error as a one-line message. routeErr is the route lookup
+// error that stopped the retries, or nil if they timed out.
+func (t *writeErrors) finalError(routeErr error) error {
 	text := fmt.Sprintf("region %s of %s takes no writes: %s", t.region, t.table, t.last)
 	var why error = metasrv.ErrOutcomeUnknown
 	if routeErr != nil {
 		why = routeErr
-		text = fmt.Sprintf("%s; then %s", text, readable(routeErr))
+		text = fmt.Sprintf("%s; then %s", text, toReadableError(routeErr))
 	}
 	text += fmt.Sprintf(" (tried for %s)", time.Since(t.began).Round(100*time.Millisecond))
 	if t.mayBeStored {

@@ -28,7 +28,7 @@ func TestWhetherAFailedWriteMayBeStored(t *testing.T) {
 		}
 		var attempts writeErrors
 		_ = attempts.add(t.Context(), client.Endpoint{}, refusal.Err(), false)
-		if text := attempts.failed(nil).Error(); strings.Contains(text, "may have stored") != want {
+		if text := attempts.finalError(nil).Error(); strings.Contains(text, "may have stored") != want {
 			t.Errorf("behind %s: %s; may be stored: %t", reason, text, want)
 		}
 	}
@@ -41,7 +41,7 @@ func TestWriteWithoutConnectionIsNotStored(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pool := newNodes(nil, conns.Config{Cluster: func() uint64 { return 0 }})
+	pool := newDatanodePool(nil, conns.Config{Cluster: func() uint64 { return 0 }})
 	defer func() {
 		if err := errors.Join(pool.Close(), silent.Close()); err != nil {
 			t.Error(err)
@@ -56,7 +56,7 @@ func TestWriteWithoutConnectionIsNotStored(t *testing.T) {
 	_, err = node.Write(ctx, &tsdbpb.WriteRequest{})
 	var attempts writeErrors
 	_ = attempts.add(ctx, client.Endpoint{}, err, false)
-	if text := attempts.failed(nil).Error(); strings.Contains(text, "may have stored") {
+	if text := attempts.finalError(nil).Error(); strings.Contains(text, "may have stored") {
 		t.Errorf("behind %v: %s", err, text)
 	}
 }

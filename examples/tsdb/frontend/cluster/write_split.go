@@ -8,13 +8,13 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// noRegion is a pseudo region number. It identifies the per-table queue for writes that wait for a
-// region leader.
-const noRegion = math.MaxUint32
+// leaderlessQueueRegion is a pseudo region number. It identifies the per-table queue for writes
+// that wait for a region leader.
+const leaderlessQueueRegion = math.MaxUint32
 
-// splitInQueue groups rows by region. If it has to wait for a region leader, it applies admission
-// control, so that waiting writes can't exhaust the memory budget.
-func (c *Cluster) splitInQueue(ctx context.Context, ws []*write, inserts []client.Insert) ([]client.WriteGroup, error) {
+// splitWithAdmission groups rows by region. If it has to wait for a region leader, it applies
+// admission control, so that waiting writes can't exhaust the memory budget.
+func (c *Cluster) splitWithAdmission(ctx context.Context, ws []*tableWrite, inserts []client.Insert) ([]client.WriteGroup, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 	groups, err := c.routes.SplitInsert(ctx, inserts)
@@ -23,18 +23,19 @@ func (c *Cluster) splitInQueue(ctx context.Context, ws []*write, inserts []clien
 	}
 	bytes := 0
 	for _, w := range ws {
-		bytes += w.rowBytes * len(w.in.Rows)
+		bytes += w.avgRowBytes * len(w.in.Rows)
 	}
-	tickets, err := c.admission.enter(demand{metasrv.NewRegionID(ws[0].in.Table.ID, noRegion), bytes})
+	tickets, err := c.admission.admit(regionWriteSize{metasrv.NewRegionID(ws[0].in.Table.ID, leaderlessQueueRegion), bytes})
 	if err != nil {
 		return nil, err
 	}
-	defer tickets[0].leave()
-	return c.split(ctx, inserts)
+	defer tickets[0].release()
+	return c.splitByRegion(ctx, inserts)
 }
 
-// split groups rows by region. It retries while a region has no leader or metasrv doesn't respond.
-func (c *Cluster) split(ctx context.Context, inserts []client.Insert) ([]client.WriteGroup, error) {
+// splitByRegion groups rows by region. It retries while a region has no leader or metasrv doesn't
+// respond.
+func (c *Cluster) splitByRegion(ctx context.Context, inserts []client.Insert) ([]client.WriteGroup, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 	for attempt := 1; ; attempt++ {
@@ -42,14 +43,14 @@ func (c *Cluster) split(ctx context.Context, inserts []client.Insert) ([]client.
 		if err == nil || !isTransient(err) || ctx.Err() != nil {
 			return groups, err
 		}
-		if pause(ctx, attempt) != nil {
+		if sleepBeforeRetry(ctx, attempt) != nil {
 			return nil, err
 		}
 	}
 }
 
-// sizeOf returns the approximate size of the rows in bytes.
-func sizeOf(rows [][]any) int {
+// approxRowsSize returns the approximate size of the rows in bytes.
+func approxRowsSize(rows [][]any) int {
 	const value = 16
 	size := 0
 	for _, row := range rows {

@@ -70,7 +70,7 @@ func TestWritesWaitForALeader(t *testing.T) {
 				for range writes {
 					go func() {
 						w := newWrite(c, in)
-						groups, err := c.splitInQueue(t.Context(), []*write{w}, []client.Insert{w.insert([]int{0})})
+						groups, err := c.splitWithAdmission(t.Context(), []*tableWrite{w}, []client.Insert{w.routingKeysFor([]int{0})})
 						if err == nil && (len(groups) != 1 || !groups[0].Region.HasLeader()) {
 							t.Errorf("groups without a leader: %v", groups)
 						}

@@ -107,17 +107,17 @@ func ToSQL(c *metasrvpb.Column) sql.Type {
 	if err == nil && c.GetNativeType() != "" {
 		if s, ok := t.(sql.TypeWithCollation); ok && !types.IsBinaryType(t) {
 			if t, err = s.WithNewCollation(Collation); err != nil {
-				return widest(c.GetType())
+				return widestSQLType(c.GetType())
 			}
 		}
 		if d, err := dataType(t); err == nil && d == c.GetType() {
 			return t
 		}
 	}
-	return widest(c.GetType())
+	return widestSQLType(c.GetType())
 }
 
-func widest(t metasrvpb.DataType) sql.Type {
+func widestSQLType(t metasrvpb.DataType) sql.Type {
 	switch t {
 	case metasrvpb.DataType_DATA_TYPE_BOOL:
 		return types.Boolean

@@ -32,11 +32,11 @@ func Encode(ctx context.Context, t metasrvpb.DataType, v any) (any, error) {
 	case metasrvpb.DataType_DATA_TYPE_BOOL:
 		return encodeBool(v)
 	case metasrvpb.DataType_DATA_TYPE_INT64:
-		if i, ok := signed(v); ok {
+		if i, ok := asInt64(v); ok {
 			return i, nil
 		}
 	case metasrvpb.DataType_DATA_TYPE_UINT64:
-		if u, ok := unsigned(v); ok {
+		if u, ok := asUint64(v); ok {
 			return u, nil
 		}
 	case metasrvpb.DataType_DATA_TYPE_FLOAT64:
@@ -96,7 +96,7 @@ func encodeTime(d time.Time) (any, error) {
 	return Timestamp(d.UnixNano()), nil
 }
 
-func signed(v any) (int64, bool) {
+func asInt64(v any) (int64, bool) {
 	switch n := v.(type) {
 	case int8:
 		return int64(n), true
@@ -110,7 +110,7 @@ func signed(v any) (int64, bool) {
 	return 0, false
 }
 
-func unsigned(v any) (uint64, bool) {
+func asUint64(v any) (uint64, bool) {
 	switch n := v.(type) {
 	case uint8:
 		return uint64(n), true

@@ -11,68 +11,69 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// aggregate wraps SUM, AVG, STDDEV or VARIANCE to return DOUBLE. go-mysql-server uses the
+// doubleAggregate wraps SUM, AVG, STDDEV or VARIANCE to return DOUBLE. go-mysql-server uses the
 // argument's type, which would truncate the average of integers. Integer sums stay exact; see
-// exactSums.
-type aggregate struct{ sql.Aggregation }
+// retypeIntegerSums.
+type doubleAggregate struct{ sql.Aggregation }
 
-// aggregating returns an SQL aggregate function with the given name whose result type is DOUBLE.
-func aggregating(name string, of func(sql.Expression) sql.Aggregation) sql.Function {
-	return sql.Function1{Name: name, Fn: func(e sql.Expression) sql.Expression { return &aggregate{of(asNumber(e))} }}
+// newAggregateFunction returns an SQL aggregate function with the given name whose result type is
+// DOUBLE.
+func newAggregateFunction(name string, of func(sql.Expression) sql.Aggregation) sql.Function {
+	return sql.Function1{Name: name, Fn: func(e sql.Expression) sql.Expression { return &doubleAggregate{of(castTimeToNumber(e))} }}
 }
 
 // FunctionName implements sql.FunctionExpression.
-func (a *aggregate) FunctionName() string {
+func (a *doubleAggregate) FunctionName() string {
 	return a.Aggregation.(sql.FunctionExpression).FunctionName()
 }
 
 // Description implements sql.FunctionExpression.
-func (a *aggregate) Description() string {
+func (a *doubleAggregate) Description() string {
 	return a.Aggregation.(sql.FunctionExpression).Description()
 }
 
 // Type implements sql.Expression.
-func (*aggregate) Type() sql.Type { return types.Float64 }
+func (*doubleAggregate) Type() sql.Type { return types.Float64 }
 
 // NewBuffer implements sql.Aggregation.
-func (a *aggregate) NewBuffer() (sql.AggregationBuffer, error) {
+func (a *doubleAggregate) NewBuffer() (sql.AggregationBuffer, error) {
 	if !a.isIntegerSum() {
 		return a.Aggregation.NewBuffer()
 	}
 	of, err := transform.Clone(a.Children()[0])
-	return &integerSum{of: of}, err
+	return &integerSum{arg: of}, err
 }
 
 // IsNullable implements sql.Expression. The result is NULL if no row has a value.
-func (*aggregate) IsNullable() bool { return true }
+func (*doubleAggregate) IsNullable() bool { return true }
 
 // WithChildren implements sql.Expression.
-func (a *aggregate) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+func (a *doubleAggregate) WithChildren(children ...sql.Expression) (sql.Expression, error) {
 	e, err := a.Aggregation.WithChildren(children...)
 	if err != nil {
 		return nil, err
 	}
-	return &aggregate{e.(sql.Aggregation)}, nil
+	return &doubleAggregate{e.(sql.Aggregation)}, nil
 }
 
 // WithId implements sql.IdExpression.
-func (a *aggregate) WithId(id sql.ColumnId) sql.IdExpression {
-	return &aggregate{a.Aggregation.WithId(id).(sql.Aggregation)}
+func (a *doubleAggregate) WithId(id sql.ColumnId) sql.IdExpression {
+	return &doubleAggregate{a.Aggregation.WithId(id).(sql.Aggregation)}
 }
 
 // WithWindow implements sql.WindowAdaptableExpression.
-func (a *aggregate) WithWindow(w *sql.WindowDefinition) sql.WindowAdaptableExpression {
-	return &aggregate{a.Aggregation.WithWindow(w).(sql.Aggregation)}
+func (a *doubleAggregate) WithWindow(w *sql.WindowDefinition) sql.WindowAdaptableExpression {
+	return &doubleAggregate{a.Aggregation.WithWindow(w).(sql.Aggregation)}
 }
 
 // NewWindowFunction implements sql.WindowAdaptableExpression.
-func (a *aggregate) NewWindowFunction() (sql.WindowFunction, error) {
+func (a *doubleAggregate) NewWindowFunction() (sql.WindowFunction, error) {
 	_, isSum := a.Aggregation.(*aggregation.Sum)
 	_, isAvg := a.Aggregation.(*aggregation.Avg)
 	if !isSum && !isAvg {
 		return a.Aggregation.NewWindowFunction()
 	}
-	f := &sumOver{value: a.Children()[0], average: isAvg, exact: a.isIntegerSum(), framer: aggregation.NewUnboundedPrecedingToCurrentRowFramer()}
+	f := &windowSum{value: a.Children()[0], average: isAvg, isIntegerSum: a.isIntegerSum(), framer: aggregation.NewUnboundedPrecedingToCurrentRowFramer()}
 	if w := a.Window(); w != nil && w.Frame != nil {
 		framer, err := w.Frame.NewFramer(w)
 		if err != nil {
@@ -83,14 +84,14 @@ func (a *aggregate) NewWindowFunction() (sql.WindowFunction, error) {
 	return f, nil
 }
 
-// sumOver implements SUM and AVG as window functions. It returns NULL for a frame without values,
+// windowSum implements SUM and AVG as window functions. It returns NULL for a frame without values,
 // where go-mysql-server returns 0 or NaN.
-type sumOver struct {
+type windowSum struct {
 	value   sql.Expression
 	average bool
-	// exact is true for a SUM of integers, which is computed without rounding.
-	exact  bool
-	framer sql.WindowFramer
+	// isIntegerSum is true for a SUM of integers, which is computed without rounding.
+	isIntegerSum bool
+	framer       sql.WindowFramer
 
 	// summed is the range of rows accumulated so far in sum, intSum and count.
 	summed sql.WindowInterval
@@ -102,7 +103,7 @@ type sumOver struct {
 }
 
 // StartPartition implements sql.WindowFunction.
-func (s *sumOver) StartPartition(ctx *sql.Context, rows sql.WindowInterval, buf sql.WindowBuffer) error {
+func (s *windowSum) StartPartition(ctx *sql.Context, rows sql.WindowInterval, buf sql.WindowBuffer) error {
 	s.start, s.values = rows.Start, make([]any, rows.End-rows.Start)
 	s.restart(rows.Start)
 	for i := range s.values {
@@ -110,7 +111,7 @@ func (s *sumOver) StartPartition(ctx *sql.Context, rows sql.WindowInterval, buf 
 		if err != nil {
 			return err
 		}
-		if s.exact {
+		if s.isIntegerSum {
 			s.values[i] = v
 		} else if s.values[i], _, err = types.Float64.Convert(ctx, v); err != nil {
 			s.values[i] = 0.0 // text that is not a number counts as 0, as in MySQL
@@ -119,13 +120,13 @@ func (s *sumOver) StartPartition(ctx *sql.Context, rows sql.WindowInterval, buf 
 	return nil
 }
 
-func (s *sumOver) restart(at int) {
+func (s *windowSum) restart(at int) {
 	s.summed, s.sum, s.intSum, s.count = sql.WindowInterval{Start: at, End: at}, 0, integerSum{}, 0
 }
 
 // Compute implements sql.WindowFunction. It adds incrementally if the frame has only grown, and
 // recomputes the sum otherwise. It never subtracts, because that loses floating-point precision.
-func (s *sumOver) Compute(_ *sql.Context, frame sql.WindowInterval, _ sql.WindowBuffer) any {
+func (s *windowSum) Compute(_ *sql.Context, frame sql.WindowInterval, _ sql.WindowBuffer) any {
 	if frame.Start != s.summed.Start || frame.End < s.summed.End {
 		s.restart(frame.Start)
 	}
@@ -139,7 +140,7 @@ func (s *sumOver) Compute(_ *sql.Context, frame sql.WindowInterval, _ sql.Window
 		}
 	}
 	switch {
-	case s.exact:
+	case s.isIntegerSum:
 		return s.intSum.value()
 	case s.count == 0:
 		return nil
@@ -150,17 +151,17 @@ func (s *sumOver) Compute(_ *sql.Context, frame sql.WindowInterval, _ sql.Window
 }
 
 // DefaultFramer implements sql.WindowFunction.
-func (s *sumOver) DefaultFramer() sql.WindowFramer { return s.framer }
+func (s *windowSum) DefaultFramer() sql.WindowFramer { return s.framer }
 
 // Dispose implements sql.Disposable.
-func (*sumOver) Dispose() {}
+func (*windowSum) Dispose() {}
 
 // integerSum is an sql.AggregationBuffer that sums integers with arbitrary precision. The sum of no
 // values is NULL.
 type integerSum struct {
-	of    sql.Expression
-	sum   *big.Int
-	small int64 // fast path; flushed into sum before it can overflow
+	arg        sql.Expression
+	sum        *big.Int
+	partialSum int64 // fast path; flushed into sum before it can overflow
 }
 
 func (s *integerSum) add(v any) {
@@ -177,31 +178,31 @@ func (s *integerSum) add(v any) {
 	case false:
 		v = int64(0)
 	}
-	i, ok := integer(v)
+	i, ok := asInt64(v)
 	if !ok { // a uint64 above the range of int64
 		d, _ := asDecimal(v)
 		s.sum.Add(s.sum, d.BigInt())
 		return
 	}
-	if i > maxSmall || i < -maxSmall || s.small > maxSmall || s.small < -maxSmall {
-		s.sum.Add(s.sum, big.NewInt(s.small))
+	if i > maxSmall || i < -maxSmall || s.partialSum > maxSmall || s.partialSum < -maxSmall {
+		s.sum.Add(s.sum, big.NewInt(s.partialSum))
 		s.sum.Add(s.sum, big.NewInt(i))
-		s.small = 0
+		s.partialSum = 0
 		return
 	}
-	s.small += i
+	s.partialSum += i
 }
 
 func (s *integerSum) value() any {
 	if s.sum == nil {
 		return nil
 	}
-	return decimal.NewFromBigInt(new(big.Int).Add(s.sum, big.NewInt(s.small)), 0)
+	return decimal.NewFromBigInt(new(big.Int).Add(s.sum, big.NewInt(s.partialSum)), 0)
 }
 
 // Update implements sql.AggregationBuffer.
 func (s *integerSum) Update(ctx *sql.Context, row sql.Row) error {
-	v, err := s.of.Eval(ctx, row)
+	v, err := s.arg.Eval(ctx, row)
 	if err == nil {
 		s.add(v)
 	}
@@ -212,4 +213,4 @@ func (s *integerSum) Update(ctx *sql.Context, row sql.Row) error {
 func (s *integerSum) Eval(*sql.Context) (any, error) { return s.value(), nil }
 
 // Dispose implements sql.Disposable.
-func (s *integerSum) Dispose() { expression.Dispose(s.of) }
+func (s *integerSum) Dispose() { expression.Dispose(s.arg) }

@@ -7,8 +7,8 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// manyAlternatives is the number of OR terms from which rewriteLongOrs rewrites an expression.
-const manyAlternatives = 16
+// longOrThreshold is the number of OR terms from which rewriteLongOrs rewrites an expression.
+const longOrThreshold = 16
 
 // rewriteLongOrs turns long OR chains in n into IN lists and balanced trees. Generated queries can
 // have thousands of terms, which go-mysql-server would nest deeply and evaluate one by one for each
@@ -22,7 +22,7 @@ func rewriteLongOrs(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	shorter := make([]sql.Expression, len(of))
 	for i, e := range of {
 		var isNew bool
-		shorter[i], isNew = shorterOr(e)
+		shorter[i], isNew = rewriteLongOr(e)
 		changed = changed || isNew
 	}
 	if !changed {
@@ -32,28 +32,28 @@ func rewriteLongOrs(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	return n, transform.NewTree, err
 }
 
-func shorterOr(e sql.Expression) (_ sql.Expression, isNew bool) {
+func rewriteLongOr(e sql.Expression) (_ sql.Expression, isNew bool) {
 	switch e := e.(type) {
 	case *expression.And:
-		left, newLeft := shorterOr(e.LeftChild)
-		right, newRight := shorterOr(e.RightChild)
+		left, newLeft := rewriteLongOr(e.LeftChild)
+		right, newRight := rewriteLongOr(e.RightChild)
 		if newLeft || newRight {
 			return expression.NewAnd(left, right), true
 		}
 	case *expression.Not:
-		if child, isNew := shorterOr(e.Child); isNew {
+		if child, isNew := rewriteLongOr(e.Child); isNew {
 			return expression.NewNot(child), true
 		}
 	case *expression.Or:
-		if all := alternatives(e); len(all) >= manyAlternatives {
-			return anyOf(equalities(all)), true
+		if all := flattenOr(e); len(all) >= longOrThreshold {
+			return balancedOr(mergeEqualities(all)), true
 		}
 	}
 	return e, false
 }
 
-// alternatives flattens a tree of ORs into a list of its terms.
-func alternatives(e sql.Expression) []sql.Expression {
+// flattenOr flattens a tree of ORs into a list of its terms.
+func flattenOr(e sql.Expression) []sql.Expression {
 	var all []sql.Expression
 	for next := []sql.Expression{e}; len(next) > 0; {
 		e := next[len(next)-1]
@@ -67,9 +67,9 @@ func alternatives(e sql.Expression) []sql.Expression {
 	return all
 }
 
-// equalities merges OR terms of the form column = constant into one IN per column. Other terms,
-// including those with mismatched types, are returned unchanged.
-func equalities(all []sql.Expression) []sql.Expression {
+// mergeEqualities merges OR terms of the form column = constant into one IN per column. Other
+// terms, including those with mismatched types, are returned unchanged.
+func mergeEqualities(all []sql.Expression) []sql.Expression {
 	var rest []sql.Expression
 	var columns []*expression.GetField
 	values := map[string]expression.Tuple{}
@@ -101,11 +101,11 @@ func sameKind(a, b sql.Type) bool {
 	return types.IsInteger(a) && types.IsInteger(b) || types.IsTextOnly(a) && types.IsTextOnly(b)
 }
 
-// anyOf joins the conditions by OR in a balanced tree.
-func anyOf(all []sql.Expression) sql.Expression {
+// balancedOr joins the conditions by OR in a balanced tree.
+func balancedOr(all []sql.Expression) sql.Expression {
 	if len(all) == 1 {
 		return all[0]
 	}
 	half := len(all) / 2
-	return expression.NewOr(anyOf(all[:half]), anyOf(all[half:]))
+	return expression.NewOr(balancedOr(all[:half]), balancedOr(all[half:]))
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// choice implements the functions that return one of their arguments, such as IF and COALESCE. It
-// converts the result to the arguments' common type. go-mysql-server uses one argument's type, so
-// its IF(v IS NULL, 0, v) truncates v.
-type choice struct {
-	rule *choiceRule
+// choiceExpr implements the functions that return one of their arguments, such as IF and COALESCE.
+// It converts the result to the arguments' common type. go-mysql-server uses one argument's type,
+// so its IF(v IS NULL, 0, v) truncates v.
+type choiceExpr struct {
+	rule *choiceFuncSpec
 	args []sql.Expression
 	// values lists the arguments that can be the result. If the common type is text, DATE and TIME
 	// arguments are converted to text.
@@ -21,46 +21,46 @@ type choice struct {
 	typ    sql.Type
 }
 
-// choiceRule defines an SQL function that returns one of its arguments, such as IF or GREATEST.
-type choiceRule struct {
+// choiceFuncSpec defines an SQL function that returns one of its arguments, such as IF or GREATEST.
+type choiceFuncSpec struct {
 	name string
-	// first is the index of the first argument that may be returned.
-	first int
+	// firstResultArg is the index of the first argument that may be returned.
+	firstResultArg int
 	// minArgs and maxArgs are the limits for the number of arguments.
 	minArgs, maxArgs int
 	// pick evaluates the function. The caller converts the result to the common type.
-	pick func(ctx *sql.Context, row sql.Row, c *choice) (any, error)
-	// compares is true for GREATEST and LEAST, which compare their arguments with each other.
-	compares bool
+	pick func(ctx *sql.Context, row sql.Row, c *choiceExpr) (any, error)
+	// comparesArgs is true for GREATEST and LEAST, which compare their arguments with each other.
+	comparesArgs bool
 }
 
 var (
-	_ sql.FunctionExpression = (*choice)(nil)
-	_ sql.CollationCoercible = (*choice)(nil)
+	_ sql.FunctionExpression = (*choiceExpr)(nil)
+	_ sql.CollationCoercible = (*choiceExpr)(nil)
 )
 
-// anyNumber is the maxArgs of variadic functions.
-const anyNumber = 1 << 16
+// maxVariadicArgs is the maxArgs of variadic functions.
+const maxVariadicArgs = 1 << 16
 
-func (r *choiceRule) function() sql.Function {
+func (r *choiceFuncSpec) function() sql.Function {
 	return sql.FunctionN{Name: r.name, Fn: func(args ...sql.Expression) (sql.Expression, error) {
 		if len(args) < r.minArgs || len(args) > r.maxArgs {
 			return nil, sql.ErrInvalidArgumentNumber.New(strings.ToUpper(r.name), r.minArgs, len(args))
 		}
-		return r.choose(args)
+		return r.newExpression(args)
 	}}
 }
 
-func (r *choiceRule) choose(args []sql.Expression) (sql.Expression, error) {
-	c := &choice{rule: r, args: args, values: args[r.first:]}
+func (r *choiceFuncSpec) newExpression(args []sql.Expression) (sql.Expression, error) {
+	c := &choiceExpr{rule: r, args: args, values: args[r.firstResultArg:]}
 	c.typ = commonType(c.values)
-	if !r.compares {
+	if !r.comparesArgs {
 		if types.IsTextOnly(c.typ) {
-			c.values = timesAsTexts(c.values)
+			c.values = castTimesToText(c.values)
 		}
 		return c, nil
 	}
-	if mixesTimes(c) {
+	if mixesTimesAndNumbers(c) {
 		return nil, notSupported("%s compares times with numbers: write the numbers as times, such as '2026-08-02 15:30:00'", c)
 	}
 	if slices.ContainsFunc(c.values, func(e sql.Expression) bool { return types.IsTime(e.Type()) }) && types.IsTextOnly(c.typ) {
@@ -70,7 +70,7 @@ func (r *choiceRule) choose(args []sql.Expression) (sql.Expression, error) {
 }
 
 // pickIf implements IF.
-func pickIf(ctx *sql.Context, row sql.Row, c *choice) (any, error) {
+func pickIf(ctx *sql.Context, row sql.Row, c *choiceExpr) (any, error) {
 	holds, err := sql.EvaluateCondition(ctx, c.args[0], row)
 	if err != nil {
 		return nil, err
@@ -81,8 +81,8 @@ func pickIf(ctx *sql.Context, row sql.Row, c *choice) (any, error) {
 	return c.values[1].Eval(ctx, row)
 }
 
-// pickFirst implements COALESCE and IFNULL.
-func pickFirst(ctx *sql.Context, row sql.Row, c *choice) (any, error) {
+// pickFirstNonNull implements COALESCE and IFNULL.
+func pickFirstNonNull(ctx *sql.Context, row sql.Row, c *choiceExpr) (any, error) {
 	for _, e := range c.values {
 		if v, err := e.Eval(ctx, row); v != nil || err != nil {
 			return v, err
@@ -92,8 +92,8 @@ func pickFirst(ctx *sql.Context, row sql.Row, c *choice) (any, error) {
 }
 
 // pickExtreme implements GREATEST if sign is 1, and LEAST if sign is -1.
-func pickExtreme(sign int) func(*sql.Context, sql.Row, *choice) (any, error) {
-	return func(ctx *sql.Context, row sql.Row, c *choice) (any, error) {
+func pickExtreme(sign int) func(*sql.Context, sql.Row, *choiceExpr) (any, error) {
+	return func(ctx *sql.Context, row sql.Row, c *choiceExpr) (any, error) {
 		var extreme any
 		for _, e := range c.values {
 			v, err := e.Eval(ctx, row)
@@ -120,7 +120,7 @@ func pickExtreme(sign int) func(*sql.Context, sql.Row, *choice) (any, error) {
 }
 
 // Eval implements sql.Expression.
-func (c *choice) Eval(ctx *sql.Context, row sql.Row) (any, error) {
+func (c *choiceExpr) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	v, err := c.rule.pick(ctx, row, c)
 	if v == nil || err != nil {
 		return nil, err
@@ -130,13 +130,13 @@ func (c *choice) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 }
 
 // FunctionName implements sql.FunctionExpression.
-func (c *choice) FunctionName() string { return c.rule.name }
+func (c *choiceExpr) FunctionName() string { return c.rule.name }
 
 // Description implements sql.FunctionExpression.
-func (*choice) Description() string { return "returns one of its arguments" }
+func (*choiceExpr) Description() string { return "returns one of its arguments" }
 
 // Resolved implements sql.Expression.
-func (c *choice) Resolved() bool {
+func (c *choiceExpr) Resolved() bool {
 	for _, e := range c.args {
 		if !e.Resolved() {
 			return false
@@ -146,7 +146,7 @@ func (c *choice) Resolved() bool {
 }
 
 // String implements sql.Expression.
-func (c *choice) String() string {
+func (c *choiceExpr) String() string {
 	args := make([]string, len(c.args))
 	for i, e := range c.args {
 		args[i] = e.String()
@@ -155,24 +155,24 @@ func (c *choice) String() string {
 }
 
 // Type implements sql.Expression.
-func (c *choice) Type() sql.Type { return c.typ }
+func (c *choiceExpr) Type() sql.Type { return c.typ }
 
 // IsNullable implements sql.Expression.
-func (*choice) IsNullable() bool { return true }
+func (*choiceExpr) IsNullable() bool { return true }
 
 // Children implements sql.Expression.
-func (c *choice) Children() []sql.Expression { return c.args }
+func (c *choiceExpr) Children() []sql.Expression { return c.args }
 
 // WithChildren implements sql.Expression.
-func (c *choice) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+func (c *choiceExpr) WithChildren(children ...sql.Expression) (sql.Expression, error) {
 	if len(children) != len(c.args) {
 		return nil, sql.ErrInvalidChildrenNumber.New(c, len(children), len(c.args))
 	}
-	return c.rule.choose(children)
+	return c.rule.newExpression(children)
 }
 
 // CollationCoercibility implements sql.CollationCoercible.
-func (c *choice) CollationCoercibility(ctx *sql.Context) (sql.CollationID, byte) {
+func (c *choiceExpr) CollationCoercibility(ctx *sql.Context) (sql.CollationID, byte) {
 	return c.typ.CollationCoercibility(ctx)
 }
 
@@ -191,18 +191,18 @@ func commonType(of []sql.Expression) sql.Type {
 		case common == types.Null:
 			common = t
 		default:
-			common = commonOf(common, t)
+			common = commonTypeOfPair(common, t)
 		}
 	}
 	return common
 }
 
-func commonOf(a, b sql.Type) sql.Type {
+func commonTypeOfPair(a, b sql.Type) sql.Type {
 	switch {
 	case a.Equals(b):
 		return a
 	case types.IsNumber(a) && types.IsNumber(b):
-		return commonNumber(a, b)
+		return commonNumericType(a, b)
 	case types.IsTime(a) && types.IsTime(b):
 		return types.DatetimeMaxPrecision
 	case types.IsBinaryType(a) || types.IsBinaryType(b):
@@ -211,7 +211,7 @@ func commonOf(a, b sql.Type) sql.Type {
 	return types.LongText
 }
 
-func commonNumber(a, b sql.Type) sql.Type {
+func commonNumericType(a, b sql.Type) sql.Type {
 	if types.IsFloat(a) || types.IsFloat(b) {
 		return types.Float64
 	}

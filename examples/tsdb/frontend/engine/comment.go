@@ -34,7 +34,7 @@ func checkOptionSpelling(comment string) error {
 			{"replicas", "replicas=N", replicasOption},
 			{"timeindex", "time_index=column", timeIndexOption},
 		} {
-			if distance(key, option.key) <= maxTypos && !option.valid.MatchString(written) {
+			if editDistance(key, option.key) <= maxTypos && !option.valid.MatchString(written) {
 				return sqlError(mysql.ERWrongArguments, "HY000", "COMMENT: %q is no option: write %s", written, option.form)
 			}
 		}
@@ -42,8 +42,8 @@ func checkOptionSpelling(comment string) error {
 	return nil
 }
 
-// distance returns the Levenshtein distance between a and b.
-func distance(a, b string) int {
+// editDistance returns the Levenshtein distance between a and b.
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
@@ -86,7 +86,7 @@ func timeIndex(s *metasrvpb.TableSchema, comment string) (string, error) {
 	return times[0], nil
 }
 
-func replicasOf(comment string) (uint32, error) {
+func parseReplicasOption(comment string) (uint32, error) {
 	m := replicasOption.FindStringSubmatch(comment)
 	if m == nil {
 		return 0, nil

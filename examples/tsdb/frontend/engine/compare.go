@@ -23,7 +23,7 @@ func rewriteComparisons(e sql.Expression) (sql.Expression, error) {
 	case *expression.Case:
 		return rewriteCase(e)
 	case *plan.InSubquery:
-		return inSubqueryOf(e)
+		return rewriteInSubquery(e)
 	case *function.NullIf:
 		return rewriteNullIf(e)
 	case expression.Comparer:
@@ -33,7 +33,7 @@ func rewriteComparisons(e sql.Expression) (sql.Expression, error) {
 }
 
 func rewriteComparer(e expression.Comparer) (sql.Expression, error) {
-	o, err := operandsOf(e.Left(), e.Right())
+	o, err := coerceOperands(e.Left(), e.Right())
 	if !o.changed() || err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func rewriteComparer(e expression.Comparer) (sql.Expression, error) {
 }
 
 func rewriteNullIf(e *function.NullIf) (sql.Expression, error) {
-	o, err := operandsOf(e.LeftChild, e.RightChild)
+	o, err := coerceOperands(e.LeftChild, e.RightChild)
 	if !o.changed() || err != nil {
 		return nil, err
 	}
@@ -54,39 +54,39 @@ type operands struct {
 	left, right sql.Expression
 	// leftChanged and rightChanged report which sides were converted. Flags are needed because some
 	// sql.Expression types are not comparable with ==.
-	newLeft, newRight bool
+	leftChanged, rightChanged bool
 }
 
-func (o operands) changed() bool { return o.newLeft || o.newRight }
+func (o operands) changed() bool { return o.leftChanged || o.rightChanged }
 
-func operandsOf(a, b sql.Expression) (operands, error) {
+func coerceOperands(a, b sql.Expression) (operands, error) {
 	x, isTuple := a.(expression.Tuple)
 	if y, ok := b.(expression.Tuple); ok && isTuple && len(x) == len(y) {
-		return operandTuples(x, y)
+		return coerceTupleOperands(x, y)
 	} else if ok || isTuple {
 		return operands{left: a, right: b}, nil // the engine refuses this comparison
 	}
 	for _, e := range []sql.Expression{a, b} {
-		if mixesTimes(e) {
+		if mixesTimesAndNumbers(e) {
 			return operands{}, notSupported(
 				"%s is a time or a number, and can't be compared: write its numbers as times, such as '2026-08-02 15:30:00'", e)
 		}
 	}
 	var o operands
-	o.left, o.newLeft = coerce(b, a)
-	o.right, o.newRight = coerce(a, b)
+	o.left, o.leftChanged = coerce(b, a)
+	o.right, o.rightChanged = coerce(a, b)
 	return o, nil
 }
 
-func operandTuples(a, b expression.Tuple) (operands, error) {
+func coerceTupleOperands(a, b expression.Tuple) (operands, error) {
 	left, right, all := make(expression.Tuple, len(a)), make(expression.Tuple, len(b)), operands{}
 	for i := range a {
-		o, err := operandsOf(a[i], b[i])
+		o, err := coerceOperands(a[i], b[i])
 		if err != nil {
 			return operands{}, err
 		}
 		left[i], right[i] = o.left, o.right
-		all.newLeft, all.newRight = all.newLeft || o.newLeft, all.newRight || o.newRight
+		all.leftChanged, all.rightChanged = all.leftChanged || o.leftChanged, all.rightChanged || o.rightChanged
 	}
 	all.left, all.right = left, right
 	return all, nil
@@ -98,22 +98,22 @@ func coerce(other, value sql.Expression) (_ sql.Expression, isNew bool) {
 	t, to := value.Type(), other.Type()
 	switch {
 	case types.IsTime(to) && types.IsNumber(t):
-		return timeOf(value), true
+		return castNumberToTime(value), true
 	case types.IsTimespan(to) && (types.IsNumber(t) || types.IsTextOnly(t)):
 		return expression.NewConvert(value, expression.ConvertToTime), true
 	case types.IsNumber(to) && types.IsTextOnly(t):
-		return numberOf(value), true
+		return castTextToNumber(value), true
 	}
 	return value, false
 }
 
-// mixesTimes reports whether e, such as an IF or CASE, can yield both times and numbers. MySQL
-// compares such an expression as text, which is almost never intended.
-func mixesTimes(e sql.Expression) bool {
+// mixesTimesAndNumbers reports whether e, such as an IF or CASE, can yield both times and numbers.
+// MySQL compares such an expression as text, which is almost never intended.
+func mixesTimesAndNumbers(e sql.Expression) bool {
 	var values []sql.Expression
 	switch e := e.(type) {
-	case *choice:
-		values = e.args[e.rule.first:]
+	case *choiceExpr:
+		values = e.args[e.rule.firstResultArg:]
 	case *expression.Case:
 		for _, b := range e.Branches {
 			values = append(values, b.Value)
@@ -122,23 +122,23 @@ func mixesTimes(e sql.Expression) bool {
 			values = append(values, e.Else)
 		}
 	}
-	return slices.ContainsFunc(values, mixesTimes) ||
+	return slices.ContainsFunc(values, mixesTimesAndNumbers) ||
 		slices.ContainsFunc(values, func(e sql.Expression) bool { return types.IsTime(e.Type()) }) &&
 			slices.ContainsFunc(values, func(e sql.Expression) bool { return types.IsNumber(e.Type()) })
 }
 
 func rewriteBetween(e *expression.Between) (sql.Expression, error) {
-	low, err := operandsOf(e.Val, e.Lower)
+	low, err := coerceOperands(e.Val, e.Lower)
 	if err != nil {
 		return nil, err
 	}
-	high, err := operandsOf(e.Val, e.Upper)
+	high, err := coerceOperands(e.Val, e.Upper)
 	switch {
 	case err != nil:
 		return nil, err
 	case !low.changed() && !high.changed():
 		return nil, nil
-	case !low.newLeft && !high.newLeft:
+	case !low.leftChanged && !high.leftChanged:
 		return expression.NewBetween(e.Val, low.right, high.right), nil
 	}
 	return expression.NewAnd(expression.NewGreaterThanOrEqual(low.left, low.right), expression.NewLessThanOrEqual(high.left, high.right)), nil
@@ -157,13 +157,13 @@ func rewriteIn(e *expression.InTuple) (sql.Expression, error) {
 	}
 	lists, at, changed := []list{{left: e.Left()}}, map[string]int{}, false
 	for _, v := range values {
-		o, err := operandsOf(e.Left(), v)
+		o, err := coerceOperands(e.Left(), v)
 		if err != nil {
 			return nil, err
 		}
 		changed = changed || o.changed()
 		to := 0
-		if o.newLeft {
+		if o.leftChanged {
 			key := fmt.Sprint(o.left.Type())
 			if to = at[key]; to == 0 {
 				to = len(lists)
@@ -201,7 +201,7 @@ func mayWrapSign(left sql.Type, value sql.Expression) bool {
 	if !ok {
 		return true
 	}
-	i, ok := integer(l.Value())
+	i, ok := asInt64(l.Value())
 	return !ok || i < 0
 }
 
@@ -212,7 +212,7 @@ func rewriteCase(e *expression.Case) (sql.Expression, error) {
 	}
 	changed, branches := false, slices.Clone(e.Branches)
 	for i, b := range branches {
-		o, err := operandsOf(e.Expr, b.Cond)
+		o, err := coerceOperands(e.Expr, b.Cond)
 		if err != nil {
 			return nil, err
 		}

@@ -30,7 +30,7 @@ const optionPartitionKind = "partition_kind"
 func (d *database) CreateTable(
 	ctx *sql.Context, name string, schema sql.PrimaryKeySchema, collation sql.CollationID, comment string,
 ) error {
-	clause, err := clauseOf(comment)
+	clause, err := decodeCreateClause(comment)
 	if err != nil {
 		return err
 	}
@@ -52,14 +52,14 @@ func (d *database) CreateTable(
 		}
 		return sqlError(mysql.ERTableExists, "42S01", "Table '%s' already exists", name)
 	}
-	return toMySQL(err)
+	return toMySQLError(err)
 }
 
 // These are the timeout and the poll interval for waiting until a table that another statement is
 // creating becomes usable.
 const (
-	creationTimeout = 10 * time.Second
-	creationPause   = 20 * time.Millisecond
+	creationTimeout      = 10 * time.Second
+	creationPollInterval = 20 * time.Millisecond
 )
 
 // awaitCreation waits for a concurrent CREATE TABLE of the same name to complete.
@@ -72,12 +72,12 @@ func (d *database) awaitCreation(ctx context.Context, name string) error {
 			return nil
 		}
 		if ctx.Err() == nil && !errors.Is(err, metasrv.ErrTableNotFound) {
-			return toMySQL(err)
+			return toMySQLError(err)
 		}
 		select {
 		case <-ctx.Done():
 			return sqlError(mysql.ERTableExists, "42S01", "Table '%s' is being created by another statement: try again later", name)
-		case <-time.After(creationPause):
+		case <-time.After(creationPollInterval):
 		}
 	}
 }
@@ -96,7 +96,7 @@ func (d *database) newTable(
 	if err := checkOptionSpelling(clause.Comment); err != nil {
 		return nil, err
 	}
-	replicas, err := replicasOf(clause.Comment)
+	replicas, err := parseReplicasOption(clause.Comment)
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func tableSchema(schema sql.PrimaryKeySchema, clause createClause) (*metasrvpb.T
 		s.Options[optionPartitionKind] = clause.Partition.Kind
 	}
 	if clause.Partition != nil {
-		keepPartitionNames(s.Options, clause.Partition.Names)
+		storePartitionNames(s.Options, clause.Partition.Names)
 	}
 	var err error
 	s.TimeIndex, err = timeIndex(s, clause.Comment)
@@ -155,17 +155,17 @@ func partitionRule(
 				"A PRIMARY KEY must include all columns in the table's partitioning function: '%s' is missing", n)
 		}
 	}
-	rule, err := ruleOf(c, names, columns)
+	rule, err := buildPartitionRule(c, names, columns)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := partition.New(rule, s); err != nil {
-		return nil, toMySQL(err)
+		return nil, toMySQLError(err)
 	}
 	return rule, nil
 }
 
-func ruleOf(c *partitionClause, names []string, columns []*sql.Column) (*metasrvpb.PartitionRule, error) {
+func buildPartitionRule(c *partitionClause, names []string, columns []*sql.Column) (*metasrvpb.PartitionRule, error) {
 	if c.Kind == "range" {
 		return rangeRule(c, names, columns)
 	}
@@ -221,7 +221,7 @@ func rangeRule(c *partitionClause, names []string, columns []*sql.Column) (*meta
 
 // boundValue converts the partition bound l to a value of column c. It returns an error if the
 // conversion would change the value.
-func boundValue(l literal, c *sql.Column) (*metasrvpb.Value, error) {
+func boundValue(l boundLiteral, c *sql.Column) (*metasrvpb.Value, error) {
 	if l.Max {
 		return partition.MaxValue().Proto(), nil
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// exactDiv fixes DIV for decimals and floats. go-mysql-server rounds the quotient to two digits
+// rewriteDiv fixes DIV for decimals and floats. go-mysql-server rounds the quotient to two digits
 // before truncating it, and so evaluates 299.0 DIV 300 as 1.
-func exactDiv(e sql.Expression) (sql.Expression, error) {
+func rewriteDiv(e sql.Expression) (sql.Expression, error) {
 	div, ok := e.(*expression.IntDiv)
 	if !ok || !hasFraction(div.LeftChild.Type()) && !hasFraction(div.RightChild.Type()) {
 		return nil, nil
@@ -79,6 +79,6 @@ func asDecimal(v any) (decimal.Decimal, bool) {
 	case uint64:
 		return decimal.NewFromBigInt(new(big.Int).SetUint64(n), 0), true
 	}
-	i, ok := integer(v)
+	i, ok := asInt64(v)
 	return decimal.NewFromInt(i), ok
 }

@@ -23,8 +23,8 @@ var rowexecBuilder = rowexec.DefaultBuilder
 
 // The ids of this package's analyzer rules start at 1000, to avoid go-mysql-server's built-in ids.
 const (
-	refuseRule analyzer.RuleId = 1000 + iota
-	correctRule
+	refuseUnsupportedRule analyzer.RuleId = 1000 + iota
+	applyCorrectionsRule
 	pushDownRule
 	showPartitionsRule
 	clearMax1RowRule
@@ -53,8 +53,8 @@ type Encryption struct {
 func New(l net.Listener, store Store, encryption Encryption, logger *slog.Logger) (*Server, error) {
 	configureProcess(logger)
 	a := analyzer.NewBuilder(&provider{store}).
-		AddPreAnalyzeRule(refuseRule, refuseUnsupported).
-		AddPreAnalyzeRule(correctRule, applyCorrections).
+		AddPreAnalyzeRule(refuseUnsupportedRule, refuseUnsupported).
+		AddPreAnalyzeRule(applyCorrectionsRule, applyCorrections).
 		AddPostAnalyzeRule(pushDownRule, pushDown).
 		AddPostAnalyzeRule(showPartitionsRule, showPartitions).
 		AddPostAnalyzeRule(clearMax1RowRule, clearMax1Row).
@@ -66,7 +66,7 @@ func New(l net.Listener, store Store, encryption Encryption, logger *slog.Logger
 	s, err := server.NewServerWithHandler(
 		server.Config{
 			Protocol: "tcp", Address: l.Addr().String(), Listener: l, Version: "8.0.33-tsdb",
-			TLSConfig: encryption.TLS, RequireSecureTransport: encryption.Required, Tracer: keepSpan{},
+			TLSConfig: encryption.TLS, RequireSecureTransport: encryption.Required, Tracer: passthroughTracer{},
 		},
 		e, sql.NewContext, newSession, nil, func(h mysql.Handler) (mysql.Handler, error) { return wrapHandler(h, encryption.Required) })
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 // engineErrors assigns a MySQL error code and SQLSTATE to go-mysql-server errors that lack one, by
 // matching a substring of the message.
 var engineErrors = []struct {
-	part, state string
-	code        int
+	substring, state string
+	code             int
 }{
 	{"syntax error", "42000", mysql.ERParseError},
 	{"could not be found in any table in scope", "42S22", mysql.ERBadFieldError},
@@ -51,7 +51,7 @@ func withMySQLCode(err error) error {
 	switch {
 	case !ok || e == nil:
 		return err
-	case misusesAggregate(e.Message):
+	case isMisplacedAggregateError(e.Message):
 		return mysql.NewSQLError(erInvalidGroupFunc, "HY000",
 			"Invalid use of group function: an aggregate can't be in WHERE, or in a window function. Use a subquery, or HAVING")
 	case e.Num != mysql.ERUnknownError:
@@ -60,20 +60,20 @@ func withMySQLCode(err error) error {
 		}
 		return err
 	}
-	if _, why, ok := strings.Cut(e.Message, refusalPrefix); ok {
+	if _, why, ok := strings.Cut(e.Message, unsupportedErrorPrefix); ok {
 		return notSupported("%s", why)
 	}
 	for _, m := range engineErrors {
-		if strings.Contains(e.Message, m.part) {
+		if strings.Contains(e.Message, m.substring) {
 			return mysql.NewSQLError(m.code, m.state, "%s", e.Message)
 		}
 	}
 	return err
 }
 
-// misusesAggregate reports whether message is one of the obscure internal errors that
+// isMisplacedAggregateError reports whether message is one of the obscure internal errors that
 // go-mysql-server returns for a misplaced aggregate, as in WHERE.
-func misusesAggregate(message string) bool {
+func isMisplacedAggregateError(message string) bool {
 	return strings.Contains(message, "unable to find field with index") ||
 		strings.Contains(message, "in aggregated query without GROUP BY") && strings.Contains(message, "(MISSING)")
 }

@@ -47,8 +47,8 @@ func notSupported(format string, args ...any) error {
 	return sqlError(mysql.ERNotSupportedYet, "42000", format, args...)
 }
 
-// toMySQL converts errors of metasrv to MySQL errors. It returns other errors unchanged.
-func toMySQL(err error) error {
+// toMySQLError converts errors of metasrv to MySQL errors. It returns other errors unchanged.
+func toMySQLError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -88,14 +88,15 @@ func toMySQL(err error) error {
 		}
 	}
 	if errors.Is(e, metasrv.ErrInvalidArgument) {
-		code, state := codeOfField(e.Field)
-		return sqlError(code, state, "%s", strings.Replace(err.Error(), e.Field+": ", inSQL(e.Field)+": ", 1))
+		code, state := errorCodeForField(e.Field)
+		return sqlError(code, state, "%s", strings.Replace(err.Error(), e.Field+": ", sqlTermForField(e.Field)+": ", 1))
 	}
 	return sqlError(mysql.ERUnknownError, "HY000", "%s", err)
 }
 
-// inSQL translates the name of a metasrv request field into SQL terminology, for error messages.
-func inSQL(field string) string {
+// sqlTermForField translates the name of a metasrv request field into SQL terminology, for error
+// messages.
+func sqlTermForField(field string) string {
 	switch {
 	case strings.HasSuffix(field, ".partitions"):
 		return "PARTITIONS"
@@ -109,8 +110,8 @@ func inSQL(field string) string {
 	return field
 }
 
-// codeOfField returns the error code and the SQL state for an invalid request field.
-func codeOfField(field string) (int, string) {
+// errorCodeForField returns the error code and the SQL state for an invalid request field.
+func errorCodeForField(field string) (int, string) {
 	switch {
 	case strings.HasPrefix(field, "partition_rule.range.bounds"):
 		return erRangeNotIncreasing, "HY000"

@@ -9,24 +9,24 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// exactSum is the DECIMAL result type of a SUM of integers.
-var exactSum = types.MustCreateDecimalType(41, 0)
+// integerSumType is the DECIMAL result type of a SUM of integers.
+var integerSumType = types.MustCreateDecimalType(41, 0)
 
-// exactSums changes the result type of integer sums to DECIMAL, as in MySQL. With DOUBLE, clients
-// could not parse sums above a million as integers.
-func exactSums(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
+// retypeIntegerSums changes the result type of integer sums to DECIMAL, as in MySQL. With DOUBLE,
+// clients could not parse sums above a million as integers.
+func retypeIntegerSums(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	switch n := n.(type) {
 	case *plan.Limit, *plan.Offset, *plan.Distinct:
-		child, same, err := exactSums(n.Children()[0])
+		child, same, err := retypeIntegerSums(n.Children()[0])
 		if err != nil || same {
 			return n, transform.SameTree, err
 		}
 		changed, err := n.WithChildren(child)
 		return changed, transform.NewTree, err
 	case *plan.SetOp:
-		return exactUnion(n)
+		return retypeUnionSums(n)
 	case *plan.Project:
-		sums := sumsIn(n.Child)
+		sums := integerSumColumns(n.Child)
 		return transform.OneNodeExpressions(n, func(e sql.Expression) (sql.Expression, transform.TreeIdentity, error) {
 			if f, ok := e.(*expression.GetField); ok && sums[f.Id()] {
 				return &decimalColumn{expression.UnaryExpression{Child: f}}, transform.NewTree, nil
@@ -37,20 +37,20 @@ func exactSums(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	return n, transform.SameTree, nil
 }
 
-// exactUnion applies exactSums to both sides of a UNION. It leaves n unchanged if only the left
-// side of a column would become DECIMAL, because the left side determines the result type.
-func exactUnion(n *plan.SetOp) (sql.Node, transform.TreeIdentity, error) {
-	left, unchanged, err := exactSums(n.Left())
+// retypeUnionSums applies retypeIntegerSums to both sides of a UNION. It leaves n unchanged if only
+// the left side of a column would become DECIMAL, because the left side determines the result type.
+func retypeUnionSums(n *plan.SetOp) (sql.Node, transform.TreeIdentity, error) {
+	left, unchanged, err := retypeIntegerSums(n.Left())
 	if err != nil || unchanged {
 		return n, transform.SameTree, err
 	}
-	right, _, err := exactSums(n.Right())
+	right, _, err := retypeIntegerSums(n.Right())
 	if err != nil {
 		return n, transform.SameTree, err
 	}
 	in := right.Schema()
 	for i, c := range left.Schema() {
-		if c.Type.Equals(exactSum) && !in[i].Type.Equals(exactSum) {
+		if c.Type.Equals(integerSumType) && !in[i].Type.Equals(integerSumType) {
 			return n, transform.SameTree, nil
 		}
 	}
@@ -58,8 +58,8 @@ func exactUnion(n *plan.SetOp) (sql.Node, transform.TreeIdentity, error) {
 	return changed, transform.NewTree, err
 }
 
-// sumsIn returns the column ids of integer sums and of their aliases.
-func sumsIn(n sql.Node) map[sql.ColumnId]bool {
+// integerSumColumns returns the column ids of integer sums and of their aliases.
+func integerSumColumns(n sql.Node) map[sql.ColumnId]bool {
 	sums := map[sql.ColumnId]bool{}
 	transform.InspectUp(n, func(n sql.Node) bool {
 		with, ok := n.(sql.Expressioner)
@@ -68,7 +68,7 @@ func sumsIn(n sql.Node) map[sql.ColumnId]bool {
 		}
 		for _, e := range with.Expressions() {
 			switch e := e.(type) {
-			case *aggregate:
+			case *doubleAggregate:
 				sums[e.Id()] = e.isIntegerSum()
 			case *expression.Alias:
 				f, ok := e.Child.(*expression.GetField)
@@ -81,7 +81,7 @@ func sumsIn(n sql.Node) map[sql.ColumnId]bool {
 	return sums
 }
 
-func (a *aggregate) isIntegerSum() bool {
+func (a *doubleAggregate) isIntegerSum() bool {
 	_, ok := a.Aggregation.(*aggregation.Sum)
 	return ok && types.IsInteger(a.Children()[0].Type())
 }
@@ -101,7 +101,7 @@ func (c *decimalColumn) Name() string {
 func (c *decimalColumn) String() string { return c.Child.String() }
 
 // Type implements sql.Expression.
-func (*decimalColumn) Type() sql.Type { return exactSum }
+func (*decimalColumn) Type() sql.Type { return integerSumType }
 
 // Eval implements sql.Expression.
 func (c *decimalColumn) Eval(ctx *sql.Context, row sql.Row) (any, error) {

@@ -14,28 +14,29 @@ var _ sql.FunctionProvider = (*provider)(nil)
 // Function implements sql.FunctionProvider. The returned functions override go-mysql-server's
 // built-ins.
 func (p *provider) Function(_ *sql.Context, name string) (sql.Function, bool) {
-	f, ok := functions[strings.ToLower(name)]
+	f, ok := functionOverrides[strings.ToLower(name)]
 	return f, ok
 }
 
-// functions holds replacements for go-mysql-server built-ins that return a wrong type or value.
-var functions = map[string]sql.Function{
+// functionOverrides holds replacements for go-mysql-server built-ins that return a wrong type or
+// value.
+var functionOverrides = map[string]sql.Function{
 	"curdate":      sql.Function0{Name: "curdate", Fn: currentDate},
 	"current_date": sql.Function0{Name: "current_date", Fn: currentDate},
-	"avg":          aggregating("avg", func(e sql.Expression) sql.Aggregation { return aggregation.NewAvg(e) }),
-	"sum":          aggregating("sum", func(e sql.Expression) sql.Aggregation { return aggregation.NewSum(e) }),
-	"std":          aggregating("std", stdDevPop),
-	"stddev":       aggregating("stddev", stdDevPop),
-	"stddev_pop":   aggregating("stddev_pop", stdDevPop),
-	"stddev_samp":  aggregating("stddev_samp", func(e sql.Expression) sql.Aggregation { return aggregation.NewStdDevSamp(e) }),
-	"variance":     aggregating("variance", varPop),
-	"var_pop":      aggregating("var_pop", varPop),
-	"var_samp":     aggregating("var_samp", func(e sql.Expression) sql.Aggregation { return aggregation.NewVarSamp(e) }),
-	"if":           (&choiceRule{name: "if", first: 1, minArgs: 3, maxArgs: 3, pick: pickIf}).function(),
-	"ifnull":       (&choiceRule{name: "ifnull", minArgs: 2, maxArgs: 2, pick: pickFirst}).function(),
-	"coalesce":     (&choiceRule{name: "coalesce", minArgs: 1, maxArgs: anyNumber, pick: pickFirst}).function(),
-	"greatest":     (&choiceRule{name: "greatest", minArgs: 2, maxArgs: anyNumber, pick: pickExtreme(1), compares: true}).function(),
-	"least":        (&choiceRule{name: "least", minArgs: 2, maxArgs: anyNumber, pick: pickExtreme(-1), compares: true}).function(),
+	"avg":          newAggregateFunction("avg", func(e sql.Expression) sql.Aggregation { return aggregation.NewAvg(e) }),
+	"sum":          newAggregateFunction("sum", func(e sql.Expression) sql.Aggregation { return aggregation.NewSum(e) }),
+	"std":          newAggregateFunction("std", stdDevPop),
+	"stddev":       newAggregateFunction("stddev", stdDevPop),
+	"stddev_pop":   newAggregateFunction("stddev_pop", stdDevPop),
+	"stddev_samp":  newAggregateFunction("stddev_samp", func(e sql.Expression) sql.Aggregation { return aggregation.NewStdDevSamp(e) }),
+	"variance":     newAggregateFunction("variance", varPop),
+	"var_pop":      newAggregateFunction("var_pop", varPop),
+	"var_samp":     newAggregateFunction("var_samp", func(e sql.Expression) sql.Aggregation { return aggregation.NewVarSamp(e) }),
+	"if":           (&choiceFuncSpec{name: "if", firstResultArg: 1, minArgs: 3, maxArgs: 3, pick: pickIf}).function(),
+	"ifnull":       (&choiceFuncSpec{name: "ifnull", minArgs: 2, maxArgs: 2, pick: pickFirstNonNull}).function(),
+	"coalesce":     (&choiceFuncSpec{name: "coalesce", minArgs: 1, maxArgs: maxVariadicArgs, pick: pickFirstNonNull}).function(),
+	"greatest":     (&choiceFuncSpec{name: "greatest", minArgs: 2, maxArgs: maxVariadicArgs, pick: pickExtreme(1), comparesArgs: true}).function(),
+	"least":        (&choiceFuncSpec{name: "least", minArgs: 2, maxArgs: maxVariadicArgs, pick: pickExtreme(-1), comparesArgs: true}).function(),
 }
 
 func stdDevPop(e sql.Expression) sql.Aggregation { return aggregation.NewStdDevPop(e) }

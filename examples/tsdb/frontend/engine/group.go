@@ -9,9 +9,9 @@ import (
 // groupByBuilder wraps go-mysql-server's GROUP BY iterator, which panics if it is closed before the
 // first Next. That happens when a statement is killed immediately.
 type groupByBuilder struct {
-	// own is the node being passed on to the default builder. Build skips it to avoid infinite
-	// recursion.
-	own *plan.GroupBy
+	// delegated is the node being passed on to the default builder. Build skips it to avoid
+	// infinite recursion.
+	delegated *plan.GroupBy
 }
 
 var _ sql.NodeExecBuilder = groupByBuilder{}
@@ -19,10 +19,10 @@ var _ sql.NodeExecBuilder = groupByBuilder{}
 // Build implements sql.NodeExecBuilder. It returns nil to leave a node to the default builder.
 func (g groupByBuilder) Build(ctx *sql.Context, n sql.Node, row sql.Row) (sql.RowIter, error) {
 	group, is := n.(*plan.GroupBy)
-	if !is || group == g.own {
+	if !is || group == g.delegated {
 		return nil, nil
 	}
-	iter, err := rowexec.NewOverrideBuilder(groupByBuilder{own: group}).Build(ctx, group, row)
+	iter, err := rowexec.NewOverrideBuilder(groupByBuilder{delegated: group}).Build(ctx, group, row)
 	if err != nil {
 		return nil, err
 	}
@@ -31,18 +31,18 @@ func (g groupByBuilder) Build(ctx *sql.Context, n sql.Node, row sql.Row) (sql.Ro
 
 type groupIter struct {
 	sql.RowIter
-	begun bool
+	started bool
 }
 
 // Next implements sql.RowIter.
 func (i *groupIter) Next(ctx *sql.Context) (sql.Row, error) {
-	i.begun = true
+	i.started = true
 	return i.RowIter.Next(ctx)
 }
 
 // Close implements sql.RowIter.
 func (i *groupIter) Close(ctx *sql.Context) error {
-	if !i.begun {
+	if !i.started {
 		ended, end := ctx.NewSubContext()
 		end()
 		_, _ = i.Next(ended) // initializes the iterator for Close without reading rows

@@ -23,13 +23,13 @@ var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/frontend/engi
 
 const statementSpan = "SQL statement"
 
-// keepSpan is a no-op tracer for go-mysql-server that leaves the context unchanged. The default
-// tracer would drop the statement's span, which would detach RPCs to metasrv and datanodes from the
-// trace.
-type keepSpan struct{ noop.Tracer }
+// passthroughTracer is a no-op tracer for go-mysql-server that leaves the context unchanged. The
+// default tracer would drop the statement's span, which would detach RPCs to metasrv and datanodes
+// from the trace.
+type passthroughTracer struct{ noop.Tracer }
 
 // Start implements trace.Tracer.
-func (keepSpan) Start(ctx context.Context, _ string, _ ...trace.SpanStartOption) (context.Context, trace.Span) {
+func (passthroughTracer) Start(ctx context.Context, _ string, _ ...trace.SpanStartOption) (context.Context, trace.Span) {
 	return ctx, noop.Span{}
 }
 
@@ -44,25 +44,25 @@ func endSpan(span trace.Span, err error) {
 // handler wraps go-mysql-server's handler to add tracing, correct error codes and enforce TLS.
 type handler struct {
 	*server.Handler
-	// encrypted makes the handler reject statements on plaintext connections.
-	encrypted bool
+	// requireTLS makes the handler reject statements on plaintext connections.
+	requireTLS bool
 }
 
-func wrapHandler(h mysql.Handler, encrypted bool) (mysql.Handler, error) {
+func wrapHandler(h mysql.Handler, requireTLS bool) (mysql.Handler, error) {
 	inner, ok := h.(*server.Handler)
 	if !ok {
 		return nil, fmt.Errorf("handler is a %T", h)
 	}
-	return &handler{inner, encrypted}, nil
+	return &handler{inner, requireTLS}, nil
 }
 
 // secureTransportRequired is MySQL's error code ER_SECURE_TRANSPORT_REQUIRED.
 const secureTransportRequired = 3159
 
-// check returns an error if TLS is required but c is plaintext. It is needed because
+// checkTLS returns an error if TLS is required but c is plaintext. It is needed because
 // go-mysql-server reports this at login but leaves the connection open.
-func (h *handler) check(c *mysql.Conn) error {
-	if h.encrypted && !c.TLSEnabled() {
+func (h *handler) checkTLS(c *mysql.Conn) error {
+	if h.requireTLS && !c.TLSEnabled() {
 		return mysql.NewSQLError(secureTransportRequired, mysql.SSUnknownSQLState, "the client must use TLS")
 	}
 	return nil
@@ -70,7 +70,7 @@ func (h *handler) check(c *mysql.Conn) error {
 
 // ComInitDB implements mysql.Handler.
 func (h *handler) ComInitDB(c *mysql.Conn, schema string) error {
-	if err := h.check(c); err != nil {
+	if err := h.checkTLS(c); err != nil {
 		return err
 	}
 	return h.Handler.ComInitDB(c, schema)
@@ -78,7 +78,7 @@ func (h *handler) ComInitDB(c *mysql.Conn, schema string) error {
 
 // ComQuery implements mysql.Handler.
 func (h *handler) ComQuery(ctx context.Context, c *mysql.Conn, query string, callback mysql.ResultSpoolFn) (err error) {
-	if err := h.check(c); err != nil {
+	if err := h.checkTLS(c); err != nil {
 		return err
 	}
 	ctx, span := tracer.Start(ctx, statementSpan)
@@ -91,7 +91,7 @@ func (h *handler) ComQuery(ctx context.Context, c *mysql.Conn, query string, cal
 func (h *handler) ComMultiQuery(
 	ctx context.Context, c *mysql.Conn, query string, callback mysql.ResultSpoolFn,
 ) (rest string, err error) {
-	if err := h.check(c); err != nil {
+	if err := h.checkTLS(c); err != nil {
 		return "", err
 	}
 	ctx, span := tracer.Start(ctx, statementSpan)
@@ -107,7 +107,7 @@ func (h *handler) ComMultiQuery(
 func (h *handler) ComPrepare(
 	ctx context.Context, c *mysql.Conn, query string, prepare *mysql.PrepareData,
 ) ([]*querypb.Field, error) {
-	if err := h.check(c); err != nil {
+	if err := h.checkTLS(c); err != nil {
 		return nil, err
 	}
 	fields, err := h.Handler.ComPrepare(ctx, c, query, prepare)

@@ -10,9 +10,9 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// inSubqueryOf fixes IN (SELECT …) for operands of different types. go-mysql-server converts the
-// left side to the subquery's type, and so evaluates 1.5 IN (SELECT 2) as true.
-func inSubqueryOf(e *plan.InSubquery) (sql.Expression, error) {
+// rewriteInSubquery fixes IN (SELECT …) for operands of different types. go-mysql-server converts
+// the left side to the subquery's type, and so evaluates 1.5 IN (SELECT 2) as true.
+func rewriteInSubquery(e *plan.InSubquery) (sql.Expression, error) {
 	query, ok := e.RightChild.(*plan.Subquery)
 	if !ok {
 		return nil, nil
@@ -57,23 +57,23 @@ type inSubquery struct {
 	common      sql.Type
 	// keys is a hash set of the subquery result in indexedValues. It is reused as long as the
 	// subquery returns the same cached slice.
-	keys    map[any]bool
-	hasNull bool
-	of      []any
+	keys          map[any]bool
+	hasNull       bool
+	indexedValues []any
 }
 
 func newInSubquery(e *plan.InSubquery) (sql.Expression, error) {
 	query := e.RightChild.(*plan.Subquery)
 	value := expression.NewGetField(0, query.Type(), "value", true)
-	o, err := operandsOf(e.LeftChild, value)
+	o, err := coerceOperands(e.LeftChild, value)
 	if err != nil {
 		return nil, err
 	}
 	switch left, right := o.left.Type(), o.right.Type(); {
 	case types.IsNumber(left) && types.IsBinaryType(right):
-		o.right = numberOf(o.right)
+		o.right = castTextToNumber(o.right)
 	case types.IsBinaryType(left) && types.IsNumber(right):
-		o.left = numberOf(o.left)
+		o.left = castTextToNumber(o.left)
 	}
 	return &inSubquery{InSubquery: e, left: o.left, value: o.right, common: commonType([]sql.Expression{o.left, o.right})}, nil
 }
@@ -93,12 +93,12 @@ func (in *inSubquery) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	if err != nil || len(values) == 0 {
 		return false, err
 	}
-	left, err := in.key(ctx, in.left, row)
+	left, err := in.hashKey(ctx, in.left, row)
 	if err != nil || left == nil {
 		return nil, err
 	}
-	if len(in.of) != len(values) || &in.of[0] != &values[0] {
-		if err := in.index(ctx, values); err != nil {
+	if len(in.indexedValues) != len(values) || &in.indexedValues[0] != &values[0] {
+		if err := in.buildKeySet(ctx, values); err != nil {
 			return nil, err
 		}
 	}
@@ -108,10 +108,10 @@ func (in *inSubquery) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	return in.keys[left], nil
 }
 
-func (in *inSubquery) index(ctx *sql.Context, values []any) error {
-	in.of, in.keys, in.hasNull = values, make(map[any]bool, len(values)), false
+func (in *inSubquery) buildKeySet(ctx *sql.Context, values []any) error {
+	in.indexedValues, in.keys, in.hasNull = values, make(map[any]bool, len(values)), false
 	for _, v := range values {
-		k, err := in.key(ctx, in.value, sql.Row{v})
+		k, err := in.hashKey(ctx, in.value, sql.Row{v})
 		if err != nil {
 			return err
 		}
@@ -124,9 +124,9 @@ func (in *inSubquery) index(ctx *sql.Context, values []any) error {
 	return nil
 }
 
-// key evaluates e and returns the result as a map key, normalized so that equal values have equal
-// keys.
-func (in *inSubquery) key(ctx *sql.Context, e sql.Expression, row sql.Row) (any, error) {
+// hashKey evaluates e and returns the result as a map key, normalized so that equal values have
+// equal keys.
+func (in *inSubquery) hashKey(ctx *sql.Context, e sql.Expression, row sql.Row) (any, error) {
 	v, err := e.Eval(ctx, row)
 	if err != nil || v == nil {
 		return nil, err

@@ -20,10 +20,10 @@ func (t *table) Inserter(*sql.Context) sql.RowInserter { return t.newInserter(fa
 func (t *table) Replacer(*sql.Context) sql.RowReplacer { return t.newInserter(true) }
 
 func (t *table) newInserter(replace bool) *inserter {
-	in := &inserter{table: t, replace: replace, reserved: t.store.Reserve()}
+	in := &inserter{table: t, replace: replace, reservation: t.store.Reserve()}
 	for _, k := range t.t.Schema.GetPrimaryKey() {
 		if _, i := t.t.Column(k); i >= 0 {
-			in.key = append(in.key, i)
+			in.keyColumns = append(in.keyColumns, i)
 		}
 	}
 	return in
@@ -35,13 +35,13 @@ func (t *table) newInserter(replace bool) *inserter {
 type inserter struct {
 	table   *table
 	replace bool
-	// key lists the indexes of the primary key columns.
-	key  []int
-	keys map[string]int
-	rows [][]any
-	size int
-	// reserved is the buffered rows' share of the frontend's memory budget.
-	reserved *cluster.Reservation
+	// keyColumns lists the indexes of the primary key columns.
+	keyColumns    []int
+	rowIndexByKey map[string]int
+	rows          [][]any
+	size          int
+	// reservation is the buffered rows' share of the frontend's memory budget.
+	reservation *cluster.Reservation
 }
 
 // StatementBegin implements sql.EditOpenerCloser.
@@ -59,13 +59,13 @@ func (in *inserter) StatementComplete(ctx *sql.Context) error {
 	if len(in.rows) == 0 {
 		return nil
 	}
-	noteWrite(ctx)
-	return toMySQL(in.table.store.Write(ctx, cluster.Insert{Table: in.table.t, Rows: in.rows}))
+	markSessionWritten(ctx)
+	return toMySQLError(in.table.store.Write(ctx, cluster.Insert{Table: in.table.t, Rows: in.rows}))
 }
 
 func (in *inserter) reset() {
-	in.keys, in.rows, in.size = map[string]int{}, nil, 0
-	in.reserved.Release()
+	in.rowIndexByKey, in.rows, in.size = map[string]int{}, nil, 0
+	in.reservation.Release()
 }
 
 // Insert implements sql.RowInserter.
@@ -83,19 +83,19 @@ func (in *inserter) Insert(ctx *sql.Context, row sql.Row) error {
 		return sqlError(mysql.ERNetPacketTooLarge, "08S01",
 			"the statement writes more than %d bytes: split it", maxStatementBytes)
 	}
-	if err := in.reserved.Grow(in.size - before); err != nil {
-		return toMySQL(err)
+	if err := in.reservation.Grow(in.size - before); err != nil {
+		return toMySQLError(err)
 	}
 	return in.add(stored)
 }
 
 func (in *inserter) add(row []any) error {
-	if len(in.key) == 0 {
+	if len(in.keyColumns) == 0 {
 		in.rows = append(in.rows, row)
 		return nil
 	}
-	key := keyOf(row, in.key)
-	at, twice := in.keys[key]
+	key := keyOf(row, in.keyColumns)
+	at, twice := in.rowIndexByKey[key]
 	switch {
 	case twice && !in.replace:
 		return sqlError(mysql.ERDupEntry, "23000",
@@ -103,7 +103,7 @@ func (in *inserter) add(row []any) error {
 	case twice:
 		in.rows[at] = row
 	default:
-		in.keys[key] = len(in.rows)
+		in.rowIndexByKey[key] = len(in.rows)
 		in.rows = append(in.rows, row)
 	}
 	return nil

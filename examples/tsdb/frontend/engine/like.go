@@ -6,10 +6,10 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// keepLike gives LIKE an explicit escape character, which disables a faulty go-mysql-server
-// optimization. It turns s LIKE 'a%' into s >= 'a' AND s <= 'aÿ', and so misses strings whose
-// second character is above ÿ.
-func keepLike(e sql.Expression) (sql.Expression, error) {
+// disableLikeOptimization gives LIKE an explicit escape character, which disables a faulty
+// go-mysql-server optimization. It turns s LIKE 'a%' into s >= 'a' AND s <= 'aÿ', and so misses
+// strings whose second character is above ÿ.
+func disableLikeOptimization(e sql.Expression) (sql.Expression, error) {
 	like, ok := e.(*expression.Like)
 	if !ok || like.Escape != nil {
 		return nil, nil

@@ -11,13 +11,13 @@ import (
 func inlineNamedWindows(stmt ast.SQLNode) error {
 	return ast.Walk(func(node ast.SQLNode) (bool, error) {
 		if s, ok := node.(*ast.Select); ok && s != nil {
-			return true, useWindows(s)
+			return true, inlineSelectWindows(s)
 		}
 		return true, nil
 	}, stmt)
 }
 
-func useWindows(s *ast.Select) error {
+func inlineSelectWindows(s *ast.Select) error {
 	named := map[string]*ast.WindowDef{}
 	for _, w := range s.Window {
 		named[w.Name.Lowered()] = w
@@ -42,12 +42,12 @@ func useWindows(s *ast.Select) error {
 // resolveWindow merges w with the named window that it references. An invalid reference (a cycle,
 // or conflicting clauses) is left unresolved for go-mysql-server to reject. maxDepth bounds the
 // recursion.
-func resolveWindow(w *ast.WindowDef, named map[string]*ast.WindowDef, steps int) *ast.WindowDef {
+func resolveWindow(w *ast.WindowDef, named map[string]*ast.WindowDef, maxDepth int) *ast.WindowDef {
 	of := named[w.NameRef.Lowered()]
-	if of == nil || steps == 0 {
+	if of == nil || maxDepth == 0 {
 		return w
 	}
-	of = resolveWindow(of, named, steps-1)
+	of = resolveWindow(of, named, maxDepth-1)
 	if !of.NameRef.IsEmpty() || len(w.PartitionBy) > 0 || len(w.OrderBy) > 0 && len(of.OrderBy) > 0 {
 		return w
 	}

@@ -10,32 +10,32 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-func timeOf(e sql.Expression) sql.Expression {
+func castNumberToTime(e sql.Expression) sql.Expression {
 	if !types.IsNumber(e.Type()) {
 		return e
 	}
-	return &numberTime{expression.UnaryExpression{Child: e}}
+	return &numberToTimeExpr{expression.UnaryExpression{Child: e}}
 }
 
-// numberTime is an expression that converts a number such as 20260802153000 to a DATETIME.
-type numberTime struct{ expression.UnaryExpression }
+// numberToTimeExpr is an expression that converts a number such as 20260802153000 to a DATETIME.
+type numberToTimeExpr struct{ expression.UnaryExpression }
 
 // String implements sql.Expression.
-func (n *numberTime) String() string { return n.Child.String() }
+func (n *numberToTimeExpr) String() string { return n.Child.String() }
 
 // Type implements sql.Expression.
-func (*numberTime) Type() sql.Type { return types.DatetimeMaxPrecision }
+func (*numberToTimeExpr) Type() sql.Type { return types.DatetimeMaxPrecision }
 
 // WithChildren implements sql.Expression.
-func (n *numberTime) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+func (n *numberToTimeExpr) WithChildren(children ...sql.Expression) (sql.Expression, error) {
 	if len(children) != 1 {
 		return nil, sql.ErrInvalidChildrenNumber.New(n, len(children), 1)
 	}
-	return timeOf(children[0]), nil
+	return castNumberToTime(children[0]), nil
 }
 
 // Eval implements sql.Expression.
-func (n *numberTime) Eval(ctx *sql.Context, row sql.Row) (any, error) {
+func (n *numberToTimeExpr) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	v, err := n.Child.Eval(ctx, row)
 	if err != nil || v == nil {
 		return nil, err
@@ -47,16 +47,16 @@ func (n *numberTime) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	if number.IsZero() {
 		return time.Time{}, nil // MySQL's 0000-00-00, which is before all other times
 	}
-	if at, ok := timeOfDigits(number); ok {
+	if at, ok := parseNumericTime(number); ok {
 		return at, nil
 	}
 	return nil, sqlError(erWrongValue, "HY000", "%s is compared with a time, but is none: times are written as "+
 		"'2026-08-02 15:30:00' or 20260802153000, seconds since 1970 as FROM_UNIXTIME(%s)", number, number)
 }
 
-// timeOfDigits parses numbers of the form YYYYMMDD and YYYYMMDDhhmmss. The second form may have
+// parseNumericTime parses numbers of the form YYYYMMDD and YYYYMMDDhhmmss. The second form may have
 // fractions of a second.
-func timeOfDigits(number decimal.Decimal) (time.Time, bool) {
+func parseNumericTime(number decimal.Decimal) (time.Time, bool) {
 	const perDay = 1_000_000
 	whole := number.IntPart()
 	fraction := number.Sub(decimal.NewFromInt(whole)).Shift(9).IntPart()

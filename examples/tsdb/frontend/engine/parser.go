@@ -18,13 +18,13 @@ type parser struct{ sql.Parser }
 // ParseSimple implements sql.Parser.
 func (p parser) ParseSimple(query string) (ast.Statement, error) {
 	stmt, err := p.Parser.ParseSimple(query)
-	return prepared(query, stmt, err)
+	return finishParse(query, stmt, err)
 }
 
 // Parse implements sql.Parser.
 func (p parser) Parse(ctx *sql.Context, query string, multi bool) (ast.Statement, string, string, error) {
 	stmt, parsed, remainder, err := p.Parser.Parse(ctx, query, multi)
-	stmt, err = prepared(query, stmt, err)
+	stmt, err = finishParse(query, stmt, err)
 	return stmt, parsed, remainder, err
 }
 
@@ -33,7 +33,7 @@ func (p parser) ParseWithOptions(
 	ctx context.Context, query string, delimiter rune, multi bool, options ast.ParserOptions,
 ) (ast.Statement, string, string, error) {
 	stmt, parsed, remainder, err := p.Parser.ParseWithOptions(ctx, query, delimiter, multi, options)
-	stmt, err = prepared(query, stmt, err)
+	stmt, err = finishParse(query, stmt, err)
 	return stmt, parsed, remainder, err
 }
 
@@ -42,17 +42,17 @@ func (p parser) ParseOneWithOptions(
 	ctx context.Context, query string, options ast.ParserOptions,
 ) (ast.Statement, int, error) {
 	stmt, next, err := p.Parser.ParseOneWithOptions(ctx, query, options)
-	stmt, err = prepared(query, stmt, err)
+	stmt, err = finishParse(query, stmt, err)
 	return stmt, next, err
 }
 
-// prepared validates and rewrites the parser's result. On error it must return a nil statement,
+// finishParse validates and rewrites the parser's result. On error it must return a nil statement,
 // because in multi-statement mode go-mysql-server ignores the error and runs any non-nil statement.
 // Given nil, go-mysql-server parses again and reports the error.
-func prepared(query string, stmt ast.Statement, err error) (ast.Statement, error) {
+func finishParse(query string, stmt ast.Statement, err error) (ast.Statement, error) {
 	switch {
 	case err == nil:
-		err = prepare(stmt)
+		err = checkAndRewriteStatement(stmt)
 	case bareMaxvalue.MatchString(query):
 		err = fmt.Errorf("%w: write VALUES LESS THAN (MAXVALUE)", err)
 	}
@@ -79,15 +79,15 @@ type partitionClause struct {
 	Columns    []string
 	Partitions string
 	Names      []string
-	Bounds     [][]literal
+	Bounds     [][]boundLiteral
 	// Refused is the reason why the clause is not supported. It is empty if the clause is
 	// supported.
 	Refused string
 }
 
-// literal is a partition bound as written in the statement. For a byte string, Text contains the
-// hexadecimal digits.
-type literal struct {
+// boundLiteral is a partition bound as written in the statement. For a byte string, Text contains
+// the hexadecimal digits.
+type boundLiteral struct {
 	Text   string
 	Quoted bool
 	Hex    bool
@@ -96,11 +96,11 @@ type literal struct {
 
 const optionNameComment = "comment"
 
-// prepare rejects unsupported statements. It rewrites CREATE TABLE, SET, EXPLAIN and named windows
-// in place, to work around go-mysql-server's limitations.
-func prepare(stmt ast.Statement) error {
-	if why := refusedStatement(stmt); why != "" {
-		return refusal(why)
+// checkAndRewriteStatement rejects unsupported statements. It rewrites CREATE TABLE, SET, EXPLAIN
+// and named windows in place, to work around go-mysql-server's limitations.
+func checkAndRewriteStatement(stmt ast.Statement) error {
+	if why := unsupportedReason(stmt); why != "" {
+		return unsupportedError(why)
 	}
 	if err := inlineNamedWindows(stmt); err != nil {
 		return err
@@ -108,11 +108,11 @@ func prepare(stmt ast.Statement) error {
 	switch s := stmt.(type) {
 	case *ast.DDL:
 		if s.Action == ast.CreateStr && s.TableSpec != nil {
-			addClause(s)
+			encodeCreateClause(s)
 		}
 	case *ast.Set:
 		for _, v := range s.Exprs {
-			systemZone(v)
+			rewriteSystemTimeZone(v)
 		}
 	case *ast.Explain:
 		// Default to EXPLAIN PLAN, because go-mysql-server answers a plain EXPLAIN with a malformed
@@ -122,17 +122,17 @@ func prepare(stmt ast.Statement) error {
 	return nil
 }
 
-// systemZone rewrites SET time_zone = 'SYSTEM' to UTC, because this database uses UTC regardless of
-// the host's time zone.
-func systemZone(v *ast.SetVarExpr) {
+// rewriteSystemTimeZone rewrites SET time_zone = 'SYSTEM' to UTC, because this database uses UTC
+// regardless of the host's time zone.
+func rewriteSystemTimeZone(v *ast.SetVarExpr) {
 	value, ok := v.Expr.(*ast.SQLVal)
 	if ok && v.Name.Name.EqualString("time_zone") && strings.EqualFold(string(value.Val), "SYSTEM") {
 		v.Expr = ast.NewStrVal([]byte("+00:00"))
 	}
 }
 
-func addClause(ddl *ast.DDL) {
-	clause := createClause{IfNotExists: ddl.IfNotExists, Partition: partitionBy(ddl.TableSpec.PartitionOpt)}
+func encodeCreateClause(ddl *ast.DDL) {
+	clause := createClause{IfNotExists: ddl.IfNotExists, Partition: parsePartitionClause(ddl.TableSpec.PartitionOpt)}
 	options := ddl.TableSpec.TableOpts[:0:0]
 	for _, o := range ddl.TableSpec.TableOpts {
 		if strings.EqualFold(o.Name, optionNameComment) {
@@ -149,8 +149,8 @@ func addClause(ddl *ast.DDL) {
 	ddl.TableSpec.TableOpts = options
 }
 
-// clauseOf decodes the JSON that addClause stored in the table comment.
-func clauseOf(comment string) (createClause, error) {
+// decodeCreateClause decodes the JSON that encodeCreateClause stored in the table comment.
+func decodeCreateClause(comment string) (createClause, error) {
 	var c createClause
 	if err := json.Unmarshal([]byte(comment), &c); err != nil {
 		return c, fmt.Errorf("CREATE TABLE did not come through the parser: %w", err)
@@ -158,7 +158,7 @@ func clauseOf(comment string) (createClause, error) {
 	return c, nil
 }
 
-func partitionBy(o *ast.PartitionOption) *partitionClause {
+func parsePartitionClause(o *ast.PartitionOption) *partitionClause {
 	if o == nil {
 		return nil
 	}
@@ -196,7 +196,7 @@ func partitionBy(o *ast.PartitionOption) *partitionClause {
 func (c *partitionClause) addBound(d *ast.PartitionDefinition) {
 	c.Names = append(c.Names, d.Name.String())
 	if d.Maxvalue {
-		bound := make([]literal, max(1, len(c.Columns)))
+		bound := make([]boundLiteral, max(1, len(c.Columns)))
 		for i := range bound {
 			bound[i].Max = true
 		}
@@ -207,7 +207,7 @@ func (c *partitionClause) addBound(d *ast.PartitionDefinition) {
 	if tuple, ok := d.Limit.(ast.ValTuple); ok {
 		values = tuple
 	}
-	bound := make([]literal, len(values))
+	bound := make([]boundLiteral, len(values))
 	for i, v := range values {
 		l, ok := literalOf(v)
 		if !ok && c.Refused == "" {
@@ -218,7 +218,7 @@ func (c *partitionClause) addBound(d *ast.PartitionDefinition) {
 	c.Bounds = append(c.Bounds, bound)
 }
 
-func literalOf(e ast.Expr) (literal, bool) {
+func literalOf(e ast.Expr) (boundLiteral, bool) {
 	switch v := e.(type) {
 	case *ast.ParenExpr:
 		return literalOf(v.Expr)
@@ -228,18 +228,18 @@ func literalOf(e ast.Expr) (literal, bool) {
 		return l, ok && !l.Quoted && (v.Operator == ast.MinusStr || v.Operator == ast.PlusStr)
 	case ast.BoolVal:
 		if v {
-			return literal{Text: "1"}, true
+			return boundLiteral{Text: "1"}, true
 		}
-		return literal{Text: "0"}, true
+		return boundLiteral{Text: "0"}, true
 	case *ast.SQLVal:
 		switch v.Type {
 		case ast.StrVal:
-			return literal{Text: string(v.Val), Quoted: true}, true
+			return boundLiteral{Text: string(v.Val), Quoted: true}, true
 		case ast.HexVal:
-			return literal{Text: string(v.Val), Quoted: true, Hex: true}, true
+			return boundLiteral{Text: string(v.Val), Quoted: true, Hex: true}, true
 		case ast.IntVal, ast.FloatVal:
-			return literal{Text: string(v.Val)}, true
+			return boundLiteral{Text: string(v.Val)}, true
 		}
 	}
-	return literal{}, false
+	return boundLiteral{}, false
 }

@@ -9,8 +9,8 @@ import (
 // partitions. A long list continues in partition_names.2, partition_names.3 and so on.
 const optionPartitionNames = "partition_names"
 
-// maxOption is metasrv's size limit for the value of a schema option.
-const maxOption = 4096
+// maxOptionBytes is metasrv's size limit for the value of a schema option.
+const maxOptionBytes = 4096
 
 func partitionNamesOption(i int) string {
 	if i == 0 {
@@ -19,12 +19,12 @@ func partitionNamesOption(i int) string {
 	return fmt.Sprintf("%s.%d", optionPartitionNames, i+1)
 }
 
-// keepPartitionNames stores names in options, split across as many entries as the size limit
+// storePartitionNames stores names in options, split across as many entries as the size limit
 // requires.
-func keepPartitionNames(options map[string]string, names []string) {
+func storePartitionNames(options map[string]string, names []string) {
 	text, n := "", 0
 	for _, name := range names {
-		if text != "" && len(text)+1+len(name) > maxOption {
+		if text != "" && len(text)+1+len(name) > maxOptionBytes {
 			options[partitionNamesOption(n)] = text
 			text, n = "", n+1
 		}
@@ -35,7 +35,7 @@ func keepPartitionNames(options map[string]string, names []string) {
 	}
 }
 
-// partitionNames returns the names that keepPartitionNames has stored.
+// partitionNames returns the names that storePartitionNames has stored.
 func partitionNames(options map[string]string) []string {
 	var names []string
 	for i := 0; options[partitionNamesOption(i)] != ""; i++ {

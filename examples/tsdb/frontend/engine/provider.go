@@ -18,20 +18,20 @@ var _ sql.CollatedDatabaseProvider = (*provider)(nil)
 
 // Database implements sql.DatabaseProvider.
 func (p *provider) Database(ctx *sql.Context, name string) (sql.Database, error) {
-	exact, err := p.find(ctx, name)
+	exact, err := p.resolveSchemaName(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	return &database{store: p.store, name: exact}, nil
 }
 
-// find looks up a schema case-insensitively and returns its stored name.
-func (p *provider) find(ctx *sql.Context, name string) (string, error) {
+// resolveSchemaName looks up a schema case-insensitively and returns its stored name.
+func (p *provider) resolveSchemaName(ctx *sql.Context, name string) (string, error) {
 	exact, err := p.store.FindSchema(ctx, name)
 	if errors.Is(err, metasrv.ErrSchemaNotFound) {
 		return "", sqlError(mysql.ERBadDb, "42000", "Unknown database '%s'", name)
 	}
-	return exact, toMySQL(err)
+	return exact, toMySQLError(err)
 }
 
 // HasDatabase implements sql.DatabaseProvider.
@@ -56,7 +56,7 @@ func (p *provider) AllDatabases(ctx *sql.Context) []sql.Database {
 
 // CreateDatabase implements sql.MutableDatabaseProvider.
 func (p *provider) CreateDatabase(ctx *sql.Context, name string) error {
-	return toMySQL(p.store.CreateSchema(ctx, name))
+	return toMySQLError(p.store.CreateSchema(ctx, name))
 }
 
 // CreateCollatedDatabase implements sql.CollatedDatabaseProvider.
@@ -69,7 +69,7 @@ func (p *provider) CreateCollatedDatabase(ctx *sql.Context, name string, c sql.C
 
 // DropDatabase implements sql.MutableDatabaseProvider. It refuses to drop a database with tables.
 func (p *provider) DropDatabase(ctx *sql.Context, name string) error {
-	exact, err := p.find(ctx, name)
+	exact, err := p.resolveSchemaName(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (p *provider) DropDatabase(ctx *sql.Context, name string) error {
 	if errors.Is(err, metasrv.ErrSchemaNotEmpty) {
 		return sqlError(erDBNotEmpty, "HY000", "database '%s' has tables: drop them first", exact)
 	}
-	return toMySQL(err)
+	return toMySQLError(err)
 }
 
 // database presents a metasrv schema as an sql.Database.
@@ -106,7 +106,7 @@ func (d *database) GetTableInsensitive(ctx *sql.Context, name string) (sql.Table
 	case errors.Is(err, metasrv.ErrTableNotFound):
 		return nil, false, nil
 	case err != nil:
-		return nil, false, toMySQL(err)
+		return nil, false, toMySQLError(err)
 	}
 	return newTable(d.store, t), true, nil
 }
@@ -114,12 +114,12 @@ func (d *database) GetTableInsensitive(ctx *sql.Context, name string) (sql.Table
 // GetTableNames implements sql.Database.
 func (d *database) GetTableNames(ctx *sql.Context) ([]string, error) {
 	names, err := d.store.TableNames(ctx, d.name)
-	return names, toMySQL(err)
+	return names, toMySQLError(err)
 }
 
 // DropTable implements sql.TableDropper.
 func (d *database) DropTable(ctx *sql.Context, name string) error {
-	return toMySQL(d.store.DropTable(ctx, d.store.Name(d.name, name)))
+	return toMySQLError(d.store.DropTable(ctx, d.store.Name(d.name, name)))
 }
 
 // GetCollation implements sql.CollatedDatabase.

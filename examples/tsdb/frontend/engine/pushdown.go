@@ -32,7 +32,7 @@ func pushDown(
 		if !ok {
 			return n, transform.SameTree, nil
 		}
-		child, same, err := restrict(ctx, filter.Child, filter.Expression)
+		child, same, err := pushFilterIntoTable(ctx, filter.Child, filter.Expression)
 		if err != nil || same {
 			return n, transform.SameTree, err
 		}
@@ -40,8 +40,9 @@ func pushDown(
 	})
 }
 
-// restrict pushes the supported parts of filter into n, if n is a table or a table alias.
-func restrict(ctx *sql.Context, n sql.Node, filter sql.Expression) (sql.Node, transform.TreeIdentity, error) {
+// pushFilterIntoTable pushes the supported parts of filter into n, if n is a table or a table
+// alias.
+func pushFilterIntoTable(ctx *sql.Context, n sql.Node, filter sql.Expression) (sql.Node, transform.TreeIdentity, error) {
 	alias, aliased := n.(*plan.TableAlias)
 	name, inner := "", n
 	if aliased {
@@ -58,8 +59,8 @@ func restrict(ctx *sql.Context, n sql.Node, filter sql.Expression) (sql.Node, tr
 	if !aliased {
 		name = resolved.Name()
 	}
-	p := pusher{ctx: ctx, table: t, name: name}
-	conditions := p.conjunction(filter)
+	p := conditionBuilder{ctx: ctx, table: t, name: name}
+	conditions := p.impliedConditions(filter)
 	if len(conditions) == 0 {
 		return n, transform.SameTree, nil
 	}
@@ -74,51 +75,52 @@ func restrict(ctx *sql.Context, n sql.Node, filter sql.Expression) (sql.Node, tr
 	return with, transform.NewTree, err
 }
 
-// pusher converts filter expressions on one table to conditions that datanodes can evaluate.
-type pusher struct {
+// conditionBuilder converts filter expressions on one table to conditions that datanodes can
+// evaluate.
+type conditionBuilder struct {
 	ctx   *sql.Context
 	table *table
 	// name is the table's name or alias in the query.
 	name string
 }
 
-// conjunction returns the pushable conditions that e implies.
-func (p pusher) conjunction(e sql.Expression) []cluster.Condition {
+// impliedConditions returns the pushable conditions that e implies.
+func (p conditionBuilder) impliedConditions(e sql.Expression) []cluster.Condition {
 	switch e := e.(type) {
 	case *expression.And:
-		return append(p.conjunction(e.LeftChild), p.conjunction(e.RightChild)...)
+		return append(p.impliedConditions(e.LeftChild), p.impliedConditions(e.RightChild)...)
 	case *expression.Between:
-		return append(p.compare(e.Val, e.Lower, tsdbpb.Comparison_COMPARISON_GE),
-			p.compare(e.Val, e.Upper, tsdbpb.Comparison_COMPARISON_LE)...)
+		return append(p.convertComparison(e.Val, e.Lower, tsdbpb.Comparison_COMPARISON_GE),
+			p.convertComparison(e.Val, e.Upper, tsdbpb.Comparison_COMPARISON_LE)...)
 	case *expression.Equals:
-		return p.compareEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_EQ)
+		return p.convertEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_EQ)
 	case *expression.LessThan:
-		return p.compareEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_LT)
+		return p.convertEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_LT)
 	case *expression.LessThanOrEqual:
-		return p.compareEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_LE)
+		return p.convertEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_LE)
 	case *expression.GreaterThan:
-		return p.compareEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_GT)
+		return p.convertEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_GT)
 	case *expression.GreaterThanOrEqual:
-		return p.compareEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_GE)
+		return p.convertEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_GE)
 	case *expression.IsNull:
-		return p.null(e.Child, tsdbpb.Comparison_COMPARISON_IS_NULL)
+		return p.convertNullCheck(e.Child, tsdbpb.Comparison_COMPARISON_IS_NULL)
 	case *expression.Not:
 		if isNull, ok := e.Child.(*expression.IsNull); ok {
-			return p.null(isNull.Child, tsdbpb.Comparison_COMPARISON_IS_NOT_NULL)
+			return p.convertNullCheck(isNull.Child, tsdbpb.Comparison_COMPARISON_IS_NOT_NULL)
 		}
 	case *expression.InTuple:
-		return p.in(e.Left(), e.Right())
+		return p.convertIn(e.Left(), e.Right())
 	case *expression.HashInTuple:
-		return p.in(e.Left(), e.Right())
+		return p.convertIn(e.Left(), e.Right())
 	case *expression.Or:
-		return p.or(e)
+		return p.convertOr(e)
 	}
 	return nil
 }
 
-// field returns the column that e references and its SQL type, or false if e is not a column of
-// p.table.
-func (p pusher) field(e sql.Expression) (*metasrvpb.Column, sql.Type, bool) {
+// resolveColumn returns the column that e references and its SQL type, or false if e is not a
+// column of p.table.
+func (p conditionBuilder) resolveColumn(e sql.Expression) (*metasrvpb.Column, sql.Type, bool) {
 	f, ok := e.(*expression.GetField)
 	if !ok || !strings.EqualFold(f.Table(), p.name) {
 		return nil, nil, false
@@ -126,23 +128,23 @@ func (p pusher) field(e sql.Expression) (*metasrvpb.Column, sql.Type, bool) {
 	return p.table.column(f.Name())
 }
 
-func (p pusher) null(e sql.Expression, c tsdbpb.Comparison) []cluster.Condition {
-	col, _, ok := p.field(e)
+func (p conditionBuilder) convertNullCheck(e sql.Expression, c tsdbpb.Comparison) []cluster.Condition {
+	col, _, ok := p.resolveColumn(e)
 	if !ok {
 		return nil
 	}
 	return []cluster.Condition{{Column: col.GetName(), Comparison: c}}
 }
 
-// compareEitherOrder converts a comparison of a column with a constant, in either order.
-func (p pusher) compareEitherOrder(left, right sql.Expression, c tsdbpb.Comparison) []cluster.Condition {
-	if _, _, ok := p.field(left); ok {
-		return p.compare(left, right, c)
+// convertEitherOrder converts a comparison of a column with a constant, in either order.
+func (p conditionBuilder) convertEitherOrder(left, right sql.Expression, c tsdbpb.Comparison) []cluster.Condition {
+	if _, _, ok := p.resolveColumn(left); ok {
+		return p.convertComparison(left, right, c)
 	}
-	return p.compare(right, left, mirrored(c))
+	return p.convertComparison(right, left, flipComparison(c))
 }
 
-func mirrored(c tsdbpb.Comparison) tsdbpb.Comparison {
+func flipComparison(c tsdbpb.Comparison) tsdbpb.Comparison {
 	switch c {
 	case tsdbpb.Comparison_COMPARISON_LT:
 		return tsdbpb.Comparison_COMPARISON_GT
@@ -156,12 +158,12 @@ func mirrored(c tsdbpb.Comparison) tsdbpb.Comparison {
 	return c
 }
 
-func (p pusher) compare(left, right sql.Expression, c tsdbpb.Comparison) []cluster.Condition {
-	col, t, ok := p.field(left)
+func (p conditionBuilder) convertComparison(left, right sql.Expression, c tsdbpb.Comparison) []cluster.Condition {
+	col, t, ok := p.resolveColumn(left)
 	if !ok {
 		return nil
 	}
-	v, ok := p.constant(right)
+	v, ok := p.evalConstant(right)
 	if !ok || v == nil {
 		return nil
 	}
@@ -178,12 +180,12 @@ func (p pusher) compare(left, right sql.Expression, c tsdbpb.Comparison) []clust
 			return nil
 		}
 	case metasrvpb.DataType_DATA_TYPE_FLOAT64:
-		c = inclusive(c) // widen the bound, because the constant was rounded to a float
+		c = toInclusiveComparison(c) // widen the bound, because the constant was rounded to a float
 	}
 	return []cluster.Condition{{Column: col.GetName(), Comparison: c, Values: []any{stored}}}
 }
 
-func inclusive(c tsdbpb.Comparison) tsdbpb.Comparison {
+func toInclusiveComparison(c tsdbpb.Comparison) tsdbpb.Comparison {
 	switch c {
 	case tsdbpb.Comparison_COMPARISON_LT:
 		return tsdbpb.Comparison_COMPARISON_LE
@@ -193,29 +195,29 @@ func inclusive(c tsdbpb.Comparison) tsdbpb.Comparison {
 	return c
 }
 
-func (p pusher) in(left, right sql.Expression) []cluster.Condition {
+func (p conditionBuilder) convertIn(left, right sql.Expression) []cluster.Condition {
 	tuple, ok := right.(expression.Tuple)
 	if !ok {
 		return nil
 	}
 	var values []any
 	for _, e := range tuple {
-		cs := p.compare(left, e, tsdbpb.Comparison_COMPARISON_EQ)
+		cs := p.convertComparison(left, e, tsdbpb.Comparison_COMPARISON_EQ)
 		if len(cs) != 1 || cs[0].Comparison != tsdbpb.Comparison_COMPARISON_EQ {
 			return nil
 		}
 		values = append(values, cs[0].Values...)
 	}
-	col, _, ok := p.field(left)
+	col, _, ok := p.resolveColumn(left)
 	if !ok || len(values) == 0 {
 		return nil
 	}
 	return []cluster.Condition{{Column: col.GetName(), Comparison: tsdbpb.Comparison_COMPARISON_IN, Values: values}}
 }
 
-// or converts e to an IN condition if both sides are equality tests on the same column.
-func (p pusher) or(e *expression.Or) []cluster.Condition {
-	left, right := p.conjunction(e.LeftChild), p.conjunction(e.RightChild)
+// convertOr converts e to an IN condition if both sides are equality tests on the same column.
+func (p conditionBuilder) convertOr(e *expression.Or) []cluster.Condition {
+	left, right := p.impliedConditions(e.LeftChild), p.impliedConditions(e.RightChild)
 	if len(left) != 1 || len(right) != 1 || left[0].Column != right[0].Column {
 		return nil
 	}
@@ -231,8 +233,8 @@ func (p pusher) or(e *expression.Or) []cluster.Condition {
 	}}
 }
 
-// constant evaluates e if it is a constant expression.
-func (p pusher) constant(e sql.Expression) (any, bool) {
+// evalConstant evaluates e if it is a constant expression.
+func (p conditionBuilder) evalConstant(e sql.Expression) (any, bool) {
 	if !isConstant(e) {
 		return nil, false
 	}
@@ -249,7 +251,7 @@ func isConstant(e sql.Expression) bool {
 	sql.Inspect(e, func(e sql.Expression) bool {
 		switch e.(type) {
 		case nil, *expression.Literal, *expression.UnaryMinus, *expression.Arithmetic, *expression.Interval,
-			*expression.Convert, *function.Now, function.CurrDate, *function.DateAdd, *function.DateSub, *intDiv, *numberTime:
+			*expression.Convert, *function.Now, function.CurrDate, *function.DateAdd, *function.DateSub, *intDiv, *numberToTimeExpr:
 		default:
 			constant = false
 		}
@@ -266,16 +268,16 @@ func storedConstant(col *metasrvpb.Column, t sql.Type, v any, vt sql.Type) (any,
 		if b, ok := v.(bool); ok {
 			return b, true
 		}
-		i, ok := integer(v)
+		i, ok := asInt64(v)
 		return i == 1, ok && (i == 0 || i == 1)
 	case metasrvpb.DataType_DATA_TYPE_INT64:
-		i, ok := integer(v)
+		i, ok := asInt64(v)
 		return i, ok
 	case metasrvpb.DataType_DATA_TYPE_UINT64:
 		if u, ok := v.(uint64); ok {
 			return u, true
 		}
-		i, ok := integer(v)
+		i, ok := asInt64(v)
 		return uint64(i), ok && i >= 0
 	case metasrvpb.DataType_DATA_TYPE_FLOAT64:
 		if t.Type() == sqltypes.Float32 {
@@ -283,7 +285,7 @@ func storedConstant(col *metasrvpb.Column, t sql.Type, v any, vt sql.Type) (any,
 			// than the datanodes store.
 			return nil, false
 		}
-		return float(v)
+		return asFloat64(v)
 	case metasrvpb.DataType_DATA_TYPE_STRING:
 		s, ok := v.(string)
 		return s, ok && types.IsTextOnly(vt)
@@ -291,7 +293,7 @@ func storedConstant(col *metasrvpb.Column, t sql.Type, v any, vt sql.Type) (any,
 	return nil, false
 }
 
-func integer(v any) (int64, bool) {
+func asInt64(v any) (int64, bool) {
 	switch n := v.(type) {
 	case int8:
 		return int64(n), true
@@ -313,14 +315,14 @@ func integer(v any) (int64, bool) {
 	return 0, false
 }
 
-func float(v any) (any, bool) {
+func asFloat64(v any) (any, bool) {
 	switch n := v.(type) {
 	case float64:
 		return n, !math.IsNaN(n) && !math.IsInf(n, 0)
 	case decimal.Decimal:
 		return n.InexactFloat64(), true
 	}
-	i, ok := integer(v)
+	i, ok := asInt64(v)
 	return float64(i), ok
 }
 
@@ -344,7 +346,7 @@ func timeConditions(
 	if err != nil {
 		return nil
 	}
-	low, high := bounds(stored.(column.Timestamp), column.Unit(t), c)
+	low, high := timestampRange(stored.(column.Timestamp), column.Unit(t), c)
 	var conditions []cluster.Condition
 	if low != math.MinInt64 {
 		conditions = append(conditions, cluster.Condition{Column: col.GetName(),
@@ -357,9 +359,9 @@ func timeConditions(
 	return conditions
 }
 
-// bounds returns a range [low, high) that contains every timestamp which, truncated to unit,
-// satisfies the comparison c against at.
-func bounds(at column.Timestamp, unit time.Duration, c tsdbpb.Comparison) (low, high column.Timestamp) {
+// timestampRange returns a range [low, high) that contains every timestamp which, truncated to
+// unit, satisfies the comparison c against at.
+func timestampRange(at column.Timestamp, unit time.Duration, c tsdbpb.Comparison) (low, high column.Timestamp) {
 	floor := at.Floor(unit)
 	next := column.Timestamp(math.MaxInt64)
 	if floor < math.MaxInt64-column.Timestamp(unit) {

@@ -12,18 +12,18 @@ import (
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
 )
 
-// refusalPrefix marks the parser's errors for unsupported statements. A text marker is needed
-// because go-mysql-server discards error types.
-const refusalPrefix = "tsdb: "
+// unsupportedErrorPrefix marks the parser's errors for unsupported statements. A text marker is
+// needed because go-mysql-server discards error types.
+const unsupportedErrorPrefix = "tsdb: "
 
-type refusal string
+type unsupportedError string
 
 // Error implements error.
-func (r refusal) Error() string { return refusalPrefix + string(r) }
+func (r unsupportedError) Error() string { return unsupportedErrorPrefix + string(r) }
 
-// refusedStatement returns why stmt is unsupported, or "". It covers only statements that must be
+// unsupportedReason returns why stmt is unsupported, or "". It covers only statements that must be
 // rejected at parse time; the analyzer rule refuseUnsupported handles the rest.
-func refusedStatement(stmt ast.Statement) string {
+func unsupportedReason(stmt ast.Statement) string {
 	switch s := stmt.(type) {
 	case *ast.Begin, *ast.Savepoint, *ast.RollbackSavepoint, *ast.ReleaseSavepoint:
 		return "transactions are not supported: each statement is acknowledged by itself"
@@ -56,21 +56,21 @@ func refuseUnsupported(
 	var err error
 	transform.Inspect(n, func(n sql.Node) bool {
 		if err == nil {
-			err = refused(ctx, n)
+			err = checkNodeSupported(ctx, n)
 		}
 		return err == nil
 	})
 	return n, transform.SameTree, err
 }
 
-func refused(ctx *sql.Context, n sql.Node) error {
+func checkNodeSupported(ctx *sql.Context, n sql.Node) error {
 	switch n := n.(type) {
 	case *plan.CreateTable:
-		return refusedCreate(n)
+		return checkCreateSupported(n)
 	case *plan.JoinNode:
-		return refusedJoin(n)
+		return checkJoinSupported(n)
 	case *plan.Set:
-		return refusedSet(ctx, n)
+		return checkSetSupported(ctx, n)
 	case *plan.Into:
 		if n.Outfile != "" || n.Dumpfile != "" {
 			return notSupported("SELECT … INTO OUTFILE is not supported")
@@ -96,9 +96,9 @@ func refused(ctx *sql.Context, n sql.Node) error {
 	return nil
 }
 
-// refusedJoin returns an error if two joined tables have the same name, because go-mysql-server
-// would mix up their columns.
-func refusedJoin(n *plan.JoinNode) error {
+// checkJoinSupported returns an error if two joined tables have the same name, because
+// go-mysql-server would mix up their columns.
+func checkJoinSupported(n *plan.JoinNode) error {
 	names := map[string]bool{}
 	var err error
 	transform.Inspect(n, func(n sql.Node) bool {
@@ -122,7 +122,7 @@ func refusedJoin(n *plan.JoinNode) error {
 	return err
 }
 
-func refusedCreate(n *plan.CreateTable) error {
+func checkCreateSupported(n *plan.CreateTable) error {
 	switch {
 	case n.Temporary():
 		return notSupported("temporary tables are not supported")
@@ -153,9 +153,9 @@ func refusedCreate(n *plan.CreateTable) error {
 	return nil
 }
 
-// refusedSet rejects setting time_zone to anything but UTC, because the zone would not be applied
-// consistently.
-func refusedSet(ctx *sql.Context, n *plan.Set) error {
+// checkSetSupported rejects setting time_zone to anything but UTC, because the zone would not be
+// applied consistently.
+func checkSetSupported(ctx *sql.Context, n *plan.Set) error {
 	for _, e := range n.Exprs {
 		set, ok := e.(*expression.SetField)
 		if !ok {

@@ -9,10 +9,10 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// corrections lists the rewrites for expressions that go-mysql-server evaluates incorrectly. Each
-// returns nil if it doesn't apply.
-var corrections = []func(sql.Expression) (sql.Expression, error){
-	keepLike, rewriteIntervals, timesAsNumbers, castsToText, textsAsIntegers, exactDiv, rewriteComparisons, rewriteDecimalOrder, setDefaultFrame,
+// expressionRewrites lists the rewrites for expressions that go-mysql-server evaluates incorrectly.
+// Each returns nil if it doesn't apply.
+var expressionRewrites = []func(sql.Expression) (sql.Expression, error){
+	disableLikeOptimization, rewriteIntervals, rewriteTimeArithmetic, rewriteTimeToTextCast, rewriteTextToIntegerCast, rewriteDiv, rewriteComparisons, rewriteDecimalOrder, setDefaultFrame,
 }
 
 // applyCorrections is the analyzer rule that applies the MySQL compatibility rewrites to a
@@ -24,7 +24,7 @@ func applyCorrections(
 	if err != nil {
 		return nil, transform.SameTree, err
 	}
-	n, unchanged, err := exactSums(n)
+	n, unchanged, err := retypeIntegerSums(n)
 	return n, same && unchanged, err
 }
 
@@ -71,7 +71,7 @@ func correctExpressions(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 			return subquery.WithQuery(query), transform.NewTree, nil
 		}
 		same := transform.SameTree
-		for _, c := range corrections {
+		for _, c := range expressionRewrites {
 			better, err := c(e)
 			if err != nil {
 				return nil, same, err

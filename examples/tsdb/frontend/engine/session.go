@@ -13,8 +13,8 @@ import (
 // if it would have to undo a write.
 type session struct {
 	*sql.BaseSession
-	// written means that statements have written rows since the last COMMIT.
-	written bool
+	// wroteSinceCommit means that statements have written rows since the last COMMIT.
+	wroteSinceCommit bool
 }
 
 var _ sql.TransactionSession = (*session)(nil)
@@ -24,11 +24,11 @@ func newSession(_ context.Context, conn *mysql.Conn, addr string) (sql.Session, 
 	return &session{BaseSession: sql.NewBaseSessionWithClientServer(addr, client, conn.ConnectionID)}, nil
 }
 
-// noteWrite records in the session that rows were written, so that a later ROLLBACK can report that
-// it can't undo them.
-func noteWrite(ctx *sql.Context) {
+// markSessionWritten records in the session that rows were written, so that a later ROLLBACK can
+// report that it can't undo them.
+func markSessionWritten(ctx *sql.Context) {
 	if s, ok := ctx.Session.(*session); ok {
-		s.written = true
+		s.wroteSinceCommit = true
 	}
 }
 
@@ -49,14 +49,14 @@ func (s *session) StartTransaction(*sql.Context, sql.TransactionCharacteristic) 
 // CommitTransaction implements sql.TransactionSession. The engine calls it after each statement,
 // unless autocommit is 0.
 func (s *session) CommitTransaction(*sql.Context, sql.Transaction) error {
-	s.written = false
+	s.wroteSinceCommit = false
 	return nil
 }
 
 // Rollback implements sql.TransactionSession. With autocommit, there is nothing to undo.
 func (s *session) Rollback(ctx *sql.Context, _ sql.Transaction) error {
-	written := s.written
-	s.written = false
+	written := s.wroteSinceCommit
+	s.wroteSinceCommit = false
 	autocommit, err := plan.IsSessionAutocommit(ctx)
 	if err != nil || autocommit || !written {
 		return err

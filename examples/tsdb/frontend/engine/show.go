@@ -35,14 +35,14 @@ func showPartitions(
 		if !ok {
 			return n, transform.SameTree, nil
 		}
-		escaped, err := escapedComments(show, resolved, t)
+		escaped, err := escapeShowComments(show, resolved, t)
 		return &showCreate{show: escaped, table: t}, transform.NewTree, err
 	})
 }
 
-// escapedComments returns a copy of show with the table and column comments escaped.
+// escapeShowComments returns a copy of show with the table and column comments escaped.
 // go-mysql-server itself escapes only quotes, and only in the table comment.
-func escapedComments(show *plan.ShowCreateTable, resolved *plan.ResolvedTable, t *table) (*plan.ShowCreateTable, error) {
+func escapeShowComments(show *plan.ShowCreateTable, resolved *plan.ResolvedTable, t *table) (*plan.ShowCreateTable, error) {
 	escaped := t.withEscapedComments()
 	child, err := resolved.ReplaceTable(escaped)
 	if err != nil {
@@ -89,7 +89,7 @@ func (s *showCreate) RowIter(ctx *sql.Context, row sql.Row) (sql.RowIter, error)
 	}
 	rule, err := s.table.store.PartitionRule(ctx, s.table.t)
 	if err != nil {
-		return nil, toMySQL(err)
+		return nil, toMySQLError(err)
 	}
 	if rule.GetRule() == nil {
 		return iter, nil

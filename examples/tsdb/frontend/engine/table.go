@@ -138,7 +138,7 @@ func (t *table) Partitions(*sql.Context) (sql.PartitionIter, error) {
 func (t *table) PartitionRows(ctx *sql.Context, _ sql.Partition) (sql.RowIter, error) {
 	rows, err := t.store.Scan(ctx, t.t, cluster.Query{Columns: t.columns, Conditions: t.conditions})
 	if err != nil {
-		return nil, toMySQL(err)
+		return nil, toMySQLError(err)
 	}
 	return &rowIter{rows: rows, schema: t.schema}, nil
 }
@@ -156,7 +156,7 @@ func (i *rowIter) Next(*sql.Context) (sql.Row, error) {
 		return nil, io.EOF
 	}
 	if err != nil {
-		return nil, toMySQL(err)
+		return nil, toMySQLError(err)
 	}
 	row := make(sql.Row, len(stored))
 	for j, v := range stored {

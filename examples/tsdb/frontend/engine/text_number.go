@@ -11,15 +11,15 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// numberOf returns an expression for the numeric prefix of the string e. This is how MySQL compares
-// a string with a number.
-func numberOf(e sql.Expression) sql.Expression {
+// castTextToNumber returns an expression for the numeric prefix of the string e. This is how MySQL
+// compares a string with a number.
+func castTextToNumber(e sql.Expression) sql.Expression {
 	if l, ok := e.(*expression.Literal); ok {
 		if text, ok := l.Value().(string); ok {
 			return numberLiteral(text)
 		}
 	}
-	return &textNumber{expression.UnaryExpression{Child: e}}
+	return &textToNumberExpr{expression.UnaryExpression{Child: e}}
 }
 
 // numberLiteral parses text as a numeric literal. It prefers integer types, because a DOUBLE can't
@@ -47,39 +47,39 @@ func leadingNumber(text string) float64 {
 	return f
 }
 
-// textsAsIntegers makes string-to-integer casts use the leading digits, so that CAST('1.9x' AS
-// SIGNED) is 1. go-mysql-server would round or return 0.
-func textsAsIntegers(e sql.Expression) (sql.Expression, error) {
+// rewriteTextToIntegerCast makes string-to-integer casts use the leading digits, so that
+// CAST('1.9x' AS SIGNED) is 1. go-mysql-server would round or return 0.
+func rewriteTextToIntegerCast(e sql.Expression) (sql.Expression, error) {
 	cast, ok := e.(*expression.Convert)
 	if !ok || !types.IsInteger(cast.Type()) || !types.IsTextOnly(cast.Child.Type()) {
 		return nil, nil
 	}
-	return cast.WithChildren(&textInteger{expression.UnaryExpression{Child: cast.Child}})
+	return cast.WithChildren(&textToIntegerExpr{expression.UnaryExpression{Child: cast.Child}})
 }
 
 var integerPrefix = regexp.MustCompile(`^\s*([+-]?\d+)`)
 
-// textInteger is an expression that parses the integer prefix of a string.
-type textInteger struct{ expression.UnaryExpression }
+// textToIntegerExpr is an expression that parses the integer prefix of a string.
+type textToIntegerExpr struct{ expression.UnaryExpression }
 
 // String implements sql.Expression.
-func (n *textInteger) String() string { return n.Child.String() }
+func (n *textToIntegerExpr) String() string { return n.Child.String() }
 
-// Type implements sql.Expression. It returns a numeric type, so that textsAsIntegers doesn't
-// rewrite the same cast twice.
-func (*textInteger) Type() sql.Type { return types.InternalDecimalType }
+// Type implements sql.Expression. It returns a numeric type, so that rewriteTextToIntegerCast
+// doesn't rewrite the same cast twice.
+func (*textToIntegerExpr) Type() sql.Type { return types.InternalDecimalType }
 
 // WithChildren implements sql.Expression.
-func (n *textInteger) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+func (n *textToIntegerExpr) WithChildren(children ...sql.Expression) (sql.Expression, error) {
 	if len(children) != 1 {
 		return nil, sql.ErrInvalidChildrenNumber.New(n, len(children), 1)
 	}
-	return &textInteger{expression.UnaryExpression{Child: children[0]}}, nil
+	return &textToIntegerExpr{expression.UnaryExpression{Child: children[0]}}, nil
 }
 
 // Eval implements sql.Expression.
-func (n *textInteger) Eval(ctx *sql.Context, row sql.Row) (any, error) {
-	text, err := textOf(ctx, n.Child, row)
+func (n *textToIntegerExpr) Eval(ctx *sql.Context, row sql.Row) (any, error) {
+	text, err := evalAsText(ctx, n.Child, row)
 	if text == nil || err != nil {
 		return nil, err
 	}
@@ -90,34 +90,34 @@ func (n *textInteger) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	return decimal.NewFromString(digits[1])
 }
 
-// textNumber is an expression that parses the numeric prefix of a string as a DOUBLE.
-type textNumber struct{ expression.UnaryExpression }
+// textToNumberExpr is an expression that parses the numeric prefix of a string as a DOUBLE.
+type textToNumberExpr struct{ expression.UnaryExpression }
 
 // String implements sql.Expression.
-func (n *textNumber) String() string { return n.Child.String() }
+func (n *textToNumberExpr) String() string { return n.Child.String() }
 
 // Type implements sql.Expression.
-func (*textNumber) Type() sql.Type { return types.Float64 }
+func (*textToNumberExpr) Type() sql.Type { return types.Float64 }
 
 // WithChildren implements sql.Expression.
-func (n *textNumber) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+func (n *textToNumberExpr) WithChildren(children ...sql.Expression) (sql.Expression, error) {
 	if len(children) != 1 {
 		return nil, sql.ErrInvalidChildrenNumber.New(n, len(children), 1)
 	}
-	return &textNumber{expression.UnaryExpression{Child: children[0]}}, nil
+	return &textToNumberExpr{expression.UnaryExpression{Child: children[0]}}, nil
 }
 
 // Eval implements sql.Expression.
-func (n *textNumber) Eval(ctx *sql.Context, row sql.Row) (any, error) {
-	text, err := textOf(ctx, n.Child, row)
+func (n *textToNumberExpr) Eval(ctx *sql.Context, row sql.Row) (any, error) {
+	text, err := evalAsText(ctx, n.Child, row)
 	if text == nil || err != nil {
 		return nil, err
 	}
 	return leadingNumber(*text), nil
 }
 
-// textOf returns the value of an expression as text, or nil for NULL.
-func textOf(ctx *sql.Context, e sql.Expression, row sql.Row) (*string, error) {
+// evalAsText returns the value of an expression as text, or nil for NULL.
+func evalAsText(ctx *sql.Context, e sql.Expression, row sql.Row) (*string, error) {
 	v, err := e.Eval(ctx, row)
 	if err != nil || v == nil {
 		return nil, err

@@ -9,10 +9,10 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// timesAsNumbers applies MySQL's time-to-number conversion in arithmetic and numeric casts:
+// rewriteTimeArithmetic applies MySQL's time-to-number conversion in arithmetic and numeric casts:
 // 2026-08-02 becomes 20260802. go-mysql-server would use Unix seconds, drop the time of day, or
 // return 0.
-func timesAsNumbers(e sql.Expression) (sql.Expression, error) {
+func rewriteTimeArithmetic(e sql.Expression) (sql.Expression, error) {
 	switch e := e.(type) {
 	case *expression.Arithmetic:
 		if _, ok := e.LeftChild.(*expression.Interval); ok {
@@ -32,7 +32,7 @@ func timesAsNumbers(e sql.Expression) (sql.Expression, error) {
 	children, changed := e.Children(), false
 	numbers := make([]sql.Expression, len(children))
 	for i, c := range children {
-		numbers[i] = asNumber(c)
+		numbers[i] = castTimeToNumber(c)
 		changed = changed || types.IsTime(c.Type())
 	}
 	if !changed {
@@ -41,25 +41,25 @@ func timesAsNumbers(e sql.Expression) (sql.Expression, error) {
 	return e.WithChildren(numbers...)
 }
 
-// asNumber wraps e in a conversion to a number if e has a date or datetime type. Otherwise it
-// returns e.
-func asNumber(e sql.Expression) sql.Expression {
+// castTimeToNumber wraps e in a conversion to a number if e has a date or datetime type. Otherwise
+// it returns e.
+func castTimeToNumber(e sql.Expression) sql.Expression {
 	if !types.IsTime(e.Type()) {
 		return e
 	}
-	return newTimeNumber(e)
+	return newTimeToNumberExpr(e)
 }
 
-// timeNumber is an expression that converts a date or datetime to a number of the form
+// timeToNumberExpr is an expression that converts a date or datetime to a number of the form
 // YYYYMMDD[hhmmss].
-type timeNumber struct {
+type timeToNumberExpr struct {
 	expression.UnaryExpression
 	typ   sql.Type
 	scale int32
 }
 
-func newTimeNumber(e sql.Expression) *timeNumber {
-	n := &timeNumber{UnaryExpression: expression.UnaryExpression{Child: e}, typ: types.Int64}
+func newTimeToNumberExpr(e sql.Expression) *timeToNumberExpr {
+	n := &timeToNumberExpr{UnaryExpression: expression.UnaryExpression{Child: e}, typ: types.Int64}
 	if t, ok := e.Type().(sql.DatetimeType); ok && !types.IsDateType(t) && t.Precision() > 0 {
 		n.scale = int32(t.Precision())
 		n.typ = types.MustCreateDecimalType(20, uint8(t.Precision()))
@@ -68,21 +68,21 @@ func newTimeNumber(e sql.Expression) *timeNumber {
 }
 
 // String implements sql.Expression.
-func (n *timeNumber) String() string { return n.Child.String() }
+func (n *timeToNumberExpr) String() string { return n.Child.String() }
 
 // Type implements sql.Expression.
-func (n *timeNumber) Type() sql.Type { return n.typ }
+func (n *timeToNumberExpr) Type() sql.Type { return n.typ }
 
 // WithChildren implements sql.Expression.
-func (n *timeNumber) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+func (n *timeToNumberExpr) WithChildren(children ...sql.Expression) (sql.Expression, error) {
 	if len(children) != 1 {
 		return nil, sql.ErrInvalidChildrenNumber.New(n, len(children), 1)
 	}
-	return newTimeNumber(children[0]), nil
+	return newTimeToNumberExpr(children[0]), nil
 }
 
 // Eval implements sql.Expression.
-func (n *timeNumber) Eval(ctx *sql.Context, row sql.Row) (any, error) {
+func (n *timeToNumberExpr) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	v, err := n.Child.Eval(ctx, row)
 	if err != nil || v == nil {
 		return nil, err

@@ -115,13 +115,13 @@ type runningFrame struct {
 
 // NewFramer implements sql.WindowFrame.
 func (runningFrame) NewFramer(w *sql.WindowDefinition) (sql.WindowFramer, error) {
-	return &runningFramer{by: w.OrderBy.ToExpressions()}, nil
+	return &runningFramer{orderBy: w.OrderBy.ToExpressions()}, nil
 }
 
 // runningFramer yields each row's window frame: from the start of the partition through the rows
 // that tie with it.
 type runningFramer struct {
-	by []sql.Expression
+	orderBy []sql.Expression
 	// rows is the partition's index range. next is the index of the next row, and end is the
 	// exclusive end of the current frame.
 	rows      sql.WindowInterval
@@ -130,7 +130,7 @@ type runningFramer struct {
 
 // NewFramer implements sql.WindowFramer.
 func (f *runningFramer) NewFramer(rows sql.WindowInterval) (sql.WindowFramer, error) {
-	return &runningFramer{by: f.by, rows: rows, next: rows.Start, end: rows.Start}, nil
+	return &runningFramer{orderBy: f.orderBy, rows: rows, next: rows.Start, end: rows.Start}, nil
 }
 
 // Next implements sql.WindowFramer.
@@ -140,7 +140,7 @@ func (f *runningFramer) Next(ctx *sql.Context, buf sql.WindowBuffer) (sql.Window
 	}
 	if f.next == f.end {
 		for f.end++; f.end < f.rows.End; f.end++ {
-			same, err := f.peers(ctx, buf[f.next], buf[f.end])
+			same, err := f.haveSameSortKey(ctx, buf[f.next], buf[f.end])
 			if err != nil {
 				return sql.WindowInterval{}, err
 			}
@@ -153,9 +153,9 @@ func (f *runningFramer) Next(ctx *sql.Context, buf sql.WindowBuffer) (sql.Window
 	return f.Interval()
 }
 
-// peers reports whether two rows have the same sort key.
-func (f *runningFramer) peers(ctx *sql.Context, a, b sql.Row) (bool, error) {
-	for _, e := range f.by {
+// haveSameSortKey reports whether two rows have the same sort key.
+func (f *runningFramer) haveSameSortKey(ctx *sql.Context, a, b sql.Row) (bool, error) {
+	for _, e := range f.orderBy {
 		x, err := e.Eval(ctx, a)
 		if err != nil {
 			return false, err

@@ -12,12 +12,12 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 
-// discardTime limits how long the handler drains the body of a rejected request.
-const discardTime = 5 * time.Second
+// drainTimeout limits how long the handler drains the body of a rejected request.
+const drainTimeout = 5 * time.Second
 
 // idleTimeoutReader is a reader that fails if the client sends nothing for the duration of timeout.
 type idleTimeoutReader struct {
-	from    io.Reader
+	src     io.Reader
 	conn    *http.ResponseController
 	timeout time.Duration
 }
@@ -25,75 +25,75 @@ type idleTimeoutReader struct {
 // Read implements io.Reader.
 func (p *idleTimeoutReader) Read(b []byte) (int, error) {
 	_ = p.conn.SetReadDeadline(time.Now().Add(p.timeout)) // in tests, there may be no connection
-	return p.from.Read(b)
+	return p.src.Read(b)
 }
 
-// reservedReader charges every byte that it reads to a memory reservation, and fails if the budget
+// reservingReader charges every byte that it reads to a memory reservation, and fails if the budget
 // is exhausted.
-type reservedReader struct {
-	from     io.Reader
-	reserved *cluster.Reservation
+type reservingReader struct {
+	src         io.Reader
+	reservation *cluster.Reservation
 }
 
 // Read implements io.Reader.
-func (r *reservedReader) Read(b []byte) (int, error) {
-	n, err := r.from.Read(b)
-	if refusal := r.reserved.Grow(n); refusal != nil {
+func (r *reservingReader) Read(b []byte) (int, error) {
+	n, err := r.src.Read(b)
+	if refusal := r.reservation.Grow(n); refusal != nil {
 		return 0, refusal
 	}
 	return n, err
 }
 
-// body reads and decompresses the request body, and charges its size to the memory reservation.
-func (h *Handler) body(w http.ResponseWriter, r *http.Request, reserved *cluster.Reservation) ([]byte, error) {
+// readBody reads and decompresses the request body, and charges its size to the memory reservation.
+func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, reservation *cluster.Reservation) ([]byte, error) {
 	encoding := strings.ToLower(r.Header.Get("Content-Encoding"))
 	if encoding != "" && encoding != "identity" && encoding != "gzip" {
-		return nil, refuse(http.StatusUnsupportedMediaType, "Content-Encoding %q is not supported, use gzip", encoding)
+		return nil, requestErrorf(http.StatusUnsupportedMediaType, "Content-Encoding %q is not supported, use gzip", encoding)
 	}
-	tooLarge := refuse(http.StatusRequestEntityTooLarge, "the body has more than %d bytes: send its lines in several requests", h.cfg.MaxBody)
+	tooLarge := requestErrorf(http.StatusRequestEntityTooLarge, "the body has more than %d bytes: send its lines in several requests", h.cfg.MaxBody)
 	if r.ContentLength > h.cfg.MaxBody {
 		return nil, tooLarge
 	}
 	conn := http.NewResponseController(w)
 	// Clear the read deadline afterwards, so that net/http can still detect a client disconnect.
 	defer func() { _ = conn.SetReadDeadline(time.Time{}) }()
-	sent := &idleTimeoutReader{from: http.MaxBytesReader(w, r.Body, h.cfg.MaxBody), conn: conn, timeout: h.cfg.BodyTimeout}
-	body, err := h.readAll(sent, encoding == "gzip", reserved)
+	sent := &idleTimeoutReader{src: http.MaxBytesReader(w, r.Body, h.cfg.MaxBody), conn: conn, timeout: h.cfg.BodyTimeout}
+	body, err := h.readAll(sent, encoding == "gzip", reservation)
 	if _, large := errors.AsType[*http.MaxBytesError](err); large || int64(len(body)) > h.cfg.MaxBody {
 		return nil, tooLarge
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return nil, refuse(http.StatusRequestTimeout, "no part of the body arrived for %s", h.cfg.BodyTimeout)
+		return nil, requestErrorf(http.StatusRequestTimeout, "no part of the body arrived for %s", h.cfg.BodyTimeout)
 	}
 	if overloaded, ok := errors.AsType[*cluster.OverloadedError](err); ok {
 		return nil, overloaded
 	}
 	if err != nil {
-		return nil, refuse(http.StatusBadRequest, "the body can't be read: %s", err)
+		return nil, requestErrorf(http.StatusBadRequest, "the body can't be read: %s", err)
 	}
 	return body, nil
 }
 
 // readAll reads the body, decompressing it if needed. It stops after Config.MaxBody+1 bytes, so
 // that the caller can detect an oversized body.
-func (h *Handler) readAll(from io.Reader, gzipped bool, reserved *cluster.Reservation) ([]byte, error) {
+func (h *Handler) readAll(src io.Reader, gzipped bool, reservation *cluster.Reservation) ([]byte, error) {
 	if gzipped {
-		z, err := gzip.NewReader(from)
+		z, err := gzip.NewReader(src)
 		if err != nil {
 			return nil, err
 		}
 		defer z.Close() //nolint:errcheck // it only reads
-		from = z
+		src = z
 	}
-	return io.ReadAll(io.LimitReader(&reservedReader{from, reserved}, h.cfg.MaxBody+1))
+	return io.ReadAll(io.LimitReader(&reservingReader{src, reservation}, h.cfg.MaxBody+1))
 }
 
-// discard flushes the response and then drains the request body, because many clients read the
+// drainBody flushes the response and then drains the request body, because many clients read the
 // response only after sending everything. If draining times out, it closes the connection by
 // panicking with http.ErrAbortHandler.
-func (h *Handler) discard(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) drainBody(w http.ResponseWriter, r *http.Request) {
 	conn := http.NewResponseController(w)
-	if conn.Flush() != nil || conn.SetReadDeadline(time.Now().Add(min(discardTime, h.cfg.BodyTimeout))) != nil {
+	if conn.Flush() != nil || conn.SetReadDeadline(time.Now().Add(min(drainTimeout, h.cfg.BodyTimeout))) != nil {
 		return
 	}
 	if _, err := io.Copy(io.Discard, r.Body); err != nil {

@@ -32,8 +32,8 @@ func lineErrorf(line int, format string, args ...any) error {
 type droppedLines struct {
 	mu    sync.Mutex
 	lines []*lineError
-	// stored is the number of rows produced by the valid lines.
-	stored int
+	// validRows is the number of rows produced by the valid lines.
+	validRows int
 }
 
 // add records that the points can't be stored because of err.
@@ -64,7 +64,7 @@ func (d *droppedLines) err() error {
 		named = append(named, fmt.Sprintf("%d more", more))
 	}
 	text := fmt.Sprintf("partial write: %s dropped=%d", strings.Join(named, "; "), len(d.lines))
-	if d.stored == 0 {
+	if d.validRows == 0 {
 		text = "unable to parse: " + strings.Join(named, "; ")
 	}
 	return &requestError{status: http.StatusBadRequest, text: text, line: d.lines[0].line}

@@ -63,8 +63,8 @@ type Config struct {
 type Handler struct {
 	store Store
 	cfg   Config
-	// parsing is a semaphore that limits how many large bodies are parsed concurrently.
-	parsing chan struct{}
+	// parseSlots is a semaphore that limits how many large bodies are parsed concurrently.
+	parseSlots chan struct{}
 }
 
 // New returns a Handler that writes to the store.
@@ -78,16 +78,16 @@ func New(store Store, cfg Config) *Handler {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Handler{store: store, cfg: cfg, parsing: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	return &Handler{store: store, cfg: cfg, parseSlots: make(chan struct{}, runtime.GOMAXPROCS(0))}
 }
 
 // Register adds the InfluxDB HTTP endpoints to mux.
 func (h *Handler) Register(mux *http.ServeMux) {
 	mux.HandleFunc("/write", func(w http.ResponseWriter, r *http.Request) {
-		h.serveWrite(w, r, r.URL.Query().Get("db"), failV1)
+		h.serveWrite(w, r, r.URL.Query().Get("db"), errorBodyV1)
 	})
 	mux.HandleFunc("/api/v2/write", func(w http.ResponseWriter, r *http.Request) {
-		h.serveWrite(w, r, databaseOf(r.URL.Query().Get("bucket")), failV2)
+		h.serveWrite(w, r, databaseOf(r.URL.Query().Get("bucket")), errorBodyV2)
 	})
 	mux.HandleFunc("/query", h.serveQuery)
 	mux.HandleFunc("/ping", func(w http.ResponseWriter, _ *http.Request) {

@@ -16,14 +16,14 @@ import (
 type point struct {
 	line        int
 	measurement string
-	values      []value
+	values      []tagOrField
 	time        time.Time
 }
 
-// value is one tag or field of a point. For tags and string fields, text holds the value.
-type value struct {
+// tagOrField is one tag or field of a point. For tags and string fields, text holds the value.
+type tagOrField struct {
 	key   string
-	tag   bool
+	isTag bool
 	field lineprotocol.Value
 	text  string
 }
@@ -33,8 +33,8 @@ type value struct {
 func parse(body []byte, unit precision, now time.Time) ([]point, *droppedLines) {
 	var points []point
 	dropped := &droppedLines{}
-	for line, text := range entries(body) {
-		p, err := parseLine(keepBackslashes(text), unit, now)
+	for line, text := range logicalLines(body) {
+		p, err := parseLine(escapeLiteralBackslashes(text), unit, now)
 		p.line = line
 		if err != nil {
 			if d, ok := errors.AsType[*lineprotocol.DecodeError](err); ok {
@@ -54,14 +54,14 @@ func parseSample(body []byte, unit precision, now time.Time, parts int) []point 
 	var points []point
 	end, part := 0, 0
 	middle := func() int { return (2*part + 1) * len(body) / (2 * parts) }
-	for _, text := range entries(body) {
+	for _, text := range logicalLines(body) {
 		if part == parts {
 			break
 		}
 		if end += len(text) + 1; end <= middle() {
 			continue
 		}
-		p, err := parseLine(keepBackslashes(text), unit, now)
+		p, err := parseLine(escapeLiteralBackslashes(text), unit, now)
 		for ; part < parts && end > middle(); part++ {
 			if err == nil {
 				points = append(points, p)
@@ -82,12 +82,12 @@ func quoteLine(line []byte) string {
 	return strconv.Quote(strings.ToValidUTF8(string(line[:maxQuotedBytes]), "") + "…")
 }
 
-// entries iterates over the lines of body with their 1-based line numbers, skipping blank lines and
-// comments. A newline inside a quoted string doesn't end the line.
-func entries(body []byte) func(yield func(int, []byte) bool) {
+// logicalLines iterates over the lines of body with their 1-based line numbers, skipping blank
+// lines and comments. A newline inside a quoted string doesn't end the line.
+func logicalLines(body []byte) func(yield func(int, []byte) bool) {
 	return func(yield func(int, []byte) bool) {
 		for line := 1; len(body) > 0; {
-			n := entryLength(body)
+			n := firstLineLength(body)
 			text := body[:n]
 			trimmed := bytes.TrimLeft(bytes.TrimRight(text, "\r\n"), " \t\r")
 			if len(trimmed) > 0 && trimmed[0] != '#' && !yield(line, trimmed) {
@@ -99,8 +99,8 @@ func entries(body []byte) func(yield func(int, []byte) bool) {
 	}
 }
 
-// entryLength returns the length of the first line, including its line break.
-func entryLength(body []byte) int {
+// firstLineLength returns the length of the first line, including its line break.
+func firstLineLength(body []byte) int {
 	inFields, inString, comment := false, false, len(bytes.TrimLeft(body, " \t\r")) > 0 &&
 		bytes.TrimLeft(body, " \t\r")[0] == '#'
 	seen := false // whether the line has a character other than white space
@@ -126,9 +126,9 @@ func entryLength(body []byte) int {
 	return len(body)
 }
 
-// keepBackslashes escapes literal backslashes in string fields. InfluxDB recognizes only \" and \\
-// as escapes, but the lineprotocol decoder would also interpret \n, \r and \t.
-func keepBackslashes(line []byte) []byte {
+// escapeLiteralBackslashes escapes literal backslashes in string fields. InfluxDB recognizes only
+// \" and \\ as escapes, but the lineprotocol decoder would also interpret \n, \r and \t.
+func escapeLiteralBackslashes(line []byte) []byte {
 	if !bytes.ContainsRune(line, '\\') {
 		return line
 	}
@@ -170,7 +170,7 @@ func parseLine(text []byte, unit precision, now time.Time) (point, error) {
 		if key == nil {
 			break
 		}
-		p.values = append(p.values, value{key: string(key), tag: true, text: string(text)})
+		p.values = append(p.values, tagOrField{key: string(key), isTag: true, text: string(text)})
 	}
 	for {
 		key, field, err := d.NextField()
@@ -180,23 +180,23 @@ func parseLine(text []byte, unit precision, now time.Time) (point, error) {
 		if key == nil {
 			break
 		}
-		v := value{key: string(key), field: field}
+		v := tagOrField{key: string(key), field: field}
 		if field.Kind() == lineprotocol.String {
 			v.text = field.StringV() // copy the value, because the decoder reuses its memory
 		}
 		p.values = append(p.values, v)
 	}
-	if p.time, err = unit.time(d, now); err != nil {
+	if p.time, err = unit.decodeTime(d, now); err != nil {
 		return point{}, err
 	}
 	if d.Next() {
 		return point{}, errors.New("more than one point")
 	}
-	return p, p.unique()
+	return p, p.dedupeFields()
 }
 
-// time decodes the timestamp of d's current point. A missing timestamp defaults to now.
-func (u precision) time(d *lineprotocol.Decoder, now time.Time) (time.Time, error) {
+// decodeTime decodes the timestamp of d's current point. A missing timestamp defaults to now.
+func (u precision) decodeTime(d *lineprotocol.Decoder, now time.Time) (time.Time, error) {
 	if u.multiplier == 1 {
 		return d.Time(u.unit, now)
 	}
@@ -211,9 +211,9 @@ func (u precision) time(d *lineprotocol.Decoder, now time.Time) (time.Time, erro
 	return time.Unix(n*u.multiplier, 0).UTC(), nil
 }
 
-// unique removes duplicate fields and keeps the last value, like InfluxDB. It returns an error for
-// a duplicate tag, also like InfluxDB.
-func (p *point) unique() error {
+// dedupeFields removes duplicate fields and keeps the last value, like InfluxDB. It returns an
+// error for a duplicate tag, also like InfluxDB.
+func (p *point) dedupeFields() error {
 	at := make(map[string]int, len(p.values))
 	kept := p.values[:0]
 	for _, v := range p.values {
@@ -223,7 +223,7 @@ func (p *point) unique() error {
 		case !twice:
 			at[key] = len(kept)
 			kept = append(kept, v)
-		case v.tag || kept[before].tag:
+		case v.isTag || kept[before].isTag:
 			return fmt.Errorf("%q is given twice", v.key)
 		default:
 			kept[before] = v

@@ -13,8 +13,8 @@ import (
 
 // These patterns match the only supported InfluxQL statements, which clients send during setup.
 var (
-	createDatabase = regexp.MustCompile(`(?is)^\s*CREATE\s+DATABASE\s+("(?:[^"\\]|\\.)*"|[^\s";]+)(?:\s+WITH\s.*)?\s*;?\s*$`)
-	showDatabases  = regexp.MustCompile(`(?i)^\s*SHOW\s+DATABASES\s*;?\s*$`)
+	createDatabasePattern = regexp.MustCompile(`(?is)^\s*CREATE\s+DATABASE\s+("(?:[^"\\]|\\.)*"|[^\s";]+)(?:\s+WITH\s.*)?\s*;?\s*$`)
+	showDatabasesPattern  = regexp.MustCompile(`(?i)^\s*SHOW\s+DATABASES\s*;?\s*$`)
 )
 
 // series is one result table in InfluxDB's JSON response format.
@@ -24,8 +24,8 @@ type series struct {
 	Values  [][]any  `json:"values"`
 }
 
-// result is the JSON result of one InfluxQL statement.
-type result struct {
+// statementResult is the JSON result of one InfluxQL statement.
+type statementResult struct {
 	Statement int      `json:"statement_id"`
 	Series    []series `json:"series,omitempty"`
 }
@@ -36,39 +36,39 @@ func (h *Handler) serveQuery(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(h.cfg.BodyTimeout))
 	res, err := h.query(r.Context(), r.FormValue("q"))
 	if err != nil {
-		h.fail(w, r, err, failV1)
+		h.writeError(w, r, err, errorBodyV1)
 		return
 	}
-	writeJSON(w, http.StatusOK, map[string]any{"results": []result{res}})
+	writeJSON(w, http.StatusOK, map[string]any{"results": []statementResult{res}})
 }
 
-func (h *Handler) query(ctx context.Context, q string) (result, error) {
-	if m := createDatabase.FindStringSubmatch(q); m != nil {
-		err := h.store.CreateSchema(ctx, unquoted(m[1]))
+func (h *Handler) query(ctx context.Context, q string) (statementResult, error) {
+	if m := createDatabasePattern.FindStringSubmatch(q); m != nil {
+		err := h.store.CreateSchema(ctx, unquoteIdentifier(m[1]))
 		if errors.Is(err, metasrv.ErrSchemaExists) {
 			err = nil // like InfluxDB, because clients create the database at each start
 		}
 		if errors.Is(err, metasrv.ErrInvalidArgument) {
-			err = refuse(http.StatusBadRequest, "%s", err)
+			err = requestErrorf(http.StatusBadRequest, "%s", err)
 		}
-		return result{}, err
+		return statementResult{}, err
 	}
-	if !showDatabases.MatchString(q) {
-		return result{}, refuse(http.StatusBadRequest, "only CREATE DATABASE and SHOW DATABASES are understood here: read rows with SQL, "+
+	if !showDatabasesPattern.MatchString(q) {
+		return statementResult{}, requestErrorf(http.StatusBadRequest, "only CREATE DATABASE and SHOW DATABASES are understood here: read rows with SQL, "+
 			"on the MySQL port")
 	}
 	schemas, err := h.store.Schemas(ctx)
 	if err != nil {
-		return result{}, err
+		return statementResult{}, err
 	}
 	databases := series{Name: "databases", Columns: []string{"name"}, Values: [][]any{}}
 	for _, s := range schemas {
 		databases.Values = append(databases.Values, []any{s})
 	}
-	return result{Series: []series{databases}}, nil
+	return statementResult{Series: []series{databases}}, nil
 }
 
-func unquoted(name string) string {
+func unquoteIdentifier(name string) string {
 	if !strings.HasPrefix(name, `"`) {
 		return name
 	}

@@ -30,15 +30,15 @@ type requestError struct {
 // Error implements error.
 func (e *requestError) Error() string { return e.text }
 
-func refuse(status int, format string, args ...any) error {
+func requestErrorf(status int, format string, args ...any) error {
 	return &requestError{status: status, text: fmt.Sprintf(format, args...)}
 }
 
-// failFunc builds the JSON response body for an error.
-type failFunc func(status int, e error) any
+// errorBodyFunc builds the JSON response body for an error.
+type errorBodyFunc func(status int, e error) any
 
-// failV1 returns the error in the format of InfluxDB 1.
-func failV1(_ int, err error) any {
+// errorBodyV1 returns the error in the format of InfluxDB 1.
+func errorBodyV1(_ int, err error) any {
 	a := struct {
 		Error string `json:"error"`
 		// Line is the 1-based number of the first invalid line.
@@ -50,8 +50,8 @@ func failV1(_ int, err error) any {
 	return a
 }
 
-// failV2 returns the error in the format of InfluxDB 2.
-func failV2(status int, err error) any {
+// errorBodyV2 returns the error in the format of InfluxDB 2.
+func errorBodyV2(status int, err error) any {
 	code := "internal error"
 	switch status {
 	case http.StatusBadRequest, http.StatusUnsupportedMediaType, http.StatusRequestTimeout:
@@ -68,7 +68,7 @@ func failV2(status int, err error) any {
 	return map[string]string{"code": code, "message": err.Error()}
 }
 
-func (h *Handler) fail(w http.ResponseWriter, r *http.Request, err error, form failFunc) {
+func (h *Handler) writeError(w http.ResponseWriter, r *http.Request, err error, errorBody errorBodyFunc) {
 	code := http.StatusInternalServerError
 	if e, ok := errors.AsType[*requestError](err); ok {
 		code = e.status
@@ -86,7 +86,7 @@ func (h *Handler) fail(w http.ResponseWriter, r *http.Request, err error, form f
 	if code >= http.StatusInternalServerError && !refused {
 		h.cfg.Logger.Warn("write failed", "path", r.URL.Path, "error", err)
 	}
-	writeJSON(w, code, form(code, err))
+	writeJSON(w, code, errorBody(code, err))
 }
 
 func writeJSON(w http.ResponseWriter, status int, body any) {

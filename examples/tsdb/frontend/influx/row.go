@@ -21,12 +21,12 @@ import (
 // rowBuilder converts points to rows of one table. It merges points with the same primary key into
 // one row. If both points have a value for a column, the later value is kept.
 type rowBuilder struct {
-	table    *cluster.Table
-	types    []sql.Type
-	time     int
-	key      []int
-	rows     [][]any
-	rowByKey map[string]int
+	table           *cluster.Table
+	types           []sql.Type
+	timeColumnIndex int
+	keyColumns      []int
+	rows            [][]any
+	rowByKey        map[string]int
 }
 
 func newRowBuilder(t *cluster.Table) (*rowBuilder, error) {
@@ -34,11 +34,11 @@ func newRowBuilder(t *cluster.Table) (*rowBuilder, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &rowBuilder{table: t, time: at, rowByKey: map[string]int{}}
+	r := &rowBuilder{table: t, timeColumnIndex: at, rowByKey: map[string]int{}}
 	for i, c := range t.Schema.GetColumns() {
 		r.types = append(r.types, column.ToSQL(c))
 		if slices.Contains(t.Schema.GetPrimaryKey(), c.GetName()) {
-			r.key = append(r.key, i)
+			r.keyColumns = append(r.keyColumns, i)
 		}
 	}
 	return r, nil
@@ -46,41 +46,41 @@ func newRowBuilder(t *cluster.Table) (*rowBuilder, error) {
 
 func (r *rowBuilder) add(ctx context.Context, p point) error {
 	row := make([]any, len(r.types))
-	given := make([]bool, len(r.types))
+	isSet := make([]bool, len(r.types))
 	for _, v := range p.values {
 		c, i := r.table.Column(v.key)
 		switch {
 		case i < 0:
 			return lineErrorf(p.line, "table %s has no column %q, and columns can't be added", r.table.Name.Table, v.key)
-		case i == r.time:
+		case i == r.timeColumnIndex:
 			return lineErrorf(p.line, "%q is the column for the time of points", v.key)
 		}
-		stored, err := convert(ctx, v, c, r.types[i])
+		stored, err := convertValue(ctx, v, c, r.types[i])
 		if err != nil {
 			return lineErrorf(p.line, "%q: %w", v.key, err)
 		}
-		row[i], given[i] = stored, true
+		row[i], isSet[i] = stored, true
 	}
-	ts, err := timeValue(ctx, p.time, r.types[r.time])
+	ts, err := timeValue(ctx, p.time, r.types[r.timeColumnIndex])
 	if err != nil {
 		return lineErrorf(p.line, "%w", err)
 	}
-	row[r.time], given[r.time] = ts, true
+	row[r.timeColumnIndex], isSet[r.timeColumnIndex] = ts, true
 	for i, c := range r.table.Schema.GetColumns() {
-		if err := r.fill(row, given, i, c); err != nil {
+		if err := r.fillMissing(row, isSet, i, c); err != nil {
 			return &lineError{p.line, err}
 		}
 	}
-	r.put(row, given)
+	r.mergeRow(row, isSet)
 	return nil
 }
 
-// fill handles column i if the point omits it. A missing primary key tag becomes the empty string,
-// as in InfluxDB. Any other missing value that can't be NULL is an error.
-func (r *rowBuilder) fill(row []any, given []bool, i int, c *metasrvpb.Column) error {
-	isKey := slices.Contains(r.key, i)
+// fillMissing handles column i if the point omits it. A missing primary key tag becomes the empty
+// string, as in InfluxDB. Any other missing value that can't be NULL is an error.
+func (r *rowBuilder) fillMissing(row []any, isSet []bool, i int, c *metasrvpb.Column) error {
+	isKey := slices.Contains(r.keyColumns, i)
 	switch {
-	case given[i] || c.GetNullable() && !isKey:
+	case isSet[i] || c.GetNullable() && !isKey:
 	case isKey && c.GetType() == metasrvpb.DataType_DATA_TYPE_STRING:
 		row[i] = ""
 	default:
@@ -89,16 +89,16 @@ func (r *rowBuilder) fill(row []any, given []bool, i int, c *metasrvpb.Column) e
 	return nil
 }
 
-func (r *rowBuilder) put(row []any, given []bool) {
-	if len(r.key) > 0 {
+func (r *rowBuilder) mergeRow(row []any, isSet []bool) {
+	if len(r.keyColumns) > 0 {
 		var b strings.Builder
-		for _, i := range r.key {
+		for _, i := range r.keyColumns {
 			s := fmt.Sprint(row[i])
 			fmt.Fprintf(&b, "%d:%s", len(s), s)
 		}
 		if at, ok := r.rowByKey[b.String()]; ok {
 			for i := range row {
-				if given[i] {
+				if isSet[i] {
 					r.rows[at][i] = row[i]
 				}
 			}
@@ -116,17 +116,17 @@ func timeValue(ctx context.Context, at time.Time, t sql.Type) (any, error) {
 	return column.Encode(ctx, metasrvpb.DataType_DATA_TYPE_TIMESTAMP, at)
 }
 
-// convert converts a tag or field value to the storage type of column c. It returns an error if the
-// conversion would be lossy.
-func convert(ctx context.Context, v value, c *metasrvpb.Column, t sql.Type) (any, error) {
+// convertValue converts a tag or field value to the storage type of column c. It returns an error
+// if the conversion would be lossy.
+func convertValue(ctx context.Context, v tagOrField, c *metasrvpb.Column, t sql.Type) (any, error) {
 	mismatch := func() error {
 		kind := "string"
-		if !v.tag {
+		if !v.isTag {
 			kind = v.field.Kind().String()
 		}
 		return fmt.Errorf("a %s can't be stored in a column of type %s", kind, t)
 	}
-	if v.tag || v.field.Kind() == lineprotocol.String {
+	if v.isTag || v.field.Kind() == lineprotocol.String {
 		return convertText(ctx, v.text, c, t, mismatch)
 	}
 	var number any
@@ -156,7 +156,7 @@ func convert(ctx context.Context, v value, c *metasrvpb.Column, t sql.Type) (any
 		}
 		return column.Encode(ctx, c.GetType(), converted)
 	case metasrvpb.DataType_DATA_TYPE_FLOAT64:
-		return exactFloat(number, c, t, mismatch)
+		return convertIntToFloat(number, c, t, mismatch)
 	}
 	return nil, mismatch()
 }
@@ -186,19 +186,19 @@ func convertFloat(f float64, c *metasrvpb.Column, t sql.Type, mismatch func() er
 	return f, nil
 }
 
-// maxExact is the limit up to which a float64 can represent every integer.
-const maxExact = 1 << 53
+// maxExactFloatInt is the limit up to which a float64 can represent every integer.
+const maxExactFloatInt = 1 << 53
 
-func exactFloat(number any, c *metasrvpb.Column, t sql.Type, mismatch func() error) (any, error) {
+func convertIntToFloat(number any, c *metasrvpb.Column, t sql.Type, mismatch func() error) (any, error) {
 	var f float64
 	switch n := number.(type) {
 	case int64:
-		if n > maxExact || n < -maxExact {
+		if n > maxExactFloatInt || n < -maxExactFloatInt {
 			return nil, fmt.Errorf("%d would lose digits in a column of type %s", n, t)
 		}
 		f = float64(n)
 	case uint64:
-		if n > maxExact {
+		if n > maxExactFloatInt {
 			return nil, fmt.Errorf("%d would lose digits in a column of type %s", n, t)
 		}
 		f = float64(n)

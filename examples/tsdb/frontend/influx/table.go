@@ -19,18 +19,18 @@ import (
 
 // These constants define the columns and options of automatically created tables.
 const (
-	timeColumn  = "ts"
-	timeType    = "datetime(6)"
-	tagType     = "varchar(255)"
-	optionAuto  = "created_by"
-	autoCreator = "line protocol"
+	timeColumn            = "ts"
+	timeType              = "datetime(6)"
+	tagType               = "varchar(255)"
+	optionCreatedBy       = "created_by"
+	createdByLineProtocol = "line protocol"
 )
 
 // These are the timeout and the poll interval for waiting until a table that another frontend is
 // creating becomes usable.
 const (
-	publicTimeout = 10 * time.Second
-	publicPause   = 20 * time.Millisecond
+	creationTimeout      = 10 * time.Second
+	creationPollInterval = 20 * time.Millisecond
 )
 
 // measurementError means that no valid table definition can be derived from a measurement's points.
@@ -39,17 +39,17 @@ type measurementError struct{ error }
 // Unwrap returns the reason.
 func (e *measurementError) Unwrap() error { return e.error }
 
-// table returns the named table. If it doesn't exist, it is created with columns derived from
-// points. No timeout applies to the creation, because one request may create hundreds of tables
-// that compete for the same disks.
-func (h *Handler) table(ctx context.Context, name metasrv.TableName, points []point) (*cluster.Table, error) {
-	var others <-chan time.Time // timeout for another frontend's creation of the table
+// getOrCreateTable returns the named table. If it doesn't exist, it is created with columns derived
+// from points. No timeout applies to the creation, because one request may create hundreds of
+// tables that compete for the same disks.
+func (h *Handler) getOrCreateTable(ctx context.Context, name metasrv.TableName, points []point) (*cluster.Table, error) {
+	var waitExpired <-chan time.Time // timeout for another frontend's creation of the table
 	for {
 		t, err := h.store.Table(ctx, name)
 		if !errors.Is(err, metasrv.ErrTableNotFound) {
 			return t, err
 		}
-		n, err := h.newTable(name, points)
+		n, err := h.inferTable(name, points)
 		if err != nil {
 			return nil, &measurementError{err}
 		}
@@ -59,24 +59,24 @@ func (h *Handler) table(ctx context.Context, name metasrv.TableName, points []po
 		case !errors.Is(err, metasrv.ErrTableExists):
 			return nil, err
 		}
-		if others == nil {
-			others = time.After(publicTimeout)
+		if waitExpired == nil {
+			waitExpired = time.After(creationTimeout)
 		}
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-others:
+		case <-waitExpired:
 			return nil, metasrv.ErrNotReady.With("table %s is being created: try again", name)
-		case <-time.After(publicPause):
+		case <-time.After(creationPollInterval):
 		}
 	}
 }
 
-// newTable derives a table definition from points, with a ts column and one column per tag and
+// inferTable derives a table definition from points, with a ts column and one column per tag and
 // field. The primary key is the tags plus ts. A point that conflicts with earlier points adds no
 // columns.
-func (h *Handler) newTable(name metasrv.TableName, points []point) (*cluster.NewTable, error) {
-	c := newColumns{tags: map[string]bool{}, fields: map[string]*metasrvpb.Column{}, names: map[string]string{timeColumn: timeColumn}}
+func (h *Handler) inferTable(name metasrv.TableName, points []point) (*cluster.NewTable, error) {
+	c := columnCollector{tags: map[string]bool{}, fields: map[string]*metasrvpb.Column{}, names: map[string]string{timeColumn: timeColumn}}
 	var first error
 	for _, p := range points {
 		if err := c.add(p); err != nil && first == nil {
@@ -86,11 +86,11 @@ func (h *Handler) newTable(name metasrv.TableName, points []point) (*cluster.New
 	if len(c.fields) == 0 {
 		return nil, first
 	}
-	return h.assemble(name, slices.Sorted(maps.Keys(c.tags)), c.fields), nil
+	return h.buildTableDefinition(name, slices.Sorted(maps.Keys(c.tags)), c.fields), nil
 }
 
-// newColumns collects the columns of a new table.
-type newColumns struct {
+// columnCollector collects the columns of a new table.
+type columnCollector struct {
 	tags   map[string]bool
 	fields map[string]*metasrvpb.Column
 	// names maps each lowercased column name to the letter case in which it was first seen.
@@ -98,7 +98,7 @@ type newColumns struct {
 }
 
 // add adds the columns of a point. If one of them is invalid, it adds none.
-func (c *newColumns) add(p point) error {
+func (c *columnCollector) add(p point) error {
 	added := 0
 	for _, v := range p.values {
 		name, known := c.names[strings.ToLower(v.key)]
@@ -110,7 +110,7 @@ func (c *newColumns) add(p point) error {
 		switch {
 		case name != v.key || name == timeColumn:
 			return fmt.Errorf("%q can't be a column: %q is one", v.key, name)
-		case v.tag != c.tags[name]:
+		case v.isTag != c.tags[name]:
 			return fmt.Errorf("%q is a tag and a field", v.key)
 		case field != nil && field.GetType() != fieldColumn(v).GetType():
 			return fmt.Errorf("field %q is %s here and %s in a line before", v.key, v.field.Kind(), field.GetNativeType())
@@ -121,7 +121,7 @@ func (c *newColumns) add(p point) error {
 	}
 	for _, v := range p.values {
 		c.names[strings.ToLower(v.key)] = v.key
-		if v.tag {
+		if v.isTag {
 			c.tags[v.key] = true
 		} else {
 			c.fields[v.key] = fieldColumn(v)
@@ -130,7 +130,7 @@ func (c *newColumns) add(p point) error {
 	return nil
 }
 
-func (h *Handler) assemble(
+func (h *Handler) buildTableDefinition(
 	name metasrv.TableName, tags []string, fields map[string]*metasrvpb.Column,
 ) *cluster.NewTable {
 	s := &metasrvpb.TableSchema{
@@ -139,7 +139,7 @@ func (h *Handler) assemble(
 		}},
 		PrimaryKey: append(slices.Clone(tags), timeColumn),
 		TimeIndex:  timeColumn,
-		Options:    map[string]string{optionAuto: autoCreator},
+		Options:    map[string]string{optionCreatedBy: createdByLineProtocol},
 	}
 	for _, t := range tags {
 		s.Columns = append(s.Columns, &metasrvpb.Column{
@@ -162,7 +162,7 @@ func (h *Handler) assemble(
 	return n
 }
 
-func fieldColumn(v value) *metasrvpb.Column {
+func fieldColumn(v tagOrField) *metasrvpb.Column {
 	c := &metasrvpb.Column{Name: v.key, Nullable: true}
 	switch v.field.Kind() {
 	case lineprotocol.Bool:

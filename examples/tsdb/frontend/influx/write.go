@@ -26,7 +26,7 @@ var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/frontend/infl
 
 // serveWrite handles a line protocol write. It responds with status 204 once every row is
 // acknowledged.
-func (h *Handler) serveWrite(w http.ResponseWriter, r *http.Request, schema string, fail failFunc) {
+func (h *Handler) serveWrite(w http.ResponseWriter, r *http.Request, schema string, fail errorBodyFunc) {
 	ctx, span := tracer.Start(propagation.TraceContext{}.Extract(r.Context(), propagation.HeaderCarrier(r.Header)), "line protocol write")
 	defer span.End()
 	r = r.WithContext(ctx)
@@ -38,8 +38,8 @@ func (h *Handler) serveWrite(w http.ResponseWriter, r *http.Request, schema stri
 		err = dropped.err()
 	}
 	if err != nil {
-		h.fail(w, r, err, fail)
-		h.discard(w, r)
+		h.writeError(w, r, err, fail)
+		h.drainBody(w, r)
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -48,55 +48,55 @@ func (h *Handler) serveWrite(w http.ResponseWriter, r *http.Request, schema stri
 func (h *Handler) write(w http.ResponseWriter, r *http.Request, schema string) (*droppedLines, error) {
 	if r.Method != http.MethodPost {
 		w.Header().Set("Allow", http.MethodPost)
-		return nil, refuse(http.StatusMethodNotAllowed, "use POST")
+		return nil, requestErrorf(http.StatusMethodNotAllowed, "use POST")
 	}
-	precision, err := precisionOf(r.URL.Query().Get("precision"))
+	precision, err := parsePrecision(r.URL.Query().Get("precision"))
 	if err != nil {
 		return nil, err
 	}
-	schema, err = h.schema(r.Context(), schema)
+	schema, err = h.resolveSchema(r.Context(), schema)
 	if err != nil {
 		return nil, err
 	}
-	reserved := h.store.Reserve()
-	defer reserved.Release()
-	body, err := h.body(w, r, reserved)
+	reservation := h.store.Reserve()
+	defer reservation.Release()
+	body, err := h.readBody(w, r, reservation)
 	if err != nil {
 		return nil, err
 	}
-	points, dropped, err := h.points(r.Context(), schema, body, precision)
+	points, dropped, err := h.parseUnlessOverloaded(r.Context(), schema, body, precision)
 	if err != nil {
 		return nil, err
 	}
-	inserts, err := h.inserts(r.Context(), schema, points, dropped)
+	inserts, err := h.buildInserts(r.Context(), schema, points, dropped)
 	if err != nil || len(inserts) == 0 {
 		return dropped, err
 	}
 	for _, in := range inserts {
-		dropped.stored += len(in.Rows)
+		dropped.validRows += len(in.Rows)
 	}
 	return dropped, h.store.Write(r.Context(), inserts...)
 }
 
-// smallBody is the largest body that is exempt from the limit on concurrent parsing.
-const smallBody = 64 << 10
+// smallBodyBytes is the largest body that is exempt from the limit on concurrent parsing.
+const smallBodyBytes = 64 << 10
 
-// points parses body into points. Parsing is expensive, so it first checks for overload and may
-// return cluster.OverloadedError.
+// parseUnlessOverloaded parses body into points. Parsing is expensive, so it first checks for
+// overload and may return cluster.OverloadedError.
 //
 // At most GOMAXPROCS large bodies are parsed concurrently. In a burst, the first bodies fill the
 // region queues, so later ones are rejected without being parsed.
-func (h *Handler) points(ctx context.Context, schema string, body []byte, unit precision) ([]point, *droppedLines, error) {
-	if len(body) > smallBody {
+func (h *Handler) parseUnlessOverloaded(ctx context.Context, schema string, body []byte, unit precision) ([]point, *droppedLines, error) {
+	if len(body) > smallBodyBytes {
 		select {
-		case h.parsing <- struct{}{}:
-			defer func() { <-h.parsing }()
+		case h.parseSlots <- struct{}{}:
+			defer func() { <-h.parseSlots }()
 		case <-ctx.Done():
 			return nil, nil, ctx.Err()
 		}
 	}
 	now := time.Now().UTC()
-	if err := h.overloaded(ctx, schema, body, unit, now); err != nil {
+	if err := h.checkOverload(ctx, schema, body, unit, now); err != nil {
 		return nil, nil, err
 	}
 	points, dropped := parse(body, unit, now)
@@ -106,17 +106,17 @@ func (h *Handler) points(ctx context.Context, schema string, body []byte, unit p
 // samplePoints is how many points are sampled to estimate which regions a write affects.
 const samplePoints = 64
 
-// sampleTime is the timeout for looking up the tables of the sampled points. It is short because
-// the request occupies a parsing slot meanwhile.
-const sampleTime = time.Second
+// sampleLookupTimeout is the timeout for looking up the tables of the sampled points. It is short
+// because the request occupies a parsing slot meanwhile.
+const sampleLookupTimeout = time.Second
 
-// overloaded samples body to predict whether a full region queue would reject the write. If so, it
-// returns cluster.OverloadedError.
-func (h *Handler) overloaded(ctx context.Context, schema string, body []byte, unit precision, now time.Time) error {
+// checkOverload samples body to predict whether a full region queue would reject the write. If so,
+// it returns cluster.OverloadedError.
+func (h *Handler) checkOverload(ctx context.Context, schema string, body []byte, unit precision, now time.Time) error {
 	if !h.store.Busy(len(body)) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, sampleTime)
+	ctx, cancel := context.WithTimeout(ctx, sampleLookupTimeout)
 	defer cancel()
 	var sample []*rowBuilder
 	known := 0 // points for tables that exist
@@ -149,7 +149,7 @@ type precision struct {
 	multiplier int64
 }
 
-func precisionOf(s string) (precision, error) {
+func parsePrecision(s string) (precision, error) {
 	switch s {
 	case "", "n", "ns":
 		return precision{lineprotocol.Nanosecond, 1}, nil
@@ -164,26 +164,26 @@ func precisionOf(s string) (precision, error) {
 	case "h":
 		return precision{lineprotocol.Second, 3600}, nil
 	}
-	return precision{}, refuse(http.StatusBadRequest, "precision %q is none of ns, us, ms, s, m, h", s)
+	return precision{}, requestErrorf(http.StatusBadRequest, "precision %q is none of ns, us, ms, s, m, h", s)
 }
 
-func (h *Handler) schema(ctx context.Context, schema string) (string, error) {
+func (h *Handler) resolveSchema(ctx context.Context, schema string) (string, error) {
 	if schema == "" {
 		schema = h.cfg.DefaultSchema
 	}
 	if schema == "" {
-		return "", refuse(http.StatusBadRequest, "db is missing: /write?db=public")
+		return "", requestErrorf(http.StatusBadRequest, "db is missing: /write?db=public")
 	}
 	exact, err := h.store.FindSchema(ctx, schema)
 	if errors.Is(err, metasrv.ErrSchemaNotFound) {
-		return "", refuse(http.StatusNotFound, "database not found: %q", schema)
+		return "", requestErrorf(http.StatusNotFound, "database not found: %q", schema)
 	}
 	return exact, err
 }
 
-// inserts converts the points to rows and returns one Insert per table. It drops points that can't
-// be converted.
-func (h *Handler) inserts(
+// buildInserts converts the points to rows and returns one Insert per table. It drops points that
+// can't be converted.
+func (h *Handler) buildInserts(
 	ctx context.Context, schema string, points []point, dropped *droppedLines,
 ) ([]cluster.Insert, error) {
 	of := map[string][]point{}
@@ -201,7 +201,7 @@ func (h *Handler) inserts(
 	for i, name := range order {
 		g.Go(func() error {
 			var err error
-			found[i], err = h.rows(ctx, schema, of[name], dropped)
+			found[i], err = h.buildRows(ctx, schema, of[name], dropped)
 			return err
 		})
 	}
@@ -221,10 +221,10 @@ func insertsOf(tables []*rowBuilder) []cluster.Insert {
 	return inserts
 }
 
-// rows converts the points of one case-insensitive measurement name to rows, and returns one
+// buildRows converts the points of one case-insensitive measurement name to rows, and returns one
 // builder per table. There are several tables only if existing table names differ just in letter
 // case.
-func (h *Handler) rows(ctx context.Context, schema string, points []point, dropped *droppedLines) ([]*rowBuilder, error) {
+func (h *Handler) buildRows(ctx context.Context, schema string, points []point, dropped *droppedLines) ([]*rowBuilder, error) {
 	type target struct {
 		rows *rowBuilder
 		err  error // the error that applies to all points of the measurement
@@ -234,7 +234,7 @@ func (h *Handler) rows(ctx context.Context, schema string, points []point, dropp
 	for _, p := range points {
 		to, known := targets[p.measurement]
 		if !known {
-			t, err := h.table(ctx, h.store.Name(schema, p.measurement), points)
+			t, err := h.getOrCreateTable(ctx, h.store.Name(schema, p.measurement), points)
 			_, refused := errors.AsType[*measurementError](err)
 			switch {
 			case err == nil:
@@ -258,15 +258,15 @@ func (h *Handler) rows(ctx context.Context, schema string, points []point, dropp
 }
 
 // rowBuilderOf returns the builder for t from *builders, appending a new one if necessary.
-func rowBuilderOf(t *cluster.Table, among *[]*rowBuilder) (*rowBuilder, error) {
-	for _, r := range *among {
+func rowBuilderOf(t *cluster.Table, builders *[]*rowBuilder) (*rowBuilder, error) {
+	for _, r := range *builders {
 		if r.table.ID == t.ID {
 			return r, nil
 		}
 	}
 	r, err := newRowBuilder(t)
 	if err == nil {
-		*among = append(*among, r)
+		*builders = append(*builders, r)
 	}
 	return r, err
 }

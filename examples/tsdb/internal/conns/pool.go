@@ -26,12 +26,12 @@ var ErrClosed = errors.New("the node is stopping")
 type Config struct {
 	// Cluster returns the id of the cluster, or 0 while it is unknown.
 	Cluster func() uint64
-	// Unused is how long a connection may be idle before it is closed. The default is 5 min.
-	Unused time.Duration
+	// IdleTimeout is how long a connection may be idle before it is closed. The default is 5 min.
+	IdleTimeout time.Duration
 	// Options are the dial options for all connections. They must include credentials.
 	Options []grpc.DialOption
-	// Opened is called with each new connection before Get returns it. It may be nil.
-	Opened func(to Node, c *grpc.ClientConn)
+	// OnOpen is called with each new connection before Get returns it. It may be nil.
+	OnOpen func(to Node, c *grpc.ClientConn)
 	// OnWrongNode is called when a request fails with metasrv.ErrWrongNode. It may be nil.
 	OnWrongNode func(node metasrv.NodeID, addr string, err error)
 }
@@ -42,11 +42,11 @@ type Node struct {
 	Addr string
 }
 
-// Of converts p to a Node.
-func Of(p *metasrvpb.Peer) Node { return Node{metasrv.NodeID(p.GetId()), p.GetAddr()} }
+// NodeFromPeer converts p to a Node.
+func NodeFromPeer(p *metasrvpb.Peer) Node { return Node{metasrv.NodeID(p.GetId()), p.GetAddr()} }
 
-// redialAfter is the minimum time between redials when the wrong node answers at an address.
-const redialAfter = time.Second
+// minRedialInterval is the minimum time between redials when the wrong node answers at an address.
+const minRedialInterval = time.Second
 
 // Pool is a pool of connections. It is safe for concurrent use.
 type Pool struct {
@@ -78,12 +78,12 @@ func (c *conn) close() error {
 
 // New returns an empty pool.
 func New(c Config) *Pool {
-	if c.Unused == 0 {
-		c.Unused = 5 * time.Minute
+	if c.IdleTimeout == 0 {
+		c.IdleTimeout = 5 * time.Minute
 	}
 	// Give gRPC the same idle timeout, because the pool closes only connections that gRPC reports
 	// as idle.
-	c.Options = append(c.Options[:len(c.Options):len(c.Options)], grpc.WithIdleTimeout(c.Unused))
+	c.Options = append(c.Options[:len(c.Options):len(c.Options)], grpc.WithIdleTimeout(c.IdleTimeout))
 	return &Pool{config: c, conns: map[Node]*conn{}}
 }
 
@@ -97,14 +97,14 @@ func (p *Pool) Get(to Node) (*grpc.ClientConn, error) {
 	}
 	now := time.Now()
 	c := p.conns[to]
-	if c == nil || c.wrongNode.Load() && now.Sub(c.opened) >= redialAfter {
+	if c == nil || c.wrongNode.Load() && now.Sub(c.opened) >= minRedialInterval {
 		var err error
 		if c, err = p.open(to, c); err != nil {
 			return nil, err
 		}
 	}
 	c.lastUsed = now
-	p.sweep(now)
+	p.closeIdle(now)
 	return c.ClientConn, nil
 }
 
@@ -134,20 +134,20 @@ func (p *Pool) open(to Node, old *conn) (c *conn, err error) {
 		}
 	}
 	p.conns[to] = c
-	if p.config.Opened != nil {
-		p.config.Opened(to, c.ClientConn)
+	if p.config.OnOpen != nil {
+		p.config.OnOpen(to, c.ClientConn)
 	}
 	return c, nil
 }
 
-// sweep closes idle connections, at most once per idle timeout. The caller must hold p.mu.
-func (p *Pool) sweep(now time.Time) {
-	if now.Sub(p.lastSweep) < p.config.Unused {
+// closeIdle closes idle connections, at most once per idle timeout. The caller must hold p.mu.
+func (p *Pool) closeIdle(now time.Time) {
+	if now.Sub(p.lastSweep) < p.config.IdleTimeout {
 		return
 	}
 	p.lastSweep = now
 	for to, c := range p.conns {
-		if now.Sub(c.lastUsed) >= p.config.Unused && c.GetState() == connectivity.Idle {
+		if now.Sub(c.lastUsed) >= p.config.IdleTimeout && c.GetState() == connectivity.Idle {
 			delete(p.conns, to)
 			_ = c.close() // fails only if the connection is closed already
 		}

@@ -44,10 +44,10 @@ func startNode(t *testing.T, options ...grpc.ServerOption) string {
 func TestUnusedConnectionsAreClosed(t *testing.T) {
 	opened := map[string]int{}
 	pool := conns.New(conns.Config{
-		Cluster: func() uint64 { return 7 },
-		Unused:  20 * time.Millisecond,
-		Options: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())},
-		Opened:  func(to conns.Node, _ *grpc.ClientConn) { opened[to.Addr]++ },
+		Cluster:     func() uint64 { return 7 },
+		IdleTimeout: 20 * time.Millisecond,
+		Options:     []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())},
+		OnOpen:      func(to conns.Node, _ *grpc.ClientConn) { opened[to.Addr]++ },
 	})
 	get := func(addr string) *grpc.ClientConn {
 		t.Helper()

@@ -35,7 +35,7 @@ func (c *Cluster) UseTLS() error {
 			return fmt.Errorf("metactl %v: %w\n%s", args, err, out)
 		}
 	}
-	c.certs = dir
+	c.certDir = dir
 	for _, m := range c.Members {
 		m.TLS = c.TLS()
 	}
@@ -46,20 +46,20 @@ func (c *Cluster) UseTLS() error {
 }
 
 // TLS returns the admin's certificate files, or the zero value if TLS is off.
-func (c *Cluster) TLS() client.TLSFiles { return c.filesOf("admin") }
+func (c *Cluster) TLS() client.TLSFiles { return c.tlsFilesFor("admin") }
 
-func (c *Cluster) filesOf(name string) client.TLSFiles {
-	if c.certs == "" {
+func (c *Cluster) tlsFilesFor(name string) client.TLSFiles {
+	if c.certDir == "" {
 		return client.TLSFiles{}
 	}
 	return client.TLSFiles{
-		Cert: filepath.Join(c.certs, name+".crt"), Key: filepath.Join(c.certs, name+".key"), TrustedCA: filepath.Join(c.certs, "ca.crt"),
+		Cert: filepath.Join(c.certDir, name+".crt"), Key: filepath.Join(c.certDir, name+".key"), TrustedCA: filepath.Join(c.certDir, "ca.crt"),
 	}
 }
 
 // ClientFlags returns the metactl and tsdb flags that select the named certificate.
 func (c *Cluster) ClientFlags(name string) []string {
-	f := c.filesOf(name)
+	f := c.tlsFilesFor(name)
 	if f.IsZero() {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (c *Cluster) ClientFlags(name string) []string {
 }
 
 func (c *Cluster) memberFlags(m *Member) []string {
-	f := c.filesOf(m.ID)
+	f := c.tlsFilesFor(m.ID)
 	if f.IsZero() {
 		return nil
 	}

@@ -51,14 +51,14 @@ type Cluster struct {
 	// Platform is the autoscaler that starts and stops datanodes. It is nil unless UsePlatform was
 	// called.
 	Platform *Platform
-	// certs is the folder with the certificates, or "" without TLS.
-	certs string
-	// mu guards Member.DialGRPC, which Advertise changes.
+	// certDir is the folder with the certificates, or "" without TLS.
+	certDir string
+	// mu guards Member.DialGRPC, which SetAdvertisedAddr changes.
 	mu sync.Mutex
 }
 
-// firstFrontend is the node id of the first frontend. The ids of datanodes begin at 1.
-const firstFrontend = 101
+// firstFrontendID is the node id of the first frontend. The ids of datanodes begin at 1.
+const firstFrontendID = 101
 
 // New returns a cluster that stores its data in dir. It starts no processes.
 func New(dir string, bin Binaries, size Size) (*Cluster, error) {
@@ -79,11 +79,11 @@ func New(dir string, bin Binaries, size Size) (*Cluster, error) {
 	}
 	for i := range size.Datanodes {
 		d := &Datanode{ID: uint64(i + 1), Addr: take(), Dir: filepath.Join(dir, fmt.Sprintf("datanode-%d", i+1))}
-		d.Dial = d.Addr
+		d.DialAddr = d.Addr
 		c.Datanodes = append(c.Datanodes, d)
 	}
 	for i := range size.Frontends {
-		c.Frontends = append(c.Frontends, &Frontend{ID: uint64(firstFrontend + i), MySQL: take(), HTTP: take()})
+		c.Frontends = append(c.Frontends, &Frontend{ID: uint64(firstFrontendID + i), MySQL: take(), HTTP: take()})
 	}
 	return c, nil
 }
@@ -94,7 +94,7 @@ func (c *Cluster) AddDatanode(id uint64) (*Datanode, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Datanode{ID: id, Addr: addrs[0], Dial: addrs[0], Dir: filepath.Join(c.Dir, fmt.Sprintf("datanode-%d", id))}
+	d := &Datanode{ID: id, Addr: addrs[0], DialAddr: addrs[0], Dir: filepath.Join(c.Dir, fmt.Sprintf("datanode-%d", id))}
 	c.Datanodes = append(c.Datanodes, d)
 	return d, nil
 }
@@ -110,14 +110,14 @@ func (c *Cluster) Endpoints() []string {
 	return all
 }
 
-// Advertise sets the advertised gRPC address of m, which must be stopped.
-func (c *Cluster) Advertise(m *Member, addr string) {
+// SetAdvertisedAddr sets the advertised gRPC address of m, which must be stopped.
+func (c *Cluster) SetAdvertisedAddr(m *Member, addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	m.DialGRPC = addr
 }
 
-func (c *Cluster) endpoints() string { return strings.Join(c.Endpoints(), ",") }
+func (c *Cluster) joinedEndpoints() string { return strings.Join(c.Endpoints(), ",") }
 
 // StartMember starts the process of a member. args are added to its command line.
 func (c *Cluster) StartMember(m *Member, args ...string) (err error) {
@@ -130,10 +130,10 @@ func (c *Cluster) StartMember(m *Member, args ...string) (err error) {
 		clusterFlags = []string{"--initial-cluster-state", "existing"}
 	}
 	idFlag := "--member-id"
-	if m.Release != "" {
+	if m.ReleaseBinary != "" {
 		idFlag = "--node-id" // the flag name that every release accepts
 	}
-	m.Process, err = Start(c.Dir, "metasrv-"+m.Name, cmp.Or(m.Release, c.Bin.Metasrv), nil, slices.Concat([]string{
+	m.Process, err = Start(c.Dir, "metasrv-"+m.Name, cmp.Or(m.ReleaseBinary, c.Bin.Metasrv), nil, slices.Concat([]string{
 		"server", idFlag, m.Name, "--data-dir", c.DataDir(m),
 		"--grpc-addr", m.GRPC, "--raft-addr", m.Raft, "--http-addr", m.HTTP,
 		"--advertise-grpc-addr", m.DialGRPC, "--advertise-raft-addr", m.DialRaft,
@@ -148,7 +148,7 @@ func (c *Cluster) DataDir(m *Member) string { return filepath.Join(c.Dir, m.Name
 func (c *Cluster) StartDatanode(d *Datanode) (err error) {
 	id := fmt.Sprint(d.ID)
 	args := []string{
-		"datanode", "--node-id", id, "--listen", d.Addr, "--advertise", d.Dial, "--metasrv", c.endpoints(), "--data-dir", d.Dir,
+		"datanode", "--node-id", id, "--listen", d.Addr, "--advertise", d.DialAddr, "--metasrv", c.joinedEndpoints(), "--data-dir", d.Dir,
 	}
 	if d.Zone != "" {
 		args = append(args, "--zone", d.Zone)
@@ -160,15 +160,15 @@ func (c *Cluster) StartDatanode(d *Datanode) (err error) {
 		args = append(args, "--journal", d.Journal)
 	}
 	args = append(args, c.ClientFlags("datanode-"+id)...)
-	d.Process, err = Start(c.Dir, "datanode-"+id, cmp.Or(d.Release, c.Bin.TSDB), d.Environment, args...)
+	d.Process, err = Start(c.Dir, "datanode-"+id, cmp.Or(d.ReleaseBinary, c.Bin.TSDB), d.Environment, args...)
 	return err
 }
 
 // StartFrontend starts the process of a frontend. args are added to its command line.
 func (c *Cluster) StartFrontend(f *Frontend, args ...string) (err error) {
 	id := fmt.Sprint(f.ID)
-	f.Process, err = Start(c.Dir, "frontend-"+id, cmp.Or(f.Release, c.Bin.TSDB), nil, slices.Concat([]string{
-		"frontend", "--node-id", id, "--mysql-listen", f.MySQL, "--http-listen", f.HTTP, "--metasrv", c.endpoints(),
+	f.Process, err = Start(c.Dir, "frontend-"+id, cmp.Or(f.ReleaseBinary, c.Bin.TSDB), nil, slices.Concat([]string{
+		"frontend", "--node-id", id, "--mysql-listen", f.MySQL, "--http-listen", f.HTTP, "--metasrv", c.joinedEndpoints(),
 	}, c.ClientFlags("frontend-"+id), args)...)
 	return err
 }
@@ -219,8 +219,8 @@ func (c *Cluster) Kill() {
 	}
 }
 
-// Healthy returns an error if a process has exited unexpectedly.
-func (c *Cluster) Healthy() error {
+// CheckRunning returns an error if a process has exited unexpectedly.
+func (c *Cluster) CheckRunning() error {
 	for _, p := range c.Processes() {
 		if err := p.Running(); err != nil {
 			return err
@@ -262,8 +262,8 @@ const (
 	pollInterval = 20 * time.Millisecond
 )
 
-// InSync reports whether every replica of every region is in the in-sync set.
-func InSync(ctx context.Context, cl *client.Client) bool {
+// AllReplicasInSync reports whether every replica of every region is in the in-sync set.
+func AllReplicasInSync(ctx context.Context, cl *client.Client) bool {
 	resp, err := cl.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
 	if err != nil {
 		return false
@@ -283,7 +283,7 @@ func InSync(ctx context.Context, cl *client.Client) bool {
 func (c *Cluster) Wait(ctx context.Context, what string, condition func() bool) error {
 	deadline := time.Now().Add(waitTimeout)
 	for !condition() {
-		if err := c.Healthy(); err != nil {
+		if err := c.CheckRunning(); err != nil {
 			return err
 		}
 		if time.Now().After(deadline) {

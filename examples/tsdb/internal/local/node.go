@@ -30,9 +30,9 @@ type Member struct {
 	// TLS holds the client certificate files for connecting to the member. It is zero if TLS is
 	// off.
 	TLS client.TLSFiles
-	// Release, if set, is the path of a released metasrv binary to run in place of the current
-	// build.
-	Release string
+	// ReleaseBinary, if set, is the path of a released metasrv binary to run in place of the
+	// current build.
+	ReleaseBinary string
 	// Process is the running process, or nil.
 	Process *proc.Process
 }
@@ -41,8 +41,8 @@ type Member struct {
 type Datanode struct {
 	ID uint64
 	// Addr is the listen address, and DialAddr is the advertised address.
-	Addr, Dial string
-	Dir        string
+	Addr, DialAddr string
+	Dir            string
 	// Zone is the failure domain of the datanode, or "".
 	Zone string
 	// Speed is the fraction of a core that the datanode uses. 0 means no limit.
@@ -51,9 +51,10 @@ type Datanode struct {
 	Journal string
 	// Environment lists additional environment variables for the process.
 	Environment []string
-	// Release, if set, is the path of a released tsdb binary to run in place of the current build.
-	Release string
-	Process *proc.Process
+	// ReleaseBinary, if set, is the path of a released tsdb binary to run in place of the current
+	// build.
+	ReleaseBinary string
+	Process       *proc.Process
 }
 
 // Frontend describes one tsdb frontend process of the local cluster.
@@ -63,9 +64,10 @@ type Frontend struct {
 	// TLS holds the client certificate files for connecting to the frontend. It is zero if TLS is
 	// off.
 	TLS client.TLSFiles
-	// Release, if set, is the path of a released tsdb binary to run in place of the current build.
-	Release string
-	Process *proc.Process
+	// ReleaseBinary, if set, is the path of a released tsdb binary to run in place of the current
+	// build.
+	ReleaseBinary string
+	Process       *proc.Process
 }
 
 // Status returns the member's status.
@@ -106,16 +108,16 @@ func (f *Frontend) Healthy(ctx context.Context) bool {
 
 // HTTPClient returns the frontend's base URL, and a client for it.
 func (f *Frontend) HTTPClient() (url string, c *http.Client, err error) {
-	config, err := security.ToFrontend(f.HTTP, f.TLS)
+	config, err := security.FrontendClientTLS(f.HTTP, f.TLS)
 	if config == nil {
 		return "http://" + f.HTTP, httpClient(nil), err
 	}
 	return "https://" + f.HTTP, httpClient(config), nil
 }
 
-// SQL opens a MySQL connection pool for the given database on this frontend.
-func (f *Frontend) SQL(database string) (*sql.DB, error) {
-	connector, err := security.ToMySQL(f.MySQL, database, f.TLS)
+// OpenDB opens a MySQL connection pool for the given database on this frontend.
+func (f *Frontend) OpenDB(database string) (*sql.DB, error) {
+	connector, err := security.NewMySQLConnector(f.MySQL, database, f.TLS)
 	if err != nil {
 		return nil, err
 	}

@@ -50,10 +50,10 @@ func (p *Platform) memberFlags() []string {
 func (c *Cluster) StartPlatform(datanodes int) (err error) {
 	p := c.Platform
 	args := []string{
-		"-listen", p.addr, "-secret-file", p.secretFile, "-metasrv", c.endpoints(), "-tsdb", c.Bin.TSDB,
+		"-listen", p.addr, "-secret-file", p.secretFile, "-metasrv", c.joinedEndpoints(), "-tsdb", c.Bin.TSDB,
 		"-dir", c.Dir, "-datanodes", fmt.Sprint(datanodes), "-speed", fmt.Sprint(p.Speed),
 	}
-	if own, nodes := c.filesOf(platformCert), c.filesOf(datanodesCert); !own.IsZero() {
+	if own, nodes := c.tlsFilesFor(platformCert), c.tlsFilesFor(datanodesCert); !own.IsZero() {
 		args = append(args, "-cacert", own.TrustedCA, "-cert", own.Cert, "-key", own.Key, "-datanode-cert", nodes.Cert, "-datanode-key", nodes.Key)
 	}
 	if p.Process, err = Start(c.Dir, "platform", p.Bin, nil, args...); err != nil {

@@ -7,36 +7,36 @@ import (
 	"time"
 )
 
-// Steps prints progress messages, each prefixed with the elapsed time.
-type Steps struct {
+// StepPrinter prints progress messages, each prefixed with the elapsed time.
+type StepPrinter struct {
 	mu    sync.Mutex
 	out   io.Writer
 	start time.Time
 }
 
-// NewSteps returns a printer that writes to out and measures elapsed time from this call.
-func NewSteps(out io.Writer) *Steps { return &Steps{out: out, start: time.Now()} }
+// NewStepPrinter returns a printer that writes to out and measures elapsed time from this call.
+func NewStepPrinter(out io.Writer) *StepPrinter { return &StepPrinter{out: out, start: time.Now()} }
 
 // Print prints one progress message.
-func (s *Steps) Print(format string, args ...any) {
+func (s *StepPrinter) Print(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fmt.Fprintf(s.out, "%7.2fs  %s\n", time.Since(s.start).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// firstNotice is the delay before the first "waiting for" message. Each later delay is noticeFactor
-// times longer.
+// firstNoticeDelay is the delay before the first "waiting for" message. Each later delay is
+// noticeBackoffFactor times longer.
 const (
-	firstNotice  = 2 * time.Second
-	noticeFactor = 4
+	firstNoticeDelay    = 2 * time.Second
+	noticeBackoffFactor = 4
 )
 
-// Waiting prints "waiting for <what>" at growing intervals until done is called.
-func (s *Steps) Waiting(what string) (done func()) {
+// ReportWaiting prints "waiting for <what>" at growing intervals until done is called.
+func (s *StepPrinter) ReportWaiting(what string) (done func()) {
 	ended := make(chan struct{})
 	var noticing sync.WaitGroup
 	noticing.Go(func() {
-		for pause := firstNotice; ; pause *= noticeFactor {
+		for pause := firstNoticeDelay; ; pause *= noticeBackoffFactor {
 			select {
 			case <-ended:
 				return
@@ -51,12 +51,12 @@ func (s *Steps) Waiting(what string) (done func()) {
 	}
 }
 
-// Plain prints text without the elapsed time prefix.
-func (s *Steps) Plain(text string) {
+// PrintRaw prints text without the elapsed time prefix.
+func (s *StepPrinter) PrintRaw(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fmt.Fprint(s.out, text)
 }
 
-// Fail prints the error that ended the run.
-func (s *Steps) Fail(err error) { s.Print("FAILED: %v", err) }
+// PrintFailure prints the error that ended the run.
+func (s *StepPrinter) PrintFailure(err error) { s.Print("FAILED: %v", err) }

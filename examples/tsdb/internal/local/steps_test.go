@@ -11,12 +11,12 @@ import (
 func TestWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
-		s := NewSteps(&out)
+		s := NewStepPrinter(&out)
 		for _, step := range []struct {
 			what  string
 			takes time.Duration
 		}{{"a fast step", time.Second}, {"a slow step", 20 * time.Second}} {
-			done := s.Waiting(step.what)
+			done := s.ReportWaiting(step.what)
 			time.Sleep(step.takes)
 			done()
 		}

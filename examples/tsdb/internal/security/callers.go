@@ -25,7 +25,7 @@ func (n *Node) ServerOptions() []grpc.ServerOption {
 		return nil
 	}
 	return []grpc.ServerOption{
-		grpc.Creds(rpc.Server(n.own, n.config.AllowPlaintext, n.config.Logger)),
+		grpc.Creds(rpc.Server(n.nodeCerts, n.config.AllowPlaintext, n.config.Logger)),
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 			if err := authorize(ctx); err != nil {
 				return nil, err

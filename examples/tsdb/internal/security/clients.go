@@ -16,23 +16,23 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// MySQL returns the TLS configuration of a frontend's MySQL server, or nil if TLS is off. required
-// reports whether plaintext clients must be rejected.
-func (n *Node) MySQL() (config *tls.Config, required bool) {
+// MySQLTLSConfig returns the TLS configuration of a frontend's MySQLTLSConfig server, or nil if TLS
+// is off. required reports whether plaintext clients must be rejected.
+func (n *Node) MySQLTLSConfig() (config *tls.Config, required bool) {
 	if !n.servesTLS() {
 		return nil, false
 	}
 	if n.config.AllowPlaintext {
-		// Make client certificates optional, because many MySQL clients without one upgrade to TLS
-		// whenever it is offered and never fall back.
-		return certs.PerConnection(n.clients.ServerIfGiven), false
+		// Make client certificates optional, because many MySQLTLSConfig clients without one
+		// upgrade to TLS whenever it is offered and never fall back.
+		return certs.PerConnection(n.clientFacingCerts.ServerIfGiven), false
 	}
-	return certs.PerConnection(n.clients.Server), true
+	return certs.PerConnection(n.clientFacingCerts.Server), true
 }
 
-// ToFrontend returns the client TLS configuration for the frontend at addr, or nil if files is
-// zero.
-func ToFrontend(addr string, files client.TLSFiles) (*tls.Config, error) {
+// FrontendClientTLS returns the client TLS configuration for the frontend at addr, or nil if files
+// is zero.
+func FrontendClientTLS(addr string, files client.TLSFiles) (*tls.Config, error) {
 	if files.IsZero() {
 		return nil, nil
 	}
@@ -47,13 +47,13 @@ func ToFrontend(addr string, files client.TLSFiles) (*tls.Config, error) {
 	return store.ClientOf(Frontend, host), nil
 }
 
-// ToMySQL returns a connector for the given database on the frontend at addr. It uses TLS unless
-// files is zero.
-func ToMySQL(addr, database string, files client.TLSFiles) (driver.Connector, error) {
+// NewMySQLConnector returns a connector for the given database on the frontend at addr. It uses TLS
+// unless files is zero.
+func NewMySQLConnector(addr, database string, files client.TLSFiles) (driver.Connector, error) {
 	config := mysql.NewConfig()
 	config.User, config.Net, config.Addr, config.DBName, config.Logger = "root", "tcp", addr, database, &mysql.NopLogger{}
 	var err error
-	if config.TLS, err = ToFrontend(addr, files); err != nil {
+	if config.TLS, err = FrontendClientTLS(addr, files); err != nil {
 		return nil, err
 	}
 	connector, err := mysql.NewConnector(config)
@@ -63,8 +63,8 @@ func ToMySQL(addr, database string, files client.TLSFiles) (driver.Connector, er
 	return encryptedConnector{connector, config}, nil
 }
 
-// encryptedConnector adds the cause of a TLS handshake failure to the returned error. The MySQL
-// driver only logs the cause, and returns "invalid connection".
+// encryptedConnector adds the cause of a TLS handshake failure to the returned error. The
+// MySQLTLSConfig driver only logs the cause, and returns "invalid connection".
 type encryptedConnector struct {
 	driver.Connector
 	config *mysql.Config
@@ -72,7 +72,7 @@ type encryptedConnector struct {
 
 // Connect opens a connection.
 func (c encryptedConnector) Connect(ctx context.Context) (driver.Conn, error) {
-	config, logged := c.config.Clone(), &firstError{}
+	config, logged := c.config.Clone(), &firstErrorLogger{}
 	config.Logger = logged
 	connector, err := mysql.NewConnector(config)
 	if err != nil {
@@ -89,11 +89,11 @@ func (c encryptedConnector) Connect(ctx context.Context) (driver.Conn, error) {
 	}
 }
 
-// firstError is a mysql.Logger that records the first logged error and prints nothing.
-type firstError struct{ atomic.Pointer[error] }
+// firstErrorLogger is a mysql.Logger that records the first logged error and prints nothing.
+type firstErrorLogger struct{ atomic.Pointer[error] }
 
 // Print implements mysql.Logger. It records the first error that it receives.
-func (f *firstError) Print(values ...any) {
+func (f *firstErrorLogger) Print(values ...any) {
 	for _, v := range values {
 		if err, is := v.(error); is {
 			f.CompareAndSwap(nil, &err)
@@ -108,10 +108,10 @@ func (n *Node) ServeHTTP(server *http.Server, l net.Listener, healthPath string)
 		return server.Serve(l)
 	}
 	if n.config.AllowPlaintext {
-		return web.ServeEither(server, l, n.clients)
+		return web.ServeEither(server, l, n.clientFacingCerts)
 	}
 	if n.config.ClientCA != "" {
 		server.Handler = web.NeedCertificate(server.Handler, func(path string) bool { return path == healthPath })
 	}
-	return web.Serve(server, l, n.clients)
+	return web.Serve(server, l, n.clientFacingCerts)
 }

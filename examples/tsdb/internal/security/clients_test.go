@@ -40,10 +40,10 @@ func TestClientsOfAFrontend(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if config, required := n.MySQL(); config == nil || required != test.tlsRequired {
+			if config, required := n.MySQLTLSConfig(); config == nil || required != test.tlsRequired {
 				t.Errorf("MySQL: %v, required %t", config, required)
 			}
-			if protected := n.CheckProtected() == nil; protected != (test.config.ClientCA != "") {
+			if protected := n.CheckClientCertRequired() == nil; protected != (test.config.ClientCA != "") {
 				t.Errorf("protected: %t", protected)
 			}
 			l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -72,7 +72,7 @@ func TestClientsOfAFrontend(t *testing.T) {
 // get returns the status of a response. Without files, the request is plaintext.
 func get(t *testing.T, addr, path string, files client.TLSFiles) int {
 	t.Helper()
-	config, err := ToFrontend(addr, files)
+	config, err := FrontendClientTLS(addr, files)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,8 @@ func get(t *testing.T, addr, path string, files client.TLSFiles) int {
 	return resp.StatusCode
 }
 
-// MySQL clients must show a certificate during the handshake, unless they could use plaintext.
+// MySQLTLSConfig clients must show a certificate during the handshake, unless they could use
+// plaintext.
 func TestMySQLCertificate(t *testing.T) {
 	ca := certstest.New(t)
 	files := ca.Node("f", Frontend)
@@ -108,7 +109,7 @@ func TestMySQLCertificate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		config, _ := n.MySQL()
+		config, _ := n.MySQLTLSConfig()
 		near, far := net.Pipe()
 		go func() {
 			conn := tls.Server(far, config)
@@ -117,7 +118,7 @@ func TestMySQLCertificate(t *testing.T) {
 			}
 			_ = far.Close()
 		}()
-		asks, err := ToFrontend("127.0.0.1:1", test.files)
+		asks, err := FrontendClientTLS("127.0.0.1:1", test.files)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -129,7 +130,7 @@ func TestMySQLCertificate(t *testing.T) {
 	}
 }
 
-// A MySQL client says why the frontend has refused its certificate.
+// A MySQLTLSConfig client says why the frontend has refused its certificate.
 func TestMySQLClientSaysWhyItIsRefused(t *testing.T) {
 	ca := certstest.New(t)
 	files, foreign := ca.Node("f", Frontend), certstest.New(t).Client("app", "reader")
@@ -138,13 +139,13 @@ func TestMySQLClientSaysWhyItIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	config, _ := n.MySQL()
+	config, _ := n.MySQLTLSConfig()
 	for want, files := range map[string]client.TLSFiles{
 		"certificate required":          {TrustedCA: files.TrustedCA},
 		"expired certificate":           ca.Expired("app", "reader"),
 		"unknown certificate authority": foreign,
 	} {
-		connector, err := ToMySQL(greetOnce(t, config), "public", files)
+		connector, err := NewMySQLConnector(greetOnce(t, config), "public", files)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -154,8 +155,8 @@ func TestMySQLClientSaysWhyItIsRefused(t *testing.T) {
 	}
 }
 
-// greetOnce starts a MySQL server that serves one client up to the TLS handshake. It returns the
-// address.
+// greetOnce starts a MySQLTLSConfig server that serves one client up to the TLS handshake. It
+// returns the address.
 func greetOnce(t *testing.T, config *tls.Config) string {
 	t.Helper()
 	const (

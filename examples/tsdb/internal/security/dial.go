@@ -17,15 +17,15 @@ import (
 
 // DialOptions returns the options for connections to datanodes. The target must have the scheme
 // passthrough, so that the certificate of a datanode is compared with the name that was dialled.
-func (n *Node) DialOptions() []grpc.DialOption { return n.DialOptionsOver(nil) }
+func (n *Node) DialOptions() []grpc.DialOption { return n.DialOptionsWithDialer(nil) }
 
-// DialOptionsOver is like DialOptions, but connects with the given dial function. A nil dial uses
-// TCP.
-func (n *Node) DialOptionsOver(dial func(ctx context.Context, addr string) (net.Conn, error)) []grpc.DialOption {
+// DialOptionsWithDialer is like DialOptions, but connects with the given dial function. A nil dial
+// uses TCP.
+func (n *Node) DialOptionsWithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) []grpc.DialOption {
 	// Use insecure gRPC credentials and do TLS in the dialer, because only a dialer can fall back
 	// to plaintext for datanodes without TLS.
 	plain := grpc.WithTransportCredentials(insecure.NewCredentials())
-	options := []grpc.DialOption{plain, grpc.WithChainUnaryInterceptor(n.hintUnary), grpc.WithChainStreamInterceptor(n.hintStream)}
+	options := []grpc.DialOption{plain, grpc.WithChainUnaryInterceptor(n.tlsHintUnaryInterceptor), grpc.WithChainStreamInterceptor(n.tlsHintStreamInterceptor)}
 	if n == nil && dial == nil {
 		return options
 	}
@@ -38,7 +38,7 @@ func (n *Node) DialOptionsOver(dial func(ctx context.Context, addr string) (net.
 		}
 	}
 	d := certs.Dialer{
-		Store: n.own, Role: Datanode, Protocols: []string{"h2"}, AllowPlaintext: n.config.AllowPlaintext || !n.servesTLS(),
+		Store: n.nodeCerts, Role: Datanode, Protocols: []string{"h2"}, AllowPlaintext: n.config.AllowPlaintext || !n.servesTLS(),
 		Dial: dial,
 	}
 	return append(options, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
@@ -50,21 +50,21 @@ func (n *Node) DialOptionsOver(dial func(ctx context.Context, addr string) (net.
 	}))
 }
 
-// IsSilent reports whether an RPC failed because the server accepted the connection but did not
-// complete the HTTP/2 handshake in time.
-func IsSilent(err error) bool {
+// IsHandshakeTimeout reports whether an RPC failed because the server accepted the connection but
+// did not complete the HTTP/2 handshake in time.
+func IsHandshakeTimeout(err error) bool {
 	text := status.Convert(err).Message()
 	return strings.Contains(text, "reading server preface") && strings.Contains(text, "use of closed network connection")
 }
 
-// hint appends a hint about missing TLS flags to err, if err looks like a TLS mismatch.
-func (n *Node) hint(err error) error {
+// addTLSHint appends a hint about missing TLS flags to err, if err looks like a TLS mismatch.
+func (n *Node) addTLSHint(err error) error {
 	lacks := ""
 	switch st := status.Convert(err); {
 	case st.Code() != codes.Unavailable:
 	case strings.Contains(st.Message(), "tls: certificate required"):
 		lacks = "; this process needs --cert and --key"
-	case n == nil && strings.Contains(st.Message(), "reading server preface") && !IsSilent(err):
+	case n == nil && strings.Contains(st.Message(), "reading server preface") && !IsHandshakeTimeout(err):
 		lacks = "; if that datanode uses TLS, this process needs --cacert, --cert and --key"
 	}
 	if lacks == "" {
@@ -73,11 +73,11 @@ func (n *Node) hint(err error) error {
 	return status.Error(codes.Unavailable, status.Convert(err).Message()+lacks)
 }
 
-func (n *Node) hintUnary(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
-	return n.hint(invoke(ctx, method, request, reply, conn, options...))
+func (n *Node) tlsHintUnaryInterceptor(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+	return n.addTLSHint(invoke(ctx, method, request, reply, conn, options...))
 }
 
-func (n *Node) hintStream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+func (n *Node) tlsHintStreamInterceptor(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
 	stream, err := open(ctx, desc, conn, method, options...)
-	return stream, n.hint(err)
+	return stream, n.addTLSHint(err)
 }

@@ -44,9 +44,9 @@ type Config struct {
 // Node holds the TLS state of a datanode or frontend. A nil *Node means plaintext.
 type Node struct {
 	config Config
-	// nodeCerts is used for connections between nodes, and clientFacingCerts for a frontend's MySQL
-	// and HTTP ports.
-	own, clients *certs.Store
+	// nodeCerts is used for connections between nodes, and clientFacingCerts for a frontend's
+	// MySQLTLSConfig and HTTP ports.
+	nodeCerts, clientFacingCerts *certs.Store
 	// serverCertErr is the reason why the node can't serve TLS, or nil. For example, a certificate
 	// created without --host is client-only.
 	serverCertErr error
@@ -68,13 +68,13 @@ func Open(c Config) (*Node, error) {
 	var err error
 	switch {
 	case c.Files.Cert == "":
-		n.serverCertErr = fmt.Errorf("there is no --cert; create one: %s", c.command(nil))
+		n.serverCertErr = fmt.Errorf("there is no --cert; create one: %s", c.createCertCommand(nil))
 	case c.Files.TrustedCA == "":
 		n.serverCertErr = errors.New("there is no --cacert, which has the CA of the callers")
 	default:
 		// Validate the certificate on every reload, so that a renewal that is unfit for a server
 		// doesn't replace the working certificate.
-		n.own, err = certs.OpenChecked(c.Files, c.check, c.Logger)
+		n.nodeCerts, err = certs.OpenChecked(c.Files, c.checkServerCert, c.Logger)
 		if _, is := errors.AsType[clientOnlyError](err); is {
 			n.serverCertErr = err
 		}
@@ -83,7 +83,7 @@ func Open(c Config) (*Node, error) {
 		if c.ClientCA != "" {
 			return nil, n.serverCertErr
 		}
-		n.own, err = certs.Open(c.Files, c.Logger)
+		n.nodeCerts, err = certs.Open(c.Files, c.Logger)
 		return n, err
 	}
 	if err != nil {
@@ -93,16 +93,16 @@ func Open(c Config) (*Node, error) {
 	if c.ClientCA == "" {
 		log = nil // n.nodeCerts already logs reloads of these files
 	}
-	n.clients, err = certs.OpenChecked(files, c.check, log)
+	n.clientFacingCerts, err = certs.OpenChecked(files, c.checkServerCert, log)
 	return n, err
 }
 
 // servesTLS reports whether the node accepts TLS on its listening ports.
 func (n *Node) servesTLS() bool { return n != nil && n.serverCertErr == nil }
 
-// CheckProtected returns nil if the node requires a certificate from every client. Otherwise the
-// error explains which flags to change.
-func (n *Node) CheckProtected() error {
+// CheckClientCertRequired returns nil if the node requires a certificate from every client.
+// Otherwise the error explains which flags to change.
+func (n *Node) CheckClientCertRequired() error {
 	switch {
 	case n == nil:
 		return errors.New("use --cacert, --cert and --key")
@@ -127,26 +127,27 @@ func (n *Node) WarnIfPlaintext() {
 // clientOnlyError means that a certificate is valid for a client of metasrv, but not for a server.
 type clientOnlyError struct{ error }
 
-// check verifies that the node can use cert as its server certificate. The error explains how to
-// create a suitable one.
-func (c Config) check(cert *x509.Certificate) error {
+// checkServerCert verifies that the node can use cert as its server certificate. The error explains
+// how to create a suitable one.
+func (c Config) checkServerCert(cert *x509.Certificate) error {
 	if !certs.ForServers(cert) {
-		return clientOnlyError{fmt.Errorf("it is for clients only; create one that also serves: %s", c.command(cert))}
+		return clientOnlyError{fmt.Errorf("it is for clients only; create one that also serves: %s", c.createCertCommand(cert))}
 	}
 	if err := certs.CheckRole(cert, c.Role); err != nil {
-		return clientOnlyError{fmt.Errorf("%w; create one: %s", err, c.command(cert))}
+		return clientOnlyError{fmt.Errorf("%w; create one: %s", err, c.createCertCommand(cert))}
 	}
 	if c.Host == "" {
 		return nil
 	}
 	if err := cert.VerifyHostname(c.Host); err != nil {
-		return fmt.Errorf("%w; create it for the address at which others reach this %s: %s", err, c.Role, c.command(cert))
+		return fmt.Errorf("%w; create it for the address at which others reach this %s: %s", err, c.Role, c.createCertCommand(cert))
 	}
 	return nil
 }
 
-// command returns the metactl command that creates a certificate for the node, or that renews cert.
-func (c Config) command(cert *x509.Certificate) string {
+// createCertCommand returns the metactl command that creates a certificate for the node, or that
+// renews cert.
+func (c Config) createCertCommand(cert *x509.Certificate) string {
 	name, renew, node := fmt.Sprintf("%s-%d", c.Role, c.Node), "", c.Role == Datanode
 	if cert != nil && certs.RoleOf(cert) == c.Role {
 		name, renew = cert.Subject.CommonName, " --renew"

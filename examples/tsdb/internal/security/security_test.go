@@ -166,11 +166,11 @@ func TestCertificatesThatCantServe(t *testing.T) {
 		{client.TLSFiles{Cert: member.Cert, Key: member.Key}, "there is no --cacert"},
 		{client.TLSFiles{}, "use --cacert, --cert and --key"},
 	} {
-		if err := open(t, test.files, false).CheckProtected(); err == nil || !strings.Contains(err.Error(), test.want) {
+		if err := open(t, test.files, false).CheckClientCertRequired(); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%v, want %q", err, test.want)
 		}
 	}
-	if err := open(t, member, false).CheckProtected(); err != nil {
+	if err := open(t, member, false).CheckClientCertRequired(); err != nil {
 		t.Error(err)
 	}
 	for _, c := range []Config{{AllowPlaintext: true}, {ClientCA: member.TrustedCA}} {

@@ -23,12 +23,12 @@ var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/internal/span
 // DialOptions returns the tracing interceptors for datanode clients. Unary RPCs get a client span;
 // streaming RPCs only propagate the trace context.
 func DialOptions() []grpc.DialOption {
-	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(call), grpc.WithChainStreamInterceptor(openStream)}
+	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(traceUnaryClient), grpc.WithChainStreamInterceptor(traceStreamClient)}
 }
 
 // ServerOptions returns the tracing interceptors for a datanode's gRPC server.
 func ServerOptions() []grpc.ServerOption {
-	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(serve), grpc.ChainStreamInterceptor(serveStream)}
+	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(traceUnaryServer), grpc.ChainStreamInterceptor(traceStreamServer)}
 }
 
 // Fail marks span as failed. reason must be an error code or name, not an error message, which may
@@ -38,47 +38,47 @@ func Fail(span trace.Span, reason string) {
 	span.SetStatus(codes.Error, reason)
 }
 
-func call(
+func traceUnaryClient(
 	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
 ) error {
 	if !isTraced(ctx) {
 		return invoke(ctx, method, request, reply, conn, options...)
 	}
-	ctx, span := start(ctx, method, trace.SpanKindClient)
+	ctx, span := startSpan(ctx, method, trace.SpanKindClient)
 	span.SetAttributes(semconv.ServerAddress(strings.TrimPrefix(conn.Target(), "passthrough:///")))
-	err := invoke(withParent(ctx), method, request, reply, conn, options...)
-	end(span, err)
+	err := invoke(injectTraceContext(ctx), method, request, reply, conn, options...)
+	endSpan(span, err)
 	return err
 }
 
-func openStream(
+func traceStreamClient(
 	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
 	if isTraced(ctx) {
-		ctx = withParent(ctx)
+		ctx = injectTraceContext(ctx)
 	}
 	return open(ctx, desc, conn, method, options...)
 }
 
-func serve(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	ctx = fromCaller(ctx)
+func traceUnaryServer(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	ctx = extractTraceContext(ctx)
 	if !isTraced(ctx) {
 		return handle(ctx, request)
 	}
-	ctx, span := start(ctx, info.FullMethod, trace.SpanKindServer)
+	ctx, span := startSpan(ctx, info.FullMethod, trace.SpanKindServer)
 	resp, err := handle(ctx, request)
-	end(span, err)
+	endSpan(span, err)
 	return resp, err
 }
 
-func serveStream(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-	ctx := fromCaller(stream.Context())
+func traceStreamServer(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+	ctx := extractTraceContext(stream.Context())
 	if !isTraced(ctx) {
 		return handle(service, stream)
 	}
-	ctx, span := start(ctx, info.FullMethod, trace.SpanKindServer)
+	ctx, span := startSpan(ctx, info.FullMethod, trace.SpanKindServer)
 	err := handle(service, &tracedStream{stream, ctx})
-	end(span, err)
+	endSpan(span, err)
 	return err
 }
 
@@ -93,8 +93,8 @@ func (s *tracedStream) Context() context.Context { return s.ctx }
 
 func isTraced(ctx context.Context) bool { return trace.SpanContextFromContext(ctx).IsValid() }
 
-// withParent injects ctx's trace context into the outgoing gRPC metadata.
-func withParent(ctx context.Context) context.Context {
+// injectTraceContext injects ctx's trace context into the outgoing gRPC metadata.
+func injectTraceContext(ctx context.Context) context.Context {
 	carrier := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(ctx, carrier)
 	for key, value := range carrier {
@@ -103,8 +103,8 @@ func withParent(ctx context.Context) context.Context {
 	return ctx
 }
 
-// fromCaller extracts the caller's trace context from the incoming gRPC metadata.
-func fromCaller(ctx context.Context) context.Context {
+// extractTraceContext extracts the caller's trace context from the incoming gRPC metadata.
+func extractTraceContext(ctx context.Context) context.Context {
 	carrier := propagation.MapCarrier{}
 	for _, key := range (propagation.TraceContext{}).Fields() {
 		if values := metadata.ValueFromIncomingContext(ctx, key); len(values) > 0 {
@@ -114,12 +114,12 @@ func fromCaller(ctx context.Context) context.Context {
 	return propagation.TraceContext{}.Extract(ctx, carrier)
 }
 
-func start(ctx context.Context, method string, kind trace.SpanKind) (context.Context, trace.Span) {
+func startSpan(ctx context.Context, method string, kind trace.SpanKind) (context.Context, trace.Span) {
 	name := strings.TrimPrefix(method, "/")
 	return tracer.Start(ctx, name, trace.WithSpanKind(kind), trace.WithAttributes(semconv.RPCSystemNameGRPC, semconv.RPCMethod(name)))
 }
 
-func end(span trace.Span, err error) {
+func endSpan(span trace.Span, err error) {
 	if err != nil && span.IsRecording() {
 		st := status.Convert(err)
 		reason := st.Code().String()
