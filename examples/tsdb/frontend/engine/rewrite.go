@@ -12,7 +12,8 @@ import (
 // expressionRewrites lists the rewrites for expressions that go-mysql-server evaluates incorrectly.
 // Each returns nil if it doesn't apply.
 var expressionRewrites = []func(sql.Expression) (sql.Expression, error){
-	disableLikeOptimization, rewriteIntervals, rewriteTimeArithmetic, rewriteTimeToTextCast, rewriteTextToIntegerCast, rewriteDiv, rewriteComparisons, rewriteDecimalOrder, setDefaultFrame,
+	disableLikeOptimization, rewriteIntervals, rewriteTimeArithmetic, rewriteTimeToTextCast,
+	rewriteTextToIntegerCast, rewriteDiv, rewriteComparisons, rewriteDecimalOrder, setDefaultFrame,
 }
 
 // applyCorrections is the analyzer rule that applies the MySQL compatibility rewrites to a

@@ -73,11 +73,17 @@ func (n *Node) addTLSHint(err error) error {
 	return status.Error(codes.Unavailable, status.Convert(err).Message()+lacks)
 }
 
-func (n *Node) tlsHintUnaryInterceptor(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+func (n *Node) tlsHintUnaryInterceptor(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn,
+	invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
 	return n.addTLSHint(invoke(ctx, method, request, reply, conn, options...))
 }
 
-func (n *Node) tlsHintStreamInterceptor(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+func (n *Node) tlsHintStreamInterceptor(
+	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn,
+	method string, open grpc.Streamer, options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	stream, err := open(ctx, desc, conn, method, options...)
 	return stream, n.addTLSHint(err)
 }
