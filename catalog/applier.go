@@ -73,8 +73,8 @@ func createSchema(tx state.Tx, cmd *storagepb.CreateSchema) (*storagepb.SchemaRe
 	return record, nil
 }
 
-// dropSchema checks the names of tables, because a table that is ABORTING or DROPPING has no name
-// any more. Such a table may outlive its schema, until its replicas are dropped.
+// dropSchema deletes an empty schema. It checks only the name index, which excludes ABORTING and
+// DROPPING tables. Those tables may outlive their schema until their replicas are dropped.
 func dropSchema(tx state.Tx, cmd *storagepb.DropSchema) (*storagepb.SchemaRecord, error) {
 	record, err := GetSchema(tx, cmd.CatalogName, cmd.SchemaName)
 	if err != nil {

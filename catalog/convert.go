@@ -8,25 +8,25 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Name returns the name of a table, or its last name if the table was retired.
+// Name returns the table's name. For an ABORTING or DROPPING table, it returns the former name.
 func Name(table *storagepb.TableRecord) metasrv.TableName { return NameOf(table.Name) }
 
-// NameOf converts a table name of the API. A nil name has empty parts.
+// NameOf converts a protobuf table name to a metasrv.TableName. It returns the zero value for nil.
 func NameOf(name *metasrvpb.TableName) metasrv.TableName {
 	return metasrv.TableName{Catalog: name.GetCatalogName(), Schema: name.GetSchemaName(), Table: name.GetTableName()}
 }
 
-// ToCatalogInfo converts a catalog to the message of the API.
+// ToCatalogInfo converts a stored catalog record to its API message.
 func ToCatalogInfo(r *storagepb.CatalogRecord) *metasrvpb.CatalogInfo {
 	return &metasrvpb.CatalogInfo{Name: r.Name, CreatedAtMs: r.CreatedAtMs}
 }
 
-// ToSchemaInfo converts a schema to the message of the API.
+// ToSchemaInfo converts a stored schema record to its API message.
 func ToSchemaInfo(r *storagepb.SchemaRecord) *metasrvpb.SchemaInfo {
 	return &metasrvpb.SchemaInfo{CatalogName: r.CatalogName, SchemaName: r.SchemaName, CreatedAtMs: r.CreatedAtMs}
 }
 
-// ToTable converts a table to the message of the API. The result shares parts of the record.
+// ToTable converts a stored table record to its API message. The result shares memory with r.
 func ToTable(r *storagepb.TableRecord) *metasrvpb.Table {
 	return &metasrvpb.Table{
 		Id:            r.Id,

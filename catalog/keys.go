@@ -8,18 +8,17 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Prefixes of the keys of records. Names can't contain '/' (see metasrv.ValidateName). The
-// character after '/' is '0'.
+// Key prefixes. '/' is a safe separator because names can't contain it (see metasrv.ValidateName).
 const (
 	catalogPrefix = "catalog/"
 	schemaPrefix  = "schema/"
-	// TablePrefix is the prefix of the keys of tables. The table id follows.
+	// TablePrefix is the key prefix of table records. The rest of the key is the table id.
 	TablePrefix = "table/"
-	// namePrefix is the prefix of the names of tables in the states CREATING and PUBLIC. The value
-	// is the table id.
+	// namePrefix is the key prefix of the name index, which maps the names of CREATING and PUBLIC
+	// tables to their ids.
 	namePrefix = "table_name/"
-	// pendingPrefix is the prefix of the ids of tables that are not PUBLIC. With this index, leader
-	// duties need not scan all tables.
+	// pendingPrefix is the key prefix of the index of non-PUBLIC tables. The index saves the
+	// leader's background loops from scanning all tables.
 	pendingPrefix = "table_pending/"
 	sequenceKey   = "seq/table"
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Filter selects the tables of a list.
+// Filter selects which tables are listed.
 type Filter struct {
 	// Catalog and Schema select the tables of one catalog or schema. An empty value selects all. If
 	// Schema is set, Catalog must be set too.
@@ -29,7 +29,7 @@ func (f Filter) Check(v state.View) error {
 	return err
 }
 
-// Matches reports whether the filter selects a table.
+// Matches reports whether the filter selects t.
 func (f Filter) Matches(t StoredTable) bool {
 	return (f.AllStates || t.State == metasrvpb.TableState_TABLE_STATE_PUBLIC) &&
 		(f.Catalog == "" || t.Name.Catalog == f.Catalog) && (f.Schema == "" || t.Name.Schema == f.Schema)
@@ -49,7 +49,7 @@ func eachRetired(v state.View, add func(metasrv.TableID) error) error {
 	return nil
 }
 
-// prefix returns the prefix of the keys for the names of the selected tables.
+// prefix returns the key prefix of the selected tables in the name index.
 func (f Filter) prefix(v state.View) (string, error) {
 	switch {
 	case f.Catalog == "" && f.Schema == "":

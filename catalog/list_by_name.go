@@ -18,7 +18,7 @@ type Position struct {
 	ID   metasrv.TableID
 }
 
-// String returns the text that ParsePosition accepts.
+// String formats p for ParsePosition.
 func (p Position) String() string {
 	return strings.Join([]string{p.Name.Catalog, p.Name.Schema, p.Name.Table, strconv.FormatUint(uint64(p.ID), 10)}, "/")
 }
@@ -34,16 +34,16 @@ func ParsePosition(s string) (Position, bool) {
 	return Position{name, metasrv.TableID(id)}, err == nil && name.Validate() == nil
 }
 
-// Position returns the table's position in a sorted list.
+// Position returns the pagination cursor that points at t.
 func (t StoredTable) Position() Position { return Position{t.Name, t.ID} }
 
 func comparePositions(a, b Position) int {
 	return cmp.Or(compareNames(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 }
 
-// After returns the tables after a position, sorted by name and then by id. The result may include
-// tables that the filter does not select. It reads tables lazily, except retired ones. It ends
-// after an error of Check or of the state.
+// After yields the tables after position, sorted by name and then by id. Callers must still filter
+// them with Matches. Tables are read lazily, except for ABORTING and DROPPING tables. Iteration
+// stops after the first error, which may come from Check.
 func (f Filter) After(v state.View, position Position) iter.Seq2[StoredTable, error] {
 	return func(yield func(StoredTable, error) bool) {
 		others, err := f.retiredAfter(v, position)
@@ -76,7 +76,8 @@ func (f Filter) After(v state.View, position Position) iter.Seq2[StoredTable, er
 	}
 }
 
-// retiredAfter returns the retired tables after a position, sorted. There are only a few.
+// retiredAfter returns the selected ABORTING and DROPPING tables after position, sorted. Such
+// tables are rare, so it loads them all.
 func (f Filter) retiredAfter(v state.View, position Position) ([]StoredTable, error) {
 	if err := f.Check(v); err != nil || !f.AllStates {
 		return nil, err
@@ -93,8 +94,8 @@ func (f Filter) retiredAfter(v state.View, position Position) ([]StoredTable, er
 	return tables, err
 }
 
-// byName returns the tables that have a name, beginning with the name from and sorted by name. It
-// ends after an error.
+// byName yields the CREATING and PUBLIC tables in name order, starting at from. Iteration stops
+// after the first error.
 func (f Filter) byName(v state.View, from metasrv.TableName) iter.Seq2[StoredTable, error] {
 	return func(yield func(StoredTable, error) bool) {
 		in := func(catalog, schema, name string) bool {

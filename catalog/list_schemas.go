@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// CatalogsAfter returns the catalogs whose names are greater than name, sorted by name. It ends
-// after an error.
+// CatalogsAfter yields the catalogs that sort after name, in name order. Iteration stops after the
+// first error.
 func CatalogsAfter(v state.View, name string) iter.Seq2[*storagepb.CatalogRecord, error] {
 	return recordsAfter[storagepb.CatalogRecord](v, catalogPrefix, name)
 }
@@ -20,13 +20,13 @@ func ListCatalogs(v state.View) ([]*storagepb.CatalogRecord, error) {
 	return collect(CatalogsAfter(v, ""))
 }
 
-// SchemasAfter returns the schemas after the given catalog and schema, sorted by catalog and then
-// by name. If of is not empty, only the schemas of this catalog are returned. If this catalog does
-// not exist, the error is ErrCatalogNotFound. SchemasAfter ends after an error.
+// SchemasAfter yields the schemas after the given catalog and schema, sorted by catalog and then by
+// name. A non-empty onlyCatalog restricts the result to that catalog, and causes ErrCatalogNotFound
+// if it does not exist. Iteration stops after the first error.
 func SchemasAfter(v state.View, of, catalog, schema string) iter.Seq2[*storagepb.SchemaRecord, error] {
 	return func(yield func(*storagepb.SchemaRecord, error) bool) {
-		// Schema keys are not in the order of the catalogs, because some characters sort before
-		// '/'.
+		// Scan one catalog at a time. A single scan of all schema keys would return the catalogs
+		// out of order, because some characters sort before the separator '/'.
 		in := func(name string) bool {
 			behind := ""
 			if name == catalog {
@@ -62,13 +62,12 @@ func SchemasAfter(v state.View, of, catalog, schema string) iter.Seq2[*storagepb
 	}
 }
 
-// ListSchemas returns all schemas of a catalog, or of all catalogs if catalog is empty.
+// ListSchemas returns all schemas of the given catalog, or of all catalogs if catalog is empty.
 func ListSchemas(v state.View, catalog string) ([]*storagepb.SchemaRecord, error) {
 	return collect(SchemasAfter(v, catalog, "", ""))
 }
 
-// recordsAfter returns the records under a prefix whose names are greater than name, sorted by
-// name.
+// recordsAfter yields the records under prefix that sort after name, in name order.
 func recordsAfter[R any, M interface {
 	*R
 	proto.Message

@@ -12,8 +12,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// RestoreHook raises the next table id and all schema versions after a restore. They then exceed
-// every number that was assigned since the backup.
+// RestoreHook raises the next table id and all schema versions after a restore, so that no number
+// assigned since the backup is reused.
 func RestoreHook(tx state.Tx) error {
 	state.TableIDs.Raise(tx, sequenceKey, uint64(metasrv.FirstTableID))
 	for key, value := range tx.Ascend(TablePrefix, prefixEnd(TablePrefix)) {
@@ -27,12 +27,12 @@ func RestoreHook(tx state.Tx) error {
 	return nil
 }
 
-// SkipTableIDs makes sure that no new table gets an id up to last.
+// SkipTableIDs advances the id sequence so that new tables get ids greater than last.
 func SkipTableIDs(tx state.Tx, last metasrv.TableID) {
 	state.Skip(tx, sequenceKey, uint64(metasrv.FirstTableID), uint64(last))
 }
 
-// FromTable is the inverse of ToTable. The result shares parts of the message.
+// FromTable is the inverse of ToTable. The result shares memory with t.
 func FromTable(t *metasrvpb.Table) *storagepb.TableRecord {
 	return &storagepb.TableRecord{
 		Id: t.GetId(), Name: t.GetTableName(), TableInfo: t.GetTableSchema(), Schema: t.GetSchema(), SchemaVersion: t.GetSchemaVersion(),
@@ -40,9 +40,9 @@ func FromTable(t *metasrvpb.Table) *storagepb.TableRecord {
 	}
 }
 
-// Reinstate adds a PUBLIC table that a restored state lacks, under its own id. It creates the
-// catalog and the schema if they are missing. If the name is taken, the table gets its id as a
-// suffix, and renamed is true.
+// Reinstate re-adds a table that is missing after a restore, as PUBLIC and with its original id. It
+// creates the catalog and the schema if necessary. If the name is in use, it appends the id to the
+// name and returns true.
 func Reinstate(tx state.Tx, table *storagepb.TableRecord) (renamed bool, err error) {
 	name := Name(table)
 	_, err = createCatalog(tx, &storagepb.CreateCatalog{Name: name.Catalog, IfNotExists: true, WallTimeMs: table.CreatedAtMs})

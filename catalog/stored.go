@@ -13,17 +13,17 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// StoredTable is a table whose columns are not decoded. A table may have hundreds of columns, and
-// lists and leader duties read many tables.
+// StoredTable is a table record with only its id, name and state decoded. Skipping the columns,
+// which may number hundreds, keeps scans of many tables cheap.
 type StoredTable struct {
 	ID    metasrv.TableID
 	Name  metasrv.TableName
 	State metasrvpb.TableState
-	// Value is the stored record.
+	// Value is the encoded TableRecord.
 	Value []byte
 }
 
-// Field numbers of a TableRecord.
+// Protobuf field numbers of TableRecord.
 const (
 	recordIDField          = 1
 	recordNameField        = 2
@@ -37,7 +37,7 @@ const (
 	rangeRuleField = 1 // of PartitionRule
 )
 
-// Stored returns a table in any state by its id, or ErrTableNotFound.
+// Stored returns the partially decoded table with the given id, in any state, or ErrTableNotFound.
 func Stored(v state.View, id metasrv.TableID) (StoredTable, error) {
 	key := tableKey(id)
 	value, ok := v.Get(key)
@@ -47,8 +47,8 @@ func Stored(v state.View, id metasrv.TableID) (StoredTable, error) {
 	return readStored(key, value)
 }
 
-// StoredAfter returns the tables in any state whose ids are greater than id, in the order of their
-// ids. It ends after an error.
+// StoredAfter yields the tables in any state whose ids are greater than id, in id order. Iteration
+// stops after the first error.
 func StoredAfter(v state.View, id metasrv.TableID) iter.Seq2[StoredTable, error] {
 	return func(yield func(StoredTable, error) bool) {
 		for key, value := range v.Ascend(tableKey(id+1), prefixEnd(TablePrefix)) {
@@ -60,7 +60,7 @@ func StoredAfter(v state.View, id metasrv.TableID) iter.Seq2[StoredTable, error]
 	}
 }
 
-// errStopReading stops the reading of a record when all needed fields were read.
+// errStopReading is a sentinel that stops decoding a record once all needed fields are read.
 var errStopReading = errors.New("the rest of the record is not needed")
 
 func readStored(key string, value []byte) (StoredTable, error) {
@@ -74,7 +74,7 @@ func readStored(key string, value []byte) (StoredTable, error) {
 		case recordStateField:
 			table.State = metasrvpb.TableState(n)
 		default:
-			err = errStopReading // state.Encode writes fields in the order of their numbers
+			err = errStopReading // fields are encoded in order, so the rest is unneeded
 		}
 		return err
 	})
@@ -108,7 +108,8 @@ func (t StoredTable) Outline() *storagepb.TableRecord {
 	}
 }
 
-// apiFields maps each field of the API's Table to its field in a TableRecord, sorted by number.
+// apiFields maps the field numbers of TableRecord to the field numbers of metasrvpb.Table. It is
+// sorted by API field number.
 var apiFields = [...]struct{ stored, shown protowire.Number }{
 	{recordIDField, 1},
 	{recordNameField, 2},
@@ -120,7 +121,7 @@ var apiFields = [...]struct{ stored, shown protowire.Number }{
 	{recordCreatedAtMsField, 24},
 }
 
-// viewIncludes reports whether a view of a table includes a field of the record.
+// viewIncludes reports whether view includes the TableRecord field with the given number.
 func viewIncludes(view metasrvpb.TableView, number protowire.Number) bool {
 	switch view {
 	case metasrvpb.TableView_TABLE_VIEW_NAME:
@@ -131,8 +132,8 @@ func viewIncludes(view metasrvpb.TableView, number protowire.Number) bool {
 	return true
 }
 
-// AppendTo appends the encoded table in the form of the API to b. It copies the stored fields
-// without decoding them. The bytes are the same as for the message that ToTable returns.
+// AppendTo appends t to b as an encoded metasrvpb.Table, restricted to view. It copies the stored
+// fields without decoding them. For the full view, the output equals the encoded result of ToTable.
 func (t StoredTable) AppendTo(b []byte, view metasrvpb.TableView) ([]byte, error) {
 	var varints [recordCreatedAtMsField + 1]uint64
 	var parts [recordCreatedAtMsField + 1][]byte

@@ -11,13 +11,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Reserve adds a table in the state CREATING, with a new id. The table has its name from then on.
-// Reserve returns ErrCatalogNotFound, ErrSchemaNotFound, or ErrTableExists if another table has the
-// name.
+// Reserve adds a CREATING table with a new id and reserves its name. It returns ErrCatalogNotFound
+// or ErrSchemaNotFound if a parent is missing, and ErrTableExists if the name is in use.
 func Reserve(tx state.Tx, cmd *storagepb.CreateTable) (*storagepb.TableRecord, error) {
 	name := NameOf(cmd.Name)
 	if _, ok := tx.Get(schemaKey(name.Catalog, name.Schema)); !ok {
-		_, err := GetSchema(tx, name.Catalog, name.Schema) // returns the specific error
+		_, err := GetSchema(tx, name.Catalog, name.Schema) // reports whether the catalog or the schema is missing
 		return nil, err
 	}
 	if err := checkNameFree(tx, name); err != nil {
@@ -76,7 +75,7 @@ func Retire(tx state.Tx, table *storagepb.TableRecord, to metasrvpb.TableState, 
 	put(tx, table)
 }
 
-// Remove deletes the record of a retired table.
+// Remove deletes the record of an ABORTING or DROPPING table.
 func Remove(tx state.Tx, id metasrv.TableID) {
 	tx.Delete(tableKey(id))
 	tx.Delete(pendingKey(id))
@@ -95,7 +94,7 @@ func put(tx state.Tx, table *storagepb.TableRecord) {
 	}
 }
 
-// checkNameFree returns ErrTableExists if a table has the name.
+// checkNameFree returns ErrTableExists if name is in use.
 func checkNameFree(v state.View, name metasrv.TableName) error {
 	table, err := tableByName(v, name)
 	switch {
@@ -109,8 +108,8 @@ func checkNameFree(v state.View, name metasrv.TableName) error {
 	return metasrv.ErrTableExists.With("table %q already exists (id %d)", name, table.Id)
 }
 
-// checkPartitionColumns returns ErrInvalidArgument unless schema has the same partition columns as
-// the table, with the same types. The partition of each row depends on them.
+// checkPartitionColumns returns ErrInvalidArgument if schema removes a partition column of table or
+// changes its type. Either change would break the mapping of rows to partitions.
 func checkPartitionColumns(table *storagepb.TableRecord, schema *metasrvpb.TableSchema) error {
 	for _, name := range PartitionColumns(table.PartitionRule) {
 		planned, final := findColumn(table.Schema, name), findColumn(schema, name)
@@ -145,7 +144,7 @@ func findColumn(schema *metasrvpb.TableSchema, name string) *metasrvpb.Column {
 	return nil
 }
 
-// holdsName reports whether a table in this state has its name, so that no other table can take it.
+// holdsName reports whether a table in state s keeps its name reserved.
 func holdsName(s metasrvpb.TableState) bool {
 	return s == metasrvpb.TableState_TABLE_STATE_CREATING || s == metasrvpb.TableState_TABLE_STATE_PUBLIC
 }

@@ -13,20 +13,23 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Options of a table that reserve throughput for it: read and write capacity units per second, for
-// the whole table.
+// Table options that reserve throughput, in read and write capacity units per second for the whole
+// table.
 const (
 	OptionRCUs = "rcu_per_second"
 	OptionWCUs = "wcu_per_second"
 )
 
-// MaxThroughput is the highest throughput that a table can reserve. So sums never overflow.
+// MaxThroughput is the highest throughput that a table can reserve. The limit keeps sums of
+// reservations from overflowing.
 const MaxThroughput = math.MaxUint32
 
-// Throughput is what a table or a replica reserves, in capacity units per second.
+// Throughput is the read and write rate reserved for a table or replica, in capacity units per
+// second.
 type Throughput struct{ RCUs, WCUs uint64 }
 
-// ForEach divides the throughput evenly among a number of regions, rounding up.
+// ForEach returns one region's share when t is split evenly among the given number of regions,
+// rounded up.
 func (t Throughput) ForEach(regions int) Throughput {
 	n := uint64(max(1, regions))
 	return Throughput{RCUs: (t.RCUs + n - 1) / n, WCUs: (t.WCUs + n - 1) / n}
@@ -42,15 +45,15 @@ func (t Throughput) Minus(less Throughput) Throughput {
 	return Throughput{RCUs: t.RCUs - less.RCUs, WCUs: t.WCUs - less.WCUs}
 }
 
-// ThroughputOf returns what the options of a table reserve, or ErrInvalidArgument with the name of
-// the option. field is the name of the options in the request.
+// ThroughputOf parses the reserved throughput from table options. It returns ErrInvalidArgument for
+// an invalid value. field is the request field to name in that error.
 func ThroughputOf(field string, options map[string]string) (Throughput, error) {
 	return throughput(field, options, nil)
 }
 
-// ThroughputAfter is like ThroughputOf for new options of an existing table. value is the table's
-// stored record. An invalid value may stay if the table has it already, and reserves nothing. Older
-// releases don't check the options.
+// ThroughputAfter is like ThroughputOf for the new options of an existing table, whose encoded
+// record is value. An invalid option that is unchanged counts as 0, because older releases stored
+// options without validation.
 func ThroughputAfter(field string, options map[string]string, value []byte) (Throughput, error) {
 	return throughput(field, options, optionsIn(value))
 }
@@ -83,10 +86,11 @@ func unitsOf(field string, options map[string]string, name string) (uint64, erro
 	return units, nil
 }
 
-// throughputMarker is a substring of both option names. Records without it need no decoding.
+// throughputMarker is a substring of both OptionRCUs and OptionWCUs. A record that doesn't contain
+// it reserves no throughput and need not be decoded.
 var throughputMarker = []byte("cu_per_second")
 
-// Reserving returns the tables that reserve throughput.
+// Reserving yields the ids of the tables that reserve throughput.
 func Reserving(v state.View) iter.Seq[metasrv.TableID] {
 	return func(yield func(metasrv.TableID) bool) {
 		for key, value := range v.Ascend(TablePrefix, prefixEnd(TablePrefix)) {
@@ -97,7 +101,7 @@ func Reserving(v state.View) iter.Seq[metasrv.TableID] {
 	}
 }
 
-// TableOf returns the id of the table that is stored under a key, and whether there is a table.
+// TableOf parses the table id from key. It returns false if key is not the key of a table record.
 func TableOf(key string) (metasrv.TableID, bool) {
 	number, is := strings.CutPrefix(key, TablePrefix)
 	if !is {
@@ -107,24 +111,26 @@ func TableOf(key string) (metasrv.TableID, bool) {
 	return metasrv.TableID(id), err == nil
 }
 
-// Field numbers of a TableSchema, and of an entry of its options.
+// Protobuf field numbers of TableSchema.options and of its map entries.
 const (
 	schemaOptionsField = 4
 	optionKeyField     = 1
 	optionValueField   = 2
 )
 
-// ThroughputIn returns what a table reserves according to its stored record. A table reserves
-// nothing after it was dropped.
+// ThroughputIn returns the throughput reserved by the encoded table record in value. It returns
+// zero for an ABORTING or DROPPING table.
 func ThroughputIn(value []byte) Throughput {
 	options := optionsIn(value)
-	t, _ := throughput("", options, options) // never fails, because the table has the options
+	t, _ := throughput("", options, options) // can't fail: stored values are exempt
 	return t
 }
 
-// optionsIn returns the options in a table's stored record. It returns nil if they reserve nothing.
+// optionsIn decodes the options from the encoded table record in value. It may return nil if the
+// table reserves no throughput.
 func optionsIn(value []byte) map[string]string {
-	// Most tables reserve nothing, and a table may have hundreds of columns.
+	// Fast path: skip decoding, because most tables reserve nothing and may have hundreds of
+	// columns.
 	if !bytes.Contains(value, throughputMarker) || !holdsName(StateIn(value)) {
 		return nil
 	}

@@ -15,9 +15,9 @@ const (
 	MaxTableInfo    = 1 << 20 // bytes
 )
 
-// ValidateSchema returns ErrInvalidArgument if the schema of a new table is invalid. The schema
-// needs named columns of known types. The primary key and the time index must be columns. The field
-// in the error begins with the given one.
+// ValidateSchema returns ErrInvalidArgument if the schema of a new table is invalid. Columns need
+// names and known types. The primary key and the time index must refer to existing columns. Field
+// paths in errors are prefixed with field.
 func ValidateSchema(field string, schema *metasrvpb.TableSchema) error {
 	if err := ValidateAltered(field, schema); err != nil {
 		return err
@@ -26,8 +26,8 @@ func ValidateSchema(field string, schema *metasrvpb.TableSchema) error {
 	return err
 }
 
-// ValidateAltered is like ValidateSchema for a new schema of an existing table. It doesn't check
-// the throughput that the table reserves, which ThroughputAfter does.
+// ValidateAltered is like ValidateSchema for the new schema of an existing table. It skips the
+// throughput options; use ThroughputAfter to check them.
 func ValidateAltered(field string, schema *metasrvpb.TableSchema) error {
 	if schema == nil {
 		return metasrv.InvalidArgument(field, "is missing")
@@ -45,14 +45,14 @@ func ValidateAltered(field string, schema *metasrvpb.TableSchema) error {
 	return validateOptions(field+".options", schema.Options)
 }
 
-// validateColumns returns the types of the columns by name.
+// validateColumns checks columns and returns a map from column name to type.
 func validateColumns(field string, columns []*metasrvpb.Column) (map[string]metasrvpb.DataType, error) {
 	if len(columns) == 0 || len(columns) > MaxColumns {
 		return nil, metasrv.InvalidArgument(field, "has %d columns, 1 to %d are allowed", len(columns), MaxColumns)
 	}
 	types := make(map[string]metasrvpb.DataType, len(columns))
 	for i, column := range columns {
-		at := func() string { return fmt.Sprintf("%s[%d]", field, i) } // a function, because it is needed only for errors
+		at := func() string { return fmt.Sprintf("%s[%d]", field, i) } // lazy: only errors need the path
 		if metasrv.ValidateName("", column.GetName()) != nil {
 			return nil, metasrv.ValidateName(at()+".name", column.GetName())
 		}
@@ -82,8 +82,8 @@ func validatePrimaryKey(field string, key []string, types map[string]metasrvpb.D
 	return nil
 }
 
-// validateTimeIndex checks the time index. Integer columns are allowed too, because some databases
-// store coarser timestamps in them.
+// validateTimeIndex checks that the time index is a TIMESTAMP or INT64 column. INT64 is allowed
+// because some databases store coarser timestamps as integers.
 func validateTimeIndex(field, name string, types map[string]metasrvpb.DataType) error {
 	if name == "" {
 		return nil

@@ -14,7 +14,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// GetCatalog returns a catalog, or ErrCatalogNotFound.
+// GetCatalog returns the named catalog, or ErrCatalogNotFound.
 func GetCatalog(v state.View, name string) (*storagepb.CatalogRecord, error) {
 	record := &storagepb.CatalogRecord{}
 	ok, err := read(v, catalogKey(name), record)
@@ -27,7 +27,7 @@ func GetCatalog(v state.View, name string) (*storagepb.CatalogRecord, error) {
 	return record, nil
 }
 
-// GetSchema returns a schema, or ErrCatalogNotFound or ErrSchemaNotFound.
+// GetSchema returns the named schema, or ErrCatalogNotFound or ErrSchemaNotFound.
 func GetSchema(v state.View, catalog, schema string) (*storagepb.SchemaRecord, error) {
 	record := &storagepb.SchemaRecord{}
 	ok, err := read(v, schemaKey(catalog, schema), record)
@@ -43,7 +43,7 @@ func GetSchema(v state.View, catalog, schema string) (*storagepb.SchemaRecord, e
 	return nil, metasrv.ErrSchemaNotFound.With("schema %q does not exist in catalog %q", schema, catalog)
 }
 
-// GetTable returns a table in any state by its id, or ErrTableNotFound.
+// GetTable returns the table with the given id, in any state, or ErrTableNotFound.
 func GetTable(v state.View, id metasrv.TableID) (*storagepb.TableRecord, error) {
 	record := &storagepb.TableRecord{}
 	ok, err := read(v, tableKey(id), record)
@@ -56,7 +56,8 @@ func GetTable(v state.View, id metasrv.TableID) (*storagepb.TableRecord, error) 
 	return record, nil
 }
 
-// GetPublicTable returns a table in state PUBLIC by its id, or ErrTableNotFound.
+// GetPublicTable returns the table with the given id, or ErrTableNotFound if it is missing or not
+// PUBLIC.
 func GetPublicTable(v state.View, id metasrv.TableID) (*storagepb.TableRecord, error) {
 	record, err := GetTable(v, id)
 	if err != nil {
@@ -71,8 +72,8 @@ func GetPublicTable(v state.View, id metasrv.TableID) (*storagepb.TableRecord, e
 	return nil, metasrv.ErrTableNotFound.With("table %d (%s) is %s, not public", id, Name(record), StateName(record.State))
 }
 
-// FindTable returns the PUBLIC table with a name. It returns ErrCatalogNotFound, ErrSchemaNotFound
-// or ErrTableNotFound if this part of the name does not exist.
+// FindTable returns the PUBLIC table with the given name. It returns ErrCatalogNotFound,
+// ErrSchemaNotFound or ErrTableNotFound, depending on which part of the name does not exist.
 func FindTable(v state.View, name metasrv.TableName) (*storagepb.TableRecord, error) {
 	record, err := tableByName(v, name)
 	if err != nil {
@@ -90,15 +91,13 @@ func FindTable(v state.View, name metasrv.TableName) (*storagepb.TableRecord, er
 	return record, nil
 }
 
-// describeCreating describes a table in the state CREATING, for error messages. Such a table
-// already has its name.
+// describeCreating returns the error text for a table that is still CREATING.
 func describeCreating(table *storagepb.TableRecord) string {
 	since := time.UnixMilli(table.CreatedAtMs).UTC().Format(time.DateTime + " UTC")
 	return fmt.Sprintf("the creation of table %q began at %s and has not ended (id %d)", Name(table), since, table.Id)
 }
 
-// tableByName returns the table that has a name, in the state CREATING or PUBLIC. It returns nil if
-// there is none.
+// tableByName returns the CREATING or PUBLIC table with the given name, or nil if there is none.
 func tableByName(v state.View, name metasrv.TableName) (*storagepb.TableRecord, error) {
 	key := nameKey(name)
 	value, ok := v.Get(key)
@@ -116,35 +115,35 @@ func tableByName(v state.View, name metasrv.TableName) (*storagepb.TableRecord, 
 	return record, nil
 }
 
-// TableValue returns the stored record of a table, nil if there is none. Callers that cache
-// something derived from the record compare this value to detect changes.
+// TableValue returns the encoded record of the given table, or nil if there is none. Callers can
+// compare the bytes to detect changes and invalidate their caches.
 func TableValue(v state.View, id metasrv.TableID) []byte {
 	value, _ := v.Get(tableKey(id))
 	return value
 }
 
-// StateIn returns the state in a table's stored record, or TABLE_STATE_UNSPECIFIED for nil. It
-// reads no other field.
+// StateIn decodes only the table state from the encoded record in value. It returns
+// TABLE_STATE_UNSPECIFIED if value is nil.
 func StateIn(value []byte) metasrvpb.TableState {
 	s, _ := state.Field(value, recordStateField)
 	return metasrvpb.TableState(s)
 }
 
-// HasRanges reports whether a table's stored record has a range rule.
+// HasRanges reports whether the encoded table record in value uses range partitioning.
 func HasRanges(value []byte) bool {
 	_, rule := state.Field(value, recordRuleField)
 	_, ranges := state.Field(rule, rangeRuleField)
 	return ranges != nil
 }
 
-// NameValue returns the stored value for a name, nil if no table has the name.
+// NameValue returns the raw entry for name in the name index, or nil if the name is unused.
 func NameValue(v state.View, name metasrv.TableName) []byte {
 	value, _ := v.Get(nameKey(name))
 	return value
 }
 
-// NamedTable returns the id of the table that has a name, in the state CREATING or PUBLIC. value is
-// the stored value for the name.
+// NamedTable returns the id of the CREATING or PUBLIC table with the given name. value is the raw
+// entry in the name index.
 func NamedTable(v state.View, name metasrv.TableName) (id metasrv.TableID, value []byte, ok bool) {
 	if value = NameValue(v, name); value == nil {
 		return 0, nil, false
@@ -153,8 +152,8 @@ func NamedTable(v state.View, name metasrv.TableName) (id metasrv.TableID, value
 	return id, value, err == nil
 }
 
-// PendingIDs returns the ids of the tables that are not PUBLIC, in ascending order. It does not
-// read the PUBLIC tables. It ends after an error.
+// PendingIDs yields the ids of non-PUBLIC tables in ascending order, without scanning the PUBLIC
+// tables. Iteration stops after the first error.
 func PendingIDs(v state.View) iter.Seq2[metasrv.TableID, error] {
 	return func(yield func(metasrv.TableID, error) bool) {
 		for key := range v.Ascend(pendingPrefix, prefixEnd(pendingPrefix)) {
@@ -170,8 +169,7 @@ func PendingIDs(v state.View) iter.Seq2[metasrv.TableID, error] {
 	}
 }
 
-// Pending returns the tables that are not PUBLIC, in the order of their ids. It ends after an
-// error.
+// Pending yields the non-PUBLIC tables in id order. Iteration stops after the first error.
 func Pending(v state.View) iter.Seq2[*storagepb.TableRecord, error] {
 	return func(yield func(*storagepb.TableRecord, error) bool) {
 		for id, err := range PendingIDs(v) {
@@ -199,12 +197,12 @@ func NextTableID(v state.View) metasrv.TableID {
 	return metasrv.TableID(state.Peek(v, sequenceKey, uint64(metasrv.FirstTableID)))
 }
 
-// Counts has the numbers of catalogs, schemas and PUBLIC tables.
+// Counts holds the number of catalogs, schemas and PUBLIC tables.
 type Counts struct {
 	Catalogs, Schemas, PublicTables uint64
 }
 
-// Count returns the current numbers. It reads every key but decodes no table.
+// Count counts the catalogs, schemas and PUBLIC tables. It scans their keys but decodes no record.
 func Count(v state.View) Counts {
 	count := func(prefix string) (n uint64) {
 		for range v.Ascend(prefix, prefixEnd(prefix)) {

@@ -9,12 +9,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Prefixes returns the prefixes of the keys of catalogs, schemas and tables, in the order of
-// InitialEvents.
+// Prefixes returns the key prefixes of catalogs, schemas and tables, in the order that
+// InitialEvents scans them.
 func Prefixes() []string { return []string{catalogPrefix, schemaPrefix, TablePrefix} }
 
-// InitialEvents returns an event for each catalog, schema and table in a state. Catalogs come
-// before schemas, and schemas before tables. It ends after an error.
+// InitialEvents yields a watch event for each catalog, then each schema, then each table in v.
+// Iteration stops after the first error.
 func InitialEvents(v state.View) iter.Seq2[*metasrvpb.CatalogEvent, error] {
 	return func(yield func(*metasrvpb.CatalogEvent, error) bool) {
 		for _, prefix := range Prefixes() {
@@ -28,7 +28,7 @@ func InitialEvents(v state.View) iter.Seq2[*metasrvpb.CatalogEvent, error] {
 	}
 }
 
-// Events returns the changes of catalogs, schemas and tables in one revision.
+// Events returns the watch events for the catalog, schema and table changes in r.
 func Events(r state.Revision) ([]*metasrvpb.CatalogEvent, error) {
 	var events []*metasrvpb.CatalogEvent
 	for i := range r.Changes {
@@ -43,7 +43,7 @@ func Events(r state.Revision) ([]*metasrvpb.CatalogEvent, error) {
 	return events, nil
 }
 
-// event returns the event for a change, nil if the change concerns another key.
+// event converts c to a watch event. It returns nil unless c changes a catalog, schema or table.
 func event(c *state.Change, revision uint64) (*metasrvpb.CatalogEvent, error) {
 	value, dropped := c.Value, c.Value == nil
 	if dropped {

@@ -10,19 +10,19 @@ import (
 )
 
 const (
-	// Key is the key of the ClusterConfig.
+	// Key is the state key under which the ClusterConfig is stored.
 	Key = "config/cluster"
 
-	// DefaultMaxFailedPercent is the default for the largest percentage of silent datanodes at
-	// which their regions still get new leaders.
+	// DefaultMaxFailedPercent is the default of max_failed_percent. Failover is suspended if a
+	// larger percentage of the datanodes stops sending heartbeats.
 	DefaultMaxFailedPercent = 50
 
-	// MaxReasonBytes is the maximum length of the reason for a maintenance.
+	// MaxReasonBytes is the maximum length of the reason given for maintenance mode.
 	MaxReasonBytes = 1 << 10
 
 	// MinLease is the shortest lease that can be set.
 	MinLease = 2 * time.Millisecond
-	// MaxLease is the longest lease that can be set. Clients treat longer leases as this one.
+	// MaxLease is the longest lease that can be set. Clients clamp longer leases to MaxLease.
 	MaxLease = time.Hour
 	// MaxRepairAfter is the maximum of the setting repair_after: how long a datanode must be down
 	// before its replicas are rebuilt.
@@ -32,7 +32,7 @@ const (
 	commandVersion = 2
 )
 
-// NewApplier returns the applier of the settings.
+// NewApplier returns the applier for commands that change cluster settings.
 func NewApplier() state.Applier {
 	return state.NewApplier(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, configure).Since(commandVersion))
 }
@@ -112,8 +112,8 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureCluster) (*storagepb.Cluster
 	return c, nil
 }
 
-// setLease changes the length of leases. Longer leases that were granted before may still be
-// running. LongestLeaseMs has their length until the metasrv leader has waited for their end.
+// setLease sets the lease duration. If the duration shrinks, earlier leases may still be valid.
+// LongestLeaseMs keeps the old duration until the metasrv leader has waited for them to expire.
 func setLease(c *storagepb.ClusterConfig, ms uint64) error {
 	if ms < uint64(MinLease.Milliseconds()) || ms > uint64(MaxLease.Milliseconds()) {
 		return metasrv.InvalidArgument("lease_ms", "is %d ms, but must be %s to %s", ms, MinLease, MaxLease)

@@ -1,3 +1,3 @@
-// Package config owns the settings of the whole cluster: one record, which commands change.
-// Other packages act on the settings.
+// Package config stores the cluster-wide settings in one replicated record and applies the commands
+// that change it. Other packages act on the settings.
 package config

@@ -7,9 +7,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// RestoreHook returns the restore hook of this package. If leases were made longer after the
-// backup, nodes may still hold such leases, and the state doesn't say so. longest is the length of
-// the longest lease that may still run. 0 means that leases were not made longer.
+// RestoreHook returns a hook that records longest as the maximum duration of outstanding leases. It
+// is needed if the lease duration was raised after the backup, because nodes may still hold the
+// longer leases. If longest is 0, the hook does nothing.
 func RestoreHook(longest time.Duration) state.RestoreHook {
 	return func(tx state.Tx) error {
 		if longest == 0 {

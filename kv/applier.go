@@ -9,8 +9,8 @@ import (
 )
 
 // NewApplier returns the applier of the key-value store. TXN returns a TxnResult, and all other
-// commands return a KvResult. If CompareAndPut finds another value, this is not an error: Success
-// is false, and the result has the current pair.
+// commands return a KvResult. A CompareAndPut mismatch is not an error: Success is false, and the
+// result contains the current pair.
 func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.OnReused(storagepb.CommandKind_COMMAND_KIND_PUT, put),
@@ -38,8 +38,8 @@ func put(tx state.Tx, cmd *storagepb.Put) (*storagepb.KvResult, error) {
 	return result, nil
 }
 
-// write sets the value of a key. It returns the previous pair if wanted is set and the key existed,
-// and nil otherwise.
+// write sets key to value. It returns the previous pair if wantPrev is set and the key existed, and
+// nil otherwise.
 func write(tx state.Tx, key, value []byte, wanted bool) (*Pair, error) {
 	stateKey := prefix + string(key)
 	before := Pair{Key: key}
@@ -47,7 +47,7 @@ func write(tx state.Tx, key, value []byte, wanted bool) (*Pair, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The revision of a command is the revision of the state after the command.
+	// Stamp the pair with the revision that the state will have after this command.
 	revision := tx.Revision() + 1
 	next := Pair{Value: value, CreateRevision: revision, ModRevision: revision, Version: 1}
 	if existed {
@@ -57,7 +57,7 @@ func write(tx state.Tx, key, value []byte, wanted bool) (*Pair, error) {
 	if !existed || !wanted {
 		return nil, nil
 	}
-	prev := before // allocates only if the pair is wanted
+	prev := before // copy here, so that only this path allocates
 	return &prev, nil
 }
 
@@ -98,8 +98,8 @@ func deleteRange(tx state.Tx, cmd *storagepb.DeleteRange) (*storagepb.KvResult, 
 	return &storagepb.KvResult{Deleted: deleted, Prev: prev}, nil
 }
 
-// remove deletes a range and returns the number of deleted keys. If wantPrev is set, it also
-// returns the deleted pairs. It returns an error if their size exceeds limit bytes.
+// remove deletes the keys in r and returns their number. If wantPrev is set, it also returns the
+// deleted pairs, or an error if they exceed limit bytes.
 func remove(tx state.Tx, r Range, wantPrev bool, limit int) (deleted int64, prev []*storagepb.KvPair, err error) {
 	from, to := r.Bounds()
 	if !wantPrev {

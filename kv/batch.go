@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// ValidateBatchPut returns ErrInvalidArgument with the name of the field if a batch is invalid.
+// ValidateBatchPut returns ErrInvalidArgument, naming the offending field, if cmd is invalid.
 func ValidateBatchPut(cmd *storagepb.BatchPut) error {
 	if len(cmd.Pairs) > MaxBatch {
 		return tooMany("kvs", len(cmd.Pairs), MaxBatch)
@@ -30,7 +30,7 @@ func ValidateBatchPut(cmd *storagepb.BatchPut) error {
 	return nil
 }
 
-// ValidateKeys returns ErrInvalidArgument with the name of the field if a list of keys is invalid.
+// ValidateKeys returns ErrInvalidArgument if there are too many keys or any key is invalid.
 func ValidateKeys(keys [][]byte) error {
 	if len(keys) > MaxBatch {
 		return tooMany("keys", len(keys), MaxBatch)
@@ -43,7 +43,7 @@ func ValidateKeys(keys [][]byte) error {
 	return nil
 }
 
-// ValidateMove returns ErrInvalidArgument with the name of the field if a move is invalid.
+// ValidateMove returns ErrInvalidArgument if the source or destination key of cmd is invalid.
 func ValidateMove(cmd *storagepb.MoveValue) error {
 	if err := ValidateKey("from_key", cmd.FromKey); err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// validateCompare returns ErrInvalidArgument with the name of the field if a comparison is invalid.
+// validateCompare returns ErrInvalidArgument, naming the offending field, if c is invalid.
 func validateCompare(c *metasrvpb.Compare) error {
 	if err := (Range{Key: c.GetKey(), End: c.GetRangeEnd()}).Validate(); err != nil {
 		return err
@@ -35,8 +35,8 @@ func isEqual(o metasrvpb.CompareOperator) bool {
 	return o == metasrvpb.CompareOperator_COMPARE_OPERATOR_EQUAL || o == metasrvpb.CompareOperator_COMPARE_OPERATOR_UNSPECIFIED
 }
 
-// compareRange reports whether a comparison is true for every key in its range. A range without
-// keys is compared as one absent key.
+// compareRange reports whether the comparison c holds for every key in its range. An empty range is
+// treated like a single missing key.
 func compareRange(v state.View, c *metasrvpb.Compare) (bool, error) {
 	if target, ok := c.GetTarget().(*metasrvpb.Compare_Exists); ok {
 		from, to := Range{Key: c.GetKey(), End: c.GetRangeEnd()}.Bounds()
@@ -59,7 +59,7 @@ func compareRange(v state.View, c *metasrvpb.Compare) (bool, error) {
 	return found || comparePair(nil, c), nil
 }
 
-// comparePair reports whether a comparison is true for one pair. pair is nil if the key is absent.
+// comparePair reports whether the comparison c holds for pair, which is nil if the key is missing.
 func comparePair(pair *Pair, c *metasrvpb.Compare) bool {
 	absent := pair == nil
 	if absent {

@@ -15,7 +15,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// prefix is the prefix of all keys. prefixEnd is the first key after them, because '0' follows '/'.
+// All keys of this package lie in [prefix, prefixEnd), because '0' follows '/' in ASCII.
 const (
 	prefix    = "kv/"
 	prefixEnd = "kv0"
@@ -32,7 +32,7 @@ type Range struct {
 	Key, End []byte
 }
 
-// Bounds returns the bounds of the range in the keys of the state. to is exclusive.
+// Bounds converts r to the half-open interval [from, to) of keys in the replicated state.
 func (r Range) Bounds() (from, to string) {
 	from = prefix + string(r.Key)
 	switch {
@@ -44,7 +44,7 @@ func (r Range) Bounds() (from, to string) {
 	return from, prefix + string(r.End)
 }
 
-// Get returns the pair of a key, nil if the key does not exist.
+// Get returns the pair stored under key, or nil if the key does not exist.
 func Get(v state.View, key []byte) (*Pair, error) {
 	p := &Pair{Key: key}
 	found, err := lookUp(v, prefix+string(key), p)
@@ -54,8 +54,8 @@ func Get(v state.View, key []byte) (*Pair, error) {
 	return p, nil
 }
 
-// lookUp reads the record under a key of the state into p, except p.Key. It returns false if there
-// is no record.
+// lookUp decodes the record under stateKey into p, leaving p.Key unchanged. It returns false if
+// there is no record.
 func lookUp(v state.View, stateKey string, p *Pair) (bool, error) {
 	record, ok := v.Get(stateKey)
 	if !ok {
@@ -67,7 +67,7 @@ func lookUp(v state.View, stateKey string, p *Pair) (bool, error) {
 	return true, nil
 }
 
-// Scan returns the pairs of a range in the order of their keys. It ends after an error.
+// Scan yields the pairs in r in key order. Iteration stops after the first error.
 func Scan(v state.View, r Range) iter.Seq2[Pair, error] {
 	return func(yield func(Pair, error) bool) {
 		from, to := r.Bounds()
@@ -84,7 +84,7 @@ func Scan(v state.View, r Range) iter.Seq2[Pair, error] {
 	}
 }
 
-// Count returns the number of keys in a range.
+// Count returns the number of keys in r.
 func Count(v state.View, r Range) int64 {
 	n := int64(0)
 	from, to := r.Bounds()
@@ -94,8 +94,7 @@ func Count(v state.View, r Range) int64 {
 	return n
 }
 
-// HaveMore reports whether the ranges together have more than n keys. It looks at no more keys than
-// that.
+// HaveMore reports whether the ranges contain more than n keys in total. It scans at most n+1 keys.
 func HaveMore(v state.View, n int, ranges ...Range) bool {
 	for _, r := range ranges {
 		for range v.Ascend(r.Bounds()) {
@@ -107,23 +106,23 @@ func HaveMore(v state.View, n int, ranges ...Range) bool {
 	return false
 }
 
-// Options has the options of Read.
+// Options controls how much data Read and Each return.
 type Options struct {
 	// Limit is the maximum number of pairs. 0 means no limit.
 	Limit int64
 	// KeysOnly omits the values.
 	KeysOnly bool
-	// PageBytes ends the page after the pair with which keys and values reach this size. 0 means no
-	// limit.
+	// PageBytes is a soft limit: reading stops once the keys and values read so far reach this
+	// size. 0 means no limit.
 	PageBytes uint64
 	// MaxBytes is the maximum size of keys and values. If the result is larger, Read returns
 	// ErrTooLarge. 0 means no limit.
 	MaxBytes int
 }
 
-// Read returns the pairs of a range in the order of their keys. more reports whether the range has
-// further pairs. Read returns the errors of Range.Validate, ErrInvalidArgument for a negative
-// limit, and ErrTooLarge.
+// Read returns the pairs in r in key order. more reports whether the result was truncated. Read
+// returns ErrInvalidArgument for an invalid range or a negative limit, and ErrTooLarge if
+// o.MaxBytes is exceeded.
 func Read(v state.View, r Range, o Options) (pairs []Pair, more bool, err error) {
 	more, err = Each(v, r, o, func(p Pair) error {
 		pairs = append(pairs, p)
@@ -156,7 +155,8 @@ func Each(v state.View, r Range, o Options, f func(Pair) error) (more bool, err 
 		}
 		size += p.size()
 		if o.MaxBytes > 0 && size > o.MaxBytes {
-			// A transaction stores this text in its result, so it must be the same in all releases.
+			// Don't change this message. It is stored in the replicated results of transactions, so
+			// all releases must produce the same text.
 			return false, metasrv.ErrTooLarge.With("the range holds more than the %d bytes that one answer can have; "+
 				"read it in pages: set limit, and go on behind the last key while there is more", o.MaxBytes)
 		}
@@ -168,9 +168,9 @@ func Each(v state.View, r Range, o Options, f func(Pair) error) (more bool, err 
 	return false, nil
 }
 
-// Changed returns the pair before and after a change of the state. ok is false if the change
-// concerns a key of another package. before is nil if the key did not exist. After a deletion,
-// after has only the key, and the revision as ModRevision.
+// Changed decodes c into the old and the new pair. ok is false if c is outside the key-value store.
+// before is nil if the key was created. If the key was deleted, only after.Key and
+// after.ModRevision are set.
 func Changed(c *state.Change, revision uint64) (before, after *Pair, ok bool, err error) {
 	if len(c.Key) < len(prefix) || c.Key[:len(prefix)] != prefix {
 		return nil, nil, false, nil

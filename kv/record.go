@@ -9,15 +9,14 @@ import (
 	"github.com/metasrv/metasrv/proto/metasrv/storage/wire"
 )
 
-// Pair is a key with its value and its history. Its byte slices must not be modified.
+// Pair is a key-value pair with its revisions and version. Its byte slices must not be modified.
 type Pair struct {
 	Key, Value []byte
-	// CreateRevision is the revision in which the key was created. If the key was deleted in
-	// between, this is its last creation.
+	// CreateRevision is the revision at which the key was most recently created.
 	CreateRevision uint64
 	// ModRevision is the revision of the last write.
 	ModRevision uint64
-	// Version is the number of writes since the creation, including the creation.
+	// Version is 1 when the key is created, and increases with each later write.
 	Version uint64
 }
 
@@ -29,8 +28,8 @@ func (p *Pair) toProto() *storagepb.KvPair {
 	}
 }
 
-// Field numbers of storagepb.KvRecord. Every put reads and writes a record, so this package encodes
-// and decodes records itself. The bytes are the same as with package proto.
+// Protobuf field numbers of storagepb.KvRecord. Records are encoded by hand for speed, because
+// every put reads and writes one. The encoding is identical to that of package proto.
 const (
 	createField  = 1
 	modField     = 2
@@ -38,8 +37,8 @@ const (
 	valueField   = 4
 )
 
-// encodeRecord encodes the record of a pair. It copies the value, which otherwise would keep a
-// whole log entry in memory.
+// encodeRecord encodes p as a KvRecord. It copies the value, so that the record doesn't pin the
+// whole raft log entry in memory.
 func encodeRecord(p *Pair) []byte {
 	size := wire.SizeVarint(p.CreateRevision) + wire.SizeVarint(p.ModRevision) + wire.SizeVarint(p.Version) + wire.SizeBytes(p.Value)
 	b := make([]byte, 0, size)
@@ -49,8 +48,8 @@ func encodeRecord(p *Pair) []byte {
 	return wire.AppendBytes(b, valueField, p.Value)
 }
 
-// decodeRecord decodes a record into p, except p.Key. The value shares memory with the record. Like
-// state.Decode, it refuses unknown fields.
+// decodeRecord decodes the KvRecord b into p, leaving p.Key unchanged. p.Value aliases b. Like
+// state.Decode, it rejects unknown fields.
 func decodeRecord(b []byte, p *Pair) error {
 	for len(b) > 0 {
 		field, kind, n := protowire.ConsumeTag(b)

@@ -9,8 +9,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// ValidateTxn returns ErrInvalidArgument with the name of the field if a transaction is invalid. A
-// list must not write a key twice, because it would be unclear which value is meant to remain.
+// ValidateTxn returns ErrInvalidArgument, naming the offending field, if cmd is invalid. Neither
+// the success nor the failure branch may write a key twice, because the intended value would be
+// ambiguous.
 func ValidateTxn(cmd *storagepb.Txn) error {
 	if len(cmd.Compares) > MaxTxnOps {
 		return tooMany("compare", len(cmd.Compares), MaxTxnOps)
@@ -38,7 +39,8 @@ func validateOps(list string, ops []*storagepb.TxnOp) error {
 	return validateWrites(list, ops)
 }
 
-// validateOp returns an error if an operation is invalid, and the name of its field.
+// validateOp checks op. It also returns the field path of op's kind, such as ".put", for use in the
+// error.
 func validateOp(op *storagepb.TxnOp) (field string, err error) {
 	switch op := op.GetOp().(type) {
 	case *storagepb.TxnOp_Range:
@@ -55,11 +57,11 @@ func validateOp(op *storagepb.TxnOp) (field string, err error) {
 	return "", metasrv.InvalidArgument("op", "is absent: say what to do, range, put or delete_range")
 }
 
-// validateWrites returns ErrInvalidArgument if a list puts a key twice, or puts and deletes the
-// same key. A list may delete a key twice.
+// validateWrites returns ErrInvalidArgument if ops put a key twice, or put and delete the same key.
+// Deleting a key twice is allowed.
 func validateWrites(list string, ops []*storagepb.TxnOp) error {
 	type deletion struct {
-		place    int
+		index    int
 		from, to string
 	}
 	var deletions []deletion
@@ -82,7 +84,7 @@ func validateWrites(list string, ops []*storagepb.TxnOp) error {
 		puts[key] = i
 		for _, d := range deletions {
 			if d.from <= key && key < d.to {
-				return duplicate(list, i, d.place)
+				return duplicate(list, i, d.index)
 			}
 		}
 	}
@@ -94,7 +96,7 @@ func duplicate(list string, i, other int) error {
 		"is also written by %s[%d]: a transaction writes no key twice", list, other)
 }
 
-// prefixField prefixes the field of an error with the path of the message.
+// prefixField prepends path to the request field that err names.
 func prefixField(place string, err error) error {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	if !ok {
@@ -110,7 +112,7 @@ func txn(tx state.Tx, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 	return execute(tx, cmd)
 }
 
-// ReadTxn executes a transaction that only reads.
+// ReadTxn executes a read-only transaction against v.
 func ReadTxn(v state.View, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 	if err := ValidateTxn(cmd); err != nil {
 		return nil, err
@@ -118,7 +120,7 @@ func ReadTxn(v state.View, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 	return execute(readOnlyTx{v}, cmd)
 }
 
-// ReadsOnly reports whether a transaction has no writes.
+// ReadsOnly reports whether cmd contains no writes.
 func ReadsOnly(cmd *storagepb.Txn) bool {
 	for _, list := range [][]*storagepb.TxnOp{cmd.Success, cmd.Failure} {
 		for _, op := range list {
@@ -130,7 +132,7 @@ func ReadsOnly(cmd *storagepb.Txn) bool {
 	return true
 }
 
-// readOnlyTx is a Tx for transactions that only read.
+// readOnlyTx adapts a View to the Tx interface. Writes panic.
 type readOnlyTx struct{ state.View }
 
 func (readOnlyTx) Put(key string, _ []byte) {
@@ -141,8 +143,8 @@ func (readOnlyTx) Delete(key string) {
 }
 func (readOnlyTx) Now() state.LeaderTime { return 0 }
 
-// execute runs the list that the comparisons select. All results together have the same maximum
-// size as the result of a single command.
+// execute evaluates the comparisons of cmd and runs its success or failure branch. The combined
+// results are limited to MaxResultBytes.
 func execute(tx state.Tx, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 	result := &storagepb.TxnResult{Succeeded: true}
 	for _, c := range cmd.Compares {
@@ -173,8 +175,8 @@ func execute(tx state.Tx, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 	return result, nil
 }
 
-// wrapOpError adds the name of the refused operation to an error. It does not change errors that
-// stop the member.
+// wrapOpError adds path, which identifies the failed operation, to err. Errors other than
+// *metasrv.Error are fatal to the member and are returned unchanged.
 func wrapOpError(place string, err error) error {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		return metasrv.InvalidArgument(place, "%s; the operations of a transaction can return %d bytes together", e.Message, MaxResultBytes)
@@ -211,7 +213,7 @@ func readInTxn(v state.View, op *storagepb.TxnRange, limit int) (*storagepb.TxnO
 	if op.CountOnly {
 		return &storagepb.TxnOpResult{Count: Count(v, r)}, nil
 	}
-	// MaxBytes 0 would mean no limit.
+	// Pass at least 1 as MaxBytes, because 0 would disable the limit.
 	pairs, more, err := Read(v, r, Options{Limit: op.Limit, KeysOnly: op.KeysOnly, MaxBytes: max(1, limit)})
 	if err != nil {
 		return nil, err

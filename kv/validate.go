@@ -4,21 +4,22 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// Limits for keys and values in bytes, and for the lists in a request.
+// Limits on requests. Key and value lengths are in bytes.
 const (
 	MaxKeyLength   = 4 << 10
 	MaxValueLength = 1 << 20
 	// MaxTxnOps is the maximum number of comparisons in a transaction, and of operations in each of
-	// its lists.
+	// its two branches.
 	MaxTxnOps = 128
 	// MaxBatch is the maximum number of keys in a batch.
 	MaxBatch = 16 << 10
-	// MaxResultBytes is the maximum size of the keys and values in the result of a command. A
-	// result is a part of the state until its client has acknowledged it.
+	// MaxResultBytes is the maximum total size of the keys and values that a command returns. The
+	// limit exists because results are kept in the replicated state until the client acknowledges
+	// them.
 	MaxResultBytes = 4 << 20
 )
 
-// Validate returns ErrInvalidArgument with the name of the field if the range is invalid.
+// Validate returns ErrInvalidArgument, naming the offending field, if r is invalid.
 func (r Range) Validate() error {
 	if len(r.End) == 0 {
 		return ValidateKey("key", r.Key)

@@ -8,10 +8,10 @@ import (
 // commandVersion is the command version that introduced the commands of this package.
 const commandVersion = 2
 
-// OwnersSince is the command version from which holders can have owners.
+// OwnersSince is the command version that introduced the Owner field of holders (lock sessions).
 const OwnersSince = 4
 
-// NewApplier returns the applier for holders and claims.
+// NewApplier returns the applier for lock and election commands.
 func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, openHolder).Since(commandVersion), ownerMinVersion[*storagepb.OpenHolder]),

@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// claim adds a claim at the end of the queue for a name. If the holder already has a claim on the
-// name, claim returns that one.
+// claim queues a holder for the lock or election cmd.Name. If the holder is already queued, it
+// returns the existing claim.
 func claim(tx state.Tx, cmd *storagepb.Claim) (*storagepb.ClaimResult, error) {
 	if err := validateClaim(cmd); err != nil {
 		return nil, err
@@ -50,7 +50,8 @@ func validateClaim(cmd *storagepb.Claim) error {
 	return validateValue(cmd.Value)
 }
 
-// claimant returns the holder of a new claim. If the command names no holder, claimant creates one.
+// claimant returns cmd.Holder after checking that it exists and may add another claim. If
+// cmd.Holder is 0, it creates a holder (lock session) for this claim alone.
 func claimant(tx state.Tx, cmd *storagepb.Claim) (uint64, error) {
 	if cmd.Holder == 0 {
 		holder, _, err := addHolder(tx, &storagepb.HolderRecord{TtlMs: cmd.TtlMs, Name: cmd.HolderName, OfClaim: true, Owner: cmd.Owner})
@@ -68,7 +69,8 @@ func claimant(tx state.Tx, cmd *storagepb.Claim) (uint64, error) {
 	return cmd.Holder, nil
 }
 
-// withdraw removes a claim. If there is no such claim, it does nothing.
+// withdraw releases a lock or leaves its queue by removing the claim of cmd.Holder. It does nothing
+// if there is no such claim.
 func withdraw(tx state.Tx, cmd *storagepb.Withdraw) (*storagepb.ClaimResult, error) {
 	if err := validateKind(cmd.Kind); err != nil {
 		return nil, err
@@ -89,8 +91,8 @@ func withdraw(tx state.Tx, cmd *storagepb.Withdraw) (*storagepb.ClaimResult, err
 	return result, removeClaims(tx, key, func(holder uint64) bool { return holder == cmd.Holder })
 }
 
-// proclaim changes the value of the first claim on a name. The holder and the fencing token must
-// match.
+// proclaim updates the value published by the current owner of cmd.Name. The holder and the fencing
+// token in cmd must match the owner's.
 func proclaim(tx state.Tx, cmd *storagepb.Proclaim) (*storagepb.ClaimResult, error) {
 	if err := validateKind(cmd.Kind); err != nil {
 		return nil, err
@@ -122,24 +124,24 @@ func proclaim(tx state.Tx, cmd *storagepb.Proclaim) (*storagepb.ClaimResult, err
 	return resultAt(claims, 0)
 }
 
-// removeClaims removes the claims of the holders for which gone returns true. key is the key of a
-// name.
-func removeClaims(tx state.Tx, key string, gone func(holder uint64) bool) error {
+// removeClaims removes from the queue stored under key each claim whose holder satisfies
+// shouldRemove.
+func removeClaims(tx state.Tx, key string, shouldRemove func(holder uint64) bool) error {
 	claims, err := readQueue(tx, key)
 	if err != nil {
 		return err
 	}
 	left := claims[:0]
 	for i, claim := range claims {
-		if !gone(claims.holder(i)) {
+		if !shouldRemove(claims.holder(i)) {
 			left = append(left, claim)
 		}
 	}
 	return store(tx, key, left)
 }
 
-// store writes the claims on a name. If another claim has become the first, it gets its fencing
-// token, and its holder is renewed.
+// store writes the queue claims under key. A claim that has just reached the head is assigned a
+// fencing token, and its holder is renewed.
 func store(tx state.Tx, key string, claims queue) error {
 	if len(claims) == 0 {
 		tx.Delete(key)
@@ -150,7 +152,7 @@ func store(tx state.Tx, key string, claims queue) error {
 		return err
 	}
 	if first.FencingToken == 0 {
-		// The command increases the revision by 1, so this is the revision after the command.
+		// The token is the revision that the state will have after this command.
 		first.FencingToken = tx.Revision() + 1
 		claims[0] = state.Encode(first)
 		record, err := Holder(tx, first.Holder)

@@ -1,12 +1,11 @@
-// Package lock implements locks and elections. A holder is like a lease in etcd. Both consist of
-// claims on a name, in the order of their arrival. The first claim owns the name. An election is a
-// lock with a value.
+// Package lock implements distributed locks and elections. Each lock or election is a named FIFO
+// queue of claims, and the claim at the head owns it. An election is a lock with a value.
 //
-// A holder has claims on names, and keeps them as long as it is renewed. Holders expire in leader
-// time. The command that removes a holder names the holder's last renewal, so a later renewal
-// prevents the removal (rule 5 of docs/correctness.md).
+// Each claim belongs to a holder: a lock session, like an etcd lease. A holder keeps its claims as
+// long as it is renewed within its TTL, measured in leader time. An expiry command carries the time
+// of the holder's last renewal, so a later renewal prevents the expiry (rule 5 of
+// docs/correctness.md).
 //
-// When a claim becomes the first, it gets a fencing token, which is the revision at that moment
-// (rule 7). A resource that the name protects must refuse a token that is lower than one it has
-// seen.
+// When a claim reaches the head of its queue, the current revision becomes its fencing token (rule
+// 7). A resource protected by the lock must reject any token lower than the highest it has seen.
 package lock

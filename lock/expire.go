@@ -5,9 +5,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// expireHolders removes the named holders that have expired. It doesn't check how long the current
-// metasrv leader has led, because Renewals.Expire did that. Leader time stands still while there is
-// no metasrv leader. So a holder has been silent for at least as long as leader time says.
+// expireHolders removes the holders (lock sessions) listed in cmd, unless they were renewed or
+// their TTL has not elapsed. The grace period after a leader change is enforced by Renewals.Expire,
+// not here. No holder expires early, because leader time pauses while there is no metasrv leader.
 func expireHolders(tx state.Tx, cmd *storagepb.ExpireHolders) (*storagepb.ExpireHoldersResult, error) {
 	gone, order := make(map[uint64]bool, len(cmd.Holders)), make([]uint64, 0, len(cmd.Holders))
 	for _, use := range cmd.Holders {

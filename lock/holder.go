@@ -16,7 +16,7 @@ func openHolder(tx state.Tx, cmd *storagepb.OpenHolder) (*storagepb.HolderResult
 	return &storagepb.HolderResult{Holder: holder, Record: record}, nil
 }
 
-// addHolder stores a new holder, and returns its id.
+// addHolder stores a new holder (lock session) and returns its id.
 func addHolder(tx state.Tx, record *storagepb.HolderRecord) (uint64, *storagepb.HolderRecord, error) {
 	if err := ValidateTTL(record.TtlMs); err != nil {
 		return 0, nil, err
@@ -49,7 +49,8 @@ func renew(tx state.Tx, holder uint64, record *storagepb.HolderRecord) {
 	tx.Put(holderKey(holder), state.Encode(record))
 }
 
-// closeHolder removes a holder with its claims. If the holder doesn't exist, it does nothing.
+// closeHolder removes a holder (lock session) and releases its claims. It does nothing if the
+// holder doesn't exist.
 func closeHolder(tx state.Tx, cmd *storagepb.CloseHolder) (*storagepb.HolderResult, error) {
 	result := &storagepb.HolderResult{Holder: cmd.Holder}
 	if _, open := tx.Get(holderKey(cmd.Holder)); !open {
@@ -58,22 +59,22 @@ func closeHolder(tx state.Tx, cmd *storagepb.CloseHolder) (*storagepb.HolderResu
 	return result, removeHolders(tx, map[uint64]bool{cmd.Holder: true}, []uint64{cmd.Holder})
 }
 
-// removeHolders removes holders with their claims. gone and order have the same holders. All claims
-// on a name are removed together. So only the next remaining claim gets a fencing token, and no
-// claim that is about to be removed.
-func removeHolders(tx state.Tx, gone map[uint64]bool, order []uint64) error {
-	for _, holder := range order {
+// removeHolders deletes the given holders and their claims. idSet and ids must contain the same
+// holders. Each queue is updated in a single write, so the lock is never granted to a holder that
+// is about to be deleted.
+func removeHolders(tx state.Tx, idSet map[uint64]bool, ids []uint64) error {
+	for _, holder := range ids {
 		prefix := holderKey(holder) + "/"
 		for key := range tx.Ascend(prefix, prefixEnd(prefix)) {
 			claims := strings.TrimPrefix(key, prefix)
 			tx.Delete(key)
-			if err := removeClaims(tx, claims, func(holder uint64) bool { return gone[holder] }); err != nil {
+			if err := removeClaims(tx, claims, func(holder uint64) bool { return idSet[holder] }); err != nil {
 				return err
 			}
 		}
 		tx.Delete(holderKey(holder))
 	}
-	left := state.Peek(tx, holderCountKey, 0) - uint64(len(order))
+	left := state.Peek(tx, holderCountKey, 0) - uint64(len(ids))
 	putCount(tx, left)
 	return nil
 }

@@ -8,9 +8,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Key prefixes of the records in this package. Each claim also has a key of its own: the key of its
-// holder, a slash, and the key of the name. With these keys, the claims of a holder can be found
-// when the holder ends.
+// Key prefixes of this package. Each claim also has an index key of the form "<holder key>/<queue
+// key>". The index is used to release a holder's claims when it closes or expires.
 const (
 	LockPrefix     = "lock/"
 	ElectionPrefix = "election/"
@@ -20,16 +19,17 @@ const (
 	holderCountKey    = "seq/holders"
 )
 
-// prefixes has the prefix of each kind of claims.
+// prefixes maps each claim kind (lock or election) to its key prefix.
 var prefixes = map[storagepb.ClaimKind]string{
 	storagepb.ClaimKind_CLAIM_KIND_LOCK:     LockPrefix,
 	storagepb.ClaimKind_CLAIM_KIND_ELECTION: ElectionPrefix,
 }
 
-// Key returns the key of the record with all claims on a name.
+// Key returns the state key of the queue of the named lock or election.
 func Key(kind storagepb.ClaimKind, name []byte) string { return prefixes[kind] + string(name) }
 
-// ClaimKey returns a key that exists as long as a holder has a claim on a name.
+// ClaimKey returns the index key that exists while holder owns or waits for the named lock or
+// election.
 func ClaimKey(kind storagepb.ClaimKind, name []byte, holder uint64) string {
 	return claimKey(holder, Key(kind, name))
 }
@@ -38,11 +38,12 @@ func holderKey(holder uint64) string { return state.IDKey(HolderPrefix, holder) 
 
 func claimKey(holder uint64, claims string) string { return holderKey(holder) + "/" + claims }
 
-// prefixEnd returns the first key after all keys with a prefix. The prefix must end with a slash.
+// prefixEnd returns the exclusive upper bound of the keys that start with prefix, which must end
+// with a slash.
 func prefixEnd(prefix string) string { return prefix[:len(prefix)-1] + "0" }
 
-// parseHolderKey returns the holder from the key of its record. It returns false for the keys of
-// its claims.
+// parseHolderKey parses the holder id from the key of a holder record. It returns false for claim
+// index keys, which share the prefix.
 func parseHolderKey(key string) (uint64, bool) {
 	id := strings.TrimPrefix(key, HolderPrefix)
 	if len(id) != 16 {

@@ -7,18 +7,18 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// queue has the encoded claims on a name, in order. A name may have thousands of claims, and each
-// command changes only one or two of them. Decoding all of them would take a hundred times as long.
+// queue holds the claims on one lock or election, oldest first. They stay encoded because a command
+// changes only one or two of possibly thousands. Decoding them all would be a hundred times slower.
 type queue [][]byte
 
-// Field numbers of fields that are read without decoding the message.
+// Protobuf numbers of the fields that are read without decoding the whole message.
 const (
 	claimsField = 1 // in ClaimsRecord
 	holderField = 1 // in ClaimRecord
 )
 
-// readQueue returns the claims under a key. The caller must not modify them, because they belong to
-// the state.
+// readQueue returns the queue stored under key. The encoded claims alias the state and must not be
+// modified.
 func readQueue(v state.View, key string) (queue, error) {
 	value, _ := v.Get(key)
 	var l queue
@@ -50,9 +50,9 @@ func (l queue) encode() []byte {
 	return b
 }
 
-// holder returns the holder of the claim with index at.
-func (l queue) holder(at int) uint64 {
-	holder, _ := state.Field(l[at], holderField)
+// holder returns the holder id of the i-th claim.
+func (l queue) holder(i int) uint64 {
+	holder, _ := state.Field(l[i], holderField)
 	return holder
 }
 
@@ -66,9 +66,9 @@ func (l queue) find(holder uint64) int {
 	return -1
 }
 
-func (l queue) claim(at int) (*storagepb.ClaimRecord, error) {
+func (l queue) claim(i int) (*storagepb.ClaimRecord, error) {
 	claim := &storagepb.ClaimRecord{}
-	if err := state.Decode(l[at], claim); err != nil {
+	if err := state.Decode(l[i], claim); err != nil {
 		return nil, damaged("a claim", err)
 	}
 	return claim, nil

@@ -8,28 +8,29 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Renewals decides which holders expire in one term of a metasrv leader. It also remembers the
-// renewals that the log has refused, for example because a disk was full. The zero value is ready
-// to use, and safe for concurrent use.
+// Renewals decides which holders (lock sessions) expire during one metasrv leader's term. It also
+// tracks renewals that could not be written to the raft log, for example because a disk was full.
+// The zero value is ready to use, and safe for concurrent use.
 //
-// A later metasrv leader doesn't know these renewals. It doesn't need them, because it waits a full
-// time to live before it expires a holder.
+// These in-memory renewals are lost on a leader change. The loss is safe, because a new leader
+// waits a full TTL before it expires any holder.
 type Renewals struct {
 	mu sync.Mutex
-	// refused has the latest refused renewal of each holder.
+	// refused maps each holder to the time of its latest renewal that could not be written to the
+	// raft log.
 	refused map[uint64]state.LeaderTime
-	// expiring has the holders that commands are about to remove. The value is the renewal that the
-	// command names.
+	// expiring contains the holders with an expiry command in flight. The value is the RenewedAtMs
+	// that the command expects.
 	expiring map[uint64]uint64
 }
 
-// Refused records a renewal that the log has refused. now must not be before the renewal arrived.
-// Refused returns false if the renewal doesn't count, because a command may be about to remove the
-// holder.
+// Refused records in memory a renewal that could not be written to the raft log. now must not
+// precede the renewal's arrival. Refused returns false and ignores the renewal if an expiry command
+// for holder may be in flight.
 //
-// If Refused returns true, the caller still needs a barrier that begins after the call. The barrier
-// proves that no later metasrv leader had taken over. Its view shows whether the holder was already
-// removed.
+// After a true result, the caller must start a read barrier before acknowledging the renewal. The
+// barrier confirms that this member still leads, and its view shows whether the holder still
+// exists.
 func (r *Renewals) Refused(v state.View, holder uint64, now state.LeaderTime) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -45,11 +46,11 @@ func (r *Renewals) Refused(v state.View, holder uint64, now state.LeaderTime) bo
 	return true
 }
 
-// Expire returns holders that were not renewed within their time to live. It returns at most as
-// many as one command can remove. The caller must propose the command.
+// Expire returns up to maxExpiriesPerCommand holders that were not renewed within their TTL. The
+// caller must propose an ExpireHolders command for them.
 //
-// since is the leader time at which the current metasrv leader took over. Silence before that
-// doesn't count, because there was no metasrv leader that could receive renewals.
+// since is the leader time at which the current metasrv leader took over. TTLs restart at that
+// time, because clients could not renew while there was no leader.
 func (r *Renewals) Expire(v state.View, since, now state.LeaderTime) []*storagepb.HolderUse {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -71,8 +72,8 @@ func (r *Renewals) Expire(v state.View, since, now state.LeaderTime) []*storagep
 	return uses
 }
 
-// forget removes refused renewals that are too old to count. It also removes a holder from
-// r.expiring if the command to remove it can't succeed any more. r.mu is held.
+// forget drops the in-memory renewals that are older than their holder's TTL. It also drops the
+// entries of r.expiring whose holder was renewed or removed. r.mu must be held.
 func (r *Renewals) forget(v state.View, now state.LeaderTime) {
 	maps.DeleteFunc(r.refused, func(holder uint64, at state.LeaderTime) bool {
 		record, err := Holder(v, holder)

@@ -7,13 +7,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// UnlockKey encodes the holder and the name of a claim into one key. The GreptimeDB protocol has
-// only this field for both.
+// UnlockKey packs a holder id and a lock name into one key, because GreptimeDB's unlock request has
+// only a single key field.
 func UnlockKey(holder uint64, name []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(nil, holder), name...)
 }
 
-// ClaimToUnlock returns the holder and the name of the claim to withdraw.
+// ClaimToUnlock extracts the holder id and the lock name from req.
 func ClaimToUnlock(req *metasrvpb.UnlockRequest) (holder uint64, name []byte, err error) {
 	key, byName := req.GetKey(), req.GetHolder() != 0 || len(req.GetName()) > 0
 	switch {

@@ -7,23 +7,23 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// Limits for holders and claims. The result of a command depends on them. So a change of a limit
-// needs a new command version.
+// Limits on holders (lock sessions) and claims. Changing a limit requires a new command version,
+// because all members must compute the same result for a command.
 const (
 	MinTTL = 500 * time.Millisecond
 	MaxTTL = 24 * time.Hour
 	// MaxNameBytes is the size limit for the names of locks, elections and holders.
 	MaxNameBytes = 1 << 10
-	// MaxValueBytes is the size limit for the value of a candidate.
+	// MaxValueBytes is the size limit for the value that an election candidate publishes.
 	MaxValueBytes = 64 << 10
 
 	maxHolders            = 100_000
-	maxClaims             = 10_000 // on one name
+	maxClaims             = 10_000 // per lock or election
 	maxHolderClaims       = 10_000
 	maxExpiriesPerCommand = 256
 )
 
-// ValidateTTL returns ErrInvalidArgument if a time to live is out of range.
+// ValidateTTL returns ErrInvalidArgument unless ms milliseconds is between MinTTL and MaxTTL.
 func ValidateTTL(ms uint64) error {
 	if ms < uint64(MinTTL.Milliseconds()) || ms > uint64(MaxTTL.Milliseconds()) {
 		return metasrv.InvalidArgument("ttl_ms", "is %d, but must be %d to %d", ms, MinTTL.Milliseconds(), MaxTTL.Milliseconds())

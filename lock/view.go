@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Holder returns a holder, or ErrHolderNotFound.
+// Holder returns the record of the holder (lock session) with the given id, or ErrHolderNotFound.
 func Holder(v state.View, holder uint64) (*storagepb.HolderRecord, error) {
 	value, open := v.Get(holderKey(holder))
 	if !open {
@@ -26,10 +26,10 @@ func Holder(v state.View, holder uint64) (*storagepb.HolderRecord, error) {
 	return record, nil
 }
 
-// WasOpened reports whether the id of a holder has been given out. Ids are never used again.
+// WasOpened reports whether the given holder id was ever assigned. Ids are never reused.
 func WasOpened(v state.View, holder uint64) bool { return holder < state.Peek(v, holderSequenceKey, 1) }
 
-// Holders returns all holders with their ids, in the order of the ids.
+// Holders yields the id and record of every holder (lock session), in id order.
 func Holders(v state.View) iter.Seq2[uint64, *storagepb.HolderRecord] {
 	return func(yield func(uint64, *storagepb.HolderRecord) bool) {
 		for key, value := range v.Ascend(HolderPrefix, prefixEnd(HolderPrefix)) {
@@ -45,7 +45,7 @@ func Holders(v state.View) iter.Seq2[uint64, *storagepb.HolderRecord] {
 	}
 }
 
-// AnyHolder reports whether there are any holders.
+// AnyHolder reports whether at least one holder (lock session) is open.
 func AnyHolder(v state.View) bool {
 	for range v.Ascend(HolderPrefix, prefixEnd(HolderPrefix)) {
 		return true
@@ -53,21 +53,21 @@ func AnyHolder(v state.View) bool {
 	return false
 }
 
-// Claims returns the claims on a name in order. The first claim owns the name.
+// Claims returns the queue of the named lock or election: first the owner, then the waiters.
 func Claims(v state.View, kind storagepb.ClaimKind, name []byte) ([]*storagepb.ClaimRecord, error) {
 	claims, err := read(v, Key(kind, name))
 	return claims.GetClaims(), err
 }
 
-// Position is the position of a claim in the queue for its name.
+// Position locates a claim in the queue of its lock or election.
 type Position struct {
 	Claim *storagepb.ClaimRecord
-	// Before is the holder of the claim directly before this one, or 0 if this claim is the first.
+	// Before is the holder id of the preceding claim, or 0 if Claim is at the head of the queue.
 	Before uint64
 }
 
-// PositionOf returns the position of a holder's claim on a name. It returns ErrNotHeld if there is
-// no such claim.
+// PositionOf returns holder's position in the queue of the named lock or election. It returns
+// ErrNotHeld if holder is not queued.
 func PositionOf(v state.View, kind storagepb.ClaimKind, name []byte, holder uint64) (Position, error) {
 	claims, err := readQueue(v, Key(kind, name))
 	if err != nil {
@@ -85,13 +85,13 @@ func PositionOf(v state.View, kind storagepb.ClaimKind, name []byte, holder uint
 	return Position{Claim: claim, Before: before}, err
 }
 
-// MaxNameClaimsBytes is the size limit for all claims on a name together, because each change
-// writes all of them. It allows 1,000 candidates with values of 2 KiB. The metasrv leader checks
-// the limit before it proposes a claim, so concurrent claims may exceed it a little.
+// MaxNameClaimsBytes limits the encoded size of one lock or election queue, because each change
+// rewrites the whole queue. It allows 1,000 candidates with values of 2 KiB. The metasrv leader
+// checks the limit before it proposes a claim, so concurrent claims may exceed it slightly.
 const MaxNameClaimsBytes = 2 << 20
 
-// CheckCapacity returns ErrTooManyClaims if a new claim with this value would exceed
-// MaxNameClaimsBytes. A holder that already has a claim on the name always passes.
+// CheckCapacity returns ErrTooManyClaims if adding value would grow the named queue beyond
+// MaxNameClaimsBytes. It returns nil if holder is already queued.
 func CheckCapacity(v state.View, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
 	claims, _ := v.Get(Key(kind, name))
 	if len(claims)+len(value) <= MaxNameClaimsBytes {
@@ -104,7 +104,8 @@ func CheckCapacity(v state.View, kind storagepb.ClaimKind, name []byte, holder u
 		name, len(claims)>>10, MaxNameClaimsBytes>>10)
 }
 
-// AnyNotRenewed reports whether any holder with a claim on a name was not renewed since a time.
+// AnyNotRenewed reports whether any holder queued for the named lock or election was last renewed
+// before the given time.
 func AnyNotRenewed(v state.View, kind storagepb.ClaimKind, name []byte, since state.LeaderTime) bool {
 	claims, err := readQueue(v, Key(kind, name))
 	if err != nil {
@@ -119,7 +120,8 @@ func AnyNotRenewed(v state.View, kind storagepb.ClaimKind, name []byte, since st
 	return false
 }
 
-// SameFirst reports whether a change of the claims on a name has left the first claim unchanged.
+// SameFirst reports whether c, a change of a lock or election queue, left the owner's claim
+// unchanged.
 func SameFirst(c *state.Change) bool { return bytes.Equal(firstClaim(c.Prev), firstClaim(c.Value)) }
 
 var (
@@ -128,8 +130,8 @@ var (
 	errClaims = errors.New("the record does not have claims")
 )
 
-// firstClaim returns the first claim in a stored record. The claim is encoded. It doesn't read the
-// rest of the record.
+// firstClaim returns the first claim of an encoded ClaimsRecord, without decoding it or reading the
+// other claims.
 func firstClaim(record []byte) (claim []byte) {
 	_ = state.EachField(record, func(number protowire.Number, _ uint64, value []byte) error {
 		if number != claimsField {
@@ -141,14 +143,14 @@ func firstClaim(record []byte) (claim []byte) {
 	return claim
 }
 
-// Named has a name and the claims on it.
+// Named is a lock or election with its name and its queue of claims.
 type Named struct {
 	Name   []byte
 	Claims []*storagepb.ClaimRecord
 }
 
-// AllAfter returns the claims on each name that has the prefix and is greater than name. kind
-// selects locks or elections.
+// AllAfter yields the locks or elections, depending on kind, whose names start with prefix and sort
+// after name.
 func AllAfter(v state.View, kind storagepb.ClaimKind, prefix, name []byte) iter.Seq2[Named, error] {
 	return func(yield func(Named, error) bool) {
 		whole := prefixes[kind]
@@ -178,7 +180,7 @@ func read(v state.View, key string) (*storagepb.ClaimsRecord, error) {
 	return claims, nil
 }
 
-// describe returns a human-readable text that names a holder.
+// describe formats the holder's id and name for error messages.
 func describe(v state.View, holder uint64) string {
 	record, err := Holder(v, holder)
 	if err != nil || record.Name == "" {

@@ -12,36 +12,36 @@ import (
 const (
 	// Since is the command version that introduced procedures.
 	Since = 2
-	// decisionSince is the command version that introduced procedures with a decision.
+	// decisionSince is the command version that introduced ProcedureSpec.DecisionId.
 	decisionSince = 3
-	// announceSince is the command version that introduced the change AnnounceAddresses.
+	// announceSince is the command version that introduced the AnnounceAddresses region change.
 	announceSince = 4
-	// MaxRunning is the largest number of procedures that have not ended.
+	// MaxRunning is the maximum number of unfinished procedures.
 	MaxRunning = 1000
-	// KeptEnded is the number of ended procedures that the state keeps.
+	// KeptEnded is the number of finished procedures whose records are retained.
 	KeptEnded = 1000
-	// maxEvictionScan is how many of the oldest ended procedures are checked to find one to remove.
+	// maxEvictionScan limits how many finished procedures are scanned to choose a record to evict.
 	maxEvictionScan = 64
 )
 
-// Effects has the functions with which procedures change the state of other packages. Each change
-// is a part of the procedure's command.
+// Effects holds the callbacks through which procedures modify records owned by other packages. They
+// run in the transaction of the procedure's command.
 type Effects struct {
-	// ChangeRegions executes changes of regions. Each change can succeed or fail on its own, and
-	// has its own result.
+	// ChangeRegions applies a batch of region changes. Each change succeeds or fails independently
+	// and has its own result.
 	ChangeRegions func(state.Tx, *storagepb.ChangeRegions) (*storagepb.ChangeRegionsResult, error)
-	// SetDrain sets whether a node is being drained or was drained. It returns the previous value.
+	// SetDrain sets a node's drain status and returns the previous status.
 	SetDrain func(state.Tx, metasrv.NodeID, metasrvpb.NodeDrain) (metasrvpb.NodeDrain, error)
-	// RemoveNode removes a node for good.
+	// RemoveNode removes a node permanently.
 	RemoveNode func(state.Tx, metasrv.NodeID) error
-	// NodeRemoved marks the replicas of a removed node as dropped, so that no dropped table waits
-	// for the node.
+	// NodeRemoved marks the replicas of a removed node as dropped, so that table drops don't wait
+	// for the node's confirmation.
 	NodeRemoved func(state.Tx, metasrv.NodeID) error
 	// SetReplicas sets how many replicas each region of a table should have. It returns the
 	// previous number.
 	SetReplicas func(state.Tx, metasrv.TableID, uint32) (uint32, error)
-	// BeginDecision tells a decision of the scheduler that a new procedure executes it. The
-	// procedure isn't created if that returns an error. EndDecision tells the decision the outcome.
+	// BeginDecision links a new procedure to the scheduler decision that it executes. If it fails,
+	// the procedure isn't created. EndDecision records the procedure's outcome in the decision.
 	BeginDecision, EndDecision func(state.Tx, *storagepb.ProcedureRecord) error
 }
 
@@ -58,7 +58,7 @@ func NewApplier(e Effects) state.Applier {
 	)
 }
 
-// createVersion returns the command version that a CreateProcedure needs because of its fields.
+// createVersion returns the minimum command version that supports all fields set in cmd.
 func createVersion(cmd *storagepb.CreateProcedure) uint32 {
 	if cmd.Spec.GetDecisionId() != 0 {
 		return decisionSince
@@ -66,7 +66,7 @@ func createVersion(cmd *storagepb.CreateProcedure) uint32 {
 	return Since
 }
 
-// stepVersion returns the command version that a step needs.
+// stepVersion returns the minimum command version that supports all fields set in cmd.
 func stepVersion(cmd *storagepb.StepProcedure) uint32 {
 	if cmd.GetChange().GetAnnounceAddresses() != nil {
 		return announceSince
@@ -74,8 +74,8 @@ func stepVersion(cmd *storagepb.StepProcedure) uint32 {
 	return Since
 }
 
-// create starts a procedure and takes its locks. It returns ErrProcedureConflict if another
-// procedure has one of the locks.
+// create starts a procedure and acquires its locks. It returns ErrProcedureConflict if another
+// procedure holds any of them.
 func (a *applier) create(tx state.Tx, cmd *storagepb.CreateProcedure) (*storagepb.ProcedureResult, error) {
 	spec, kind := cmd.Spec, plannerOf(cmd.Spec.GetKind())
 	if err := kind.validate(spec); err != nil {
@@ -117,7 +117,7 @@ func (a *applier) create(tx state.Tx, cmd *storagepb.CreateProcedure) (*storagep
 	return &storagepb.ProcedureResult{Procedure: record}, nil
 }
 
-// checkParent returns an error if a new procedure has a parent that is not running.
+// checkParent returns an error if spec references a parent procedure that is not running.
 func checkParent(v state.View, spec *storagepb.ProcedureSpec) error {
 	if spec.ParentId == 0 {
 		return nil

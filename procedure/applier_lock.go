@@ -8,7 +8,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// locks returns the keys of the locks that a procedure has while it runs.
+// locks returns the lock keys for the region, table or node that spec changes.
 func locks(spec *storagepb.ProcedureSpec) []string {
 	switch {
 	case spec.RegionId != 0:
@@ -29,7 +29,7 @@ func lock(tx state.Tx, r *storagepb.ProcedureRecord) error {
 	return nil
 }
 
-// conflict returns the error for a procedure that needs a lock of another procedure.
+// conflict returns the error reporting that spec needs a lock held by procedure holderID.
 func conflict(v state.View, wanted *storagepb.ProcedureSpec, other uint64) error {
 	what := "something else"
 	if r, err := Get(v, other); err == nil {
@@ -47,7 +47,7 @@ func unlock(tx state.Tx, r *storagepb.ProcedureRecord) {
 	}
 }
 
-// ignoreNotFound returns err, or nil if err means that a node or a table no longer exists.
+// ignoreNotFound returns nil if err is ErrNodeNotFound or ErrTableNotFound, and err otherwise.
 func ignoreNotFound(err error) error {
 	if errors.Is(err, metasrv.ErrNodeNotFound) || errors.Is(err, metasrv.ErrTableNotFound) {
 		return nil
@@ -55,7 +55,8 @@ func ignoreNotFound(err error) error {
 	return err
 }
 
-// asCommandError converts err to an error that a command may return.
+// asCommandError converts err to a *metasrv.Error, so that it fails only the command. Other error
+// types are fatal to the member.
 func asCommandError(err error) error {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		return e

@@ -6,8 +6,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// RestoreHook ends all running procedures of a restored or recovered state. Their regions on the
-// nodes may be newer than the state. RestoreHook doesn't reverse changes of regions.
+// RestoreHook marks all running procedures as FAILED after a restore or recovery, because the
+// datanodes may be ahead of the restored state. It doesn't roll back their region changes.
 func RestoreHook(tx state.Tx) error {
 	var records []*storagepb.ProcedureRecord
 	for r, err := range Running(tx) {

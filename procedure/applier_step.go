@@ -7,9 +7,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// step advances a procedure and changes its region in one command. Either both changes happen or
-// neither. step returns ErrProcedureChanged if the record has changed since the step was planned.
-// If the change of the region is refused, step returns that error.
+// step atomically advances a procedure and applies its region change. It returns
+// ErrProcedureChanged if the record was modified after the step was planned. It also fails if the
+// region change is rejected.
 func (a *applier) step(tx state.Tx, cmd *storagepb.StepProcedure) (*storagepb.ProcedureResult, error) {
 	r, err := running(tx, cmd.Id)
 	if err != nil {
@@ -53,8 +53,8 @@ func (a *applier) change(tx state.Tx, r *storagepb.ProcedureRecord, change *stor
 	return nil
 }
 
-// put stores a changed record. If the procedure has ended, put also releases its locks and calls
-// onEnd.
+// put stores the updated record r. If the procedure has finished, it also releases the locks and
+// calls onEnd.
 func (a *applier) put(tx state.Tx, r *storagepb.ProcedureRecord, wallTime int64) (*storagepb.ProcedureResult, error) {
 	r.Version++
 	if !isTerminal(r.State) {
@@ -77,12 +77,12 @@ func (a *applier) put(tx state.Tx, r *storagepb.ProcedureRecord, wallTime int64)
 	return &storagepb.ProcedureResult{Procedure: r}, trim(tx, r.Id)
 }
 
-// trim removes an old ended procedure if there are more than KeptEnded. ended is the id of the
-// procedure that has just ended, which stays.
-func trim(tx state.Tx, ended uint64) error {
+// trim counts a newly finished procedure, and evicts an old record if more than KeptEnded are
+// retained. It never evicts justEndedID.
+func trim(tx state.Tx, justEndedID uint64) error {
 	n := state.Peek(tx, endedCountKey, 0) + 1
 	if n > KeptEnded {
-		key, err := evictionCandidate(tx, ended)
+		key, err := evictionCandidate(tx, justEndedID)
 		if err != nil {
 			return err
 		}
@@ -93,13 +93,13 @@ func trim(tx state.Tx, ended uint64) error {
 	return nil
 }
 
-// evictionCandidate returns the key of the ended procedure to remove. It prefers the oldest child
-// procedure, because an operator may still want the result of its parent. If none of the oldest
-// maxEvictionScan procedures is a child, it returns the oldest procedure.
-func evictionCandidate(tx state.Tx, ended uint64) (oldest string, err error) {
+// evictionCandidate returns the key of the finished procedure to evict. It prefers the oldest child
+// procedure, because operators care more about the results of parents. If the oldest
+// maxEvictionScan procedures include no child, it returns the oldest.
+func evictionCandidate(tx state.Tx, justEndedID uint64) (oldest string, err error) {
 	scanned := 0
 	for key, value := range tx.Ascend(endedPrefix, endedStop) {
-		if key == endedRecordKey(ended) {
+		if key == endedRecordKey(justEndedID) {
 			continue
 		}
 		if oldest == "" {
@@ -119,9 +119,8 @@ func evictionCandidate(tx state.Tx, ended uint64) (oldest string, err error) {
 	return oldest, nil
 }
 
-// cancel begins the rollback of a procedure and its parts. It does nothing if the procedure is
-// already rolling back. It returns ErrProcedureEnded if the procedure has ended or can't be
-// reversed any more.
+// cancel starts the rollback of a procedure and its children, unless it is already rolling back. It
+// returns ErrProcedureEnded if the procedure has finished or is past the point of no return.
 func (a *applier) cancel(tx state.Tx, cmd *storagepb.CancelProcedure) (*storagepb.ProcedureResult, error) {
 	r, err := running(tx, cmd.Id)
 	if err != nil {
@@ -156,7 +155,7 @@ func (a *applier) cancel(tx state.Tx, cmd *storagepb.CancelProcedure) (*storagep
 	return &storagepb.ProcedureResult{Procedure: r}, nil
 }
 
-// CanCancel reports whether a running procedure can still be reversed.
+// CanCancel reports whether the running procedure r can still be rolled back.
 func CanCancel(r *storagepb.ProcedureRecord) bool {
 	return r.Step != stepAwaitPromotion && r.Step != stepRemove
 }
@@ -173,7 +172,7 @@ func rollBack(tx state.Tx, r *storagepb.ProcedureRecord, reason string) {
 	tx.Put(runningRecordKey(r.Id), state.Encode(r))
 }
 
-// running returns a procedure that has not ended.
+// running returns the procedure with the given id, or ErrProcedureEnded if it has finished.
 func running(tx state.Tx, id uint64) (*storagepb.ProcedureRecord, error) {
 	r, err := Get(tx, id)
 	if err != nil {

@@ -7,10 +7,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// planner has the behaviour of one kind of procedure. A new kind needs an implementation, and an
-// entry in planners.
+// planner defines the behaviour of one procedure kind. To add a kind, implement this interface and
+// register it in planners.
 type planner interface {
-	// name returns the name of the kind in messages.
+	// name returns the kind's human-readable name, such as "migrate region".
 	name() string
 	// validate returns ErrInvalidArgument if a spec lacks a field that the kind needs.
 	validate(*storagepb.ProcedureSpec) error
@@ -21,7 +21,8 @@ type planner interface {
 	// undo returns the next step of a procedure that is rolling back.
 	undo(planContext) Decision
 
-	// onStart and onEnd change a node or a table, in the commands that create and end a procedure.
+	// onStart and onEnd apply side effects on a node or table, such as marking a node as draining.
+	// They run when the procedure is created and when it finishes.
 	onStart(Effects, state.Tx, *storagepb.ProcedureRecord) error
 	onEnd(Effects, state.Tx, *storagepb.ProcedureRecord) error
 }
@@ -36,7 +37,8 @@ var planners = map[metasrvpb.ProcedureKind]planner{
 	metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS:    setReplicas{},
 }
 
-// plannerOf returns the planner of a kind. The planner of an unknown kind refuses each spec.
+// plannerOf returns the planner for kind. For an unknown kind, it returns a planner that rejects
+// every spec.
 func plannerOf(kind metasrvpb.ProcedureKind) planner {
 	if p, ok := planners[kind]; ok {
 		return p
@@ -44,7 +46,7 @@ func plannerOf(kind metasrvpb.ProcedureKind) planner {
 	return unknownKind{}
 }
 
-// Short names of the steps.
+// Short aliases for the ProcedureStep values.
 const (
 	stepAdd            = metasrvpb.ProcedureStep_PROCEDURE_STEP_ADD
 	stepCatchUp        = metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP
@@ -56,14 +58,15 @@ const (
 	stepUndo           = metasrvpb.ProcedureStep_PROCEDURE_STEP_UNDO
 )
 
-// noEffects is embedded by the kinds that change nothing when they start and end.
+// noEffects provides no-op onStart and onEnd methods for planners to embed.
 type noEffects struct{}
 
 func (noEffects) onStart(Effects, state.Tx, *storagepb.ProcedureRecord) error { return nil }
 func (noEffects) onEnd(Effects, state.Tx, *storagepb.ProcedureRecord) error   { return nil }
 
-// multiRegion is embedded by the kinds that change many regions. They stay in step MOVE. Package
-// scheduler/moves plans their work, because that needs a scan of all routes.
+// multiRegion is embedded by the planners of procedures that span many regions, such as drains.
+// These procedures stay in step MOVE. Package scheduler/moves plans their work, which requires
+// scanning all routes.
 type multiRegion struct{}
 
 func (multiRegion) firstStep() metasrvpb.ProcedureStep { return stepMove }
@@ -81,7 +84,7 @@ func (unknownKind) validate(spec *storagepb.ProcedureSpec) error {
 	return metasrv.InvalidArgument("procedure", "has the unknown kind %d", spec.GetKind())
 }
 
-// required returns ErrInvalidArgument if a field of a spec is 0.
+// required returns ErrInvalidArgument for the named field if value is 0.
 func required(field string, value uint64) error {
 	if value == 0 {
 		return metasrv.InvalidArgument(field, "is 0")

@@ -40,7 +40,8 @@ func (m migrateRegion) plan(p planContext) Decision {
 	return p.unknownStep()
 }
 
-// targetCannotLead lets a new replica that has left the in-sync set catch up again.
+// targetCannotLead goes back to step CATCH_UP if the new replica has fallen out of sync. Otherwise
+// it falls back to awaitTargetNode.
 func (migrateRegion) targetCannotLead(p planContext, why string) Decision {
 	if target := p.target(); target != nil && !p.v.Lost(target) && !target.InSync {
 		return p.retry(stepCatchUp, "%s: it has left the in-sync set again", why)
@@ -48,7 +49,7 @@ func (migrateRegion) targetCannotLead(p planContext, why string) Decision {
 	return p.awaitTargetNode(why)
 }
 
-// remove removes the old replica, but only while the new one is in sync.
+// remove removes the source replica, provided that the new replica is still in sync.
 func (migrateRegion) remove(p planContext) Decision {
 	switch source := p.source(); {
 	case p.leads(source):
@@ -59,7 +60,8 @@ func (migrateRegion) remove(p planContext) Decision {
 	return p.removeSource()
 }
 
-// undo removes the new replica. If that must stay the region leader, undo removes the old one.
+// undo removes the new replica. If the new replica is the region leader and can't hand the
+// leadership back, undo removes the source replica instead.
 func (migrateRegion) undo(p planContext) Decision {
 	if p.leads(p.target()) {
 		return p.undo(p.source())

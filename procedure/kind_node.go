@@ -53,8 +53,8 @@ func (removeNode) onEnd(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) er
 	return ignoreNotFound(err)
 }
 
-// markDraining keeps new replicas off the procedure's node. It records for a rollback whether the
-// node was already drained.
+// markDraining marks the procedure's node as draining, so that it receives no new replicas. A
+// previous DRAINED status is saved in r for rollback.
 func markDraining(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
 	before, err := e.SetDrain(tx, metasrv.NodeID(r.Spec.NodeId), metasrvpb.NodeDrain_NODE_DRAIN_DRAINING)
 	if before == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {

@@ -79,7 +79,8 @@ func (removeReplica) handOver(p planContext) Decision {
 	return p.handOverTo(next)
 }
 
-// targetCannotLead chooses another target, because any remaining replica may lead.
+// targetCannotLead retries the leader transfer with another replica, or rolls back if none is
+// eligible.
 func (removeReplica) targetCannotLead(p planContext, why string) Decision {
 	next, unheard := p.successor()
 	switch {

@@ -11,47 +11,49 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// maxAttempts is how often a procedure retries before it rolls back.
+// maxAttempts is the number of retries after which a procedure rolls back.
 const maxAttempts = 10
 
 // View is an observation of the region that a procedure changes.
 type View struct {
-	// Region is the region in the state. It is nil if the table is not PUBLIC any more.
+	// Region is the stored region record, or nil if the table is not PUBLIC.
 	Region *storagepb.RegionRecord
-	// Now is the current leader time.
+	// Now is the current leader time, a cluster clock that advances only while there is a metasrv
+	// leader.
 	Now state.LeaderTime
-	// Node returns the data about a node.
+	// Node returns the status of the given node.
 	Node func(metasrv.NodeID) Node
-	// Report returns the latest report of a node about a replica of the region.
+	// Report returns the replica's status from the latest heartbeat of its node.
 	Report func(*storagepb.ReplicaRecord) Report
-	// Lost reports whether a replica is on other storage than its node has now. Gone reports
-	// whether the node can't come back with that storage either.
+	// Lost reports whether the replica's node has come back with a different data folder. Gone
+	// reports whether the loss is permanent, because the node can't return with the original
+	// folder.
 	Lost, Gone func(*storagepb.ReplicaRecord) bool
-	// Serves reports whether a replica serves the region as its leader.
+	// Serves reports whether the replica is actively serving as the region leader.
 	Serves func(*storagepb.ReplicaRecord) bool
-	// Prefer returns the best next leader of the region among eligible replicas.
+	// Prefer picks the best next region leader from the eligible replicas.
 	Prefer func(able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord
-	// LeaseOver is true if the region leader gets no more leases, and its last lease has expired.
+	// LeaseOver is true if the region leader's lease has expired and will not be renewed.
 	LeaseOver bool
-	// Limits has the time limits of the steps.
+	// Limits holds the step timeouts.
 	Limits Limits
 }
 
-// Node has the data about a node that procedures need.
+// Node is the status of a datanode, as far as procedures need it.
 type Node struct {
 	Registered bool
-	// Live is true if the node sends heartbeats. Down is true if it has been silent for long. Both
-	// may be false.
+	// Live is true if the node's heartbeats arrive on time. Down is true if they have been missing
+	// for a long time. Both may be false.
 	Live, Down bool
-	// Unheard is true if a new metasrv leader has not heard from the node yet, and can't tell
-	// whether it is live.
+	// Unheard is true if the node's liveness is unknown, because a new metasrv leader has not
+	// received a heartbeat from it yet.
 	Unheard bool
-	// Draining is true if the node gets no replicas, because it is being drained or was drained.
+	// Draining is true if the node is draining or drained, and so must not receive replicas.
 	Draining    bool
 	Incarnation metasrv.Incarnation
 }
 
-// Report is the latest report of a node about a replica.
+// Report is a replica's status according to the latest heartbeat of its node.
 type Report struct {
 	// Reported is false if the node doesn't report the replica.
 	Reported    bool
@@ -62,19 +64,19 @@ type Report struct {
 	// Missing is true if the node is live, but lacks the replica or some of its rows, or has not
 	// opened the replica yet.
 	Missing bool
-	// Unfit is true if the replica was recently elected, but could not lead.
+	// Unfit is true if the replica was recently elected region leader but failed to take over.
 	Unfit bool
-	// Stuck is the reason why the new replica of a procedure can't get in sync, or "" if it still
-	// may.
+	// Stuck explains why a new replica can't catch up. It is "" if the replica may still catch up.
 	Stuck string
 }
 
-// Limits has the timeout of each step. 0 means none. After a timeout, the procedure rolls back.
+// Limits holds the timeout of each step, or 0 for none. A procedure rolls back when a step times
+// out.
 type Limits struct {
 	Add, CatchUp, Demote, AwaitDemotion, AwaitPromotion, Remove time.Duration
 }
 
-// DefaultLimits returns the limits for a cluster with leases of this length.
+// DefaultLimits returns the default step timeouts for the given lease duration.
 func DefaultLimits(lease time.Duration) Limits {
 	return Limits{
 		Add: time.Minute, CatchUp: 6 * time.Hour, Demote: time.Minute, AwaitDemotion: time.Minute + 2*lease,
@@ -82,7 +84,7 @@ func DefaultLimits(lease time.Duration) Limits {
 	}
 }
 
-// Of returns the time limit of a step.
+// Of returns the timeout of the given step.
 func (l Limits) Of(step metasrvpb.ProcedureStep) time.Duration {
 	switch step {
 	case stepAdd:
@@ -101,7 +103,7 @@ func (l Limits) Of(step metasrvpb.ProcedureStep) time.Duration {
 	return 0
 }
 
-// FirstStep returns the first step of a kind of procedure.
+// FirstStep returns the initial step for procedures of the given kind.
 func FirstStep(kind metasrvpb.ProcedureKind) metasrvpb.ProcedureStep {
 	return plannerOf(kind).firstStep()
 }
@@ -110,20 +112,19 @@ func FirstStep(kind metasrvpb.ProcedureKind) metasrvpb.ProcedureStep {
 type Decision struct {
 	// Step is the command that advances the procedure. It is nil if the procedure must wait.
 	Step *storagepb.StepProcedure
-	// Waiting tells operators what the procedure waits for.
+	// Waiting describes, for operators, what the procedure is waiting for.
 	Waiting string
 }
 
-// HandsOver reports whether a procedure waits for the region leader to stop. The caller must then
-// stop renewing the leader's lease, and set View.LeaseOver when the lease has expired.
+// HandsOver reports whether r is waiting for the region leader to step down. If so, the caller must
+// stop renewing the leader's lease, and set View.LeaseOver once the lease has expired.
 func HandsOver(r *storagepb.ProcedureRecord, region *storagepb.RegionRecord) bool {
 	return region.GetDemoting() &&
 		(r.Step == stepAwaitDemotion || r.Step == stepUndo)
 }
 
-// Plan returns the next step of a procedure that changes a single region. It depends only on the
-// record and the view. Failover may change the region at any time. The procedure then continues
-// from the new configuration.
+// Plan returns the next step of a single-region procedure. It is a pure function of r and v. If
+// failover has changed the region meanwhile, the procedure continues from the new configuration.
 func Plan(r *storagepb.ProcedureRecord, v View) Decision {
 	p := planContext{r: r, v: v, region: v.Region}
 	if v.Region == nil {
@@ -144,7 +145,8 @@ func Plan(r *storagepb.ProcedureRecord, v View) Decision {
 	return d
 }
 
-// planContext is the input of a planner. Its methods are the steps that several kinds share.
+// planContext is the input of a planner. Its methods implement the steps shared by several
+// procedure kinds.
 type planContext struct {
 	r      *storagepb.ProcedureRecord
 	v      View
@@ -155,8 +157,7 @@ func (p planContext) unknownStep() Decision {
 	return p.rollBack("step %s is unknown to this version of metasrv", p.r.Step)
 }
 
-// step returns a decision to continue with another step. change is nil if the region doesn't
-// change.
+// step returns a decision that advances to the given step and applies change, which may be nil.
 func (p planContext) step(to metasrvpb.ProcedureStep, change *storagepb.RegionChange) Decision {
 	if change != nil {
 		change.RegionId, change.LeaderEpoch, change.ConfVersion = p.region.RegionId, p.region.LeaderEpoch, p.region.ConfVersion
@@ -167,8 +168,8 @@ func (p planContext) step(to metasrvpb.ProcedureStep, change *storagepb.RegionCh
 	}}
 }
 
-// retry returns a decision to continue with another step after an error, or after another change of
-// the region. It records the reason.
+// retry returns a decision that resumes at the given step and records the formatted reason. It is
+// used after an error or a concurrent region change.
 func (p planContext) retry(to metasrvpb.ProcedureStep, format string, args ...any) Decision {
 	d := p.step(to, nil)
 	d.Step.Error = fmt.Sprintf(format, args...)
@@ -191,7 +192,7 @@ func waitFor(format string, args ...any) Decision {
 	return Decision{Waiting: fmt.Sprintf(format, args...)}
 }
 
-// replica returns the replica of the region with an id, or nil.
+// replica returns the region's replica with the given id, or nil.
 func (p planContext) replica(id uint64) *storagepb.ReplicaRecord {
 	i := slices.IndexFunc(p.region.Replicas, func(r *storagepb.ReplicaRecord) bool { return id != 0 && r.ReplicaId == id })
 	if i < 0 {
@@ -210,8 +211,8 @@ func (p planContext) leads(r *storagepb.ReplicaRecord) bool {
 
 func (p planContext) node(r *storagepb.ReplicaRecord) Node { return p.v.Node(metasrv.NodeID(r.NodeId)) }
 
-// awaitsHeartbeat reports whether a replica may be able to lead, but a new metasrv leader has not
-// heard from its node yet.
+// awaitsHeartbeat reports whether r is in sync, but its node has not yet sent a heartbeat to the
+// new metasrv leader.
 func (p planContext) awaitsHeartbeat(r *storagepb.ReplicaRecord) bool {
 	return r != nil && r.InSync && !p.v.Lost(r) && p.node(r).Unheard
 }
@@ -220,7 +221,7 @@ func waitForHeartbeat(r *storagepb.ReplicaRecord) Decision {
 	return waitFor("the new metasrv leader to hear from node %d", r.NodeId)
 }
 
-// whyCannotLead returns the reason why a replica can't lead the region now, or "" if it can.
+// whyCannotLead returns why r is not eligible as region leader, or "" if it is eligible.
 func (p planContext) whyCannotLead(r *storagepb.ReplicaRecord) string {
 	switch {
 	case r == nil:
@@ -252,13 +253,14 @@ func (p planContext) leaderStopped() bool {
 	return report.Reported && report.Demoted && report.LeaderEpoch == p.region.LeaderEpoch
 }
 
-// Copies reports whether a procedure is creating a new replica on its target node now.
+// Copies reports whether r is currently copying a replica to its target node.
 func Copies(r *storagepb.ProcedureRecord) bool {
 	return FirstStep(r.Spec.Kind) == stepAdd && (r.Step == stepAdd || r.Step == stepCatchUp)
 }
 
-// Refused returns the decision after a step was refused for a reason that may last. The procedure
-// retries the step, and rolls back after maxAttempts. A rollback is retried without a limit.
+// Refused returns the next action after a step was rejected with a possibly permanent error. The
+// procedure retries the step, and rolls back after maxAttempts. Rollback steps are retried
+// indefinitely.
 func Refused(r *storagepb.ProcedureRecord, v View, refusal error) Decision {
 	p := planContext{r: r, v: v, region: v.Region}
 	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING && r.Attempts >= maxAttempts {

@@ -32,7 +32,8 @@ func (p planContext) addLearner() Decision {
 	}
 }
 
-// awaitCatchUp waits until the new replica is in sync, and then returns next.
+// awaitCatchUp returns next if the new replica is in sync. Otherwise it decides to wait, or to roll
+// back if the replica can't catch up.
 func (p planContext) awaitCatchUp(next Decision) Decision {
 	target := p.target()
 	switch {
@@ -54,11 +55,12 @@ func (p planContext) awaitCatchUp(next Decision) Decision {
 	return next
 }
 
-// fallback returns the decision for a target that can't lead the region. why is the reason.
+// fallback decides how to continue when the target replica can't become region leader for the given
+// reason.
 type fallback func(p planContext, why string) Decision
 
 // demoteSource is like demote, for a procedure that removes its source replica afterwards. It skips
-// the handover if failover has already elected a third replica.
+// the leader transfer if neither source nor target leads, as after a failover.
 func (p planContext) demoteSource(targetCannotLead fallback) Decision {
 	if !p.leads(p.target()) && !p.leads(p.source()) {
 		return p.step(stepRemove, nil)
@@ -66,7 +68,7 @@ func (p planContext) demoteSource(targetCannotLead fallback) Decision {
 	return p.demote(targetCannotLead)
 }
 
-// demote begins the handover to the target replica.
+// demote starts the leader transfer to the target replica by demoting the current leader.
 func (p planContext) demote(targetCannotLead fallback) Decision {
 	target := p.target()
 	if p.leads(target) {
@@ -86,8 +88,8 @@ func (p planContext) demote(targetCannotLead fallback) Decision {
 	})
 }
 
-// awaitTargetNode is a fallback. It waits while the node of an in-sync target is silent but not
-// down, and rolls back otherwise.
+// awaitTargetNode handles a target replica that can't lead. It waits if the replica is in sync and
+// its node is missing heartbeats but not yet down. Otherwise it rolls back.
 func (p planContext) awaitTargetNode(why string) Decision {
 	if target := p.target(); target.GetInSync() && !p.v.Lost(target) && !p.node(target).Down && !p.node(target).Live {
 		return waitFor("node %d to send heartbeats", target.NodeId)
@@ -148,9 +150,8 @@ func (p planContext) removeSource() Decision {
 	return d
 }
 
-// mayBeLastCopy reports whether a replica may be the only one left with all rows. That is the case
-// if it is in sync, and the region leader may be gone. Failover then elects another leader if it
-// can.
+// mayBeLastCopy reports whether r may hold the last complete copy of the region: r is in sync, and
+// the leader is missing, lost or not serving. Failover may need r as the next leader.
 func (p planContext) mayBeLastCopy(r *storagepb.ReplicaRecord) bool {
 	leader := p.leader()
 	return r.InSync && !p.v.Gone(r) && (leader == nil || p.v.Lost(leader) || !p.v.Serves(leader))
@@ -163,16 +164,16 @@ func (p planContext) waitForLeader() Decision {
 	return waitFor("the region to have a leader: an in-sync replica is removed only then")
 }
 
-// handOverTo continues with step DEMOTE. A nil target keeps the target that the record has.
+// handOverTo starts a leader transfer to target by advancing to step DEMOTE. If target is nil, the
+// procedure keeps its current target.
 func (p planContext) handOverTo(target *storagepb.ReplicaRecord) Decision {
 	d := p.step(stepDemote, nil)
 	d.Step.TargetReplicaId = target.GetReplicaId()
 	return d
 }
 
-// successor returns the replica that should lead after the current region leader, or nil. unheard
-// is a possible leader on a node that a new metasrv leader has not heard from yet. It is set only
-// if found is nil.
+// successor returns the best candidate for the next region leader. If there is none, found is nil,
+// and unheard may be a candidate whose node has not yet contacted the new metasrv leader.
 func (p planContext) successor() (found, unheard *storagepb.ReplicaRecord) {
 	var able []*storagepb.ReplicaRecord
 	for _, r := range p.region.Replicas {
@@ -197,8 +198,9 @@ func (p planContext) removal(r *storagepb.ReplicaRecord) *storagepb.RegionChange
 	}
 }
 
-// undo restores the previous region leader, removes the replica surplus unless it is nil, and ends
-// the procedure. It never gives up, because no node serves a region whose handover is unfinished.
+// undo restores the previous region leader, removes the replica toRemove unless it is nil, and
+// finishes the procedure. It never gives up, because an unfinished leader transfer leaves the
+// region unavailable.
 func (p planContext) undo(surplus *storagepb.ReplicaRecord) Decision {
 	if d, ok := p.restoreLeader(); ok {
 		return d
@@ -217,9 +219,9 @@ func (p planContext) undo(surplus *storagepb.ReplicaRecord) Decision {
 	return d
 }
 
-// restoreLeader returns the next step to give the leadership back to the previous leader. It
-// returns false if nothing is left to do. During a handover, the current region leader can be
-// elected again at once, because only its own lease is still running.
+// restoreLeader returns the next step towards reinstating the previous region leader, or false if
+// nothing is left to do. A leader that is being demoted can be re-elected immediately, because no
+// other replica holds a lease.
 func (p planContext) restoreLeader() (Decision, bool) {
 	source, leader := p.source(), p.leader()
 	taken := source != nil && p.leads(p.target())

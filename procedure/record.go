@@ -10,8 +10,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Get returns a running or ended procedure. It returns ErrProcedureNotFound if the state doesn't
-// have the procedure.
+// Get returns the running or finished procedure with the given id, or ErrProcedureNotFound.
 func Get(v state.View, id uint64) (*storagepb.ProcedureRecord, error) {
 	for _, key := range [...]string{runningRecordKey(id), endedRecordKey(id)} {
 		if value, ok := v.Get(key); ok {
@@ -21,14 +20,13 @@ func Get(v state.View, id uint64) (*storagepb.ProcedureRecord, error) {
 	return nil, metasrv.ErrProcedureNotFound.With("procedure %d is unknown: it never existed, or ended so long ago that it was forgotten", id)
 }
 
-// Running returns the procedures that have not ended, in the order of their ids. The iteration
-// stops after an error.
+// Running yields the unfinished procedures in id order. Iteration stops after the first error.
 func Running(v state.View) iter.Seq2[*storagepb.ProcedureRecord, error] {
 	return records(v, RunningPrefix, runningStop)
 }
 
-// Ended returns the ended procedures that the state keeps, in the order of their ids. The iteration
-// stops after an error.
+// Ended yields the retained records of finished procedures in id order. Iteration stops after the
+// first error.
 func Ended(v state.View) iter.Seq2[*storagepb.ProcedureRecord, error] {
 	return records(v, endedPrefix, endedStop)
 }
@@ -41,13 +39,15 @@ func AnyRunning(v state.View) bool {
 	return false
 }
 
-// OfRegion returns the id of the procedure that changes a region, or 0 if there is none.
+// OfRegion returns the id of the procedure that is changing the given region, or 0 if there is
+// none.
 func OfRegion(v state.View, id metasrv.RegionID) uint64 { return lockHolder(v, regionLock(id)) }
 
-// OfNode returns the id of the procedure that drains or removes a node, or 0 if there is none.
+// OfNode returns the id of the procedure that is draining or removing the given node, or 0 if there
+// is none.
 func OfNode(v state.View, id metasrv.NodeID) uint64 { return lockHolder(v, nodeLock(id)) }
 
-// OfTable returns the id of the procedure that changes the number of a table's replicas, or 0 if
+// OfTable returns the id of the procedure that is changing the given table's replica count, or 0 if
 // there is none.
 func OfTable(v state.View, id metasrv.TableID) uint64 { return lockHolder(v, tableLock(id)) }
 
@@ -56,7 +56,7 @@ func lockHolder(v state.View, key string) uint64 {
 	return decodeID(value)
 }
 
-// HasEnded reports whether a procedure has ended.
+// HasEnded reports whether r is in a terminal state: done, failed or cancelled.
 func HasEnded(r *storagepb.ProcedureRecord) bool { return isTerminal(r.State) }
 
 func isTerminal(s metasrvpb.ProcedureState) bool {

@@ -12,8 +12,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/moves"
 )
 
-// record stores new and changed decisions. It returns them as they are stored, in the same order. A
-// decision has the id 0 if it has changed meanwhile, or if too many decisions are open.
+// record persists new and updated decisions, and returns the stored versions in the same order. A
+// returned id of 0 means that the decision was rejected: it was modified concurrently, or too many
+// decisions are open.
 func (l *Loop) record(ctx context.Context, decisions ...*metasrvpb.Decision) ([]*metasrvpb.Decision, error) {
 	if len(decisions) == 0 {
 		return nil, nil
@@ -43,8 +44,9 @@ func (l *Loop) expire(ctx context.Context, d *metasrvpb.Decision, why string) er
 	return nil
 }
 
-// start creates the procedure that executes an ADMITTED decision. It ends a decision that violates
-// a constraint of placement, and returns moves.ErrBudget if the copy has to wait.
+// start creates the procedure that executes the ADMITTED decision d. It expires d if the move
+// violates a placement constraint. It returns moves.ErrBudget if too many replica copies are
+// running.
 func (l *Loop) start(ctx context.Context, d *metasrvpb.Decision) error {
 	err := l.moves.Execute(ctx, d)
 	switch {

@@ -7,17 +7,18 @@ import (
 
 // admission is the result of checking planned changes against the policy modes and the limits.
 type admission struct {
-	// accepted has the decisions to record. An ADMITTED decision begins at once.
+	// accepted lists the decisions to persist. Decisions in state ADMITTED start immediately.
 	accepted []*metasrvpb.Decision
-	// held has the reason for each region that doesn't change now.
+	// held maps each region whose change was held back to the reason.
 	held map[metasrv.RegionID]string
 	// waits is true if a change was held back for a temporary reason.
 	waits bool
-	// started is the number of changes that begin at once.
+	// started is the number of changes that start immediately.
 	started int
 }
 
-// admit applies the modes of the policies and the limits. open has the open decisions by region.
+// admit decides, from the policy modes and the limits, whether each proposal is started, only
+// advised, or held back. open maps regions to their unfinished decisions.
 func admit(wanted []proposal, l *limits, open map[metasrv.RegionID]*metasrvpb.Decision) admission {
 	a := admission{held: map[metasrv.RegionID]string{}}
 	for _, p := range wanted {

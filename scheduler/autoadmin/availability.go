@@ -7,31 +7,35 @@ import (
 )
 
 const (
-	// steadyAfter is how long a datanode must stay up until its count of returns is reset.
+	// steadyAfter is how long a datanode must stay up before its rejoin count is reset.
 	steadyAfter = time.Hour
-	// A datanode is excluded for flapBackoff after it has come back flapThreshold times in a row.
-	// The backoff doubles with each further return, up to a factor of 16.
+	// A flapping datanode, which has rejoined flapThreshold times in a row, is excluded from
+	// balancing for flapBackoff. The backoff doubles with each further rejoin, up to a factor of
+	// 16.
 	flapThreshold = 3
 	flapBackoff   = 2 * time.Minute
 )
 
 // availability tracks the outages and restarts of a datanode in this term.
 type availability struct {
-	// seen is true if the node has been available in this term. away is true during an outage.
+	// wasAvailable is true if the node has been available in this term. inOutage is true while it
+	// is unavailable.
 	seen, away  bool
 	incarnation uint64
-	// returned is when the node last came back. returns counts its consecutive returns.
+	// rejoinedAt is when the node last came back from an outage or restart. rejoinCount counts
+	// consecutive rejoins.
 	returned time.Time
 	returns  int
-	// spiked is when the node's utilisation last exceeded spikeLevel. overloaded is when its
-	// reported load did, regardless of CPU usage.
+	// spikedAt is when the node's utilisation last exceeded spikeLevel. overloadedAt is the same
+	// for the reported load alone, ignoring CPU usage.
 	spiked, overloaded time.Time
-	// size is the node's speed when sizeBySpeed last classified it as a smaller machine, or 0.
+	// size is the relative speed at which sizeBySpeed last classified the node as a smaller
+	// machine, or 0 if it never did.
 	size float64
 }
 
-// newAvailability starts to track a node. In the first round of a term, the node's registration
-// counts as its last return, because the node may have restarted just before the term.
+// newAvailability starts tracking a node. In the first round of a term, it uses the registration
+// time as the last rejoin, because the node may have restarted just before the term.
 func newAvailability(record *storagepb.NodeRecord, firstRound bool, now time.Time) *availability {
 	p := &availability{incarnation: record.GetIncarnation()}
 	if at := record.GetRegisteredAtMs(); firstRound && at > 0 && !isFuture(at, now) {
@@ -40,14 +44,14 @@ func newAvailability(record *storagepb.NodeRecord, firstRound bool, now time.Tim
 	return p
 }
 
-// update records whether a node is available. Until settled is true, a node that was never
-// available doesn't count as away, because its first heartbeat may still come.
-func (p *availability) update(now time.Time, current, settled bool, incarnation uint64) {
-	if isFuture(p.returned.UnixMilli(), now) { // the clock was ahead
+// update records whether the node is available. Until warmedUp is true, a node that was never
+// available doesn't count as failed, because its first heartbeat may still arrive.
+func (p *availability) update(now time.Time, available, warmedUp bool, incarnation uint64) {
+	if isFuture(p.returned.UnixMilli(), now) { // discard a timestamp from a skewed clock
 		p.returned, p.returns = time.Time{}, 0
 	}
-	if !current {
-		p.away = p.seen || settled
+	if !available {
+		p.away = p.seen || warmedUp
 		return
 	}
 	if p.away || incarnation != p.incarnation {
@@ -59,8 +63,8 @@ func (p *availability) update(now time.Time, current, settled bool, incarnation 
 	p.seen, p.away, p.incarnation = true, false, incarnation
 }
 
-// isFlapping reports whether the node has come back so often that it should get no replicas or
-// leaders yet.
+// isFlapping reports whether the node is in backoff after repeated rejoins, and so must not receive
+// replicas or leaders.
 func (p *availability) isFlapping(now time.Time) bool {
 	return p.returns >= flapThreshold && now.Sub(p.returned) < flapBackoff<<min(p.returns-flapThreshold, 4)
 }

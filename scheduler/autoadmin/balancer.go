@@ -19,36 +19,38 @@ const (
 	leadWeight = 0.03
 	// startupDelay is how long a new metasrv leader waits for heartbeats before it plans anything.
 	startupDelay = 2 * samplePeriod
-	// eagerPeriod is how long each round looks for corrections after a change of the nodes or of
-	// the settings. The replicas of a node that has returned need some time to be in sync.
+	// eagerPeriod is how long every round rechecks placement after the nodes or the settings
+	// change. One check is not enough, because the replicas of a rejoined node need time to catch
+	// up.
 	eagerPeriod = time.Minute
 )
 
-// balancer is the part of the loop that needs neither a clock nor the replicated state. Loop runs
-// it on the live cluster, and Offline in the simulator.
+// balancer holds the planning logic, independent of the clock and the replicated state. Loop uses
+// it for the live cluster, and Offline uses it for the simulator.
 type balancer struct {
-	// window is the time between two plans. termStart is the start of the term.
+	// window is the planning interval. termStart is when this member became the metasrv leader.
 	window    time.Duration
 	termStart time.Time
-	// nodesSeen is true if a round of this term has looked at the datanodes.
+	// nodesSeen is true once addNodes has run in this term.
 	nodesSeen bool
 
 	usage        *usage.Samples
 	speeds       *usage.Speeds
 	availability map[metasrv.NodeID]*availability
 	planner      balance.Planner
-	// changed has the last changes of regions that were seen in this term. It outlasts the
-	// procedure records, of which the state keeps only the latest.
+	// changed records when each region last moved or changed its leader. It is kept in memory
+	// because old procedure records are evicted from the state.
 	changed lastChanges
 
-	// fingerprint is a hash of the nodes and the settings. Until eagerUntil, each round searches
-	// for corrections. Afterwards the next search is at nextSearch.
+	// fingerprint is a hash that detects changes of the nodes and the settings. Placement is
+	// checked in every round until eagerUntil, and after that at nextSearch.
 	fingerprint            uint64
 	eagerUntil, nextSearch time.Time
 
-	// autoSince has the time since which each policy was seen in mode auto.
+	// autoSince maps each policy to the time when it was first observed in mode auto.
 	autoSince map[metasrvpb.SchedulerPolicy]time.Time
-	// measuredAt is the time of the last search for decisions to measure.
+	// measuredAt is when the loop last looked for finished decisions whose effect should be
+	// measured.
 	measuredAt time.Time
 	noise      noise
 }
@@ -61,8 +63,8 @@ func newBalancer(window time.Duration, now time.Time) balancer {
 	}
 }
 
-// warmUpTime returns how long a new metasrv leader collects heartbeats before it balances the load.
-// The load windows of tests can be shorter than a minute.
+// warmUpTime returns how long a new metasrv leader collects heartbeats before it balances load: one
+// minute, or one window if that is shorter, as in tests.
 func (b *balancer) warmUpTime() time.Duration { return min(time.Minute, b.window) }
 
 // blockReasons returns why all moves are blocked, and why load balancing is blocked. Both texts are
@@ -95,7 +97,7 @@ const (
 	scopeAll
 )
 
-// dueScope returns the scope of the plan that is due now.
+// dueScope returns which kinds of changes should be planned in this round.
 func (b *balancer) dueScope(m *roundState, loadKnown bool) scope {
 	if shape := m.fingerprint(); shape != b.fingerprint {
 		b.fingerprint, b.eagerUntil = shape, m.now.Add(eagerPeriod)
@@ -109,7 +111,8 @@ func (b *balancer) dueScope(m *roundState, loadKnown bool) scope {
 	return scopeNone
 }
 
-// decide plans for a cluster with all its regions, and applies the modes and the limits.
+// decide plans the changes for c, which must include all regions, and filters them through the
+// policy modes and the limits.
 func (b *balancer) decide(m *roundState, what scope, c *cluster, lim *limits, loadHistory history.Snapshot) (wanted []proposal, a admission) {
 	b.prepare(m, c, lim)
 	b.raiseSpikes(m, c, loadHistory)
@@ -130,14 +133,15 @@ func (b *balancer) decide(m *roundState, what scope, c *cluster, lim *limits, lo
 		wanted = append(wanted, c.proposal(m, d))
 	}
 	a = admit(wanted, lim, m.open)
-	b.nextSearch = m.now.Add(b.window + b.window/10) // after the next plan for the load, if there is one
+	b.nextSearch = m.now.Add(b.window + b.window/10) // just after the next load plan is due
 	switch {
 	case what == scopeAll && a.waits:
 		b.planner.Hasten()
 	case held || a.waits:
 		b.nextSearch = m.now.Add(b.window / 10)
 	}
-	// A node that has returned can lead only when its replicas have caught up.
+	// Keep checking in every round after a node rejoins, because it can't take leaders until its
+	// replicas have caught up.
 	catchesUp := c.lastPendingReturn > 0 && m.now.Sub(time.Unix(c.lastPendingReturn, 0)) < b.window
 	if held && a.started > 0 || catchesUp {
 		b.eagerUntil = m.now.Add(eagerPeriod)
@@ -145,14 +149,14 @@ func (b *balancer) decide(m *roundState, what scope, c *cluster, lim *limits, lo
 	return wanted, a
 }
 
-// prepare adds the settings, the cooldowns and the running changes to a cluster.
+// prepare copies the settings, the cooldowns and the in-flight changes into c before planning.
 func (b *balancer) prepare(m *roundState, c *cluster, lim *limits) {
 	c.IgnoreViolations = !m.isEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES)
 	c.Splits = m.isEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT)
 	c.IgnoreFullDisks = !m.isEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF)
 	c.WriteWeight, c.LeadWeight, c.Limits = m.WriteWeight, leadWeight, balanceLimits(m.Settings)
 	for id, last := range b.changed {
-		if m.now.Sub(last.led) > decision.MaxRest { // no cooldown is longer
+		if m.now.Sub(last.led) > decision.MaxRest { // every cooldown has expired
 			delete(b.changed, id)
 		} else if i := c.region(id); i >= 0 {
 			r := &c.Regions[i]
@@ -167,11 +171,11 @@ func (b *balancer) prepare(m *roundState, c *cluster, lim *limits) {
 	c.addPending(m)
 }
 
-// unix returns a time in Unix seconds, or 0 for the zero time.
+// unix returns t in Unix seconds, or 0 for the zero time.
 func unix(t time.Time) int64 { return max(0, t.Unix()) }
 
-// balanceLimits converts the limits for package balance. Cooldowns are rounded up to seconds,
-// because 0 selects the default there.
+// balanceLimits converts s to balance.Limits. Cooldowns are rounded up to whole seconds, because
+// package balance treats 0 as "use the default".
 func balanceLimits(s decision.Settings) balance.Limits {
 	seconds := func(d time.Duration) int64 { return int64(math.Ceil(d.Seconds())) }
 	return balance.Limits{Copies: int(s.CopiesPerNode), MoveRest: seconds(s.MoveRest()), LeadRest: seconds(s.LeaderRest())}

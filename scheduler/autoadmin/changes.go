@@ -9,8 +9,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// changeKind is a kind of change of a region. Each kind implies the kinds before it, because moving
-// a replica may also move the leadership.
+// changeKind classifies region changes for cooldowns. Each kind also starts the cooldowns of the
+// lower kinds, because moving a replica may also move the leadership.
 type changeKind int
 
 const (
@@ -19,7 +19,7 @@ const (
 	manualMove
 )
 
-// changeOf returns what a decision changes.
+// changeOf classifies d as a replica move or a leader transfer.
 func changeOf(d *metasrvpb.Decision) changeKind {
 	if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA {
 		return move
@@ -27,7 +27,7 @@ func changeOf(d *metasrvpb.Decision) changeKind {
 	return transfer
 }
 
-// changeBy returns what a procedure changes.
+// changeBy classifies spec as a leader transfer, an automatic move or a manual move.
 func changeBy(spec *storagepb.ProcedureSpec) changeKind {
 	switch {
 	case spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER:
@@ -38,13 +38,13 @@ func changeBy(spec *storagepb.ProcedureSpec) changeKind {
 	return manualMove
 }
 
-// changeTimes has the times of the last changes of a region.
+// changeTimes records when a region last had a leader change, a replica move and a manual move.
 type changeTimes struct{ led, moved, manual time.Time }
 
-// lastChanges has the last changes of regions.
+// lastChanges maps each region to the times of its most recent changes.
 type lastChanges map[metasrv.RegionID]changeTimes
 
-// add records a change of a region.
+// add records that a change of the given kind finished for region at endedMs (Unix milliseconds).
 func (c lastChanges) add(now time.Time, region uint64, kind changeKind, endedMs int64) {
 	id, at := metasrv.RegionID(region), time.UnixMilli(endedMs)
 	if isFuture(endedMs, now) {
@@ -59,11 +59,12 @@ func (c lastChanges) add(now time.Time, region uint64, kind changeKind, endedMs 
 	c[id] = last
 }
 
-// isFuture reports whether a time comes from a clock that was ahead. Such a time starts no
-// cooldown.
+// isFuture reports whether unixMs is more than a minute after now. Cooldowns ignore such
+// timestamps, which come from a skewed clock.
 func isFuture(unixMs int64, now time.Time) bool { return time.UnixMilli(unixMs).Sub(now) > time.Minute }
 
-// recordChanges records the changes of all finished procedures, including manual ones and repairs.
+// recordChanges records the completion times of all successful region procedures for cooldowns,
+// including manual moves and repairs.
 func (l *Loop) recordChanges(m *roundState) error {
 	for id, last := range l.changed {
 		if isFuture(last.led.UnixMilli(), m.now) {

@@ -16,8 +16,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/usage"
 )
 
-// maxSpeedRatio is the largest ratio between the speeds of two machines that count as the same
-// size.
+// maxSpeedRatio is the factor by which the speeds of two machines may differ while they still count
+// as the same size.
 const maxSpeedRatio = 1.3
 
 // addNodes adds the datanodes to m, with their capacities, speeds and utilisation.
@@ -75,9 +75,9 @@ func (b *balancer) addNodes(m *roundState, statuses []heartbeat.NodeStatus) {
 	}
 }
 
-// sizeBySpeed infers the capacity of nodes that report none. Several equally slow nodes count as
-// smaller machines, not as faulty ones. So each keeps its share of the leaders, even while the
-// others are down.
+// sizeBySpeed infers capacities from measured speeds when nodes report no capacity. If several
+// nodes are similarly slow, it treats them as smaller machines rather than faulty ones, so they
+// keep their share of leaders. A node stays classified as smaller while its peers are down.
 func (b *balancer) sizeBySpeed(nodes []balance.Node) {
 	var slower []*balance.Node
 	for i := range nodes {
@@ -100,7 +100,7 @@ func (b *balancer) sizeBySpeed(nodes []balance.Node) {
 	}
 }
 
-// node returns a datanode in the form that package balance needs, without its speed.
+// node converts a datanode's status to a balance.Node. It leaves Speed unset.
 func (b *balancer) node(m *roundState, s heartbeat.NodeStatus, d usage.Datanode, capacity float64) balance.Node {
 	info, p := s.Record.GetInfo(), b.availability[s.ID]
 	n := balance.Node{
@@ -112,8 +112,8 @@ func (b *balancer) node(m *roundState, s heartbeat.NodeStatus, d usage.Datanode,
 	if !n.Live {
 		return n
 	}
-	// A capacity that is estimated from CPU usage is a cluster average, and doesn't apply to a
-	// single node.
+	// Ignore the capacity if it was estimated from CPU usage, because that estimate is a cluster
+	// average and doesn't apply to a single node.
 	part := func(used usage.Measured) float64 {
 		if m.Basis == usage.Processors {
 			return 0
@@ -170,8 +170,8 @@ func exclusionReason(s heartbeat.NodeStatus) string {
 
 var fingerprintSeed = maphash.MakeSeed()
 
-// fingerprint returns a hash of the nodes and the settings. When it changes, corrections may be
-// needed.
+// fingerprint returns a hash of the live nodes and the settings. A changed hash triggers a
+// placement check.
 func (m *roundState) fingerprint() uint64 {
 	type node struct {
 		id                uint64
@@ -193,7 +193,8 @@ func (m *roundState) fingerprint() uint64 {
 	return sum
 }
 
-// balanceOf returns how evenly the live nodes are used. from and to are positions of nodes.
+// balanceOf returns the mean and the coefficient of variation of the live nodes' utilisation. from
+// and to are the indexes in nodes of a move's source and target, or negative for none.
 func balanceOf(nodes []balance.Node, from, to int) *metasrvpb.LoadBalance {
 	sum, squares, n := 0.0, 0.0, 0.0
 	for _, node := range nodes {

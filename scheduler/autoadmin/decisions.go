@@ -19,32 +19,36 @@ import (
 )
 
 const (
-	// adviceTTL is how long a decision waits for a review. Its forecasts are for two hours.
+	// adviceTTL is how long a proposed decision waits for approval before it expires. It matches
+	// the two-hour forecast on which the decision is based.
 	adviceTTL = 2 * time.Hour
-	// splitAdviceTTL is how long advice to split a region stays open.
+	// splitAdviceTTL is the time after which a recommendation to split a region expires.
 	splitAdviceTTL = 24 * time.Hour
-	// minRetryBackoff is how long a region isn't moved after a decision about it has failed. The
-	// backoff doubles with each consecutive failure, up to maxRetryBackoff.
+	// minRetryBackoff is how long a region is left alone after a failed move or leader transfer.
+	// The backoff doubles with each consecutive failure, up to maxRetryBackoff.
 	minRetryBackoff = time.Hour
 	maxRetryBackoff = 7 * 24 * time.Hour
-	// rejectionBackoff is how long a region isn't moved after an operator has rejected or cancelled
-	// its change. Advice to split a region isn't repeated for the same time.
+	// rejectionBackoff is how long a region is left alone after an operator has rejected or
+	// cancelled its change. It also applies to rejected split recommendations.
 	rejectionBackoff = 24 * time.Hour
-	// startTimeout is how long a decision without a review may wait for its procedure.
+	// startTimeout is the time after which an automatically admitted decision expires if its
+	// procedure has not started.
 	startTimeout = 5 * time.Minute
-	// approvalTTL is how long an approved decision waits for its time window or for the limits.
+	// approvalTTL is the time after which an approved decision expires if time windows or rate
+	// limits keep it from starting.
 	approvalTTL = 8 * 24 * time.Hour
 )
 
-// Temporary reasons to exclude a node. An approved decision waits until they end.
+// Reasons for temporarily excluding a node from balancing. They delay an approved decision but
+// don't expire it.
 const (
 	reasonNotLive  = "is not live"
 	reasonFailing  = "lately could not do what it was told"
 	reasonFlapping = "has come back several times lately"
 )
 
-// advanceDecisions starts approved decisions, and expires old ones. It reports whether it has
-// changed any. A new metasrv leader first waits for heartbeats.
+// advanceDecisions starts approved decisions and expires old ones. It reports whether any decision
+// changed. It does nothing at the start of a term, until heartbeats have had time to arrive.
 func (l *Loop) advanceDecisions(ctx context.Context, m *roundState) (changed bool, err error) {
 	if m.now.Sub(l.termStart) < startupDelay {
 		return false, nil
@@ -91,9 +95,9 @@ func (l *Loop) advanceDecisions(ctx context.Context, m *roundState) (changed boo
 	return changed, nil
 }
 
-// expiryReason returns why a decision is too old to be executed, or "".
+// expiryReason returns why d is too old to be executed, or "" if it has not expired.
 func expiryReason(d *metasrvpb.Decision, now time.Time) string {
-	age := now.Sub(time.UnixMilli(d.DecidedAtMs)).Abs() // a clock may have been ahead
+	age := now.Sub(time.UnixMilli(d.DecidedAtMs)).Abs() // Abs tolerates clock skew
 	switch {
 	case d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION && age > splitAdviceTTL:
 		return "the advice is renewed if it still holds"
@@ -111,8 +115,8 @@ func expiryReason(d *metasrvpb.Decision, now time.Time) string {
 	return ""
 }
 
-// execute starts a decision if the limits and its datanodes allow it. It first checks what may have
-// changed since the decision was made. It returns false if the decision has to wait.
+// execute starts d if the limits allow it and its datanodes are available. It expires d if the
+// cluster has changed so that d is obsolete. It returns false if d has to wait.
 func (l *Loop) execute(ctx context.Context, m *roundState, lim *limits, d *metasrvpb.Decision) (changed bool, err error) {
 	if why := cmp.Or(lim.waitReason(d, isUrgent(d)), m.unavailableReason(d)); why != "" {
 		return false, l.recordWaitReason(ctx, d, why)
@@ -130,7 +134,7 @@ func (l *Loop) execute(ctx context.Context, m *roundState, lim *limits, d *metas
 	return true, err
 }
 
-// recordWaitReason stores why a decision waits.
+// recordWaitReason persists the reason for d's delay in d.Note.
 func (l *Loop) recordWaitReason(ctx context.Context, d *metasrvpb.Decision, why string) error {
 	if d.Note == why {
 		return nil
@@ -140,7 +144,7 @@ func (l *Loop) recordWaitReason(ctx context.Context, d *metasrvpb.Decision, why 
 	return err
 }
 
-// unavailableReason returns why a datanode of a decision is temporarily unavailable, or "".
+// unavailableReason returns why the source or target node of d is temporarily unavailable, or "".
 func (m *roundState) unavailableReason(d *metasrvpb.Decision) string {
 	for _, node := range []uint64{d.FromNodeId, d.ToNodeId} {
 		if why := m.excluded[metasrv.NodeID(node)]; why == reasonNotLive || why == reasonFailing || why == reasonFlapping {
@@ -150,8 +154,8 @@ func (m *roundState) unavailableReason(d *metasrvpb.Decision) string {
 	return ""
 }
 
-// obsoleteReason returns why a decision about a region makes no sense any more, or "". region is
-// nil if the region is gone. The start of the procedure checks the rest.
+// obsoleteReason returns why d is obsolete, or "" if it still applies. region is nil if the region
+// was dropped. Further checks run when the procedure starts.
 func (m *roundState) obsoleteReason(region *storagepb.RegionRecord, d *metasrvpb.Decision) string {
 	if region == nil {
 		return "the region is gone"
@@ -187,7 +191,7 @@ func (m *roundState) utilisation(node uint64) float64 {
 	return 0
 }
 
-// currentLimits builds the limits from the replicated state.
+// currentLimits builds the admission limits for this round from the replicated state.
 func (l *Loop) currentLimits(m *roundState) (*limits, error) {
 	budget, err := l.moves.Budget(m.cluster, m.procedures)
 	if err != nil {
@@ -198,7 +202,7 @@ func (l *Loop) currentLimits(m *roundState) (*limits, error) {
 		return nil, err
 	}
 	lim.unopened = func(id metasrv.RegionID, node uint64) bool {
-		region, _ := m.cluster.Region(id) // the start of the procedure reports the error
+		region, _ := m.cluster.Region(id) // an error resurfaces when the procedure starts
 		replica := observed.ReplicaOn(region, node)
 		return replica != nil && !l.Tracker.Has(metasrv.NodeID(node), id, metasrv.ReplicaID(replica.ReplicaId))
 	}

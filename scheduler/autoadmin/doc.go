@@ -1,10 +1,11 @@
-// Package autoadmin moves replicas and region leaders because of their load, for one term of the
-// metasrv leader.
+// Package autoadmin balances load by moving replicas and region leaders. It runs on the metasrv
+// leader, for one term.
 //
-// Loop collects what is known of the cluster (gather), has package balance plan, checks each change
-// against the limits (limits), records it as a decision, and starts a procedure for it (act). It
-// also starts decisions that an operator has approved. Later it measures what each decision has
-// achieved (effect).
+// Loop builds a model of the cluster (gather.go) and passes it to the planner in package balance.
+// It checks each planned change against the limits (limits.go), records it as a decision, and
+// starts a procedure for it (act.go). It also starts decisions that an operator has approved. Later
+// it measures the effect of each decision (effect.go).
 //
-// The decisions and the settings are in package scheduler/decision. The rest is lost with the term.
+// Package scheduler/decision persists the decisions and the settings. All other data is in memory
+// and is discarded when the term ends.
 package autoadmin

@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// measureAfter is how long after its end the effect of a decision is measured. The load of the
-	// nodes is then a mean of load.Window without the copy.
+	// measureAfter is the delay between finishing a decision and measuring its effect. It exceeds
+	// load.Window, so that the averaged load excludes the cost of copying the replica.
 	measureAfter = load.Window*time.Second + time.Minute
-	// measureUntil is how long after its end an effect can be measured.
+	// measureUntil is the maximum delay between finishing a decision and measuring its effect.
 	measureUntil = 2 * measureAfter
 	// A decision is evaluated only if its expected gain is at least minMeasurableGain, and at least
 	// noiseSigmas standard deviations of the load's noise.
 	minMeasurableGain, noiseSigmas = 0.02, 3
-	// maxNoiseThreshold caps that threshold. Otherwise a policy that causes much noise would never
-	// be evaluated.
+	// maxNoiseThreshold caps the expected gain that a decision needs in order to be evaluated.
+	// Without the cap, a policy that itself makes the load noisy would never be evaluated.
 	maxNoiseThreshold = 0.3
 	// evaluatedDecisions is the number of recent decisions by which a policy is evaluated. If
 	// failureThreshold of them have failed, the policy is switched to mode advise.
@@ -35,7 +35,7 @@ type effect struct{ expected, actual float64 }
 // failed reports whether the actual gain is far below the expected gain.
 func (e effect) failed() bool { return e.actual < minGainRatio*e.expected }
 
-// expectedChange returns by how much a decision should change the utilisation of a node.
+// expectedChange returns the predicted change in node's utilisation from executing d.
 func expectedChange(d *metasrvpb.Decision, node uint64) float64 {
 	switch node {
 	case d.FromNodeId:
@@ -46,9 +46,9 @@ func expectedChange(d *metasrvpb.Decision, node uint64) float64 {
 	return 0
 }
 
-// effectOf compares the measured gain of a decision with its expected gain. The expected gain
-// includes concurrent decisions on the same nodes. ok is false if the effect is unknown, or if the
-// expected gain is below threshold.
+// effectOf returns the measured and the expected gain of d. The expected gain includes concurrent
+// decisions on the same nodes. ok is false if d was not measured, or if the expected gain is below
+// threshold.
 func effectOf(d *metasrvpb.Decision, all []*metasrvpb.Decision, threshold float64) (e effect, ok bool) {
 	if d.Measured == nil || d.Before == nil || d.Expected == nil {
 		return e, false
@@ -67,8 +67,8 @@ func effectOf(d *metasrvpb.Decision, all []*metasrvpb.Decision, threshold float6
 	return e, e.expected >= threshold
 }
 
-// isForLoad reports whether a decision was made because of the load. Other decisions relieve a full
-// disk or follow a placement rule, so the load doesn't show whether they were right.
+// isForLoad reports whether d was made to balance or relieve load. Load measurements can't evaluate
+// the other decisions, which relieve full disks or enforce placement rules.
 func isForLoad(d *metasrvpb.Decision) bool {
 	switch d.Policy {
 	case metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE:
@@ -80,11 +80,11 @@ func isForLoad(d *metasrvpb.Decision) bool {
 	return false
 }
 
-// isUrgent reports whether a decision relieves a full disk or corrects a violation.
+// isUrgent reports whether d relieves a full disk or fixes a placement violation.
 func isUrgent(d *metasrvpb.Decision) bool { return !isForLoad(d) }
 
-// downgradeReason returns why a policy must be switched to mode advise, or "". all has the recent
-// decisions, the latest first. Decisions before since are ignored.
+// downgradeReason returns why policy must be switched to mode advise, or "" if it is effective
+// enough. The decisions must be sorted newest first. Decisions older than since are ignored.
 func downgradeReason(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision, since time.Time, threshold float64) string {
 	n, bad := 0, 0
 	var sum effect
@@ -94,7 +94,7 @@ func downgradeReason(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision
 			continue
 		}
 		if d.EndedAtMs > last {
-			continue // overlapping decisions would both fail from one load change
+			continue // skip overlaps, or one load shift would count as several failures
 		}
 		e, ok := effectOf(d, all, threshold)
 		if !ok {

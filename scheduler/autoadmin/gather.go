@@ -18,40 +18,41 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// cluster is a balance.Cluster, with the mapping between its positions and the ids of nodes and
-// regions.
+// cluster wraps a balance.Cluster and maps node and region ids to indexes in its slices.
 type cluster struct {
 	balance.Cluster
-	// nodes has the position of each node. The last position is for all replicas on unknown nodes.
+	// nodes maps node ids to indexes in Nodes. The last element of Nodes is a placeholder for all
+	// unknown nodes.
 	nodes map[metasrv.NodeID]int
-	// tables has the tables in the order of their ids.
+	// tables is sorted by table id.
 	tables []tableRange
 	rules  placement.Rules
-	// settings say which tables are excluded.
+	// settings provides the list of tables that are excluded from moves.
 	settings decision.Settings
-	// storages has the current storage generation of each node, by position.
+	// storages holds the current storage generation of each node, indexed like Nodes.
 	storages []uint64
 	// now is the time of the plan, in Unix seconds.
 	now int64
-	// lastPendingReturn is the latest time at which a node came back whose replicas aren't all open
-	// and in sync yet. It is in Unix seconds, or 0.
+	// lastPendingReturn is the latest rejoin time, in Unix seconds, among the nodes whose replicas
+	// are still opening or catching up. It is 0 if there is no such node.
 	lastPendingReturn int64
-	// replicas is preallocated memory for the replica lists of regions.
+	// replicas is the shared backing array for the regions' Replicas slices.
 	replicas []int
 }
 
-// replicaChunkSize is the number of replicas in one allocation.
+// replicaChunkSize is the number of elements allocated at a time for cluster.replicaArena.
 const replicaChunkSize = 1 << 16
 
-// tableRange is the range of cluster.Regions that belongs to a table. It begins at first, and has
-// the order of the route.
+// tableRange locates a table's regions in cluster.Regions. They are contiguous, in route order,
+// starting at index first.
 type tableRange struct {
 	id    metasrv.TableID
 	first int
 	index router.RegionIndex
 }
 
-// position returns the position of one of the table's regions in cluster.Regions, or -1.
+// position returns the index of the given region in cluster.Regions, or -1 if the table has no such
+// region.
 func (t tableRange) position(id metasrv.RegionID) int {
 	if i, ok := t.index.Position(id.Number()); ok {
 		return t.first + i
@@ -59,7 +60,7 @@ func (t tableRange) position(id metasrv.RegionID) int {
 	return -1
 }
 
-// newCluster returns a cluster without regions.
+// newCluster returns a cluster model with the given nodes and rules, and no regions yet.
 func newCluster(nodes []balance.Node, r placement.Rules) *cluster {
 	c := &cluster{nodes: make(map[metasrv.NodeID]int, len(nodes)), rules: r}
 	c.Rules = r.All()
@@ -70,8 +71,8 @@ func newCluster(nodes []balance.Node, r placement.Rules) *cluster {
 	return c
 }
 
-// addTable adds the regions of a table, without replicas, and returns them. They are marked as
-// Fixed.
+// addTable appends the table's regions to c and returns them. They start out immovable (Fixed) and
+// without replicas.
 func (c *cluster) addTable(id metasrv.TableID, index router.RegionIndex, rules []int, loadHistory history.Snapshot) []balance.Region {
 	first, histories := len(c.Regions), loadHistory.Histories(id, index)
 	c.tables = append(c.tables, tableRange{id: id, first: first, index: index})
@@ -85,7 +86,7 @@ func (c *cluster) addTable(id metasrv.TableID, index router.RegionIndex, rules [
 	return c.Regions[first:]
 }
 
-// table returns the range of a table. It is empty if the cluster lacks the table.
+// table returns the given table's range in c.Regions. The range is empty for an unknown table.
 func (c *cluster) table(id metasrv.TableID) tableRange {
 	i, ok := slices.BinarySearchFunc(c.tables, id, func(t tableRange, id metasrv.TableID) int { return cmp.Compare(t.id, id) })
 	if !ok {
@@ -94,10 +95,10 @@ func (c *cluster) table(id metasrv.TableID) tableRange {
 	return c.tables[i]
 }
 
-// region returns the position of a region, or -1.
+// region returns the index of the given region in c.Regions, or -1.
 func (c *cluster) region(id metasrv.RegionID) int { return c.table(id.Table()).position(id) }
 
-// regionID returns the id of the region at a position.
+// regionID returns the id of c.Regions[position].
 func (c *cluster) regionID(position int) metasrv.RegionID {
 	i, ok := slices.BinarySearchFunc(c.tables, position, func(t tableRange, position int) int { return cmp.Compare(t.first, position) })
 	if !ok {
@@ -107,7 +108,8 @@ func (c *cluster) regionID(position int) metasrv.RegionID {
 	return metasrv.NewRegionID(t.id, t.index.Number(position-t.first))
 }
 
-// node returns the position of a node.
+// node returns the index of the given node in c.Nodes. Unknown nodes map to the last element, a
+// placeholder.
 func (c *cluster) node(id metasrv.NodeID) int {
 	if i, ok := c.nodes[id]; ok {
 		return i
@@ -115,7 +117,7 @@ func (c *cluster) node(id metasrv.NodeID) int {
 	return len(c.Nodes) - 1
 }
 
-// noHistory is the history of regions of which nothing is known.
+// noHistory is the empty load history shared by regions without load data.
 var noHistory load.History
 
 // gather adds the regions of all PUBLIC tables.
@@ -127,7 +129,7 @@ func (c *cluster) gather(ctx context.Context, view state.View, t *heartbeat.Trac
 		}
 		regions += route.Regions()
 	}
-	c.Regions = make([]balance.Region, 0, regions) // a growing slice would need twice the memory
+	c.Regions = make([]balance.Region, 0, regions) // preallocate: growing doubles peak memory
 	for route, err := range router.StoredAfter(view, 0) {
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return err
@@ -142,8 +144,7 @@ func (c *cluster) gather(ctx context.Context, view state.View, t *heartbeat.Trac
 	return c.addReports(ctx, t)
 }
 
-// add adds the regions of a table with their replicas. Regions that must not move are marked as
-// Fixed.
+// add adds the regions and replicas of route to c. Regions that must not move are marked as Fixed.
 func (c *cluster) add(view state.View, route router.StoredRoute, loadHistory history.Snapshot) error {
 	var apply []int
 	excluded := false
@@ -172,25 +173,26 @@ func (c *cluster) add(view state.View, route router.StoredRoute, loadHistory his
 		regions = regions[1:]
 		r.Replicas, r.Fixed = c.replicas[first:len(c.replicas):len(c.replicas)], excluded || !l.Settled
 		for i, n := range r.Replicas {
-			r.Fixed = r.Fixed || l.Storages[i] != c.storages[n] // the node has another disk now
+			r.Fixed = r.Fixed || l.Storages[i] != c.storages[n] // the node's disk was replaced
 			if !l.Settled && c.Nodes[n].Live {
 				c.lastPendingReturn = max(c.lastPendingReturn, c.Nodes[n].Returned)
 			}
 		}
 		if len(r.Replicas) < wanted {
-			r.Moved = c.now // a move would delay the repair
+			r.Moved = c.now // start a cooldown, because a move would delay the repair
 		}
 		r.Reserved = placement.Throughput{RCUs: float64(each.RCUs), WCUs: float64(each.WCUs)}
 	})
 }
 
-// addReports adds what the nodes report of their replicas: whether they are open, their sizes, and
-// whether followers serve reads.
+// addReports adds heartbeat data to the regions: which replicas are open, their sizes, and whether
+// followers serve reads.
 func (c *cluster) addReports(ctx context.Context, t *heartbeat.Tracker) error {
 	// ledReads is the number of leader reads minus follower reads, by table.
 	ledReads := map[metasrv.TableID]int64{}
 	var reports []heartbeat.RegionReport
-	// A node without reports may not have sent a heartbeat in this term yet.
+	// Track which nodes report any replica. A node without reports may not have sent its first
+	// heartbeat yet, so its replicas must not count as unopened.
 	reporting, opened := make([]bool, len(c.Nodes)), make([]uint16, len(c.Regions))
 	for position, n := range c.Nodes {
 		if ctx.Err() != nil {
@@ -233,8 +235,9 @@ func (c *cluster) addReports(ctx context.Context, t *heartbeat.Tracker) error {
 	return nil
 }
 
-// markUnopened marks the replicas that reporting nodes have not opened. opened has a bit for each
-// reported replica of each region.
+// markUnopened sets Region.Unopened for the replicas that are missing from their node's heartbeat.
+// opened[i] is a bitmask of the reported replicas of region i. Nodes for which reporting is false
+// are skipped.
 func (c *cluster) markUnopened(reporting []bool, opened []uint16) {
 	for i := range c.Regions {
 		r := &c.Regions[i]

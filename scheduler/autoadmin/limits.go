@@ -11,42 +11,44 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// limits say whether a change may begin now.
+// limits decides whether a move or leader transfer may start now.
 type limits struct {
 	decision.Settings
 	now time.Time
-	// halted is why nothing may move, or "".
+	// halted is the reason why all scheduling is suspended, or "".
 	halted string
 	// budget counts all running replica copies, including drains and repairs.
 	budget *copies.Budget
-	// returned has the times at which nodes came back.
+	// returned maps each node to the time when it last rejoined after an outage or restart.
 	returned map[metasrv.NodeID]time.Time
-	// busy has the procedure that changes a region.
+	// busy maps each region that is being changed to the id of the running procedure.
 	busy map[metasrv.RegionID]uint64
 	// unopened reports whether a node has not opened its replica of a region. It may be nil.
 	unopened func(region metasrv.RegionID, node uint64) bool
-	// changed has the last changes of regions.
+	// changed records when each region was last changed, for cooldowns.
 	changed lastChanges
-	// backoffs has the regions whose last decision failed or was rejected.
+	// backoffs contains the regions whose last decision failed or was rejected.
 	backoffs map[metasrv.RegionID]backoff
-	// rejectedSplits has the regions that an operator has recently refused to split.
+	// rejectedSplits lists the regions whose split recommendation an operator has recently
+	// rejected.
 	rejectedSplits []metasrv.RegionID
 }
 
-// backoff is the time until which a region isn't moved, after a failed or rejected decision.
+// backoff temporarily blocks changes to a region after a failed or rejected decision.
 type backoff struct {
 	until    time.Time
 	rejected bool
-	// urgentUntil is like until, for urgent changes. Decisions of the policy balance don't set it.
+	// urgentUntil is when the backoff expires for urgent changes. A failed or rejected decision of
+	// the balance policy doesn't extend it.
 	urgentUntil time.Time
 }
 
-// isActive reports whether a change has to wait.
+// isActive reports whether the backoff still blocks a change of the given urgency.
 func (s backoff) isActive(now time.Time, urgent bool) bool {
 	return now.Before(s.urgentUntil) || !urgent && now.Before(s.until)
 }
 
-// reason tells operators why the region isn't moved.
+// reason describes the backoff for operators.
 func (s backoff) reason(region metasrv.RegionID) string {
 	if s.rejected {
 		return fmt.Sprintf("a person has rejected or cancelled the last change of region %s, and the next one may begin at %s", region, formatDate(s.until))
@@ -54,9 +56,9 @@ func (s backoff) reason(region metasrv.RegionID) string {
 	return fmt.Sprintf("the last change of region %s failed, and the next one may begin at %s", region, formatDate(s.until))
 }
 
-// waitReason returns why a change can't begin now, or "". It doesn't check the copy budget. The
-// same reason always gives the same text. An urgent change relieves a full disk or corrects a
-// violation.
+// waitReason returns why d can't start now, or "". The text stays identical while the cause
+// persists. The copy budget is not checked. Set urgent if d relieves a full disk or fixes a
+// placement violation.
 func (l *limits) waitReason(d *metasrvpb.Decision, urgent bool) string {
 	region := metasrv.RegionID(d.RegionId)
 	moves := d.Kind == metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA
@@ -83,7 +85,8 @@ func (l *limits) waitReason(d *metasrvpb.Decision, urgent bool) string {
 	return ""
 }
 
-// tryStart counts a change that begins now, or returns why it has to wait.
+// tryStart returns why p has to wait, or "" if it may start. A replica move that may start is
+// charged to the copy budget.
 func (l *limits) tryStart(p proposal) (waits string) {
 	d := p.decision
 	if why := l.waitReason(d, p.urgent); why != "" || d.Kind != metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA {
@@ -100,10 +103,11 @@ func formatTime(at time.Time) string { return at.UTC().Format("15:04 UTC") }
 
 func formatDate(at time.Time) string { return at.UTC().Format("15:04 UTC on 2006-01-02") }
 
-// decisions yields decisions, the latest first.
+// decisions is an iterator over decisions, newest first.
 type decisions = iter.Seq2[*metasrvpb.Decision, error]
 
-// limits builds the limits from the settings, the running procedures and the recent decisions.
+// limits builds the admission limits from the settings, the running procedures and the recent
+// decisions.
 func (b *balancer) limits(m *roundState, budget *copies.Budget, latest decisions) (*limits, error) {
 	lim := &limits{
 		Settings: m.Settings, now: m.now, halted: m.halted, budget: budget, changed: b.changed,
@@ -115,7 +119,7 @@ func (b *balancer) limits(m *roundState, budget *copies.Budget, latest decisions
 	for _, r := range m.procedures {
 		lim.busy[metasrv.RegionID(r.Spec.RegionId)] = r.Id
 	}
-	// failures has the last failure of each region, and the backoff after it.
+	// A failure is a region's most recent failed decision and the resulting backoff.
 	type failure struct {
 		last *metasrvpb.Decision
 		rest time.Duration
@@ -154,7 +158,7 @@ func (b *balancer) limits(m *roundState, budget *copies.Budget, latest decisions
 	return lim, nil
 }
 
-// backOff blocks changes of a region for some time after the end of a decision.
+// backOff blocks changes to d's region for the given duration, counted from when d finished.
 func (l *limits) backOff(d *metasrvpb.Decision, rest time.Duration) {
 	id, until := metasrv.RegionID(d.RegionId), time.UnixMilli(d.EndedAtMs).Add(rest)
 	if !until.After(l.now) {

@@ -18,17 +18,19 @@ const (
 	// samplePeriod is the time between two rounds. Each round takes a sample of the nodes, and
 	// starts approved decisions.
 	samplePeriod = 5 * time.Second
-	// measurePeriod is the time between two searches for decisions whose effect can be measured.
+	// measurePeriod is how often the loop looks for finished decisions whose effect can be
+	// measured.
 	measurePeriod = time.Minute
-	// watchPeriod is how often the busiest regions of hot nodes are selected.
+	// watchPeriod is how often the busiest regions of hot nodes are selected for per-minute load
+	// recording.
 	watchPeriod = 30 * time.Second
 )
 
-// Loop balances the load in one term.
+// Loop is the load balancing loop. It runs on the metasrv leader for one raft term.
 type Loop struct {
 	*control.Term
-	// MemoryShort reports whether the member is short of memory. Then the loop doesn't plan,
-	// because a plan has all regions in memory. It must be set before the loop starts.
+	// MemoryShort reports whether the member is low on memory. While it is, the loop skips
+	// planning, which loads all regions into memory. Set it before the loop starts.
 	MemoryShort func() bool
 
 	moves   *moves.Loop
@@ -36,21 +38,22 @@ type Loop struct {
 	metrics *Metrics
 
 	balancer
-	// unstarted has the decisions that were planned in this term and have to be started.
+	// unstarted contains the ids of the decisions admitted in this term that still need a
+	// procedure.
 	unstarted map[uint64]bool
 	// watchedAt is when the busiest regions of hot nodes were last selected.
 	watchedAt time.Time
-	// nextCorrectionAt is the earliest time for the next search for corrections. The pause grows
-	// with the duration of the last plan.
+	// nextCorrectionAt is the earliest time for the next check of disks, placement rules and leader
+	// counts. The delay is proportional to the duration of the last plan.
 	nextCorrectionAt time.Time
-	// memoryBackoffUntil is the time of the next plan after one that was given up for lack of
+	// memoryBackoffUntil is when planning may resume after a plan was aborted because of low
 	// memory.
 	memoryBackoffUntil time.Time
 
 	lastStatus atomic.Pointer[roundStatus]
 }
 
-// New returns the loop of a term.
+// New returns the load balancing loop for the leader term t.
 func New(t *control.Term, m *moves.Loop, h *history.Loop, metrics *Metrics) *Loop {
 	return &Loop{
 		MemoryShort: func() bool { return false },
@@ -58,7 +61,7 @@ func New(t *control.Term, m *moves.Loop, h *history.Loop, metrics *Metrics) *Loo
 	}
 }
 
-// Run balances the load until ctx ends.
+// Run balances the load until ctx is cancelled.
 func (l *Loop) Run(ctx context.Context) {
 	l.metrics.loop.Store(l)
 	defer l.metrics.loop.Store(nil)
@@ -81,7 +84,7 @@ func (l *Loop) round(ctx context.Context, now time.Time) error {
 	}
 	changed, err := l.advanceDecisions(ctx, m)
 	if err != nil || changed {
-		return err // a plan needs the current state, so the next round plans
+		return err // m is outdated, so leave planning to the next round
 	}
 	if err := l.evaluatePolicies(ctx, m); err != nil {
 		return err
@@ -90,7 +93,8 @@ func (l *Loop) round(ctx context.Context, now time.Time) error {
 	return l.plan(ctx, m, found)
 }
 
-// observe collects everything but the regions.
+// observe collects the input of a round: settings, procedures, decisions and nodes. Regions are
+// loaded later, only for planning.
 func (l *Loop) observe(now time.Time) (*roundState, error) {
 	m, err := l.readState(now)
 	if err != nil {

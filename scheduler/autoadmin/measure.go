@@ -28,9 +28,9 @@ func (l *Loop) evaluatePolicies(ctx context.Context, m *roundState) error {
 	return l.downgradePolicy(ctx, m, policy, why)
 }
 
-// measure adds the measured effect to decisions that ended at least measureAfter ago, and returns
-// them. If why isn't "", policy must be downgraded for that reason. latest has the decisions, the
-// latest first. A new metasrv leader measures nothing during its first load.Window.
+// measure sets Measured on the decisions that finished at least measureAfter ago, and returns them.
+// It also returns a policy to downgrade and the reason, which is "" if there is none. A new metasrv
+// leader measures nothing during its first load.Window.
 func (b *balancer) measure(m *roundState, latest decisions) (due []*metasrvpb.Decision, policy metasrvpb.SchedulerPolicy, why string, err error) {
 	for _, p := range m.Policies {
 		if _, seen := b.autoSince[p.Policy]; p.Mode != metasrvpb.PolicyMode_POLICY_MODE_AUTO {

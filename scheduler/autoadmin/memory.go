@@ -10,16 +10,17 @@ import (
 )
 
 const (
-	// memoryPeriod is how often the memory is checked while the regions of a plan are gathered.
+	// memoryPeriod is how often memory usage is checked while regions are loaded for planning.
 	memoryPeriod = 200 * time.Millisecond
-	// memoryBackoff is the backoff after an aborted plan, which may itself have filled the memory.
+	// memoryBackoff is how long planning pauses after an abort for low memory. An immediate retry
+	// could exhaust the memory again.
 	memoryBackoff = 5 * time.Minute
 )
 
 var errMemoryShort = errors.New("the metasrv leader is too short of memory to plan. If that lasts, give the members more memory")
 
-// cancelOnLowMemory returns a context that ends with errMemoryShort when the member becomes short
-// of memory. The caller must call end.
+// cancelOnLowMemory returns a context that is cancelled with cause errMemoryShort when memory runs
+// low. The caller must call the returned function to stop the monitoring.
 func (l *Loop) cancelOnLowMemory(ctx context.Context) (_ context.Context, end func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var looking sync.WaitGroup

@@ -8,14 +8,15 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Outcomes of decisions.
+// Values of the "outcome" label of metasrv_scheduler_decisions_total.
 const (
 	outcomeProposed = "proposed"
 	outcomeStarted  = "started"
 	outcomeExpired  = "expired"
 )
 
-// Metrics counts the decisions of all terms, and exports how evenly the datanodes are used.
+// Metrics exports decision counters and datanode utilisation gauges to Prometheus. It outlives
+// leader terms.
 type Metrics struct {
 	// loop is the loop of the current term. It is nil if this member is not the metasrv leader.
 	loop      atomic.Pointer[Loop]
@@ -24,7 +25,7 @@ type Metrics struct {
 	spread, utilisation *prometheus.Desc
 }
 
-// NewMetrics returns the metrics of a member. The caller must register them.
+// NewMetrics returns the load balancing metrics. The caller must register them.
 func NewMetrics() *Metrics {
 	m := &Metrics{
 		decisions: prometheus.NewCounterVec(prometheus.CounterOpts{

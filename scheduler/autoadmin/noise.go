@@ -7,21 +7,21 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// noiseWindows is about how many measurements the estimate of the noise averages.
+// noiseWindows is the approximate number of samples in the moving average of the noise.
 const noiseWindows = 24
 
-// noise estimates how much the difference in utilisation between two nodes fluctuates within
-// measureAfter. A smaller effect of a decision can't be measured.
+// noise estimates the natural fluctuation of the utilisation gap between two nodes over
+// measureAfter. A decision's effect is measurable only if it exceeds this noise.
 type noise struct {
 	at time.Time
-	// used has the utilisation of the live nodes at that time.
+	// used maps each live node to its utilisation at sampledAt.
 	used map[uint64]float64
-	// variance is the mean squared change of the difference between two nodes, over count
-	// measurements.
+	// variance is the mean squared change of the utilisation gap between two nodes, averaged over
+	// count samples.
 	variance, count float64
 }
 
-// update takes a measurement if one is due.
+// update samples the nodes' utilisation, at most once per measureAfter.
 func (u *noise) update(now time.Time, nodes []balance.Node) {
 	if now.Sub(u.at).Abs() < measureAfter {
 		return

@@ -17,46 +17,46 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Offline decides as a Loop with the default settings does. It gets the time and the cluster from
-// its caller, and keeps its decisions in memory. The simulator uses it.
+// Offline is the simulator's counterpart of Loop, with the default settings. The caller supplies
+// the time and the cluster, and decisions are kept in memory.
 type Offline struct {
 	balancer
 	loadHistory *history.Store
 	settings    decision.Settings
 	bandwidth   copies.Bandwidth
-	// decisions has all decisions, the oldest first. open has those without an outcome.
+	// decisions lists all decisions, oldest first. open is the unfinished subset.
 	decisions, open []*metasrvpb.Decision
-	// running has the procedures of the last round.
+	// running lists the procedures that were running in the previous round.
 	running         []Procedure
 	downgradeReason string
 }
 
-// Procedure is a copy of a region that is under way.
+// Procedure is a running replica copy in the simulator.
 type Procedure struct {
 	*storagepb.ProcedureRecord
 	// Leader is the node that leads the region.
 	Leader metasrv.NodeID
 }
 
-// Table is a simulated table. Its regions get the numbers 0 to n-1. Their replicas are positions of
-// nodes. Only Replicas, FollowerReads, Fixed and MB are read.
+// Table is a simulated table whose regions are numbered 0 to n-1. Of each Region, only Replicas
+// (node indexes), FollowerReads, Fixed and MB are used.
 type Table struct {
 	ID      metasrv.TableID
 	Name    metasrv.TableName
 	Regions []balance.Region
 }
 
-// NewOffline returns an Offline whose term begins at a time.
+// NewOffline returns an Offline whose simulated leader term starts at now.
 func NewOffline(loadHistory *history.Store, rules []*metasrvpb.PlacementRule, now time.Time) *Offline {
 	settings := decision.WithDefaults(&storagepb.SchedulerRecord{Settings: &metasrvpb.SchedulerSettings{Rules: rules}})
 	return &Offline{balancer: newBalancer(load.Window*time.Second, now), loadHistory: loadHistory, settings: settings}
 }
 
-// Observe samples the nodes without planning. nodes are sorted by id.
+// Observe samples the nodes' load without planning. nodes must be sorted by id.
 func (o *Offline) Observe(now time.Time, nodes []heartbeat.NodeStatus) { o.observe(now, nodes, nil) }
 
-// Round returns the decisions that begin now. A decision is done when its procedure isn't running
-// any more. tables are sorted by id.
+// Round plans once and returns the decisions to start now. An earlier decision counts as done once
+// running contains no procedure for its region. tables must be sorted by id.
 func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure, tables iter.Seq[Table]) []*metasrvpb.Decision {
 	m := o.observe(now, nodes, running)
 	if _, policy, why, _ := o.measure(m, o.latest); why != "" {
@@ -78,7 +78,7 @@ func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []P
 	for _, p := range running {
 		budget.Add(p.Leader, metasrv.NodeID(p.Spec.TargetNodeId), 0)
 	}
-	lim, _ := o.limits(m, budget, o.latest) // latest has no errors
+	lim, _ := o.limits(m, budget, o.latest) // the in-memory iterator never fails
 	c := newCluster(m.nodes, m.Rules)
 	for t := range tables {
 		regions := c.addTable(t.ID, router.SequentialIndex(len(t.Regions)), c.rules.Positions(t.Name), loadHistory)

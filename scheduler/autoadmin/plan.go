@@ -17,10 +17,11 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// planPauseFactor times the duration of a plan is the pause before the next search for corrections.
+// planPauseFactor limits the CPU time spent on planning. After a plan that took d, the next
+// placement check waits for planPauseFactor * d.
 const planPauseFactor = 10
 
-// plan plans if it is time to, and executes what the limits allow.
+// plan computes a plan if one is due, and starts the changes that the limits allow.
 func (l *Loop) plan(ctx context.Context, m *roundState, found *roundStatus) error {
 	if found.blocked == "" && (l.MemoryShort() || m.now.Before(l.memoryBackoffUntil)) {
 		found.blocked = errMemoryShort.Error()
@@ -106,7 +107,7 @@ func (l *Loop) planAll(ctx context.Context, m *roundState, what scope, found *ro
 		}
 	}
 	for id, s := range lim.backoffs {
-		a.held[id] = cmp.Or(a.held[id], s.reason(id)) // the plan leaves out these regions
+		a.held[id] = cmp.Or(a.held[id], s.reason(id)) // the planner skips regions in backoff
 	}
 	p := planOf(m, wanted, a)
 	p.assessment = l.planner.Assessment()
@@ -124,12 +125,13 @@ func (l *Loop) planAll(ctx context.Context, m *roundState, what scope, found *ro
 // planResult is the outcome of the last plan.
 type planResult struct {
 	at time.Time
-	// wanted is the number of changes that each policy wanted.
+	// wanted is the number of changes that each policy proposed.
 	wanted map[metasrvpb.SchedulerPolicy]uint32
-	// heldBack has the reasons why changes were held back, and held has them by region.
+	// heldByPolicy and heldByRegion record why proposed changes were held back.
 	heldBack map[metasrvpb.SchedulerPolicy][]string
 	held     map[metasrv.RegionID]string
-	// assessment rates changes by the loads of the plan. nodes has the nodes at their positions.
+	// assessment scores hypothetical changes against the loads used by the plan. Its node indexes
+	// refer to nodes.
 	assessment *balance.Assessment
 	nodes      []balance.Node
 	rules      placement.Rules

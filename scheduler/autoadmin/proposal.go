@@ -9,18 +9,19 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// proposal is a change that a plan wants.
+// proposal is a planned change that has not been admitted yet.
 type proposal struct {
 	decision *metasrvpb.Decision
-	// size is the size of a replica in bytes, and source the node that would send it.
+	// size is the replica's size in bytes. source is the node from which it would be copied.
 	size   uint64
 	source metasrv.NodeID
-	// urgent is true if the change relieves a full disk or corrects a violation.
+	// urgent is true if the change relieves a full disk or fixes a placement violation.
 	urgent bool
 }
 
-// addPending adds the running changes, and the proposals that wait for a review. It ignores
-// proposals while a node needs urgent relief, because they may never be approved.
+// addPending adds running procedures and open decisions to c.Pending, so that the planner accounts
+// for them. While a node needs urgent relief, it omits decisions that await approval, because they
+// may never run.
 func (c *cluster) addPending(m *roundState) {
 	relief := m.hasAutoRelief() && slices.ContainsFunc(m.nodes, func(n balance.Node) bool { return n.Hot() || n.Full() })
 	busy := map[int]bool{}
@@ -54,14 +55,14 @@ func (c *cluster) addPending(m *roundState) {
 	}
 }
 
-// operations has the change that a procedure makes to a region, if it places replicas.
+// operations maps procedure kinds to the equivalent operations of package balance.
 var operations = map[metasrvpb.ProcedureKind]string{
 	metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION:  balance.Move,
 	metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER: balance.Lead,
 	metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA:     balance.Add,
 }
 
-// proposal returns a decision in the form of the protocol.
+// proposal converts the planner's decision d to a proposal with a protobuf Decision.
 func (c *cluster) proposal(m *roundState, d balance.Decision) proposal {
 	id := c.regionID(d.Region)
 	p := &metasrvpb.Decision{
@@ -73,7 +74,8 @@ func (c *cluster) proposal(m *roundState, d balance.Decision) proposal {
 		p.Policy, from.Utilisation = metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, max(from.Utilisation, from.Recent)
 	}
 	p.Before = balanceOf(nodes, d.From, d.To)
-	// The plan uses forecasts. Apply its predicted change to the measured load.
+	// d.Before and d.After are based on forecasts. Add only their difference to the measured
+	// utilisation, so that Expected is comparable with later measurements.
 	nodes[d.From].Utilisation = math.Max(0, nodes[d.From].Utilisation+d.After.From-d.Before.From)
 	nodes[d.To].Utilisation = math.Max(0, nodes[d.To].Utilisation+d.After.To-d.Before.To)
 	p.Expected = balanceOf(nodes, d.From, d.To)

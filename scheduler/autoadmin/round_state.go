@@ -16,20 +16,22 @@ import (
 // roundState is the input of one round of the loop.
 type roundState struct {
 	now time.Time
-	// view is the replicated state, and cluster reads its regions. Both are nil in the simulator.
+	// view is the replicated state, and cluster looks up regions in it. Both are nil in the
+	// simulator.
 	view    state.View
 	cluster *observed.Cluster
 	decision.Settings
 	procedures []*storagepb.ProcedureRecord
-	// sources has the number of copies that each node sends.
+	// sources counts the outgoing replica copies of each node.
 	sources map[metasrv.NodeID]int
-	// open has the open decisions that change regions, and advice the open ones to split regions.
+	// open holds the unfinished moves and leader transfers by region. splitAdvice holds the open
+	// split recommendations.
 	open, splitAdvice map[metasrv.RegionID]*metasrvpb.Decision
-	// nodes has all datanodes, sorted by id.
+	// nodes lists all datanodes, sorted by id.
 	nodes    []balance.Node
 	excluded map[metasrv.NodeID]string
 	usage.Capacities
-	// halted is why nothing may move, or "".
+	// halted is the reason why all scheduling is suspended, or "".
 	halted string
 }
 
@@ -40,7 +42,7 @@ func newRoundState(now time.Time, settings decision.Settings) *roundState {
 	}
 }
 
-// addOpen adds a decision without an outcome.
+// addOpen indexes the unfinished decision d by its region.
 func (m *roundState) addOpen(d *metasrvpb.Decision) {
 	switch {
 	case isChange(d):
@@ -50,17 +52,18 @@ func (m *roundState) addOpen(d *metasrvpb.Decision) {
 	}
 }
 
-// isEnabled reports whether a policy may plan.
+// isEnabled reports whether the mode of policy p is anything but off.
 func (m *roundState) isEnabled(p metasrvpb.SchedulerPolicy) bool {
 	return m.Mode(p) != metasrvpb.PolicyMode_POLICY_MODE_OFF
 }
 
-// hasAutoRelief reports whether the policy relief acts without a review.
+// hasAutoRelief reports whether the relief policy, which unloads hot or full nodes, acts without
+// operator approval.
 func (m *roundState) hasAutoRelief() bool {
 	return m.Mode(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF) == metasrvpb.PolicyMode_POLICY_MODE_AUTO
 }
 
-// position returns the position of a live node, or -1.
+// position returns the index of the given node in m.nodes, or -1 if it is not live.
 func (m *roundState) position(node uint64) int {
 	for i, n := range m.nodes {
 		if n.ID == node && n.Live {
@@ -70,7 +73,7 @@ func (m *roundState) position(node uint64) int {
 	return -1
 }
 
-// isChange reports whether a decision changes a region by a procedure.
+// isChange reports whether d moves a replica or transfers a region's leadership.
 func isChange(d *metasrvpb.Decision) bool {
 	return d.Kind == metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA || d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER
 }

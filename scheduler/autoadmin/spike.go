@@ -14,17 +14,19 @@ import (
 const (
 	// spikeLevel is the recent utilisation above which a node has a load spike.
 	spikeLevel = 0.95
-	// spikeWindows is the number of windows after which the histories show most of a new load.
+	// spikeWindows is the number of load windows that a load history needs to reflect most of a
+	// sudden increase.
 	spikeWindows = 6
 	// Per-minute loads are recorded for up to watchedRegions regions on each of the watchedNodes
 	// hottest nodes.
 	watchedNodes, watchedRegions = 10, 200
 )
 
-// raiseSpikes raises the forecast of regions to their sustained load. A history needs 40 minutes to
-// follow a new load, which is too slow for a saturated node. This applies to regions on nodes with
-// a recent spike, and to regions that have moved recently. The load must have lasted since that
-// event. A load within the region's usual peaks counts only while it overloads a node.
+// raiseSpikes raises the forecasts of spiking regions to their recent sustained load. A load
+// history takes 40 minutes to adapt, which is too slow for a saturated node.
+//
+// A region qualifies if it recently moved or one of its nodes spiked, and its load has stayed high
+// since. Load within the region's usual peaks is ignored unless a node is overloaded.
 func (b *balancer) raiseSpikes(m *roundState, c *cluster, loadHistory history.Snapshot) {
 	earliest, spiked := m.now.Add(-spikeWindows*b.window).Unix(), make([]int64, len(c.Nodes))
 	overloaded := make([]bool, len(c.Nodes))
@@ -52,8 +54,8 @@ func (b *balancer) raiseSpikes(m *roundState, c *cluster, loadHistory history.Sn
 	}
 }
 
-// watchHotNodes requests per-minute loads for the busiest regions of hot nodes. A large cluster
-// doesn't record them for regions that were idle until now.
+// watchHotNodes enables per-minute load recording for the busiest regions of hot nodes. In a large
+// cluster, previously idle regions would otherwise have no per-minute data.
 func (l *Loop) watchHotNodes(m *roundState) {
 	hot := slices.DeleteFunc(slices.Clone(m.nodes), func(n balance.Node) bool { return !n.Hot() })
 	if len(hot) == 0 || m.now.Sub(l.watchedAt) < watchPeriod {

@@ -15,29 +15,30 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// maxReasons is how many reasons a status has for a policy.
+// maxReasons limits how many reasons for held-back changes the status lists per policy.
 const maxReasons = 10
 
 const nearlyIdle = "all datanodes are below 5 %, so nothing moves because of the load"
 
 // roundStatus is the result of a round. It is not modified after it is stored.
 type roundStatus struct {
-	// blocked is why no region may move, or "". halted is true if this holds for failover too.
+	// blocked is why no region may move, or "". halted is true if failover is suspended as well.
 	blocked string
 	halted  bool
-	// loadBlocked is why no region may move because of the load, or "".
+	// loadBlocked is why load-based moves are blocked, or "".
 	loadBlocked string
 	// idle is true if no datanode has any load. Full disks and placement rules may still require
 	// changes.
 	idle     bool
 	balance  *metasrvpb.LoadBalance
 	excluded map[metasrv.NodeID]string
-	// plan is the last plan of the term, and loadPlan the last one that was about the load too.
-	// Both may be nil.
+	// plan is the latest plan of any scope. loadPlan is the latest plan that included load
+	// balancing. Both may be nil.
 	plan, loadPlan *planResult
 }
 
-// newStatus returns the status of a round before it plans. It keeps the previous plan.
+// newStatus returns the initial status of a round, carrying over the plans from the previous
+// status.
 func (l *Loop) newStatus(m *roundState) *roundStatus {
 	f := &roundStatus{balance: balanceOf(m.nodes, -1, -1), excluded: m.excluded, halted: m.halted != "", idle: m.Idle}
 	if last := l.lastStatus.Load(); last != nil {
@@ -62,7 +63,7 @@ func formatDuration(d time.Duration) string {
 	return d.String()
 }
 
-// policies are the policies of this loop.
+// policies lists the scheduler policies that this loop implements.
 var policies = []metasrvpb.SchedulerPolicy{
 	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF,
 	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES, metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT,
@@ -72,8 +73,8 @@ func nameOf(p metasrvpb.SchedulerPolicy) string {
 	return strings.ToLower(strings.TrimPrefix(p.String(), "SCHEDULER_POLICY_"))
 }
 
-// Policies returns what the policies of this loop have planned, without their modes and the numbers
-// of their decisions.
+// Policies returns the planning status of each policy of this loop. The modes and the decision
+// counts are left unset.
 func (l *Loop) Policies() []*metasrvpb.PolicyStatus {
 	f := l.lastStatus.Load()
 	var all []*metasrvpb.PolicyStatus
@@ -96,7 +97,7 @@ func (l *Loop) Policies() []*metasrvpb.PolicyStatus {
 		}
 		plan := f.plan
 		if plan != nil && plan.wanted[p] == 0 && len(plan.heldBack[p]) == 0 && p != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES {
-			plan = f.loadPlan // a search for corrections says nothing about the load
+			plan = f.loadPlan // the latest plan may not have considered load
 		}
 		if plan != nil {
 			s.PlannedAtMs, s.Wanted = plan.at.UnixMilli(), plan.wanted[p]
@@ -106,7 +107,8 @@ func (l *Loop) Policies() []*metasrvpb.PolicyStatus {
 	return all
 }
 
-// Balance returns how evenly the datanodes are used, or nil if that isn't known yet.
+// Balance returns the mean and the spread of the datanodes' utilisation, or nil if they aren't
+// known yet.
 func (l *Loop) Balance() *metasrvpb.LoadBalance {
 	if f := l.lastStatus.Load(); f != nil {
 		return f.balance
@@ -114,8 +116,8 @@ func (l *Loop) Balance() *metasrvpb.LoadBalance {
 	return nil
 }
 
-// Stays tells operators why a region of a PUBLIC table doesn't move now. It omits the reasons that
-// package explain finds in the state, such as cooldowns.
+// Stays returns operator-readable reasons why the given region, whose table must be PUBLIC, is not
+// being moved. It omits the reasons that package explain derives from the state, such as cooldowns.
 func (l *Loop) Stays(id metasrv.RegionID) []string {
 	f := l.lastStatus.Load()
 	if f == nil {
@@ -146,7 +148,8 @@ func (l *Loop) Stays(id metasrv.RegionID) []string {
 	return why
 }
 
-// describeGain describes what the best change of a region would gain.
+// describeGain explains to operators how much the best move or leader transfer of the given region
+// would improve the balance.
 func (l *Loop) describeGain(view state.View, f *roundStatus, id metasrv.RegionID, now time.Time) (string, error) {
 	loadHistory := l.history.Snapshot()
 	defer loadHistory.Release()
@@ -197,7 +200,7 @@ func (l *Loop) describeGain(view state.View, f *roundStatus, id metasrv.RegionID
 	return text + ", but other regions come first", nil
 }
 
-// openReason tells operators what an open decision waits for.
+// openReason describes, for operators, what the unfinished decision d is waiting for.
 func openReason(d *metasrvpb.Decision) string {
 	if d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
 		return fmt.Sprintf("decision %d waits for a review: metactl decision approve %d", d.DecisionId, d.DecisionId)

@@ -11,13 +11,13 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// advanceAll advances each open decision of the policy by one step, and returns these decisions.
+// advanceAll advances each open capacity decision by one step, and returns these decisions.
 func (l *Loop) advanceAll(ctx context.Context, view state.View, set decision.Settings, now time.Time) ([]*metasrvpb.Decision, error) {
 	open, err := ownDecisions(decision.Open(view))
 	if err != nil {
 		return nil, err
 	}
-	for _, d := range open { // an earlier metasrv leader may have been told to wait
+	for _, d := range open { // honour a Retry-After received by a previous leader
 		if at := time.UnixMilli(d.RetryAtMs); at.After(l.retryNotBefore) && at.Sub(now) <= maxRetryAfter {
 			l.retryNotBefore = now.Add(at.Sub(now))
 		}
@@ -33,8 +33,8 @@ func (l *Loop) advanceAll(ctx context.Context, view state.View, set decision.Set
 	return open, nil
 }
 
-// advance ends a decision that is executed or obsolete, and sends an admitted decision to the
-// platform.
+// advance closes d if it is complete or obsolete. Otherwise it admits d in mode auto, or delivers
+// an admitted d to the platform's webhook.
 func (l *Loop) advance(ctx context.Context, view state.View, set decision.Settings, d *metasrvpb.Decision, now time.Time) error {
 	begun, finished := progress(view, l.lastSample.statuses, d)
 	switch {
@@ -58,13 +58,13 @@ func (l *Loop) advance(ctx context.Context, view state.View, set decision.Settin
 	return nil
 }
 
-// autoAdmits reports whether advice goes to the platform without a review.
+// autoAdmits reports whether scaling advice is sent to the platform without operator approval.
 func (l *Loop) autoAdmits(set decision.Settings) bool {
 	return set.Mode(policy) == auto && l.platform != nil
 }
 
-// progress reports whether the execution of advice has begun and finished, according to the state
-// of the datanodes. For a replacement, only the beginning is visible.
+// progress infers from the datanodes' state whether the platform has begun and finished executing
+// d. For a replacement, finished is always false, because completion can't be inferred.
 func progress(view state.View, statuses []heartbeat.NodeStatus, d *metasrvpb.Decision) (begun, finished bool) {
 	if d.Kind == add {
 		joined := d.Datanodes != 0 && clusterSize(statuses) > int(d.Datanodes)
@@ -78,7 +78,8 @@ func progress(view state.View, statuses []heartbeat.NodeStatus, d *metasrvpb.Dec
 	return gone || isLeaving(record), gone
 }
 
-// withdrawReason returns why a decision must be withdrawn, or "". It doesn't look at regions.
+// withdrawReason returns why d must be withdrawn, or "". It doesn't check region placement; see
+// whyNeeded.
 func (l *Loop) withdrawReason(o observation, set decision.Settings, d *metasrvpb.Decision, now time.Time) string {
 	switch {
 	case set.Mode(policy) == off:
@@ -97,12 +98,12 @@ func (l *Loop) withdrawReason(o observation, set decision.Settings, d *metasrvpb
 	return ""
 }
 
-// stillValid reports whether a decision still applies. It returns true while there is too little
-// data to tell.
+// stillValid reports whether d still applies. It returns true if there is too little data to
+// decide.
 func (l *Loop) stillValid(o observation, d *metasrvpb.Decision, t Times, now time.Time) bool {
 	node := metasrv.NodeID(d.FromNodeId)
 	switch {
-	case d.Cause == byDeath: // a new metasrv leader doesn't know how long the silence has lasted
+	case d.Cause == byDeath: // ignore the outage duration, which resets on a leader change
 		return o.isSilent(node)
 	case o.unsettled, o.Unmeasured && d.Cause != byDisks && d.Cause != byNumber:
 		return true

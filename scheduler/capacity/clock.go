@@ -7,11 +7,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// maxClockSkew is by how much the clocks of members may differ without a correction.
+// maxClockSkew is how far in the future a decision's timestamp may be before it is corrected.
 const maxClockSkew = time.Minute
 
-// correctTimes replaces times of decisions that are in the future by now. Such times are from a
-// clock that was ahead. So no cooldown or timeout lasts longer than configured.
+// correctTimes resets decision timestamps that lie in the future to now. They come from a skewed
+// clock, and would make cooldowns and timeouts last longer than configured.
 func (l *Loop) correctTimes(ctx context.Context, view state.View, now time.Time) error {
 	all, err := latestDecisions(view)
 	if err != nil {

@@ -10,10 +10,10 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// Confirm checks advice that the platform is about to accept against the current datanodes, regions
-// and settings. If the advice is no longer valid, Confirm withdraws it and returns true. The caller
-// must then read the decision again. It returns ErrDecisionNotAdmitted if the advice has to wait.
-// Any goroutine may call it.
+// Confirm revalidates d against the current datanodes, regions and settings just before the
+// platform accepts it. If d is obsolete, Confirm withdraws it and returns true, and the caller must
+// reread the decision. It returns ErrDecisionNotAdmitted if d has to wait. It is safe for
+// concurrent use.
 func (l *Loop) Confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bool, err error) {
 	if d.Policy != policy || d.State == proposed || !withdrawable(d) {
 		return false, nil
@@ -30,20 +30,22 @@ func (l *Loop) Confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bo
 	case v.objection == "" && d.State == admitted:
 		return false, metasrv.ErrDecisionNotAdmitted.With("decision %d must not be executed yet: %s", d.DecisionId, v.delay)
 	case v.objection == "":
-		// The platform has got the event, and won't ask again. The next plan repeats the advice.
+		// Withdraw rather than delay, because the platform already has the event and won't retry.
+		// The next plan issues the advice again.
 		v.objection = "it could not begin: " + v.delay
 	}
 	return true, l.end(ctx, d, expired, v.objection, now)
 }
 
-// checkResult says whether advice may be followed now. The zero value allows it.
+// checkResult is the result of revalidating a decision. The zero value means that it may be
+// executed now.
 type checkResult struct {
-	// objection is why the advice must be withdrawn. delay is why it has to wait.
+	// withdrawReason is why the decision must be withdrawn. delayReason is why it has to wait.
 	objection, delay string
 }
 
-// check validates a decision against the current state of the datanodes. For a removal, it also
-// reads all routes.
+// check revalidates d against the current state of the datanodes. For a node removal, it also scans
+// all routes.
 func (l *Loop) check(ctx context.Context, view state.View, set decision.Settings, d *metasrvpb.Decision, now time.Time) (v checkResult, err error) {
 	statuses, err := l.Tracker.Nodes(view, now)
 	if err != nil {
@@ -60,7 +62,7 @@ func (l *Loop) check(ctx context.Context, view state.View, set decision.Settings
 	return v, err
 }
 
-// delayReason returns why a decision can't begin now, or "".
+// delayReason returns why d can't start now, or "".
 func (l *Loop) delayReason(view state.View, o observation, set decision.Settings, d *metasrvpb.Decision, now time.Time) string {
 	switch {
 	case set.Paused(now) != "":

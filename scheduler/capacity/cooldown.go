@@ -8,12 +8,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// rejectedCooldown is the minimum cooldown for a kind of advice after it was rejected or has
-// failed.
+// rejectedCooldown is the minimum time before rejected or failed advice is followed by advice of
+// the same kind.
 const rejectedCooldown = 6 * time.Hour
 
-// cooldownOver reports whether advice of a kind may be given at now, after an earlier decision.
-// Each decision has a cooldown, so that the number of datanodes doesn't flap.
+// cooldownOver reports whether enough time has passed since the earlier decision to give advice of
+// this kind. Cooldowns keep the number of datanodes from flapping.
 func (t Times) cooldownOver(now time.Time, kind metasrvpb.DecisionKind, earlier *metasrvpb.Decision) bool {
 	cooldown := time.Duration(0)
 	switch earlier.State {
@@ -22,7 +22,8 @@ func (t Times) cooldownOver(now time.Time, kind metasrvpb.DecisionKind, earlier 
 		case kind == add:
 			cooldown = t.AddRest
 		case kind == remove && earlier.Kind != add:
-			// The load history lacks the load of the datanode that has left.
+			// Wait at least t.Past. Until then the summed load history is too low, because it omits
+			// the removed datanode.
 			cooldown = max(t.RemoveRest, t.Past)
 		default:
 			cooldown = t.RemoveRest
@@ -38,8 +39,8 @@ func (t Times) cooldownOver(now time.Time, kind metasrvpb.DecisionKind, earlier 
 	return now.Sub(time.UnixMilli(earlier.EndedAtMs)) >= cooldown
 }
 
-// inCooldown reports whether an earlier decision ended so recently that advice has to wait.
-// Replacing a dead datanode has the same cooldown as adding one.
+// inCooldown reports whether the advice must wait for the cooldown of any earlier decision.
+// Replacing a dead datanode uses the cooldown for additions.
 func (t Times) inCooldown(now time.Time, a Advice, earlier []*metasrvpb.Decision) bool {
 	return slices.ContainsFunc(earlier, func(d *metasrvpb.Decision) bool {
 		if a.Cause == byDeath && d.State == done {
@@ -49,7 +50,7 @@ func (t Times) inCooldown(now time.Time, a Advice, earlier []*metasrvpb.Decision
 	})
 }
 
-// dropReplaced removes the datanodes from Dead that the platform has replaced.
+// dropReplaced removes from o.Dead the datanodes that the platform has already replaced.
 func (o *observation) dropReplaced(view state.View, now time.Time) error {
 	if len(o.Dead) == 0 {
 		return nil
@@ -59,10 +60,10 @@ func (o *observation) dropReplaced(view state.View, now time.Time) error {
 	return err
 }
 
-// wasReplaced reports whether the platform has replaced a dead datanode already, although it is
-// still registered.
+// wasReplaced reports whether the platform has already replaced n, a dead datanode that is still
+// registered.
 func wasReplaced(n DeadNode, earlier []*metasrvpb.Decision, now time.Time) bool {
-	// A new metasrv leader knows only the silence in its own term.
+	// Look back at least this far, because n.Silent restarts at zero after a metasrv leader change.
 	const maxSilence = 30 * 24 * time.Hour
 	return slices.ContainsFunc(earlier, func(d *metasrvpb.Decision) bool {
 		return d.Kind == replace && d.State == done && d.FromNodeId == uint64(n.ID) &&

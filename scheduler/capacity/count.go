@@ -11,11 +11,11 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// OrdinalLabel is the label by which a datanode names its position in a set that shrinks from its
-// end, such as a StatefulSet. The first position is 0.
+// OrdinalLabel is the label that holds a datanode's zero-based ordinal in a StatefulSet or similar.
+// Such a set can only remove its highest ordinal.
 const OrdinalLabel = "ordinal"
 
-// ordinalOf returns the position of a datanode in its set from 1, or 0 if it has none.
+// ordinalOf returns the datanode's OrdinalLabel plus 1, or 0 if the label is missing or invalid.
 func ordinalOf(record *storagepb.NodeRecord) int {
 	n, err := strconv.Atoi(record.GetInfo().GetLabels()[OrdinalLabel])
 	if err != nil || n < 0 || n >= decision.MaxDatanodes {
@@ -24,8 +24,8 @@ func ordinalOf(record *storagepb.NodeRecord) int {
 	return n + 1
 }
 
-// clusterSize returns how many datanodes must run: the number that are not drained or, with
-// ordinals, the highest position among them.
+// clusterSize returns the number of datanodes that are not drained. If they have StatefulSet
+// ordinals, it returns their highest one-based ordinal instead.
 func clusterSize(statuses []heartbeat.NodeStatus) int {
 	count, last := 0, 0
 	for _, s := range statuses {
@@ -39,16 +39,17 @@ func clusterSize(statuses []heartbeat.NodeStatus) int {
 	return count
 }
 
-// Numbers has the target sizes of the cluster, in datanodes. Nodes of groups don't count.
+// Numbers holds the target datanode counts of the cluster. Datanodes in replication groups are not
+// counted.
 type Numbers struct {
-	// Wanted is the number for an autoscaler. It rises with advice that needs no review any more,
-	// and falls only when a datanode is drained.
+	// Wanted is the datanode count that an autoscaler should apply. It rises once an addition is
+	// approved or automatic, and falls only after a datanode is drained.
 	Wanted int
-	// Advised is the number after all open advice.
+	// Advised is the datanode count that would result from executing all open advice.
 	Advised int
 }
 
-// Count returns the numbers of datanodes, for the registered nodes of a state.
+// Count computes the target datanode counts from statuses and the open decisions in view.
 func Count(view state.View, statuses []heartbeat.NodeStatus, now time.Time) (Numbers, error) {
 	set, err := decision.SettingsOf(view)
 	if err != nil {
@@ -69,7 +70,8 @@ func Count(view state.View, statuses []heartbeat.NodeStatus, now time.Time) (Num
 		case d.Kind == add:
 			n.Advised++
 			cleared := set.Paused(now) == "" && (d.State != proposed || set.Mode(policy) == auto)
-			// d.Datanodes must be known, or each datanode that joins would raise the wanted number.
+			// Require d.Datanodes, the cluster size at decision time. Without it the addition never
+			// counts as finished, and Wanted would grow with each datanode that joins.
 			if d.Datanodes != 0 && (cleared || !withdrawable(d)) {
 				n.Wanted++
 			}

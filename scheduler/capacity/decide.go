@@ -25,54 +25,56 @@ const (
 const (
 	// addThreshold is the mean utilisation above which a datanode is added.
 	addThreshold = 0.75
-	// removeThreshold is the mean utilisation below which the other datanodes must stay if one is
-	// removed.
+	// removeThreshold is the upper bound for the mean utilisation of the remaining datanodes after
+	// a removal.
 	removeThreshold = 0.50
-	// hysteresis is the margin by which a limit may be missed before pending advice is withdrawn.
+	// hysteresis relaxes the thresholds when pending advice is rechecked, so that small
+	// fluctuations don't withdraw it.
 	hysteresis = 0.05
-	// removePeakThreshold is the mean utilisation below which the other datanodes must stay at the
-	// peaks.
+	// removePeakThreshold is the upper bound for the remaining datanodes' mean utilisation under
+	// peak load after a removal.
 	removePeakThreshold = 0.90
-	// defaultMinDatanodes is the minimum number of datanodes if the settings have none.
+	// defaultMinDatanodes is the minimum number of datanodes unless one is configured.
 	defaultMinDatanodes = 3
-	// removeDiskThreshold is the highest usage of the remaining disks after a removal.
+	// removeDiskThreshold is the upper bound for the disk usage of the remaining datanodes after a
+	// removal.
 	removeDiskThreshold = 0.70
 	// addDiskThreshold is the mean disk usage above which a datanode is added.
 	addDiskThreshold = 0.80
-	// replaceDeadAfter is how long a datanode must have been silent before it is replaced.
+	// replaceDeadAfter is how long a datanode must send no heartbeats before it is replaced.
 	replaceDeadAfter = time.Hour
 	// A datanode is replaced if its speed stays below slowSpeed for replaceSlowAfter.
 	slowSpeed        = 0.5
 	replaceSlowAfter = 6 * time.Hour
-	// replaceFailingAfter is how long a datanode must have failed at its instructions before it is
-	// replaced.
+	// replaceFailingAfter is how long a datanode must keep failing to execute instructions before
+	// it is replaced.
 	replaceFailingAfter = time.Hour
 )
 
 // Node is a live datanode. Loads and capacities have the same, arbitrary unit.
 type Node struct {
 	ID metasrv.NodeID
-	// Leaving says that the datanode is drained or avoided. It has load, but takes no more.
+	// Leaving is true if the datanode is draining or drained. Its load counts towards the cluster
+	// total, but its capacity doesn't.
 	Leaving bool
 	// Zone is the failure domain of the datanode, or "".
 	Zone     string
 	Capacity float64
-	// Load is the current load, and Ahead has the expected load in one hour, in two hours, and so
-	// on.
+	// Load is the current load. Ahead[i] is the load forecast for i+1 hours from now.
 	Load  float64
 	Ahead []float64
 	// Past is the load history: the mean load per hour, or per minute if Times.Past is an hour or
 	// less. The keys count hours or minutes since the Unix epoch.
 	Past map[int64]float64
-	// Peaks has the highest loads of the same intervals. Latest is the load of the last heartbeat.
+	// Peaks holds the peak load of each interval in Past. Latest is the load in the last heartbeat.
 	Peaks  map[int64]float64
 	Latest float64
-	// Ordinal is the position of the datanode in a set that shrinks from its end, from 1. 0: none.
+	// Ordinal is the datanode's StatefulSet ordinal plus 1, or 0 if it has none.
 	Ordinal int
-	// DiskBytes is the size of the disk, and DiskUsed the used part in bytes. 0: unknown.
+	// DiskBytes and DiskUsed are the total and the used disk space in bytes, or 0 if unknown.
 	DiskBytes, DiskUsed uint64
-	// Speed is the load that the datanode serves per CPU usage, relative to other datanodes, or 0
-	// if unknown. SlowFor is how long the speed has been below the threshold.
+	// Speed is the load served per unit of CPU, relative to the other datanodes, or 0 if unknown.
+	// SlowFor is how long Speed has been below slowSpeed.
 	Speed   float64
 	SlowFor time.Duration
 	// Failing describes the datanode's last failed instruction. FailingFor is how long its
@@ -84,54 +86,53 @@ type Node struct {
 // Cluster is the input of Decide: a snapshot of the datanodes.
 type Cluster struct {
 	Nodes []Node
-	// Unheard says that some datanodes are silent. Then none is removed.
+	// Unheard is true if any datanode is missing heartbeats. It prevents removals.
 	Unheard bool
-	// Rough says that the capacities are estimated from nearly idle processors, so they may be much
-	// higher. Then no datanode is added.
+	// Rough is true if the capacities were extrapolated from nearly idle CPUs and may be far too
+	// low. It prevents load-based additions.
 	Rough bool
-	// Unmeasured says that loads or capacities are unknown. Then no advice is based on them.
+	// Unmeasured is true if loads or capacities are unknown. It prevents load-based advice.
 	Unmeasured bool
-	// Changed says that a datanode has joined or left lately, or is being drained. Then none is
-	// removed.
+	// Changed is true if a datanode has recently joined or left, or is being drained. It prevents
+	// removals.
 	Changed bool
-	// Dead has the datanodes that have been silent for long, and are not drained.
+	// Dead lists the undrained datanodes that have sent no heartbeat for replaceDeadAfter.
 	Dead []DeadNode
-	// Silent is the number of the other silent datanodes that are not drained.
+	// Silent counts the undrained datanodes that are missing heartbeats but are not yet in Dead.
 	Silent int
-	// Min and Max limit the number of datanodes. 0: not set.
+	// Min and Max limit the number of datanodes. 0 means not set.
 	Min, Max int
-	// Replicas is the highest number of replicas that a table wants, or 0 if it is unknown.
+	// Replicas is the highest replication factor of any table, or 0 if unknown.
 	Replicas int
-	// Reserved is the fraction of the capacity of the datanodes that tables have reserved.
+	// Reserved is the throughput reserved by tables, as a fraction of the total capacity.
 	Reserved float64
 }
 
-// DeadNode is a datanode that has been silent for long.
+// DeadNode is a datanode that has sent no heartbeat for at least replaceDeadAfter.
 type DeadNode struct {
 	ID     metasrv.NodeID
 	Silent time.Duration
 }
 
-// Advice says what the platform should do.
+// Advice is a recommendation to add, remove or replace a datanode.
 type Advice struct {
 	Kind  metasrvpb.DecisionKind
 	Cause metasrvpb.AdviceCause
 	// Node is the datanode to remove or to replace, or 0.
 	Node metasrv.NodeID
-	// Needed is when the platform must have acted. It is zero if there is no such time.
+	// Needed is the deadline for executing the advice, or zero if there is none.
 	Needed time.Time
 	// Why is the human-readable reason.
 	Why string
-	// Forecast has the mean utilisation that is expected now and in each of the next hours.
+	// Forecast[i] is the expected mean utilisation i hours from now.
 	Forecast []float64
-	// Before and After are the peak of the mean utilisation, without and with the change. If the
-	// cause is the disks, they are the disk usage.
+	// Before and After are the peak mean utilisation without and with the change. For advice caused
+	// by full disks, they are the disk usage instead.
 	Before, After float64
 }
 
-// Decide returns what the platform should do, the most urgent first. Each kind occurs at most once.
-// Decide knows no regions, so the caller must check whether they need a datanode that is to be
-// removed.
+// Decide returns scaling advice for c, most urgent first and at most one of each kind. It ignores
+// region placement, so the caller must check that a removal leaves room for all replicas.
 func Decide(now time.Time, c Cluster, t Times) []Advice {
 	return decide(now, c, t, 0, 0)
 }
@@ -147,8 +148,8 @@ func reevaluate(now time.Time, c Cluster, t Times, kind metasrvpb.DecisionKind, 
 	return all[i], true
 }
 
-// decide is like Decide, but each limit may be missed by slack. If only isn't 0, it is the only
-// datanode that may be removed or replaced.
+// decide is like Decide, with the thresholds relaxed by slack. If onlyNode isn't 0, no other
+// datanode is considered for removal or replacement.
 func decide(now time.Time, c Cluster, t Times, slack float64, only metasrv.NodeID) (all []Advice) {
 	s := sum(c.Nodes)
 	if s.count == 0 {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// adviseAdd returns the advice to add a datanode. It ignores c.Max.
+// adviseAdd returns advice to add a datanode, or false if none is needed. It ignores c.Max.
 func (c Cluster) adviseAdd(now time.Time, t totals, times Times, slack float64) (Advice, bool) {
 	if a, ok := c.addForLoad(now, t, times.Ahead, addThreshold-slack); ok {
 		return a, true
@@ -30,8 +30,8 @@ func (c Cluster) adviseAdd(now time.Time, t totals, times Times, slack float64) 
 	return a, a.Why != ""
 }
 
-// addForLoad returns the advice to add a datanode if the mean utilisation is above a limit now, or
-// will be soon.
+// addForLoad returns advice to add a datanode if the mean utilisation exceeds limit now or within
+// horizon.
 func (c Cluster) addForLoad(now time.Time, t totals, soon time.Duration, limit float64) (Advice, bool) {
 	if c.Unmeasured || c.Rough {
 		return Advice{}, false
@@ -42,7 +42,7 @@ func (c Cluster) addForLoad(now time.Time, t totals, soon time.Duration, limit f
 		return Advice{}, false
 	}
 	needed := now
-	if at > 0 { // the load is linear between two hours
+	if at > 0 { // interpolate between the hourly forecasts
 		part := (limit - forecast[at-1]) / (forecast[at] - forecast[at-1])
 		needed = now.Add(time.Duration((float64(at-1) + part) * float64(time.Hour)))
 	}
@@ -53,8 +53,8 @@ func (c Cluster) addForLoad(now time.Time, t totals, soon time.Duration, limit f
 	}, true
 }
 
-// diskUse returns the used part of the disks of the datanodes that stay, with the data of the
-// datanodes that leave. Datanodes without a known disk don't count.
+// diskUse returns the cluster's disk usage as a fraction. Leaving datanodes contribute their data
+// but not their disk space. Datanodes with an unknown disk size are ignored.
 func (c Cluster) diskUse() float64 {
 	used, size := 0.0, 0.0
 	for _, n := range c.Nodes {

@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// adviseRemove returns the advice to remove a datanode, if the others can serve the load.
+// adviseRemove returns advice to remove a datanode if the remaining datanodes can serve the load.
 func (c Cluster) adviseRemove(t totals, times Times, slack float64, only metasrv.NodeID) (Advice, bool) {
 	if c.Unheard || c.Changed || c.Unmeasured || t.count <= cmp.Or(c.Min, defaultMinDatanodes) || len(t.history) < times.minSamples() || len(t.ahead) < 24 {
 		return Advice{}, false
@@ -21,7 +21,8 @@ func (c Cluster) adviseRemove(t totals, times Times, slack float64, only metasrv
 	n := slices.MinFunc(candidates, func(a, b Node) int {
 		return cmp.Or(cmp.Compare(a.Load, b.Load), cmp.Compare(a.DiskUsed, b.DiskUsed), cmp.Compare(a.ID, b.ID))
 	})
-	// Include the horizon for adding a datanode, so that none is removed that is soon needed.
+	// Look at least times.Ahead into the future, to avoid removing a datanode that would soon have
+	// to be added again.
 	load := max(maxLoad(t.history), t.peak(max(times.Past, times.Ahead)))
 	left := t.capacity - n.Capacity
 	a := Advice{Kind: remove, Cause: byLoad, Node: n.ID, Before: load / t.capacity, After: load / left}
@@ -35,9 +36,9 @@ func (c Cluster) adviseRemove(t totals, times Times, slack float64, only metasrv
 	return a, a.After < limit+slack && max(maxLoad(t.peaks), t.latest)/left < removePeakThreshold+slack && c.diskAllows(n)
 }
 
-// removable returns the candidates for removal. If there are ordinals, only the last datanode can
-// leave. Otherwise they are the datanodes of the largest zones, so that the replicas can still be
-// spread over the zones.
+// removable returns the candidates for removal. With StatefulSet ordinals, only the highest ordinal
+// qualifies. Otherwise the datanodes in the largest zones qualify, so that replicas can still be
+// spread across zones.
 func (c Cluster) removable() []Node {
 	staying := slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool { return n.Leaving })
 	zones, largest, last := map[string]int{}, 0, 0
@@ -48,7 +49,8 @@ func (c Cluster) removable() []Node {
 	return slices.DeleteFunc(staying, func(n Node) bool { return n.Ordinal != last || last == 0 && zones[n.Zone] != largest })
 }
 
-// diskAllows reports whether the disks of the other datanodes can take the data of all.
+// diskAllows reports whether disk usage stays below removeDiskThreshold if the given datanode is
+// removed.
 func (c Cluster) diskAllows(without Node) bool {
 	used, size := uint64(0), uint64(0)
 	for _, n := range c.Nodes {
@@ -57,7 +59,7 @@ func (c Cluster) diskAllows(without Node) bool {
 			continue
 		}
 		if n.DiskBytes == 0 {
-			return true // unknown
+			return true // the disk size is unknown, so assume that it fits
 		}
 		size += n.DiskBytes
 	}

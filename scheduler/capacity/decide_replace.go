@@ -7,7 +7,8 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// adviseReplace returns the advice to replace a dead datanode, one that fails, or the slowest one.
+// adviseReplace returns advice to replace a dead, failing or persistently slow datanode, in that
+// order of priority.
 func (c Cluster) adviseReplace(now time.Time, t totals, only metasrv.NodeID) (Advice, bool) {
 	used := t.utilisation(t.load)
 	for _, n := range c.Dead {

@@ -12,18 +12,18 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// maxBackoff is the longest time between two attempts to send an event, unless the platform asks
-// for more.
+// maxBackoff is the maximum delay between webhook retries, unless a Retry-After header requests
+// more.
 const maxBackoff = 5 * time.Minute
 
-// retryState is the backoff state for sending the event of a decision.
+// retryState is the backoff state of one decision's webhook delivery.
 type retryState struct {
 	next    time.Time
 	backoff time.Duration
 }
 
-// deliver sends the event of an ADMITTED decision if it is time to. As soon as the platform has
-// acknowledged it, the decision is RUNNING.
+// deliver sends the webhook event for the ADMITTED decision d, unless a backoff is active. Once the
+// platform acknowledges the event, d becomes RUNNING.
 func (l *Loop) deliver(ctx context.Context, view state.View, set decision.Settings, d *metasrvpb.Decision, now time.Time) error {
 	if now.Before(l.attempts[d.DecisionId].next) || now.Before(l.retryNotBefore) {
 		return nil
@@ -56,8 +56,8 @@ func (l *Loop) deliver(ctx context.Context, view state.View, set decision.Settin
 	return l.record(ctx, d)
 }
 
-// scheduleRetry schedules the next attempt after a failed delivery. After 410 Gone, it ends the
-// decision.
+// scheduleRetry schedules the next attempt after a failed delivery. On 410 Gone, it expires d and
+// switches the policy to mode advise.
 func (l *Loop) scheduleRetry(ctx context.Context, set decision.Settings, d *metasrvpb.Decision, failure error) error {
 	now := time.Now()
 	pause := min(max(period, 2*l.attempts[d.DecisionId].backoff), maxBackoff)
@@ -83,7 +83,7 @@ func (l *Loop) scheduleRetry(ctx context.Context, set decision.Settings, d *meta
 	return l.record(ctx, d)
 }
 
-// recordDelay records why a decision waits.
+// recordDelay persists the reason for d's delay in d.Note.
 func (l *Loop) recordDelay(ctx context.Context, d *metasrvpb.Decision, why string) error {
 	if why = sanitizeText(why); d.Note == why {
 		return nil

@@ -1,9 +1,9 @@
-// Package capacity advises the platform that runs the datanodes to add, remove or replace one.
+// Package capacity recommends adding, removing or replacing datanodes. It sends this advice to the
+// platform: the system that runs the datanodes, such as Kubernetes.
 //
-// Decide is pure: it gets the load history and the expected load of the datanodes, and returns
-// advice. Loop runs on the metasrv leader. It records the advice as decisions of package
-// scheduler/decision, and sends those that are ADMITTED to the platform, as signed CloudEvents.
-// Report changes a decision by what the platform reports about it, and Loop.Confirm checks the
-// advice again before the platform begins. Count returns the wanted number of datanodes, for
-// autoscalers.
+// Decide is a pure function from the datanodes' load history and forecast to advice. Loop runs on
+// the metasrv leader. It records the advice as decisions of package scheduler/decision, and sends
+// ADMITTED decisions to the platform as signed CloudEvents. Report applies the platform's progress
+// reports to a decision. Loop.Confirm revalidates a decision before the platform executes it. Count
+// returns the target number of datanodes for autoscalers.
 package capacity

@@ -11,7 +11,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// eventData is the data of an event. docs/platform.md describes it.
+// eventData is the JSON payload of a CloudEvent sent to the platform. See docs/platform.md.
 type eventData struct {
 	ClusterID  uint64 `json:"cluster_id,string"`
 	DecisionID uint64 `json:"decision_id,string"`
@@ -26,21 +26,21 @@ type eventData struct {
 	Forecast    []forecastPoint `json:"forecast"`
 }
 
-// forecastPoint has the mean utilisation that is expected at a time.
+// forecastPoint is the expected mean utilisation at one point in time.
 type forecastPoint struct {
 	At          time.Time `json:"at"`
 	Utilisation float64   `json:"utilisation"`
 }
 
-// eventTypes has the type of the event for each kind of decision.
+// eventTypes maps decision kinds to CloudEvent types.
 var eventTypes = map[metasrvpb.DecisionKind]string{
 	add: "metasrv.datanode.add", remove: "metasrv.datanode.remove", replace: "metasrv.datanode.replace",
 }
 
-// eventID returns the id of the event for a decision. It is the same each time.
+// eventID returns the CloudEvent id for a decision. The id is stable across retries.
 func eventID(cluster, decision uint64) string { return fmt.Sprintf("%d-%d", cluster, decision) }
 
-// encode returns the event for a decision as JSON. The same decision gives the same event.
+// encode returns the CloudEvent for d as JSON. The output is deterministic.
 func encode(cluster uint64, d *metasrvpb.Decision) ([]byte, error) {
 	decided := time.UnixMilli(d.DecidedAtMs).UTC()
 	data := eventData{
@@ -71,5 +71,5 @@ func encode(cluster uint64, d *metasrvpb.Decision) ([]byte, error) {
 	return json.Marshal(e)
 }
 
-// round returns a utilisation with three digits.
+// round rounds u to three decimal places.
 func round(u float64) float64 { return float64(int(u*1000+0.5)) / 1000 }

@@ -12,17 +12,19 @@ import (
 )
 
 const (
-	// The effect of added datanodes is evaluated once there are minEvaluated of them, and they
-	// should have lowered the utilisation by the fraction minExpectedDrop. Noise is smaller.
+	// A scale-out is evaluated only after minEvaluated additions that together should have cut the
+	// utilisation by the fraction minExpectedDrop. A smaller drop could be hidden by noise.
 	minEvaluated    = 3
 	minExpectedDrop = 0.2
-	// minAchievedFraction is the fraction of the expected drop that must be measured.
+	// minAchievedFraction is the fraction of the expected utilisation drop that a scale-out must
+	// achieve to count as effective.
 	minAchievedFraction = 1.0 / 3
 
 	raiseMaximumCommand = "metactl scheduler limits --max-datanodes N"
 )
 
-// atMaximum returns a message if only the maximum prevents the advice to add a datanode.
+// atMaximum returns a message for operators if another datanode is needed but c.Max is reached.
+// Otherwise it returns nil.
 func atMaximum(now time.Time, c Cluster, t Times) []string {
 	s := sum(c.Nodes)
 	if c.Max == 0 || s.count < c.Max {
@@ -35,8 +37,8 @@ func atMaximum(now time.Time, c Cluster, t Times) []string {
 	return []string{fmt.Sprintf("%s, but the maximum is %d datanodes; to allow more: %s", a.Why, c.Max, raiseMaximumCommand)}
 }
 
-// hasDoubled reports whether at least half of the count datanodes, and at least three, were added
-// on advice within the last day.
+// hasDoubled reports whether executed advice has doubled the cluster within 24 hours, adding at
+// least three datanodes. count is the current number of datanodes.
 func hasDoubled(count int, earlier []*metasrvpb.Decision, now time.Time) bool {
 	added := 0
 	for _, d := range earlier {
@@ -47,9 +49,9 @@ func hasDoubled(count int, earlier []*metasrvpb.Decision, now time.Time) bool {
 	return added >= max(defaultMinDatanodes, count-added)
 }
 
-// evaluateGrowth measures the effect of the last added datanode after its cooldown. It demotes the
-// policy to advice only if the last datanodes have not helped. The measurements are stored in the
-// decisions, so the next metasrv leader can use them.
+// evaluateGrowth measures the effect of the most recently added datanode, once its cooldown is
+// over. If recent additions have not helped, it switches the policy to mode advise. The
+// measurements are stored in the decisions, so they survive a leader change.
 func (l *Loop) evaluateGrowth(ctx context.Context, now time.Time) error {
 	view := l.View()
 	set, err := decision.SettingsOf(view)
@@ -81,12 +83,13 @@ func (l *Loop) evaluateGrowth(ctx context.Context, now time.Time) error {
 	return l.record(ctx, last)
 }
 
-// causeOf returns the cause of advice. Before cluster version 4, it is the load.
+// causeOf returns d.Cause. It defaults to load, because decisions recorded before cluster version 4
+// have no cause.
 func causeOf(d *metasrvpb.Decision) metasrvpb.AdviceCause { return cmp.Or(d.Cause, byLoad) }
 
-// whyIneffective returns why adding datanodes doesn't help, or "". changes has the executed
-// decisions, the latest first. Only consecutive additions count after which the utilisation stayed
-// above the threshold. So load that grows from day to day never demotes the policy.
+// whyIneffective returns why adding datanodes has not helped, or "". changes lists the executed
+// decisions, newest first. It considers only consecutive additions that left the utilisation above
+// the threshold, so that gradual load growth is not mistaken for failure.
 func whyIneffective(changes []*metasrvpb.Decision) string {
 	cause, now := causeOf(changes[0]), changes[0].GetMeasured().GetMeanUtilisation()
 	limit, what := addThreshold, "mean utilisation"

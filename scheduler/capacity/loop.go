@@ -33,17 +33,18 @@ const (
 	auto   = metasrvpb.PolicyMode_POLICY_MODE_AUTO
 )
 
-// Loop advises the platform during one term of the metasrv leader.
+// Loop produces advice to add, remove or replace datanodes. It runs on the metasrv leader for one
+// raft term.
 type Loop struct {
 	*control.Term
-	// loadHistory returns the history of a datanode.
+	// loadHistory returns the load history of the given datanode.
 	loadHistory func(metasrv.NodeID, time.Time) history.Report
-	// platform receives the events. If it is nil, advice is only recorded.
+	// platform is the webhook client. If it is nil, advice is recorded but not sent.
 	platform *Platform
-	// termStart is the beginning of the term.
+	// termStart is when this member became the metasrv leader.
 	termStart time.Time
 	status    atomic.Pointer[metasrvpb.PolicyStatus]
-	// replicas is the highest number of replicas that a table wanted at the last plan.
+	// replicas is the highest replication factor of any table, as of the last plan.
 	replicas atomic.Int64
 
 	// mu protects the sampled state below. It is never held while the platform is called, because
@@ -58,14 +59,15 @@ type Loop struct {
 	sampledAt  time.Time
 	lastSample observation
 	plannedAt  time.Time
-	// heldBack has the reasons why the last plan withheld advice.
+	// heldBack lists the reasons why the last plan withheld advice.
 	heldBack []string
 	attempts map[uint64]retryState
-	// retryNotBefore is the time before which the platform wants no event.
+	// retryNotBefore suspends all webhook deliveries until this time, for example after a
+	// Retry-After header.
 	retryNotBefore time.Time
 }
 
-// New returns the loop of a term. platform may be nil.
+// New returns the capacity loop for the leader term t. platform may be nil.
 func New(t *control.Term, report func(metasrv.NodeID, time.Time) history.Report, platform *Platform) *Loop {
 	return &Loop{
 		Term: t, loadHistory: report, platform: platform, termStart: time.Now(), usage: usage.NewSamples(t.LoadWindow()),
@@ -77,7 +79,7 @@ func New(t *control.Term, report func(metasrv.NodeID, time.Time) history.Report,
 // --load-window.
 func (l *Loop) samplePeriod() time.Duration { return max(period, l.LoadWindow()/10) }
 
-// Run gives advice until ctx ends.
+// Run produces and delivers scaling advice until ctx is cancelled.
 func (l *Loop) Run(ctx context.Context) {
 	for control.Pause(ctx, period) {
 		if err := l.round(ctx, time.Now()); err != nil && ctx.Err() == nil {
@@ -86,8 +88,8 @@ func (l *Loop) Run(ctx context.Context) {
 	}
 }
 
-// Status returns the last plan of the policy, and why there is no advice. The mode and the numbers
-// of decisions are not set.
+// Status returns the result of the last plan and any reasons why advice was withheld. The mode and
+// the decision counts are left unset.
 func (l *Loop) Status() *metasrvpb.PolicyStatus {
 	if s := l.status.Load(); s != nil {
 		return proto.CloneOf(s)
@@ -95,7 +97,8 @@ func (l *Loop) Status() *metasrvpb.PolicyStatus {
 	return &metasrvpb.PolicyStatus{Policy: policy}
 }
 
-// updateStatus publishes the status. wanted is the number of changes that the last plan wanted.
+// updateStatus sets the value returned by Status. wanted is the number of changes that the last
+// plan proposed.
 func (l *Loop) updateStatus(wanted int) {
 	s := &metasrvpb.PolicyStatus{Policy: policy, Wanted: uint32(wanted), HeldBack: slices.Clone(l.heldBack)}
 	if !l.plannedAt.IsZero() {
@@ -133,7 +136,8 @@ func (l *Loop) round(ctx context.Context, now time.Time) error {
 	return l.plan(ctx, open, now)
 }
 
-// sample takes a sample of the datanodes, and corrects the times of decisions.
+// sample refreshes l.lastSample from the datanodes' status. It also corrects decision timestamps
+// that lie in the future.
 func (l *Loop) sample(ctx context.Context, view state.View, set decision.Settings, now time.Time) error {
 	statuses, err := l.Tracker.Nodes(view, now)
 	if err != nil {
@@ -152,7 +156,7 @@ func (l *Loop) sample(ctx context.Context, view state.View, set decision.Setting
 	return l.correctTimes(ctx, view, now)
 }
 
-// copiesOf returns the number of copies from and to each datanode.
+// copiesOf counts the running replica copies from and to each datanode.
 func copiesOf(view state.View) (map[metasrv.NodeID]int, error) {
 	copies := map[metasrv.NodeID]int{}
 	for r, err := range procedure.Running(view) {
@@ -167,14 +171,15 @@ func copiesOf(view state.View) (map[metasrv.NodeID]int, error) {
 	return copies, nil
 }
 
-// sanitizeText truncates a text and makes it valid UTF-8. The state refuses decisions that are too
-// large, and can't encode other bytes.
+// sanitizeText truncates text and replaces invalid UTF-8. A decision can't be stored if it is too
+// large or contains invalid UTF-8.
 func sanitizeText(text string) string {
 	text = strings.ToValidUTF8(text, "?")
 	return strings.ToValidUTF8(text[:min(len(text), decision.MaxTextBytes)], "")
 }
 
-// record stores a new or changed decision. It does nothing if the decision has changed meanwhile.
+// record persists the new or updated decision d. The update is ignored if the stored decision was
+// modified concurrently.
 func (l *Loop) record(ctx context.Context, d *metasrvpb.Decision) error {
 	if l.View().ClusterVersion() < decision.ControlsSince {
 		d.AwaitsAcceptance, d.RetryAtMs, d.Datanodes, d.Cause = false, 0, 0, 0
@@ -182,14 +187,14 @@ func (l *Loop) record(ctx context.Context, d *metasrvpb.Decision) error {
 	return l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
 }
 
-// end records the final state of a decision.
+// end moves d to the terminal state outcome and persists it.
 func (l *Loop) end(ctx context.Context, d *metasrvpb.Decision, outcome metasrvpb.DecisionState, why string, now time.Time) error {
 	d.State, d.Note, d.EndedAtMs, d.AwaitsAcceptance = outcome, sanitizeText(why), now.UnixMilli(), false
 	l.Log.Info("advice about datanodes has ended", "decision", d.DecisionId, "state", outcome.String(), "reason", why)
 	return l.record(ctx, d)
 }
 
-// demotePolicy switches the policy from automatic mode to advice only.
+// demotePolicy switches the capacity policy from mode auto to mode advise.
 func (l *Loop) demotePolicy(ctx context.Context, set decision.Settings, why string) error {
 	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, set.SetBack(l.View(), policy, sanitizeText(why)))
 	if err == nil {
@@ -198,7 +203,7 @@ func (l *Loop) demotePolicy(ctx context.Context, set decision.Settings, why stri
 	return err
 }
 
-// ownDecisions returns the decisions in all that belong to the capacity policy.
+// ownDecisions collects the decisions of the capacity policy from the given iterator.
 func ownDecisions(all iter.Seq2[*metasrvpb.Decision, error]) (own []*metasrvpb.Decision, err error) {
 	for d, err := range all {
 		if err != nil {
@@ -211,7 +216,7 @@ func ownDecisions(all iter.Seq2[*metasrvpb.Decision, error]) (own []*metasrvpb.D
 	return own, nil
 }
 
-// latestDecisions returns all known decisions of the policy, the latest first.
+// latestDecisions returns all retained decisions of the capacity policy, newest first.
 func latestDecisions(view state.View) ([]*metasrvpb.Decision, error) {
 	return ownDecisions(decision.Latest(view, decision.Filter{Policy: policy}, 0))
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// whyNeeded returns why the regions need a datanode, or "" if it can be removed. It reads each
-// route once.
+// whyNeeded returns why replica placement prevents removing datanode id, or "" if it can be
+// removed. It reads each route once.
 func (l *Loop) whyNeeded(ctx context.Context, set decision.Settings, o observation, id metasrv.NodeID) (string, error) {
 	view := l.View()
 	placed, err := l.Placed.At(ctx, view)
@@ -55,23 +55,24 @@ func (l *Loop) whyNeeded(ctx context.Context, set decision.Settings, o observati
 type removalTrial struct {
 	view state.View
 	set  decision.Settings
-	// id is the datanode that is removed, and leaving its position.
+	// id is the datanode to remove, and leavingIndex is its index in cluster.Nodes.
 	id        metasrv.NodeID
 	leaving   int
 	positions map[metasrv.NodeID]int
 	loads     []Node
-	// labels models the datanodes by their labels only. cluster also has disks and throughputs, and
-	// is updated with each simulated move.
+	// labelsOnly models the datanodes by their labels alone. cluster also models disk space and
+	// throughput, and is updated with each simulated move.
 	labels, cluster *placement.Cluster
-	// sizes has the sizes of the replicas that move, in bytes.
+	// sizes holds the size in bytes of each replica on the datanode to remove.
 	sizes map[metasrv.RegionID]float64
-	// tried has the combinations of rules and numbers of replicas that don't need the datanode.
+	// tried contains the (rules, replica count) combinations already checked by unmetConstraint.
 	tried map[string]bool
-	// next is the position at which the search for the next replica's datanode begins.
+	// next is the node index at which the round-robin search for a move target resumes.
 	next int
 }
 
-// tryTable returns why a table needs the datanode, or "".
+// tryTable simulates moving the table's replicas off the leaving datanode. It returns why that is
+// impossible, or "".
 func (t *removalTrial) tryTable(route router.StoredRoute) (string, error) {
 	wanted, moving, regions, err := t.readRoute(route)
 	if err != nil || wanted == 0 {
@@ -97,9 +98,8 @@ func (t *removalTrial) tryTable(route router.StoredRoute) (string, error) {
 	return fmt.Sprintf("table %s needs node %d: %s", table.Name, t.id, why), nil
 }
 
-// readRoute returns the wanted number of replicas of a table as router.Wanted does, the regions
-// with a replica on the datanode, and the number of all regions. wanted is 0 for the table of a
-// group.
+// readRoute returns the table's replication factor (see router.Wanted), its regions on the leaving
+// datanode, and its total region count. wanted is 0 if the table belongs to a replication group.
 func (t *removalTrial) readRoute(route router.StoredRoute) (wanted int, moving []placement.Region, regions int, err error) {
 	counted := false
 	err = route.Layouts(func(l router.Layout) {
@@ -126,8 +126,9 @@ func (t *removalTrial) readRoute(route router.StoredRoute) (wanted int, moving [
 	return wanted, moving, regions, err
 }
 
-// unmetConstraint returns which constraint a region with these rules and this replica count can
-// meet only with the datanode, or "". It ignores the current placement, which may still change.
+// unmetConstraint describes a placement constraint that the removal would make unsatisfiable, given
+// the rules and the replica count. It returns "" if there is none. It ignores the current
+// placement, which may still change.
 func (t *removalTrial) unmetConstraint(rules []int, wanted int) string {
 	key := fmt.Sprint(rules, wanted)
 	if t.tried[key] {
@@ -146,8 +147,8 @@ func (t *removalTrial) unmetConstraint(rules []int, wanted int) string {
 	return (t.labels.Violated(without) &^ t.labels.Violated(with)).String()
 }
 
-// place returns a new region on the best datanodes other than except. It has fewer replicas than
-// wanted if too few datanodes may have one.
+// place greedily places a hypothetical region, skipping the node at index except. The result has
+// fewer than wanted replicas if too few datanodes are eligible.
 func (t *removalTrial) place(rules []int, wanted, except int) *placement.Region {
 	r := &placement.Region{Rules: rules}
 	for range wanted {
@@ -168,8 +169,8 @@ func (t *removalTrial) place(rules []int, wanted, except int) *placement.Region 
 	return r
 }
 
-// overloads reports whether the datanodes that a rule allows would be too busy without the
-// datanode. The mean of the whole cluster doesn't show that.
+// overloads reports whether the removal would overload the datanodes that match the given placement
+// rule. The cluster-wide mean can hide such an overload.
 func (t *removalTrial) overloads(rule int) bool {
 	if !t.labels.Fits(rule, t.leaving) {
 		return false
@@ -185,8 +186,9 @@ func (t *removalTrial) overloads(rule int) bool {
 	return max(maxLoad(s.history), s.peak(decision.MaxNodeAhead)) > addThreshold*s.capacity || maxLoad(s.peaks) > removePeakThreshold*s.capacity
 }
 
-// move gives the datanode's replica of a region to another datanode. It returns why none can take
-// the replica, or "". A replica with a reservation goes where the most capacity is left.
+// move simulates moving r's replica off the leaving datanode. It returns why no datanode can accept
+// the replica, or "". A replica with reserved throughput goes to the node with the most spare
+// capacity.
 func (t *removalTrial) move(r *placement.Region) string {
 	nodes, best, minViolated := t.cluster.Nodes, -1, placement.Constraints(0)
 	free := func(i int) float64 {
@@ -198,8 +200,8 @@ func (t *removalTrial) move(r *placement.Region) string {
 		if !nodes[i].Available || slices.Contains(r.Replicas, i) {
 			continue
 		}
-		// Another replica can lead, and unmetConstraint has checked that there is a datanode for
-		// it.
+		// Ignore leader rules, because another replica can lead. unmetConstraint has already
+		// verified that a suitable datanode exists.
 		v := t.cluster.Check(r, placement.Move(t.leaving, i)).Violates &^ placement.LeaderRules
 		if best < 0 || v < minViolated || v == minViolated && free(i) > free(best) {
 			best, minViolated = i, v

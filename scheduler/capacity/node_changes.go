@@ -7,9 +7,9 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 )
 
-// nodeChanges remembers when datanodes have joined and left in this term, for any reason.
+// nodeChanges records when a datanode last joined and last left in this term, for any reason.
 type nodeChanges struct {
-	// staying has the datanodes that were neither drained nor being drained at the last sample. It
+	// staying is the set of datanodes that were neither drained nor draining at the last sample. It
 	// is nil before the first sample.
 	staying      map[metasrv.NodeID]bool
 	joined, left time.Time
@@ -35,9 +35,9 @@ func (r *nodeChanges) update(statuses []heartbeat.NodeStatus, now time.Time) {
 	r.staying = staying
 }
 
-// changedRecently reports whether the datanodes have changed too recently for a removal. The load
-// history lacks the load of a datanode that has left. The receiver is a copy, so the call records
-// nothing.
+// changedRecently reports whether a datanode joined or left too recently to allow a removal. A
+// departure blocks for at least t.Past, because the load history omits the departed node. The value
+// receiver keeps the call free of side effects.
 func (r nodeChanges) changedRecently(statuses []heartbeat.NodeStatus, now time.Time, t Times) bool {
 	r.update(statuses, now)
 	return now.Sub(r.joined) < t.RemoveRest || now.Sub(r.left) < max(t.RemoveRest, t.Past)

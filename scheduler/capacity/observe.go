@@ -19,18 +19,20 @@ const (
 	// minMeasurableCPU is the CPU usage above which a datanode's capacity can be estimated. Below
 	// it, background work dominates.
 	minMeasurableCPU = 0.2
-	// restartGracePeriod is how long advice waits for a silent datanode to come back.
+	// restartGracePeriod is how long scaling advice is suspended after a datanode stops sending
+	// heartbeats, in case it is only restarting.
 	restartGracePeriod = 10 * time.Minute
-	// forgetFailuresAfter is how long a datanode must work without a failure until earlier failures
-	// are forgotten. A datanode that fails repeatedly is avoided for an hour at most.
+	// forgetFailuresAfter is the failure-free time after which a datanode's failure history is
+	// reset. It must exceed the time for which a failing datanode is avoided, which is at most an
+	// hour.
 	forgetFailuresAfter = 2 * time.Hour
 )
 
 // nodeHealth tracks the speed and the failures of a live datanode.
 type nodeHealth struct {
 	speed
-	// failing is the last failure, and failedAt its time. replaceFailingAfter is how long the
-	// datanode has failed, without the time in which it worked.
+	// lastFailure describes the last failed instruction, observed at failedAt. failingFor is the
+	// total time spent failing, excluding healthy intervals.
 	failing    string
 	failingFor time.Duration
 	failedAt   time.Time
@@ -46,8 +48,8 @@ func (w *nodeHealth) trackFailure(s heartbeat.NodeStatus, now time.Time, since t
 	}
 }
 
-// trackFailures notes whether the live datanodes fail, and forgets the others. A datanode may come
-// back repaired.
+// trackFailures updates the failure history of the live datanodes. It discards the history of all
+// other datanodes, because they may come back repaired.
 func (l *Loop) trackFailures(live []heartbeat.NodeStatus, now time.Time) {
 	seen := make(map[metasrv.NodeID]*nodeHealth, len(live))
 	for _, s := range live {
@@ -64,15 +66,16 @@ func (l *Loop) trackFailures(live []heartbeat.NodeStatus, now time.Time) {
 // observation is the state of the datanodes at one point in time.
 type observation struct {
 	Cluster
-	// unknown is the reason why the load can't be used for advice, or "".
+	// unknown is why the load data can't be used for advice, or "" if it can.
 	unknown string
-	// unsettled says that no advice at all can be given. unknown has the reason.
+	// unsettled is true if no advice of any kind can be given. unusableReason explains why.
 	unsettled bool
-	// statuses has the datanodes that the policy manages, including silent ones.
+	// statuses lists the datanodes that the capacity policy manages, whether live or not.
 	statuses []heartbeat.NodeStatus
 }
 
-// isManaged reports whether the policy manages a node. Groups have their own machines and regions.
+// isManaged reports whether the capacity policy covers the node. It excludes frontends, legacy
+// nodes, and replication groups, which manage their own machines.
 func isManaged(record *storagepb.NodeRecord) bool {
 	return heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && record.GetInfo().GetGroup() == "" && !record.GetLegacy()
 }
@@ -83,7 +86,8 @@ func isLeaving(record *storagepb.NodeRecord) bool {
 	return record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
 }
 
-// measure returns the live datanodes that report a load, and what they can serve.
+// measure returns the live datanodes that report load, their capacities, and their highest CPU
+// usage.
 func (l *Loop) measure(statuses []heartbeat.NodeStatus) (live []heartbeat.NodeStatus, capacities usage.Capacities, busiest float32) {
 	var nodes []usage.Datanode
 	for _, s := range statuses {
@@ -95,8 +99,8 @@ func (l *Loop) measure(statuses []heartbeat.NodeStatus) (live []heartbeat.NodeSt
 	return live, usage.CapacitiesOf(nodes), busiest
 }
 
-// observe takes a sample of the datanodes, and returns their state. copies has the number of copies
-// from and to each of them. It must be called once in each samplePeriod.
+// observe samples the datanodes and returns their state. It must be called once per samplePeriod.
+// copies counts the running replica copies from and to each datanode.
 func (l *Loop) observe(now time.Time, times Times, statuses []heartbeat.NodeStatus, copies map[metasrv.NodeID]int) observation {
 	l.mu.Lock()
 	l.usage.Add(now, statuses, copies)
@@ -108,7 +112,8 @@ func (l *Loop) observe(now time.Time, times Times, statuses []heartbeat.NodeStat
 	return l.assess(now, times, statuses)
 }
 
-// assess returns the state of the datanodes without taking a sample. Any goroutine may call it.
+// assess returns the state of the datanodes without recording a sample. It is safe for concurrent
+// use.
 func (l *Loop) assess(now time.Time, times Times, statuses []heartbeat.NodeStatus) observation {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -134,7 +139,7 @@ func (l *Loop) assess(now time.Time, times Times, statuses []heartbeat.NodeStatu
 	return o
 }
 
-// addSilent adds a datanode that has been silent for some time.
+// addSilent counts a datanode that has sent no heartbeat for the given duration as silent or dead.
 func (o *observation) addSilent(id metasrv.NodeID, silence time.Duration) {
 	o.Unheard = true
 	if silence >= replaceDeadAfter {
@@ -147,7 +152,8 @@ func (o *observation) addSilent(id metasrv.NodeID, silence time.Duration) {
 	}
 }
 
-// addLoads adds the datanodes that report a load.
+// addLoads adds each live datanode that reports load to o.Nodes, with its capacity, load history
+// and forecast.
 func (l *Loop) addLoads(o *observation, now time.Time, times Times) {
 	live, capacities, busiest := l.measure(o.statuses)
 	o.Rough, o.unknown = capacities.Basis != usage.Reported && busiest < minMeasurableCPU, capacities.Missing
@@ -158,7 +164,7 @@ func (l *Loop) addLoads(o *observation, now time.Time, times Times) {
 	for i, s := range live {
 		r := l.loadHistory(s.ID, now)
 		reports[i] = r
-		if !r.Known && s.Replicas > 0 { // without replicas, it has no load
+		if !r.Known && s.Replicas > 0 { // a node without replicas needs no history
 			o.unknown = fmt.Sprintf("the load of the datanodes isn't known yet: that takes %s", formatDuration(l.LoadWindow()+time.Minute))
 		}
 		n := nodeOf(s, cmp.Or(l.health[s.ID], &nodeHealth{}))
@@ -180,14 +186,14 @@ func (l *Loop) addLoads(o *observation, now time.Time, times Times) {
 	}
 }
 
-// isNew reports whether the history of a datanode began within some time before now. The history
-// outlives the metasrv leader.
+// isNew reports whether the load history r is younger than within. Because histories are persisted,
+// this detects new datanodes across leader changes.
 func isNew(r history.Report, now time.Time, within time.Duration) bool {
 	before := now.Add(-within).Unix()
 	return (r.Since == 0 || r.Since > before) && (len(r.Hours) == 0 || r.Hours[0].Start+int64(time.Hour.Seconds()) > before)
 }
 
-// nodeOf returns a datanode without its capacity and loads.
+// nodeOf converts a datanode's status to a Node, leaving the capacity and the loads unset.
 func nodeOf(s heartbeat.NodeStatus, w *nodeHealth) Node {
 	info := s.Record.GetInfo()
 	return Node{
@@ -197,7 +203,8 @@ func nodeOf(s heartbeat.NodeStatus, w *nodeHealth) Node {
 	}
 }
 
-// setLoads sets the load history and the forecast. in converts a load to the unit of the capacity.
+// setLoads fills n's load history and forecast from r. toCapacityUnits converts a load to the unit
+// of n.Capacity.
 func (n *Node) setLoads(r history.Report, now time.Time, times Times, in func(load.Load) float64) {
 	n.Load, n.Past, n.Peaks = in(r.Present), map[int64]float64{}, map[int64]float64{}
 	for _, f := range r.Forecasts {

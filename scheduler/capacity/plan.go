@@ -11,8 +11,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// plan evaluates the last added datanode, and updates the open advice. Then it records the most
-// urgent advice that is neither open nor in its cooldown.
+// plan evaluates the most recent scale-out and refreshes the open decisions. It then records the
+// most urgent new advice that no open decision or cooldown blocks.
 func (l *Loop) plan(ctx context.Context, open []*metasrvpb.Decision, now time.Time) error {
 	if err := l.countReplicas(ctx); err != nil {
 		return err
@@ -53,8 +53,8 @@ func (l *Loop) plan(ctx context.Context, open []*metasrvpb.Decision, now time.Ti
 	return nil
 }
 
-// update withdraws the advice to remove a datanode that has become needed. Advice that waits for a
-// review gets the current forecast.
+// update refreshes the open decision d. It withdraws a removal that replica placement has made
+// impossible. If d awaits approval, it updates d's forecast.
 func (l *Loop) update(ctx context.Context, set decision.Settings, d *metasrvpb.Decision, now time.Time) error {
 	node := metasrv.NodeID(d.FromNodeId)
 	a, ok := reevaluate(now, l.lastSample.Cluster, TimesOf(set), d.Kind, node)
@@ -89,7 +89,7 @@ func (l *Loop) withholdReason(ctx context.Context, set decision.Settings, a Advi
 	return "", nil
 }
 
-// advise records new advice.
+// advise records the advice as a new decision.
 func (l *Loop) advise(ctx context.Context, set decision.Settings, a Advice, now time.Time) error {
 	d := &metasrvpb.Decision{
 		Policy: policy, Kind: a.Kind, State: proposed, FromNodeId: uint64(a.Node),
@@ -103,7 +103,8 @@ func (l *Loop) advise(ctx context.Context, set decision.Settings, a Advice, now 
 	return l.record(ctx, d)
 }
 
-// writeTo writes advice that was given at now to its decision. The forecast begins at that time.
+// writeTo copies the advice into d. now becomes the decision time, which is also the start of the
+// forecast.
 func (a Advice) writeTo(d *metasrvpb.Decision, now time.Time) {
 	d.Reason, d.Cause, d.DecidedAtMs, d.Forecast, d.NeededAtMs = sanitizeText(a.Why), a.Cause, now.UnixMilli(), a.Forecast, 0
 	d.Before, d.Expected = &metasrvpb.LoadBalance{MeanUtilisation: a.Before}, &metasrvpb.LoadBalance{MeanUtilisation: a.After}
@@ -112,9 +113,9 @@ func (a Advice) writeTo(d *metasrvpb.Decision, now time.Time) {
 	}
 }
 
-// compatibleWithOpen reports whether advice of a kind may be given beside the open decisions. To
-// add a datanode may be urgent while another one is drained. A removal that waits for a review
-// delays no replacement.
+// compatibleWithOpen reports whether advice of the given kind may coexist with the open decisions.
+// An addition may be urgent, so only another addition blocks it. A replacement is also blocked by
+// an admitted removal. A removal is blocked by any open decision.
 func compatibleWithOpen(kind metasrvpb.DecisionKind, open []*metasrvpb.Decision) bool {
 	return !slices.ContainsFunc(open, func(d *metasrvpb.Decision) bool {
 		return !decision.HasEnded(d.State) && (d.Kind == kind || kind == remove || kind == replace && d.Kind == remove && d.State != proposed)

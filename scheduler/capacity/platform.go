@@ -20,9 +20,9 @@ import (
 const (
 	// responseTimeout is how long the platform may take to acknowledge an event.
 	responseTimeout = 10 * time.Second
-	// maxRetryAfter is the longest time for which a Retry-After header stops the events.
+	// maxRetryAfter caps the delay that a Retry-After header can request.
 	maxRetryAfter = 6 * time.Hour
-	// maxQuotedBytes is how much of the body of an error response is shown.
+	// maxQuotedBytes limits how much of a response body is quoted in an error.
 	maxQuotedBytes = 200
 	// secretPrefix is the prefix of a secret in the Standard Webhooks specification.
 	secretPrefix           = "whsec_"
@@ -32,8 +32,8 @@ const (
 
 // Platform is the webhook client for the platform that runs the datanodes.
 type Platform struct {
-	// Authorization returns the value of the header Authorization, for each attempt. It may be nil,
-	// and must be set before the first event.
+	// Authorization, if not nil, returns the Authorization header for each delivery attempt. Set it
+	// before the first event is sent.
 	Authorization func() (string, error)
 
 	url    string
@@ -41,7 +41,7 @@ type Platform struct {
 	client *http.Client
 }
 
-// ParseSecret returns the secret in a text such as "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw".
+// ParseSecret decodes a webhook signing secret such as "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw".
 func ParseSecret(text string) ([]byte, error) {
 	encoded, ok := strings.CutPrefix(strings.TrimSpace(text), secretPrefix)
 	secret, err := base64.StdEncoding.DecodeString(encoded)
@@ -52,8 +52,8 @@ func ParseSecret(text string) ([]byte, error) {
 	return secret, nil
 }
 
-// ParseAuthorization returns the value of the header Authorization for a text such as "Basic YTpi".
-// A single word is a bearer token.
+// ParseAuthorization converts text, such as "Basic YTpi", to an Authorization header value. A
+// single word is treated as a bearer token.
 func ParseAuthorization(text string) (string, error) {
 	value := strings.TrimSpace(text)
 	if value == "" || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' }) {
@@ -65,7 +65,7 @@ func ParseAuthorization(text string) (string, error) {
 	return value, nil
 }
 
-// CheckURL returns an error if events can't be sent to a URL.
+// CheckURL returns an error unless text is an HTTP or HTTPS URL without credentials.
 func CheckURL(text string) error {
 	u, err := url.Parse(text)
 	switch {
@@ -79,10 +79,11 @@ func CheckURL(text string) error {
 	return nil
 }
 
-// NewPlatform returns a platform that gets its events at a URL. The caller has checked the URL.
+// NewPlatform returns a webhook client that posts to url and signs with secret. url must have
+// passed CheckURL.
 func NewPlatform(url string, secret []byte) *Platform {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.DisableKeepAlives = true // events are rare
+	transport.DisableKeepAlives = true // events are too rare to reuse connections
 	return &Platform{url: url, secret: secret, client: &http.Client{
 		Transport: transport, Timeout: responseTimeout,
 		// Don't follow redirects: only the operator may change the address.
@@ -90,8 +91,8 @@ func NewPlatform(url string, secret []byte) *Platform {
 	}}
 }
 
-// DialWith sets the dialer, and disables the proxies of the environment. Call it before the first
-// event.
+// DialWith sets a custom dialer and ignores the proxy environment variables. Call it before the
+// first event is sent.
 func (p *Platform) DialWith(dial func(ctx context.Context, addr string) (net.Conn, error)) {
 	p.client.Transport = &http.Transport{
 		DisableKeepAlives: true,
@@ -99,15 +100,15 @@ func (p *Platform) DialWith(dial func(ctx context.Context, addr string) (net.Con
 	}
 }
 
-// sign returns the signature of an event by the rules of Standard Webhooks.
+// sign returns the event's signature as defined by the Standard Webhooks specification.
 func sign(secret []byte, id, timestamp string, body []byte) string {
 	mac := hmac.New(sha256.New, secret)
 	fmt.Fprintf(mac, "%s.%s.%s", id, timestamp, body)
 	return "v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// send sends an event. It returns nil if the platform has acknowledged it, and a *responseError for
-// any other response.
+// send posts a signed event to the webhook. It returns nil for a 2xx response, and a *responseError
+// for any other response.
 func (p *Platform) send(ctx context.Context, id string, body []byte, now time.Time) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url, bytes.NewReader(body))
 	if err != nil {
@@ -130,7 +131,7 @@ func (p *Platform) send(ctx context.Context, id string, body []byte, now time.Ti
 	resp, err := p.client.Do(req)
 	if err != nil {
 		if e, ok := errors.AsType[*url.Error](err); ok {
-			return e.Err // without the URL, which may have a token
+			return e.Err // strip the URL, which may contain a token
 		}
 		return err
 	}
@@ -140,14 +141,14 @@ func (p *Platform) send(ctx context.Context, id string, body []byte, now time.Ti
 		return nil
 	}
 	text := string(body)
-	if credentials != "" { // every reader of decisions sees the text
+	if credentials != "" { // redact, because the text is stored in the decision
 		text = strings.ReplaceAll(text, credentials, strings.Repeat("*", len(credentials)))
 	}
 	text = strings.TrimSpace(strings.ToValidUTF8(text[:min(len(text), maxQuotedBytes)], "?"))
 	return &responseError{status: resp.StatusCode, text: text, wait: retryAfter(resp.Header, now)}
 }
 
-// responseError is a response of the platform that doesn't acknowledge an event.
+// responseError is a non-2xx response from the platform's webhook.
 type responseError struct {
 	status int
 	text   string
@@ -155,13 +156,15 @@ type responseError struct {
 	wait time.Duration
 }
 
-// Error leaves out the status line of the response, which may have any bytes and any length.
+// Error uses the standard status text, because the server's own status line may contain arbitrary
+// bytes and be of any length.
 func (r *responseError) Error() string {
 	return fmt.Sprintf("it responded with %d %s: %s", r.status, http.StatusText(r.status), r.text)
 }
 
-// retryAfter returns the time in the header Retry-After, up to maxRetryAfter. It returns 0 if
-// there is no valid header. A date counts from the Date of the response, because clocks differ.
+// retryAfter returns the delay in the Retry-After header, capped at maxRetryAfter, or 0 if the
+// header is missing or invalid. An HTTP date is taken relative to the Date header, to tolerate
+// clock skew.
 func retryAfter(h http.Header, now time.Time) time.Duration {
 	value := strings.TrimSpace(h.Get("Retry-After"))
 	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil || errors.Is(err, strconv.ErrRange) {

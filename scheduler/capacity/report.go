@@ -19,9 +19,9 @@ const (
 	expired  = metasrvpb.DecisionState_DECISION_STATE_EXPIRED
 )
 
-// Report applies the platform's report to a decision, and returns whether the decision changed. It
-// returns ErrDecisionEnded if the platform must not execute the decision any more, and
-// ErrDecisionNotAdmitted if it must not do so yet. Loop.Confirm checks the advice itself.
+// Report applies the platform's progress report r to d, and reports whether d changed. It returns
+// ErrDecisionEnded if d has already finished, and ErrDecisionNotAdmitted if d awaits approval. It
+// doesn't check that the advice is still valid; see Loop.Confirm.
 func Report(d *metasrvpb.Decision, r *metasrvpb.ReportDecisionRequest, now time.Time) (changed bool, err error) {
 	if n := len(r.GetReporter()); n == 0 || n > decision.MaxTextBytes {
 		return false, metasrv.InvalidArgument("reporter", "has %d bytes, but must have 1 to %d: name who reports", n, decision.MaxTextBytes)
@@ -66,8 +66,7 @@ func inBrackets(note string) string {
 	return " (" + note + ")"
 }
 
-// withdrawable reports whether an open decision can still be withdrawn, because the platform has
-// not accepted it.
+// withdrawable reports whether d is open and not yet accepted by the platform.
 func withdrawable(d *metasrvpb.Decision) bool {
 	return d.State == proposed || d.State == admitted || d.State == running && d.AwaitsAcceptance
 }

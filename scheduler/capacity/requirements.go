@@ -16,11 +16,11 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// unknownReplicas is the value of Loop.replicas before the first plan.
+// unknownReplicas is the value of Loop.maxReplicas before the first plan.
 const unknownReplicas = 0
 
-// addRequirements adds to o what the settings and the tables require: limits, replica counts and
-// reservations. It drops the dead datanodes that have been replaced.
+// addRequirements sets the node count limits, the highest replication factor and the reserved
+// throughput in o. It also drops dead datanodes that were already replaced.
 func (l *Loop) addRequirements(ctx context.Context, view state.View, set decision.Settings, o *observation, now time.Time) error {
 	if err := o.dropReplaced(view, now); err != nil {
 		return err
@@ -48,8 +48,8 @@ func (l *Loop) addRequirements(ctx context.Context, view state.View, set decisio
 	return nil
 }
 
-// countReplicas finds the highest number of replicas that a table wants. A table without a
-// configured count has no more replicas than there are datanodes, so its regions aren't read.
+// countReplicas recomputes the highest configured replication factor of any table. It skips tables
+// without one, because they never have more replicas than there are datanodes.
 func (l *Loop) countReplicas(ctx context.Context) error {
 	view, largest := l.View(), 1
 	for route, err := range routes(ctx, view, router.StoredAfter(view, 0)) {
@@ -65,10 +65,10 @@ func (l *Loop) countReplicas(ctx context.Context) error {
 	return nil
 }
 
-// belongsToGroup reports whether a group of datanodes has the regions of a table.
+// belongsToGroup reports whether the table's regions are hosted by a replication group.
 func belongsToGroup(view state.View, route router.StoredRoute) bool {
 	node := metasrv.NodeID(0)
-	_ = route.Layouts(func(l router.Layout) { // the scan for a removal reports damaged routes
+	_ = route.Layouts(func(l router.Layout) { // whyNeeded reports corrupt routes
 		if node == 0 && len(l.Nodes) > 0 {
 			node = l.Nodes[0]
 		}
@@ -77,8 +77,7 @@ func belongsToGroup(view state.View, route router.StoredRoute) bool {
 	return registration.Group != ""
 }
 
-// routes returns the routes of the tables that exist or are being created. It stops when ctx is
-// done.
+// routes filters the given routes down to PUBLIC and CREATING tables. It stops when ctx is done.
 func routes(ctx context.Context, view state.View, all iter.Seq2[router.StoredRoute, error]) iter.Seq2[router.StoredRoute, error] {
 	return func(yield func(router.StoredRoute, error) bool) {
 		for route, err := range all {

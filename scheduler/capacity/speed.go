@@ -8,24 +8,24 @@ import (
 	"github.com/metasrv/metasrv/scheduler/usage"
 )
 
-// minSpeed is the lowest speed that is assumed. A lower one is a wrong measurement.
+// minSpeed is the floor for relative speeds. Lower values are treated as measurement errors.
 const minSpeed = 0.1
 
-// speed says how fast a datanode is.
+// speed tracks how much load a datanode serves per unit of CPU.
 type speed struct {
-	// pace is the last known usage.Capacities.Pace, or 0. relative is the same, divided by the
-	// median of all live datanodes.
+	// pace is the last result of usage.Capacities.Pace, or 0. relative is pace divided by the
+	// median pace of the live datanodes.
 	pace, relative float64
-	// replaceSlowAfter is how long relative has been below slowSpeed, without the time in which the
-	// pace could not be measured.
+	// slowFor is how long the relative speed has been below slowSpeed, excluding periods without a
+	// measurement.
 	slowFor time.Duration
 }
 
-// capacityScale corrects the reported capacities. It is the median usage.Capacities.Pace of the
-// datanodes, or 0 if unknown. Below 1, they can serve less than they report.
+// capacityScale is a correction factor for the capacities that datanodes report. It is their median
+// usage.Capacities.Pace, or 0 if unknown. A value below 1 means that they overstate their capacity.
 type capacityScale float64
 
-// factor returns what the datanodes can serve, relative to what they report.
+// factor returns the ratio of actual to reported capacity, between minSpeed and 1.
 func (s capacityScale) factor() float64 {
 	if s == 0 {
 		return 1
@@ -33,8 +33,8 @@ func (s capacityScale) factor() float64 {
 	return max(minSpeed, min(1, float64(s)))
 }
 
-// update moves the scale towards a new median. since is the time since the last call. The scale
-// rises at once, but falls within hours, because all datanodes may be disturbed for some minutes.
+// update moves the scale towards median. since is the time since the last call. Increases apply
+// immediately. Decreases are smoothed over hours, to ignore brief cluster-wide slowdowns.
 func (s *capacityScale) update(median float64, since time.Duration) {
 	if old := float64(*s); median < old {
 		median = old + (median-old)*float64(since)/float64(replaceSlowAfter)
@@ -42,8 +42,8 @@ func (s *capacityScale) update(median float64, since time.Duration) {
 	*s = capacityScale(median)
 }
 
-// measureSpeeds measures how fast the live datanodes are. Nothing changes for a datanode whose
-// processors are nearly idle, or that copies replicas.
+// measureSpeeds updates the speeds of the live datanodes. It skips datanodes that are nearly idle
+// or are copying replicas.
 func (l *Loop) measureSpeeds(live []heartbeat.NodeStatus, capacities *usage.Capacities) {
 	if capacities.Basis != usage.Reported {
 		return

@@ -6,15 +6,15 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 )
 
-// refreshTime returns how long loads must be recorded until they dominate the current load of a
-// history.
+// refreshTime returns how long a load history needs fresh samples before they outweigh the old
+// ones.
 func refreshTime(window time.Duration) time.Duration {
 	return min(max(3*window, time.Minute), 30*time.Minute).Truncate(time.Minute)
 }
 
-// isStale reports whether the histories of the datanodes describe an earlier time, as they do after
-// all members were stopped for long. That holds if no history has been recorded for half of the
-// last 2 × refresh. Histories that began within that time don't count.
+// isStale reports whether the load histories are outdated, as after a long outage of all members.
+// They are outdated if none has samples for at least half of the last 2*refresh. Histories younger
+// than that period are ignored.
 func isStale(reports []history.Report, now time.Time, refresh time.Duration) (stale bool) {
 	from := now.Add(-2*refresh - time.Minute).Unix() // the current minute is not recorded yet
 	for _, r := range reports {

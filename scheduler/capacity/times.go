@@ -11,24 +11,23 @@ import (
 // shorter.
 const minHistory = 48 * time.Hour
 
-// Times has the time horizons and the cooldowns of the policy.
+// Times holds the time horizons and the cooldowns of the capacity policy.
 type Times struct {
-	// Ahead is how far ahead the expected load counts for adding a datanode. Past is how much load
-	// history counts for removing one. The forecast then counts for the longer of both times, but
-	// for a day at most.
+	// Ahead is the forecast horizon for adding a datanode. Past is the lookback period for removing
+	// one. A removal also checks the forecast for max(Ahead, Past), capped at one day.
 	Ahead, Past time.Duration
-	// AddRest is the cooldown before a datanode is added, in which a new datanode gets its share of
-	// the load. RemoveRest is the cooldown before a datanode is removed or replaced.
+	// AddRest is the cooldown before adding a datanode, which lets the previous addition take on
+	// load. RemoveRest is the cooldown before removing or replacing a datanode.
 	AddRest, RemoveRest time.Duration
 }
 
-// TimesOf returns the times in the settings of the scheduler.
+// TimesOf extracts the horizons and the cooldowns from the scheduler settings.
 func TimesOf(s decision.Settings) Times {
 	return Times{Ahead: s.AddNodeAhead(), Past: s.RemoveNodePast(), AddRest: s.AddNodeRest(), RemoveRest: s.RemoveNodeRest()}
 }
 
-// resolution returns the interval of the values in Node.Past: minutes are remembered for an hour,
-// and hours for a week.
+// resolution returns the sample interval of Node.Past. It is an hour if t.Past exceeds an hour,
+// because per-minute samples are retained for only one hour.
 func (t Times) resolution() time.Duration {
 	if t.Past <= time.Hour {
 		return time.Minute
@@ -36,7 +35,7 @@ func (t Times) resolution() time.Duration {
 	return time.Hour
 }
 
-// minSamples returns how many values of the load history are needed before a datanode is removed.
+// minSamples returns how many load history samples are required before a datanode may be removed.
 func (t Times) minSamples() int { return int(min(minHistory, t.Past) / t.resolution()) }
 
 // formatDuration formats a duration for messages, such as "3 hours".

@@ -2,7 +2,7 @@ package capacity
 
 import "time"
 
-// totals has the loads and capacities of all datanodes, summed up.
+// totals holds the summed loads and capacities of all datanodes.
 type totals struct {
 	// capacity and count exclude the datanodes that are leaving.
 	capacity float64
@@ -49,8 +49,8 @@ func (t totals) forecast() []float64 {
 	return all
 }
 
-// peak returns the highest load that is expected between now and some time ahead. The load is
-// linear between two hours.
+// peak returns the highest load forecast between now and now+ahead. It interpolates linearly
+// between the hourly forecasts.
 func (t totals) peak(ahead time.Duration) float64 {
 	before, peak := t.load, t.load
 	for i, l := range t.ahead {
@@ -64,7 +64,7 @@ func (t totals) peak(ahead time.Duration) float64 {
 	return peak
 }
 
-// utilisation returns the mean utilisation of the datanodes at a load, or 0 if it is unknown.
+// utilisation returns load divided by the total capacity, or 0 if the capacity is unknown.
 func (t totals) utilisation(load float64) float64 {
 	if t.capacity == 0 {
 		return 0
@@ -72,12 +72,12 @@ func (t totals) utilisation(load float64) float64 {
 	return load / t.capacity
 }
 
-// withOneMore returns what becomes of a mean utilisation if an average datanode is added.
+// withOneMore returns the mean utilisation after adding one datanode of average capacity.
 func (t totals) withOneMore(utilisation float64) float64 {
 	return utilisation * float64(t.count) / float64(t.count+1)
 }
 
-// maxLoad returns the highest of some loads, or 0.
+// maxLoad returns the largest value in loads, or 0 if loads is empty.
 func maxLoad(loads map[int64]float64) (largest float64) {
 	for _, l := range loads {
 		largest = max(largest, l)

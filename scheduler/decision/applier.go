@@ -18,26 +18,27 @@ import (
 const (
 	// Since is the command version that introduced decisions.
 	Since = 3
-	// ControlsSince is the command version that introduced pauses, excluded tables, the minimum and
-	// maximum of datanodes, the mark of a demoted policy, and details of advice.
+	// ControlsSince is the command version that introduced scheduler pauses, excluded tables,
+	// datanode count limits, PolicySetting.SetBack, and the Decision fields checked by
+	// recordMinVersion.
 	ControlsSince = 4
-	// MaxOpen is the largest number of open decisions. More are ignored.
+	// MaxOpen is the maximum number of unfinished decisions. New decisions beyond it are dropped.
 	MaxOpen = 1000
-	// MaxProposed is the number of open decisions above which new proposals are ignored. The rest
-	// of MaxOpen is for decisions that need no review.
+	// MaxProposed is the number of open decisions at which new proposals are dropped. The remaining
+	// slots up to MaxOpen are reserved for decisions that need no approval.
 	MaxProposed = 500
-	// KeptEnded is the largest number of ended decisions that the state keeps.
+	// KeptEnded is the maximum number of finished decisions that are retained.
 	KeptEnded = 10_000
-	// KeptBytes is the largest size of the ended decisions that the state keeps, in bytes.
+	// KeptBytes is the maximum total size of the retained finished decisions, in bytes.
 	KeptBytes = 16 << 20
 	// MaxBytes is the largest size of a decision, in bytes.
 	MaxBytes = 16 << 10
-	// MaxTextBytes is the largest size of the name of a reviewer, a review and the reason for a
-	// mode, in bytes.
+	// MaxTextBytes is the size limit for free-text fields, such as reviewer names, review comments
+	// and reasons.
 	MaxTextBytes = 1 << 10
 )
 
-// NewApplier returns the applier of decisions and of the settings of the scheduler.
+// NewApplier returns the applier for commands that change decisions or scheduler settings.
 func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, record).Since(Since), recordMinVersion),
@@ -46,7 +47,7 @@ func NewApplier() state.Applier {
 	)
 }
 
-// recordMinVersion returns the command version that a RecordDecisions needs because of its fields.
+// recordMinVersion returns the minimum command version that supports all fields set in cmd.
 func recordMinVersion(cmd *storagepb.RecordDecisions) uint32 {
 	for _, d := range cmd.GetDecisions() {
 		if d.GetAwaitsAcceptance() || d.GetRetryAtMs() != 0 || d.GetDatanodes() != 0 || d.GetCause() != 0 {
@@ -56,9 +57,9 @@ func recordMinVersion(cmd *storagepb.RecordDecisions) uint32 {
 	return 0
 }
 
-// record creates and changes decisions. It ignores a change of a decision that has changed since
-// then or is unknown, and new decisions above MaxOpen and MaxProposed. It returns
-// ErrInvalidArgument if any of the decisions is invalid.
+// record creates and updates decisions. It skips updates with a stale version or an unknown id, and
+// new decisions beyond MaxOpen or MaxProposed. It returns ErrInvalidArgument if any decision is
+// invalid.
 func record(tx state.Tx, cmd *storagepb.RecordDecisions) (*storagepb.RecordDecisionsResult, error) {
 	for i, d := range cmd.Decisions {
 		if err := validate(fmt.Sprintf("decisions[%d]", i), d); err != nil {
@@ -94,7 +95,7 @@ func record(tx state.Tx, cmd *storagepb.RecordDecisions) (*storagepb.RecordDecis
 	return result, nil
 }
 
-// openLimit returns how many open decisions there may be after a new one in this state.
+// openLimit returns the limit on open decisions that applies to a new decision in state s.
 func openLimit(s metasrvpb.DecisionState) int {
 	switch {
 	case HasEnded(s):
@@ -105,8 +106,8 @@ func openLimit(s metasrvpb.DecisionState) int {
 	return MaxOpen
 }
 
-// isPolicy reports whether commands of version 3 can name a policy. Apply code must not ask the
-// tables of the generated code, because a later build may know more policies.
+// isPolicy reports whether p is a valid policy in command version 3. The range is hard-coded
+// because a newer build's generated enum may have more values, and members would disagree.
 func isPolicy(p metasrvpb.SchedulerPolicy) bool {
 	return p > 0 && p <= metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY
 }
@@ -128,13 +129,13 @@ func validate(field string, d *metasrvpb.Decision) error {
 	return nil
 }
 
-// mayReplace reports whether a decision may replace the stored one. before is nil if the decision
-// is unknown, and empty if it is new. An outcome never changes.
+// mayReplace reports whether d may overwrite the stored decision: the versions must match, and a
+// terminal state must not change. before is nil if the id is unknown, and empty if d is new.
 func mayReplace(before, d *metasrvpb.Decision) bool {
 	return before != nil && before.Version == d.Version && (before.State == 0 || !HasEnded(before.State) || before.State == d.State)
 }
 
-// put stores a new or changed decision. before is the state of the stored decision, or 0.
+// put stores d and increments its version. before is d's previously stored state, or 0 if d is new.
 func put(tx state.Tx, before metasrvpb.DecisionState, d *metasrvpb.Decision) {
 	if before != 0 {
 		remove(tx, keyOf(d.DecisionId, HasEnded(before)))
@@ -151,7 +152,7 @@ func put(tx state.Tx, before metasrvpb.DecisionState, d *metasrvpb.Decision) {
 	trim(tx, d.DecisionId)
 }
 
-// remove removes a decision.
+// remove deletes the decision under key and updates the retention counters.
 func remove(tx state.Tx, key string) {
 	value, _ := tx.Get(key)
 	tx.Delete(key)
@@ -161,13 +162,13 @@ func remove(tx state.Tx, key string) {
 	}
 }
 
-// trim removes the oldest ended decisions if there are too many. latest is the id of a decision
-// that has just ended or changed, which stays.
-func trim(tx state.Tx, latest uint64) {
+// trim evicts the oldest finished decisions until KeptEnded and KeptBytes are satisfied. It never
+// evicts the decision keepID.
+func trim(tx state.Tx, keepID uint64) {
 	for state.Peek(tx, endedKey, 0) > KeptEnded || state.Peek(tx, bytesKey, 0) > KeptBytes {
 		oldest := ""
 		for key := range tx.Ascend(endedPrefix, endedStop) {
-			if key != endedID(latest) {
+			if key != endedID(keepID) {
 				oldest = key
 				break
 			}
@@ -179,7 +180,7 @@ func trim(tx state.Tx, latest uint64) {
 	}
 }
 
-// addToCounter changes a counter.
+// addToCounter adds delta, which may be negative, to the counter stored under key.
 func addToCounter(tx state.Tx, key string, by int) {
 	n := state.Peek(tx, key, 0) + uint64(by)
 	tx.Put(key, binary.BigEndian.AppendUint64(nil, n))

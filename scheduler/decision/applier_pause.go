@@ -33,9 +33,9 @@ func resume(r *storagepb.SchedulerRecord, wanted bool) error {
 	return nil
 }
 
-// exclude adds a table to the excluded tables. The table must exist, so that a typing error
-// doesn't leave the real table unprotected. Like a placement rule, the exclusion belongs to the
-// name. So it also holds for a table that is dropped and created again.
+// exclude excludes table n from moves. The table must exist, so that a typo doesn't leave the
+// intended table unprotected. The exclusion is by name, so it also applies if the table is dropped
+// and recreated.
 func exclude(tx state.Tx, s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error {
 	name := catalog.NameOf(n)
 	if _, err := catalog.FindTable(tx, name); err != nil {
@@ -60,7 +60,7 @@ func include(s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error {
 	return nil
 }
 
-// excludedIndex returns the index of a table among the excluded tables, or -1.
+// excludedIndex returns the index of name in s.ExcludedTables, or -1.
 func excludedIndex(s *metasrvpb.SchedulerSettings, name metasrv.TableName) int {
 	return slices.IndexFunc(s.GetExcludedTables(), func(n *metasrvpb.TableName) bool { return catalog.NameOf(n) == name })
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Begin makes a decision RUNNING. It is a part of the command that creates the procedure which
-// executes the decision. It returns ErrDecisionNotAdmitted unless the decision waits for execution.
+// Begin marks the decision executed by procedure r as RUNNING. It runs in the command that creates
+// r. It returns ErrDecisionNotAdmitted unless the decision is ADMITTED.
 func Begin(tx state.Tx, r *storagepb.ProcedureRecord) error {
 	d, err := Get(tx, r.Spec.DecisionId)
 	if err != nil {
@@ -25,8 +25,8 @@ func Begin(tx state.Tx, r *storagepb.ProcedureRecord) error {
 	return nil
 }
 
-// End gives a decision the outcome of its procedure. It is a part of the command that ends the
-// procedure. If a person has cancelled the procedure, the decision is REJECTED.
+// End records the outcome of procedure r in its decision. It runs in the command that finishes r.
+// If an operator cancelled r, the decision becomes REJECTED.
 func End(tx state.Tx, r *storagepb.ProcedureRecord) error {
 	d, err := Get(tx, r.Spec.DecisionId)
 	if errors.Is(err, metasrv.ErrDecisionNotFound) {
@@ -46,7 +46,7 @@ func End(tx state.Tx, r *storagepb.ProcedureRecord) error {
 	return nil
 }
 
-// shorten truncates a text, so that a decision stays small.
+// shorten truncates text to about MaxTextBytes, at a rune boundary.
 func shorten(text string) string {
 	for i := range text {
 		if i > MaxTextBytes {
@@ -56,8 +56,8 @@ func shorten(text string) string {
 	return text
 }
 
-// RestoreHook ends all open decisions of a restored or recovered state. They are based on a load
-// and on regions that may have changed since.
+// RestoreHook expires all open decisions after a restore or recovery, because the loads and regions
+// that justified them may have changed.
 func RestoreHook(tx state.Tx) error {
 	if tx.ClusterVersion() < Since {
 		return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// review approves or rejects a decision. It does nothing if the decision has that review already.
-// It returns ErrDecisionEnded if it is too late.
+// review approves or rejects a decision. Repeating the same verdict is a no-op. It returns
+// ErrDecisionEnded if the decision can't be reviewed any more.
 func review(tx state.Tx, cmd *storagepb.ReviewDecision) (*storagepb.RecordDecisionsResult, error) {
 	if n := len(cmd.Reviewer); n == 0 || n > MaxTextBytes {
 		return nil, metasrv.InvalidArgument("reviewer", "has %d bytes, but must have 1 to %d: name who reviews the decision", n, MaxTextBytes)
@@ -30,7 +30,7 @@ func review(tx state.Tx, cmd *storagepb.ReviewDecision) (*storagepb.RecordDecisi
 	switch {
 	case before == after && d.Reviewer != "":
 		return &storagepb.RecordDecisionsResult{Decisions: []*metasrvpb.Decision{d}}, nil
-	case d.AwaitsAcceptance && !cmd.Approve: // the platform has not begun
+	case d.AwaitsAcceptance && !cmd.Approve: // can still be rejected: execution has not begun
 	case before == metasrvpb.DecisionState_DECISION_STATE_RUNNING:
 		return nil, metasrv.ErrDecisionEnded.With("decision %d is being executed%s", d.DecisionId, cancelHint(d))
 	case HasEnded(before):
@@ -65,7 +65,8 @@ var outcomeTexts = map[metasrvpb.DecisionState]string{
 	metasrvpb.DecisionState_DECISION_STATE_EXPIRED:  "has expired",
 }
 
-// asError converts err to an error that a command may return.
+// asError converts err to a *metasrv.Error, so that it fails only the command. Other error types
+// are fatal to the member.
 func asError(err error) error {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		return e

@@ -12,28 +12,27 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Limits of the settings.
+// Bounds for the values of scheduler settings.
 const (
 	MaxCopiesPerNode = 100
 	MaxCopies        = 10_000
 	MaxDatanodes     = 100_000
 	MaxRest          = 30 * 24 * time.Hour
-	// MaxNodeAhead is how far ahead forecasts go, and MaxNodePast is how long loads are remembered.
-	// MinNodeTime is the shortest time that can be set for either.
+	// MaxNodeAhead is the maximum forecast horizon for adding a datanode. MaxNodePast is the
+	// maximum lookback period for removing one. MinNodeTime is the minimum for both.
 	MaxNodeAhead = 24 * time.Hour
 	MaxNodePast  = 7 * 24 * time.Hour
 	MinNodeTime  = time.Minute
 	MaxWindows   = 50
 	MaxRules     = 100
 	MaxLabels    = 20
-	// MaxLabelBytes is the largest size of the name and of the value of a label, in bytes.
+	// MaxLabelBytes is the maximum length of a label name or value, in bytes.
 	MaxLabelBytes = 255
 
 	minutesPerDay = 24 * 60
 )
 
-// configureMinVersion returns the command version that a ConfigureScheduler needs because of its
-// fields.
+// configureMinVersion returns the minimum command version that supports all fields set in cmd.
 func configureMinVersion(cmd *storagepb.ConfigureScheduler) uint32 {
 	switch change := cmd.GetChange().(type) {
 	case *storagepb.ConfigureScheduler_Pause, *storagepb.ConfigureScheduler_Resume,
@@ -51,9 +50,9 @@ func configureMinVersion(cmd *storagepb.ConfigureScheduler) uint32 {
 	return 0
 }
 
-// configure changes one of the settings. It returns ErrInvalidArgument if the change is invalid,
-// and ErrSchedulerChanged if the settings have another version than the command names. The result
-// has no defaults.
+// configure changes one scheduler setting and returns the stored record, without defaults filled
+// in. It returns ErrInvalidArgument if the change is invalid, and ErrSchedulerChanged if
+// cmd.Version is set but stale.
 func configure(tx state.Tx, cmd *storagepb.ConfigureScheduler) (*storagepb.SchedulerRecord, error) {
 	r, err := storedSettings(tx)
 	if err != nil {
@@ -83,7 +82,8 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureScheduler) (*storagepb.Sched
 	case *storagepb.ConfigureScheduler_IncludeTable:
 		err = include(r.Settings, change.IncludeTable)
 	default:
-		// The text is a stored result of this command, so it must match version 3.
+		// Don't list the newer options here. The message is stored as a replicated result, so it
+		// must stay identical to the text of command version 3.
 		err = metasrv.InvalidArgument("change", "is missing; it can be policy, limits, windows, rule or remove_rule")
 	}
 	if err != nil {
@@ -155,7 +155,7 @@ func setLimits(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) err
 	return nil
 }
 
-// setDatanodes sets the minimum and the maximum of datanodes.
+// setDatanodes sets and validates the minimum and maximum datanode counts.
 func setDatanodes(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) error {
 	setIfGiven(&s.MinDatanodes, l.MinDatanodes)
 	setIfGiven(&s.MaxDatanodes, l.MaxDatanodes)
@@ -262,8 +262,8 @@ func validateRule(r *metasrvpb.PlacementRule) error {
 	return nil
 }
 
-// validateScope checks the names of a catalog, of a schema in it, and of a table in that. Later
-// names may be missing.
+// validateScope checks that n is empty or has the form catalog, catalog.schema or
+// catalog.schema.table.
 func validateScope(n *metasrvpb.TableName) error {
 	parts := []struct{ field, name string }{
 		{"rule.table_name.catalog_name", n.GetCatalogName()},

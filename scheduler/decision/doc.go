@@ -1,8 +1,8 @@
-// Package decision has the decisions that metasrv makes because of load, and the settings of the
-// scheduler. Both are in the replicated state, so a new metasrv leader knows them, and people can
-// read why a region has moved.
+// Package decision stores the scheduler's load-based decisions and its settings. Both are in the
+// replicated state, so they survive leader changes and operators can look up why a region has
+// moved.
 //
-// A decision is open until it has an outcome:
+// A decision is open until it reaches a terminal state:
 //
 //	PROPOSED ──► ADMITTED ──► RUNNING ──► DONE, FAILED or REJECTED
 //	    └────────────┴──► REJECTED or EXPIRED
@@ -10,11 +10,11 @@
 // Advice about datanodes can also expire or be rejected while it is RUNNING, until the platform has
 // accepted it.
 //
-// RecordDecisions creates and changes decisions. A procedure with a decision_id executes a
-// decision. The command that creates the procedure also makes the decision RUNNING, and is refused
-// unless the decision is ADMITTED. So a decision is executed at most once. The end of the procedure
-// ends the decision, which is REJECTED if a person has cancelled the procedure.
+// RecordDecisions creates and updates decisions. A procedure with a decision_id executes a
+// decision. The command that creates the procedure also moves the decision from ADMITTED to
+// RUNNING, so a decision is executed at most once. The decision finishes with its procedure, as
+// REJECTED if an operator cancelled the procedure.
 //
-// The package doesn't decide anything itself. All its code is apply code: it has no clock, and
-// the functions that need the time get it.
+// The package makes no decisions itself. Its code runs in the state machine, so it never reads a
+// clock and takes the time as a parameter.
 package decision

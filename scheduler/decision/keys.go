@@ -21,7 +21,7 @@ func openID(id uint64) string { return state.IDKey(openPrefix, id) }
 
 func endedID(id uint64) string { return state.IDKey(endedPrefix, id) }
 
-// keyOf returns the key of an open or an ended decision.
+// keyOf returns the state key of decision id. Open and finished decisions have different prefixes.
 func keyOf(id uint64, ended bool) string {
 	if ended {
 		return endedID(id)

@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Get returns a decision. It returns ErrDecisionNotFound if the state doesn't have the decision.
+// Get returns the decision with the given id, or ErrDecisionNotFound.
 func Get(v state.View, id uint64) (*metasrvpb.Decision, error) {
 	for _, key := range [...]string{openID(id), endedID(id)} {
 		if value, ok := v.Get(key); ok {
@@ -23,8 +23,7 @@ func Get(v state.View, id uint64) (*metasrvpb.Decision, error) {
 	return nil, metasrv.ErrDecisionNotFound.With("decision %d is unknown: it never existed, or ended so long ago that it was forgotten", id)
 }
 
-// Open returns the decisions that have no outcome yet, in the order of their ids. The iteration
-// stops after an error.
+// Open yields the unfinished decisions in id order. Iteration stops after the first error.
 func Open(v state.View) iter.Seq2[*metasrvpb.Decision, error] {
 	return func(yield func(*metasrvpb.Decision, error) bool) {
 		for key, value := range v.Ascend(openPrefix, openStop) {
@@ -36,7 +35,7 @@ func Open(v state.View) iter.Seq2[*metasrvpb.Decision, error] {
 	}
 }
 
-// HasEnded reports whether a decision in this state has its outcome.
+// HasEnded reports whether s is a terminal state.
 func HasEnded(s metasrvpb.DecisionState) bool {
 	switch s {
 	case metasrvpb.DecisionState_DECISION_STATE_PROPOSED, metasrvpb.DecisionState_DECISION_STATE_ADMITTED,
@@ -46,7 +45,7 @@ func HasEnded(s metasrvpb.DecisionState) bool {
 	return true
 }
 
-// Filter selects decisions. Zero values select all.
+// Filter selects decisions. A field left at zero matches every decision.
 type Filter struct {
 	Policy metasrvpb.SchedulerPolicy
 	State  metasrvpb.DecisionState
@@ -55,7 +54,7 @@ type Filter struct {
 	Node metasrv.NodeID
 }
 
-// matches reports whether an encoded decision is selected.
+// matches reports whether f selects the encoded decision in value.
 func (f Filter) matches(value []byte) bool {
 	if f == (Filter{}) {
 		return true
@@ -74,22 +73,22 @@ func (f Filter) matches(value []byte) bool {
 		}
 		return nil
 	})
-	return err != nil || policy && decisionState && region && node // decode returns the error
+	return err != nil || policy && decisionState && region && node // let decode report corruption
 }
 
 // idBatchSize is the number of ids that Latest reads in one batch.
 const idBatchSize = 256
 
-// Latest returns the selected decisions with ids below before, the latest first. 0 means all ids.
-// The iteration stops after an error.
+// Latest yields the decisions that match f, newest first. If before isn't 0, only smaller ids are
+// included. Iteration stops after the first error.
 func Latest(v state.View, f Filter, before uint64) iter.Seq2[*metasrvpb.Decision, error] {
 	return func(yield func(*metasrvpb.Decision, error) bool) {
 		end := state.Peek(v, sequenceKey, firstSequence)
 		if before > 0 {
 			end = min(end, before)
 		}
-		// A View can only ascend. So the ids are read in groups. A restored state has a large gap
-		// between two ids, so the groups grow while they are empty.
+		// A View can't iterate backwards, so read batches of ids and reverse each batch. Double the
+		// size after an empty batch, to cross the large id gap left by a restore quickly.
 		for ids := uint64(idBatchSize); end > firstSequence; {
 			from := end - min(end, ids)
 			found := between(v, f, from, end)
@@ -108,16 +107,16 @@ func Latest(v state.View, f Filter, before uint64) iter.Seq2[*metasrvpb.Decision
 	}
 }
 
-// storedDecision is a decision as it is in the state.
+// storedDecision is an encoded decision with its state key.
 type storedDecision struct {
 	key   string
 	value []byte
 }
 
-// id returns the part of the key by which decisions are sorted.
+// id returns the decision id from the key, as 16 hex digits that sort in numeric order.
 func (s storedDecision) id() string { return s.key[len(s.key)-16:] }
 
-// between returns the selected decisions with from <= id < to, the latest first.
+// between returns the decisions that match f and have from <= id < to, newest first.
 func between(v state.View, f Filter, from, to uint64) []storedDecision {
 	var found []storedDecision
 	for _, ended := range [...]bool{false, true} {
@@ -131,10 +130,10 @@ func between(v state.View, f Filter, from, to uint64) []storedDecision {
 	return found
 }
 
-// Counts has the numbers of known decisions of each policy, by their state.
+// Counts holds the number of retained decisions by policy and state.
 type Counts map[metasrvpb.SchedulerPolicy]map[metasrvpb.DecisionState]uint32
 
-// Count counts the known decisions. It reads all of them.
+// Count scans all retained decisions and counts them by policy and state.
 func Count(v state.View) Counts {
 	counts := Counts{}
 	for _, prefix := range [...][2]string{{openPrefix, openStop}, {endedPrefix, endedStop}} {

@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Defaults of the limits.
+// Default values of the scheduler settings. A "rest" is a cooldown.
 const (
 	DefaultCopiesPerNode = 2
 	DefaultMoveRest      = 4 * time.Hour
@@ -23,7 +23,7 @@ const (
 	DefaultRemoveNodeRest = 24 * time.Hour
 )
 
-// policies has the default mode of each policy, in display order.
+// policies lists the default mode of each policy, in display order.
 var policies = []policyDefault{
 	{metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, metasrvpb.PolicyMode_POLICY_MODE_AUTO},
 	{metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, metasrvpb.PolicyMode_POLICY_MODE_AUTO},
@@ -37,17 +37,17 @@ type policyDefault struct {
 	mode   metasrvpb.PolicyMode
 }
 
-// Settings are the settings of the scheduler, with a mode for each policy and with defaults for
-// missing values.
+// Settings holds the effective scheduler settings, with defaults filled in.
 type Settings struct {
 	*metasrvpb.SchedulerSettings
-	// Version rises with each change. ConfigureScheduler can name it.
+	// Version increases with each change. Pass it in ConfigureScheduler for a compare-and-swap
+	// update.
 	Version uint64
-	// PausedAt is the leader time at which the pause began.
+	// PausedAt is the leader time at which the scheduler was paused.
 	PausedAt state.LeaderTime
 }
 
-// SettingsOf returns the settings in a state.
+// SettingsOf reads the scheduler settings from v and fills in the defaults.
 func SettingsOf(v interface {
 	Get(key string) ([]byte, bool)
 }) (Settings, error) {
@@ -58,8 +58,8 @@ func SettingsOf(v interface {
 	return WithDefaults(r), nil
 }
 
-// WithDefaults fills the defaults into a record, and returns its settings. Apply code must not call
-// it, because the defaults of members with another build may differ.
+// WithDefaults fills in the defaults in r and returns the resulting settings. State machine code
+// must not call it, because members running different releases may have different defaults.
 func WithDefaults(r *storagepb.SchedulerRecord) Settings {
 	s := Settings{r.Settings, r.Version, state.LeaderTime(r.PausedAtMs)}
 	all := make([]*metasrvpb.PolicySetting, 0, len(policies))
@@ -93,7 +93,7 @@ func indexOf(list []*metasrvpb.PolicySetting, policy metasrvpb.SchedulerPolicy) 
 	return slices.IndexFunc(list, func(s *metasrvpb.PolicySetting) bool { return s.Policy == policy })
 }
 
-// Mode returns the mode of a policy.
+// Mode returns whether the given policy is off, only advises, or acts automatically.
 func (s Settings) Mode(policy metasrvpb.SchedulerPolicy) metasrvpb.PolicyMode {
 	if i := indexOf(s.Policies, policy); i >= 0 {
 		return s.Policies[i].Mode
@@ -101,7 +101,7 @@ func (s Settings) Mode(policy metasrvpb.SchedulerPolicy) metasrvpb.PolicyMode {
 	return metasrvpb.PolicyMode_POLICY_MODE_OFF
 }
 
-// SetBack returns the command that demotes a policy to advice only. The command is refused if the
+// SetBack returns the command that switches policy to mode advise. The command fails if the
 // settings have changed since s was read from v.
 func (s Settings) SetBack(v state.View, policy metasrvpb.SchedulerPolicy, why string) *storagepb.ConfigureScheduler {
 	return &storagepb.ConfigureScheduler{Version: s.Version, Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{
@@ -115,24 +115,25 @@ func (s Settings) MoveRest() time.Duration { return milliseconds(s.MoveRestMs) }
 // LeaderRest returns the cooldown of a region after its leader has changed.
 func (s Settings) LeaderRest() time.Duration { return milliseconds(s.LeaderRestMs) }
 
-// AddNodeAhead returns how far ahead the expected load counts for adding a datanode.
+// AddNodeAhead returns the forecast horizon for deciding to add a datanode.
 func (s Settings) AddNodeAhead() time.Duration { return milliseconds(s.AddNodeAheadMs) }
 
-// RemoveNodePast returns how much load history counts for removing a datanode.
+// RemoveNodePast returns the lookback period for deciding to remove a datanode.
 func (s Settings) RemoveNodePast() time.Duration { return milliseconds(s.RemoveNodePastMs) }
 
-// AddNodeRest returns the cooldown between a change of the datanodes and the next addition.
+// AddNodeRest returns the cooldown after any scaling action before a datanode may be added.
 func (s Settings) AddNodeRest() time.Duration { return milliseconds(s.AddNodeRestMs) }
 
-// RemoveNodeRest returns the cooldown between a change of the datanodes and the next removal or
-// replacement.
+// RemoveNodeRest returns the cooldown after any scaling action before a datanode may be removed or
+// replaced.
 func (s Settings) RemoveNodeRest() time.Duration { return milliseconds(s.RemoveNodeRestMs) }
 
 func milliseconds(ms uint64) time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// PauseEnd returns when the pause ends. It is zero if the pause lasts until it is ended.
+// PauseEnd returns when the scheduler pause expires. It returns the zero time if there is no pause
+// or the pause is indefinite.
 func (s Settings) PauseEnd() time.Time {
 	if s.GetPause().GetDurationMs() == 0 {
 		return time.Time{}
@@ -140,7 +141,8 @@ func (s Settings) PauseEnd() time.Time {
 	return time.UnixMilli(s.Pause.SinceMs).Add(milliseconds(s.Pause.DurationMs))
 }
 
-// Paused returns a message if the scheduler is paused at now. Otherwise it returns "".
+// Paused returns a message for operators if the scheduler is paused at the given time, and ""
+// otherwise.
 func (s Settings) Paused(now time.Time) string {
 	end := s.PauseEnd()
 	if s.GetPause() == nil || !end.IsZero() && !now.Before(end) {
@@ -156,13 +158,13 @@ func (s Settings) Paused(now time.Time) string {
 	return text + "; end that with: metactl scheduler resume"
 }
 
-// Excludes reports whether no policy may move the replicas and region leaders of a table.
+// Excludes reports whether table is excluded from the policies' replica moves and leader transfers.
 func (s Settings) Excludes(table metasrv.TableName) bool {
 	return excludedIndex(s.SchedulerSettings, table) >= 0
 }
 
-// OpensIn returns the time until the next time window for executing decisions opens, or 0 if
-// decisions may be executed now.
+// OpensIn returns the time until the next configured scheduling window opens, or 0 if decisions may
+// be executed now.
 func (s Settings) OpensIn(now time.Time) time.Duration {
 	if len(s.Windows) == 0 {
 		return 0
@@ -171,7 +173,8 @@ func (s Settings) OpensIn(now time.Time) time.Duration {
 	midnight := now.Truncate(24 * time.Hour)
 	soonest := time.Duration(-1)
 	for _, w := range s.Windows {
-		// The window of yesterday may still be open. The next one begins within a week.
+		// Start at yesterday, whose window may extend past midnight. Stop after a week, because the
+		// schedule repeats weekly.
 		for day := -1; day <= 7; day++ {
 			date := midnight.AddDate(0, 0, day)
 			if len(w.Weekdays) > 0 && !slices.Contains(w.Weekdays, uint32(date.Weekday())) {

@@ -11,42 +11,43 @@ import (
 )
 
 const (
-	// maxBusyRegions is the number of regions whose load is kept by minute and by hour. They take
-	// 19 MB.
+	// maxBusyRegions is the number of regions that get per-minute and per-hour load histories.
+	// These histories use 19 MB in total.
 	maxBusyRegions = 10_000
 	// busyHysteresis is the factor by which a region must be busier than a tracked region to
-	// replace it. So a small difference doesn't discard a history.
+	// displace it. It keeps small fluctuations from discarding detailed histories.
 	busyHysteresis = 1.25
-	// baseLoad is added to each load, so that the hysteresis also applies to idle regions.
+	// baseLoad is added to each region's load for ranking, because multiplying by busyHysteresis
+	// has no effect on a load of zero.
 	baseLoad = 0.001
 
 	packedBytes = 4
 )
 
-// readPacked returns the first load in b.
+// readPacked decodes a load.Packed from the first four bytes of b.
 func readPacked(b []byte) load.Packed { return load.Packed(binary.LittleEndian.Uint32(b)) }
 
-// cell is the load in a minute or an hour.
+// cell holds the mean and the peak load of one minute or hour.
 type cell struct{ Mean, Peak load.Packed }
 
 var unknownCell = cell{load.Unknown, load.Unknown}
 
-// busyRegion has the minutes and hours of one of the busiest regions, in 1.9 KB. Its fields are
-// exported for package binary.
+// busyRegion is the per-minute and per-hour load history of one of the busiest regions. It occupies
+// 1.9 KB. Its fields are exported for encoding/binary.
 type busyRegion struct {
-	// Number is the number of the last record.
+	// Number is the sequence number of the last LoadRecord applied to this history.
 	Number uint64
-	// Last is the beginning of the last minute, in Unix seconds.
+	// Last is the start of the last recorded minute, in Unix seconds.
 	Last int64
 	// Minutes and Hours are ring buffers, indexed by time.
 	Minutes [minuteRetention / minute]cell
 	Hours   [hourRetention / hour]cell
-	// Mean is the mean load in the current hour. Counted is the number of minutes in that mean.
+	// Mean is the running mean load of the current hour, over MinutesInHour minutes.
 	Mean    load.Load
 	Counted int32
 }
 
-// add adds a minute.
+// add records c for the minute beginning at start, and updates the hourly mean and peak.
 func (b *busyRegion) add(start int64, c cell) {
 	clearCells(b.Minutes[:], b.Last/minute, start/minute)
 	if clearCells(b.Hours[:], b.Last/hour, start/hour) {
@@ -67,8 +68,8 @@ func (b *busyRegion) add(start int64, c cell) {
 	*h = cell{Mean: load.Pack(b.Mean), Peak: load.Pack(maxLoad(before, peak))}
 }
 
-// clearCells marks the cells after last as unknown, up to now. If the clock was set back, it clears
-// the cells from now to last. It reports whether now differs from last.
+// clearCells resets the ring buffer slots in (last, now] to unknown. If the clock went backwards,
+// it resets [now, last]. It reports whether now differs from last.
 func clearCells(cells []cell, last, now int64) bool {
 	if now == last {
 		return false
@@ -80,7 +81,8 @@ func clearCells(cells []cell, last, now int64) bool {
 	return true
 }
 
-// intervals returns the known cells up to the last one. unit is the length of a cell.
+// intervals converts the ring buffer cells to Intervals, oldest first, skipping cells without data.
+// last is the Unix time of the newest cell, and unit is the cell length in seconds.
 func intervals(cells []cell, last, unit int64) []Interval {
 	var known []Interval
 	size := int64(len(cells))
@@ -100,14 +102,14 @@ func maxLoad(a, b load.Load) load.Load {
 	return load.Load{Read: max(a.Read, b.Read), Write: max(a.Write, b.Write)}
 }
 
-// regionSampler sums up the rates of the busiest regions within a minute.
+// regionSampler accumulates one minute of load samples for the busiest regions.
 type regionSampler struct {
-	// regions are sorted.
+	// regions is sorted by id. sums has the same order.
 	regions []metasrv.RegionID
 	sums    []sampleSum
 }
 
-// sampleSum has the sum of some samples, and the highest one.
+// sampleSum holds the count, sum and maximum of one region's load samples.
 type sampleSum struct {
 	count     float32
 	sum, peak load.Load
@@ -129,7 +131,8 @@ func (s *regionSampler) add(rates []heartbeat.RegionRates) {
 	}
 }
 
-// flush returns the mean and the highest load of each region since the last call.
+// flush returns each region's packed mean and peak load since the last flush, and resets the
+// sampler.
 func (s *regionSampler) flush() []byte {
 	loads := make([]byte, 0, 2*packedBytes*len(s.sums))
 	for _, r := range s.sums {
@@ -144,7 +147,7 @@ func (s *regionSampler) flush() []byte {
 	return loads
 }
 
-// watched returns the regions whose load is kept by minute.
+// watched returns the regions that have a per-minute load history.
 func (s *Store) watched() []metasrv.RegionID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -168,7 +171,8 @@ type rankedRegion struct {
 	load   float32
 }
 
-// add adds a region. It sorts only when there are twice as many as needed.
+// add offers r as a candidate. To amortize sorting, it truncates the list only when it reaches
+// twice the limit.
 func (c *topRegions) add(r rankedRegion) {
 	if r.load < c.minLoad {
 		return
@@ -186,8 +190,8 @@ func (c *topRegions) truncate() {
 	c.ranked = c.ranked[:min(len(c.ranked), c.limit)]
 }
 
-// chooseBusiest returns up to limit regions with the highest loads. A region is ranked by its
-// current load or its four-day mean, whichever is higher. So a region that is busy by day stays
+// chooseBusiest returns up to limit regions with the highest loads. It ranks each region by the
+// higher of its current load and its four-day mean, so that regions with daytime peaks stay
 // selected at night.
 func (s *Store) chooseBusiest(limit int) []metasrv.RegionID {
 	c := topRegions{limit: limit}
@@ -202,7 +206,7 @@ func (s *Store) chooseBusiest(limit int) []metasrv.RegionID {
 	return regions
 }
 
-// rank adds the regions of a table to c.
+// rank adds the regions of table id to c as candidates, ranked by load.
 func (s *Store) rank(c *topRegions, id metasrv.TableID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

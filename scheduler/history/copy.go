@@ -14,16 +14,17 @@ import (
 
 var errUnknownFormat = errors.New("this release does not know the form of the loads")
 
-// Formats of the histories that members copy and save. A change of the bytes needs a new format.
-// Members skip histories in formats that they don't know.
+// Encoding versions of replicated and saved load histories. Any layout change needs a new version.
+// Members skip histories with an unknown version.
 const (
 	format = 1
-	// sparseFormat is for tables whose region numbers aren't sequential. It appends the numbers,
-	// four bytes each.
+	// sparseFormat is for tables whose region numbers aren't sequential. It appends the region
+	// numbers, four bytes each.
 	sparseFormat = 2
 )
 
-// nodeHeader begins the encoded history of a node. The minutes and then the hours follow.
+// nodeHeader is the fixed-size header of an encoded node history. It is followed by the per-minute
+// and then the per-hour intervals.
 type nodeHeader struct {
 	Window                  uint64
 	Minutes, Hours, Counted uint32
@@ -61,7 +62,7 @@ func (b *busyRegion) encode(id metasrv.RegionID) *peerpb.LoadHistory {
 	return historyMessage(peerpb.LoadKind_LOAD_KIND_REGION, uint64(id), b.Number, 0, encode(b))
 }
 
-// encode returns the histories, then the numbers of samples, and then the end of the last window.
+// encode serializes t: the region histories, their sample counts, and lastWindowEnd, in that order.
 func (t *table) encode(id metasrv.TableID) *peerpb.LoadHistory {
 	content := make([]byte, 0, len(t.histories)*(load.EncodedBytes+1)+8)
 	for i := range t.histories {
@@ -110,7 +111,7 @@ func historyMessage(kind peerpb.LoadKind, id, number uint64, since int64, conten
 	return &peerpb.LoadHistory{Key: &peerpb.LoadKey{Kind: kind, Id: id}, Number: number, Since: since, Content: content, Format: format}
 }
 
-// encode encodes values of fixed size.
+// encode concatenates the little-endian encodings of values, which must have fixed-size types.
 func encode(values ...any) []byte {
 	var b []byte
 	for _, v := range values {
@@ -128,7 +129,8 @@ func decode(b []byte, value any) (rest []byte, err error) {
 	return b[n:], nil
 }
 
-// install stores a copied history, unless the store has a newer version.
+// install stores the history h, received in a full sync or read from disk, unless the store has a
+// newer version.
 func (s *Store) install(h *peerpb.LoadHistory) error {
 	switch id := h.GetKey().GetId(); h.GetKey().GetKind() {
 	case peerpb.LoadKind_LOAD_KIND_NODE:
@@ -166,7 +168,8 @@ func (s *Store) install(h *peerpb.LoadHistory) error {
 	return nil // a later release may send other kinds
 }
 
-// historiesAfter returns the histories after a key, until the response is large enough.
+// historiesAfter returns the next page of encoded histories after the given key. A page holds about
+// maxResponseBytes.
 func (s *Store) historiesAfter(after *peerpb.LoadKey) []*peerpb.LoadHistory {
 	var found []*peerpb.LoadHistory
 	size := 0
@@ -188,7 +191,8 @@ func (s *Store) historiesAfter(after *peerpb.LoadKey) []*peerpb.LoadHistory {
 	return found
 }
 
-// eachAfter calls use with the ids after a key, until it returns false. It then returns false too.
+// eachAfter calls visit for each id whose key (kind, id) sorts after the given key. It stops and
+// returns false as soon as visit returns false.
 func eachAfter[ID ~uint64](kind peerpb.LoadKind, ids []ID, after *peerpb.LoadKey, use func(ID) bool) bool {
 	if after.GetKind() > kind {
 		return true

@@ -15,26 +15,27 @@ import (
 )
 
 const (
-	// initialPollPeriod is how often a member polls until it has all records.
+	// initialPollPeriod is how often a follower polls the leader for load records until it has
+	// caught up.
 	initialPollPeriod = time.Second
-	// pollPeriod is how often a member polls once it has caught up.
+	// pollPeriod is how often a follower polls the leader for load records once it has caught up.
 	pollPeriod = 10 * time.Second
-	// maxResponseBytes is the size after which nothing more is added to a response.
+	// maxResponseBytes is the soft size limit of a LoadsResponse.
 	maxResponseBytes = 256 << 10
-	// maxBytesPerSecond limits the rate at which a member fetches loads.
+	// maxBytesPerSecond limits the bandwidth used to replicate load histories.
 	maxBytesPerSecond = 10 << 20
-	// catchUpTimeout limits how long a new metasrv leader waits before it records loads. Half of it
-	// is enough for a million regions.
+	// catchUpTimeout limits how long a new metasrv leader fetches load history from its peers
+	// before it starts recording. A million regions take about half this time.
 	catchUpTimeout = time.Minute
 )
 
-// Ask sends a request to another member.
+// Ask sends a LoadsRequest to another member and returns the response.
 type Ask func(context.Context, *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error)
 
-// Follow replicates the store of the metasrv leader until ctx ends. It retries after errors, also
-// if the leader's release doesn't know the request. leader returns the Ask function for the current
-// metasrv leader, or nil if no other member leads. Follow logs when it has caught up for the first
-// time.
+// Follow replicates the metasrv leader's load history until ctx is cancelled. It retries after any
+// error, including from an older leader that lacks the RPC. It logs when it first catches up.
+//
+// The leader callback returns an Ask for the current leader, or nil if no other member leads.
 func (s *Store) Follow(ctx context.Context, leader func() Ask, log *slog.Logger) {
 	follow := func() bool {
 		ask := leader()
@@ -47,7 +48,7 @@ func (s *Store) Follow(ctx context.Context, leader func() Ask, log *slog.Logger)
 	}
 	log.Info("the history of loads is complete")
 	for control.Pause(ctx, pollPeriod) {
-		follow() // after an error, the next attempt follows
+		follow() // errors are retried at the next poll
 	}
 }
 
@@ -57,12 +58,12 @@ func (s *Store) CatchUp(ctx context.Context, others ...Ask) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	for _, ask := range others {
-		_ = s.catchUp(ctx, rateLimited(ask)) // the next member may have the records
+		_ = s.catchUp(ctx, rateLimited(ask)) // on error, try the next member
 	}
 }
 
-// rateLimited returns ask with a pause after each response. The pause is longer after a larger
-// response, and at least as long as the exchange took. So a slow link has time for other messages.
+// rateLimited wraps ask to sleep after each response, enforcing maxBytesPerSecond. It sleeps at
+// least as long as the call took, to leave bandwidth for other traffic on a slow link.
 func rateLimited(ask Ask) Ask {
 	return func(ctx context.Context, request *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 		began := time.Now()
@@ -75,8 +76,8 @@ func rateLimited(ask Ask) Ask {
 	}
 }
 
-// catchUp fetches the records of another member that the store lacks. If that member has compacted
-// some of them and has a longer history, catchUp first copies all histories.
+// catchUp fetches missing load records from another member. It starts with a full sync if that
+// member has compacted needed records and has a longer history.
 func (s *Store) catchUp(ctx context.Context, ask Ask) error {
 	for {
 		response, err := ask(ctx, &peerpb.LoadsRequest{After: s.latest()})
@@ -105,51 +106,53 @@ func (s *Store) catchUp(ctx context.Context, ask Ask) error {
 	}
 }
 
-// markGap notes that some records are missing before the next one.
+// markGap records that replication has skipped some load records.
 func (s *Store) markGap() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.skipped = true
 }
 
-// hasShorterHistory reports whether the store's history is at least one load.Window shorter than a
-// history that begins at since.
+// hasShorterHistory reports whether the local history is at least one load.Window shorter than a
+// peer's history, which starts at the Unix time since.
 func (s *Store) hasShorterHistory(since int64, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return since != 0 && (s.since == 0 || now.Unix()-since >= s.until-s.since+load.Window)
 }
 
-// copyProgress is the state of a copy of all histories.
+// copyProgress tracks a full sync of the load histories from another member, so that it can be
+// resumed.
 type copyProgress struct {
-	// last is the key of the last copied history, and at is the time at which it came.
+	// lastKey identifies the last history received, and receivedAt is when it arrived.
 	last *peerpb.LoadKey
 	at   time.Time
-	// latest is the number of the last record that all copied histories have.
+	// latest is the highest record number included in all received histories. Incremental
+	// replication resumes after it.
 	latest uint64
 	// since is the start of the copied history, in Unix seconds.
 	since int64
 }
 
-// resumeCopy returns the progress of an interrupted copy, or starts a new copy. begin is the
-// response that triggered the copy. It may come from a different member than the interrupted copy.
-func (s *Store) resumeCopy(begin *peerpb.LoadsResponse, now time.Time) *copyProgress {
+// resumeCopy returns the progress of a recently interrupted full sync, or starts a new one. trigger
+// is the response that revealed the gap. A sync may be resumed from a different member.
+func (s *Store) resumeCopy(trigger *peerpb.LoadsResponse, now time.Time) *copyProgress {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.interruptedCopy
 	s.interruptedCopy = nil
 	if c == nil || now.Sub(c.at) > journalRetention*time.Second {
-		return &copyProgress{last: &peerpb.LoadKey{}, at: now, latest: begin.GetLatest(), since: begin.GetSince()}
+		return &copyProgress{last: &peerpb.LoadKey{}, at: now, latest: trigger.GetLatest(), since: trigger.GetSince()}
 	}
-	c.latest, c.since = min(c.latest, begin.GetLatest()), max(c.since, begin.GetSince())
+	c.latest, c.since = min(c.latest, trigger.GetLatest()), max(c.since, trigger.GetSince())
 	return c
 }
 
-// copyAll copies all histories of another member. Records that are written meanwhile are fetched
-// afterwards. begin is the response that triggered the copy. If ask fails, the next call resumes
-// the copy.
-func (s *Store) copyAll(ctx context.Context, ask Ask, begin *peerpb.LoadsResponse) error {
-	c := s.resumeCopy(begin, time.Now())
+// copyAll copies all load histories from another member. Records written meanwhile are fetched
+// afterwards. trigger is the response that revealed the gap. If ask fails, the next call resumes
+// the sync.
+func (s *Store) copyAll(ctx context.Context, ask Ask, trigger *peerpb.LoadsResponse) error {
+	c := s.resumeCopy(trigger, time.Now())
 	for {
 		response, err := ask(ctx, &peerpb.LoadsRequest{CopyAfter: c.last})
 		if err != nil {
@@ -163,7 +166,7 @@ func (s *Store) copyAll(ctx context.Context, ask Ask, begin *peerpb.LoadsRespons
 		}
 		for _, h := range response.GetHistories() {
 			if compareKeys(h.GetKey(), c.last) <= 0 {
-				return errUnknownFormat // the copy might never end
+				return errUnknownFormat // keys must ascend, or the sync could loop forever
 			}
 			c.last, c.at = h.GetKey(), time.Now()
 			if f := h.GetFormat(); f != format && f != sparseFormat {
@@ -183,7 +186,7 @@ func (s *Store) copyAll(ctx context.Context, ask Ask, begin *peerpb.LoadsRespons
 	return nil
 }
 
-// compareKeys defines the order in which histories are copied.
+// compareKeys defines the order in which a full sync transfers histories: by kind, then by id.
 func compareKeys(a, b *peerpb.LoadKey) int {
 	return cmp.Or(cmp.Compare(a.GetKind(), b.GetKind()), cmp.Compare(a.GetId(), b.GetId()))
 }

@@ -13,38 +13,42 @@ import (
 )
 
 const (
-	// A window is recorded only if at least 1/minWindowDivisor of it was measured. In its first
-	// minute, a new metasrv leader may not have heard from all nodes.
+	// A load window is recorded only if measurements cover at least 1/minWindowDivisor of it. A
+	// shorter period is unreliable, because a new metasrv leader may not have heard from all nodes
+	// yet.
 	minWindowDivisor = 10
 	// samplePeriod is the time between two samples of the busiest regions.
 	samplePeriod = 10 * time.Second
 )
 
-// Loop records the loads of one term of the metasrv leader.
+// Loop records the load of regions and datanodes. It runs on the metasrv leader for one raft term.
 type Loop struct {
 	*Store
 	term *control.Term
 
-	// termNumber is the raft term. written counts the records of this term.
+	// termNumber is the raft term. recordCount is the number of load records written in this term.
 	termNumber, written uint64
-	// windowSeconds is the length of a window, in seconds. That is load.Window, except in tests and
-	// demonstrations.
+	// windowSeconds is the length of a load window. It equals load.Window except in tests and
+	// demos.
 	windowSeconds int64
-	// minute and window are the last ones that were recorded, counted since 1970-01-01 UTC.
+	// lastMinute and lastWindow are the most recently recorded minute and load window, numbered
+	// from the Unix epoch.
 	minute, window int64
 	// nodesCollectedAt and regionsCollectedAt are the times at which the loop last read and reset
 	// the counters.
 	nodesCollectedAt, regionsCollectedAt time.Time
 	// samples accumulates the rates of the busiest regions.
 	samples regionSampler
-	// watchRequest has the regions of the last call of Watch, or is nil.
+	// watchRequest holds the regions passed to Watch until the loop picks them up. It is nil
+	// otherwise.
 	watchRequest atomic.Pointer[[]metasrv.RegionID]
-	// nonEmptyNodes has the nodes that had replicas all the time since the last window. It is nil
-	// when a window begins.
+	// nonEmptyNodes is the set of nodes that have had replicas throughout the current load window.
+	// It is reset to nil at the start of each window.
 	nonEmptyNodes map[uint64]bool
 }
 
-// New returns the loop of a term. The loop continues the load history in the store.
+// New returns the recording loop for the leader term t. The loop appends to the existing history in
+// store.
 func New(t *control.Term, store *Store) *Loop {
 	now, length := time.Now(), int64(t.LoadWindow()/time.Second)
 	return &Loop{
@@ -52,9 +56,9 @@ func New(t *control.Term, store *Store) *Loop {
 	}
 }
 
-// Run records the loads until ctx ends.
+// Run records the loads until ctx is cancelled.
 func (l *Loop) Run(ctx context.Context) {
-	l.samples = newRegionSampler(l.watched()) // also the regions that were copied since New
+	l.samples = newRegionSampler(l.watched()) // includes regions synced since New
 	for {
 		now := time.Now()
 		if !control.Pause(ctx, now.Truncate(samplePeriod).Add(samplePeriod).Sub(now)) {
@@ -82,7 +86,8 @@ func (l *Loop) updateNonEmptyNodes(ctx context.Context) error {
 	})
 }
 
-// record records the minute if it has ended, and the window if it has ended too.
+// record writes the per-minute loads if a minute boundary has passed, and all region loads if a
+// window boundary has passed.
 func (l *Loop) record(ctx context.Context, now time.Time) error {
 	m, window := now.Unix()/minute, now.Unix()/l.windowSeconds
 	l.minute, l.window = min(l.minute, m), min(l.window, window) // the wall clock may have been set back
@@ -110,7 +115,7 @@ func (l *Loop) record(ctx context.Context, now time.Time) error {
 	}
 	l.endWindow(end, registered, elapsed)
 	l.regionsCollectedAt = now
-	if end%minute == 0 { // the samples of the last minute are recorded
+	if end%minute == 0 { // the sampler was just flushed, so replacing it loses nothing
 		l.samples = newRegionSampler(l.chooseBusiest(maxBusyRegions))
 	}
 	return nil

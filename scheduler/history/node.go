@@ -10,10 +10,10 @@ import (
 
 const (
 	minute, hour = 60, 3600
-	// minuteRetention and hourRetention say how long minutes and hours are kept.
+	// Retention periods of the per-minute and the per-hour loads, in seconds.
 	minuteRetention, hourRetention = hour, 7 * 24 * hour
-	// warmUpSamples is the number of samples that the history of a new node needs to reflect its
-	// load. That takes two hours.
+	// warmUpSamples is the number of samples, about two hours' worth, that a new node's history
+	// needs to reflect its load.
 	warmUpSamples = 2
 )
 
@@ -22,31 +22,33 @@ type Interval struct {
 	// Start is the beginning of the interval, in Unix seconds.
 	Start int64
 	Mean  load.Load
-	// Peak is the highest load in one report interval, which is about a second. For a region, it is
-	// the highest load in 10 seconds.
+	// Peak is the highest load within the interval. It is sampled about every second for a
+	// datanode, and every 10 seconds for a region.
 	Peak load.Load
 }
 
 // node is the load history of a datanode.
 type node struct {
-	// minutes and hours have no intervals in which the node was silent.
+	// minutes and hours hold the per-minute and per-hour loads. Intervals without heartbeats are
+	// omitted.
 	minutes, hours []Interval
-	// minutesInHour is the number of minutes in the last hour.
+	// minutesInHour is the number of minutes averaged into the last element of hours.
 	minutesInHour int
 	history       sampledHistory
-	// expected is the highest load that is forecast for the next day.
+	// expected is the peak load forecast for the next 24 hours.
 	expected load.Load
-	// empty is true if the history was reset because the node had no replicas, and has no
-	// observation yet.
+	// empty is true from when the node loses its last replica, which resets its history, until the
+	// next observation.
 	empty bool
-	// since is the time since which the load is known, in Unix seconds.
+	// since is the start of the history, in Unix seconds.
 	since int64
-	// lastMinuteRecord and lastWindowRecord are the numbers of the last records that were applied
-	// to minutes and to history.
+	// lastMinuteRecord and lastWindowRecord are the sequence numbers of the last per-minute and
+	// window-end records applied to this node.
 	lastMinuteRecord, lastWindowRecord uint64
 }
 
-// add adds a minute. If the clock was set back, later intervals are dropped.
+// add appends the one-minute interval m and updates the hourly mean and peak. If the clock went
+// backwards, intervals later than m are dropped.
 func (n *node) add(m Interval) {
 	n.minutes = append(dropBefore(dropFrom(n.minutes, m.Start), m.Start+minute-minuteRetention), m)
 	start := m.Start - m.Start%hour
@@ -61,13 +63,13 @@ func (n *node) add(m Interval) {
 	h.Peak = load.Load{Read: max(h.Peak.Read, m.Peak.Read), Write: max(h.Peak.Write, m.Peak.Write)}
 }
 
-// dropBefore returns the intervals that begin at a time or later.
+// dropBefore removes the intervals that begin before start.
 func dropBefore(all []Interval, start int64) []Interval {
 	i, _ := slices.BinarySearchFunc(all, start, func(i Interval, start int64) int { return cmp.Compare(i.Start, start) })
 	return slices.Delete(all, 0, i)
 }
 
-// dropFrom returns the intervals that begin before a time.
+// dropFrom removes the intervals that begin at or after end.
 func dropFrom(all []Interval, end int64) []Interval {
 	for len(all) > 0 && all[len(all)-1].Start >= end {
 		all = all[:len(all)-1]
@@ -75,7 +77,7 @@ func dropFrom(all []Interval, end int64) []Interval {
 	return all
 }
 
-// meanBetween returns the mean load of the minutes between two times, and whether there are any.
+// meanBetween returns the mean of the per-minute loads in [start, end), or false if there are none.
 func (n *node) meanBetween(start, end int64) (mean load.Load, known bool) {
 	count := float32(0)
 	for _, m := range n.minutes {
@@ -88,14 +90,13 @@ func (n *node) meanBetween(start, end int64) (mean load.Load, known bool) {
 	return mean, count > 0
 }
 
-// endWindow adds the load.Window that ended at end to the history. mean is the load in the window,
-// if known is true. emptied is true if the node had no replicas at some time in the window. That
-// resets the history, because the load of former replicas doesn't predict the load of new ones.
+// endWindow adds mean, the load of the window ending at end, to the history if known is true. If
+// emptied is true, the node had no replicas at some point in the window. The history is then reset,
+// because former replicas don't predict future load.
 //
-// others is true if other nodes have histories. An empty node takes over load from them, which
-// their averages still include. So its history starts at zero, and the sum over all nodes stays
-// correct.
-func (n *node) endWindow(end int64, emptied, others bool, mean load.Load, known bool) {
+// If peersHaveHistory is true, an empty node's history starts at zero. The node takes over load
+// that the other nodes' averages still include, which would otherwise be counted twice.
+func (n *node) endWindow(end int64, emptied, peersHaveHistory bool, mean load.Load, known bool) {
 	if emptied {
 		n.history, n.expected, n.empty = sampledHistory{}, load.Load{}, true
 		return
@@ -103,7 +104,7 @@ func (n *node) endWindow(end int64, emptied, others bool, mean load.Load, known 
 	if !known {
 		return
 	}
-	if n.empty && others {
+	if n.empty && peersHaveHistory {
 		n.history.Observe(end-load.Window, load.Load{})
 	}
 	n.empty = false
@@ -114,7 +115,7 @@ func (n *node) endWindow(end int64, emptied, others bool, mean load.Load, known 
 	}
 }
 
-// peakForecast returns the highest reads and the highest writes that are forecast for the next day.
+// peakForecast returns the peak read and write loads forecast for the next 24 hours.
 func peakForecast(h *load.History, now int64) load.Load {
 	peak := h.Current()
 	for ahead := int64(hour); ahead <= 24*hour; ahead += hour {
@@ -124,8 +125,8 @@ func peakForecast(h *load.History, now int64) load.Load {
 	return peak
 }
 
-// Expected returns the highest load that is forecast for a node for the next day, and whether it is
-// known.
+// Expected returns the given node's peak load forecast for the next 24 hours, or false if the node
+// has no history.
 func (l *Loop) Expected(id metasrv.NodeID) (load.Load, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

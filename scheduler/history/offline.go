@@ -10,18 +10,18 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Offline records the loads of regions as a Loop does, but gets them and the time from its caller.
-// The simulator uses it.
+// Offline is the simulator's counterpart of Loop. The caller supplies the region loads and the
+// time.
 type Offline struct {
 	loop Loop
-	// tables has the units that the regions have served since the last window. elapsed is the time
-	// since then.
+	// tables accumulates the capacity units served in the current load window. elapsed is how much
+	// of the window has passed.
 	tables  map[metasrv.TableID]tableUnits
 	elapsed time.Duration
 }
 
-// NewOffline returns a recorder. regions has the number of regions of each table. They get the
-// numbers 0 to n-1.
+// NewOffline returns an Offline that records into the given store. regions maps each table to its
+// region count. Regions are numbered from 0.
 func NewOffline(into *Store, regions map[metasrv.TableID]int) *Offline {
 	o := &Offline{loop: Loop{Store: into, windowSeconds: load.Window}, tables: map[metasrv.TableID]tableUnits{}}
 	for id, count := range regions {
@@ -30,8 +30,8 @@ func NewOffline(into *Store, regions map[metasrv.TableID]int) *Offline {
 	return o
 }
 
-// Add adds the rates of the regions between two times, in Unix seconds. It reports whether a window
-// has ended.
+// Add records the regions' rates for the period from begin to end, in Unix seconds. It reports
+// whether the period completed a load window.
 func (o *Offline) Add(begin, end int64, rates func(metasrv.RegionID) heartbeat.Rates) (ended bool) {
 	l := &o.loop
 	sampled := make([]heartbeat.RegionRates, len(l.samples.regions))

@@ -13,9 +13,9 @@ type Span struct {
 	Peaked bool
 }
 
-// Spans returns the load history between two times, in Unix seconds. It omits times without data.
-// It uses the finest available data: minutes, then hours, then sampled 10-minute means. Spans
-// shorter than resolution, in seconds, are merged into spans of that length.
+// Spans returns the load history from begin to end (Unix seconds), omitting periods without data.
+// It uses the finest available data: per-minute, then per-hour, then sampled 10-minute means.
+// Shorter spans are merged up to resolution seconds.
 func (r *Report) Spans(begin, end, resolution int64) []Span {
 	var all []Span
 	add := func(s Span) {
@@ -48,11 +48,11 @@ func (r *Report) Spans(begin, end, resolution int64) []Span {
 	return join(all, resolution)
 }
 
-// join merges spans that begin in the same multiple of the resolution. Their loads are weighted by
-// length.
+// join merges short spans into aligned buckets of resolution seconds. Mean loads are weighted by
+// span length.
 func join(all []Span, resolution int64) []Span {
 	var joined []Span
-	known := float32(0) // length of the loads in the last joined span
+	known := float32(0) // seconds of data merged into the last bucket
 	for _, s := range all {
 		if s.Length >= resolution {
 			joined = append(joined, s)

@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Sustained returns the minimum of a region's per-minute loads since a time, over at least two
-// minutes. It is known only for the busiest regions, and for regions that were passed to Watch.
+// Sustained returns the region's minimum per-minute load since the given time, looking back at
+// least two minutes. known is false unless the region is among the busiest or was passed to Watch.
 func (s Snapshot) Sustained(id metasrv.RegionID, since, now time.Time) (minLoad load.Load, known bool) {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
@@ -32,11 +32,12 @@ func (s Snapshot) Sustained(id metasrv.RegionID, since, now time.Time) (minLoad 
 	return minLoad, known
 }
 
-// Watch records the per-minute load of some regions until the window ends, even if they aren't
-// among the busiest. It replaces an earlier request that the loop hasn't processed yet.
+// Watch enables per-minute load recording for regions until the current window ends, even if they
+// aren't among the busiest. It replaces any earlier request that the loop hasn't processed yet.
 func (l *Loop) Watch(regions []metasrv.RegionID) { l.watchRequest.Store(&regions) }
 
-// applyWatchRequest adds the regions of Watch to the samples, up to twice their usual number.
+// applyWatchRequest adds the regions requested by Watch to the sampler, unless it already tracks
+// 2*maxBusyRegions.
 func (l *Loop) applyWatchRequest() {
 	asked := l.watchRequest.Swap(nil)
 	if asked == nil || len(l.samples.regions) >= 2*maxBusyRegions {

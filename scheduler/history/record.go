@@ -12,24 +12,23 @@ import (
 )
 
 const (
-	// maxRecordNodes and maxRecordBytes limit a record, so that members can send it as one message.
+	// maxRecordNodes and maxRecordBytes keep each LoadRecord small enough to send in one message.
 	maxRecordNodes = 10_000
 	maxRecordBytes = 256 << 10
 )
 
-// unknownLoad stands for the load of a node that has no replicas or sent no reports, in
-// WindowEnd.node_loads.
+// unknownLoad is the sentinel in WindowEnd.node_loads for a node without replicas or heartbeats.
 const unknownLoad = -1
 
-// write adds a record of this term to the store.
+// write assigns r the next sequence number of this term and applies it to the store.
 func (l *Loop) write(r *peerpb.LoadRecord) {
 	l.written++
 	r.Number = l.termNumber<<32 | l.written
 	l.apply(r)
 }
 
-// recordMinute records the minute that ended at a time. elapsed is the time in which the nodes have
-// served the units.
+// recordMinute writes the node and busy-region loads for the minute ending at the given Unix time.
+// elapsed is the period over which served was accumulated.
 func (l *Loop) recordMinute(at int64, served []heartbeat.NodeUnits, elapsed time.Duration) {
 	m := &peerpb.MinuteLoads{RegionLoads: l.samples.flush()}
 	for _, id := range l.samples.regions {
@@ -49,8 +48,8 @@ func (l *Loop) recordMinute(at int64, served []heartbeat.NodeUnits, elapsed time
 	}
 }
 
-// recordRegions records the load.Window that ended at a time. elapsed is the time in which the
-// regions have served the units.
+// recordRegions writes all region loads for the window ending at the given Unix time. elapsed is
+// the period over which the counts in tables were accumulated.
 func (l *Loop) recordRegions(ctx context.Context, at int64, tables map[metasrv.TableID]tableUnits, elapsed time.Duration) {
 	part, size := &peerpb.TableLoads{}, 0
 	for id, t := range tables {
@@ -90,7 +89,7 @@ func (t tableUnits) appendLoads(b []byte, elapsed time.Duration) []byte {
 	return b
 }
 
-// endWindow writes the record that ends a window. Call it after recordRegions.
+// endWindow writes the WindowEnd record that completes a load window. Call it after recordRegions.
 func (l *Loop) endWindow(at int64, registered []registeredNode, elapsed time.Duration) {
 	end := &peerpb.WindowEnd{}
 	for _, n := range registered {

@@ -21,8 +21,8 @@ type sampledHistory struct {
 
 func (p *sampledHistory) observe(at int64, l load.Load) { observe(&p.History, &p.samples, at, l) }
 
-// observe adds the mean load of the window that ends at a time. Tests and demonstrations also
-// record loads in the middle of a load.Window. These update only the current load.
+// observe adds l, the mean load of the window ending at the given Unix time, to h. If that time is
+// not on a load.Window boundary, as in tests and demos, only the current load is updated.
 func observe(h *load.History, samples *uint8, at int64, l load.Load) {
 	if h.Begun() && at%load.Window != 0 {
 		h.Refresh(l)
@@ -34,9 +34,9 @@ func observe(h *load.History, samples *uint8, at int64, l load.Load) {
 	}
 }
 
-// noHistory is shared by all regions whose load isn't known yet. idleHistory is shared by all
-// regions that have never had any load. That saves 320 bytes for most regions of a large cluster.
-// They must not be modified.
+// noHistory is shared by all regions without load data, and idleHistory by all regions that have
+// always been idle. Sharing saves 320 bytes for most regions of a large cluster. Neither may be
+// modified.
 var (
 	noHistory   load.History
 	idleHistory = func() (h load.History) {
@@ -45,7 +45,7 @@ var (
 	}()
 )
 
-// intern returns the shared history that equals h, or else a copy of h.
+// intern returns &noHistory or &idleHistory if either equals h, and a copy of h otherwise.
 func intern(h *load.History) *load.History {
 	switch *h {
 	case noHistory:
@@ -57,7 +57,7 @@ func intern(h *load.History) *load.History {
 	return &own
 }
 
-// table has the histories of a table's regions, in the order of the route.
+// table holds the load histories of a table's regions, in route order.
 type table struct {
 	index     router.RegionIndex
 	histories []*load.History
@@ -65,12 +65,12 @@ type table struct {
 	// since is the start of the history, and lastWindowEnd is the end of its last load.Window, in
 	// Unix seconds.
 	since, lastWindowEnd int64
-	// lastRecord is the number of the last record.
+	// lastRecord is the sequence number of the last LoadRecord applied to this table.
 	lastRecord uint64
 }
 
-// reindex replaces the slices by copies in the order of another index. Regions keep their
-// histories, and new regions have none.
+// reindex reallocates t's slices in the region order given by index. Existing regions keep their
+// histories, and new regions start empty.
 func (t *table) reindex(index router.RegionIndex) {
 	histories, samples := make([]*load.History, index.Len()), make([]uint8, index.Len())
 	for i := range histories {
@@ -82,7 +82,7 @@ func (t *table) reindex(index router.RegionIndex) {
 	t.index, t.histories, t.samples = index, histories, samples
 }
 
-// tableUnits has the capacity units that the regions of a table have served.
+// tableUnits counts the capacity units served by each region of a table.
 type tableUnits struct {
 	index   router.RegionIndex
 	regions []regionUnits
@@ -92,19 +92,18 @@ func newTableUnits(index router.RegionIndex) tableUnits {
 	return tableUnits{index, make([]regionUnits, index.Len())}
 }
 
-// regionUnits has the capacity units that a region has served since the last call of
-// collectRegionLoads.
+// regionUnits counts the capacity units that a region has served since the last collectRegionLoads.
 type regionUnits struct {
 	rcus, wcus float64
-	// reported is true if a node with a replica has sent reports.
+	// reported is true if any replica of the region appeared in a heartbeat.
 	reported bool
 }
 
-// registeredNode has the capacity units that a node has served since the last call of
+// registeredNode counts the capacity units that a node has served since the last
 // collectRegionLoads.
 type registeredNode struct {
 	heartbeat.NodeUnits
-	// reported is true if the node has replicas, and has sent reports.
+	// reported is true if the node's heartbeats included at least one replica.
 	reported bool
 }
 

@@ -10,33 +10,34 @@ import (
 
 // Report is the load history and the forecast for a node, a region or a table.
 type Report struct {
-	// Since is the time since which the load is known, in Unix seconds. 0: it isn't known.
+	// Since is the start of the history in Unix seconds, or 0 if there is no history.
 	Since int64
-	// Minutes and Hours are known only for nodes and of the busiest regions.
+	// Minutes and Hours hold per-minute and per-hour loads. They are set only for nodes and the
+	// busiest regions.
 	Minutes, Hours []Interval
-	// Samples are means of 10 minutes. They are only in reports about regions and tables.
+	// Samples holds sampled 10-minute mean loads. It is set only for regions and tables.
 	Samples []load.Sample
-	// Known is true if the fields below are set.
+	// Known is true if Present and Forecasts are set.
 	Known bool
 	// Present is the mean load of about the last 40 minutes.
 	Present load.Load
-	// Forecasts has a forecast for each of the next 24 hours.
+	// Forecasts holds one forecast for each of the next 24 hours.
 	Forecasts []Forecast
 }
 
-// Forecast is the load that is expected at a time.
+// Forecast is the load predicted for the time Ahead from now.
 type Forecast struct {
 	Ahead time.Duration
 	Load  load.Load
-	// Tested is true if Error is known. Error is the recent error of such forecasts, relative to
-	// the mean load. For a table it is an upper bound.
+	// Tested is true if Error is valid. Error is the recent backtest error at this horizon,
+	// relative to the mean load. For a table it is an upper bound.
 	Tested bool
 	Error  float64
 	// Pattern is true if a daily pattern was found, which improves the forecast.
 	Pattern bool
 }
 
-// Node returns a report about a datanode.
+// Node returns the load history and forecast of the given datanode.
 func (s *Store) Node(id metasrv.NodeID, now time.Time) Report {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -45,13 +46,14 @@ func (s *Store) Node(id metasrv.NodeID, now time.Time) Report {
 		return Report{}
 	}
 	r := report([]load.History{n.history.History}, []uint8{n.history.samples}, s.lastWindowEnd, now)
-	// The node may have been silent since the last interval.
+	// Drop expired intervals here too, because a node without heartbeats gets no updates that would
+	// drop them.
 	n.minutes, n.hours = dropBefore(n.minutes, now.Unix()-minuteRetention-minute), dropBefore(n.hours, now.Unix()-hourRetention)
 	r.Minutes, r.Hours, r.Samples, r.Since = slices.Clone(n.minutes), slices.Clone(n.hours), nil, n.since
 	return r
 }
 
-// Region returns a report about a region.
+// Region returns the load history and forecast of the given region.
 func (s *Store) Region(id metasrv.RegionID, now time.Time) Report {
 	t, histories, observed := s.table(id.Table())
 	i, ok := t.index.Position(id.Number())
@@ -69,7 +71,7 @@ func (s *Store) Region(id metasrv.RegionID, now time.Time) Report {
 	return r
 }
 
-// Table returns a report about the sum of a table's regions.
+// Table returns the load history and forecast of the given table, summed over its regions.
 func (s *Store) Table(id metasrv.TableID, now time.Time) Report {
 	t, histories, observed := s.table(id)
 	r := report(histories, t.samples, observed, now)
@@ -77,8 +79,8 @@ func (s *Store) Table(id metasrv.TableID, now time.Time) Report {
 	return r
 }
 
-// table returns a copy of what is known of a table, with the histories of its regions, and the end
-// of the last load.Window.
+// table returns copies of the given table's entry and of its region histories, plus
+// s.lastWindowEnd.
 func (s *Store) table(id metasrv.TableID) (t table, histories []load.History, observed int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,8 +96,8 @@ func (s *Store) table(id metasrv.TableID) (t table, histories []load.History, ob
 	return t, histories, s.lastWindowEnd
 }
 
-// report returns a report about the sum of histories. samples has the number of samples of each.
-// observed is the end of the last observation.
+// report sums histories into one Report. samples[i] is the sample count of histories[i]. observed
+// is the Unix time at which the last load window ended.
 func report(histories []load.History, samples []uint8, observed int64, now time.Time) Report {
 	r, maxSamples := Report{}, 0
 	for i := range histories {
@@ -109,7 +111,7 @@ func report(histories []load.History, samples []uint8, observed int64, now time.
 	}
 	r.Samples = make([]load.Sample, maxSamples)
 	for i := range histories {
-		// A younger history has no samples from before its first observation.
+		// Align the samples at the newest end, because younger histories have fewer samples.
 		own := histories[i].Samples(observed, int(samples[i]))
 		for k, s := range own {
 			sum := &r.Samples[maxSamples-len(own)+k]
@@ -123,12 +125,12 @@ func report(histories []load.History, samples []uint8, observed int64, now time.
 	return r
 }
 
-// forecast returns the forecast of a sum of histories for some seconds after now. samples is the
-// number of samples of the oldest history.
+// forecast sums the forecasts of histories for now+ahead, in seconds. samples is the sample count
+// of the oldest history.
 func forecast(histories []load.History, samples int, now, ahead int64) Forecast {
 	f, horizon := Forecast{Ahead: time.Duration(ahead) * time.Second}, load.HorizonOf(ahead)
-	// Errors of regions can cancel each other. So their load-weighted mean is an upper bound for
-	// the error of the sum.
+	// Use the load-weighted mean of the regions' errors. It is an upper bound for the error of the
+	// sum, because errors can cancel out.
 	total, errors, daily := 0.0, 0.0, 0.0
 	for i := range histories {
 		h := &histories[i]

@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	// savedMagic begins a saved store. It changes with the layout: a savedHeader, histories with
-	// their lengths, and the CRC-32 of all that.
+	// savedMagic is the magic string at the start of a saved store. The layout is a savedHeader,
+	// length-prefixed histories, and a CRC-32 of both. Change the string if the layout changes.
 	savedMagic = "msloads1"
 	// staleAfter is the age at which saved loads are too old to plan with.
 	staleAfter = time.Hour
 )
 
-// Origin is an incarnation of a cluster. Ids of tables and numbers of records mean nothing in
-// another one.
+// Origin identifies the cluster and the incarnation (the period between restores) of a saved store.
+// Table ids and record numbers are valid only within one Origin.
 type Origin struct{ Cluster, Incarnation uint64 }
 
 type savedHeader struct {
@@ -35,10 +35,11 @@ type savedHeader struct {
 	Since, Until, Observed int64
 }
 
-// Latest returns the number of the last record in the store, or 0.
+// Latest returns the sequence number of the last applied load record, or 0.
 func (s *Store) Latest() uint64 { return s.latest() }
 
-// Save writes the store in small parts. Records may be added meanwhile, as during a copy.
+// Save writes the store to w, locking it for only one page at a time. Records may be added
+// concurrently.
 func (s *Store) Save(w io.Writer, origin Origin) error {
 	s.mu.Lock()
 	header := savedHeader{[len(savedMagic)]byte([]byte(savedMagic)), format, origin, s.journal.latest, s.since, s.until, s.lastWindowEnd}
@@ -61,8 +62,8 @@ func (s *Store) Save(w io.Writer, origin Origin) error {
 	return binary.Write(w, binary.LittleEndian, sum.Sum32())
 }
 
-// Load fills a new store with what Save has written, before any record is added. After an error the
-// store is unchanged. It is an error if the data is damaged, or has another origin or format.
+// Load restores data written by Save. Call it on a new store, before any record is added. It fails,
+// leaving the store unchanged, if the data is corrupt or has a different origin or format.
 func (s *Store) Load(ctx context.Context, r io.Reader, size int64, origin Origin) error {
 	sum := crc32.NewIEEE()
 	in := bufio.NewReaderSize(io.TeeReader(io.LimitReader(r, size-crc32.Size), sum), maxResponseBytes)
@@ -92,7 +93,7 @@ func (s *Store) Load(ctx context.Context, r io.Reader, size int64, origin Origin
 	return nil
 }
 
-// installAll installs histories until the input ends.
+// installAll reads length-prefixed histories until EOF and adds them to the store.
 func (s *Store) installAll(ctx context.Context, in *bufio.Reader) error {
 	for ctx.Err() == nil {
 		h := &peerpb.LoadHistory{}

@@ -13,10 +13,9 @@ import (
 // RegionSeries is the load history of a region, as a time series with a fixed step.
 type RegionSeries struct {
 	Region metasrv.RegionID
-	// Start is the beginning of the first mean, in Unix seconds. Step is the time from one
-	// beginning to the next. Length is the time of each mean. Both are in seconds.
+	// Means[i] is the average over Length seconds, starting at the Unix time Start + i*Step.
 	Start, Step, Length int64
-	// Means has the loads, the oldest first. Where nothing is known, the previous one is repeated.
+	// Means holds the mean loads, oldest first. Gaps are filled with the previous value.
 	Means []load.Load
 }
 
@@ -37,7 +36,7 @@ func (s *Store) Series(after metasrv.TableID, now time.Time) iter.Seq2[metasrv.T
 	}
 }
 
-// seriesOf returns the regions of a table whose load is known.
+// seriesOf returns a time series for each region of the given table that has load data.
 func (s *Store) seriesOf(id metasrv.TableID, now time.Time) []RegionSeries {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,7 +75,8 @@ func (s *Store) seriesOf(id metasrv.TableID, now time.Time) []RegionSeries {
 	return regions
 }
 
-// add adds the load that began at a time.
+// add appends l as the mean of the interval beginning at start. It fills any gap with the previous
+// value.
 func (p *RegionSeries) add(start int64, l load.Load) {
 	if len(p.Means) == 0 {
 		p.Start = start

@@ -8,12 +8,12 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Snapshot gives read-only access to the histories of all regions, without copying them. A history
-// that it has returned doesn't change until Release.
+// Snapshot is a read-only, copy-on-write view of the region histories. Histories obtained from it
+// don't change until Release.
 type Snapshot struct{ store *Store }
 
-// Snapshot returns read-only access to the histories. It blocks nobody. Call Release soon: until
-// then, each update copies the history that it changes.
+// Snapshot opens a read-only view of the histories without blocking writers. Call Release soon,
+// because updates are copy-on-write while a snapshot is open.
 func (s *Store) Snapshot() Snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -21,8 +21,8 @@ func (s *Store) Snapshot() Snapshot {
 	return Snapshot{s}
 }
 
-// Table returns the histories of a table's regions, in the order of the route. It returns nil
-// if nothing is known of the table. The caller must not change them.
+// Table returns the load histories of the given table's regions in route order, or nil for an
+// unknown table. The caller must not modify them.
 func (s Snapshot) Table(id metasrv.TableID) []*load.History {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
@@ -32,8 +32,8 @@ func (s Snapshot) Table(id metasrv.TableID) []*load.History {
 	return nil
 }
 
-// Histories is like Table, but returns the histories at the positions of an index. The route may
-// have changed since the last load was recorded.
+// Histories is like Table, but orders the result by index. Use it if the route may have changed
+// since loads were last recorded.
 func (s Snapshot) Histories(id metasrv.TableID, index router.RegionIndex) []*load.History {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
@@ -56,7 +56,7 @@ func (s Snapshot) Observed(from time.Time) bool {
 	return s.store.lastWindowEnd > 0 && !s.store.stale && s.store.since <= from.Unix()
 }
 
-// Release ends the access. Histories from Table must not be used after it.
+// Release closes the snapshot. Histories obtained from it must not be used afterwards.
 func (s Snapshot) Release() {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()

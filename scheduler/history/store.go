@@ -11,15 +11,16 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Store has the load history of a member. The Loop fills it while the member is the metasrv leader,
-// and Follow fills it otherwise. Save and Load preserve it across restarts.
+// Store is one member's copy of the cluster's load history. Loop fills it on the metasrv leader,
+// and Follow fills it on the other members. Save and Load preserve it across restarts.
 type Store struct {
 	mu     sync.Mutex // guards the fields below
 	nodes  map[metasrv.NodeID]*node
 	tables map[metasrv.TableID]*table
-	// busy has the minutes and hours of the busiest regions.
+	// busy holds the per-minute and per-hour loads of the busiest regions.
 	busy map[metasrv.RegionID]*busyRegion
-	// lastWindowEnd is the end of the last recorded load.Window, in Unix seconds. 0: there is none.
+	// lastWindowEnd is the end of the last recorded load.Window in Unix seconds, or 0 if there is
+	// none.
 	lastWindowEnd int64
 	// since and until are the start and the end of the history, in Unix seconds. They are 0 if it
 	// is empty.
@@ -27,14 +28,15 @@ type Store struct {
 	journal      journal
 	// skipped is true if records of the current load.Window are missing.
 	skipped bool
-	// stale is true if the loads were saved long ago, and that no window has ended since.
+	// stale is true if Load restored data older than staleAfter, and no load window has been
+	// recorded since.
 	stale bool
-	// interruptedCopy is a copy that ended with an error, or nil.
+	// interruptedCopy is the progress of a failed full sync that can be resumed, or nil.
 	interruptedCopy *copyProgress
 	// openSnapshots counts unreleased snapshots. While there are any, histories are copied on
 	// write.
 	openSnapshots int
-	// sortedIDs has the ids of all tables, or is nil.
+	// sortedIDs caches the sorted keys of tables. It is nil when invalidated.
 	sortedIDs []metasrv.TableID
 }
 
@@ -45,21 +47,21 @@ func NewStore() *Store {
 	}
 }
 
-// journalRetention is how long records are kept for other members, in seconds. A member that lacks
-// older ones copies all histories.
+// journalRetention is how long records are kept for incremental replication, in seconds. A member
+// that lags further behind needs a full sync.
 const journalRetention = hour / 2
 
-// journal has the latest records, for members that follow.
+// journal keeps the most recent load records for replication to followers.
 type journal struct {
 	records []*peerpb.LoadRecord
-	// latest is the number of the last record. compacted is the number of the last record that was
-	// removed from records.
+	// latest is the sequence number of the newest record. compacted is the sequence number of the
+	// newest discarded record.
 	latest, compacted uint64
 }
 
 func (j *journal) add(r *peerpb.LoadRecord) {
 	if r.GetNumber() <= j.latest {
-		return // this member has become the metasrv leader meanwhile
+		return // outdated: this member became leader and wrote newer records
 	}
 	j.latest = r.GetNumber()
 	j.records = append(j.records, r)
@@ -71,15 +73,15 @@ func (j *journal) add(r *peerpb.LoadRecord) {
 	j.records = slices.Delete(j.records, 0, old)
 }
 
-// exceedsRetention reports whether more than journalRetention is between two records. The earlier
-// one may have the later time, if the clock of its metasrv leader was ahead.
+// exceedsRetention reports whether the timestamps of a and b are more than journalRetention apart.
+// It checks both directions, because a previous leader's clock may have been ahead.
 func exceedsRetention(a, b *peerpb.LoadRecord) bool {
 	between := b.GetEnd() - a.GetEnd()
 	return between > journalRetention || between < -journalRetention
 }
 
-// apply adds a record to the histories. Records that are not newer than the last one change
-// nothing, and neither do records that begin before 1970.
+// apply adds r to the histories and the journal. It ignores duplicate or outdated records, and
+// records that begin before 1970.
 func (s *Store) apply(r *peerpb.LoadRecord) {
 	if r.GetNumber() <= s.latest() || r.GetEnd() < load.Window {
 		return
@@ -94,8 +96,8 @@ func (s *Store) apply(r *peerpb.LoadRecord) {
 	case *peerpb.LoadRecord_WindowEnd:
 		s.applyWindowEnd(r, part.WindowEnd)
 	}
-	// The journal is updated last. So each record in the journal is already in the histories when a
-	// copy begins.
+	// Update the journal last, so that a concurrent full sync finds every journaled record already
+	// applied to the histories.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.journal.add(r)
@@ -103,8 +105,9 @@ func (s *Store) apply(r *peerpb.LoadRecord) {
 	s.until = r.GetEnd()
 }
 
-// knownSince returns the start of a history after adding a record that covers began to end. since
-// is the previous start, or 0. If since is after end, a clock was ahead, and the start is reset.
+// knownSince returns a history's start time after adding a record that covers [began, end]. since
+// is the previous start, or 0. A previous start later than end is due to clock skew, and is
+// replaced.
 func knownSince(since, began, end int64) int64 {
 	if since == 0 || since > end {
 		return began
@@ -112,7 +115,7 @@ func knownSince(since, began, end int64) int64 {
 	return since
 }
 
-// latest returns the number of the last record.
+// latest returns the sequence number of the last applied load record.
 func (s *Store) latest() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,7 +159,8 @@ func (s *Store) applyMinute(r *peerpb.LoadRecord, m *peerpb.MinuteLoads) {
 	}
 }
 
-// applyTables holds the lock for one table only, so that readers don't wait for all of them.
+// applyTables applies the region loads in t. It releases s.mu between tables, so that readers
+// aren't blocked for the whole record.
 func (s *Store) applyTables(r *peerpb.LoadRecord, t *peerpb.TableLoads) {
 	loads, sizes := t.GetLoads(), t.GetRegions()
 	for i, id := range t.GetTableIds() {
@@ -183,7 +187,7 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index route
 		s.tables[id], s.sortedIDs = t, nil
 	}
 	if t.lastRecord >= r.GetNumber() {
-		return // the record was in the copy
+		return // a full sync already included this record
 	}
 	t.lastRecord, t.lastWindowEnd = r.GetNumber(), r.GetEnd()
 	t.since = knownSince(t.since, r.GetEnd()-load.Window, r.GetEnd())
@@ -194,8 +198,8 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index route
 		h := *own
 		l, known := readPacked(loads[i*packedBytes:]).Load()
 		if !known {
-			// All nodes of the region are silent. Keep its load, which will return after the
-			// outage.
+			// No replica of the region was reported. Carry the current load forward, because the
+			// traffic will return after the outage.
 			l = h.Current()
 		}
 		if known || h.Begun() {
@@ -211,19 +215,20 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index route
 	}
 }
 
-// applyWindowEnd adds the load.Window to the histories of the nodes. It deletes the histories of
-// removed nodes and dropped tables.
+// applyWindowEnd adds the completed window's mean load to each node's history. It deletes the
+// histories of removed nodes and dropped tables.
 func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
 	registered, emptied := setOf(w.GetNodeIds()), setOf(w.GetEmptiedNodeIds())
 	end := r.GetEnd()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	measured := s.shortWindowLoads(end, w)
-	// begun is true if any node has a history. left is true if this window discards such a history.
-	short, begun, left := measured != nil, false, false
+	// anyHistory is true if any node has a history. anyDiscarded is true if a node with a history
+	// was removed or emptied in this window.
+	short, anyHistory, anyDiscarded := measured != nil, false, false
 	for id, n := range s.nodes {
-		begun = begun || n.history.Begun()
-		left = left || n.history.Begun() && (emptied[id] || !registered[id])
+		anyHistory = anyHistory || n.history.Begun()
+		anyDiscarded = anyDiscarded || n.history.Begun() && (emptied[id] || !registered[id])
 	}
 	for id, n := range s.nodes {
 		if !registered[id] {
@@ -233,10 +238,10 @@ func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
 			if !short {
 				mean, known = n.meanBetween(end-load.Window, end)
 			}
-			if left && known && n.history.samples < load.Samples {
+			if anyDiscarded && known && n.history.samples < load.Samples {
 				n.history = sampledHistory{} // a new node may have taken over the discarded load
 			}
-			n.endWindow(end, emptied[id], begun && !left, mean, known)
+			n.endWindow(end, emptied[id], anyHistory && !anyDiscarded, mean, known)
 			n.lastWindowRecord = r.GetNumber()
 		}
 	}
@@ -245,8 +250,8 @@ func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
 		s.skipped = false
 		return // delete nothing: absent tables may be in the missed records
 	}
-	// Delete the tables that this window lacks, unless they were copied after this record. That
-	// includes histories with a later time, which comes from a clock that was ahead.
+	// Delete the tables that have no data for this window, unless a full sync delivered a newer
+	// version. Comparing with != also deletes tables with future timestamps from a skewed clock.
 	for id, t := range s.tables {
 		if t.lastWindowEnd != end && t.lastRecord < r.GetNumber() {
 			delete(s.tables, id)
@@ -258,8 +263,8 @@ func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
 	})
 }
 
-// shortWindowLoads returns the loads of the nodes in a window shorter than load.Window, and nil for
-// a normal window. It creates missing node histories. s.mu is held.
+// shortWindowLoads returns the node loads carried in w, or nil if there are none. Only windows
+// shorter than load.Window carry them. It creates missing node histories. s.mu must be held.
 func (s *Store) shortWindowLoads(end int64, w *peerpb.WindowEnd) map[metasrv.NodeID]load.Load {
 	loads := w.GetNodeLoads()
 	if len(loads) == 0 {

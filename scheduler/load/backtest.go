@@ -2,10 +2,10 @@ package load
 
 import "math"
 
-// Horizon is how far ahead a forecast is tested.
+// Horizon is a forecast lead time for which the forecast error is tracked.
 type Horizon int
 
-// The horizons.
+// The forecast horizons: 1, 6 and 24 hours.
 const (
 	Hour Horizon = iota
 	SixHours
@@ -13,7 +13,7 @@ const (
 	horizons
 )
 
-// HorizonOf returns the horizon nearest to a number of seconds.
+// HorizonOf returns the Horizon that best matches a lead time of ahead seconds.
 func HorizonOf(ahead int64) Horizon {
 	switch {
 	case ahead < 3*hour:
@@ -25,14 +25,15 @@ func HorizonOf(ahead int64) Horizon {
 }
 
 const (
-	// errorUnit is the unit of the errors in a backtest, relative to the mean load.
+	// errorUnit is the fixed-point unit of stored backtest errors: 1/64 of the mean load.
 	errorUnit = 1.0 / 64
-	// errorSteps smooths the mean error: a new error has the weight 1/8.
+	// errorSteps is the smoothing divisor of the moving average of forecast errors: a new error has
+	// the weight 1/8.
 	errorSteps = 8
 )
 
-// backtest has the mean errors of the forecasts with the daily profile (seasonal) and without it
-// (flat), for each horizon. 0 is the error of a History without observations.
+// backtest holds, per horizon, the mean error of the seasonal forecast (daily profile) and of the
+// flat forecast (overall mean). The errors are 0 only in a History without observations.
 type backtest [horizons]struct{ seasonal, flat uint8 }
 
 func (e *backtest) initialised() bool { return e[0].seasonal > 0 }
@@ -44,24 +45,24 @@ func (e *backtest) reset() {
 	}
 }
 
-// profileWeight returns the weight of the daily profile in a forecast. It falls with the fourth
-// power of the error, so that the better forecast decides.
+// profileWeight returns the weight of the seasonal forecast when blended with the flat forecast.
+// Each is weighted by 1/error⁴, so that the more accurate forecast dominates.
 func (e *backtest) profileWeight(h Horizon) float32 {
 	seasonal, flat := float32(e[h].seasonal), float32(e[h].flat)
 	seasonal, flat = seasonal*seasonal*seasonal*seasonal, flat*flat*flat*flat
 	return flat / (seasonal + flat)
 }
 
-// Error returns the mean error of the forecasts, relative to the mean load, and whether the load
-// has a daily pattern that makes them better.
+// Error returns the mean forecast error at the given horizon, relative to the mean load. pattern is
+// true if the daily profile predicts better than the overall mean.
 func (h *History) Error(ahead Horizon) (relative float64, pattern bool) {
 	e := h.errors[ahead]
 	return float64(min(e.seasonal, e.flat)) * errorUnit, e.seasonal < e.flat
 }
 
-// runBacktest compares an observation with what the history forecasts for it from an earlier
-// sample. Only the first observation of an hour is tested, because the later ones are already in
-// the profile.
+// runBacktest updates the forecast errors by comparing actual with forecasts made from earlier
+// samples. It tests only the first observation of each hour, because after that the daily profile
+// already includes data from this hour.
 func (h *History) runBacktest(number int64, actual float32) {
 	if wrap(number*Window, hour) != 0 {
 		return
@@ -70,11 +71,11 @@ func (h *History) runBacktest(number int64, actual float32) {
 	for horizon, ahead := range [horizons]int64{1 * hour / Window, 6 * hour / Window, 24 * hour / Window} {
 		sample := nearest(number-ahead, stride)
 		if ahead = number - sample*stride; ahead < 1*hour/Window/2 {
-			continue // too near for a forecast
+			continue // the sample is too recent to test a forecast
 		}
 		left := decayAfter(ahead * Window)
-		forecast := func(pattern float32) float32 {
-			return h.write.forecastFrom(sample, number, write, left, pattern) + h.read.forecastFrom(sample, number, read, left, pattern)
+		forecast := func(seasonalWeight float32) float32 {
+			return h.write.forecastFrom(sample, number, write, left, seasonalWeight) + h.read.forecastFrom(sample, number, read, left, seasonalWeight)
 		}
 		if write+read > 0 {
 			e := &h.errors[horizon]
@@ -84,20 +85,21 @@ func (h *History) runBacktest(number int64, actual float32) {
 	}
 }
 
-// forecastFrom returns the forecast for the observation with a number, starting from an earlier
-// sample.
-func (t *series) forecastFrom(sample, number int64, mean, left, pattern float32) float32 {
+// forecastFrom predicts the load of the given window number, using the given earlier sample as the
+// current load.
+func (t *series) forecastFrom(sample, number int64, mean, left, seasonalWeight float32) float32 {
 	from := t.samples[wrap(sample, samples)].float()
-	return t.blendForecasts(from, sample*stride*Window, number*Window, mean, left, pattern)
+	return t.blendForecasts(from, sample*stride*Window, number*Window, mean, left, seasonalWeight)
 }
 
-// nearest returns the multiple of unit that is nearest to n, divided by unit.
+// nearest returns n/unit, rounded to the nearest integer.
 func nearest(n, unit int64) int64 {
 	n += unit / 2
 	return (n - wrap(n, unit)) / unit
 }
 
-// smoothError moves a mean error towards a new one, by at least one unit.
+// smoothError folds a new relative error into the moving average mean. It rounds the step up, so
+// that small differences still move the average.
 func smoothError(mean uint8, relative float32) uint8 {
 	x := int(min(math.MaxUint8, math.Abs(float64(relative))/errorUnit))
 	change := x - int(mean)

@@ -23,7 +23,7 @@ func (h *History) AppendBinary(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// UnmarshalBinary decodes a history.
+// UnmarshalBinary decodes the output of AppendBinary into h.
 func (h *History) UnmarshalBinary(b []byte) error {
 	if len(b) != EncodedBytes {
 		return errors.New("this is not the history of a load")

@@ -2,8 +2,8 @@ package load
 
 import "math"
 
-// float16 is a load in 16 bits, without a sign: 6 bits of exponent and 10 bits of fraction. It
-// holds loads from 10⁻⁶ to 10¹³ with an error of at most 0.05 %, and 0.
+// float16 is an unsigned 16-bit float with 6 exponent bits and 10 fraction bits. It represents 0,
+// and values from 10⁻⁶ to 10¹³ with an error of at most 0.05 %.
 type float16 uint16
 
 const (

@@ -2,29 +2,29 @@ package load
 
 import "math"
 
-// hourlyDecay is the fraction of the current load's deviation from its usual value that remains
-// after an hour.
+// hourlyDecay is the mean reversion rate: forecasts assume that a deviation from the usual load
+// shrinks by this factor each hour.
 const hourlyDecay = 0.8
 
-// Forecast returns the load that is expected some seconds after now.
+// Forecast returns the predicted load at now+ahead. Both are in seconds.
 func (h *History) Forecast(now, ahead int64) Load {
-	pattern, left := h.errors.profileWeight(HorizonOf(ahead)), decayAfter(ahead)
+	seasonalWeight, left := h.errors.profileWeight(HorizonOf(ahead)), decayAfter(ahead)
 	forecast := func(t *series) float32 {
-		return t.blendForecasts(t.current.float(), now, now+ahead, t.mean(), left, pattern)
+		return t.blendForecasts(t.current.float(), now, now+ahead, t.mean(), left, seasonalWeight)
 	}
 	return Load{Write: forecast(&h.write), Read: forecast(&h.read)}
 }
 
-// blendForecasts returns the forecast at now for a later time. It is a mean of two forecasts: one
-// by the profile of the day, whose weight is pattern, and one by the mean load. left is the
-// fraction of the current deviation that remains at the later time.
-func (t *series) blendForecasts(current float32, now, then int64, mean, left, pattern float32) float32 {
+// blendForecasts predicts the load at targetTime as a weighted mean of a seasonal forecast (daily
+// profile) and a flat forecast (overall mean). decay is the fraction of the current deviation that
+// remains at targetTime.
+func (t *series) blendForecasts(current float32, now, then int64, mean, left, seasonalWeight float32) float32 {
 	seasonal := t.seasonal(then) + (current-t.seasonal(now))*left
 	flat := mean + (current-mean)*left
-	return max(0, pattern*seasonal+(1-pattern)*flat)
+	return max(0, seasonalWeight*seasonal+(1-seasonalWeight)*flat)
 }
 
-// seasonal returns the load in the daily profile at a time.
+// seasonal returns the daily profile's load for the hour containing the given Unix time.
 func (t *series) seasonal(at int64) float32 { return t.profile[wrap(at/hour, hours)].float() }
 
 func (t *series) mean() float32 {

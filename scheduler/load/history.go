@@ -1,21 +1,21 @@
 package load
 
 const (
-	// Window is the time whose mean load is one observation, in seconds.
+	// Window is the length of one observation period, in seconds.
 	Window = 600
 	// samples is the number of past observations that a History keeps.
 	samples = 48
-	// stride is the number of observations from one sample to the next. A day has 144 observations.
-	// 13 doesn't divide it, so the samples are from different times of the day.
+	// stride is the sampling interval: a History retains every 13th observation. 13 is coprime with
+	// the 144 observations of a day, so the samples cover different times of day.
 	stride = 13
 	hours  = 24
 	hour   = 3600
 
-	// currentWeight is the weight of a new observation in the current load. So the current load is
-	// the mean of about the last 40 minutes, and decisions don't follow short peaks.
+	// currentWeight is the EWMA weight of a new observation in the current load. It averages over
+	// about 40 minutes, so that decisions ignore short peaks.
 	currentWeight = 0.25
-	// profileWeight is the weight of a new observation in its hour of the profile. An hour has six
-	// observations, which together weigh about 40 %.
+	// profileWeight is the EWMA weight of a new observation in the daily profile. The six
+	// observations of one hour together weigh about 40 %.
 	profileWeight = 0.08
 )
 
@@ -30,17 +30,18 @@ type History struct {
 	errors      backtest
 }
 
-// Begun reports whether the history has an observation.
+// Begun reports whether h contains at least one observation.
 func (h *History) Begun() bool { return h.errors.initialised() }
 
-// series is the history of the writes or of the reads.
+// series is the history of one load dimension: writes or reads.
 type series struct {
 	samples [samples]float16
 	profile [hours]float16
 	current float16
 }
 
-// Observe adds the mean load in the Window that ended at a time. Call it once for each Window.
+// Observe records l, the mean load of the Window ending at the given Unix time. Call it once per
+// Window.
 func (h *History) Observe(at int64, l Load) {
 	number := at/Window - 1
 	if !h.errors.initialised() {
@@ -53,8 +54,8 @@ func (h *History) Observe(at int64, l Load) {
 	h.read.observe(number, l.Read)
 }
 
-// Refresh moves the current load towards a load that was measured within a Window. Its weight is
-// that of an observation.
+// Refresh folds l into the current load with the same weight as Observe, but leaves the samples and
+// the daily profile unchanged. It is for measurements taken mid-Window.
 func (h *History) Refresh(l Load) {
 	updateMean(&h.write.current, l.Write, currentWeight)
 	updateMean(&h.read.current, l.Read, currentWeight)
@@ -66,7 +67,7 @@ func (h *History) Raise(l Load) {
 	h.read.current = newFloat16(max(h.read.current.float(), l.Read))
 }
 
-// Exceeds reports whether a load is above all samples in the history.
+// Exceeds reports whether l, as reads plus writes, is higher than every sample in h.
 func (h *History) Exceeds(l Load) bool {
 	for i := range samples {
 		if h.write.samples[i].float()+h.read.samples[i].float() >= l.sum() {
@@ -95,11 +96,11 @@ func (t *series) observe(number int64, x float32) {
 	}
 }
 
-// updateMean moves a mean towards a new value.
+// updateMean folds x into the exponentially weighted moving average *mean.
 func updateMean(mean *float16, x, weight float32) {
 	old := mean.float()
 	*mean = newFloat16(old + (x-old)*weight)
 }
 
-// wrap returns n modulo size. It is never negative.
+// wrap returns n modulo size, in the range [0, size) even for negative n.
 func wrap(n, size int64) int64 { return (n%size + size) % size }

@@ -3,36 +3,38 @@ package load
 import "math"
 
 const (
-	// Ahead is how many points of an Outlook are forecasts. They are half an hour apart.
+	// Ahead is the number of forecast points in an Outlook. They are half an hour apart.
 	Ahead = 4
-	// Points is the number of points of an Outlook.
+	// Points is the length of an Outlook: the historical samples plus the forecast points.
 	Points = samples + Ahead
 
 	pointDistance = hour / 2
-	// placementDecay is the fraction of the current deviation from the mean that is expected to
-	// last while a placement does.
+	// placementDecay is the fraction of the current deviation from the mean load that is assumed to
+	// persist until the region is next moved.
 	placementDecay = 0.75
-	// maxScale is the largest factor by which samples are scaled.
+	// maxScale caps the factor by which an Outlook scales historical samples up to the expected
+	// load.
 	maxScale = 1.5
 )
 
-// Outlook has the likely loads of a region: the samples of its history, scaled to the load that is
-// expected now, and then the forecasts for the next two hours. An index stands for the same time in
-// all regions. So the sum of outlooks shows which regions are busy together.
+// Outlook is a vector of likely loads for a region: its historical samples, rescaled to the
+// currently expected load, followed by forecasts for the next two hours. Each index refers to the
+// same time in all regions, so summing outlooks reveals coinciding peaks.
 type Outlook struct{ Write, Read [Points]float32 }
 
-// Outlook writes the outlook to o. A history without observations expects no load.
+// Outlook fills o with the region's likely loads as of now. For an empty history, all values are
+// zero.
 func (h *History) Outlook(now int64, o *Outlook) {
 	if !h.Begun() {
 		*o = Outlook{}
 		return
 	}
-	pattern := h.errors.profileWeight(Hour)
-	h.write.outlook(now, pattern, &o.Write)
-	h.read.outlook(now, pattern, &o.Read)
+	seasonalWeight := h.errors.profileWeight(Hour)
+	h.write.outlook(now, seasonalWeight, &o.Write)
+	h.read.outlook(now, seasonalWeight, &o.Read)
 }
 
-func (t *series) outlook(now int64, pattern float32, to *[Points]float32) {
+func (t *series) outlook(now int64, seasonalWeight float32, to *[Points]float32) {
 	sum := float32(0)
 	for i, s := range &t.samples {
 		to[i] = s.float()
@@ -41,9 +43,10 @@ func (t *series) outlook(now int64, pattern float32, to *[Points]float32) {
 	current, mean := t.current.float(), sum/samples
 	for i := range Ahead {
 		then := now + int64(i)*pointDistance + pointDistance/2
-		to[samples+i] = t.blendForecasts(current, now, then, mean, pointDecays[i], pattern)
+		to[samples+i] = t.blendForecasts(current, now, then, mean, pointDecays[i], seasonalWeight)
 	}
-	// A new load has hardly any history to scale, so the remainder is added as a constant.
+	// Scale the samples to the expected load, by at most maxScale. Add the remainder as a constant,
+	// because the samples say little about the shape of a much larger load.
 	expected := mean + (current-mean)*placementDecay
 	scale := float32(1)
 	if mean > 0 {

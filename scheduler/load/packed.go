@@ -1,18 +1,18 @@
 package load
 
-// Packed is a Load in four bytes. The error is at most 0.05 %.
+// Packed is a Load compressed to four bytes, with a rounding error of at most 0.05 %.
 type Packed uint32
 
-// Unknown is a Packed without a load.
+// Unknown is the Packed value that marks missing data.
 const Unknown = ^Packed(0)
 
-// Pack returns a load in four bytes.
+// Pack compresses l to four bytes.
 func Pack(l Load) Packed {
-	// The largest float16 stands for Unknown.
+	// Clamp below the largest float16, whose bit pattern is reserved for Unknown.
 	return Packed(min(newFloat16(l.Write), ^float16(0)-1))<<16 | Packed(min(newFloat16(l.Read), ^float16(0)-1))
 }
 
-// Load returns the load, and false if it is Unknown.
+// Load unpacks p. It returns false if p is Unknown.
 func (p Packed) Load() (Load, bool) {
 	if p == Unknown {
 		return Load{}, false

@@ -3,15 +3,15 @@ package load
 // Samples is the number of past observations that a History keeps.
 const Samples = samples
 
-// Sample is a past observation.
+// Sample is the mean load of one past Window.
 type Sample struct {
-	// Start is the beginning of the Window.
+	// Start is the beginning of the Window, in Unix seconds.
 	Start int64
 	Load  Load
 }
 
-// Samples returns the last n samples before a time, the oldest first. Samples from before the first
-// observation have its load.
+// Samples returns the last n samples before the given Unix time, oldest first. Samples that predate
+// the history repeat its first observation.
 func (h *History) Samples(before int64, n int) []Sample {
 	last := (before/Window - 1 - wrap(before/Window-1, stride)) / stride
 	list := make([]Sample, min(n, samples))
@@ -26,7 +26,7 @@ func (h *History) Samples(before int64, n int) []Sample {
 	return list
 }
 
-// IsSample reports whether a History keeps the observation of the Window that ended at a time.
+// IsSample reports whether the Window ending at the given Unix time is retained as a sample.
 func IsSample(at int64) bool { return wrap(at/Window-1, stride) == 0 }
 
 // Current returns the mean load of about the last 40 minutes.
@@ -37,9 +37,9 @@ func (h *History) Current() Load {
 // Mean returns the mean load of the samples.
 func (h *History) Mean() Load { return Load{Write: h.write.mean(), Read: h.read.mean()} }
 
-// Ahead returns how many seconds ahead the forecasts of a horizon are tested.
+// Ahead returns the horizon's lead time in seconds.
 func (h Horizon) Ahead() int64 { return [horizons]int64{1 * hour, 6 * hour, 24 * hour}[h] }
 
-// IsTested reports whether a History with this number of samples has tested its forecasts for the
-// horizon.
+// IsTested reports whether a History with the given sample count is old enough to have backtest
+// results for h.
 func (h Horizon) IsTested(samples int) bool { return int64(samples)*stride*Window >= h.Ahead()+2*hour }

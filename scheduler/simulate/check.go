@@ -7,10 +7,11 @@ import (
 	"slices"
 )
 
-// maxSteps limits how many steps a scenario has, with its history. Each step keeps its stats.
+// maxSteps limits the number of steps in a scenario's duration and in its history, because
+// statistics are kept in memory for every step.
 const maxSteps = 1_000_000
 
-// check returns an error that names the first wrong value.
+// check returns an error that names the first invalid value in s.
 func (s *Scenario) check() error {
 	switch {
 	case s.Step <= 0:
@@ -142,7 +143,7 @@ func (s *Scenario) checkEvents() error {
 	return nil
 }
 
-// byTime returns the events in the order in which they happen.
+// byTime returns a copy of events in chronological order.
 func byTime(events []Event) []Event {
 	return slices.SortedStableFunc(slices.Values(events), func(a, b Event) int { return cmp.Compare(a.At, b.At) })
 }

@@ -13,25 +13,26 @@ type cluster struct {
 	scenario *Scenario
 	// visible is the part of the state that the policy sees.
 	visible balance.Cluster
-	// capacity is the true capacity of each node. A slow node has less than it reports.
+	// capacity is the actual capacity of each node. For a slowed node, it is below the reported
+	// capacity.
 	capacity []float64
 	// loads are the loads of the regions in this step.
 	loads []Load
-	// served has the load that each node reports in this step.
+	// served holds the load that each node reports in this step.
 	served []Load
-	// starts counts the restarts of each node. backAt has the times at which restarting nodes are
-	// back.
+	// restartCounts counts the restarts of each node. backAt maps each restarting node to the time
+	// when it comes back.
 	starts []uint64
 	backAt map[int]int64
-	// copies are the copies in progress.
+	// copies lists the replica copies in progress.
 	copies []replicaCopy
-	// elected are the leaders that take over after this step.
+	// elected lists the leader transfers that take effect after this step.
 	elected []balance.Decision
-	// busy regions have a change under way.
+	// busy[i] is true while region i is being copied or is changing its leader.
 	busy []bool
 	// copyCounts counts the copies under way from and to each node.
 	copyCounts []int
-	// lost are the replicas of lost nodes that are to be rebuilt.
+	// lost lists the replicas of failed nodes that are waiting to be rebuilt.
 	lost []lostReplica
 }
 
@@ -65,7 +66,8 @@ const longAgo = -1 << 40
 // its load and its utilisation.
 func (c *cluster) serve() {
 	clear(c.served)
-	// cost is the overhead of leading and copying, which nodes don't report as load.
+	// cost is each node's overhead for leading regions and copying replicas. Nodes don't report it
+	// as load.
 	cost, used := make([]float64, len(c.visible.Nodes)), make([]float64, len(c.visible.Nodes))
 	for i := range c.visible.Regions {
 		r := &c.visible.Regions[i]
@@ -89,7 +91,8 @@ func (c *cluster) serve() {
 		if n.Live {
 			n.Utilisation = (served + cost[i]) / c.capacity[i]
 		}
-		// The policy doesn't know what copies cost.
+		// Update the speed only while no copy runs, because the policy would mistake the copy
+		// overhead for a slow node.
 		if c.copyCounts[i] == 0 && n.Utilisation > 0 {
 			n.Speed = served / n.Capacity / n.Utilisation
 		}
@@ -105,14 +108,14 @@ func (c *cluster) pending() []balance.Decision {
 	return running
 }
 
-// grow makes the regions larger by what was written in this step.
+// grow increases each region's size by the data written in this step.
 func (c *cluster) grow() {
 	for i, r := range c.scenario.Regions {
 		c.visible.Regions[i].MB += r.Grow * c.loads[i].Write * float64(c.scenario.Step) / 3600
 	}
 }
 
-// applyEvent executes an event. It returns the leaders that take over.
+// applyEvent applies e to the cluster and returns the resulting leader failovers.
 func (c *cluster) applyEvent(e Event, at int64) []balance.Decision {
 	switch e.Kind {
 	case EventAdd:
@@ -127,7 +130,7 @@ func (c *cluster) applyEvent(e Event, at int64) []balance.Decision {
 	return nil
 }
 
-// canExecute reports whether a decision of a policy can be executed now.
+// canExecute reports whether d is valid in the current cluster state.
 func (c *cluster) canExecute(d balance.Decision) bool {
 	if d.Region < 0 || d.Region >= len(c.visible.Regions) || d.To < 0 || d.To >= len(c.visible.Nodes) {
 		return false

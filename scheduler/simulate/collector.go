@@ -11,14 +11,16 @@ import (
 type collector struct {
 	Stats
 
-	// cv and peak have the coefficient of variation and the busiest node of each step.
+	// cv and peak hold, per step, the coefficient of variation and the maximum of the nodes'
+	// utilisation.
 	cv, peak    []float64
 	utilisation [][]float32
-	// leftAt is when replicas and leaders left their nodes.
+	// leftAt records when a replica or a leadership last moved away from a node, to detect moves
+	// back.
 	leftAt map[location]int64
 }
 
-// location is where a replica or a leader was.
+// location identifies a region's replica, or its leadership, on one node.
 type location struct {
 	region, node int
 	leader       bool
@@ -70,8 +72,8 @@ func (g *collector) countDecision(at int64, r *balance.Region, d balance.Decisio
 	}
 }
 
-// movesBack reports whether a replica or a leader goes back within an hour. It remembers where it
-// was.
+// movesBack reports whether d returns a replica, or the leadership if leader is set, to a node that
+// it left within the last hour. It also records the departure from d.From.
 func (g *collector) movesBack(at int64, d balance.Decision, leader bool) bool {
 	left, was := g.leftAt[location{d.Region, d.To, leader}]
 	g.leftAt[location{d.Region, d.From, leader}] = at

@@ -6,7 +6,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// replicaCopy is a copy of a region that is under way.
+// replicaCopy is an in-progress transfer of a replica's data.
 type replicaCopy struct {
 	balance.Decision
 
@@ -16,8 +16,8 @@ type replicaCopy struct {
 	remainingMB float64
 }
 
-// copyRate returns the speed of a copy in MB/s. The copies of a node share its bandwidth equally,
-// and the end with more copies limits the speed.
+// copyRate returns the speed of p in MB/s. Concurrent copies share a node's bandwidth equally, so
+// the busier of source and target sets the speed.
 func (c *cluster) copyRate(p replicaCopy) float64 {
 	return c.scenario.CopyMBps / float64(max(c.copyCounts[p.source], c.copyCounts[p.To]))
 }
@@ -35,7 +35,7 @@ func (c *cluster) endCopy(p replicaCopy) {
 	c.copyCounts[p.To]--
 }
 
-// advance lets the copies go on until the next step, and lets new leaders take over.
+// advance progresses the replica copies by one step and completes the pending leader transfers.
 func (c *cluster) advance() {
 	rates := make([]float64, len(c.copies))
 	for i, p := range c.copies {
@@ -59,7 +59,8 @@ func (c *cluster) advance() {
 	c.elected = nil
 }
 
-// replace puts the new replica in the place of the old one.
+// replace completes the copy d by replacing the replica on d.From with one on d.To. If d.From has
+// no replica, the new one is appended.
 func (c *cluster) replace(d balance.Decision) {
 	r := &c.visible.Regions[d.Region]
 	if i := slices.Index(r.Replicas, d.From); i >= 0 {
@@ -69,7 +70,7 @@ func (c *cluster) replace(d balance.Decision) {
 	r.Replicas = append(r.Replicas, d.To)
 }
 
-// setLeader makes the replica on a node the leader, by moving it to the front.
+// setLeader makes node the leader of r by swapping it to the front of r.Replicas.
 func setLeader(r *balance.Region, node int) {
 	if i := slices.Index(r.Replicas, node); i > 0 {
 		r.Replicas[0], r.Replicas[i] = r.Replicas[i], r.Replicas[0]

@@ -8,12 +8,12 @@ import (
 
 const (
 	countPeriod = 600
-	// countMoves is how many moves Count begins at once.
+	// countMoves is the maximum number of replica moves that the Count policy starts per round.
 	countMoves = 2
 )
 
-// Count is a policy that ignores the load. It keeps the numbers of replicas and of leaders even,
-// and is the baseline for load balancing.
+// Count is a baseline policy that ignores load and only equalizes the replica and leader counts of
+// the nodes.
 func Count(at int64, c *balance.Cluster) []balance.Decision {
 	if at%countPeriod != 0 {
 		return nil
@@ -34,7 +34,7 @@ func Count(at int64, c *balance.Cluster) []balance.Decision {
 	}
 }
 
-// nodeCounts has the numbers of replicas and leaders of each node.
+// nodeCounts holds the replica and leader count of each node.
 type nodeCounts struct {
 	cluster           *balance.Cluster
 	live              []int
@@ -89,7 +89,8 @@ func (t *nodeCounts) move() (balance.Decision, bool) {
 	return balance.Decision{}, false
 }
 
-// lead finds a region whose follower is on a node with fewer leaders.
+// lead picks a leader transfer to a node that leads at least two fewer regions than the current
+// leader's node.
 func (t *nodeCounts) lead() (balance.Decision, bool) {
 	for i, r := range t.cluster.Regions {
 		for _, to := range r.Replicas[min(1, len(r.Replicas)):] {

@@ -1,17 +1,17 @@
 // Package simulate simulates a cluster under load, with a policy that moves its regions.
 //
-// A scenario says which nodes and regions there are, how the load of each region changes, and what
-// happens to the nodes. Read reads it from a file. Play runs it step by step and returns the
-// decisions of the policy with the resulting stats. PlayProduction does so with the scheduler of
-// the metasrv leader.
+// A Scenario defines the nodes, the regions, the load of each region over time, and node events
+// such as failures. Read parses a scenario file. Play runs it step by step and returns the
+// policy's decisions with summary statistics. PlayProduction does the same with the real
+// scheduler.
 //
-// Each step has this order:
+// Each step has four phases:
 //
-//  1. Events change the nodes. The regions of a lost node get other leaders.
-//  2. The regions load the nodes, and so do copies under way. The stats are taken.
+//  1. Node events are applied. Regions led by a lost node fail over.
+//  2. Node utilisation is computed from region loads and running copies, and recorded.
 //  3. The policy sees the loads up to this step, and decides.
-//  4. Copies go on. A finished copy, or a new leader, counts from the next step on.
+//  4. Copies progress. Finished copies and leader transfers take effect in the next step.
 //
-// The result depends on the scenario and on the policy only. The package knows no wall clock, and
-// its noise has a fixed seed.
+// The result depends only on the scenario and the policy. The package reads no wall clock, and
+// its random noise has a fixed seed.
 package simulate

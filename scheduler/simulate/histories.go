@@ -11,23 +11,23 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 )
 
-// historyCycle is the common period of the ring buffers in a load history, in seconds. A scenario
-// starts at a multiple of it, so policies can use scenario time or Unix time.
+// historyCycle is the common period of a load history's ring buffers, in seconds. Scenarios start
+// at a multiple of it, so that scenario time and Unix time map to the same slots.
 const historyCycle = 91 * 24 * hour
 
-// histories has the load histories of the regions, in the same kind of store that a member uses.
+// histories records the simulated region loads in a real history.Store.
 type histories struct {
 	store    *history.Store
 	recorder *history.Offline
-	// startUnix is the time 0 of the scenario, in Unix seconds.
+	// startUnix is the Unix time that corresponds to scenario time 0.
 	startUnix int64
-	// unit is the number of capacity units in a load of 1.
+	// unit is the conversion factor from scenario load to capacity units.
 	unit float64
-	// numbers has the numbers of the scenario's tables, sorted. tables has the regions of each. The
-	// first table has the id metasrv.FirstTableID.
+	// tableNumbers lists the scenario's table numbers, sorted. tables[k] lists the region indexes
+	// of the k-th table, whose id is metasrv.FirstTableID + k.
 	numbers []int
 	tables  [][]int
-	// ids has the id of each region, by its position in the scenario. positions is its inverse.
+	// ids maps indexes in Scenario.Regions to region ids. indexByID is the inverse.
 	ids       []metasrv.RegionID
 	positions map[metasrv.RegionID]int
 }
@@ -55,8 +55,8 @@ func tableID(position int) metasrv.TableID {
 	return metasrv.FirstTableID + metasrv.TableID(position)
 }
 
-// unitOf returns the number of capacity units that a load of 1 stands for. Nodes state their
-// capacities as whole numbers, so small ones are multiplied.
+// unitOf returns the conversion factor from scenario load to capacity units. It scales every
+// capacity to at least 100, because nodes report capacities as integers.
 func unitOf(s *Scenario) float64 {
 	unit := 1.0
 	for _, n := range s.Nodes {
@@ -67,13 +67,14 @@ func unitOf(s *Scenario) float64 {
 	return unit
 }
 
-// region returns the position of a region in the scenario.
+// region returns the index of the given region in Scenario.Regions.
 func (m *histories) region(id metasrv.RegionID) int { return m.positions[id] }
 
-// time converts seconds of the scenario to a time.Time.
+// time converts a scenario time in seconds to a time.Time.
 func (m *histories) time(at int64) time.Time { return time.Unix(m.startUnix+at, 0) }
 
-// add adds the loads of a step, and gives the regions their new histories.
+// add records one step's loads. When a load window completes, it updates the History of each
+// region.
 func (m *histories) add(at, step int64, loads []Load, regions []balance.Region) {
 	ended := m.recorder.Add(m.startUnix+at, m.startUnix+at+step, func(id metasrv.RegionID) heartbeat.Rates {
 		l := loads[m.region(id)]

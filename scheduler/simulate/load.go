@@ -2,13 +2,13 @@ package simulate
 
 import "math"
 
-// Load is what a region does for its clients, in load units.
+// Load is a region's write and read rate, in the same unit as Node.Capacity.
 type Load struct{ Write, Read float64 }
 
 // curve is a load over time: the sum of its components, but never below 0.
 type curve []component
 
-// component is a Part with the values of its series.
+// component is one term of a curve: a Part with its Series resolved.
 type component struct {
 	values []float64
 	step   float64
@@ -38,7 +38,7 @@ func (w *component) at(t float64) float64 {
 	position := (t + w.shift) / w.step
 	position -= n * math.Floor(position/n)
 	index := int(position)
-	if index >= len(w.values) { // by rounding
+	if index >= len(w.values) { // possible through floating-point rounding
 		index = 0
 	}
 	next := index + 1
@@ -49,7 +49,7 @@ func (w *component) at(t float64) float64 {
 	return w.scale * (value + (position-float64(index))*(w.values[next]-value))
 }
 
-// loads calculates the loads of all regions.
+// loads holds the write and read load curve of each region.
 type loads struct{ write, read []curve }
 
 func newLoads(s *Scenario) loads {
@@ -60,7 +60,7 @@ func newLoads(s *Scenario) loads {
 	return l
 }
 
-// at stores the load of each region at the time t in the slice to.
+// at fills the given slice with each region's load at time t.
 func (l loads) at(t int64, to []Load) {
 	for i := range to {
 		to[i] = Load{Write: l.write[i].at(t), Read: l.read[i].at(t)}

@@ -10,7 +10,7 @@ import (
 
 // Entry is a line of the decision log.
 type Entry struct {
-	// At is the step in which the decision was made.
+	// At is the scenario time of the decision, in seconds.
 	At     int64  `json:"at"`
 	Op     string `json:"op"`
 	Region int    `json:"region"`

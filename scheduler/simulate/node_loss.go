@@ -16,14 +16,14 @@ const (
 	maxRebuilds = 8
 )
 
-// lostReplica is a replica of a lost node that is to be rebuilt.
+// lostReplica is a failed node's replica that is waiting to be rebuilt.
 type lostReplica struct {
 	region, node int
 	after        int64
 }
 
-// loseNode takes a node away. It returns the leaders that take over, which lead at once. A region
-// whose only replica was on the node serves nothing from then on.
+// loseNode simulates the loss of a node and its replicas. It returns the resulting leader
+// failovers, which take effect immediately. A region that loses its only replica stays unavailable.
 func (c *cluster) loseNode(lost int, at int64) (elected []balance.Decision) {
 	c.visible.Nodes[lost].Live = false
 	c.abortCopies(lost, at)
@@ -46,8 +46,8 @@ func (c *cluster) loseNode(lost int, at int64) (elected []balance.Decision) {
 	return elected
 }
 
-// restart takes a node away for some time. It keeps its replicas, unless it stays away until they
-// are rebuilt. It returns the leaders that take over.
+// restart takes e.Node offline for e.For seconds and returns the resulting leader failovers. The
+// node keeps its replicas unless the outage exceeds rebuildAfter.
 func (c *cluster) restart(e Event, at int64) (elected []balance.Decision) {
 	if c.backAt[e.Node] = e.At + e.For; e.For > rebuildAfter {
 		return c.loseNode(e.Node, at)
@@ -63,7 +63,7 @@ func (c *cluster) restart(e Event, at int64) (elected []balance.Decision) {
 	return elected
 }
 
-// finishRestarts ends the restarts that are over.
+// finishRestarts brings nodes back online whose downtime has elapsed.
 func (c *cluster) finishRestarts(at int64) {
 	for node, back := range c.backAt {
 		if back <= at {
@@ -74,7 +74,7 @@ func (c *cluster) finishRestarts(at int64) {
 	}
 }
 
-// elect makes a live replica the leader at once, if there is one.
+// elect immediately fails the region over to its best live replica, if there is one.
 func (c *cluster) elect(constraints *placement.Cluster, region, from int, why string) []balance.Decision {
 	r := &c.visible.Regions[region]
 	live := slices.DeleteFunc(slices.Clone(r.Replicas), func(n int) bool { return !c.visible.Nodes[n].Live })
@@ -87,7 +87,7 @@ func (c *cluster) elect(constraints *placement.Cluster, region, from int, why st
 	return []balance.Decision{{Op: balance.Lead, Region: region, From: from, To: r.Replicas[0], Why: why}}
 }
 
-// constraints returns the current placement constraints.
+// constraints returns a placement checker for the current nodes and rules.
 func (c *cluster) constraints() *placement.Cluster {
 	nodes := make([]placement.Node, len(c.visible.Nodes))
 	for i, n := range c.visible.Nodes {
@@ -96,8 +96,7 @@ func (c *cluster) constraints() *placement.Cluster {
 	return placement.New(nodes, c.visible.Rules)
 }
 
-// abortCopies ends the copies from and to a lost node. Replicas that were being rebuilt begin
-// again.
+// abortCopies cancels the copies from and to the lost node. Interrupted rebuilds are queued again.
 func (c *cluster) abortCopies(lost int, at int64) {
 	c.copies = slices.DeleteFunc(c.copies, func(p replicaCopy) bool {
 		if p.source != lost && p.To != lost {
@@ -111,7 +110,7 @@ func (c *cluster) abortCopies(lost int, at int64) {
 	})
 }
 
-// rebuild begins to copy the replicas of lost nodes to the nodes with the lowest utilisation.
+// rebuild starts recreating lost replicas on the least utilised eligible nodes.
 func (c *cluster) rebuild(at int64) (decided []balance.Decision) {
 	if len(c.lost) == 0 {
 		return nil
@@ -145,7 +144,7 @@ func (c *cluster) rebuild(at int64) (decided []balance.Decision) {
 	return decided
 }
 
-// nodesWithoutReplica returns the live nodes without a replica of a region.
+// nodesWithoutReplica returns the live nodes that host no replica of r.
 func (c *cluster) nodesWithoutReplica(r *balance.Region) (nodes []int) {
 	for i, n := range c.visible.Nodes {
 		if n.Live && !slices.Contains(r.Replicas, i) {
@@ -155,7 +154,8 @@ func (c *cluster) nodesWithoutReplica(r *balance.Region) (nodes []int) {
 	return nodes
 }
 
-// bestNode returns the node with the lowest expected utilisation, among those that violate least.
+// bestNode returns the node with the least severe constraint violations. It breaks ties by the
+// lowest expected utilisation.
 func (c *cluster) bestNode(nodes []int, violates func(node int) placement.Constraints) int {
 	return slices.MinFunc(nodes, func(a, b int) int {
 		return cmp.Or(cmp.Compare(violates(a), violates(b)), cmp.Compare(c.expectedUtilisation(a), c.expectedUtilisation(b)))

@@ -2,31 +2,32 @@ package simulate
 
 import "github.com/metasrv/metasrv/scheduler/balance"
 
-// Policy returns the changes to make at a time. It must not change the cluster.
+// Policy is a balancing algorithm under test. It returns the changes to start at the given scenario
+// time, and must not modify c.
 type Policy func(at int64, c *balance.Cluster) []balance.Decision
 
 // Result is the outcome of a scenario.
 type Result struct {
-	// Figures has the Stats of the run.
+	// Figures holds the summary statistics of the run.
 	Figures
-	// Log has all decisions that were executed.
+	// Log lists all executed decisions.
 	Log []Entry
-	// Utilisation has the utilisation by step and node. It is NaN for an absent node.
+	// Utilisation is indexed by step and then by node. It is NaN while a node is offline.
 	Utilisation [][]float32
-	// SetBack is the reason why a policy was demoted to advice only, or "".
+	// SetBack is the reason why a policy was switched from mode auto to mode advise, or "".
 	SetBack string
-	// Violations has the number of regions that violate each of the scenario's rules in the end.
+	// Violations[i] is the number of regions that violate Scenario.Rules[i] at the end of the run.
 	Violations []int
 }
 
-// Play runs a scenario with a policy that sees the cluster as it is. Without a policy, nothing
-// moves.
+// Play simulates s with the given policy, which sees the cluster state without measurement noise. A
+// nil policy disables balancing.
 func Play(s *Scenario, policy Policy) *Result {
 	return newSimulation(s).run(policy, nil)
 }
 
-// PlayProduction runs a scenario with the scheduler of the metasrv leader, with its default
-// settings. The scheduler estimates capacities and speeds from what the nodes report.
+// PlayProduction simulates s with the real scheduler and its default settings. The scheduler
+// estimates capacities and speeds from simulated heartbeats.
 func PlayProduction(s *Scenario) *Result {
 	p := newSimulation(s)
 	p.histories.unit = unitOf(s)
@@ -51,8 +52,8 @@ func newSimulation(s *Scenario) *simulation {
 	return &simulation{cluster: newCluster(s), curves: newLoads(s), histories: newHistories(s), collector: newCollector()}
 }
 
-// run plays the history, and then the scenario. Unless observe is nil, it is called in each step of
-// the history.
+// run replays the warm-up period (Scenario.History) and then simulates the scenario. If observe is
+// not nil, it is called for each warm-up step.
 func (p *simulation) run(policy Policy, observe func(at int64)) *Result {
 	s := p.scenario
 	p.policy = policy
@@ -92,7 +93,7 @@ func (p *simulation) step(at int64) {
 	p.advance()
 }
 
-// execute begins a change, or counts it as refused.
+// execute starts the move or leader transfer d. An invalid d is only counted in Stats.Refused.
 func (p *simulation) execute(at int64, d balance.Decision) {
 	if !p.canExecute(d) {
 		p.collector.Refused++

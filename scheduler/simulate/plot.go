@@ -10,18 +10,18 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// The plot, in pixels.
+// Plot dimensions, in pixels.
 const (
 	plotWidth  = 1200
 	plotHeight = 480
 	plotLeft   = 50
 	plotTop    = 40
-	// plotPoints is how many points the line of a node has at most.
+	// plotPoints is the maximum number of points in each node's line.
 	plotPoints = 600
 )
 
-// Plot writes an SVG image with the utilisation of each node over time. A vertical line joins the
-// two nodes of each move and of each change of a leader. Its tooltip has the reason.
+// Plot writes an SVG chart of each node's utilisation over time. Each move or leader transfer is
+// drawn as a vertical line between its two nodes, with the reason as a tooltip.
 func (r *Result) Plot(w io.Writer, s *Scenario) error {
 	p := &plot{steps: len(r.Utilisation), step: s.Step, top: 1, lines: r.Utilisation}
 	for _, row := range r.Utilisation {
@@ -51,7 +51,7 @@ type plot struct {
 	out   bytes.Buffer
 	steps int
 	step  int64
-	// top is the highest utilisation.
+	// top is the utilisation at the top of the y axis.
 	top   float64
 	lines [][]float32
 }
@@ -81,7 +81,7 @@ func (p *plot) axes() {
 	}
 }
 
-// node draws the line of a node. Each point is the mean of some steps.
+// node draws the utilisation line of node n, averaging steps down to at most plotPoints points.
 func (p *plot) node(n int) {
 	bucket := max(1, (p.steps+plotPoints-1)/plotPoints)
 	fmt.Fprintf(&p.out, `<path fill="none" stroke="hsl(%d,65%%,45%%)" d="`, n*137%360)
@@ -92,7 +92,7 @@ func (p *plot) node(n int) {
 		for _, row := range p.lines[from:to] {
 			sum += float64(row[n])
 		}
-		if math.IsNaN(sum) { // the node was not there
+		if math.IsNaN(sum) { // the node was offline
 			draw = "M"
 			continue
 		}

@@ -14,12 +14,12 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// production is the policy that runs the scheduler of the metasrv leader. The scheduler sees only
-// what heartbeats would report.
+// production adapts the real scheduler to a simulator Policy. The scheduler sees only what
+// heartbeats would report.
 type production struct {
 	*simulation
 	scheduler *autoadmin.Offline
-	// records has the registration of each node.
+	// records holds the registration record of each node.
 	records []*storagepb.NodeRecord
 	noise   *rand.Rand
 }
@@ -53,7 +53,7 @@ func newProduction(p *simulation) *production {
 	return live
 }
 
-// heartbeats returns what the nodes report in this step.
+// heartbeats returns the simulated heartbeat status of each node for this step.
 func (p *production) heartbeats() []heartbeat.NodeStatus {
 	all := make([]heartbeat.NodeStatus, len(p.records))
 	for i, n := range p.visible.Nodes {
@@ -72,12 +72,13 @@ func (p *production) heartbeats() []heartbeat.NodeStatus {
 	return all
 }
 
-// observe lets the scheduler see a step before the time 0.
+// observe feeds the scheduler the heartbeats of one warm-up step, without planning.
 func (p *production) observe(at int64) {
 	p.scheduler.Observe(p.histories.time(at+p.scenario.Step), p.heartbeats())
 }
 
-// decide is a Policy. The scheduler's time is the end of the step, because it has seen its loads.
+// decide implements Policy. It runs the scheduler at the end of the step, because the step's loads
+// are already recorded.
 func (p *production) decide(at int64, _ *balance.Cluster) (decided []balance.Decision) {
 	var running []autoadmin.Procedure
 	for _, c := range p.copies {
@@ -103,7 +104,7 @@ func (p *production) decide(at int64, _ *balance.Cluster) (decided []balance.Dec
 	return decided
 }
 
-// tables yields the tables with their regions as they are now.
+// tables yields each table with the current state of its regions.
 func (p *production) tables(yield func(autoadmin.Table) bool) {
 	var regions []balance.Region
 	for k, positions := range p.histories.tables {

@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// byteOrderMark is what editors on Windows write at the beginning of a file.
+// byteOrderMark is the UTF-8 BOM, which some Windows editors prepend to files.
 const byteOrderMark = "\ufeff"
 
-// Read reads a scenario as JSON, which may be gzipped. The error names what is wrong with it.
+// Read parses and validates a scenario in JSON, which may be gzipped.
 func Read(r io.Reader) (*Scenario, error) {
 	s, err := decode(r)
 	if err != nil {
@@ -33,7 +33,7 @@ func decode(r io.Reader) (*Scenario, error) {
 		content = bufio.NewReader(unpacked)
 	}
 	if mark, _ := content.Peek(len(byteOrderMark)); string(mark) == byteOrderMark {
-		_, _ = content.Discard(len(mark)) // it is buffered
+		_, _ = content.Discard(len(mark)) // can't fail after Peek
 	}
 	d := json.NewDecoder(content)
 	d.DisallowUnknownFields()
@@ -72,7 +72,7 @@ func describeError(err error) error {
 	return errors.New(strings.TrimPrefix(err.Error(), "json: "))
 }
 
-// jsonTypeName names the JSON type for a Go type.
+// jsonTypeName describes the JSON type expected for t, for error messages.
 func jsonTypeName(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Map:

@@ -10,15 +10,15 @@ import (
 	"strconv"
 )
 
-// Recorder writes the load history of a real cluster as a scenario. It writes the loads of each
-// region at once, so its memory doesn't depend on the length of the history.
+// Recorder writes the load history of a real cluster as a scenario. It streams each region's loads
+// to the output instead of keeping them in memory.
 type Recorder struct {
 	w       *bufio.Writer
 	regions []recordedRegion
 	series  int
 	// first and last are the beginning and the end of the load history, in Unix seconds.
 	first, last int64
-	// loads has the load of each node in each hour since 1970.
+	// loads holds each node's hourly load, keyed by hours since the Unix epoch.
 	loads []map[int64]float64
 	// hasReplica marks the nodes that have a replica.
 	hasReplica []bool
@@ -26,22 +26,24 @@ type Recorder struct {
 
 // RegionHistory is the load history of a region, with its current placement.
 type RegionHistory struct {
-	// Region has neither Write nor Read.
+	// Region describes the placement. Its own Write and Read fields are left empty.
 	Region
-	// Start is the beginning of the first mean, in Unix seconds. Step is the time from one mean to
-	// the next, and Length is the time of each mean. Both are in seconds.
+	// Write[i] and Read[i] are averages over Length seconds, starting at the Unix time Start +
+	// i*Step.
 	Start, Step, Length int64
-	// Write and Read have the mean loads, in the unit of the capacities. They have the same length.
+	// Write and Read hold the mean loads, in the same unit as Node.Capacity. They have the same
+	// length.
 	Write, Read []float32
 }
 
-// recordedRegion is a region without its loads. middle is the time of the first load.
+// recordedRegion is a region whose load series are already written. firstMidpoint is the midpoint
+// of its first load interval, in Unix seconds.
 type recordedRegion struct {
 	Region
 	middle float64
 }
 
-// NewRecorder returns a recorder for a cluster with a number of nodes.
+// NewRecorder returns a Recorder that writes to w, for a cluster with the given number of nodes.
 func NewRecorder(w io.Writer, nodes int) *Recorder {
 	r := &Recorder{w: bufio.NewWriter(w), first: math.MaxInt64, loads: make([]map[int64]float64, nodes), hasReplica: make([]bool, nodes)}
 	for i := range r.loads {
@@ -51,10 +53,10 @@ func NewRecorder(w io.Writer, nodes int) *Recorder {
 	return r
 }
 
-// print writes text. The writer keeps an error until the end.
+// print writes text. It ignores errors, because bufio.Writer reports them at the final Flush.
 func (r *Recorder) print(text string) { _, _ = r.w.WriteString(text) }
 
-// Add adds a region.
+// Add writes the load series of one region and remembers its placement for Finish.
 func (r *Recorder) Add(p RegionHistory) {
 	region := recordedRegion{Region: p.Region, middle: float64(p.Start) + float64(p.Length)/2}
 	if n := int64(len(p.Write)); n > 0 {
@@ -68,7 +70,8 @@ func (r *Recorder) Add(p RegionHistory) {
 	r.regions = append(r.regions, region)
 }
 
-// addSeries writes a series, and returns the load that consists of it. An idle region needs none.
+// addSeries writes values as a named series and returns a Part that references it. If all values
+// are zero, it writes nothing and returns nil.
 func (r *Recorder) addSeries(step int64, values []float32) []Part {
 	idle := true
 	for _, v := range values {
@@ -86,13 +89,14 @@ func (r *Recorder) addSeries(step int64, values []float32) []Part {
 	for _, v := range values {
 		b = append(strconv.AppendFloat(b, float64(v), 'g', 4, 32), ',')
 	}
-	// The last value is repeated, because the series begins again after it.
+	// Repeat the last value. A series wraps around, so its final interval would otherwise be
+	// interpolated towards the first value.
 	b = strconv.AppendFloat(b, float64(values[len(values)-1]), 'g', 4, 32)
 	r.print(string(b) + "]}")
 	return []Part{{Series: name, Scale: 1}}
 }
 
-// addLoads adds the loads to the nodes on which the region is now.
+// addLoads adds the region's loads to the hourly totals of the nodes that currently host it.
 func (r *Recorder) addLoads(p RegionHistory) {
 	const hour = 3600
 	for k, node := range p.Replicas {
@@ -115,32 +119,32 @@ func (r *Recorder) addLoads(p RegionHistory) {
 }
 
 const (
-	// maxRecordedDuration is the longest part of the load history that is simulated. The policy
-	// gets the earlier part as its history.
+	// maxRecordedDuration caps the simulated part of a recording, in seconds. Earlier data becomes
+	// the warm-up history.
 	maxRecordedDuration = 24 * 3600
-	// minRecordedDuration is the shortest history and the shortest duration. A shorter load history
-	// is repeated, because a policy needs some load windows to act.
+	// minRecordedDuration is the minimum Scenario.History and Scenario.Duration of a recording, in
+	// seconds. Shorter data is looped, because a policy needs several load windows before it acts.
 	minRecordedDuration = 3600
-	// assumedPeakUtilisation is the utilisation in the busiest hour of a cluster without known
-	// capacities.
+	// assumedPeakUtilisation is used to estimate unknown capacities: the busiest node is assumed to
+	// reach this utilisation in its busiest hour.
 	assumedPeakUtilisation = 0.7
 	// Scenarios with more than manyRegions regions use longer time steps.
 	manyRegions = 10_000
 )
 
-// ErrNoHistory means that no load is known.
+// ErrNoHistory is returned by Finish if no region has recorded load.
 var ErrNoHistory = errors.New("no load is known yet")
 
-// Recorded has the parts of a recorded cluster other than its regions.
+// Recorded holds the name, nodes and placement rules of a recorded cluster.
 type Recorded struct {
 	Name string
-	// Nodes has each node. A capacity of 0 is unknown. Such nodes get a capacity by which the
-	// busiest of them was 70 % used in its busiest hour. A node with a replica is never absent.
+	// Nodes lists the datanodes. A capacity of 0 means unknown, and is estimated by assuming a peak
+	// hourly utilisation of 70 %. Absent is ignored for a node that hosts a replica.
 	Nodes []Node
 	Rules []Rule
 }
 
-// End is like Finish, for nodes of which only the capacities are known.
+// End is like Finish, but takes only a name and the capacity of each node.
 func (r *Recorder) End(name string, capacities []float64) error {
 	c := Recorded{Name: name}
 	for _, capacity := range capacities {
@@ -209,8 +213,8 @@ func separator(i int) string {
 	return ",\n"
 }
 
-// printJSON writes a value between two texts.
+// printJSON writes before, the JSON encoding of value, and after.
 func (r *Recorder) printJSON(value any, before, after string) {
-	b, _ := json.Marshal(value) // numbers and strings only
+	b, _ := json.Marshal(value) // can't fail for plain numbers and strings
 	r.print(before + string(b) + after)
 }

@@ -10,18 +10,21 @@ import (
 	"github.com/metasrv/metasrv/scheduler/usage"
 )
 
-// RecordedNodes has the datanodes of a cluster, with the capacities that the scheduler computes.
+// RecordedNodes holds the datanodes of a real cluster, with capacities computed as in the
+// scheduler.
 type RecordedNodes struct {
 	listed     []*metasrvpb.Node
 	usage      []usage.Datanode
 	capacities usage.Capacities
 }
 
-// RecordNodes computes the capacities of datanodes. minutes returns a datanode's recent load per
-// minute, and is only called if the capacities must be assumed. RecordNodes returns its errors.
-func RecordNodes(listed []*metasrvpb.Node, minutes func(node uint64) ([]*metasrvpb.LoadInterval, error)) (*RecordedNodes, error) {
+// RecordNodes computes the capacities of the listed datanodes. If the capacities must be estimated
+// from load, it calls fetchMinutes for each datanode's recent per-minute loads. It fails only if
+// fetchMinutes fails.
+func RecordNodes(listed []*metasrvpb.Node, fetchMinutes func(node uint64) ([]*metasrvpb.LoadInterval, error)) (*RecordedNodes, error) {
 	r := &RecordedNodes{listed: listed}
-	// If the scheduler balances no datanode, the scenario shows what it would do with all of them.
+	// Mark the datanodes excluded from balancing as absent. If all are excluded, keep them all, so
+	// that the scenario isn't empty.
 	some := slices.ContainsFunc(listed, isBalanced)
 	for _, n := range listed {
 		d := usageOf(n)
@@ -32,9 +35,10 @@ func RecordNodes(listed []*metasrvpb.Node, minutes func(node uint64) ([]*metasrv
 		r.capacities.AtLeast(usage.MinCapacity, r.usage)
 		return r, nil
 	}
-	// Assumed capacities follow the load, which a single report doesn't show.
+	// The capacities must be estimated from the load. A single heartbeat is too noisy for that, so
+	// use the mean of the last load window.
 	for i, n := range listed {
-		recent, err := minutes(n.GetPeer().GetId())
+		recent, err := fetchMinutes(n.GetPeer().GetId())
 		if err != nil {
 			return nil, err
 		}
@@ -48,13 +52,13 @@ func RecordNodes(listed []*metasrvpb.Node, minutes func(node uint64) ([]*metasrv
 	return r, nil
 }
 
-// isBalanced reports whether the scheduler moves load from and to a datanode.
+// isBalanced reports whether datanode n takes part in load balancing.
 func isBalanced(n *metasrvpb.Node) bool {
 	return n.State == metasrvpb.NodeState_NODE_STATE_LIVE && n.Drain == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED &&
 		n.GetInfo().GetKeepsLeases() && !n.Legacy && n.GetInfo().GetGroup() == ""
 }
 
-// usageOf returns the stated capacity of a datanode, and its last report.
+// usageOf returns the declared capacity of n and the load in its last heartbeat.
 func usageOf(n *metasrvpb.Node) usage.Datanode {
 	c := n.GetInfo().GetCapacity()
 	return usage.Datanode{
@@ -66,7 +70,7 @@ func usageOf(n *metasrvpb.Node) usage.Datanode {
 	}
 }
 
-// meanOfWindow returns the mean load of the minutes in the last load.Window.
+// meanOfWindow averages the per-minute loads of the last load.Window.
 func meanOfWindow(minutes []*metasrvpb.LoadInterval) (mean usage.Measured) {
 	minutes = minutes[max(0, len(minutes)-load.Window/60):]
 	for _, m := range minutes {
@@ -76,7 +80,7 @@ func meanOfWindow(minutes []*metasrvpb.LoadInterval) (mean usage.Measured) {
 	return mean
 }
 
-// Positions returns the position of each node in the scenario, by its id.
+// Positions maps each node id to its index in Scenario.Nodes.
 func (r *RecordedNodes) Positions() map[uint64]int {
 	positions := make(map[uint64]int, len(r.listed))
 	for i, n := range r.listed {
@@ -85,7 +89,7 @@ func (r *RecordedNodes) Positions() map[uint64]int {
 	return positions
 }
 
-// Weigh converts write loads to read capacity units.
+// Weigh converts write loads to the equivalent read capacity units.
 func (r *RecordedNodes) Weigh(writes []float32) []float32 {
 	weighted := make([]float32, len(writes))
 	for i, w := range writes {
@@ -94,8 +98,9 @@ func (r *RecordedNodes) Weigh(writes []float32) []float32 {
 	return weighted
 }
 
-// Nodes returns the nodes of the scenario. A node that the scheduler leaves alone is absent. It
-// has its stated capacity if the others do, and their mean capacity otherwise.
+// Nodes returns the nodes of the scenario. A node that is excluded from balancing is marked Absent.
+// Its capacity is its declared value if the cluster uses declared capacities, and the cluster mean
+// otherwise.
 func (r *RecordedNodes) Nodes() []Node {
 	sum, count := 0.0, 0.0
 	for _, capacity := range r.capacities.Of {

@@ -6,19 +6,20 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// RecordedRules has the placement rules of a cluster, and the tables to which they apply.
+// RecordedRules collects the placement rules of a real cluster and the tables to which they apply.
 type RecordedRules struct {
 	rules placement.Rules
-	// tables has the numbers of the tables of each rule.
+	// tables[i] lists the numbers of the tables that rules[i] applies to.
 	tables [][]int
 }
 
-// RecordRules returns the rules of a cluster, without tables.
+// RecordRules returns a RecordedRules for the given rules. Use Add to register the tables.
 func RecordRules(rules []*metasrvpb.PlacementRule) *RecordedRules {
 	return &RecordedRules{rules: rules, tables: make([][]int, len(rules))}
 }
 
-// Add adds the table of a region to its rules. The regions of a table must follow each other.
+// Add registers table with each rule that matches name. Repeated calls for the same table must be
+// consecutive.
 func (r *RecordedRules) Add(table int, name *metasrvpb.TableName) {
 	for _, i := range r.rules.Positions(metasrv.TableName{Catalog: name.GetCatalogName(), Schema: name.GetSchemaName(), Table: name.GetTableName()}) {
 		if known := r.tables[i]; len(known) == 0 || known[len(known)-1] != table {
@@ -27,11 +28,11 @@ func (r *RecordedRules) Add(table int, name *metasrvpb.TableName) {
 	}
 }
 
-// Rules returns the rules that apply to a recorded table.
+// Rules returns the rules that apply to at least one recorded table.
 func (r *RecordedRules) Rules() (rules []Rule) {
 	for i, rule := range r.rules.All() {
 		if len(r.tables[i]) == 0 {
-			continue // a scenario would apply it to all tables
+			continue // an empty Tables list would mean "all tables"
 		}
 		recorded := Rule{Name: rule.Name, Require: rule.Require, Forbid: rule.Forbid, Spread: rule.Spread, Leaders: rule.Leaders}
 		if r.rules[i].TableName != nil {

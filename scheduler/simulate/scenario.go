@@ -2,24 +2,23 @@ package simulate
 
 import "slices"
 
-// Scenario is a cluster with its load over time. Times are in seconds, and 0 is the time of the
-// first step. Nodes, regions and tables are named by their positions, which begin at 0.
+// Scenario describes a cluster and its load over time. Times are in seconds from the first step.
+// Nodes, regions and tables are identified by zero-based indexes.
 type Scenario struct {
 	Name string `json:"name"`
-	// Step is the time between two steps.
+	// Step is the length of one simulation step, in seconds.
 	Step int64 `json:"step"`
-	// History is how long before 0 the policy knows the loads of the regions.
+	// History is the length of the warm-up period before time 0, which fills the load histories.
 	History  int64 `json:"history"`
 	Duration int64 `json:"duration"`
-	// CopyMBps is the bandwidth that all copies of a node share, in MB/s.
+	// CopyMBps is each node's total bandwidth for replica copies, in MB/s.
 	CopyMBps float64 `json:"copy_mbps"`
-	// CopyCost is the load on each end of a copy for each MB/s.
+	// CopyCost is the load that a replica copy adds to both its source and its target, per MB/s.
 	CopyCost float64 `json:"copy_cost"`
-	// LeadCost is the load of leading a region with followers, relative to its writes. No node
-	// reports it.
+	// LeadCost is a region leader's replication overhead, as a fraction of the region's write load.
+	// Nodes don't report it as load.
 	LeadCost float64 `json:"lead_cost,omitempty"`
-	// Noise is the standard deviation of the CPU usage that a node reports in a step, relative to
-	// the true one.
+	// Noise is the relative standard deviation of the random error in the reported CPU usage.
 	Noise   float64           `json:"noise,omitempty"`
 	Rules   []Rule            `json:"rules,omitempty"`
 	Nodes   []Node            `json:"nodes"`
@@ -32,15 +31,15 @@ type Scenario struct {
 type Node struct {
 	// Capacity is the load at which the node is fully used.
 	Capacity float64 `json:"capacity"`
-	// Absent means that the node is not there until an event adds it.
+	// Absent means that the node is offline until an EventAdd adds it.
 	Absent bool `json:"absent,omitempty"`
 	// Unstated means that the node doesn't report its capacity.
 	Unstated bool `json:"unstated,omitempty"`
 	// BaseCPU is the background CPU usage that the node reports on top of its load. The stats
 	// exclude it.
 	BaseCPU float64 `json:"base_cpu,omitempty"`
-	// Labels are matched by placement rules. The labels zone, rack and host are failure domains.
-	// The pointer keeps nodes comparable.
+	// Labels are matched by placement rules. The labels zone, rack and host define failure domains.
+	// The field is a pointer so that Node stays comparable with ==.
 	Labels *map[string]string `json:"labels,omitempty"`
 	// DiskMB is the size of the disk, or 0 if it is unknown.
 	DiskMB float64 `json:"disk_mb,omitempty"`
@@ -53,7 +52,7 @@ func (n Node) labels() map[string]string {
 	return *n.Labels
 }
 
-// Rule is a placement rule. Its fields mean the same as those of placement.Rule.
+// Rule is the JSON form of a placement.Rule.
 type Rule struct {
 	Name    string            `json:"name"`
 	Require map[string]string `json:"require,omitempty"`
@@ -64,7 +63,7 @@ type Rule struct {
 	Tables []int `json:"tables,omitempty"`
 }
 
-// rulesOf returns the positions of the rules that apply to a table.
+// rulesOf returns the indexes in s.Rules of the rules that apply to table.
 func (s *Scenario) rulesOf(table int) (positions []int) {
 	for i, r := range s.Rules {
 		if len(r.Tables) == 0 || slices.Contains(r.Tables, table) {
@@ -74,50 +73,49 @@ func (s *Scenario) rulesOf(table int) (positions []int) {
 	return positions
 }
 
-// Region is a region of a scenario.
+// Region describes a simulated region: its size, initial placement and load.
 type Region struct {
 	Table int `json:"table"`
-	// MB is the size at the beginning.
+	// MB is the initial size in megabytes.
 	MB float64 `json:"mb"`
-	// Grow is how many MB the region grows for each unit of write load in an hour.
+	// Grow is the growth rate, in MB per hour per unit of write load.
 	Grow float64 `json:"grow"`
-	// FollowerReads means that the followers serve the reads, if there are any.
+	// FollowerReads means that followers serve the reads, unless the region has only one replica.
 	FollowerReads bool `json:"follower_reads,omitempty"`
-	// Replicas are the nodes with a replica. The first one leads.
+	// Replicas lists the indexes of the nodes that host a replica, leader first.
 	Replicas []int  `json:"replicas"`
 	Write    []Part `json:"write"`
 	Read     []Part `json:"read"`
 }
 
-// Part is one part of a load: a series, shifted in time and scaled.
+// Part is one additive term of a region's load: a named Series, shifted in time and scaled.
 type Part struct {
 	Series string  `json:"series"`
 	Shift  float64 `json:"shift"`
 	Scale  float64 `json:"scale"`
 }
 
-// Series has values at equal distances. Between two values it is linear, and after the last value
-// it begins again.
+// Series is a periodic time series with one value every Step seconds, linearly interpolated.
 type Series struct {
 	Step   float64   `json:"step"`
 	Values []float64 `json:"values"`
 }
 
-// The kinds of events.
+// Values of Event.Kind.
 const (
-	// EventAdd adds an absent node.
+	// EventAdd brings an absent node online.
 	EventAdd = "add"
-	// EventLose loses a node with its replicas.
+	// EventLose simulates the failure of a node and the loss of its replicas.
 	EventLose = "lose"
 	// EventSlow changes the capacity of a node to its initial capacity × Factor. The node doesn't
 	// report the change.
 	EventSlow = "slow"
-	// EventRestart takes a node away for the time For. After more than 10 minutes it returns
-	// without replicas.
+	// EventRestart takes a node offline for Event.For seconds. If the outage exceeds 10 minutes,
+	// the node comes back without replicas.
 	EventRestart = "restart"
 )
 
-// Event is something that happens to a node.
+// Event is a scheduled addition, failure, slowdown or restart of a node.
 type Event struct {
 	At     int64   `json:"at"`
 	Kind   string  `json:"kind"`

@@ -3,40 +3,40 @@ package simulate
 import "slices"
 
 const (
-	quarterHour = 900 // of an hour, in seconds
+	quarterHour = 900 // seconds
 	hour        = 3600
 	// hotUtilisation is the utilisation above which a node is hot.
 	hotUtilisation = 0.9
 	// evenCV is the coefficient of variation below which the load is even.
 	evenCV = 0.1
-	// never is reported in place of a number of minutes if the load never became even.
+	// never is the value of Stats.Settle and Stats.AfterEvent if the load never became even.
 	never = -1
 )
 
-// Stats describes how evenly the nodes were used, and how many changes that took. A time is -1 if
-// the load never became even.
+// Stats summarizes how evenly the nodes were loaded and how many changes the policy made.
 type Stats struct {
-	// CV is the coefficient of variation of the live nodes' utilisation: its mean, and its mean in
-	// the worst quarter of an hour.
+	// CV is the coefficient of variation of the live nodes' utilisation, averaged over the run.
+	// MaxCV is its highest 15-minute average.
 	CV    float64 `json:"cv"`
 	MaxCV float64 `json:"cv_max"`
 	// PeakP50 and PeakP99 are percentiles of the utilisation of the busiest node.
 	PeakP50 float64 `json:"peak_p50"`
 	PeakP99 float64 `json:"peak_p99"`
-	// Hot is the fraction of the time in which a node was above 90 %.
+	// Hot is the fraction of the time in which any node exceeded 90 % utilisation.
 	Hot float64 `json:"hot"`
 	// Overload is the utilisation above 100 %, summed over nodes and minutes.
 	Overload float64 `json:"overload"`
-	// Moves counts moved replicas, GB is their size, and Leads counts changes of leaders.
+	// Moves counts replica moves, GB is their total size, and Leads counts leader transfers.
 	Moves int     `json:"moves"`
 	GB    float64 `json:"gb"`
 	Leads int     `json:"leads"`
-	// Returns counts replicas and leaders that went back to where they were within an hour.
+	// Returns counts the moves and leader transfers that reversed a change made within the previous
+	// hour.
 	Returns int `json:"returns"`
-	// Refused counts decisions that were impossible.
+	// Refused counts the invalid decisions that the simulator rejected.
 	Refused int `json:"refused"`
-	// Settle is the number of minutes until the load was even. AfterEvent is the same from the
-	// first time that a node was added or lost. It is 0 without such an event.
+	// Settle is the number of minutes until the load became even, or -1 if it never did. AfterEvent
+	// is the same, measured from the first node addition or loss, or 0 without such an event.
 	Settle     int `json:"settle"`
 	AfterEvent int `json:"after_event"`
 }
@@ -68,8 +68,8 @@ func (g *collector) stats(s *Scenario) Stats {
 	return f
 }
 
-// quarterHourCVs returns the mean coefficient of variation of each quarter of an hour from a time
-// on.
+// quarterHourCVs returns the mean coefficient of variation of each 15-minute period, starting at
+// the scenario time from.
 func (g *collector) quarterHourCVs(s *Scenario, from int64) (means []float64) {
 	steps := int(max(1, quarterHour/s.Step))
 	for part := range slices.Chunk(g.cv[(from+s.Step-1)/s.Step:], steps) {
@@ -78,7 +78,8 @@ func (g *collector) quarterHourCVs(s *Scenario, from int64) (means []float64) {
 	return means
 }
 
-// minutesUntilEven returns how many minutes after a time the first even quarter of an hour began.
+// minutesUntilEven returns the minutes from the given time to the first 15-minute period with a
+// mean CV below evenCV, or -1 if there is none.
 func (g *collector) minutesUntilEven(s *Scenario, from int64) int {
 	i := slices.IndexFunc(g.quarterHourCVs(s, from), func(cv float64) bool { return cv < evenCV })
 	if i < 0 {

@@ -1,5 +1,6 @@
-// Package clustertest has a cluster in memory, for tests of the metasrv leader's loops. Its state
-// machine runs the real commands. Its datanodes send heartbeats only when a test asks for them.
+// Package clustertest provides an in-memory cluster for testing the metasrv leader's loops. Its
+// state machine runs the real commands. Its datanodes send heartbeats only when a test triggers
+// them.
 package clustertest
 
 import (
@@ -27,20 +28,20 @@ import (
 // Cluster is a state machine with helpers for tests.
 type Cluster struct {
 	*memory.Node
-	// Quarantined puts the state in quarantine.
+	// Quarantined makes View report the quarantine that follows a restore.
 	Quarantined atomic.Bool
-	// SequentialNumbers keeps the region numbers 0 to n-1 in new tables. If it is false, regions
-	// get the ids that RegionID returns.
+	// SequentialNumbers makes new tables number their regions 0 to n-1. By default they use the
+	// shuffled numbers of RegionID.
 	SequentialNumbers bool
 	// OnPropose, if set, is called before each command. If it returns an error, the command is
 	// refused. It must be set before the loops start.
 	OnPropose func(state.Proposal) error
 	t         testing.TB
-	// cached has the replicas of the latest state that a heartbeat has read.
+	// cached caches the replica placements for the most recently read state.
 	cached atomic.Pointer[placements]
 }
 
-// Propose executes a command.
+// Propose calls the OnPropose hook, if any, and then applies the command p.
 func (c *Cluster) Propose(ctx context.Context, p state.Proposal) (state.Result, error) {
 	if c.OnPropose != nil {
 		if err := c.OnPropose(p); err != nil {
@@ -90,7 +91,7 @@ func (c *Cluster) Must(kind storagepb.CommandKind, command proto.Message) state.
 	return result
 }
 
-// Register registers a datanode that holds leases.
+// Register registers a datanode that supports leases, without opening a heartbeat stream.
 func (c *Cluster) Register(id metasrv.NodeID) {
 	c.t.Helper()
 	c.Must(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, &storagepb.RegisterNode{
@@ -98,26 +99,25 @@ func (c *Cluster) Register(id metasrv.NodeID) {
 	})
 }
 
-// Name returns the full name of a table.
+// Name qualifies table with the default catalog and schema.
 func Name(table string) *metasrvpb.TableName {
 	return &metasrvpb.TableName{CatalogName: metasrv.DefaultCatalog, SchemaName: metasrv.DefaultSchema, TableName: table}
 }
 
-// CreateTable creates a PUBLIC table with a number of regions. Each node gets a replica of each
-// region. The first node leads all regions.
+// CreateTable creates a PUBLIC table with the given number of regions. Each node gets a replica of
+// each region. The first node leads all regions.
 func (c *Cluster) CreateTable(name string, regions int, nodes ...metasrv.NodeID) metasrv.TableID {
 	c.t.Helper()
 	return c.create(name, slices.Repeat([][]metasrv.NodeID{nodes}, regions))
 }
 
-// CreateSpread creates a PUBLIC table with one region for each node. The node has the only replica
-// of its region.
+// CreateSpread creates a PUBLIC table with one single-replica region on each of the given nodes.
 func (c *Cluster) CreateSpread(name string, nodes ...metasrv.NodeID) metasrv.TableID {
 	c.t.Helper()
 	return c.create(name, slices.Collect(slices.Chunk(nodes, 1)))
 }
 
-// create creates a PUBLIC table. placed has the nodes of each region, the leader first.
+// create creates a PUBLIC table. placed[i] lists the nodes of region i, leader first.
 func (c *Cluster) create(name string, placed [][]metasrv.NodeID) metasrv.TableID {
 	c.t.Helper()
 	regions := len(placed)

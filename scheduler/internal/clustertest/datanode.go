@@ -13,10 +13,10 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Datanode is a datanode with a heartbeat stream. It has the replicas that the state places on it.
-// It sends heartbeats only when a test asks for them.
+// Datanode is a fake datanode with a heartbeat stream. It reports the replicas that the routes
+// assign to it. It sends heartbeats only when a test triggers them.
 type Datanode struct {
-	// Lacks has the replicas that the node doesn't report.
+	// Lacks is the set of replicas to leave out of heartbeats.
 	Lacks map[metasrv.ReplicaID]bool
 	// OnReport, if set, can add statistics to each report.
 	OnReport func(*metasrvpb.HeartbeatRequest)
@@ -37,8 +37,8 @@ func (c *Cluster) Connect(id metasrv.NodeID, tracker *heartbeat.Tracker, dispatc
 	return c.ConnectIn("", id, tracker, dispatcher)
 }
 
-// ConnectIn is like Connect, for a datanode in a group. When the datanode is elected as the writer
-// of its group, it begins to write with its next heartbeat.
+// ConnectIn is like Connect for a member of a replication group. If elected as the group's writer,
+// the datanode reports that role in its next heartbeat.
 func (c *Cluster) ConnectIn(group string, id metasrv.NodeID, tracker *heartbeat.Tracker, dispatcher *heartbeat.Dispatcher) *Datanode {
 	c.t.Helper()
 	d := &Datanode{c: c, id: id, info: info(id), Lacks: map[metasrv.ReplicaID]bool{}}
@@ -50,7 +50,8 @@ func (c *Cluster) ConnectIn(group string, id metasrv.NodeID, tracker *heartbeat.
 	return d
 }
 
-// ConnectTo opens another heartbeat stream, also in a new term, and sends a heartbeat.
+// ConnectTo reopens the heartbeat stream to tracker, which may belong to a new leader term, and
+// sends a heartbeat.
 func (d *Datanode) ConnectTo(tracker *heartbeat.Tracker, dispatcher *heartbeat.Dispatcher) error {
 	if d.session != nil {
 		d.Disconnect()
@@ -62,8 +63,8 @@ func (d *Datanode) ConnectTo(tracker *heartbeat.Tracker, dispatcher *heartbeat.D
 	return err
 }
 
-// ReplaceDisk starts the datanode again with an empty disk. It is silent for a minute first,
-// because a node id can't be taken from a process that sends heartbeats.
+// ReplaceDisk restarts the datanode with an empty disk. It first sleeps for a minute, because the
+// node id can't be reused while the old process still appears live.
 func (d *Datanode) ReplaceDisk(tracker *heartbeat.Tracker, dispatcher *heartbeat.Dispatcher) {
 	d.c.t.Helper()
 	time.Sleep(time.Minute)
@@ -80,10 +81,11 @@ func (d *Datanode) Restart(tracker *heartbeat.Tracker, dispatcher *heartbeat.Dis
 	}
 }
 
-// Disconnect ends the heartbeat stream.
+// Disconnect closes the heartbeat stream.
 func (d *Datanode) Disconnect() { d.session.Close() }
 
-// Beat sends a full report, and returns the response.
+// Beat sends a heartbeat with a full replica report, and returns the response. It fails the test on
+// error.
 func (d *Datanode) Beat() *metasrvpb.HeartbeatResponse {
 	d.c.t.Helper()
 	resp, err := d.TryBeat()
@@ -124,13 +126,13 @@ func (d *Datanode) TryBeat() (*metasrvpb.HeartbeatResponse, error) {
 	return resp, err
 }
 
-// Writes reports whether the node knows itself as the writer of its group. It stops writing when it
-// is told to hand over.
+// Writes reports whether the node considers itself the writer of its group and has not been told to
+// step down.
 func (d *Datanode) Writes() bool {
 	return d.group.GetWriter().GetId() == uint64(d.id) && !d.group.GetHandingOver()
 }
 
-// reportGroup adds the group's part of a report. The writer reports all members as in sync.
+// reportGroup adds the replication group status to req. The writer reports all members as in sync.
 func (d *Datanode) reportGroup(req *metasrvpb.HeartbeatRequest) {
 	if d.info.GetGroup() == "" {
 		return

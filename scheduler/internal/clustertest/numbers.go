@@ -7,9 +7,9 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// RegionID returns the id of the region at a position in the route of a test table. The region
-// numbers are 3, 0, 9, 6 and so on. They have gaps and are out of order, so code that takes a
-// number for a position fails.
+// RegionID returns the id of the region at the given index in a test table's route. The region
+// numbers are deliberately sparse and unordered (3, 0, 9, 6, ...), to expose code that confuses
+// numbers with indexes.
 func RegionID(table metasrv.TableID, position uint32) metasrv.RegionID {
 	return metasrv.NewRegionID(table, 3*(position^1))
 }
@@ -26,7 +26,7 @@ func putRoute(tx state.Tx, route *storagepb.RouteRecord) (*storagepb.RouteRecord
 	return &storagepb.RouteRecord{}, nil
 }
 
-// renumber gives the regions of a new table the ids that RegionID returns.
+// renumber rewrites route with the shuffled region ids of RegionID.
 func (c *Cluster) renumber(route *storagepb.RouteRecord) {
 	c.t.Helper()
 	for i, region := range route.Regions {

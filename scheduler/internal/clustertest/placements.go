@@ -10,14 +10,15 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// placements has the replicas of one state. Simulated hours have many heartbeats and few commands.
+// placements indexes the replicas of one state version by node and by region. It is cached because
+// tests send many heartbeats between state changes.
 type placements struct {
 	view     state.View
 	onNode   map[metasrv.NodeID][]heartbeat.Placement
 	ofRegion map[metasrv.RegionID][]heartbeat.Placement
 }
 
-// placed returns the replicas of the current state.
+// placed returns the replica placements of the current state, from the cache if possible.
 func (c *Cluster) placed() (*placements, error) {
 	view := c.Node.View()
 	if p := c.cached.Load(); p != nil && p.view == view {
@@ -34,8 +35,9 @@ func (c *Cluster) placed() (*placements, error) {
 	return all, nil
 }
 
-// Replicate adds changes of in-sync sets to a report, for the regions that the datanode leads. The
-// replicas on the datanodes in behind are not in sync. All others are, so a copy ends at once.
+// Replicate simulates instant replication by adding in-sync set changes to req for the regions that
+// its sender leads. Replicas on laggingNodes are reported as out of sync, and all others as in
+// sync.
 func (c *Cluster) Replicate(req *metasrvpb.HeartbeatRequest, behind ...metasrv.NodeID) {
 	placed, err := c.placed()
 	if err != nil {

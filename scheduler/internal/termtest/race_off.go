@@ -2,5 +2,5 @@
 
 package termtest
 
-// Race says that the race detector is on.
+// Race is true if the race detector is enabled.
 const Race = false

@@ -1,4 +1,5 @@
-// Package termtest starts terms of a metasrv leader in memory, for tests of its loops.
+// Package termtest runs an in-memory leader term (control.Term) for testing the metasrv leader's
+// loops.
 package termtest
 
 import (
@@ -12,14 +13,14 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// Node is the replicated part of a member, such as a clustertest.Cluster.
+// Node is the replicated state machine that a term runs on, such as a clustertest.Cluster.
 type Node interface {
 	control.Node
 	Now() state.LeaderTime
 }
 
-// Begin begins a term with the default configuration. change functions can modify it. The test must
-// start the loops itself.
+// Begin starts a leader term with the default configuration, modified by opts. The test must start
+// the loops itself.
 func Begin(t testing.TB, node Node, number uint64, change ...func(*control.Config)) *control.Term {
 	t.Helper()
 	cfg := control.Config{
@@ -36,8 +37,8 @@ func Begin(t testing.TB, node Node, number uint64, change ...func(*control.Confi
 	return term
 }
 
-// Run runs loops of a term, together with the term's own loops. The returned function ends them,
-// and waits for them.
+// Run starts the given loops and the term's built-in loops in the background. The returned function
+// stops them and waits until they exit.
 func Run(term *control.Term, loops ...func(context.Context)) (end func()) {
 	ctx, cancel := context.WithCancel(term.Context())
 	ended := make(chan struct{})
@@ -51,8 +52,8 @@ func Run(term *control.Term, loops ...func(context.Context)) (end func()) {
 	}
 }
 
-// SkipUnderRace skips a test that simulates a long time, if the race detector is on. The detector
-// makes each simulated hour take seconds. Shorter tests must run the same loops.
+// SkipUnderRace skips a long simulation under the race detector, where each simulated hour takes
+// seconds. Use it only if shorter tests cover the same loops.
 func SkipUnderRace(t testing.TB) {
 	t.Helper()
 	if Race {
