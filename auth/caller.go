@@ -59,7 +59,7 @@ func (c Caller) ActsAs(beat *metasrvpb.HeartbeatRequest, first bool) error {
 	if beat.GetNode().GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND {
 		as = Frontend
 	}
-	if allowed := operators | setOf(as); !allowed.Has(c.Role) {
+	if allowed := operatorRoles | roleSetOf(as); !allowed.Has(c.Role) {
 		return metasrv.ErrPermissionDenied.With("%s may not register node %d as a %s, which needs the role %s", c, id, NameOf(as), allowed)
 	}
 	return nil
@@ -75,32 +75,32 @@ func FromCertificate(commonName string, roles, nodes []string) (Caller, bool, er
 	case len(roles) == 0:
 		return Caller{}, false, nil
 	case len(roles) > 1:
-		return Caller{}, false, invalidCertificate(commonName, "names two roles")
+		return Caller{}, false, invalidCertificateError(commonName, "names two roles")
 	}
 	role, err := ParseRole(roles[0])
 	switch {
 	case err != nil:
-		return Caller{}, false, invalidCertificate(commonName, "names the role %q, but clients have the role %s", roles[0], readers)
+		return Caller{}, false, invalidCertificateError(commonName, "names the role %q, but clients have the role %s", roles[0], allRoles)
 	case commonName == "":
-		return Caller{}, false, invalidCertificate(commonName, "has no common name")
+		return Caller{}, false, invalidCertificateError(commonName, "has no common name")
 	}
 	c := Caller{Name: commonName, Role: role, Proof: metasrvpb.Proof_PROOF_CERTIFICATE}
 	switch {
 	case len(nodes) == 0:
 		return c, true, nil
 	case len(nodes) > 1:
-		return Caller{}, false, invalidCertificate(commonName, "names two nodes")
+		return Caller{}, false, invalidCertificateError(commonName, "names two nodes")
 	case role != Datanode:
-		return Caller{}, false, invalidCertificate(commonName, "names a node, but its role is %s and not datanode", NameOf(role))
+		return Caller{}, false, invalidCertificateError(commonName, "names a node, but its role is %s and not datanode", NameOf(role))
 	}
 	id, err := strconv.ParseUint(nodes[0], 10, 64)
 	if err != nil || id == 0 {
-		return Caller{}, false, invalidCertificate(commonName, "names the node %q, but a node id is a number above 0", nodes[0])
+		return Caller{}, false, invalidCertificateError(commonName, "names the node %q, but a node id is a number above 0", nodes[0])
 	}
 	c.Node = metasrv.NodeID(id)
 	return c, true, nil
 }
 
-func invalidCertificate(name, format string, args ...any) error {
+func invalidCertificateError(name, format string, args ...any) error {
 	return metasrv.ErrUnauthenticated.With("the client certificate of %q "+format, append([]any{name}, args...)...)
 }

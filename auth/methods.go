@@ -5,32 +5,32 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// public is the role set of methods that need no authentication. Only the bit for ROLE_UNSPECIFIED
-// is set.
-const public Roles = 1
+// publicRoles is the role set of methods that need no authentication. Only the bit for
+// ROLE_UNSPECIFIED is set.
+const publicRoles Roles = 1
 
 var (
-	operators = setOf(Admin, Operator)
-	readers   = setOf(Admin, Operator, Frontend, Datanode, Reader)
+	operatorRoles = roleSetOf(Admin, Operator)
+	allRoles      = roleSetOf(Admin, Operator, Frontend, Datanode, Reader)
 )
 
 // MayCall returns the roles that may call method. The set is empty for an unknown method.
 func MayCall(method string) Roles {
 	spec := rpcspec.Of(method)
 	if spec.Public {
-		return public
+		return publicRoles
 	}
 	switch spec.Roles {
 	case metasrvpb.MethodSpec_ROLES_ADMINS:
-		return setOf(Admin)
+		return roleSetOf(Admin)
 	case metasrvpb.MethodSpec_ROLES_OPERATORS:
-		return operators
+		return operatorRoles
 	case metasrvpb.MethodSpec_ROLES_FRONTENDS:
-		return setOf(Admin, Operator, Frontend)
+		return roleSetOf(Admin, Operator, Frontend)
 	case metasrvpb.MethodSpec_ROLES_NODES:
-		return setOf(Admin, Operator, Frontend, Datanode)
+		return roleSetOf(Admin, Operator, Frontend, Datanode)
 	case metasrvpb.MethodSpec_ROLES_READERS:
-		return readers
+		return allRoles
 	default:
 		return 0
 	}

@@ -18,20 +18,20 @@ func (c Caller) Is(owner *storagepb.Owner) bool {
 	return cmp.Or(c.Identity, c.Name) == owner.GetName() && c.Role == owner.GetRole() && uint64(c.Node) == owner.GetNodeId()
 }
 
-// sameScope reports whether the caller and owner both use tokens, with the same role and node. If
-// so, they may be the same client after a rotation to a differently named token.
-func (c Caller) sameScope(owner *storagepb.Owner) bool {
+// hasSameTokenScope reports whether the caller and owner both use tokens, with the same role and
+// node. If so, they may be the same client after a rotation to a differently named token.
+func (c Caller) hasSameTokenScope(owner *storagepb.Owner) bool {
 	return owner.GetToken() && c.Proof == metasrvpb.Proof_PROOF_TOKEN && c.Role == owner.GetRole() && uint64(c.Node) == owner.GetNodeId()
 }
 
 // Delegates reports whether owner is an admin or an operator. These roles may open a lock holder
 // (session) on behalf of a node, so any node may request locks with that holder. Only admins and
 // operators may renew the holder and release its locks.
-func Delegates(owner *storagepb.Owner) bool { return operators.Has(owner.GetRole()) }
+func Delegates(owner *storagepb.Owner) bool { return operatorRoles.Has(owner.GetRole()) }
 
 // MayRenew reports whether the caller may renew a lock holder (session) that belongs to owner.
 func (c Caller) MayRenew(owner *storagepb.Owner) bool {
-	return c.Is(owner) || operators.Has(c.Role) || c.sameScope(owner)
+	return c.Is(owner) || operatorRoles.Has(c.Role) || c.hasSameTokenScope(owner)
 }
 
 // MayUse reports whether the caller may close a lock holder (session) of owner, or acquire and
@@ -39,9 +39,9 @@ func (c Caller) MayRenew(owner *storagepb.Owner) bool {
 // accepted.
 func (c Caller) MayUse(v state.View, owner *storagepb.Owner, nowMs int64) bool {
 	switch {
-	case c.Is(owner), operators.Has(c.Role):
+	case c.Is(owner), operatorRoles.Has(c.Role):
 		return true
-	case !c.sameScope(owner):
+	case !c.hasSameTokenScope(owner):
 		return false
 	}
 	for t := range Tokens(v) {

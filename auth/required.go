@@ -5,12 +5,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// requiredKey is a marker key that is present in the state while authentication is required.
-const requiredKey = "auth/required"
+// authRequiredKey is a marker key that is present in the state while authentication is required.
+const authRequiredKey = "auth/required"
 
 // Required reports whether the cluster requires authentication.
 func Required(v state.View) bool {
-	_, required := v.Get(requiredKey)
+	_, required := v.Get(authRequiredKey)
 	return required
 }
 
@@ -18,9 +18,9 @@ func requireAuth(tx state.Tx, cmd *storagepb.RequireAuth) (*storagepb.RequireAut
 	switch {
 	case cmd.GetRequired() == Required(tx):
 	case cmd.GetRequired():
-		tx.Put(requiredKey, state.Encode(cmd))
+		tx.Put(authRequiredKey, state.Encode(cmd))
 	default:
-		tx.Delete(requiredKey)
+		tx.Delete(authRequiredKey)
 	}
 	return cmd, nil
 }

@@ -14,7 +14,7 @@ import (
 
 func confirmTokens(tx state.Tx, _ *storagepb.ConfirmTokens) (*storagepb.ConfirmTokensResult, error) {
 	result, restore := &storagepb.ConfirmTokensResult{}, state.RestoredAt(tx)
-	for key, t := range tokens(tx) {
+	for key, t := range tokensByKey(tx) {
 		if t.GetConfirmedRestoreMs() != restore {
 			t.ConfirmedRestoreMs = restore
 			tx.Put(key, state.Encode(t))

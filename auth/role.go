@@ -47,8 +47,8 @@ func ParseRole(name string) (metasrvpb.Role, error) {
 // Roles is a set of roles, stored as a bit mask. It supports role numbers up to 7.
 type Roles uint8
 
-// setOf returns the set of the given roles.
-func setOf(roles ...metasrvpb.Role) Roles {
+// roleSetOf returns the set of the given roles.
+func roleSetOf(roles ...metasrvpb.Role) Roles {
 	var set Roles
 	for _, r := range roles {
 		set |= 1 << r

@@ -15,29 +15,29 @@ import (
 const TokenPrefix = "token/"
 
 const (
-	tokensEnd = "token0" // the first key after all tokens
+	tokenRangeEnd = "token0" // the first key after all tokens
 	// maxTokens limits the number of tokens, because creating one scans all of them.
 	maxTokens = 10_000
 	// commandVersion is the command version that introduced the commands of this package.
 	commandVersion = 3
-	// identityVersion is the command version that introduced token replacement, ConfirmTokens and
-	// RequireAuth.
-	identityVersion = 4
+	// identityCommandVersion is the command version that introduced token replacement,
+	// ConfirmTokens and RequireAuth.
+	identityCommandVersion = 4
 )
 
 // NewApplier returns the applier that executes the token commands and RequireAuth.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_TOKEN, createToken).Since(commandVersion), createMinVersion),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_TOKEN, createToken).Since(commandVersion), createTokenMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_REVOKE_TOKEN, revokeToken).Since(commandVersion),
-		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_TOKENS, confirmTokens).Since(identityVersion),
-		state.On(storagepb.CommandKind_COMMAND_KIND_REQUIRE_AUTH, requireAuth).Since(identityVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_TOKENS, confirmTokens).Since(identityCommandVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_REQUIRE_AUTH, requireAuth).Since(identityCommandVersion),
 	)
 }
 
-func createMinVersion(cmd *storagepb.CreateToken) uint32 {
+func createTokenMinVersion(cmd *storagepb.CreateToken) uint32 {
 	if t := cmd.GetToken(); cmd.GetReplaces() != "" || t.GetIdentity() != "" || t.GetConfirmedRestoreMs() != 0 {
-		return identityVersion
+		return identityCommandVersion
 	}
 	return 0
 }
@@ -57,7 +57,7 @@ func Validate(hash []byte, t *metasrvpb.Token) error {
 		return err
 	}
 	switch {
-	case !readers.Has(t.GetRole()):
+	case !allRoles.Has(t.GetRole()):
 		return metasrv.InvalidArgument("role", "is missing or unknown")
 	case t.GetNodeId() != 0 && t.GetRole() != Datanode:
 		return metasrv.InvalidArgument("node_id", "is only for the role datanode, not for %s", NameOf(t.GetRole()))
@@ -79,7 +79,7 @@ func createToken(tx state.Tx, cmd *storagepb.CreateToken) (*storagepb.TokenResul
 	}
 	var expired []string
 	count := 0
-	for key, other := range tokens(tx) {
+	for key, other := range tokensByKey(tx) {
 		switch {
 		case Expired(other, t.GetCreatedMs()):
 			expired = append(expired, key)
@@ -97,7 +97,7 @@ func createToken(tx state.Tx, cmd *storagepb.CreateToken) (*storagepb.TokenResul
 	for _, key := range expired {
 		tx.Delete(key)
 	}
-	t.ConfirmedRestoreMs = state.RestoredAt(tx) // 0 before identityVersion
+	t.ConfirmedRestoreMs = state.RestoredAt(tx) // 0 before identityCommandVersion
 	tx.Put(tokenKey(cmd.GetHash()), state.Encode(t))
 	return &storagepb.TokenResult{Token: t}, nil
 }
@@ -122,7 +122,7 @@ func inheritIdentity(v state.View, t *metasrvpb.Token, replaces string) error {
 }
 
 func revokeToken(tx state.Tx, cmd *storagepb.RevokeToken) (*storagepb.TokenResult, error) {
-	for key, t := range tokens(tx) {
+	for key, t := range tokensByKey(tx) {
 		if t.GetName() == cmd.GetName() {
 			tx.Delete(key)
 			return &storagepb.TokenResult{Token: t}, nil
@@ -139,7 +139,7 @@ func Expired(t *metasrvpb.Token, nowMs int64) bool {
 // Tokens returns all tokens, in the order of their hashes.
 func Tokens(v state.View) iter.Seq[*metasrvpb.Token] {
 	return func(yield func(*metasrvpb.Token) bool) {
-		for _, t := range tokens(v) {
+		for _, t := range tokensByKey(v) {
 			if !yield(t) {
 				return
 			}
@@ -185,10 +185,10 @@ func callerOf(t *metasrvpb.Token) Caller {
 
 func tokenKey(hash []byte) string { return TokenPrefix + hex.EncodeToString(hash) }
 
-// tokens returns the records of all tokens with their keys.
-func tokens(v state.View) iter.Seq2[string, *metasrvpb.Token] {
+// tokensByKey returns the records of all tokens with their keys.
+func tokensByKey(v state.View) iter.Seq2[string, *metasrvpb.Token] {
 	return func(yield func(string, *metasrvpb.Token) bool) {
-		for key, value := range v.Ascend(TokenPrefix, tokensEnd) {
+		for key, value := range v.Ascend(TokenPrefix, tokenRangeEnd) {
 			t := &metasrvpb.Token{}
 			if state.Decode(value, t) == nil && !yield(key, t) {
 				return

@@ -10,9 +10,9 @@ import (
 // ErrPlaintext means that the remote end of a connection does not use TLS.
 var ErrPlaintext = errors.New("the connection is not encrypted")
 
-// recordHandshake is the first byte of every TLS connection. None of metasrv's plaintext protocols
-// starts with this byte.
-const recordHandshake = 22
+// tlsHandshakeRecordType is the first byte of every TLS connection. None of metasrv's plaintext
+// protocols starts with this byte.
+const tlsHandshakeRecordType = 22
 
 // Peek waits for the first byte of conn and reports whether it starts a TLS handshake. The returned
 // connection replays that byte on its first Read.
@@ -23,20 +23,20 @@ func Peek(conn net.Conn) (_ net.Conn, encrypted bool, err error) {
 			return nil, false, err
 		}
 	}
-	return &peekedConn{Conn: conn, first: first}, first[0] == recordHandshake, nil
+	return &peekedConn{Conn: conn, peeked: first}, first[0] == tlsHandshakeRecordType, nil
 }
 
 // peekedConn is a connection whose first byte was read already.
 type peekedConn struct {
 	net.Conn
-	first []byte
+	peeked []byte
 }
 
 // Read returns the peeked byte first, and then reads from the underlying connection.
 func (p *peekedConn) Read(b []byte) (int, error) {
-	if len(p.first) > 0 && len(b) > 0 {
-		n := copy(b, p.first)
-		p.first = p.first[n:]
+	if len(p.peeked) > 0 && len(b) > 0 {
+		n := copy(b, p.peeked)
+		p.peeked = p.peeked[n:]
 		return n, nil
 	}
 	return p.Conn.Read(b)
@@ -50,8 +50,9 @@ type Accepted struct {
 	// tracked is the same value as the embedded net.Conn, kept to avoid type assertions.
 	tracked *Conn
 	config  func() *tls.Config
-	// refuse is called to reject a plaintext client. If it is nil, plaintext clients are served.
-	refuse func(plain net.Conn) error
+	// refusePlaintext is called to reject a plaintext client. If it is nil, plaintext clients are
+	// served.
+	refusePlaintext func(plain net.Conn) error
 
 	once sync.Once
 	// inner is the TLS or plaintext connection that Read and Write use. It is set after the first
@@ -63,7 +64,7 @@ type Accepted struct {
 // Accept wraps the incoming conn in an Accepted, which calls config if the client starts a TLS
 // handshake. If refuse is nil, clients may send plaintext.
 func Accept(conn net.Conn, config func() *tls.Config, refuse func(plain net.Conn) error) *Accepted {
-	return Listener{Config: config, Refuse: refuse}.wrap(conn)
+	return Listener{Config: config, Refuse: refuse}.newAccepted(conn)
 }
 
 // Listener accepts both TLS and plaintext connections on one port.
@@ -84,15 +85,15 @@ func (l Listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return l.wrap(conn), nil
+	return l.newAccepted(conn), nil
 }
 
-func (l Listener) wrap(conn net.Conn) *Accepted {
+func (l Listener) newAccepted(conn net.Conn) *Accepted {
 	tracked := l.Store.Incoming(conn)
-	return &Accepted{Conn: tracked, tracked: tracked, config: l.Config, refuse: l.Refuse}
+	return &Accepted{Conn: tracked, tracked: tracked, config: l.Config, refusePlaintext: l.Refuse}
 }
 
-func (a *Accepted) begin() error {
+func (a *Accepted) negotiateOnce() error {
 	a.once.Do(func() {
 		conn, encrypted, err := Peek(a.Conn)
 		switch {
@@ -102,8 +103,8 @@ func (a *Accepted) begin() error {
 			config := a.config().Clone()
 			inner := tls.Server(conn, config)
 			a.inner, a.err = inner, a.tracked.Handshake(config, inner.Handshake)
-		case a.refuse != nil:
-			a.err = a.refuse(conn)
+		case a.refusePlaintext != nil:
+			a.err = a.refusePlaintext(conn)
 		default:
 			a.inner = conn
 		}
@@ -113,7 +114,7 @@ func (a *Accepted) begin() error {
 
 // Read reads decrypted data.
 func (a *Accepted) Read(b []byte) (int, error) {
-	if err := a.begin(); err != nil {
+	if err := a.negotiateOnce(); err != nil {
 		return 0, err
 	}
 	return a.inner.Read(b)
@@ -121,7 +122,7 @@ func (a *Accepted) Read(b []byte) (int, error) {
 
 // Write writes b, encrypted if the client uses TLS.
 func (a *Accepted) Write(b []byte) (int, error) {
-	if err := a.begin(); err != nil {
+	if err := a.negotiateOnce(); err != nil {
 		return 0, err
 	}
 	return a.inner.Write(b)

@@ -15,29 +15,29 @@ const alertTimeout = 100 * time.Millisecond
 // rejection, a write only sees a closed connection, so alertConn reads the alert to get the cause.
 type alertConn struct {
 	net.Conn
-	// accepted is set once the server has sent data. Until then, reads are serialized by the
+	// receivedData is set once the server has sent data. Until then, reads are serialized by the
 	// channel below. Waiting on a channel lets synctest time advance, whereas waiting on the mutex
 	// in tls.Conn does not.
-	accepted atomic.Bool
-	reading  chan struct{}
+	receivedData atomic.Bool
+	readLock     chan struct{}
 }
 
 // WithAlerts wraps a client-side TLS connection. If the server rejects the client certificate, a
 // failed Write returns the server's TLS alert.
 func WithAlerts(encrypted net.Conn) net.Conn {
-	return &alertConn{Conn: encrypted, reading: make(chan struct{}, 1)}
+	return &alertConn{Conn: encrypted, readLock: make(chan struct{}, 1)}
 }
 
 // Read implements net.Conn.
 func (a *alertConn) Read(b []byte) (int, error) {
-	if a.accepted.Load() {
+	if a.receivedData.Load() {
 		return a.Conn.Read(b)
 	}
-	a.reading <- struct{}{}
-	defer func() { <-a.reading }()
+	a.readLock <- struct{}{}
+	defer func() { <-a.readLock }()
 	n, err := a.Conn.Read(b)
 	if n > 0 {
-		a.accepted.Store(true)
+		a.receivedData.Store(true)
 	}
 	return n, err
 }
@@ -45,13 +45,13 @@ func (a *alertConn) Read(b []byte) (int, error) {
 // Write implements net.Conn. After an error, the connection is unusable.
 func (a *alertConn) Write(b []byte) (int, error) {
 	n, err := a.Conn.Write(b)
-	if err == nil || a.accepted.Load() || errors.Is(err, net.ErrClosed) {
+	if err == nil || a.receivedData.Load() || errors.Is(err, net.ErrClosed) {
 		return n, err
 	}
 	_ = a.SetReadDeadline(time.Now().Add(alertTimeout))
-	a.reading <- struct{}{}
-	defer func() { <-a.reading }()
-	if a.accepted.Load() { // data arrived meanwhile, so reads are not serialized any more
+	a.readLock <- struct{}{}
+	defer func() { <-a.readLock }()
+	if a.receivedData.Load() { // data arrived meanwhile, so reads are not serialized any more
 		return n, err
 	}
 	if _, why := a.Conn.Read(make([]byte, 1)); IsAlert(why) {

@@ -28,9 +28,9 @@ func Describe(cert *x509.Certificate) string {
 	return fmt.Sprintf("certificate of %.128q (issuer %.64q, serial %.20X)", NameOf(cert), cert.Issuer.CommonName, cert.SerialNumber.Bytes())
 }
 
-// verify returns the verified chains for presented, a leaf followed by its intermediates. If no
-// chain is currently valid, it retries the verification as of the time earlier.
-func (c *content) verify(presented []*x509.Certificate, earlier time.Time) ([][]*x509.Certificate, error) {
+// verifyChain returns the verified chains for presented, a leaf followed by its intermediates. If
+// no chain is currently valid, it retries the verification as of the time earlier.
+func (c *tlsMaterial) verifyChain(presented []*x509.Certificate, earlier time.Time) ([][]*x509.Certificate, error) {
 	if len(presented) == 0 {
 		return nil, errors.New("there is no certificate")
 	}
@@ -42,9 +42,9 @@ func (c *content) verify(presented []*x509.Certificate, earlier time.Time) ([][]
 	return presented[0].Verify(options)
 }
 
-// longestLived returns the chain that expires last. This chain determines the effective expiry,
-// because one valid chain is enough to accept a certificate.
-func longestLived(chains [][]*x509.Certificate) []*x509.Certificate {
+// longestLivedChain returns the chain that expires last. This chain determines the effective
+// expiry, because one valid chain is enough to accept a certificate.
+func longestLivedChain(chains [][]*x509.Certificate) []*x509.Certificate {
 	return slices.MaxFunc(chains, func(a, b []*x509.Certificate) int { return chainValidity(a).Until.Compare(chainValidity(b).Until) })
 }
 

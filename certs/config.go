@@ -5,7 +5,7 @@ import "crypto/tls"
 // Server returns the configuration for one accepted connection. As in etcd, clients need a
 // certificate if Files.TrustedCA is set.
 func (s *Store) Server() *tls.Config {
-	c := s.current()
+	c := s.currentMaterial()
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS12,
 		// Disable session tickets, because they only benefit clients that reconnect frequently.
@@ -15,7 +15,7 @@ func (s *Store) Server() *tls.Config {
 		config.Certificates = []tls.Certificate{*c.cert}
 	}
 	if c.cas != nil {
-		config.ClientAuth, config.ClientCAs, config.VerifyPeerCertificate = tls.RequireAndVerifyClientCert, c.cas, c.revoked.check
+		config.ClientAuth, config.ClientCAs, config.VerifyPeerCertificate = tls.RequireAndVerifyClientCert, c.cas, c.revoked.checkChains
 	}
 	return config
 }
@@ -46,9 +46,9 @@ func (s *Store) Client(host string) *tls.Config { return s.ClientOf(RoleMember, 
 // ClientOf is like Client, but expects a server with the given role, such as a datanode. The role
 // check keeps one kind of server from impersonating another.
 func (s *Store) ClientOf(role, host string) *tls.Config {
-	c := s.current()
+	c := s.currentMaterial()
 	config := &tls.Config{
-		MinVersion: tls.VersionTLS12, ServerName: host, RootCAs: c.cas, VerifyPeerCertificate: c.revoked.check, VerifyConnection: checkServer(role),
+		MinVersion: tls.VersionTLS12, ServerName: host, RootCAs: c.cas, VerifyPeerCertificate: c.revoked.checkChains, VerifyConnection: serverRoleVerifier(role),
 	}
 	if c.cert != nil {
 		// Use the callback to always send the certificate. With config.Certificates, Go omits a

@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	// recheckPeriod is the interval at which the certificates of open connections are revalidated.
-	recheckPeriod = time.Second
-	// revokedGrace is how long a connection stays open after its certificate is revoked. The delay
-	// lets the server reject requests with an explanatory error. See CheckRevoked.
-	revokedGrace = 2 * time.Second
+	// revalidateInterval is the interval at which the certificates of open connections are
+	// revalidated.
+	revalidateInterval = time.Second
+	// revocationGracePeriod is how long a connection stays open after its certificate is revoked.
+	// The delay lets the server reject requests with an explanatory error. See CheckRevoked.
+	revocationGracePeriod = 2 * time.Second
 )
 
 // errRenewed is the reason for closing a connection after the local certificate was renewed.
@@ -31,15 +32,15 @@ var errRenewed = errors.New("the own certificate was renewed")
 type Conn struct {
 	net.Conn
 	store    *Store
-	accepted bool
+	incoming bool
 	// closeOnRenewal closes the connection when the local certificate is renewed: see Outgoing.
 	closeOnRenewal bool
 
-	// own is the local TLS material at the start of the handshake. presented contains the peer's
-	// certificates, and verifiedAt is when they were verified.
-	own        *content
-	presented  []*x509.Certificate
-	verifiedAt time.Time
+	// localMaterial is the local TLS material at the start of the handshake. peerCerts contains the
+	// peer's certificates, and verifiedAt is when they were verified.
+	localMaterial *tlsMaterial
+	peerCerts     []*x509.Certificate
+	verifiedAt    time.Time
 	// chains contains the peer's certificate chains, as verified against cas.
 	chains atomic.Pointer[[][]*x509.Certificate]
 	cas    *x509.CertPool
@@ -50,7 +51,7 @@ type Conn struct {
 }
 
 // Incoming returns a Conn for an accepted connection. The store may be nil.
-func (s *Store) Incoming(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, accepted: true} }
+func (s *Store) Incoming(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, incoming: true} }
 
 // Outgoing returns a Conn for a dialed connection. The store also closes this connection when a
 // local certificate that is about to expire is renewed. Without a new handshake, the server would
@@ -63,14 +64,14 @@ func (c *Conn) Handshake(config *tls.Config, run func() error) error {
 	if c.store == nil {
 		return run()
 	}
-	c.own, c.verifiedAt = c.store.current(), time.Now()
-	if c.cas = config.RootCAs; c.accepted {
+	c.localMaterial, c.verifiedAt = c.store.currentMaterial(), time.Now()
+	if c.cas = config.RootCAs; c.incoming {
 		c.cas = config.ClientCAs
 	}
 	checkChains, checkState := config.VerifyPeerCertificate, config.VerifyConnection
 	config.VerifyPeerCertificate = nil
 	config.VerifyConnection = func(state tls.ConnectionState) (err error) {
-		c.presented = state.PeerCertificates
+		c.peerCerts = state.PeerCertificates
 		c.chains.Store(&state.VerifiedChains)
 		if checkChains != nil {
 			err = checkChains(nil, state.VerifiedChains)
@@ -79,16 +80,16 @@ func (c *Conn) Handshake(config *tls.Config, run func() error) error {
 			err = checkState(state)
 		}
 		if err != nil {
-			return &tls.CertificateVerificationError{UnverifiedCertificates: c.presented, Err: err}
+			return &tls.CertificateVerificationError{UnverifiedCertificates: c.peerCerts, Err: err}
 		}
 		return nil
 	}
 	err := run()
 	switch {
-	case err != nil && c.accepted:
-		c.store.handshakeFailed(c, err)
-	case err == nil && len(c.presented) > 0:
-		c.store.track(c)
+	case err != nil && c.incoming:
+		c.store.reportHandshakeFailure(c, err)
+	case err == nil && len(c.peerCerts) > 0:
+		c.store.trackConn(c)
 	}
 	return err
 }
@@ -96,39 +97,39 @@ func (c *Conn) Handshake(config *tls.Config, run func() error) error {
 // Close closes the connection.
 func (c *Conn) Close() error {
 	if c.store != nil {
-		c.store.open.remove(c)
+		c.store.conns.remove(c)
 	}
 	return c.Conn.Close()
 }
 
-// recheck revalidates the connection against the current TLS files. It returns an error if the
+// revalidate revalidates the connection against the current TLS files. It returns an error if the
 // connection must be closed.
-func (c *Conn) recheck(files *content, now time.Time) error {
+func (c *Conn) revalidate(files *tlsMaterial, now time.Time) error {
 	if files.cas != nil && files.cas != c.cas {
-		chains, err := files.verify(c.presented, c.verifiedAt)
+		chains, err := files.verifyChain(c.peerCerts, c.verifiedAt)
 		if err != nil {
 			return fmt.Errorf("its CA was removed from the trusted CAs: %w", err)
 		}
 		c.cas = files.cas
 		c.chains.Store(&chains)
 	}
-	switch err := files.revoked.check(nil, *c.chains.Load()); {
+	switch err := files.revoked.checkChains(nil, *c.chains.Load()); {
 	case err == nil:
 		c.revokedAt = time.Time{}
 	case c.revokedAt.IsZero():
 		c.revokedAt = now
-	case now.Sub(c.revokedAt) >= revokedGrace:
+	case now.Sub(c.revokedAt) >= revocationGracePeriod:
 		return err
 	}
-	if c.closeOnRenewal && files.renews(c.own, now) && now.Before(chainValidity(longestLived(*c.chains.Load())).Until) {
+	if c.closeOnRenewal && files.isRenewalOf(c.localMaterial, now) && now.Before(chainValidity(longestLivedChain(*c.chains.Load())).Until) {
 		return errRenewed
 	}
 	return nil
 }
 
-// renews reports whether the certificate in old expires soon, and c has a valid replacement.
-func (c *content) renews(old *content, now time.Time) bool {
-	if !c.certValid.Until.After(old.certValid.Until) || now.Before(c.certValid.From) || now.After(c.certValid.Until) {
+// isRenewalOf reports whether the certificate in old expires soon, and c has a valid replacement.
+func (c *tlsMaterial) isRenewalOf(old *tlsMaterial, now time.Time) bool {
+	if !c.certValidity.Until.After(old.certValidity.Until) || now.Before(c.certValidity.From) || now.After(c.certValidity.Until) {
 		return false
 	}
 	if !slices.ContainsFunc(old.chain, func(cert *x509.Certificate) bool { return ValidityOf(cert).EndsSoon(now) }) {
@@ -139,7 +140,7 @@ func (c *content) renews(old *content, now time.Time) bool {
 	if RoleOf(next) != RoleOf(last) || !slices.Equal(NodesOf(next), NodesOf(last)) || !hasUsage(next, x509.ExtKeyUsageClientAuth) {
 		return false
 	}
-	_, err := c.verify(c.chain, now)
+	_, err := c.verifyChain(c.chain, now)
 	return err == nil || len(next.AuthorityKeyId) > 0 && bytes.Equal(next.AuthorityKeyId, last.AuthorityKeyId) && len(c.chain) == len(old.chain)
 }
 
@@ -147,8 +148,9 @@ func (c *content) renews(old *content, now time.Time) bool {
 type openConns struct {
 	mu    sync.Mutex
 	conns map[*Conn]struct{}
-	// checking is true while a revalidation is scheduled or running. It prevents overlapping runs.
-	checking bool
+	// checkScheduled is true while a revalidation is scheduled or running. It prevents overlapping
+	// runs.
+	checkScheduled bool
 }
 
 func (o *openConns) remove(c *Conn) {
@@ -164,39 +166,39 @@ func (o *openConns) list() []*Conn {
 	return slices.Collect(maps.Keys(o.conns))
 }
 
-// track registers c for periodic certificate revalidation until it is closed.
-func (s *Store) track(c *Conn) {
-	if c.accepted {
-		s.refusals.forget(c.presented[0])
+// trackConn registers c for periodic certificate revalidation until it is closed.
+func (s *Store) trackConn(c *Conn) {
+	if c.incoming {
+		s.refusals.clearExpired(c.peerCerts[0])
 	}
-	s.open.mu.Lock()
-	defer s.open.mu.Unlock()
+	s.conns.mu.Lock()
+	defer s.conns.mu.Unlock()
 	if c.closed {
 		return
 	}
-	if !s.open.checking {
-		s.open.checking, s.open.conns = true, map[*Conn]struct{}{}
-		time.AfterFunc(recheckPeriod, s.recheck)
+	if !s.conns.checkScheduled {
+		s.conns.checkScheduled, s.conns.conns = true, map[*Conn]struct{}{}
+		time.AfterFunc(revalidateInterval, s.revalidateConns)
 	}
-	s.open.conns[c] = struct{}{}
+	s.conns.conns[c] = struct{}{}
 }
 
-// recheck revalidates all open connections and closes the invalid ones. It reschedules itself while
-// connections remain open.
-func (s *Store) recheck() {
-	files, now := sync.OnceValue(s.current), time.Now()
-	for _, c := range s.open.list() {
-		if err := c.recheck(files(), now); err != nil {
+// revalidateConns revalidates all open connections and closes the invalid ones. It reschedules
+// itself while connections remain open.
+func (s *Store) revalidateConns() {
+	files, now := sync.OnceValue(s.currentMaterial), time.Now()
+	for _, c := range s.conns.list() {
+		if err := c.revalidate(files(), now); err != nil {
 			_ = c.Close()
-			if c.accepted {
-				s.refuse(Refusal{Conn: c.Conn, Cert: c.presented[0], Authentic: true, Err: err})
+			if c.incoming {
+				s.reportRefusal(Refusal{Conn: c.Conn, Cert: c.peerCerts[0], Authentic: true, Err: err})
 			}
 		}
 	}
-	s.open.mu.Lock()
-	defer s.open.mu.Unlock()
-	if s.open.checking = len(s.open.conns) > 0; s.open.checking {
-		time.AfterFunc(recheckPeriod, s.recheck)
+	s.conns.mu.Lock()
+	defer s.conns.mu.Unlock()
+	if s.conns.checkScheduled = len(s.conns.conns) > 0; s.conns.checkScheduled {
+		time.AfterFunc(revalidateInterval, s.revalidateConns)
 	}
 }
 
@@ -204,9 +206,9 @@ func (s *Store) recheck() {
 // recently rejected as expired. Each chain ends with a trusted CA.
 func (s *Store) Clients() [][]*x509.Certificate {
 	chains := s.refusals.expiredChains(time.Now())
-	for _, c := range s.open.list() {
-		if c.accepted {
-			chains = append(chains, longestLived(*c.chains.Load()))
+	for _, c := range s.conns.list() {
+		if c.incoming {
+			chains = append(chains, longestLivedChain(*c.chains.Load()))
 		}
 	}
 	return chains

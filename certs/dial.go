@@ -65,7 +65,7 @@ func (d Dialer) DialContext(ctx context.Context, addr string) (net.Conn, error) 
 	conn := tls.Client(tracked, config)
 	err = tracked.Handshake(config, func() error { return conn.HandshakeContext(ctx) })
 	if err == nil {
-		return &clientConn{Conn: conn, alerts: WithAlerts(conn), raw: tracked, addr: addr, own: d.Store.Certificate()}, nil
+		return &clientConn{Conn: conn, alerts: WithAlerts(conn), raw: tracked, addr: addr, localCert: d.Store.Certificate()}, nil
 	}
 	_ = raw.Close()
 	switch err = Explain(err); {
@@ -95,21 +95,21 @@ func extendPool(pool *x509.CertPool, more []*x509.Certificate) *x509.CertPool {
 
 // untrustedError describes a server certificate that failed the client's verification.
 type untrustedError struct {
-	failed *tls.CertificateVerificationError
+	cause *tls.CertificateVerificationError
 }
 
 func (e untrustedError) Error() string {
-	why := e.failed.Err
+	why := e.cause.Err
 	if invalid, is := errors.AsType[x509.CertificateInvalidError](why); is && invalid.Reason == x509.Expired {
 		// Replace the default detail. It contains the current time, so each attempt would look like
 		// a new error.
 		invalid.Detail = fmt.Sprintf("%q is valid from %s to %s", NameOf(invalid.Cert), invalid.Cert.NotBefore.Format(time.RFC3339), invalid.Cert.NotAfter.Format(time.RFC3339))
 		why = invalid
 	}
-	return fmt.Sprintf("it has a %s that can't be accepted: %v", Describe(e.failed.UnverifiedCertificates[0]), why)
+	return fmt.Sprintf("it has a %s that can't be accepted: %v", Describe(e.cause.UnverifiedCertificates[0]), why)
 }
 
-func (e untrustedError) Unwrap() error { return e.failed }
+func (e untrustedError) Unwrap() error { return e.cause }
 
 // Explain converts a client handshake error to ErrPlaintext if the server appears not to use TLS.
 // That is the case if the server sent non-TLS data or closed the connection. Other errors are
@@ -130,39 +130,39 @@ type clientConn struct {
 	*tls.Conn
 	alerts, raw net.Conn
 	addr        string
-	// own is the certificate of the client, or nil.
-	own *x509.Certificate
+	// localCert is the certificate of the client, or nil.
+	localCert *x509.Certificate
 }
 
 // Read implements net.Conn.
 func (c *clientConn) Read(b []byte) (int, error) {
 	n, err := c.alerts.Read(b)
-	return n, c.explain(err)
+	return n, c.annotateError(err)
 }
 
 // Write implements net.Conn.
 func (c *clientConn) Write(b []byte) (int, error) {
 	n, err := c.alerts.Write(b)
-	return n, c.explain(err)
+	return n, c.annotateError(err)
 }
 
-// explain annotates err if the server rejected the local certificate. A TLS alert carries no
+// annotateError annotates err if the server rejected the local certificate. A TLS alert carries no
 // details, so it adds a description of the certificate and the likely cause.
-func (c *clientConn) explain(err error) error {
-	if err == nil || c.own == nil || !IsAlert(err) || !strings.Contains(err.Error(), "certificate") {
+func (c *clientConn) annotateError(err error) error {
+	if err == nil || c.localCert == nil || !IsAlert(err) || !strings.Contains(err.Error(), "certificate") {
 		return err
 	}
 	cause := ""
 	switch {
 	case !strings.HasSuffix(err.Error(), "bad certificate"):
-	case !hasUsage(c.own, x509.ExtKeyUsageClientAuth):
+	case !hasUsage(c.localCert, x509.ExtKeyUsageClientAuth):
 		cause = ", which lacks the extended key usage clientAuth"
-	case RoleOf(c.own) == "":
+	case RoleOf(c.localCert) == "":
 		cause = ", which names no role, and whose name may not be allowed there"
 	default:
 		cause = ", whose name or role may not be allowed there"
 	}
-	return &HandshakeError{c.addr, fmt.Errorf("it refuses the %s%s: %w", Describe(c.own), cause, err)}
+	return &HandshakeError{c.addr, fmt.Errorf("it refuses the %s%s: %w", Describe(c.localCert), cause, err)}
 }
 
 // Close closes the connection.

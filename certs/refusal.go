@@ -14,9 +14,9 @@ import (
 
 const (
 	// Rejections are logged at most once per certificate and host in each logWindow, up to
-	// maxLogged lines in total.
-	logWindow = time.Minute
-	maxLogged = 20
+	// maxLinesPerWindow lines in total.
+	logWindow         = time.Minute
+	maxLinesPerWindow = 20
 	// expiredRetention is how long to keep a chain that was rejected as expired. It exceeds the
 	// maximum reconnect backoff of gRPC clients.
 	expiredRetention = 3 * time.Minute
@@ -40,8 +40,8 @@ func (r Refusal) Subject() string {
 	return Describe(r.Cert)
 }
 
-// refusals tracks recently refused connections, and rate-limits their log lines.
-type refusals struct {
+// refusalTracker tracks recently refused connections, and rate-limits their log lines.
+type refusalTracker struct {
 	mu     sync.Mutex
 	notify func(Refusal)
 	// logged contains the keys logged since windowStart. suppressed counts the events dropped since
@@ -49,9 +49,9 @@ type refusals struct {
 	logged      map[string]bool
 	windowStart time.Time
 	suppressed  int
-	// last describes the most recent certificate failure, which occurred at lastAt.
-	last   string
-	lastAt time.Time
+	// lastFailure describes the most recent certificate failure, which occurred at lastFailureAt.
+	lastFailure   string
+	lastFailureAt time.Time
 	// expired maps an owner's name to its most recently rejected expired chain. Only chains signed
 	// by a trusted CA are stored.
 	expired map[string]expiredChain
@@ -75,34 +75,34 @@ func (s *Store) OnRefusal(notify func(Refusal)) {
 func (s *Store) LastRefusal() string {
 	s.refusals.mu.Lock()
 	defer s.refusals.mu.Unlock()
-	if time.Since(s.refusals.lastAt) > logWindow {
+	if time.Since(s.refusals.lastFailureAt) > logWindow {
 		return ""
 	}
-	return strings.ToValidUTF8(s.refusals.last, "?")
+	return strings.ToValidUTF8(s.refusals.lastFailure, "?")
 }
 
-// handshakeFailed logs and reports a failed incoming handshake. It ignores errors unrelated to
-// certificates.
-func (s *Store) handshakeFailed(c *Conn, err error) {
+// reportHandshakeFailure logs and reports a failed incoming handshake. It ignores errors unrelated
+// to certificates.
+func (s *Store) reportHandshakeFailure(c *Conn, err error) {
 	if failed, is := errors.AsType[*tls.CertificateVerificationError](err); is {
 		presented := failed.UnverifiedCertificates
-		chains, forged := c.own.verify(presented, chainValidity(presented).From)
-		if forged == nil && c.own.revoked.check(nil, chains) == nil {
-			s.refusals.noteIfExpired(longestLived(chains), time.Now())
+		chains, forged := c.localMaterial.verifyChain(presented, chainValidity(presented).From)
+		if forged == nil && c.localMaterial.revoked.checkChains(nil, chains) == nil {
+			s.refusals.recordIfExpired(longestLivedChain(chains), time.Now())
 		}
-		s.refuse(Refusal{Conn: c.Conn, Cert: leafOf(presented), Authentic: forged == nil, Err: failed.Err})
+		s.reportRefusal(Refusal{Conn: c.Conn, Cert: leafOf(presented), Authentic: forged == nil, Err: failed.Err})
 		return
 	}
 	switch {
 	case !strings.Contains(err.Error(), "certificate"): // package tls has no types for these errors
 	case !IsAlert(err):
-		s.refuse(Refusal{Conn: c.Conn, Cert: leafOf(c.presented), Err: err})
+		s.reportRefusal(Refusal{Conn: c.Conn, Cert: leafOf(c.peerCerts), Err: err})
 	default:
-		s.logRefusal("the other side of a connection refused the certificate of this process", Refusal{Conn: c.Conn, Cert: leafOf(c.own.chain), Err: err})
+		s.logRefusal("the other side of a connection refused the certificate of this process", Refusal{Conn: c.Conn, Cert: leafOf(c.localMaterial.chain), Err: err})
 	}
 }
 
-func (s *Store) refuse(r Refusal) {
+func (s *Store) reportRefusal(r Refusal) {
 	s.logRefusal("refused a certificate", r)
 	s.refusals.mu.Lock()
 	notify := s.refusals.notify
@@ -116,22 +116,22 @@ func (s *Store) logRefusal(message string, r Refusal) {
 	remote := r.Conn.RemoteAddr().String()
 	host, _, _ := net.SplitHostPort(remote)
 	s.refusals.mu.Lock()
-	s.refusals.last, s.refusals.lastAt = fmt.Sprintf("from %s: %s: %s: %.300v", host, message, r.Subject(), r.Err), time.Now()
+	s.refusals.lastFailure, s.refusals.lastFailureAt = fmt.Sprintf("from %s: %s: %s: %.300v", host, message, r.Subject(), r.Err), time.Now()
 	s.refusals.mu.Unlock()
-	if suppressed, allowed := s.refusals.allowLine(host+" "+r.Subject(), time.Now()); allowed {
+	if suppressed, allowed := s.refusals.allowLogLine(host+" "+r.Subject(), time.Now()); allowed {
 		s.log.Warn(message, "cert", r.Subject(), "error", r.Err, "remote_addr", remote, "local_addr", r.Conn.LocalAddr().String(), "suppressed", suppressed)
 	}
 }
 
-// allowLine applies the log rate limit to the event with the given key. If logging is allowed, it
-// also returns the number of events suppressed since the last line.
-func (r *refusals) allowLine(key string, now time.Time) (suppressed int, allowed bool) {
+// allowLogLine applies the log rate limit to the event with the given key. If logging is allowed,
+// it also returns the number of events suppressed since the last line.
+func (r *refusalTracker) allowLogLine(key string, now time.Time) (suppressed int, allowed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now.Sub(r.windowStart) >= logWindow {
 		r.logged, r.windowStart = map[string]bool{}, now
 	}
-	if r.logged[key] || len(r.logged) >= maxLogged {
+	if r.logged[key] || len(r.logged) >= maxLinesPerWindow {
 		r.suppressed++
 		return 0, false
 	}
@@ -140,7 +140,7 @@ func (r *refusals) allowLine(key string, now time.Time) (suppressed int, allowed
 	return suppressed, true
 }
 
-func (r *refusals) noteIfExpired(chain []*x509.Certificate, now time.Time) {
+func (r *refusalTracker) recordIfExpired(chain []*x509.Certificate, now time.Time) {
 	if !now.After(chainValidity(chain).Until) {
 		return
 	}
@@ -152,15 +152,15 @@ func (r *refusals) noteIfExpired(chain []*x509.Certificate, now time.Time) {
 	r.expired[NameOf(chain[0])] = expiredChain{chain, now}
 }
 
-// forget drops the expired chain recorded for a client that has since presented an accepted
+// clearExpired drops the expired chain recorded for a client that has since presented an accepted
 // certificate.
-func (r *refusals) forget(accepted *x509.Certificate) {
+func (r *refusalTracker) clearExpired(accepted *x509.Certificate) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.expired, NameOf(accepted))
 }
 
-func (r *refusals) expiredChains(now time.Time) (chains [][]*x509.Certificate) {
+func (r *refusalTracker) expiredChains(now time.Time) (chains [][]*x509.Certificate) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.expired, func(_ string, e expiredChain) bool { return now.Sub(e.refusedAt) > expiredRetention })

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// revocationDelay is how long CheckRevoked caches the revocation lists.
-const revocationDelay = time.Second
+// revocationCacheTTL is how long CheckRevoked caches the revocation lists.
+const revocationCacheTTL = time.Second
 
 // revocations is the set of certificates listed in a CRL file.
 type revocations map[revocation]struct{}
@@ -41,9 +41,9 @@ func readRevocations(path string) (revocations, error) {
 	return revoked, nil
 }
 
-// check returns an error if any chain contains a revoked certificate. Its signature matches
+// checkChains returns an error if any chain contains a revoked certificate. Its signature matches
 // tls.Config.VerifyPeerCertificate.
-func (r revocations) check(_ [][]byte, chains [][]*x509.Certificate) error {
+func (r revocations) checkChains(_ [][]byte, chains [][]*x509.Certificate) error {
 	for _, chain := range chains {
 		for _, cert := range chain {
 			if _, revoked := r[revocationOf(cert.RawIssuer, cert.SerialNumber)]; revoked {
@@ -54,10 +54,10 @@ func (r revocations) check(_ [][]byte, chains [][]*x509.Certificate) error {
 	return nil
 }
 
-// cachedContent is a snapshot of the store's parsed files, with the time at which it was taken.
-type cachedContent struct {
-	content *content
-	at      time.Time
+// cachedMaterial is a snapshot of the store's parsed files, with the time at which it was taken.
+type cachedMaterial struct {
+	material *tlsMaterial
+	cachedAt time.Time
 }
 
 // CheckRevoked returns an error if any certificate in chains is revoked. Changes to the CRL file
@@ -67,9 +67,9 @@ func (s *Store) CheckRevoked(chains [][]*x509.Certificate) error {
 		return nil
 	}
 	last := s.cached.Load()
-	if last == nil || time.Since(last.at) > revocationDelay {
-		last = &cachedContent{s.current(), time.Now()}
+	if last == nil || time.Since(last.cachedAt) > revocationCacheTTL {
+		last = &cachedMaterial{s.currentMaterial(), time.Now()}
 		s.cached.Store(last)
 	}
-	return last.content.revoked.check(nil, chains)
+	return last.material.revoked.checkChains(nil, chains)
 }

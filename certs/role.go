@@ -25,17 +25,18 @@ func RoleOf(cert *x509.Certificate) string { return strings.Join(RolesOf(cert), 
 
 // RolesOf returns all roles in the subject of cert. A valid certificate contains at most one.
 func RolesOf(cert *x509.Certificate) []string {
-	return withoutPrefix(RolePrefix, cert.Subject.Organization)
+	return valuesAfterPrefix(RolePrefix, cert.Subject.Organization)
 }
 
 // NodesOf returns all node ids in the subject of cert, unparsed. A valid certificate contains at
 // most one.
 func NodesOf(cert *x509.Certificate) []string {
-	return withoutPrefix(NodePrefix, cert.Subject.OrganizationalUnit)
+	return valuesAfterPrefix(NodePrefix, cert.Subject.OrganizationalUnit)
 }
 
-// withoutPrefix selects the values that start with prefix and returns them with the prefix removed.
-func withoutPrefix(prefix string, values []string) []string {
+// valuesAfterPrefix selects the values that start with prefix and returns them with the prefix
+// removed.
+func valuesAfterPrefix(prefix string, values []string) []string {
 	var found []string
 	for _, v := range values {
 		if rest, is := strings.CutPrefix(v, prefix); is {
@@ -66,8 +67,8 @@ func CheckRole(cert *x509.Certificate, role string) error {
 	}
 }
 
-// checkServer returns a VerifyConnection callback that requires the given role in the server's
-// certificate.
-func checkServer(role string) func(tls.ConnectionState) error {
+// serverRoleVerifier returns a VerifyConnection callback that requires the given role in the
+// server's certificate.
+func serverRoleVerifier(role string) func(tls.ConnectionState) error {
 	return func(s tls.ConnectionState) error { return CheckRole(s.PeerCertificates[0], role) }
 }

@@ -35,20 +35,20 @@ func (f Files) IsZero() bool { return f == Files{} }
 // for concurrent use.
 type Store struct {
 	files Files
-	// check validates the local certificate. It may be nil.
-	check func(*x509.Certificate) error
-	log   *slog.Logger
+	// validateCert validates the local certificate. It may be nil.
+	validateCert func(*x509.Certificate) error
+	log          *slog.Logger
 
 	// cached lets CheckRevoked avoid a stat of the files on every call.
-	cached   atomic.Pointer[cachedContent]
-	open     openConns
-	refusals refusals
+	cached   atomic.Pointer[cachedMaterial]
+	conns    openConns
+	refusals refusalTracker
 
 	mu sync.Mutex
-	// content is the parsed TLS material, and versions holds the Stat results from the last load.
+	// material is the parsed TLS material, and fileInfos holds the Stat results from the last load.
 	// If a changed file is invalid, its previous content is kept.
-	content  *content
-	versions []os.FileInfo
+	material  *tlsMaterial
+	fileInfos []os.FileInfo
 	// lastError is the last logged load error. While it is set, even unchanged files are reloaded
 	// after retryAt, because their permissions may have been fixed.
 	lastError string
@@ -58,8 +58,8 @@ type Store struct {
 	warnedAt time.Time
 }
 
-// content holds the key pair, CAs and revocations parsed from Files.
-type content struct {
+// tlsMaterial holds the key pair, CAs and revocations parsed from Files.
+type tlsMaterial struct {
 	// cert is nil if Files.Cert is empty, and cas is nil if Files.TrustedCA is empty.
 	cert *tls.Certificate
 	cas  *x509.CertPool
@@ -67,8 +67,8 @@ type content struct {
 	chain, caList []*x509.Certificate
 	// revoked is nil if Files.CRL is empty.
 	revoked revocations
-	// certValid and casValid are the validity periods of the local certificate and of the CAs.
-	certValid, casValid Validity
+	// certValidity and caValidity are the validity periods of the local certificate and of the CAs.
+	certValidity, caValidity Validity
 }
 
 // Open loads files into a new Store. If a file later becomes invalid, the store logs a warning and
@@ -81,15 +81,15 @@ func OpenChecked(files Files, check func(*x509.Certificate) error, log *slog.Log
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	s := &Store{files: files, check: check, log: log}
+	s := &Store{files: files, validateCert: check, log: log}
 	versions, err := files.stat()
 	if err != nil {
 		return nil, err
 	}
-	if s.content, err = files.read(content{}, check); err != nil {
+	if s.material, err = files.read(tlsMaterial{}, check); err != nil {
 		return nil, err
 	}
-	s.versions = versions
+	s.fileInfos = versions
 	s.warnIfInvalid(time.Now())
 	return s, nil
 }
@@ -98,24 +98,24 @@ func OpenChecked(files Files, check func(*x509.Certificate) error, log *slog.Log
 // change, but a path can't be added or removed. On an error, the store is unchanged.
 func (s *Store) Reload(files Files) (apply func(), err error) {
 	s.mu.Lock()
-	files = s.files.renamed(files)
+	files = s.files.withPathsFrom(files)
 	s.mu.Unlock()
-	next, err := OpenChecked(files, s.check, s.log)
+	next, err := OpenChecked(files, s.validateCert, s.log)
 	if err != nil {
 		return nil, err
 	}
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if !sameVersions(next.versions, s.versions) {
+		if !filesUnchanged(next.fileInfos, s.fileInfos) {
 			s.log.Info("read the changed certificate files", "cert", files.Cert, "trusted_ca", files.TrustedCA)
 		}
-		s.files, s.content, s.versions, s.lastError = files, next.content, next.versions, ""
+		s.files, s.material, s.fileInfos, s.lastError = files, next.material, next.fileInfos, ""
 	}, nil
 }
 
-// renamed returns f with each path replaced by the path in next, if both are set.
-func (f Files) renamed(next Files) Files {
+// withPathsFrom returns f with each path replaced by the path in next, if both are set.
+func (f Files) withPathsFrom(next Files) Files {
 	for _, name := range []struct {
 		old *string
 		new string
@@ -127,25 +127,25 @@ func (f Files) renamed(next Files) Files {
 	return f
 }
 
-// current returns the parsed files, reloading them first if they have changed.
-func (s *Store) current() *content {
+// currentMaterial returns the parsed files, reloading them first if they have changed.
+func (s *Store) currentMaterial() *tlsMaterial {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer func() { s.warnIfInvalid(time.Now()) }()
 	// Stat before reading, so that the next call detects a change made during the read.
 	versions, _ := s.files.stat() // ignore the error, because read reports it below
-	if sameVersions(versions, s.versions) && (s.lastError == "" || time.Now().Before(s.retryAt)) {
-		return s.content
+	if filesUnchanged(versions, s.fileInfos) && (s.lastError == "" || time.Now().Before(s.retryAt)) {
+		return s.material
 	}
 	// Apply a new revocation list even if the certificate and the key don't match yet.
-	next, err := s.files.read(*s.content, s.check)
-	for revoked := range s.content.revoked {
+	next, err := s.files.read(*s.material, s.validateCert)
+	for revoked := range s.material.revoked {
 		if _, still := next.revoked[revoked]; !still {
 			s.log.Warn("the changed revocation list lacks certificates that were revoked; they are accepted again", "crl", s.files.CRL)
 			break
 		}
 	}
-	s.content, s.versions, s.retryAt = next, versions, time.Now().Add(recheckPeriod)
+	s.material, s.fileInfos, s.retryAt = next, versions, time.Now().Add(revalidateInterval)
 	if err != nil {
 		// Only warn, because the error may be transient: a certificate and its key can't be
 		// replaced atomically.
@@ -153,14 +153,14 @@ func (s *Store) current() *content {
 			s.lastError = err.Error()
 			s.log.Warn("the changed certificate files can't be used yet; the earlier ones stay in use", "error", err)
 		}
-		return s.content
+		return s.material
 	}
 	s.lastError = ""
 	s.log.Info("read the changed certificate files", "cert", s.files.Cert, "trusted_ca", s.files.TrustedCA)
 	return next
 }
 
-func (f Files) names() []string {
+func (f Files) paths() []string {
 	var names []string
 	for _, name := range []string{f.Cert, f.Key, f.TrustedCA, f.CRL} {
 		if name != "" {
@@ -172,16 +172,16 @@ func (f Files) names() []string {
 
 // stat returns the FileInfo of each configured file (nil if it is missing) and the first error.
 func (f Files) stat() (infos []os.FileInfo, first error) {
-	for _, name := range f.names() {
+	for _, name := range f.paths() {
 		info, err := os.Stat(name)
 		infos, first = append(infos, info), cmp.Or(first, err)
 	}
 	return infos, first
 }
 
-// sameVersions reports whether a and b describe the same, unmodified files. It also compares
+// filesUnchanged reports whether a and b describe the same, unmodified files. It also compares
 // inodes, because Kubernetes may replace a file without changing its size or modification time.
-func sameVersions(a, b []os.FileInfo) bool {
+func filesUnchanged(a, b []os.FileInfo) bool {
 	for i := range a {
 		if a[i] == nil && b[i] == nil {
 			continue
@@ -195,13 +195,13 @@ func sameVersions(a, b []os.FileInfo) bool {
 
 // read returns a copy of c updated from the files. The key pair, the CAs and the CRLs load
 // independently. A part that fails to load keeps its value from c.
-func (f Files) read(c content, check func(*x509.Certificate) error) (*content, error) {
+func (f Files) read(c tlsMaterial, check func(*x509.Certificate) error) (*tlsMaterial, error) {
 	err := errors.Join(c.readKeyPair(f, check), c.readCAs(f.TrustedCA), c.readCRL(f.CRL))
-	c.certValid, c.casValid = chainValidity(c.chain), c.validityOfCAs()
+	c.certValidity, c.caValidity = chainValidity(c.chain), c.validityOfCAs()
 	return &c, err
 }
 
-func (c *content) readKeyPair(f Files, check func(*x509.Certificate) error) error {
+func (c *tlsMaterial) readKeyPair(f Files, check func(*x509.Certificate) error) error {
 	if (f.Cert == "") != (f.Key == "") {
 		return errors.New("a certificate and its key are needed together")
 	}
@@ -234,7 +234,7 @@ func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 }
 
 // readCAs reads the trusted CAs. Like x509.CertPool, it skips blocks that aren't certificates.
-func (c *content) readCAs(path string) error {
+func (c *tlsMaterial) readCAs(path string) error {
 	if path == "" {
 		return nil
 	}
@@ -264,7 +264,7 @@ func (c *content) readCAs(path string) error {
 	return nil
 }
 
-func (c *content) readCRL(path string) error {
+func (c *tlsMaterial) readCRL(path string) error {
 	if path == "" {
 		return nil
 	}
@@ -276,10 +276,10 @@ func (c *content) readCRL(path string) error {
 }
 
 // Certificate returns the local certificate, or nil if there is none.
-func (s *Store) Certificate() *x509.Certificate { return leafOf(s.current().chain) }
+func (s *Store) Certificate() *x509.Certificate { return leafOf(s.currentMaterial().chain) }
 
 // CAs returns the certificates in Files.TrustedCA. They must not be modified.
-func (s *Store) CAs() []*x509.Certificate { return s.current().caList }
+func (s *Store) CAs() []*x509.Certificate { return s.currentMaterial().caList }
 
 // Revoked returns the number of certificates in Files.CRL.
-func (s *Store) Revoked() int { return len(s.current().revoked) }
+func (s *Store) Revoked() int { return len(s.currentMaterial().revoked) }

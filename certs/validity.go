@@ -9,14 +9,15 @@ import (
 // Validity is the validity period of one or more certificates. The zero value means no certificate.
 type Validity struct{ From, Until time.Time }
 
-// expiryWarning is the maximum remaining lifetime at which a certificate counts as expiring soon.
-const expiryWarning = 14 * 24 * time.Hour
+// expiryWarningPeriod is the maximum remaining lifetime at which a certificate counts as expiring
+// soon.
+const expiryWarningPeriod = 14 * 24 * time.Hour
 
 // EndsSoon reports whether less than 14 days and less than a fifth of the period v remain. The
 // second condition keeps short-lived certificates from always counting as expiring.
 func (v Validity) EndsSoon(now time.Time) bool {
 	left := v.Until.Sub(now)
-	return !v.Until.IsZero() && left < expiryWarning && left < v.Until.Sub(v.From)/5
+	return !v.Until.IsZero() && left < expiryWarningPeriod && left < v.Until.Sub(v.From)/5
 }
 
 // ValidityOf returns the validity period of cert.
@@ -29,8 +30,8 @@ func ValidityOf(cert *x509.Certificate) Validity { return Validity{cert.NotBefor
 // first issuer to expire. If no trusted CA issued it, cas is the period of the last CA to expire,
 // because the bundle may still contain a retired CA.
 func (s *Store) Validity() (own, cas Validity) {
-	c := s.current()
-	return c.certValid, c.casValid
+	c := s.currentMaterial()
+	return c.certValidity, c.caValidity
 }
 
 // warnInterval is the minimum interval between log lines about an invalid local certificate.
@@ -39,10 +40,10 @@ const warnInterval = time.Hour
 // warnIfInvalid logs an error if the local certificate is expired or not yet valid. Otherwise the
 // log would show rejected connections without their cause. The caller must hold s.mu.
 func (s *Store) warnIfInvalid(now time.Time) {
-	v := s.content.certValid
+	v := s.material.certValidity
 	early := now.Before(v.From)
 	switch {
-	case s.content.cert == nil || !early && !now.After(v.Until):
+	case s.material.cert == nil || !early && !now.After(v.Until):
 		s.warnedAt = time.Time{}
 		return
 	case !s.warnedAt.IsZero() && now.Sub(s.warnedAt) < warnInterval:
@@ -70,13 +71,13 @@ func chainValidity(chain []*x509.Certificate) (v Validity) {
 }
 
 // validityOfCAs returns the validity period of the trusted CAs, as defined by Store.Validity.
-func (c *content) validityOfCAs() Validity {
+func (c *tlsMaterial) validityOfCAs() Validity {
 	if c.cas == nil {
 		return Validity{}
 	}
 	byEnd := func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }
-	if chains, err := c.verify(c.chain, c.certValid.From); err == nil && len(longestLived(chains)) > 1 {
-		return ValidityOf(slices.MinFunc(longestLived(chains)[1:], byEnd))
+	if chains, err := c.verifyChain(c.chain, c.certValidity.From); err == nil && len(longestLivedChain(chains)) > 1 {
+		return ValidityOf(slices.MinFunc(longestLivedChain(chains)[1:], byEnd))
 	}
 	return ValidityOf(slices.MaxFunc(c.caList, byEnd))
 }

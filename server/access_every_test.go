@@ -30,7 +30,7 @@ func callEmpty(ctx context.Context, conn *grpc.ClientConn, fullMethod string) *s
 	if err := stream.RecvMsg(&resp); err != nil {
 		return status.Convert(err)
 	}
-	if _, early := greptime.NativeMethod(fullMethod); !early {
+	if _, isGreptime := greptime.NativeMethod(fullMethod); !isGreptime {
 		return nil
 	}
 	e := resp.GetHeader().GetError()
@@ -46,7 +46,7 @@ func TestEveryMethodRefusesCallersWithoutItsRole(t *testing.T) {
 	for _, role := range roles {
 		m.createToken(t, auth.NameOf(role), role, 0)
 	}
-	for service, info := range m.grpc.Latest().GetServiceInfo() {
+	for service, info := range m.grpc.ActiveServer().GetServiceInfo() {
 		for _, method := range info.Methods {
 			full := "/" + service + "/" + method.Name
 			native, _ := greptime.NativeMethod(full)

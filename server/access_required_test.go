@@ -25,7 +25,7 @@ func TestMemberWithoutRequiredAuthServesNobody(t *testing.T) {
 		t.Errorf("the read: %v", err)
 	}
 	eventually(t, "the member has noticed it", func() bool { return askStatus(timeout(t), m.conn) != nil })
-	for service, info := range m.grpc.Latest().GetServiceInfo() {
+	for service, info := range m.grpc.ActiveServer().GetServiceInfo() {
 		for _, method := range info.Methods {
 			full := "/" + service + "/" + method.Name
 			if s := callEmpty(timeout(t), m.conn, full); contains(s.Message(), "runs without --auth") == auth.Open(full) {

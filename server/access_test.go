@@ -50,7 +50,7 @@ func (m *testMemberServer) createToken(t testing.TB, name string, role metasrvpb
 func TestEveryRegisteredMethodHasRoles(t *testing.T) {
 	m := startMember(t)
 	count := 0
-	for service, info := range m.grpc.Latest().GetServiceInfo() {
+	for service, info := range m.grpc.ActiveServer().GetServiceInfo() {
 		for _, method := range info.Methods {
 			count++
 			native, _ := greptime.NativeMethod("/" + service + "/" + method.Name)
@@ -113,10 +113,10 @@ func TestRolesOverGRPC(t *testing.T) {
 	}
 
 	// Clients of the GreptimeDB protocol get the refusal in the header of the response.
-	early := &metasrvpb.PutResponse{}
-	if err := m.conn.Invoke(timeout(t), greptime.MethodPrefix+"Store/Put", &metasrvpb.PutRequest{Key: []byte("k")}, early); err != nil ||
-		early.GetHeader().GetError().GetCode() != int32(codes.Unauthenticated) {
-		t.Errorf("GreptimeDB client: %v, %v", early, err)
+	greptimeResp := &metasrvpb.PutResponse{}
+	if err := m.conn.Invoke(timeout(t), greptime.MethodPrefix+"Store/Put", &metasrvpb.PutRequest{Key: []byte("k")}, greptimeResp); err != nil ||
+		greptimeResp.GetHeader().GetError().GetCode() != int32(codes.Unauthenticated) {
+		t.Errorf("GreptimeDB client: %v, %v", greptimeResp, err)
 	}
 }
 

@@ -73,8 +73,8 @@ func TestAuditedCalls(t *testing.T) {
 		get(t, "http://"+m.listeners.pprof.Addr().String()+path, token)
 	}
 	// Clients of the GreptimeDB protocol are audited by the native method names.
-	early := &metasrvpb.RouteResponse{}
-	if err := m.conn.Invoke(with(t, "f"), greptime.MethodPrefix+"Router/Delete", &metasrvpb.DeleteRequest{TableName: tableName("t")}, early); err != nil {
+	greptimeResp := &metasrvpb.RouteResponse{}
+	if err := m.conn.Invoke(with(t, "f"), greptime.MethodPrefix+"Router/Delete", &metasrvpb.DeleteRequest{TableName: tableName("t")}, greptimeResp); err != nil {
 		t.Fatal(err)
 	}
 	want := []string{

@@ -229,9 +229,9 @@ func flagError(flag, format string, args ...any) error {
 	return &ConfigError{Flag: flag, Message: fmt.Sprintf(format, args...)}
 }
 
-// platform returns the webhook client that sends scaling advice to PlatformURL, or nil if no URL is
-// configured.
-func (c *Config) platform() (*capacity.Platform, error) {
+// newPlatformClient returns the webhook client that sends scaling advice to PlatformURL, or nil if
+// no URL is configured.
+func (c *Config) newPlatformClient() (*capacity.Platform, error) {
 	if c.PlatformURL == "" {
 		return nil, nil
 	}
@@ -269,7 +269,7 @@ func readAuthorization(file string) (string, error) {
 	return value, nil
 }
 
-func (c *Config) advertisedRaft() string {
+func (c *Config) advertisedRaftAddr() string {
 	if c.AdvertiseRaftAddr != "" {
 		return c.AdvertiseRaftAddr
 	}

@@ -36,7 +36,7 @@ type Limits struct {
 func DefaultLimits() Limits {
 	return Limits{
 		Connections: 10_000, ConcurrentStreams: 10_000, RequestsInflight: 10_000,
-		Streams: admit.DefaultStreams, RequestMemory: 32 << 20,
+		Streams: admit.DefaultMaxStreams, RequestMemory: 32 << 20,
 	}
 }
 

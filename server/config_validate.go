@@ -17,7 +17,7 @@ import (
 
 // Validate returns a ConfigError for each wrong option, joined into one error.
 func (c *Config) Validate() error {
-	errs := []error{c.ValidateSettings(), c.validateFolder()}
+	errs := []error{c.ValidateSettings(), c.validateDataDir()}
 	if !raftfsm.HasMember(c.DataDir) {
 		errs = append(errs, c.ValidateBootstrap())
 	}
@@ -26,7 +26,7 @@ func (c *Config) Validate() error {
 
 // ValidateSettings is like Validate, but skips the checks that need the data directory.
 func (c *Config) ValidateSettings() error {
-	return errors.Join(c.validateIdentity(), c.validateAddresses(), c.validateTimes(), c.validatePlatform(), c.validateBackups(), c.validateTLS(), c.validateAudit(), c.Limits.validate())
+	return errors.Join(c.validateIdentity(), c.validateAddresses(), c.validateDurations(), c.validatePlatform(), c.validateBackups(), c.validateTLS(), c.validateAudit(), c.Limits.validate())
 }
 
 func (c *Config) validateIdentity() error {
@@ -73,7 +73,7 @@ func (c *Config) validateAddresses() error {
 	} {
 		// Tokens can replace client certificates, but they are only safe if the port enforces TLS.
 		encrypted := a.files.Cert != "" && !c.AllowPlaintext
-		errs = append(errs, c.validateListen(a.flag, a.addr, a.filesPrefix, c.authenticates(a.files) || encrypted && a.tokens))
+		errs = append(errs, c.validateListen(a.flag, a.addr, a.filesPrefix, c.requiresClientCert(a.files) || encrypted && a.tokens))
 	}
 	errs = append(errs, c.validatePprof(), c.validatePorts(),
 		validateAdvertised("advertise-grpc-addr", c.AdvertiseGRPCAddr, "grpc-addr", c.GRPCAddr),
@@ -83,7 +83,7 @@ func (c *Config) validateAddresses() error {
 
 // validatePorts returns an error if two listen addresses are equal. Port 0 never conflicts.
 func (c *Config) validatePorts() error {
-	ports := []port{{flag: "grpc-addr", addr: c.GRPCAddr}, {flag: "raft-addr", addr: c.RaftAddr}, {flag: "http-addr", addr: c.HTTPAddr}}
+	ports := []listenerSpec{{flag: "grpc-addr", addr: c.GRPCAddr}, {flag: "raft-addr", addr: c.RaftAddr}, {flag: "http-addr", addr: c.HTTPAddr}}
 	for i, p := range ports {
 		for _, before := range ports[:i] {
 			if p.addr == before.addr && p.addr != "" && !strings.HasSuffix(p.addr, ":0") {
@@ -166,25 +166,26 @@ func (c *Config) ValidateBootstrap() error {
 			continue
 		}
 		own = true
-		if advertised := c.advertisedRaft(); p.RaftAddr != advertised {
+		if advertised := c.advertisedRaftAddr(); p.RaftAddr != advertised {
 			errs = append(errs, flagError("initial-cluster", "has %s for member %s, but that member is reached at %s; make it the same as "+
 				"--advertise-raft-addr (or --raft-addr)", p.RaftAddr, p.ID, advertised))
 		}
 	}
 	if !own && c.InitialClusterState != raftfsm.ClusterExisting {
 		errs = append(errs, flagError("initial-cluster", "has the members %s, but not this one, --member-id %s: add %s=%s",
-			strings.Join(memberIDs(c.InitialCluster), ", "), c.NodeID, c.NodeID, c.advertisedRaft()))
+			strings.Join(memberIDs(c.InitialCluster), ", "), c.NodeID, c.NodeID, c.advertisedRaftAddr()))
 	}
 	return errors.Join(errs...)
 }
 
-// clusterStateNeeded returns the error for a member with neither data nor InitialClusterState.
-func (c *Config) clusterStateNeeded() error {
+// missingClusterStateError returns the error for a member with neither data nor
+// InitialClusterState.
+func (c *Config) missingClusterStateError() error {
 	return flagError("initial-cluster-state", "is needed, because %s holds no data of a member yet (if it had some, is its volume mounted?): new bootstraps the cluster that "+
 		"--initial-cluster names, existing waits until a cluster takes this member in", c.DataDir)
 }
 
-func (c *Config) validateTimes() error {
+func (c *Config) validateDurations() error {
 	var errs []error
 	if c.HeartbeatInterval < time.Millisecond {
 		errs = append(errs, flagError("heartbeat-interval", "%s is shorter than 1ms", c.HeartbeatInterval))

@@ -13,26 +13,26 @@ import (
 	"github.com/metasrv/metasrv/raftfsm"
 )
 
-// lockName is the name of the lock file in the data directory. See lockContent.
-const lockName = "metasrv.lock"
+// lockFileName is the name of the lock file in the data directory. See lockFileInfo.
+const lockFileName = "metasrv.lock"
 
-// lockContent is the parsed lock file.
-type lockContent struct {
+// lockFileInfo is the parsed lock file.
+type lockFileInfo struct {
 	// owner is the id of the member that owns the folder. It never changes.
 	owner string
 	// pid is the id of the process that last held the lock.
 	pid string
-	// http is the base URL of the member's HTTP server. It is empty until the server listens.
-	http string
+	// httpURL is the base URL of the member's HTTP server. It is empty until the server listens.
+	httpURL string
 }
 
-// validateFolder returns an error if the data directory has no member data and InitialClusterState
+// validateDataDir returns an error if the data directory has no member data and InitialClusterState
 // is unset. It does not modify the directory.
-func (c *Config) validateFolder() error {
+func (c *Config) validateDataDir() error {
 	if c.DataDir == "" || raftfsm.HasMember(c.DataDir) || c.InitialClusterState != "" {
 		return nil
 	}
-	return c.clusterStateNeeded()
+	return c.missingClusterStateError()
 }
 
 // dataDir is a data folder that this process has locked.
@@ -52,15 +52,15 @@ func openDataDir(path, memberID string) (*dataDir, error) {
 		if err := os.MkdirAll(path, 0o700); err != nil {
 			return nil, flagError("data-dir", "create the folder: %v", err)
 		}
-		name := filepath.Join(path, lockName)
+		name := filepath.Join(path, lockFileName)
 		d.lock, err = os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
 		if err != nil {
 			return nil, flagError("data-dir", "%s can't be written: %v", path, err)
 		}
-		if err := takeLock(d.lock, path, memberID); err != nil {
+		if err := acquireLockFile(d.lock, path, memberID); err != nil {
 			return nil, errors.Join(err, d.lock.Close())
 		}
-		if d.locked() {
+		if d.holdsLockFile() {
 			return d, nil
 		}
 		// Another process removed the lock file after it was opened here, so close it and retry.
@@ -70,9 +70,9 @@ func openDataDir(path, memberID string) (*dataDir, error) {
 	}
 }
 
-// locked reports whether the file that this process locked is still in the directory, neither
-// removed nor replaced.
-func (d *dataDir) locked() bool {
+// holdsLockFile reports whether the file that this process locked is still in the directory,
+// neither removed nor replaced.
+func (d *dataDir) holdsLockFile() bool {
 	own, err := d.lock.Stat()
 	if err != nil {
 		return true
@@ -84,13 +84,13 @@ func (d *dataDir) locked() bool {
 	return os.SameFile(own, current)
 }
 
-func takeLock(lock *os.File, path, memberID string) error {
+func acquireLockFile(lock *os.File, path, memberID string) error {
 	flockErr := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	content, err := io.ReadAll(lock)
 	if err != nil {
 		return flagError("data-dir", "read %s: %v", lock.Name(), err)
 	}
-	last := parseLock(string(content))
+	last := parseLockFile(string(content))
 	switch {
 	case errors.Is(flockErr, syscall.EWOULDBLOCK):
 		return flagError("data-dir", "%s is in use by process %s (member %s), which holds %s; stop it first, or name another folder",
@@ -110,7 +110,7 @@ func takeLock(lock *os.File, path, memberID string) error {
 	return nil
 }
 
-func parseLock(content string) (c lockContent) {
+func parseLockFile(content string) (c lockFileInfo) {
 	for line := range strings.Lines(content) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
 		switch key {
@@ -119,14 +119,14 @@ func parseLock(content string) (c lockContent) {
 		case "pid":
 			c.pid = value
 		case "http":
-			c.http = value
+			c.httpURL = value
 		}
 	}
 	return c
 }
 
-// publish adds the URL of the HTTP port to the lock file, where CheckAlive finds it.
-func (d *dataDir) publish(url string) error {
+// recordHTTPURL adds the URL of the HTTP port to the lock file, where CheckAlive finds it.
+func (d *dataDir) recordHTTPURL(url string) error {
 	info, err := d.lock.Stat()
 	if err == nil {
 		_, err = d.lock.WriteAt(fmt.Appendf(nil, "http %s\n", url), info.Size())
@@ -140,7 +140,7 @@ func (d *dataDir) publish(url string) error {
 // close unlocks the directory. If there is member data, the lock file is kept, because it records
 // the owning member. Otherwise close removes what openDataDir created.
 func (d *dataDir) close() error {
-	if raftfsm.HasMember(d.path) || !d.locked() {
+	if raftfsm.HasMember(d.path) || !d.holdsLockFile() {
 		return d.lock.Close()
 	}
 	err := os.Remove(d.lock.Name())

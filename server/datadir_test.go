@@ -49,7 +49,7 @@ func TestRefusedFirstStartLeavesTheFolder(t *testing.T) {
 // Some folders have a lock file, but no data. Such a folder belongs to no member.
 func TestLockFileAloneClaimsNothing(t *testing.T) {
 	cfg := testConfig(t)
-	if err := os.WriteFile(filepath.Join(cfg.DataDir, lockName), []byte("member other\npid 1\n"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(cfg.DataDir, lockFileName), []byte("member other\npid 1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	s, err := Start(cfg)

@@ -59,7 +59,7 @@ func TestRequestsOfEmptyEntriesAreRefused(t *testing.T) {
 // Requests that grow when they are decoded must wait for that memory. Others must not.
 func TestHeavyRequestsWaitForMemory(t *testing.T) {
 	m := startLeader(t, func(c *Config) { c.Limits = DefaultLimits() })
-	all, err := m.pipeline.Limiter.Decoded.Reserve(t.Context(), int(DefaultLimits().RequestMemory))
+	all, err := m.pipeline.Limiter.DecodeBudget.Reserve(t.Context(), int(DefaultLimits().RequestMemory))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,10 +9,10 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// compareFlags waits until the cluster-wide settings are available, and logs once if this member's
-// flags differ from them.
-func (s *Server) compareFlags(ctx context.Context) error {
-	ticker := time.NewTicker(healthPeriod)
+// reportOverriddenFlags waits until the cluster-wide settings are available, and logs once if this
+// member's flags differ from them.
+func (s *Server) reportOverriddenFlags(ctx context.Context) error {
+	ticker := time.NewTicker(healthRefreshInterval)
 	defer ticker.Stop()
 	for {
 		if s.canServe() {
@@ -24,7 +24,7 @@ func (s *Server) compareFlags(ctx context.Context) error {
 				return err
 			}
 			if set.Recorded {
-				logDifference(s.cfg.Logger, own, set)
+				logFlagMismatch(s.cfg.Logger, own, set)
 				return nil
 			}
 		}
@@ -36,7 +36,7 @@ func (s *Server) compareFlags(ctx context.Context) error {
 	}
 }
 
-func logDifference(log *slog.Logger, f control.Flags, set control.Settings) {
+func logFlagMismatch(log *slog.Logger, f control.Flags, set control.Settings) {
 	if set.Lease == f.Beats.Lease.Truncate(time.Millisecond) && set.RepairAfter == f.RepairAfter.Truncate(time.Millisecond) {
 		return
 	}

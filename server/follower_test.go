@@ -73,7 +73,7 @@ var heardReads = []string{
 func eachMethod(t *testing.T, s *Server, f func(t *testing.T, method string, d protoreflect.MethodDescriptor)) {
 	t.Helper()
 	found := 0
-	for service := range s.grpc.Latest().GetServiceInfo() {
+	for service := range s.grpc.ActiveServer().GetServiceInfo() {
 		if !strings.HasPrefix(service, "metasrv.v1.") {
 			continue
 		}

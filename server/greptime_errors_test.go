@@ -12,8 +12,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/greptime"
 )
 
-// early calls an RPC under its GreptimeDB name.
-func (m *testMemberServer) early(t *testing.T, method string, req, resp proto.Message) {
+// callGreptime calls an RPC under its GreptimeDB name.
+func (m *testMemberServer) callGreptime(t *testing.T, method string, req, resp proto.Message) {
 	t.Helper()
 	if err := m.conn.Invoke(timeout(t), "/greptime.v1.meta."+method, req, resp); err != nil {
 		t.Fatalf("%s has no status in the GreptimeDB protocol: %v", method, err)
@@ -24,7 +24,7 @@ func TestGreptimeErrorsTravelInHeader(t *testing.T) {
 	m := startFollower(t)
 	m.node.follow(&storagepb.MemberRecord{Id: "m2", GrpcAddr: "127.0.0.1:1"}) // nothing listens on this port
 	var created metasrvpb.RouteResponse
-	m.early(t, "Router/Create", &metasrvpb.CreateRequest{TableName: tableName("t")}, &created)
+	m.callGreptime(t, "Router/Create", &metasrvpb.CreateRequest{TableName: tableName("t")}, &created)
 	if e := created.GetHeader().GetError(); e.GetCode() != greptime.CodeNotLeader || e.GetErrMsg() == "" {
 		t.Errorf("Create on a follower: %v", created.GetHeader())
 	}
@@ -32,7 +32,7 @@ func TestGreptimeErrorsTravelInHeader(t *testing.T) {
 		t.Errorf("header is not filled: %v", created.GetHeader())
 	}
 	var leader metasrvpb.AskLeaderResponse
-	m.early(t, "Heartbeat/AskLeader", &metasrvpb.AskLeaderRequest{}, &leader)
+	m.callGreptime(t, "Heartbeat/AskLeader", &metasrvpb.AskLeaderRequest{}, &leader)
 	if leader.GetLeader().GetAddr() != "127.0.0.1:1" || leader.GetHeader().GetError() != nil {
 		t.Errorf("AskLeader: %v", &leader)
 	}
@@ -57,13 +57,13 @@ func TestGreptimeTableIsPublicAtOnce(t *testing.T) {
 	var created, routed, again metasrvpb.RouteResponse
 	// GreptimeDB clients send the cluster id from their own configuration.
 	h := &metasrvpb.RequestHeader{ClusterId: 1000, MemberId: 2000}
-	m.early(t, "Router/Create", &metasrvpb.CreateRequest{
+	m.callGreptime(t, "Router/Create", &metasrvpb.CreateRequest{
 		Header: h, TableName: tableName("t"), Partitions: []*metasrvpb.Partition{partition}, TableInfo: []byte("info"),
 	}, &created)
 	if e := created.GetHeader().GetError(); e != nil {
 		t.Fatal(e)
 	}
-	m.early(t, "Router/Route", &metasrvpb.RouteRequest{Header: h, TableNames: []*metasrvpb.TableName{tableName("t")}}, &routed)
+	m.callGreptime(t, "Router/Route", &metasrvpb.RouteRequest{Header: h, TableNames: []*metasrvpb.TableName{tableName("t")}}, &routed)
 	if e := routed.GetHeader().GetError(); e != nil {
 		t.Fatal(e)
 	}
@@ -74,7 +74,7 @@ func TestGreptimeTableIsPublicAtOnce(t *testing.T) {
 	if string(route.GetTable().GetTableSchema()) != "info" {
 		t.Errorf("table info came back as %q", route.GetTable().GetTableSchema())
 	}
-	m.early(t, "Router/Create", &metasrvpb.CreateRequest{Header: h, TableName: tableName("t")}, &again)
+	m.callGreptime(t, "Router/Create", &metasrvpb.CreateRequest{Header: h, TableName: tableName("t")}, &again)
 	if e := again.GetHeader().GetError(); codes.Code(e.GetCode()) != codes.AlreadyExists {
 		t.Errorf("second Create: %v", e)
 	}

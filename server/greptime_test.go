@@ -45,7 +45,7 @@ func TestGreptimeNodesMakeATable(t *testing.T) {
 	m := startLeader(t)
 	var created, routed metasrvpb.RouteResponse
 	other := &metasrvpb.TableName{CatalogName: "mine", SchemaName: "own", TableName: "t"}
-	m.early(t, "Router/Create", &metasrvpb.CreateRequest{TableName: other}, &created)
+	m.callGreptime(t, "Router/Create", &metasrvpb.CreateRequest{TableName: other}, &created)
 	if code := created.GetHeader().GetError().GetCode(); code != greptime.CodeNoActiveDatanodes {
 		t.Errorf("a creation without datanodes: code %d, want %d", code, greptime.CodeNoActiveDatanodes)
 	}
@@ -54,8 +54,8 @@ func TestGreptimeNodesMakeATable(t *testing.T) {
 		exchange(t, stream, &metasrvpb.HeartbeatRequest{Header: &metasrvpb.RequestHeader{}})
 		exchange(t, stream, &metasrvpb.HeartbeatRequest{Peer: &metasrvpb.Peer{Id: id + 1, Addr: "127.0.0.1:1"}})
 	}
-	m.early(t, "Router/Create", &metasrvpb.CreateRequest{TableName: other, Partitions: []*metasrvpb.Partition{{}, {}}}, &created)
-	m.early(t, "Router/Route", &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{other, tableName("missing")}}, &routed)
+	m.callGreptime(t, "Router/Create", &metasrvpb.CreateRequest{TableName: other, Partitions: []*metasrvpb.Partition{{}, {}}}, &created)
+	m.callGreptime(t, "Router/Route", &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{other, tableName("missing")}}, &routed)
 	for what, resp := range map[string]*metasrvpb.RouteResponse{"Create": &created, "Route": &routed} {
 		if e := resp.GetHeader().GetError(); e != nil || len(resp.GetTableRoutes()) != 1 {
 			t.Fatalf("%s: %v, %d routes", what, e, len(resp.GetTableRoutes()))
@@ -67,12 +67,12 @@ func TestGreptimeNodesMakeATable(t *testing.T) {
 		}
 	}
 	routed.Reset()
-	m.early(t, "Router/Route", &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{tableName("missing")}}, &routed)
+	m.callGreptime(t, "Router/Route", &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{tableName("missing")}}, &routed)
 	if routed.GetHeader().GetError() != nil || len(routed.GetTableRoutes()) > 0 {
 		t.Errorf("the route of a table that doesn't exist: %v", &routed)
 	}
 	var locked metasrvpb.LockResponse
-	m.early(t, "Lock/Lock", &metasrvpb.LockRequest{Name: []byte("l")}, &locked)
+	m.callGreptime(t, "Lock/Lock", &metasrvpb.LockRequest{Name: []byte("l")}, &locked)
 	if locked.GetHeader().GetError() != nil || len(locked.GetKey()) == 0 {
 		t.Errorf("a lock without a time: %v", &locked)
 	}
@@ -84,7 +84,7 @@ func TestGreptimeRequestsReachTheLeader(t *testing.T) {
 	follower := startFollower(t)
 	follower.node.follow(&storagepb.MemberRecord{Id: "m2", GrpcAddr: leader.GRPCAddr()})
 	var put metasrvpb.PutResponse
-	follower.early(t, "Store/Put", &metasrvpb.PutRequest{Key: []byte("k"), Value: []byte("v")}, &put)
+	follower.callGreptime(t, "Store/Put", &metasrvpb.PutRequest{Key: []byte("k"), Value: []byte("v")}, &put)
 	if e := put.GetHeader().GetError(); e != nil {
 		t.Fatalf("a write by a follower: %v", e)
 	}
@@ -99,7 +99,7 @@ func TestGreptimeRequestsReachTheLeader(t *testing.T) {
 	// Two members that each take the other for the metasrv leader must not forward a request for
 	// ever.
 	leader.node.follow(&storagepb.MemberRecord{Id: "m2", GrpcAddr: follower.GRPCAddr()})
-	follower.early(t, "Store/Put", &metasrvpb.PutRequest{Key: []byte("k"), Value: []byte("v")}, &put)
+	follower.callGreptime(t, "Store/Put", &metasrvpb.PutRequest{Key: []byte("k"), Value: []byte("v")}, &put)
 	if e := put.GetHeader().GetError(); e.GetCode() != greptime.CodeNotLeader {
 		t.Errorf("a write without a leader: %v, want code %d", e, greptime.CodeNotLeader)
 	}
@@ -120,7 +120,7 @@ func TestGreptimeRequestWhoseResponseIsLost(t *testing.T) {
 	follower := startFollower(t)
 	follower.node.follow(&storagepb.MemberRecord{Id: "m2", GrpcAddr: l.Addr().String()})
 	var put metasrvpb.PutResponse
-	follower.early(t, "Store/Put", &metasrvpb.PutRequest{Key: []byte("k"), Value: []byte("v")}, &put)
+	follower.callGreptime(t, "Store/Put", &metasrvpb.PutRequest{Key: []byte("k"), Value: []byte("v")}, &put)
 	if e := put.GetHeader().GetError(); e.GetCode() != int32(codes.Unavailable) {
 		t.Errorf("a write whose answer is lost: %v, want code %d", e, codes.Unavailable)
 	}
@@ -147,7 +147,7 @@ func TestLargeGreptimeRouteKeepsItsSlot(t *testing.T) {
 	if m.budget.LargeSlot.TryAcquire(1) {
 		t.Error("the response has given up its slot before it was sent")
 	}
-	m.budget.Drop(unsent)
+	m.budget.ReleaseUnsent(unsent)
 	ctx, cancel := context.WithTimeout(t.Context(), respond.LargeReadTimeout/2)
 	defer cancel()
 	for range 2 {

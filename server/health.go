@@ -12,7 +12,7 @@ import (
 // canServe reports whether this member is ready and can either serve as leader or redirect clients
 // to the leader.
 func (s *Server) canServe() bool {
-	if !monitor.Passed(s.monitor.Readiness()) {
+	if !monitor.AllPassed(s.monitor.Readiness()) {
 		return false
 	}
 	record, ok := s.member.Leader()
@@ -22,16 +22,16 @@ func (s *Server) canServe() bool {
 	return ok && record.GetGrpcAddr() != ""
 }
 
-// watchHealth periodically refreshes the gRPC health status, the announced member list and the
-// authorizer, until ctx is done.
-func (s *Server) watchHealth(ctx context.Context) error {
-	ticker := time.NewTicker(healthPeriod)
+// refreshHealthLoop periodically refreshes the gRPC health status, the announced member list and
+// the authorizer, until ctx is done.
+func (s *Server) refreshHealthLoop(ctx context.Context) error {
+	ticker := time.NewTicker(healthRefreshInterval)
 	defer ticker.Stop()
 	for {
 		s.authorizer.Refresh()
 		s.member.AnnounceMembers()
-		s.services.health.SetServingStatus("", servingStatus(monitor.Passed(s.monitor.Readiness())))
-		s.services.health.SetServingStatus(leaderService, servingStatus(s.member.RequireLeader() == nil))
+		s.services.health.SetServingStatus("", servingStatus(monitor.AllPassed(s.monitor.Readiness())))
+		s.services.health.SetServingStatus(leaderHealthService, servingStatus(s.member.RequireLeader() == nil))
 		select {
 		case <-ctx.Done():
 			return nil

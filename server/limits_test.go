@@ -164,7 +164,7 @@ func TestRefusedHeartbeatsKeepNoConnection(t *testing.T) {
 		want  bool
 	}{{"unknown", false}, {"reader", false}, {"datanode", true}} {
 		callEmpty(with(t, test.token), m.conn, metasrvpb.Heartbeat_Heartbeat_FullMethodName)
-		if kept := m.conns.WithHeartbeats() > 0; kept != test.want {
+		if kept := m.conns.HeartbeatConnCount() > 0; kept != test.want {
 			t.Errorf("%s: the connection is kept: %t", test.token, kept)
 		}
 	}

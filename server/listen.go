@@ -16,9 +16,9 @@ type listeners struct {
 	grpc, raft, http, pprof net.Listener
 }
 
-func listen(c *Config) (*listeners, error) {
+func openListeners(c *Config) (*listeners, error) {
 	l := &listeners{}
-	ports := []port{
+	ports := []listenerSpec{
 		{"grpc-addr", c.GRPCAddr, c.Listen, &l.grpc},
 		{"raft-addr", c.RaftAddr, c.Network.Listen, &l.raft},
 		{"http-addr", c.HTTPAddr, c.Listen, &l.http},
@@ -32,27 +32,27 @@ func listen(c *Config) (*listeners, error) {
 		if err != nil {
 			return nil, errors.Join(p.listenError(ports[:i], err), l.close())
 		}
-		*p.to = opened
+		*p.dest = opened
 	}
 	return l, nil
 }
 
-// port describes one listener to open, and the flag that configures its address.
-type port struct {
+// listenerSpec describes one listener to open, and the flag that configures its address.
+type listenerSpec struct {
 	flag, addr string
 	listen     func(addr string) (net.Listener, error)
-	to         *net.Listener
+	dest       *net.Listener
 }
 
 func listenTCP(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
 
 // listenError converts a failure to listen on p to a ConfigError with advice. before lists the
 // ports already opened.
-func (p port) listenError(before []port, err error) error {
+func (p listenerSpec) listenError(before []listenerSpec, err error) error {
 	flag, addr := p.flag, p.addr
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		if i := slices.IndexFunc(before, p.conflicts); i >= 0 {
+		if i := slices.IndexFunc(before, p.conflictsWith); i >= 0 {
 			return p.conflictError(before[i])
 		}
 		return flagError(flag, "%s is in use by another process; stop that one, or choose another address", addr)
@@ -66,16 +66,16 @@ func (p port) listenError(before []port, err error) error {
 }
 
 // conflictError returns the error for two of the member's listeners that use the same port.
-func (p port) conflictError(by port) error {
+func (p listenerSpec) conflictError(by listenerSpec) error {
 	return flagError(p.flag, "%s has the same port as --%s %s; choose another port for one of them", p.addr, by.flag, by.addr)
 }
 
-// conflicts reports whether p's address overlaps with the address that opened is listening on.
-func (p port) conflicts(opened port) bool {
-	if *opened.to == nil {
+// conflictsWith reports whether p's address overlaps with the address that opened is listening on.
+func (p listenerSpec) conflictsWith(opened listenerSpec) bool {
+	if *opened.dest == nil {
 		return false
 	}
-	has, ok := (*opened.to).Addr().(*net.TCPAddr)
+	has, ok := (*opened.dest).Addr().(*net.TCPAddr)
 	want, err := net.ResolveTCPAddr("tcp", p.addr)
 	return ok && err == nil && has.Port == want.Port &&
 		(has.IP.Equal(want.IP) || has.IP.IsUnspecified() || want.IP == nil || want.IP.IsUnspecified())
@@ -103,13 +103,13 @@ type preopenedNetwork struct {
 // Listen returns the open listener. It ignores the address.
 func (n preopenedNetwork) Listen(string) (net.Listener, error) { return n.listener, nil }
 
-// advertisedRaft returns the raft address that peers dial: configured if set, or else the listen
-// address. A host name is kept, so that it is resolved on each dial.
+// raftAddrToAdvertise returns the raft address that peers dial: configured if set, or else the
+// listen address. A host name is kept, so that it is resolved on each dial.
 //
 // In contrast, the gRPC address is advertised as an IP address by default, because clients may be
 // unable to resolve the name. gRPC's DNS lookup of a service config can also delay a connection by
 // ten seconds.
-func advertisedRaft(configured, listen string, l net.Listener) string {
+func raftAddrToAdvertise(configured, listen string, l net.Listener) string {
 	if configured != "" {
 		return configured
 	}
@@ -121,9 +121,9 @@ func advertisedRaft(configured, listen string, l net.Listener) string {
 	return net.JoinHostPort(host, port)
 }
 
-// advertisedHTTP returns the HTTP address to advertise. For a wildcard listener, it uses the host
-// of the advertised gRPC address.
-func advertisedHTTP(c *Config, l net.Listener) string {
+// httpAddrToAdvertise returns the HTTP address to advertise. For a wildcard listener, it uses the
+// host of the advertised gRPC address.
+func httpAddrToAdvertise(c *Config, l net.Listener) string {
 	addr := l.Addr().String()
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || !hostport.IsUnspecified(host) {

@@ -178,7 +178,7 @@ func routePage(ctx context.Context, m *testMemberServer, limit uint32, token str
 		m.services.router = tables.NewRouter(m.member, m.budget, m.services.hub)
 	}
 	req, next := &metasrvpb.RouteRequest{}, ""
-	after, err := respond.AfterID(&metasrvpb.ListTablesRequest{PageToken: token})
+	after, err := respond.ParseIDToken(&metasrvpb.ListTablesRequest{PageToken: token})
 	if err != nil {
 		return nil, "", err
 	}

@@ -51,7 +51,7 @@ func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.Found, er
 		return found, err
 	}
 	var warnings []string
-	restoring, err := cfg.restoringMember(&warnings)
+	restoring, err := cfg.offlineMemberForRestore(&warnings)
 	if err != nil {
 		return found, err
 	}
@@ -70,7 +70,7 @@ func Rebuild(cfg *Config, clusterID uint64) (found raftfsm.Found, err error) {
 		return found, err
 	}
 	var warnings []string
-	restoring, err := cfg.restoringMember(&warnings)
+	restoring, err := cfg.offlineMemberForRestore(&warnings)
 	if err != nil {
 		return found, err
 	}
@@ -107,7 +107,7 @@ func Recover(cfg *Config, confirm func(raftfsm.Found) error) (found raftfsm.Foun
 	}
 	defer func() { err = errors.Join(err, dir.close()) }()
 	var warnings []string
-	restoring, err := cfg.restoringMember(&warnings)
+	restoring, err := cfg.offlineMemberForRestore(&warnings)
 	if err != nil {
 		return found, "", err
 	}
@@ -162,11 +162,11 @@ func validateMembers(servers []raftfsm.Server) error {
 }
 
 func (c *Config) validateOffline() error {
-	errs := []error{c.validateIdentity(), validateFiles("peer-", c.PeerTLS, false)}
-	if host, err := hostport.Host(c.advertisedRaft()); err != nil {
-		errs = append(errs, flagError("raft-addr", "%q is not host:port", c.advertisedRaft()))
+	errs := []error{c.validateIdentity(), validateTLSFiles("peer-", c.PeerTLS, false)}
+	if host, err := hostport.Host(c.advertisedRaftAddr()); err != nil {
+		errs = append(errs, flagError("raft-addr", "%q is not host:port", c.advertisedRaftAddr()))
 	} else if hostport.IsUnspecified(host) {
-		errs = append(errs, flagError("advertise-raft-addr", "%s can't be dialled; name the address at which other members will reach this one", c.advertisedRaft()))
+		errs = append(errs, flagError("advertise-raft-addr", "%s can't be dialled; name the address at which other members will reach this one", c.advertisedRaftAddr()))
 	}
 	return errors.Join(errs...)
 }
@@ -180,14 +180,14 @@ func validateLongestLease(lease time.Duration) error {
 
 func (c *Config) offlineMember() offline.Member {
 	return offline.Member{
-		ID: c.NodeID, RaftAddr: c.advertisedRaft(), DataDir: c.DataDir, LogStore: c.LogStore, Appliers: Appliers(),
+		ID: c.NodeID, RaftAddr: c.advertisedRaftAddr(), DataDir: c.DataDir, LogStore: c.LogStore, Appliers: Appliers(),
 	}
 }
 
-// restoringMember returns the offline.Member used for restore, recovery and rebuild. It uses
-// PeerTLS to check whether old members are still running. Its last restore hook stores operator
-// warnings in *warnings.
-func (c *Config) restoringMember(warnings *[]string) (offline.Member, error) {
+// offlineMemberForRestore returns the offline.Member used for restore, recovery and rebuild. It
+// uses PeerTLS to check whether old members are still running. Its last restore hook stores
+// operator warnings in *warnings.
+func (c *Config) offlineMemberForRestore(warnings *[]string) (offline.Member, error) {
 	o := c.offlineMember()
 	var err error
 	if o.Network, err = c.peerNetwork(peernet.TCP{}); err != nil {

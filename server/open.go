@@ -31,7 +31,7 @@ import (
 // openNode opens the raft node of s.
 func openNode(s *Server) (Node, error) {
 	cfg := &s.cfg
-	raftAddr := advertisedRaft(cfg.AdvertiseRaftAddr, cfg.RaftAddr, s.listeners.raft)
+	raftAddr := raftAddrToAdvertise(cfg.AdvertiseRaftAddr, cfg.RaftAddr, s.listeners.raft)
 	initial := cfg.InitialCluster
 	if len(initial) == 0 && cfg.InitialClusterState != raftfsm.ClusterExisting {
 		initial = []raftfsm.Server{{ID: cfg.NodeID, RaftAddr: raftAddr}}
@@ -43,7 +43,7 @@ func openNode(s *Server) (Node, error) {
 		Member: &storagepb.MemberRecord{
 			Id: cfg.NodeID, RaftAddr: raftAddr, Version: cfg.Version,
 			GrpcAddr: cmp.Or(cfg.AdvertiseGRPCAddr, s.listeners.grpc.Addr().String()),
-			HttpAddr: advertisedHTTP(cfg, s.listeners.http),
+			HttpAddr: httpAddrToAdvertise(cfg, s.listeners.http),
 		},
 		InitialCluster:      initial,
 		InitialClusterState: cfg.InitialClusterState,
@@ -51,7 +51,7 @@ func openNode(s *Server) (Node, error) {
 		Appliers:            Appliers(),
 		Duties:              s.duties.Run,
 		AnswerPeer:          s.handlePeerRequest,
-		NotReady:            func() string { return monitor.Failures(s.monitor.Readiness()) },
+		NotReady:            func() string { return monitor.FailureSummary(s.monitor.Readiness()) },
 		Notices:             func() []string { return monitor.CertificateNotices(s.monitor.Certificates, cfg.NodeID, time.Now()) },
 		Report:              s.Report,
 		LeaderPriority:      cfg.LeaderPriority,
@@ -68,7 +68,7 @@ func openNode(s *Server) (Node, error) {
 		LogCacheBytes:       cfg.LogCacheBytes,
 	})
 	if errors.Is(err, raftfsm.ErrClusterStateNeeded) {
-		return nil, cfg.clusterStateNeeded()
+		return nil, cfg.missingClusterStateError()
 	}
 	if initial, ok := errors.AsType[*raftfsm.InitialClusterError](err); ok {
 		return nil, flagError("initial-cluster", "%s", initial.Problem)

@@ -28,7 +28,7 @@ func TestPendingCallsAreBounded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := startLeader(t, func(c *Config) { c.Limits = Limits{Streams: limit} })
-			m.pipeline.Limiter.MinPending.Store(0)
+			m.pipeline.Limiter.MinPendingLimit.Store(0)
 			conn, err := grpc.NewClient(m.GRPCAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 			if err != nil {
 				t.Fatal(err)

@@ -30,7 +30,7 @@ func TestPlatformOptions(t *testing.T) {
 		cfg.NodeID, cfg.DataDir, cfg.PlatformURL, cfg.PlatformSecretFile = "m1", t.TempDir(), test.url, test.file
 		err := cfg.Validate()
 		if err == nil {
-			platform, failure := cfg.platform()
+			platform, failure := cfg.newPlatformClient()
 			if err = failure; err == nil && (platform != nil) != (test.url != "") {
 				t.Errorf("URL %q: the platform is %v", test.url, platform)
 			}
@@ -56,11 +56,11 @@ func TestPlatformAuthorizationFile(t *testing.T) {
 	}
 	cfg.PlatformURL, cfg.PlatformSecretFile = "http://platform.test", filepath.Join(dir, "secret")
 	write(cfg.PlatformSecretFile, "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")
-	if _, err := cfg.platform(); err == nil || !strings.HasPrefix(err.Error(), "--platform-authorization-file ") {
+	if _, err := cfg.newPlatformClient(); err == nil || !strings.HasPrefix(err.Error(), "--platform-authorization-file ") {
 		t.Errorf("without the file: %v", err)
 	}
 	write(cfg.PlatformAuthorizationFile, "first\n")
-	p, err := cfg.platform()
+	p, err := cfg.newPlatformClient()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -40,7 +40,7 @@ func TestOpenFilesAreRespected(t *testing.T) {
 		}
 		defer conn.Close()
 		_, err = metasrvpb.NewClusterClient(conn).ListNodes(timeout(t), &metasrvpb.ListNodesRequest{})
-		if conns = append(conns, conn); len(conns) > budget.MaxAdmitted() {
+		if conns = append(conns, conn); len(conns) > budget.MaxAdmittedConns() {
 			wantOverloaded(t, err, "may open 32 files")
 		} else if err != nil {
 			t.Fatal(err)

@@ -47,7 +47,7 @@ func TestListKeepsNoState(t *testing.T) {
 	if _, err := m.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	if m.member.Term().Observation.Load().View != nil {
+	if m.member.Term().CachedObservation.Load().View != nil {
 		t.Error("the list keeps a view")
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// reloads maps each reloadable flag, except the TLS files, to the function that applies its new
-// value.
-var reloads = map[string]func(s *Server, next *Config){
+// flagReloaders maps each reloadable flag, except the TLS files, to the function that applies its
+// new value.
+var flagReloaders = map[string]func(s *Server, next *Config){
 	"min-free-disk": func(s *Server, next *Config) {
 		if node, ok := s.member.Node.(*raftfsm.Node); ok { // simulated nodes have no disk
 			node.SetMinFreeDisk(next.MinFreeDisk)
@@ -22,11 +22,11 @@ var reloads = map[string]func(s *Server, next *Config){
 			node.SetLeaderPriority(*cmp.Or(next.LeaderPriority, new(uint32(raftfsm.DefaultLeaderPriority))))
 		}
 	},
-	"peer-cert-allowed-cn":       reloadAllowed,
-	"peer-cert-allowed-uri":      reloadAllowed,
+	"peer-cert-allowed-cn":       reloadPeerAllowlist,
+	"peer-cert-allowed-uri":      reloadPeerAllowlist,
 	"max-connections":            reloadLimits,
 	"max-connections-per-client": reloadLimits,
-	"max-concurrent-streams":     func(s *Server, next *Config) { s.grpc.SetStreams(next.Limits.ConcurrentStreams) },
+	"max-concurrent-streams":     func(s *Server, next *Config) { s.grpc.SetMaxConcurrentStreams(next.Limits.ConcurrentStreams) },
 	"max-requests-inflight":      reloadLimits,
 	"max-request-memory":         reloadLimits,
 	"max-streams":                reloadLimits,
@@ -34,16 +34,16 @@ var reloads = map[string]func(s *Server, next *Config){
 	"max-request-rate":           reloadLimits,
 }
 
-func reloadLimits(s *Server, next *Config) { s.pipeline.Limiter.Set(admit.Limits(next.Limits)) }
+func reloadLimits(s *Server, next *Config) { s.pipeline.Limiter.SetLimits(admit.Limits(next.Limits)) }
 
-func reloadAllowed(s *Server, next *Config) {
+func reloadPeerAllowlist(s *Server, next *Config) {
 	if network, ok := s.cfg.Network.(*peernet.TLS); ok {
 		network.Allow(next.PeerAllowed)
 	}
 }
 
-// certificateFiles maps each TLS file flag to a getter for its path.
-var certificateFiles = map[string]func(*Config) string{
+// tlsFileFlags maps each TLS file flag to a getter for its path.
+var tlsFileFlags = map[string]func(*Config) string{
 	"cert-file":            func(c *Config) string { return c.TLS.Cert },
 	"key-file":             func(c *Config) string { return c.TLS.Key },
 	"trusted-ca-file":      func(c *Config) string { return c.TLS.TrustedCA },
@@ -55,16 +55,16 @@ var certificateFiles = map[string]func(*Config) string{
 
 // Reloadable reports whether flag can be changed without a restart.
 func Reloadable(flag string) bool {
-	return reloads[flag] != nil || certificateFiles[flag] != nil
+	return flagReloaders[flag] != nil || tlsFileFlags[flag] != nil
 }
 
 // Reloadable reports whether Reload can apply the value that flag has in next. A TLS file path can
 // be changed. Setting or clearing one needs a restart, because that changes who may connect.
 func (s *Server) Reloadable(flag string, next *Config) bool {
-	if file := certificateFiles[flag]; file != nil {
+	if file := tlsFileFlags[flag]; file != nil {
 		return (file(&s.cfg) == "") == (file(next) == "")
 	}
-	return reloads[flag] != nil
+	return flagReloaders[flag] != nil
 }
 
 // Reload applies the reloadable options in next and rereads the certificates. If a certificate is
@@ -85,7 +85,7 @@ func (s *Server) Reload(next *Config) error {
 		}
 		apply = append(apply, use)
 	}
-	for _, change := range reloads {
+	for _, change := range flagReloaders {
 		change(s, next)
 	}
 	for _, use := range apply {

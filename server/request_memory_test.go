@@ -41,7 +41,7 @@ func (c countingConn) Write(b []byte) (int, error) {
 func TestLargeRequestsAreReceivedWithinTheBudget(t *testing.T) {
 	const callers, size, budget = 12, 256 << 10, 1 << 20
 	m := startLeader(t)
-	m.pipeline.Limiter.Encoded.Set(budget, 100*time.Millisecond)
+	m.pipeline.Limiter.ReceiveBudget.SetLimit(budget, 100*time.Millisecond)
 	handled, written := make(chan struct{}), atomic.Int64{}
 	hold := func(kind storagepb.CommandKind) {
 		if kind == storagepb.CommandKind_COMMAND_KIND_PUT {
@@ -76,7 +76,7 @@ func TestLargeRequestsAreReceivedWithinTheBudget(t *testing.T) {
 	for range callers - served {
 		wantOverloaded(t, <-refused, "--max-request-memory")
 	}
-	if limit := int64(served*size + (callers-served)*(admit.StreamWindow+1000)); written.Load() > limit {
+	if limit := int64(served*size + (callers-served)*(admit.StreamWindowBytes+1000)); written.Load() > limit {
 		t.Errorf("the member received %d bytes, want at most %d", written.Load(), limit)
 	}
 	other := &testMemberServer{conn: conn}
@@ -118,8 +118,8 @@ func TestRequestsOnStreamsAreSmall(t *testing.T) {
 // other requests do.
 func TestLargeHealthChecksWaitForMemory(t *testing.T) {
 	m := startMember(t)
-	m.pipeline.Limiter.Encoded.Set(1<<20, 10*time.Millisecond)
-	if _, err := m.pipeline.Limiter.Encoded.Reserve(t.Context(), 1<<20); err != nil {
+	m.pipeline.Limiter.ReceiveBudget.SetLimit(1<<20, 10*time.Millisecond)
+	if _, err := m.pipeline.Limiter.ReceiveBudget.Reserve(t.Context(), 1<<20); err != nil {
 		t.Fatal(err)
 	}
 	check := func(size int) error {

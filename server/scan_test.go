@@ -61,7 +61,7 @@ func TestScansWaitForTheirMethod(t *testing.T) {
 			}
 		}
 		for range admit.MaxScans() {
-			if _, err := m.member.Scans.Acquire(timeout(t), method, admit.MaxScans()); err != nil {
+			if _, err := m.member.ScanLimiter.Acquire(timeout(t), method, admit.MaxScans()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -93,7 +93,7 @@ func TestBackupsAndBundlesWaitForOthers(t *testing.T) {
 		var leave func()
 		for range admit.MaxDownloads {
 			var err error
-			if leave, err = m.member.Scans.Acquire(timeout(t), method, admit.MaxDownloads); err != nil {
+			if leave, err = m.member.ScanLimiter.Acquire(timeout(t), method, admit.MaxDownloads); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -30,11 +30,11 @@ import (
 const (
 	// auditFlushTimeout is how long shutdown waits for pending audit records to be flushed.
 	auditFlushTimeout = 3 * time.Second
-	// leaderService is the gRPC health service name that reports SERVING only on the metasrv
+	// leaderHealthService is the gRPC health service name that reports SERVING only on the metasrv
 	// leader.
-	leaderService = "metasrv.leader"
-	healthPeriod  = 100 * time.Millisecond
-	readyPeriod   = 5 * time.Millisecond
+	leaderHealthService   = "metasrv.leader"
+	healthRefreshInterval = 100 * time.Millisecond
+	readyPollInterval     = 5 * time.Millisecond
 )
 
 // Server is a running metasrv member. Its components are wired together in wiring.go.
@@ -67,9 +67,9 @@ type Server struct {
 
 	// background runs the background goroutines. Its context is cancelled when one of them fails or
 	// the member stops.
-	background *errgroup.Group
-	failed     context.Context
-	end        context.CancelFunc
+	background       *errgroup.Group
+	backgroundCtx    context.Context
+	cancelBackground context.CancelFunc
 
 	closeOnce sync.Once
 	closeErr  error
@@ -93,7 +93,7 @@ func start(cfg Config, open nodeOpener) (*Server, error) {
 	if s.dir, err = openDataDir(cfg.DataDir, cfg.NodeID); err != nil {
 		return nil, err
 	}
-	if s.listeners, err = listen(&s.cfg); err != nil {
+	if s.listeners, err = openListeners(&s.cfg); err != nil {
 		return nil, errors.Join(err, s.dir.close())
 	}
 	auditLog, err := cfg.openAuditLog()
@@ -104,13 +104,13 @@ func start(cfg Config, open nodeOpener) (*Server, error) {
 		s.auditor = access.StartAuditor(s.member, auditLog, s.monitor.Certificates, s.registry)
 	}
 	ctx, end := context.WithCancel(context.Background())
-	s.end = end
-	s.background, s.failed = errgroup.WithContext(ctx)
+	s.cancelBackground = end
+	s.background, s.backgroundCtx = errgroup.WithContext(ctx)
 	s.serveHTTP() // first, so that probes get a response while the data loads
 
 	node, err := open(s)
 	if err != nil {
-		return nil, errors.Join(err, s.auditor.Close(0), s.closePorts())
+		return nil, errors.Join(err, s.auditor.Close(0), s.releaseResources())
 	}
 	s.member.Open(node)
 	s.serveGRPC()
@@ -119,7 +119,7 @@ func start(cfg Config, open nodeOpener) (*Server, error) {
 }
 
 // Done returns a channel that is closed when the member has failed. Close then returns the reason.
-func (s *Server) Done() <-chan struct{} { return s.failed.Done() }
+func (s *Server) Done() <-chan struct{} { return s.backgroundCtx.Done() }
 
 // GRPCAddr returns the listen address of the gRPC port.
 func (s *Server) GRPCAddr() string { return s.listeners.grpc.Addr().String() }
@@ -146,8 +146,8 @@ func (s *Server) close() error {
 	defer cancel()
 	s.monitor.SetServing(false)
 	s.services.health.Shutdown()
-	s.member.Shutdown().Run(metasrv.ErrNotReady.With("member %s is stopping", s.cfg.NodeID), s.handOver)
-	s.drain(ctx)
+	s.member.Shutdown().Run(metasrv.ErrNotReady.With("member %s is stopping", s.cfg.NodeID), s.resignLeadership)
+	s.drainGRPC(ctx)
 	s.member.Wait()
 	auditErr := s.auditor.Close(auditFlushTimeout)
 
@@ -155,12 +155,12 @@ func (s *Server) close() error {
 	defer done()
 	err := s.member.Close(closing)
 	s.duties.Backups.Wait(backupWaitTimeout)
-	return errors.Join(err, auditErr, s.closePorts())
+	return errors.Join(err, auditErr, s.releaseResources())
 }
 
-// handOver transfers leadership if this member is the leader. It uses at most half of
+// resignLeadership transfers leadership if this member is the leader. It uses at most half of
 // ShutdownTimeout, leaving the rest for draining requests.
-func (s *Server) handOver() {
+func (s *Server) resignLeadership() {
 	if node, ok := s.member.Node.(interface{ Resign(context.Context) }); ok {
 		ctx, cancel := context.WithTimeout(context.Background(), s.cfg.ShutdownTimeout/2)
 		defer cancel()
@@ -168,8 +168,8 @@ func (s *Server) handOver() {
 	}
 }
 
-// drain stops the gRPC server gracefully, and aborts the remaining requests when ctx is done.
-func (s *Server) drain(ctx context.Context) {
+// drainGRPC stops the gRPC server gracefully, and aborts the remaining requests when ctx is done.
+func (s *Server) drainGRPC(ctx context.Context) {
 	drained := make(chan struct{})
 	go func() {
 		defer close(drained)
@@ -183,10 +183,10 @@ func (s *Server) drain(ctx context.Context) {
 	}
 }
 
-// closePorts stops the background goroutines and HTTP servers, closes the listeners, and unlocks
-// the data directory.
-func (s *Server) closePorts() error {
-	s.end()
+// releaseResources stops the background goroutines and HTTP servers, closes the listeners, and
+// unlocks the data directory.
+func (s *Server) releaseResources() error {
+	s.cancelBackground()
 	httpErr := s.http.Close()
 	if s.pprof != nil {
 		httpErr = errors.Join(httpErr, s.pprof.Close())
@@ -198,7 +198,7 @@ func (s *Server) closePorts() error {
 // WaitReady blocks until this member can serve clients or redirect them to a leader. It doesn't
 // check that a remote leader is ready. It returns an error if the member fails or ctx is done.
 func (s *Server) WaitReady(ctx context.Context) error {
-	ticker := time.NewTicker(readyPeriod)
+	ticker := time.NewTicker(readyPollInterval)
 	defer ticker.Stop()
 	for {
 		if s.canServe() {
@@ -225,9 +225,9 @@ func (s *Server) Wait(ctx context.Context) error {
 	return s.Close()
 }
 
-// watchNode blocks until the raft node fails or ctx is done. A failure is returned as an error,
-// which stops the member.
-func (s *Server) watchNode(ctx context.Context) error {
+// awaitNodeFailure blocks until the raft node fails or ctx is done. A failure is returned as an
+// error, which stops the member.
+func (s *Server) awaitNodeFailure(ctx context.Context) error {
 	select {
 	case <-s.member.Done():
 		return fmt.Errorf("member %s can't go on: %w", s.cfg.NodeID, s.member.Err())

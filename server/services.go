@@ -41,7 +41,7 @@ func newServices(s *Server) *services {
 	hub, slots := watch.NewHub(m), heartbeat.NewSlots(heartbeat.DefaultSlots())
 	checks := health.NewServer()
 	checks.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
-	checks.SetServingStatus(leaderService, healthpb.HealthCheckResponse_NOT_SERVING)
+	checks.SetServingStatus(leaderHealthService, healthpb.HealthCheckResponse_NOT_SERVING)
 	return &services{
 		hub: hub, heartbeatSlots: slots, health: checks,
 		debug: &admin.DebugSources{
@@ -51,7 +51,7 @@ func newServices(s *Server) *services {
 		router:    tables.NewRouter(m, s.budget, hub),
 		catalog:   tables.NewCatalog(m, s.budget, hub),
 		store:     store.New(m, s.budget, hub),
-		lock:      locks.NewLock(locks.NewClaims(m, hub, s.authorizer), s.budget),
+		lock:      locks.NewLock(locks.NewClaimQueues(m, hub, s.authorizer), s.budget),
 		cluster:   cluster.New(m, s.budget, hub, s.monitor, s.loads.Store, cfg.schedulerFlags()),
 		scheduler: decisions.New(m, s.budget),
 	}
@@ -66,7 +66,7 @@ func (s *Server) registerServices(r grpc.ServiceRegistrar) {
 	metasrvpb.RegisterCatalogServer(r, api.catalog)
 	metasrvpb.RegisterStoreServer(r, api.store)
 	metasrvpb.RegisterLockServer(r, api.lock)
-	metasrvpb.RegisterElectionServer(r, locks.NewElection(api.lock.Claims))
+	metasrvpb.RegisterElectionServer(r, locks.NewElection(api.lock.ClaimQueues))
 	metasrvpb.RegisterClusterServer(r, api.cluster)
 	metasrvpb.RegisterSchedulerServer(r, api.scheduler)
 	metasrvpb.RegisterMaintenanceServer(r, admin.NewMaintenance(s.member, s.budget, api.debug))

@@ -30,4 +30,4 @@ func StartOn(cfg Config, open func(duties Duties) (Node, error)) (*Server, error
 
 // Report fills r with this member's problems and settings, for the metasrv leader. It is exported
 // for custom nodes passed to StartOn.
-func (s *Server) Report(r *peerpb.MemberReport) { s.monitor.Report(r) }
+func (s *Server) Report(r *peerpb.MemberReport) { s.monitor.FillReport(r) }

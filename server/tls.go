@@ -19,9 +19,9 @@ import (
 
 func (c *Config) validateTLS() error {
 	errs := []error{
-		validateFiles("", c.TLS, c.ClientCertAuth),
-		validateFiles("peer-", c.PeerTLS, c.PeerClientCertAuth),
-		c.validateAllowed(),
+		validateTLSFiles("", c.TLS, c.ClientCertAuth),
+		validateTLSFiles("peer-", c.PeerTLS, c.PeerClientCertAuth),
+		c.validatePeerAllowlist(),
 	}
 	if c.TLS.CRL != "" && c.TLS.TrustedCA == "" {
 		errs = append(errs, flagError("client-crl-file", "needs --trusted-ca-file; without it, clients have no certificates"))
@@ -32,8 +32,8 @@ func (c *Config) validateTLS() error {
 	return errors.Join(errs...)
 }
 
-// validateAllowed validates the allowlist of peer certificate CNs and URIs.
-func (c *Config) validateAllowed() error {
+// validatePeerAllowlist validates the allowlist of peer certificate CNs and URIs.
+func (c *Config) validatePeerAllowlist() error {
 	var errs []error
 	check := func(flag string, names []string) {
 		if len(names) > 0 && c.PeerTLS.TrustedCA == "" {
@@ -53,9 +53,9 @@ func (c *Config) validateAllowed() error {
 	return errors.Join(errs...)
 }
 
-// validateFiles checks that the TLS file options of one port are consistent. prefix is the flag
+// validateTLSFiles checks that the TLS file options of one port are consistent. prefix is the flag
 // prefix: "" or "peer-".
-func validateFiles(prefix string, f certs.Files, authenticates bool) error {
+func validateTLSFiles(prefix string, f certs.Files, authenticates bool) error {
 	var errs []error
 	if f.Cert == "" && (f.Key != "" || f.TrustedCA != "" || authenticates) {
 		errs = append(errs, flagError(prefix+"cert-file", "is needed for TLS; name the certificate of this member"))
@@ -69,13 +69,13 @@ func validateFiles(prefix string, f certs.Files, authenticates bool) error {
 	return errors.Join(errs...)
 }
 
-// authenticates reports whether a port configured with f requires client certificates.
-func (c *Config) authenticates(f certs.Files) bool {
+// requiresClientCert reports whether a port configured with f requires client certificates.
+func (c *Config) requiresClientCert(f certs.Files) bool {
 	return f.Cert != "" && f.TrustedCA != "" && !c.AllowPlaintext
 }
 
-// checkCertificate returns an error if the role or key usage of cert is invalid for a member.
-func (c *Config) checkCertificate(cert *x509.Certificate) error {
+// checkMemberCertificate returns an error if the role or key usage of cert is invalid for a member.
+func (c *Config) checkMemberCertificate(cert *x509.Certificate) error {
 	err := certs.CheckRole(cert, certs.RoleMember)
 	if err == nil && !certs.ForServers(cert) {
 		err = fmt.Errorf("the certificate of %q is for clients only", cert.Subject.CommonName)
@@ -91,11 +91,11 @@ func (c *Config) openTLS() (*access.TLS, error) {
 	if c.TLS.IsZero() {
 		return nil, nil
 	}
-	store, err := certs.OpenChecked(c.TLS, c.checkCertificate, c.Logger)
+	store, err := certs.OpenChecked(c.TLS, c.checkMemberCertificate, c.Logger)
 	if err != nil {
 		return nil, flagError("cert-file", "%v", err)
 	}
-	return &access.TLS{Certs: store, ClientCertAuth: c.authenticates(c.TLS), AllowPlaintext: c.AllowPlaintext, Log: c.Logger}, nil
+	return &access.TLS{Certs: store, ClientCertAuth: c.requiresClientCert(c.TLS), AllowPlaintext: c.AllowPlaintext, Log: c.Logger}, nil
 }
 
 // peerNetwork returns the transport between members: plain, wrapped in TLS if PeerTLS is set.
@@ -103,7 +103,7 @@ func (c *Config) peerNetwork(plain peernet.Network) (peernet.Network, error) {
 	if c.PeerTLS.IsZero() {
 		return plain, nil
 	}
-	store, err := certs.OpenChecked(c.PeerTLS, c.checkCertificate, c.Logger)
+	store, err := certs.OpenChecked(c.PeerTLS, c.checkMemberCertificate, c.Logger)
 	if err != nil {
 		return nil, flagError("peer-cert-file", "%v", err)
 	}
@@ -129,8 +129,9 @@ func (s *Server) peerAddrs(ctx context.Context) (addrs []string) {
 	return slices.Compact(addrs)
 }
 
-// certificatesOf returns the member's certificate stores, keyed by port name ("client" or "peer").
-func certificatesOf(clients *access.TLS, peers peernet.Network) map[string]*certs.Store {
+// certStoresByPort returns the member's certificate stores, keyed by port name ("client" or
+// "peer").
+func certStoresByPort(clients *access.TLS, peers peernet.Network) map[string]*certs.Store {
 	stores := map[string]*certs.Store{}
 	if clients != nil {
 		stores["client"] = clients.Certs

@@ -137,7 +137,7 @@ func TestGreptimeRequestsReachTheLeaderOverTLS(t *testing.T) {
 			leader, follower := startLeader(t, change[0]), startMember(t, change[1])
 			follower.node.follow(&storagepb.MemberRecord{Id: "m2", GrpcAddr: leader.GRPCAddr()})
 			var put metasrvpb.PutResponse
-			follower.early(t, "Store/Put", &metasrvpb.PutRequest{Key: []byte("k"), Value: []byte("v")}, &put)
+			follower.callGreptime(t, "Store/Put", &metasrvpb.PutRequest{Key: []byte("k"), Value: []byte("v")}, &put)
 			if e := put.GetHeader().GetError(); e != nil {
 				t.Errorf("a write by a follower: %v", e)
 			}
@@ -217,7 +217,7 @@ func TestMemberNeedsItsOwnCertificate(t *testing.T) {
 // A certificate of another CA may name no role, but it must be for servers.
 func TestMemberCertificateIsForServers(t *testing.T) {
 	for usage, fits := range map[x509.ExtKeyUsage]bool{x509.ExtKeyUsageServerAuth: true, x509.ExtKeyUsageClientAuth: false} {
-		err := (&Config{}).checkCertificate(&x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{usage}})
+		err := (&Config{}).checkMemberCertificate(&x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{usage}})
 		if (err == nil) != fits || !fits && !strings.Contains(err.Error(), "is for clients only") {
 			t.Errorf("usage %v: %v", usage, err)
 		}

@@ -11,18 +11,18 @@ import (
 	"github.com/metasrv/metasrv/server/internal/greptime"
 )
 
-// serverTracing returns the gRPC options that trace incoming requests, or nil without a
+// serverTracingOptions returns the gRPC options that trace incoming requests, or nil without a
 // TracerProvider.
-func (c *Config) serverTracing() []grpc.ServerOption {
+func (c *Config) serverTracingOptions() []grpc.ServerOption {
 	if c.TracerProvider == nil {
 		return nil
 	}
 	return []grpc.ServerOption{grpc.StatsHandler(otelgrpc.NewServerHandler(c.spanOptions()...))}
 }
 
-// clientTracing returns the gRPC options that trace requests to other members, or nil without a
-// TracerProvider.
-func (c *Config) clientTracing() []grpc.DialOption {
+// clientTracingOptions returns the gRPC options that trace requests to other members, or nil
+// without a TracerProvider.
+func (c *Config) clientTracingOptions() []grpc.DialOption {
 	if c.TracerProvider == nil {
 		return nil
 	}
@@ -33,9 +33,9 @@ func (c *Config) spanOptions() []otelgrpc.Option {
 	return []otelgrpc.Option{
 		otelgrpc.WithTracerProvider(c.TracerProvider),
 		otelgrpc.WithPropagators(propagation.TraceContext{}),
-		otelgrpc.WithFilter(hasSpan),
+		otelgrpc.WithFilter(isTraced),
 		// Treat no code as an error, so that otelgrpc doesn't export error messages, which may
-		// contain user names and keys. Package pipeline records only the error's reason.
+		// contain user data. Package pipeline records only the error's reason.
 		otelgrpc.WithNonErrorCodes(allCodes()...),
 	}
 }
@@ -47,10 +47,10 @@ func allCodes() (all []codes.Code) {
 	return all
 }
 
-// hasSpan reports whether an RPC is traced. Streams are not, because they last for days and a span
+// isTraced reports whether an RPC is traced. Streams are not, because they last for days and a span
 // is exported only at its end. Lease and lock renewals are not traced either, because they are too
 // frequent.
-func hasSpan(info *stats.RPCTagInfo) bool {
+func isTraced(info *stats.RPCTagInfo) bool {
 	method, _ := greptime.NativeMethod(info.FullMethodName)
 	return rpcspec.Of(method).ServerSpan
 }

@@ -18,7 +18,7 @@ func TestWhichRequestsHaveSpans(t *testing.T) {
 		"/metasrv.v1.Store/Unknown":             false,
 		"/grpc.health.v1.Health/Check":          false,
 	} {
-		if got := hasSpan(&stats.RPCTagInfo{FullMethodName: method}); got != want {
+		if got := isTraced(&stats.RPCTagInfo{FullMethodName: method}); got != want {
 			t.Errorf("%s has a span: %t, want %t", method, got, want)
 		}
 	}

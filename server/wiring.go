@@ -40,7 +40,7 @@ func newServer(cfg Config) (*Server, error) {
 	s.budget.Slow.OnClose = func(client netip.Addr) {
 		cfg.Logger.Warn("closing the connection of a client that does not read its responses, because they take too much memory", "client", client)
 	}
-	platform, err := cfg.platform()
+	platform, err := cfg.newPlatformClient()
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func newServer(cfg Config) (*Server, error) {
 	if peers, encrypts := s.cfg.Network.(*peernet.TLS); encrypts {
 		peers.SetMemberAddrs(s.peerAddrs)
 	}
-	certificates := certificatesOf(s.tls, s.cfg.Network)
+	certificates := certStoresByPort(s.tls, s.cfg.Network)
 	if s.authorizer, err = access.NewAuthorizer(m, cfg.Auth, cfg.BootstrapTokenFile, certificates["client"]); err != nil {
 		return nil, flagError("bootstrap-token-file", "%v", err)
 	}
@@ -72,7 +72,7 @@ func newServer(cfg Config) (*Server, error) {
 		HeartbeatMetrics: &s.heartbeatMetrics.Counters, FailoverMetrics: failover.NewMetrics(), BalancerMetrics: autoadmin.NewMetrics(),
 	}
 	s.greptime = greptime.New(m, greptime.Config{
-		TLS: s.tls, PeerCerts: certificates["peer"], Auth: cfg.Auth, HasClientCA: cfg.TLS.TrustedCA != "", DialOptions: cfg.clientTracing(),
+		TLS: s.tls, PeerCerts: certificates["peer"], Auth: cfg.Auth, HasClientCA: cfg.TLS.TrustedCA != "", DialOptions: cfg.clientTracingOptions(),
 	})
 	s.syncDuration = newSyncHistogram()
 	return s, nil
@@ -84,11 +84,11 @@ func (s *Server) serveHTTP() {
 	if s.tls != nil {
 		scheme = "https://"
 	}
-	if err := s.dir.publish(scheme + s.HTTPAddr()); err != nil {
+	if err := s.dir.recordHTTPURL(scheme + s.HTTPAddr()); err != nil {
 		s.cfg.Logger.Warn("metasrv healthcheck can't find this member", "error", err)
 	}
 	guard := func(method string, next http.Handler) http.Handler {
-		return access.Protect(s.authorizer, s.auditor, method, next)
+		return access.AuthorizeHTTP(s.authorizer, s.auditor, method, next)
 	}
 	s.http = web.NewServer(s.monitor.Liveness, s.monitor.Readiness, s.monitor.HealthHandler(), s.registry, guard)
 	s.background.Go(func() error { return serveError("HTTP", s.tls.Serve(s.http, s.listeners.http)) })
@@ -112,7 +112,7 @@ func (s *Server) serveGRPC() {
 		Limiter: admit.NewLimiter(admit.Limits(s.cfg.Limits), s.conns, s.registry), Metrics: pipeline.NewMetrics(s.registry),
 		Budget: s.budget, Codec: respond.NewCodec(s.services.heartbeatSlots, s.budget),
 	}
-	options := slices.Concat(s.tls.GRPCOptions(), s.cfg.serverTracing())
+	options := slices.Concat(s.tls.GRPCOptions(), s.cfg.serverTracingOptions())
 	s.grpc = pipeline.NewPort(s.conns.Track(s.listeners.grpc), s.cfg.Limits.ConcurrentStreams, func(streams uint32) *grpc.Server {
 		g := s.pipeline.NewServer(s.registerServices, append(slices.Clip(options), grpc.MaxConcurrentStreams(streams))...)
 		greptime.RegisterReflection(g)
@@ -124,12 +124,12 @@ func (s *Server) serveGRPC() {
 
 // startLoops starts the background loops that run on every member, including followers.
 func (s *Server) startLoops() {
-	for _, loop := range []func(context.Context) error{s.services.hub.Run, s.watchHealth, s.compareFlags, s.watchNode, s.loads.Follow} {
-		s.background.Go(func() error { return loop(s.failed) })
+	for _, loop := range []func(context.Context) error{s.services.hub.Run, s.refreshHealthLoop, s.reportOverriddenFlags, s.awaitNodeFailure, s.loads.ReplicateFromLeader} {
+		s.background.Go(func() error { return loop(s.backgroundCtx) })
 	}
 	if peers, encrypts := s.cfg.Network.(*peernet.TLS); encrypts {
 		s.background.Go(func() error {
-			s.monitor.ProbePeers(s.failed, peers)
+			s.monitor.ProbePeers(s.backgroundCtx, peers)
 			return nil
 		})
 	}
@@ -138,7 +138,7 @@ func (s *Server) startLoops() {
 		dir = ""
 	}
 	s.background.Go(func() error {
-		s.loads.Persist(s.failed, dir)
+		s.loads.Persist(s.backgroundCtx, dir)
 		return nil
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/metasrv/metasrv/certs/issue"
 )
 
-var loopback = []string{"127.0.0.1", "::1", "localhost"}
+var loopbackHosts = []string{"127.0.0.1", "::1", "localhost"}
 
 // CA is a test certificate authority that writes its certificates to a temporary directory.
 type CA struct {
@@ -31,29 +31,29 @@ func New(t testing.TB) *CA {
 		t.Fatal(err)
 	}
 	c := &CA{t: t, ca: ca, dir: t.TempDir()}
-	c.write("ca.crt", ca.Cert)
+	c.writeFile("ca.crt", ca.Cert)
 	return c
 }
 
 // Member writes a member certificate and key that are valid for the loopback addresses.
 func (c *CA) Member(id string) certs.Files {
 	c.t.Helper()
-	pair, err := c.ca.Member(id, loopback, time.Hour)
-	return c.files(id, pair, err)
+	pair, err := c.ca.Member(id, loopbackHosts, time.Hour)
+	return c.writePair(id, pair, err)
 }
 
 // Client writes a client certificate and key with the given name and role.
 func (c *CA) Client(name, role string) certs.Files {
 	c.t.Helper()
 	pair, err := c.ca.Client(name, role, 0, time.Hour)
-	return c.files(name, pair, err)
+	return c.writePair(name, pair, err)
 }
 
 // Node writes a datanode or frontend certificate and key that are valid for the loopback addresses.
 func (c *CA) Node(name, role string) certs.Files {
 	c.t.Helper()
-	pair, err := c.ca.Serving(name, role, 0, loopback, time.Hour)
-	return c.files(name, pair, err)
+	pair, err := c.ca.Serving(name, role, 0, loopbackHosts, time.Hour)
+	return c.writePair(name, pair, err)
 }
 
 // Expired writes an expired client certificate and its key. For the datanode and frontend roles, it
@@ -62,10 +62,10 @@ func (c *CA) Expired(name, role string) certs.Files {
 	c.t.Helper()
 	var hosts []string
 	if slices.Contains(issue.ServingRoles(), role) {
-		hosts = loopback
+		hosts = loopbackHosts
 	}
 	pair, err := c.ca.Serving(name, role, 0, hosts, time.Nanosecond)
-	return c.files(name, pair, err)
+	return c.writePair(name, pair, err)
 }
 
 // Revoke writes a certificate revocation list with the certificates in files, and returns its path.
@@ -84,7 +84,7 @@ func (c *CA) Revoke(files ...certs.Files) (path string) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return c.write("revoked.crl", list)
+	return c.writeFile("revoked.crl", list)
 }
 
 // Open calls certs.Open and fails the test on an error.
@@ -97,15 +97,15 @@ func Open(t testing.TB, files certs.Files) *certs.Store {
 	return s
 }
 
-func (c *CA) files(name string, pair issue.Pair, err error) certs.Files {
+func (c *CA) writePair(name string, pair issue.Pair, err error) certs.Files {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return certs.Files{Cert: c.write(name+".crt", pair.Cert), Key: c.write(name+".key", pair.Key), TrustedCA: filepath.Join(c.dir, "ca.crt")}
+	return certs.Files{Cert: c.writeFile(name+".crt", pair.Cert), Key: c.writeFile(name+".key", pair.Key), TrustedCA: filepath.Join(c.dir, "ca.crt")}
 }
 
-func (c *CA) write(name string, content []byte) string {
+func (c *CA) writeFile(name string, content []byte) string {
 	c.t.Helper()
 	path := filepath.Join(c.dir, name)
 	Write(c.t, path, content)

@@ -110,9 +110,9 @@ func (ca *CA) clampValidity(template *x509.Certificate, now time.Time) error {
 	return nil
 }
 
-// withChain returns the certificate der and the intermediate CAs as PEM, so that peers only need
-// the root. It returns an error if the certificate violates the CA's constraints.
-func (ca *CA) withChain(der []byte) ([]byte, error) {
+// encodeWithChain returns the certificate der and the intermediate CAs as PEM, so that peers only
+// need the root. It returns an error if the certificate violates the CA's constraints.
+func (ca *CA) encodeWithChain(der []byte) ([]byte, error) {
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
 		return nil, err
@@ -122,10 +122,10 @@ func (ca *CA) withChain(der []byte) ([]byte, error) {
 	if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: cert.NotBefore, KeyUsages: cert.ExtKeyUsage}); err != nil {
 		return nil, fmt.Errorf("peers would refuse this certificate of the CA %q: %w", ca.cert.Subject.CommonName, err)
 	}
-	text := encode(certType, der)
+	text := encodePEM(certType, der)
 	for _, c := range ca.chain {
 		if !isRoot(c) {
-			text = append(text, encode(certType, c.Raw)...)
+			text = append(text, encodePEM(certType, c.Raw)...)
 		}
 	}
 	return text, nil

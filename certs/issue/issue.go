@@ -30,15 +30,15 @@ type CA struct {
 	// bundle contains all certificates parsed from Pair.Cert. chain contains cert followed by its
 	// issuers.
 	bundle, chain []*x509.Certificate
-	// renewed is the certificate being renewed, or nil. Renewing sets it.
-	renewed *x509.Certificate
+	// previousCert is the certificate being renewed, or nil. Renewing sets it.
+	previousCert *x509.Certificate
 }
 
 // Renewing returns a copy of ca that issues certificates with the common name and URIs of earlier,
 // which may be nil. The names are preserved because allowlists may reference them.
 func (ca *CA) Renewing(earlier *x509.Certificate) *CA {
 	renewing := *ca
-	renewing.renewed = earlier
+	renewing.previousCert = earlier
 	return &renewing
 }
 
@@ -55,12 +55,12 @@ const RoleMember = certs.RoleMember
 const clockSkew = 5 * time.Minute
 
 // NewCA creates a self-signed CA that is valid for the given duration.
-func NewCA(name string, valid time.Duration) (*CA, error) {
+func NewCA(name string, validFor time.Duration) (*CA, error) {
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
-	pair, err := create(template, valid, nil)
+	pair, err := createCertificate(template, validFor, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func NewCA(name string, valid time.Duration) (*CA, error) {
 
 // Member issues a member certificate for hosts, which are DNS names or IP addresses. It is also
 // valid for client authentication, because members connect to each other.
-func (ca *CA) Member(id string, hosts []string, valid time.Duration) (Pair, error) {
+func (ca *CA) Member(id string, hosts []string, validFor time.Duration) (Pair, error) {
 	if id == "" {
 		return Pair{}, errors.New("the member has no id")
 	}
@@ -84,7 +84,7 @@ func (ca *CA) Member(id string, hosts []string, valid time.Duration) (Pair, erro
 	if err := addHosts(template, hosts); err != nil {
 		return Pair{}, err
 	}
-	return create(template, valid, ca)
+	return createCertificate(template, validFor, ca)
 }
 
 // addHosts adds hosts to the DNS and IP subject alternative names of template.
@@ -106,14 +106,14 @@ func addHosts(template *x509.Certificate, hosts []string) error {
 }
 
 // Client issues a client certificate. role must be one of Roles. node is a datanode id, or 0.
-func (ca *CA) Client(name, role string, node uint64, valid time.Duration) (Pair, error) {
-	return ca.Serving(name, role, node, nil, valid)
+func (ca *CA) Client(name, role string, node uint64, validFor time.Duration) (Pair, error) {
+	return ca.Serving(name, role, node, nil, validFor)
 }
 
 // Serving issues a certificate for both client and server authentication. role must be one of
 // ServingRoles, and hosts are the server's DNS names or IP addresses. Without hosts, it is the same
 // as Client.
-func (ca *CA) Serving(name, role string, node uint64, hosts []string, valid time.Duration) (Pair, error) {
+func (ca *CA) Serving(name, role string, node uint64, hosts []string, validFor time.Duration) (Pair, error) {
 	subject := pkix.Name{CommonName: name, Organization: []string{certs.RolePrefix + role}}
 	switch {
 	case name == "":
@@ -129,7 +129,7 @@ func (ca *CA) Serving(name, role string, node uint64, hosts []string, valid time
 		Subject: subject, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
 	if len(hosts) == 0 {
-		return create(template, valid, ca)
+		return createCertificate(template, validFor, ca)
 	}
 	if !slices.Contains(ServingRoles(), role) {
 		return Pair{}, fmt.Errorf("a client with the role %s serves nobody, so it has no host; the role can be %s", role, strings.Join(ServingRoles(), " or "))
@@ -138,25 +138,25 @@ func (ca *CA) Serving(name, role string, node uint64, hosts []string, valid time
 	if err := addHosts(template, hosts); err != nil {
 		return Pair{}, err
 	}
-	return create(template, valid, ca)
+	return createCertificate(template, validFor, ca)
 }
 
-// create generates a key and issues a certificate from template. If ca is nil, the certificate is
-// self-signed.
-func create(template *x509.Certificate, valid time.Duration, ca *CA) (Pair, error) {
-	if valid <= 0 {
-		return Pair{}, fmt.Errorf("a certificate can't be valid for %s", valid)
+// createCertificate generates a key and issues a certificate from template. If ca is nil, the
+// certificate is self-signed.
+func createCertificate(template *x509.Certificate, validFor time.Duration, ca *CA) (Pair, error) {
+	if validFor <= 0 {
+		return Pair{}, fmt.Errorf("a certificate can't be valid for %s", validFor)
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return Pair{}, err
 	}
 	now := time.Now()
-	template.NotBefore, template.NotAfter = now.Add(-clockSkew), now.Add(valid)
+	template.NotBefore, template.NotAfter = now.Add(-clockSkew), now.Add(validFor)
 	parent, signer := template, crypto.Signer(key)
 	if ca != nil {
 		parent, signer = ca.cert, ca.key
-		if old := ca.renewed; old != nil {
+		if old := ca.previousCert; old != nil {
 			template.Subject.CommonName, template.URIs = cmp.Or(old.Subject.CommonName, template.Subject.CommonName), old.URIs
 		}
 		if err := ca.clampValidity(template, now); err != nil {
@@ -172,9 +172,9 @@ func create(template *x509.Certificate, valid time.Duration, ca *CA) (Pair, erro
 	if err != nil {
 		return Pair{}, err
 	}
-	pair := Pair{Cert: encode(certType, cert), Key: encode("PRIVATE KEY", encoded)}
+	pair := Pair{Cert: encodePEM(certType, cert), Key: encodePEM("PRIVATE KEY", encoded)}
 	if ca != nil {
-		if pair.Cert, err = ca.withChain(cert); err != nil {
+		if pair.Cert, err = ca.encodeWithChain(cert); err != nil {
 			return Pair{}, err
 		}
 	}
@@ -184,6 +184,6 @@ func create(template *x509.Certificate, valid time.Duration, ca *CA) (Pair, erro
 // certType and crlType are the PEM types of a certificate and of a certificate revocation list.
 const certType, crlType = "CERTIFICATE", "X509 CRL"
 
-func encode(kind string, der []byte) []byte {
+func encodePEM(kind string, der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 }

@@ -78,17 +78,17 @@ func TestUses(t *testing.T) {
 	member := parse(t, pair, err)
 	pair, err = ca.Client("c", "reader", 0, time.Hour)
 	client := parse(t, pair, err)
-	valid := func(cert *x509.Certificate, host string, use x509.ExtKeyUsage) bool {
+	validFor := func(cert *x509.Certificate, host string, use x509.ExtKeyUsage) bool {
 		_, err := cert.Verify(x509.VerifyOptions{Roots: roots, DNSName: host, KeyUsages: []x509.ExtKeyUsage{use}})
 		return err == nil
 	}
-	if !valid(member, "10.0.0.1", x509.ExtKeyUsageServerAuth) || !valid(member, "m1.example", x509.ExtKeyUsageServerAuth) || !valid(member, "", x509.ExtKeyUsageClientAuth) {
+	if !validFor(member, "10.0.0.1", x509.ExtKeyUsageServerAuth) || !validFor(member, "m1.example", x509.ExtKeyUsageServerAuth) || !validFor(member, "", x509.ExtKeyUsageClientAuth) {
 		t.Error("the certificate of a member is not valid")
 	}
-	if valid(member, "10.0.0.2", x509.ExtKeyUsageServerAuth) {
+	if validFor(member, "10.0.0.2", x509.ExtKeyUsageServerAuth) {
 		t.Error("the certificate of a member is valid for another host")
 	}
-	if valid(client, "", x509.ExtKeyUsageServerAuth) || !valid(client, "", x509.ExtKeyUsageClientAuth) {
+	if validFor(client, "", x509.ExtKeyUsageServerAuth) || !validFor(client, "", x509.ExtKeyUsageClientAuth) {
 		t.Error("the certificate of a client must be valid for clients only")
 	}
 	if member.NotAfter.After(ca.cert.NotAfter) {

@@ -29,7 +29,7 @@ func (ca *CA) Revoke(earlier, cert []byte) ([]byte, error) {
 	// Make the CRL valid as long as the CA. Revocations are permanent, so an earlier NextUpdate
 	// would only cause alerts.
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: now.Add(-clockSkew), NextUpdate: ca.cert.NotAfter}
-	own, foreign, err := ca.splitLists(earlier)
+	own, foreign, err := ca.splitCRLsByIssuer(earlier)
 	if err != nil {
 		return nil, err
 	}
@@ -41,24 +41,24 @@ func (ca *CA) Revoke(earlier, cert []byte) ([]byte, error) {
 		}
 	}
 	if cert != nil {
-		serial, err := ca.serialOf(cert)
+		serial, err := ca.revocableSerial(cert)
 		if err != nil {
 			return nil, err
 		}
 		entries = append(entries, x509.RevocationListEntry{SerialNumber: serial, RevocationTime: now})
 	}
-	list.RevokedCertificateEntries = merge(entries)
-	der, err := x509.CreateRevocationList(rand.Reader, list, ca.listIssuer(), ca.key)
+	list.RevokedCertificateEntries = dedupeEntries(entries)
+	der, err := x509.CreateRevocationList(rand.Reader, list, ca.crlIssuer(), ca.key)
 	if err != nil {
 		return nil, fmt.Errorf("the CA %q can't sign the list: %w", ca.cert.Subject.CommonName, err)
 	}
-	return append(encode(crlType, der), foreign...), nil
+	return append(encodePEM(crlType, der), foreign...), nil
 }
 
-// splitLists separates the CRLs in text into this CA's (parsed) and other CAs' (as PEM). It returns
-// an error if no CA in the bundle signed any of them, because the file probably belongs to another
-// cluster.
-func (ca *CA) splitLists(text []byte) (own []*x509.RevocationList, foreign []byte, err error) {
+// splitCRLsByIssuer separates the CRLs in text into this CA's (parsed) and other CAs' (as PEM). It
+// returns an error if no CA in the bundle signed any of them, because the file probably belongs to
+// another cluster.
+func (ca *CA) splitCRLsByIssuer(text []byte) (own []*x509.RevocationList, foreign []byte, err error) {
 	if text == nil {
 		return nil, nil, nil
 	}
@@ -75,7 +75,7 @@ func (ca *CA) splitLists(text []byte) (own []*x509.RevocationList, foreign []byt
 		if signedBy(ca.cert) {
 			own = append(own, list)
 		} else {
-			foreign = append(foreign, encode(crlType, list.Raw)...)
+			foreign = append(foreign, encodePEM(crlType, list.Raw)...)
 		}
 	}
 	if !known {
@@ -84,9 +84,9 @@ func (ca *CA) splitLists(text []byte) (own []*x509.RevocationList, foreign []byt
 	return own, foreign, nil
 }
 
-// merge deduplicates entries by serial number, keeping the first. It copies their extensions to
-// ExtraExtensions, so that they survive re-signing.
-func merge(entries []x509.RevocationListEntry) (merged []x509.RevocationListEntry) {
+// dedupeEntries deduplicates entries by serial number, keeping the first. It copies their
+// extensions to ExtraExtensions, so that they survive re-signing.
+func dedupeEntries(entries []x509.RevocationListEntry) (merged []x509.RevocationListEntry) {
 	// Omit the reason code extension, because package x509 generates it from ReasonCode.
 	isReason := func(e pkix.Extension) bool { return e.Id.Equal(asn1.ObjectIdentifier{2, 5, 29, 21}) }
 	seen := map[string]bool{}
@@ -100,10 +100,10 @@ func merge(entries []x509.RevocationListEntry) (merged []x509.RevocationListEntr
 	return merged
 }
 
-// listIssuer returns a copy of the CA certificate with the key usage and key id that
+// crlIssuer returns a copy of the CA certificate with the key usage and key id that
 // x509.CreateRevocationList requires. Filling in the key usage is safe, because a certificate
 // without one may sign anything.
-func (ca *CA) listIssuer() *x509.Certificate {
+func (ca *CA) crlIssuer() *x509.Certificate {
 	issuer := *ca.cert
 	issuer.KeyUsage = cmp.Or(issuer.KeyUsage, x509.KeyUsageCRLSign)
 	if len(issuer.SubjectKeyId) == 0 {
@@ -113,9 +113,9 @@ func (ca *CA) listIssuer() *x509.Certificate {
 	return &issuer
 }
 
-// serialOf returns the serial number of the PEM certificate in text. It returns an error unless
-// that is a client certificate signed by this CA.
-func (ca *CA) serialOf(text []byte) (*big.Int, error) {
+// revocableSerial returns the serial number of the PEM certificate in text. It returns an error
+// unless that is a client certificate signed by this CA.
+func (ca *CA) revocableSerial(text []byte) (*big.Int, error) {
 	chain, err := certs.ParseCertificates(text)
 	if err != nil {
 		return nil, err

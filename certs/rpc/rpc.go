@@ -18,15 +18,17 @@ import (
 
 // Client returns client-side gRPC credentials. Reloaded certificates apply from the next
 // connection.
-func Client(store *certs.Store) credentials.TransportCredentials { return client{store: store} }
+func Client(store *certs.Store) credentials.TransportCredentials {
+	return clientCredentials{store: store}
+}
 
-type client struct {
-	common
+type clientCredentials struct {
+	baseCredentials
 	store *certs.Store
 }
 
 // ClientHandshake performs the TLS handshake on raw. authority is the dialed address.
-func (c client) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (conn net.Conn, info credentials.AuthInfo, err error) {
+func (c clientCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (conn net.Conn, info credentials.AuthInfo, err error) {
 	host, _, err := net.SplitHostPort(authority)
 	if err != nil {
 		host = authority
@@ -43,16 +45,16 @@ func (c client) ClientHandshake(ctx context.Context, authority string, raw net.C
 }
 
 // Clone returns the receiver, because the credentials are immutable.
-func (c client) Clone() credentials.TransportCredentials { return c }
+func (c clientCredentials) Clone() credentials.TransportCredentials { return c }
 
 // Server returns server-side gRPC credentials. With allowPlaintext, clients without TLS are
 // accepted too.
 func Server(store *certs.Store, allowPlaintext bool, log *slog.Logger) credentials.TransportCredentials {
-	return &server{store: store, allowPlaintext: allowPlaintext, log: log}
+	return &serverCredentials{store: store, allowPlaintext: allowPlaintext, log: log}
 }
 
-type server struct {
-	common
+type serverCredentials struct {
+	baseCredentials
 	store          *certs.Store
 	allowPlaintext bool
 	log            *slog.Logger
@@ -72,7 +74,7 @@ const logInterval = 10 * time.Second
 
 // ServerHandshake detects TLS from the client's first byte and performs the handshake. It rejects
 // plaintext clients unless allowPlaintext is set.
-func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (s *serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, encrypted, err := certs.Peek(raw)
 	switch {
 	case err != nil:
@@ -101,25 +103,25 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 }
 
 // Clone returns the receiver, because its configuration is immutable.
-func (s *server) Clone() credentials.TransportCredentials { return s }
+func (s *serverCredentials) Clone() credentials.TransportCredentials { return s }
 
-// common is embedded in the client and server credentials. Both of its handshake methods fail, and
-// each embedding type overrides the one that it supports.
-type common struct{}
+// baseCredentials is embedded in the client and server credentials. Both of its handshake methods
+// fail, and each embedding type overrides the one that it supports.
+type baseCredentials struct{}
 
-var errOtherSide = errors.New("these credentials are for the other side of a connection")
+var errWrongHandshakeSide = errors.New("these credentials are for the other side of a connection")
 
-func (common) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errOtherSide
+func (baseCredentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	return nil, nil, errWrongHandshakeSide
 }
 
-func (common) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errOtherSide
+func (baseCredentials) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	return nil, nil, errWrongHandshakeSide
 }
 
-func (common) Info() credentials.ProtocolInfo {
+func (baseCredentials) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "tls"}
 }
 
 // OverrideServerName does nothing, because the server name always comes from the dialed address.
-func (common) OverrideServerName(string) error { return nil }
+func (baseCredentials) OverrideServerName(string) error { return nil }

@@ -31,9 +31,9 @@ const (
 	recordWaitTimeout = time.Second
 	// storeTimeout is the timeout of one attempt to store audit records.
 	storeTimeout = 5 * time.Second
-	// ForwardedFor is the metadata key that carries the original client address in a forwarded
+	// ForwardedForKey is the metadata key that carries the original client address in a forwarded
 	// request.
-	ForwardedFor = "metasrv-forwarded-for"
+	ForwardedForKey = "metasrv-forwarded-for"
 )
 
 // AuditStore is the subset of member.Member that an Auditor uses.
@@ -42,7 +42,7 @@ type AuditStore interface {
 	AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error)
 	ID() string
 	Log() *slog.Logger
-	OtherLeader() *metasrvpb.Member
+	RemoteLeader() *metasrvpb.Member
 	Propose(ctx context.Context, p state.Proposal) (state.Result, error)
 }
 
@@ -58,7 +58,7 @@ func StartAuditor(m AuditStore, log trail.Log, ports map[string]*certs.Store, r 
 	a := &Auditor{member: m}
 	a.trail = trail.Start(trail.Config{Member: a.member.ID(), Log: log, Logger: a.member.Log(), Store: a.storeCalls})
 	a.trail.Register(r)
-	a.auditRefusals(ports)
+	a.auditRejectedCerts(ports)
 	return a
 }
 
@@ -74,12 +74,12 @@ func (a *Auditor) Close(timeout time.Duration) error {
 
 // storeCalls stores audited calls in the replicated state, through the metasrv leader.
 func (a *Auditor) storeCalls(ctx context.Context, calls *storagepb.RecordCalls) error {
-	if err := awaitOpen(ctx, a.member); err != nil {
+	if err := awaitMemberOpen(ctx, a.member); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	leader := a.member.OtherLeader()
+	leader := a.member.RemoteLeader()
 	if leader == nil {
 		_, err := a.member.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, Payload: calls})
 		return err
@@ -93,7 +93,7 @@ func (a *Auditor) storeCalls(ctx context.Context, calls *storagepb.RecordCalls) 
 func StoreForPeer(m AuditStore, calls *storagepb.RecordCalls) *peerpb.Response {
 	ctx, cancel := context.WithTimeout(context.Background(), storeTimeout)
 	defer cancel()
-	err := awaitOpen(ctx, m)
+	err := awaitMemberOpen(ctx, m)
 	if err == nil {
 		_, err = m.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, Payload: calls})
 	}
@@ -103,8 +103,8 @@ func StoreForPeer(m AuditStore, calls *storagepb.RecordCalls) *peerpb.Response {
 	return &peerpb.Response{}
 }
 
-// awaitOpen waits until the member's raft node is open, or ctx is done.
-func awaitOpen(ctx context.Context, m AuditStore) error {
+// awaitMemberOpen waits until the member's raft node is open, or ctx is done.
+func awaitMemberOpen(ctx context.Context, m AuditStore) error {
 	select {
 	case <-m.Opened():
 		return nil
@@ -122,16 +122,16 @@ func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller,
 	refused := err != nil && (errors.Is(err, metasrv.ErrPermissionDenied) || errors.Is(err, metasrv.ErrUnauthenticated))
 	audited, bulk := auth.Audits(method, caller.Role)
 	owned := ""
-	if c := CallOf(ctx); c != nil && c.OtherOwner != "" {
+	if c := CallFromContext(ctx); c != nil && c.OtherOwner != "" {
 		// Always audit calls on another owner's lock holder. Operator calls get individual records.
 		// Node calls may be frequent, so they are aggregated.
 		audited, bulk, owned = true, !audited, " of "+c.OtherOwner
 	}
-	if !refused && (!audited || isRetried(err)) {
+	if !refused && (!audited || isRetryable(err)) {
 		return
 	}
 	c := &metasrvpb.AuditedCall{
-		TimeMs: time.Now().UnixMilli(), Who: caller.Name, Role: caller.Role, Proof: caller.Proof, Address: AddressOf(ctx), Method: auth.ShortName(method),
+		TimeMs: time.Now().UnixMilli(), Who: caller.Name, Role: caller.Role, Proof: caller.Proof, Address: CallerAddress(ctx), Method: auth.ShortName(method),
 		Object: tokentext.Hide(trail.ObjectOf(method, req) + owned), Reason: tokentext.Hide(trail.ReasonOf(req)), Outcome: audit.OK,
 	}
 	if r, ok := req.(interface {
@@ -152,9 +152,9 @@ func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller,
 	}
 }
 
-// auditRefusals registers callbacks that audit rejected TLS certificates. The audit trail
+// auditRejectedCerts registers callbacks that audit rejected TLS certificates. The audit trail
 // rate-limits these records.
-func (a *Auditor) auditRefusals(ports map[string]*certs.Store) {
+func (a *Auditor) auditRejectedCerts(ports map[string]*certs.Store) {
 	for port, store := range ports {
 		store.OnRefusal(func(r certs.Refusal) {
 			c := &metasrvpb.AuditedCall{
@@ -169,9 +169,9 @@ func (a *Auditor) auditRefusals(ports map[string]*certs.Store) {
 	}
 }
 
-// isRetried reports whether err means that the call was not executed and the client should retry
+// isRetryable reports whether err means that the call was not executed and the client should retry
 // it.
-func isRetried(err error) bool {
+func isRetryable(err error) bool {
 	return err != nil && (errors.Is(err, metasrv.ErrNotLeader) || errors.Is(err, metasrv.ErrNotReady) || errors.Is(err, metasrv.ErrOverloaded))
 }
 
@@ -183,16 +183,16 @@ func outcomeOf(err error) string {
 	return rpcerr.Status(err, nil).Code().String()
 }
 
-// AddressOf returns the caller's IP address. For a forwarded request, the result is "MEMBER for
+// CallerAddress returns the caller's IP address. For a forwarded request, the result is "MEMBER for
 // CLIENT".
-func AddressOf(ctx context.Context) string {
+func CallerAddress(ctx context.Context) string {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
 		return ""
 	}
 	address := hostOf(p.Addr.String())
 	if md, ok := metadata.FromIncomingContext(ctx); ok {
-		if origin := md.Get(ForwardedFor); len(origin) > 0 {
+		if origin := md.Get(ForwardedForKey); len(origin) > 0 {
 			address += " for " + origin[0]
 		}
 	}

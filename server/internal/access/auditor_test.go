@@ -11,11 +11,11 @@ import (
 // the member says.
 func TestAddressOfForwardedRequests(t *testing.T) {
 	ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: httpAddr("10.0.0.2:4711")})
-	if got := AddressOf(ctx); got != "10.0.0.2" {
+	if got := CallerAddress(ctx); got != "10.0.0.2" {
 		t.Errorf("%q", got)
 	}
-	ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(ForwardedFor, "10.0.0.7"))
-	if got := AddressOf(ctx); got != "10.0.0.2 for 10.0.0.7" {
+	ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(ForwardedForKey, "10.0.0.7"))
+	if got := CallerAddress(ctx); got != "10.0.0.2 for 10.0.0.7" {
 		t.Errorf("forwarded: %q", got)
 	}
 }

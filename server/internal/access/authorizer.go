@@ -28,16 +28,16 @@ const (
 	// AuthorizationKey is the gRPC metadata key and HTTP header that carries the caller's token.
 	AuthorizationKey = "authorization"
 	bearerScheme     = "bearer"
-	// bootstrapName is the caller name assigned to users of the bootstrap token.
-	bootstrapName = "bootstrap"
-	// minBootstrapBytes is the minimum length of a bootstrap token, to prevent guessing.
-	minBootstrapBytes = 26
+	// bootstrapCallerName is the caller name assigned to users of the bootstrap token.
+	bootstrapCallerName = "bootstrap"
+	// minBootstrapTokenLen is the minimum length of a bootstrap token, to prevent guessing.
+	minBootstrapTokenLen = 26
 	// tokenLookupTimeout is how long a request with an unknown token waits for the latest state.
 	tokenLookupTimeout = time.Second
 )
 
-// Tokens is the subset of member.Member that an Authorizer uses to look up tokens.
-type Tokens interface {
+// TokenStore is the subset of member.Member that an Authorizer uses to look up tokens.
+type TokenStore interface {
 	state.Viewer
 	Glance(use func(state.View))
 	ID() string
@@ -48,7 +48,7 @@ type Tokens interface {
 
 // Authorizer authenticates callers and checks their permissions.
 type Authorizer struct {
-	member Tokens
+	member TokenStore
 	// certs provides the client certificate chains and the revocation list. It is nil without TLS.
 	certs *certs.Store
 	// bootstrapFile is the path of the bootstrap token file, or "".
@@ -58,15 +58,15 @@ type Authorizer struct {
 	// authMissing is true if the cluster requires authentication but this member runs without
 	// --auth. The member then rejects all clients.
 	authMissing atomic.Bool
-	// tokens tracks the recently used tokens that have an expiry time.
-	tokens tokenUses
+	// tokenUsage tracks the recently used tokens that have an expiry time.
+	tokenUsage tokenUsageTracker
 }
 
 // NewAuthorizer returns the authorizer of a member. It returns an error if the bootstrap token file
 // is invalid.
-func NewAuthorizer(m Tokens, enabled bool, bootstrapFile string, clientCerts *certs.Store) (*Authorizer, error) {
+func NewAuthorizer(m TokenStore, enabled bool, bootstrapFile string, clientCerts *certs.Store) (*Authorizer, error) {
 	a := &Authorizer{member: m, certs: clientCerts, bootstrapFile: bootstrapFile, enabled: enabled}
-	a.tokens.byHash = map[string]*tokenUse{}
+	a.tokenUsage.byHash = map[string]*tokenUse{}
 	if _, err := a.bootstrapToken(); err != nil {
 		return nil, err
 	}
@@ -97,19 +97,19 @@ func CredentialOf(ctx context.Context) Credential {
 
 // Authorize authenticates the credential and checks that its owner may call method. It returns
 // ErrUnauthenticated for an unknown caller, and ErrPermissionDenied for an insufficient role.
-func (a *Authorizer) Authorize(ctx context.Context, method string, sent Credential) (auth.Caller, error) {
+func (a *Authorizer) Authorize(ctx context.Context, method string, credential Credential) (auth.Caller, error) {
 	if auth.Open(method) {
 		return auth.Caller{}, nil
 	}
-	if sent.tls != nil {
-		if err := a.certs.CheckRevoked(sent.tls.VerifiedChains); err != nil {
+	if credential.tls != nil {
+		if err := a.certs.CheckRevoked(credential.tls.VerifiedChains); err != nil {
 			return auth.Caller{}, metasrv.ErrUnauthenticated.With("%v", err)
 		}
 	}
 	if !a.enabled {
 		return auth.Caller{}, a.CheckServing()
 	}
-	caller, err := a.identify(ctx, sent)
+	caller, err := a.identify(ctx, credential)
 	if err != nil {
 		return auth.Caller{}, err
 	}
@@ -120,7 +120,7 @@ func (a *Authorizer) Authorize(ctx context.Context, method string, sent Credenti
 // caller's token has been revoked meanwhile.
 func (a *Authorizer) Reauthorize(ctx context.Context) error {
 	var method string // without --auth, the method makes no difference
-	if c := CallOf(ctx); c != nil {
+	if c := CallFromContext(ctx); c != nil {
 		method = c.method
 	}
 	_, err := a.Authorize(ctx, method, CredentialOf(ctx))
@@ -128,18 +128,18 @@ func (a *Authorizer) Reauthorize(ctx context.Context) error {
 }
 
 // identify authenticates a credential. A token takes precedence over a certificate.
-func (a *Authorizer) identify(ctx context.Context, sent Credential) (auth.Caller, error) {
-	if len(sent.Authorization) > 0 {
-		scheme, token, _ := strings.Cut(sent.Authorization[0], " ")
-		if len(sent.Authorization) > 1 || !strings.EqualFold(scheme, bearerScheme) || token == "" {
+func (a *Authorizer) identify(ctx context.Context, credential Credential) (auth.Caller, error) {
+	if len(credential.Authorization) > 0 {
+		scheme, token, _ := strings.Cut(credential.Authorization[0], " ")
+		if len(credential.Authorization) > 1 || !strings.EqualFold(scheme, bearerScheme) || token == "" {
 			return auth.Caller{}, metasrv.ErrUnauthenticated.With("the authorization header must be one: Bearer TOKEN")
 		}
 		return a.identifyToken(ctx, token)
 	}
-	if sent.tls == nil || len(sent.tls.VerifiedChains) == 0 {
+	if credential.tls == nil || len(credential.tls.VerifiedChains) == 0 {
 		return auth.Caller{}, metasrv.ErrUnauthenticated.With("this cluster needs a token, or a client certificate that names a role")
 	}
-	cert := sent.tls.VerifiedChains[0][0]
+	cert := credential.tls.VerifiedChains[0][0]
 	caller, named, err := auth.FromCertificate(cert.Subject.CommonName, certs.RolesOf(cert), certs.NodesOf(cert))
 	if err == nil && !named {
 		err = metasrv.ErrUnauthenticated.With("the client certificate of %q names no role, such as the organization metasrv:reader, and there is no token",
@@ -157,14 +157,14 @@ func (a *Authorizer) identifyToken(ctx context.Context, token string) (auth.Call
 		opened = true
 		var caller auth.Caller
 		err := error(metasrv.ErrUnauthenticated)
-		a.member.Glance(func(v state.View) { caller, err = a.tokens.lookup(v, token) })
+		a.member.Glance(func(v state.View) { caller, err = a.tokenUsage.lookup(v, token) })
 		if err == nil {
 			return caller, nil
 		}
 	default:
 	}
-	if a.isBootstrap(token) {
-		return auth.Caller{Name: bootstrapName, Role: auth.Admin, Proof: metasrvpb.Proof_PROOF_BOOTSTRAP_TOKEN}, nil
+	if a.isBootstrapToken(token) {
+		return auth.Caller{Name: bootstrapCallerName, Role: auth.Admin, Proof: metasrvpb.Proof_PROOF_BOOTSTRAP_TOKEN}, nil
 	}
 	if !opened {
 		return auth.Caller{}, metasrv.ErrNotReady.With("member %s is starting, and knows no tokens yet", a.member.ID())
@@ -175,7 +175,7 @@ func (a *Authorizer) identifyToken(ctx context.Context, token string) (auth.Call
 	if err != nil {
 		return auth.Caller{}, metasrv.ErrNotReady.With("member %s does not know the token, and can't ask the metasrv leader: %v", a.member.ID(), err)
 	}
-	return a.tokens.lookup(view, token)
+	return a.tokenUsage.lookup(view, token)
 }
 
 // bootstrapToken returns the content of the bootstrap file, or "" if there is no file. The file is
@@ -192,14 +192,14 @@ func (a *Authorizer) bootstrapToken() (string, error) {
 		return "", err
 	}
 	token := tokentext.FromFile(text)
-	if len(token) < minBootstrapBytes {
+	if len(token) < minBootstrapTokenLen {
 		return "", metasrv.InvalidArgument("", "the token in %s has %d characters, but needs at least %d random ones, for example from: openssl rand -hex 32",
-			a.bootstrapFile, len(token), minBootstrapBytes)
+			a.bootstrapFile, len(token), minBootstrapTokenLen)
 	}
 	return token, nil
 }
 
-func (a *Authorizer) isBootstrap(token string) bool {
+func (a *Authorizer) isBootstrapToken(token string) bool {
 	want, err := a.bootstrapToken()
 	if err != nil {
 		a.member.Log().Warn("the bootstrap token can't be used", "error", err)
@@ -226,14 +226,14 @@ func (a *Authorizer) WithCall(ctx context.Context, method string) context.Contex
 	return context.WithValue(ctx, callKey{}, &Call{method: method})
 }
 
-// CallOf returns the Call stored in ctx by WithCall. It returns nil without --auth.
-func CallOf(ctx context.Context) *Call {
+// CallFromContext returns the Call stored in ctx by WithCall. It returns nil without --auth.
+func CallFromContext(ctx context.Context) *Call {
 	c, _ := ctx.Value(callKey{}).(*Call)
 	return c
 }
 
-// WithToken copies the caller's token from the incoming to the outgoing gRPC metadata of ctx.
-func WithToken(ctx context.Context) context.Context {
+// ForwardToken copies the caller's token from the incoming to the outgoing gRPC metadata of ctx.
+func ForwardToken(ctx context.Context) context.Context {
 	for _, value := range CredentialOf(ctx).Authorization {
 		ctx = metadata.AppendToOutgoingContext(ctx, AuthorizationKey, value)
 	}

@@ -17,10 +17,11 @@ import (
 )
 
 const (
-	// tokenUseAge is how long a token counts as in use after its last call.
-	tokenUseAge = 3 * time.Minute
-	// maxExpiries is the maximum number of expiring credentials that a member reports per kind.
-	maxExpiries = 20
+	// tokenUseRetention is how long a token counts as in use after its last call.
+	tokenUseRetention = 3 * time.Minute
+	// maxReportedExpiries is the maximum number of expiring credentials that a member reports per
+	// kind.
+	maxReportedExpiries = 20
 )
 
 // CallerCredential describes a token, client certificate or client CA that is in use, for expiry
@@ -33,22 +34,22 @@ type CallerCredential struct {
 	token *metasrvpb.Token
 }
 
-// tokenUses tracks the recently used tokens that have an expiry time.
-type tokenUses struct {
+// tokenUsageTracker tracks the recently used tokens that have an expiry time.
+type tokenUsageTracker struct {
 	mu sync.Mutex
 	// byHash maps a token hash to its last use. Stale entries are pruned at most once per
-	// tokenUseAge.
-	byHash map[string]*tokenUse
-	pruned time.Time
+	// tokenUseRetention.
+	byHash   map[string]*tokenUse
+	prunedAt time.Time
 }
 
 type tokenUse struct {
-	token *metasrvpb.Token
-	at    time.Time
+	token    *metasrvpb.Token
+	lastUsed time.Time
 }
 
 // lookup is like auth.Lookup, and records the use of the token.
-func (u *tokenUses) lookup(v state.View, secret string) (auth.Caller, error) {
+func (u *tokenUsageTracker) lookup(v state.View, secret string) (auth.Caller, error) {
 	hash, now := auth.Hash(secret), time.Now()
 	token, err := auth.Find(v, hash)
 	if err != nil || token.GetExpiresMs() != 0 {
@@ -62,27 +63,27 @@ func (u *tokenUses) lookup(v state.View, secret string) (auth.Caller, error) {
 
 // record updates the last-use time of the token with the given hash. token is nil if it is not in
 // the state, for example because it expired and was deleted.
-func (u *tokenUses) record(hash []byte, token *metasrvpb.Token, now time.Time) {
+func (u *tokenUsageTracker) record(hash []byte, token *metasrvpb.Token, now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if now.Sub(u.pruned) > tokenUseAge {
-		maps.DeleteFunc(u.byHash, func(_ string, use *tokenUse) bool { return now.Sub(use.at) > tokenUseAge })
-		u.pruned = now
+	if now.Sub(u.prunedAt) > tokenUseRetention {
+		maps.DeleteFunc(u.byHash, func(_ string, use *tokenUse) bool { return now.Sub(use.lastUsed) > tokenUseRetention })
+		u.prunedAt = now
 	}
 	switch use := u.byHash[string(hash)]; {
 	case use != nil:
-		use.token, use.at = cmp.Or(token, use.token), now
+		use.token, use.lastUsed = cmp.Or(token, use.token), now
 	case token != nil:
 		u.byHash[string(hash)] = &tokenUse{token, now}
 	}
 }
 
 // list returns the tokens in use. It omits tokens that were revoked before their expiry.
-func (u *tokenUses) list(node state.Viewer, now time.Time) (all []CallerCredential) {
+func (u *tokenUsageTracker) list(node state.Viewer, now time.Time) (all []CallerCredential) {
 	used := map[string]*metasrvpb.Token{}
 	u.mu.Lock()
 	for hash, use := range u.byHash {
-		if now.Sub(use.at) <= tokenUseAge {
+		if now.Sub(use.lastUsed) <= tokenUseRetention {
 			used[hash] = use.token
 		}
 	}
@@ -102,7 +103,7 @@ func (u *tokenUses) list(node state.Viewer, now time.Time) (all []CallerCredenti
 
 // CallerCredentials returns the credentials of this member's callers, sorted by their expiry.
 func (a *Authorizer) CallerCredentials(now time.Time) []CallerCredential {
-	all := a.tokens.list(a.member, now)
+	all := a.tokenUsage.list(a.member, now)
 	if store := a.certs; store != nil {
 		_, ownCA := store.Validity()
 		seen := map[CallerCredential]bool{}
@@ -124,11 +125,11 @@ func (a *Authorizer) CallerCredentials(now time.Time) []CallerCredential {
 	return all
 }
 
-// ExpiringSoon returns the first maxExpiries credentials of each kind that expire soon.
+// ExpiringSoon returns the first maxReportedExpiries credentials of each kind that expire soon.
 func ExpiringSoon(all []CallerCredential, now time.Time) (expiries []*peerpb.Expiry) {
 	count := map[string]int{}
 	for _, c := range all {
-		if c.EndsSoon(now) && count[c.Kind] < maxExpiries {
+		if c.EndsSoon(now) && count[c.Kind] < maxReportedExpiries {
 			count[c.Kind]++
 			expiries = append(expiries, &peerpb.Expiry{
 				Kind: c.Kind, Name: strings.ToValidUTF8(c.name, "?"), ExpiresMs: c.Until.UnixMilli(), Role: c.token.GetRole(), NodeId: c.token.GetNodeId(),

@@ -15,9 +15,9 @@ type httpAddr string
 func (httpAddr) Network() string  { return "tcp" }
 func (a httpAddr) String() string { return string(a) }
 
-// Protect wraps next with authorization for method, such as "GET /metrics". Rejected requests get
-// 401 or 403, or 503 if the member temporarily can't verify the token.
-func Protect(authorizer *Authorizer, auditor *Auditor, method string, next http.Handler) http.Handler {
+// AuthorizeHTTP wraps next with authorization for method, such as "GET /metrics". Rejected requests
+// get 401 or 403, or 503 if the member temporarily can't verify the token.
+func AuthorizeHTTP(authorizer *Authorizer, auditor *Auditor, method string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller, err := authorizer.Authorize(r.Context(), method, Credential{Authorization: r.Header.Values(AuthorizationKey), tls: r.TLS})
 		auditor.Record(peer.NewContext(r.Context(), &peer.Peer{Addr: httpAddr(r.RemoteAddr)}), method, caller, r, err)

@@ -59,9 +59,9 @@ func (t *TLS) ServeProfiler(server *http.Server, l net.Listener) error {
 	return web.ServeEither(server, l, t.Certs)
 }
 
-// DialMember returns the target and the options to connect to the gRPC port of another member.
-// trusted returns further certificates to trust for that member.
-func (t *TLS) DialMember(addr string, trusted func(context.Context) []*x509.Certificate) (target string, options []grpc.DialOption) {
+// MemberDialOptions returns the target and the options to connect to the gRPC port of another
+// member. trusted returns further certificates to trust for that member.
+func (t *TLS) MemberDialOptions(addr string, trusted func(context.Context) []*x509.Certificate) (target string, options []grpc.DialOption) {
 	options = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	if t == nil {
 		return "passthrough:///" + addr, options // resolves a name at each dial

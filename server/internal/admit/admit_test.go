@@ -17,7 +17,7 @@ import (
 
 // By default, one caller can't take all streams, and may have more if the limit for all is raised.
 func TestStreamsPerCaller(t *testing.T) {
-	usual := Limits{Streams: DefaultStreams}
+	usual := Limits{Streams: DefaultMaxStreams}
 	for _, tt := range []struct {
 		limits Limits
 		want   int
@@ -51,14 +51,14 @@ func TestRates(t *testing.T) {
 		name  string
 		later time.Duration
 		want  int
-	}{{"a", 0, 4}, {"b", 0, 4}, {"a", 500 * time.Millisecond, 2}, {"a", 3 * rateRetention, 4}, {"b", 0, 4}} {
+	}{{"a", 0, 4}, {"b", 0, 4}, {"a", 500 * time.Millisecond, 2}, {"a", 3 * idleLimiterRetention, 4}, {"b", 0, 4}} {
 		now = now.Add(step.later)
 		if got := allowed(step.name); got != step.want {
 			t.Errorf("%s after %s: %d requests, want %d", step.name, step.later, got, step.want)
 		}
 	}
-	if len(r.recent) > 2 {
-		t.Errorf("%d callers are kept", len(r.recent))
+	if len(r.current) > 2 {
+		t.Errorf("%d callers are kept", len(r.current))
 	}
 }
 
@@ -69,7 +69,7 @@ func TestHeartbeatsKeepTheirConnection(t *testing.T) {
 		near, far := net.Pipe()
 		t.Cleanup(func() { _ = far.Close() })
 		conn := &Conn{Conn: near, tracker: c}
-		conn.ended, conn.end = context.WithCancel(t.Context())
+		conn.ctx, conn.cancel = context.WithCancel(t.Context())
 		if surplus := c.add(conn); surplus != nil {
 			_ = surplus.Close()
 		}
@@ -79,13 +79,13 @@ func TestHeartbeatsKeepTheirConnection(t *testing.T) {
 	node := enter()
 	node.hasHeartbeats = true
 	var latest *Conn
-	for range 3 * maxOverLimit {
+	for range 3 * maxOverLimitConns {
 		latest = enter()
 	}
 	if node.closed || latest.closed {
 		t.Errorf("closed: the connection with heartbeats %t, the latest one %t", node.closed, latest.closed)
 	}
-	if n := c.Count(); n != maxOverLimit+1 {
+	if n := c.Count(); n != maxOverLimitConns+1 {
 		t.Errorf("%d connections are open", n)
 	}
 }
@@ -96,7 +96,7 @@ func TestRetriesAreSpread(t *testing.T) {
 	now := time.Unix(1000, 0)
 	var last time.Duration
 	for i := range 2000 {
-		delay := r.next(now)
+		delay := r.nextDelay(now)
 		if delay < 500*time.Millisecond || delay > maxRetryDelay {
 			t.Fatalf("retry %d comes after %s", i, delay)
 		}
@@ -105,7 +105,7 @@ func TestRetriesAreSpread(t *testing.T) {
 	if last < maxRetryDelay-time.Second {
 		t.Errorf("the last retry comes after %s", last)
 	}
-	if delay := r.next(now.Add(time.Minute)); delay != 500*time.Millisecond {
+	if delay := r.nextDelay(now.Add(time.Minute)); delay != 500*time.Millisecond {
 		t.Errorf("a minute later, the first retry comes after %s", delay)
 	}
 }
@@ -128,15 +128,15 @@ func TestWaitingScansAreBounded(t *testing.T) {
 
 func TestRequestsInFlight(t *testing.T) {
 	l := NewLimiter(Limits{RequestsInflight: 1}, &ConnTracker{}, prometheus.NewRegistry())
-	end, err := l.Begin(t.Context(), metasrvpb.Store_Put_FullMethodName, false)
+	end, err := l.Admit(t.Context(), metasrvpb.Store_Put_FullMethodName, false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.Begin(t.Context(), metasrvpb.Store_Put_FullMethodName, false); err == nil || !strings.Contains(err.Error(), "--max-requests-inflight") {
+	if _, err := l.Admit(t.Context(), metasrvpb.Store_Put_FullMethodName, false); err == nil || !strings.Contains(err.Error(), "--max-requests-inflight") {
 		t.Errorf("a second request: %v", err)
 	}
 	end()
-	if _, err := l.Begin(t.Context(), metasrvpb.Store_Put_FullMethodName, false); err != nil {
+	if _, err := l.Admit(t.Context(), metasrvpb.Store_Put_FullMethodName, false); err != nil {
 		t.Errorf("after the first request: %v", err)
 	}
 }
@@ -144,10 +144,10 @@ func TestRequestsInFlight(t *testing.T) {
 // Callers without streams must take no memory.
 func TestCallersWithoutStreamsAreForgotten(t *testing.T) {
 	var s streamCounts
-	s.add("a", 1)
-	s.add("b", 1)
+	s.tryAdd("a", 1)
+	s.tryAdd("b", 1)
 	s.remove("a")
-	if s.add("b", 1) || len(s.open) != 1 {
-		t.Errorf("the counts are %v", s.open)
+	if s.tryAdd("b", 1) || len(s.byCaller) != 1 {
+		t.Errorf("the counts are %v", s.byCaller)
 	}
 }

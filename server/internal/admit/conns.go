@@ -23,8 +23,8 @@ import (
 // heartbeats, health checks and lock renewals until a slot is free. If too many are over the limit,
 // each new connection evicts one that carries no heartbeats.
 type ConnTracker struct {
-	// open maps each remote address to its *Conn.
-	open sync.Map
+	// byRemoteAddr maps each remote address to its *Conn.
+	byRemoteAddr sync.Map
 	// onEvict, if not nil, is called for each evicted connection. It must be set before the first
 	// Accept.
 	onEvict func()
@@ -47,8 +47,8 @@ type ConnTracker struct {
 // connection is closed.
 const AckTimeout = 10 * time.Second
 
-// maxOverLimit is the number of over-limit connections at which eviction starts.
-const maxOverLimit = 1000
+// maxOverLimitConns is the number of over-limit connections at which eviction starts.
+const maxOverLimitConns = 1000
 
 // OpenFilesLimit is the label of the file descriptor limit in metrics and health reports. Other
 // limits use their flag name.
@@ -58,10 +58,10 @@ const OpenFilesLimit = "open-files"
 type Conn struct {
 	net.Conn
 	tracker *ConnTracker
-	ended   context.Context
-	end     context.CancelFunc
-	// Client is the client's IP address.
-	Client netip.Addr
+	ctx     context.Context
+	cancel  context.CancelFunc
+	// ClientIP is the client's IP address.
+	ClientIP netip.Addr
 	// hasHeartbeats is true if a node has opened a heartbeat stream on the connection. tracker.mu
 	// guards all three fields.
 	hasHeartbeats, admitted, closed bool
@@ -70,13 +70,13 @@ type Conn struct {
 	extraPending atomic.Int64
 }
 
-// Closed returns a context that is cancelled when the connection is closed.
-func (c *Conn) Closed() context.Context { return c.ended }
+// Context returns a context that is cancelled when the connection is closed.
+func (c *Conn) Context() context.Context { return c.ctx }
 
 // Close closes the connection and removes it from the tracker.
 func (c *Conn) Close() error {
-	c.end()
-	c.tracker.open.CompareAndDelete(c.RemoteAddr().String(), c)
+	c.cancel()
+	c.tracker.byRemoteAddr.CompareAndDelete(c.RemoteAddr().String(), c)
 	c.tracker.remove(c)
 	return c.Conn.Close()
 }
@@ -104,10 +104,10 @@ func (l Listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn := &Conn{Conn: accepted, tracker: l.tracker, Client: ipOf(accepted.RemoteAddr())}
-	conn.ended, conn.end = context.WithCancel(context.Background())
-	limitUnacknowledged(accepted, AckTimeout)
-	l.tracker.open.Store(conn.RemoteAddr().String(), conn)
+	conn := &Conn{Conn: accepted, tracker: l.tracker, ClientIP: ipOf(accepted.RemoteAddr())}
+	conn.ctx, conn.cancel = context.WithCancel(context.Background())
+	setTCPUserTimeout(accepted, AckTimeout)
+	l.tracker.byRemoteAddr.Store(conn.RemoteAddr().String(), conn)
 	if surplus := l.tracker.add(conn); surplus != nil {
 		_ = surplus.Close()
 	}
@@ -123,7 +123,7 @@ func (c *ConnTracker) add(conn *Conn) (surplus *Conn) {
 	if c.tryAdmit(conn) == "" {
 		return nil
 	}
-	if len(c.overLimit) >= c.Files.maxOverLimit() {
+	if len(c.overLimit) >= c.Files.overLimitSlots() {
 		for other := range c.overLimit { // in random order
 			if !other.hasHeartbeats {
 				surplus = other
@@ -131,7 +131,7 @@ func (c *ConnTracker) add(conn *Conn) (surplus *Conn) {
 			}
 		}
 	}
-	if surplus == nil && c.admitted+len(c.overLimit) >= c.Files.maxGRPC() {
+	if surplus == nil && c.admitted+len(c.overLimit) >= c.Files.maxGRPCConns() {
 		surplus = conn
 	}
 	if surplus != nil && c.onEvict != nil {
@@ -161,14 +161,14 @@ func (c *ConnTracker) tryAdmit(conn *Conn) (flag string) {
 	if flag = c.reachedLimit(); flag != "" {
 		return flag
 	}
-	if limit := c.limits.ConnectionsPerClient; limit > 0 && c.perClient[conn.Client] >= limit {
+	if limit := c.limits.ConnectionsPerClient; limit > 0 && c.perClient[conn.ClientIP] >= limit {
 		return "max-connections-per-client"
 	}
 	if c.perClient == nil {
 		c.perClient = map[netip.Addr]int{}
 	}
 	conn.admitted = true
-	c.perClient[conn.Client]++
+	c.perClient[conn.ClientIP]++
 	c.admitted++
 	return ""
 }
@@ -179,15 +179,15 @@ func (c *ConnTracker) reachedLimit() (flag string) {
 	switch {
 	case c.limits.Connections > 0 && c.admitted >= c.limits.Connections:
 		return "max-connections"
-	case c.admitted >= c.Files.MaxAdmitted():
+	case c.admitted >= c.Files.MaxAdmittedConns():
 		return OpenFilesLimit
 	}
 	return ""
 }
 
-// Exceeded returns the name of the member-wide limit that is rejecting connections, or "". It also
-// returns the number of admitted connections.
-func (c *ConnTracker) Exceeded() (flag string, connections int) {
+// ExceededLimit returns the name of the member-wide limit that is rejecting connections, or "". It
+// also returns the number of admitted connections.
+func (c *ConnTracker) ExceededLimit() (flag string, connections int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.overLimit) == 0 {
@@ -209,8 +209,8 @@ func (c *ConnTracker) remove(conn *Conn) {
 		return
 	}
 	c.admitted--
-	if c.perClient[conn.Client]--; c.perClient[conn.Client] == 0 {
-		delete(c.perClient, conn.Client)
+	if c.perClient[conn.ClientIP]--; c.perClient[conn.ClientIP] == 0 {
+		delete(c.perClient, conn.ClientIP)
 	}
 }
 
@@ -227,11 +227,12 @@ func (c *ConnTracker) Count() int {
 	return c.admitted + int(c.overLimitCount.Load())
 }
 
-// WithHeartbeats returns the number of connections that carry heartbeats and so can't be evicted.
-func (c *ConnTracker) WithHeartbeats() (n int) {
+// HeartbeatConnCount returns the number of connections that carry heartbeats and so can't be
+// evicted.
+func (c *ConnTracker) HeartbeatConnCount() (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, conn := range c.open.Range {
+	for _, conn := range c.byRemoteAddr.Range {
 		if conn.(*Conn).hasHeartbeats {
 			n++
 		}
@@ -239,9 +240,9 @@ func (c *ConnTracker) WithHeartbeats() (n int) {
 	return n
 }
 
-// admit retries the admission of the call's connection. If the connection is still over a limit, it
-// returns the limit's name and ErrOverloaded.
-func (c *ConnTracker) admit(call context.Context) (flag string, err error) {
+// admitConnOf retries the admission of the call's connection. If the connection is still over a
+// limit, it returns the limit's name and ErrOverloaded.
+func (c *ConnTracker) admitConnOf(call context.Context) (flag string, err error) {
 	if c.overLimitCount.Load() == 0 {
 		return "", nil
 	}
@@ -263,7 +264,7 @@ func (c *ConnTracker) admit(call context.Context) (flag string, err error) {
 		limit = fmt.Sprintf("the member may open %d files", c.Files.Limit)
 	}
 	return flag, metasrv.ErrOverloaded.With("there are %d connections, %d of them from %s, which is the limit (%s): use fewer connections, or try again later",
-		c.admitted, c.perClient[conn.Client], conn.Client, limit)
+		c.admitted, c.perClient[conn.ClientIP], conn.ClientIP, limit)
 }
 
 // ConnOf returns the connection on which call arrived, or nil if the connection is closed.
@@ -272,7 +273,7 @@ func (c *ConnTracker) ConnOf(call context.Context) *Conn {
 	if !remote {
 		return nil
 	}
-	conn, open := c.open.Load(p.Addr.String())
+	conn, open := c.byRemoteAddr.Load(p.Addr.String())
 	if !open {
 		return nil
 	}
@@ -291,5 +292,5 @@ func (c *ConnTracker) OnClose(call context.Context, f func()) (stop func() bool)
 		f()
 		return stop
 	}
-	return context.AfterFunc(conn.ended, f)
+	return context.AfterFunc(conn.ctx, f)
 }

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// limitUnacknowledged sets TCP_USER_TIMEOUT, so the kernel drops conn if data stays unacknowledged
+// setTCPUserTimeout sets TCP_USER_TIMEOUT, so the kernel drops conn if data stays unacknowledged
 // for d. gRPC sets this option only on a bare *net.TCPConn, not on a wrapper such as Conn.
-func limitUnacknowledged(conn net.Conn, d time.Duration) {
+func setTCPUserTimeout(conn net.Conn, d time.Duration) {
 	tcp, is := conn.(*net.TCPConn)
 	if !is {
 		return

@@ -7,5 +7,5 @@ import (
 	"time"
 )
 
-// limitUnacknowledged is a no-op on this platform. gRPC keepalive pings detect dead clients.
-func limitUnacknowledged(net.Conn, time.Duration) {}
+// setTCPUserTimeout is a no-op on this platform. gRPC keepalive pings detect dead clients.
+func setTCPUserTimeout(net.Conn, time.Duration) {}

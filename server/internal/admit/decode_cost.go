@@ -37,16 +37,16 @@ func DecodeCost(data *mem.BufferSlice, request any) (int, error) {
 	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	data.Free()
 	*data = mem.BufferSlice{buffer}
-	cost := costOf(buffer.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxDepth)
+	cost := estimateDecodeCost(buffer.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxDepth)
 	if cost > MaxDecodeCost {
 		return 0, metasrv.ErrTooLarge.With("the request has so many entries that it would take more than %d MiB of memory: send fewer at a time", MaxDecodeCost>>20)
 	}
 	return cost, nil
 }
 
-// costOf estimates the memory needed to decode b. It stops early above MaxDecodeCost, and at
-// malformed data, which the decoder will reject.
-func costOf(b []byte, message protoreflect.MessageDescriptor, depth int) (cost int) {
+// estimateDecodeCost estimates the memory needed to decode b. It stops early above MaxDecodeCost,
+// and at malformed data, which the decoder will reject.
+func estimateDecodeCost(b []byte, message protoreflect.MessageDescriptor, depth int) (cost int) {
 	fields := message.Fields()
 	for len(b) > 0 && depth > 0 && cost <= MaxDecodeCost {
 		number, kind, tag := protowire.ConsumeTag(b)
@@ -65,18 +65,18 @@ func costOf(b []byte, message protoreflect.MessageDescriptor, depth int) (cost i
 			cost += numberCost
 		case field.Kind() == protoreflect.MessageKind:
 			content, _ := protowire.ConsumeBytes(value)
-			cost += messageCost + costOf(content, field.Message(), depth-1)
+			cost += messageCost + estimateDecodeCost(content, field.Message(), depth-1)
 		case field.Kind() == protoreflect.StringKind || field.Kind() == protoreflect.BytesKind:
 			cost += stringCost
 		default:
-			cost += numberCost * packedNumbers(value)
+			cost += numberCost * countVarints(value)
 		}
 	}
 	return cost
 }
 
-// packedNumbers counts the varints in the packed field b. Fixed-width numbers may be overcounted.
-func packedNumbers(b []byte) (n int) {
+// countVarints counts the varints in the packed field b. Fixed-width numbers may be overcounted.
+func countVarints(b []byte) (n int) {
 	for _, c := range b {
 		if c < 0x80 {
 			n++

@@ -27,30 +27,30 @@ func OpenFileBudget() FileBudget {
 	return FileBudget{int(l.Cur)}
 }
 
-func (b FileBudget) reserve() int {
+func (b FileBudget) reservedFiles() int {
 	return min(max(b.Limit/8, minReservedFiles), maxReservedFiles, b.Limit/2)
 }
 
-// maxGRPC returns the maximum number of connections to the gRPC port.
-func (b FileBudget) maxGRPC() int {
+// maxGRPCConns returns the maximum number of connections to the gRPC port.
+func (b FileBudget) maxGRPCConns() int {
 	if b.Limit == 0 {
 		return math.MaxInt
 	}
-	return b.Limit - b.reserve()
+	return b.Limit - b.reservedFiles()
 }
 
-// maxOverLimit returns how many gRPC connection slots are reserved for over-limit connections. See
-// ConnTracker.
-func (b FileBudget) maxOverLimit() int { return min(maxOverLimit, max(1, b.maxGRPC()/8)) }
+// overLimitSlots returns how many gRPC connection slots are reserved for over-limit connections.
+// See ConnTracker.
+func (b FileBudget) overLimitSlots() int { return min(maxOverLimitConns, max(1, b.maxGRPCConns()/8)) }
 
-// MaxAdmitted returns the maximum number of fully served gRPC connections, excluding over-limit
-// ones.
-func (b FileBudget) MaxAdmitted() int { return b.maxGRPC() - b.maxOverLimit() }
+// MaxAdmittedConns returns the maximum number of fully served gRPC connections, excluding
+// over-limit ones.
+func (b FileBudget) MaxAdmittedConns() int { return b.maxGRPCConns() - b.overLimitSlots() }
 
-// MaxHTTP returns the maximum number of connections to an HTTP port.
-func (b FileBudget) MaxHTTP() int {
+// MaxHTTPConns returns the maximum number of connections to an HTTP port.
+func (b FileBudget) MaxHTTPConns() int {
 	if b.Limit == 0 {
 		return math.MaxInt
 	}
-	return max(1, b.reserve()/4)
+	return max(1, b.reservedFiles()/4)
 }

@@ -23,8 +23,8 @@ type Limits struct {
 	RequestRate                       int
 }
 
-// DefaultStreams is the default for Limits.Streams.
-const DefaultStreams = 60_000
+// DefaultMaxStreams is the default for Limits.Streams.
+const DefaultMaxStreams = 60_000
 
 // streamsPerCaller returns the number of streams that one caller may have. 0 means no limit.
 func (l *Limits) streamsPerCaller() int {
@@ -39,14 +39,15 @@ type Limiter struct {
 	// pending counts requests whose body has not arrived, and streams exempt from the other limits.
 	// They need their own limit, because a client can keep them open and each uses a goroutine.
 	pending atomic.Int64
-	// MinPending is the lower bound of the pending-call limit, so that a low --max-streams does not
-	// reject request bursts.
-	MinPending atomic.Int64
-	// Encoded and Decoded are the memory budgets for receiving and for decoding requests.
-	Encoded, Decoded MemoryBudget
-	callerStreams    streamCounts
-	rates            rateLimiters
-	refused          *prometheus.CounterVec
+	// MinPendingLimit is the lower bound of the pending-call limit, so that a low --max-streams
+	// does not reject request bursts.
+	MinPendingLimit atomic.Int64
+	// ReceiveBudget and DecodeBudget are the memory budgets for receiving and for decoding
+	// requests.
+	ReceiveBudget, DecodeBudget MemoryBudget
+	callerStreams               streamCounts
+	rates                       rateLimiters
+	refused                     *prometheus.CounterVec
 }
 
 // NewLimiter returns a limiter for the connections of c, and registers its metrics.
@@ -55,9 +56,9 @@ func NewLimiter(l Limits, c *ConnTracker, r prometheus.Registerer) *Limiter {
 		Name: "metasrv_grpc_refused_total",
 		Help: "Requests and connections that were refused because of a limit, by the flag that sets the limit.",
 	}, []string{"limit"})}
-	m.Encoded.refused, m.Decoded.refused = m.refused, m.refused
-	m.MinPending.Store(DefaultStreams)
-	m.Set(l)
+	m.ReceiveBudget.refused, m.DecodeBudget.refused = m.refused, m.refused
+	m.MinPendingLimit.Store(DefaultMaxStreams)
+	m.SetLimits(l)
 	c.onEvict = func() { m.refused.WithLabelValues("max-connections").Inc() }
 	r.MustRegister(m.refused, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "metasrv_grpc_connections", Help: "Open connections of clients.",
@@ -65,19 +66,19 @@ func NewLimiter(l Limits, c *ConnTracker, r prometheus.Registerer) *Limiter {
 	return m
 }
 
-// Set changes the limits. Existing connections, streams and requests continue.
-func (l *Limiter) Set(limits Limits) {
+// SetLimits changes the limits. Existing connections, streams and requests continue.
+func (l *Limiter) SetLimits(limits Limits) {
 	l.limits.Store(&limits)
-	l.Encoded.Set(limits.RequestMemory, memoryTimeout)
-	l.Decoded.Set(limits.RequestMemory, memoryTimeout)
+	l.ReceiveBudget.SetLimit(limits.RequestMemory, memoryWaitTimeout)
+	l.DecodeBudget.SetLimit(limits.RequestMemory, memoryWaitTimeout)
 	l.conns.mu.Lock()
 	defer l.conns.mu.Unlock()
 	l.conns.limits = limits
 }
 
-// Begin admits a request or a stream. The caller must call end when it is done. Begin returns
+// Admit admits a request or a stream. The caller must call end when it is done. It returns
 // ErrOverloaded if a limit is reached.
-func (l *Limiter) Begin(ctx context.Context, method string, stream bool) (end func(), err error) {
+func (l *Limiter) Admit(ctx context.Context, method string, stream bool) (end func(), err error) {
 	spec := rpcspec.Of(method)
 	if spec.IsExempt() {
 		if !stream {
@@ -86,7 +87,7 @@ func (l *Limiter) Begin(ctx context.Context, method string, stream bool) (end fu
 		count, err := l.AddPending(ctx)
 		return func() { count.Add(-1) }, err
 	}
-	if flag, err := l.conns.admit(ctx); err != nil && !spec.IsDiagnostic() {
+	if flag, err := l.conns.admitConnOf(ctx); err != nil && !spec.IsDiagnostic() {
 		l.refused.WithLabelValues(flag).Inc()
 		return nil, err
 	}
@@ -134,7 +135,7 @@ func (l *Limiter) AddStream(ctx context.Context, method string, caller auth.Call
 		return func() {}, nil
 	}
 	name, limit := callerName(ctx, caller), l.limits.Load().streamsPerCaller()
-	if l.callerStreams.add(name, limit) {
+	if l.callerStreams.tryAdd(name, limit) {
 		return func() { l.callerStreams.remove(name) }, nil
 	}
 	l.refused.WithLabelValues("max-streams-per-caller").Inc()

@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// StreamWindow is the HTTP/2 flow-control window of a stream, set to gRPC's minimum. It bounds
-	// the bytes that a client can send before the member reads the request.
-	StreamWindow = 64 << 10
-	// SmallRequest is the size in bytes up to which a request bypasses the memory budget. The
+	// StreamWindowBytes is the HTTP/2 flow-control window of a stream, set to gRPC's minimum. It
+	// bounds the bytes that a client can send before the member reads the request.
+	StreamWindowBytes = 64 << 10
+	// SmallRequestBytes is the size in bytes up to which a request bypasses the memory budget. The
 	// in-flight request limit bounds the memory of these requests.
-	SmallRequest = 4 << 10
-	// memoryTimeout limits how long a request waits for memory.
-	memoryTimeout = 10 * time.Second
+	SmallRequestBytes = 4 << 10
+	// memoryWaitTimeout limits how long a request waits for memory.
+	memoryWaitTimeout = 10 * time.Second
 	// retryInterval is the spacing between the retry times suggested to rejected clients.
 	// maxRetryDelay caps the suggested delay.
 	retryInterval, maxRetryDelay = 5 * time.Millisecond, 5 * time.Second
@@ -29,20 +29,20 @@ const (
 
 // MemoryBudget limits the total memory of large in-flight requests.
 type MemoryBudget struct {
-	// bytes is a weighted semaphore that counts bytes. It is replaced when the limit changes.
-	bytes   atomic.Pointer[semaphore.Semaphore]
+	// sem is a weighted semaphore that counts bytes. It is replaced when the limit changes.
+	sem     atomic.Pointer[semaphore.Semaphore]
 	retries retrySchedule
 	refused *prometheus.CounterVec
 }
 
-// Set changes the memory limit and the wait timeout. A limit of 0 means unlimited. Existing
+// SetLimit changes the memory limit and the wait timeout. A limit of 0 means unlimited. Existing
 // reservations stay valid.
-func (m *MemoryBudget) Set(bytes uint64, timeout time.Duration) {
+func (m *MemoryBudget) SetLimit(bytes uint64, timeout time.Duration) {
 	// gRPC buffers one flow-control window for each waiting request. Cap the queue so that these
 	// buffers don't exceed the size of the budget.
-	limits := semaphore.Limits{Capacity: int64(bytes), MaxWaiting: int64(bytes / StreamWindow), Timeout: timeout}
-	if current := m.bytes.Load(); current == nil || current.Limits() != limits {
-		m.bytes.Store(semaphore.New(limits))
+	limits := semaphore.Limits{Capacity: int64(bytes), MaxWaiting: int64(bytes / StreamWindowBytes), Timeout: timeout}
+	if current := m.sem.Load(); current == nil || current.Limits() != limits {
+		m.sem.Store(semaphore.New(limits))
 	}
 }
 
@@ -60,16 +60,16 @@ func (r *Reservation) Shrink(bytes int) {
 	}
 }
 
-// Contended reports whether other requests are waiting for memory. It also checks the semaphore
+// HasWaiters reports whether other requests are waiting for memory. It also checks the semaphore
 // that r came from, which a limit change may have replaced.
-func (m *MemoryBudget) Contended(r Reservation) bool {
-	return m.bytes.Load().Waiting() > 0 || r.budget != nil && r.budget.Waiting() > 0
+func (m *MemoryBudget) HasWaiters(r Reservation) bool {
+	return m.sem.Load().Waiting() > 0 || r.budget != nil && r.budget.Waiting() > 0
 }
 
 // Reserve blocks until the given number of bytes is available. A request larger than the limit
 // reserves the whole budget. It returns ErrOverloaded on a timeout or if the queue is full.
 func (m *MemoryBudget) Reserve(ctx context.Context, bytes int) (Reservation, error) {
-	budget := m.bytes.Load()
+	budget := m.sem.Load()
 	limit := budget.Limits().Capacity
 	if limit == 0 {
 		return Reservation{}, nil
@@ -82,7 +82,7 @@ func (m *MemoryBudget) Reserve(ctx context.Context, bytes int) (Reservation, err
 		return Reservation{}, context.Cause(ctx)
 	}
 	m.refused.WithLabelValues("max-request-memory").Inc()
-	return Reservation{}, rpcerr.RetryAfter(m.retries.next(time.Now()), metasrv.ErrOverloaded.With(
+	return Reservation{}, rpcerr.RetryAfter(m.retries.nextDelay(time.Now()), metasrv.ErrOverloaded.With(
 		"this member receives and handles large requests of %d MiB already, which is the limit (--max-request-memory): try again later",
 		limit>>20))
 }
@@ -90,17 +90,17 @@ func (m *MemoryBudget) Reserve(ctx context.Context, bytes int) (Reservation, err
 // retrySchedule staggers the retries of rejected requests, because each retry resends up to a full
 // flow-control window.
 type retrySchedule struct {
-	mu   sync.Mutex
-	last time.Time
+	mu          sync.Mutex
+	lastRetryAt time.Time
 }
 
-// next returns the retry delay to suggest to the next rejected client.
-func (r *retrySchedule) next(now time.Time) time.Duration {
+// nextDelay returns the retry delay to suggest to the next rejected client.
+func (r *retrySchedule) nextDelay(now time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	earliest := now.Add(rpcerr.OverloadDelay)
-	if r.last = r.last.Add(retryInterval); r.last.Before(earliest) || r.last.After(now.Add(maxRetryDelay)) {
-		r.last = earliest
+	earliest := now.Add(rpcerr.OverloadRetryDelay)
+	if r.lastRetryAt = r.lastRetryAt.Add(retryInterval); r.lastRetryAt.Before(earliest) || r.lastRetryAt.After(now.Add(maxRetryDelay)) {
+		r.lastRetryAt = earliest
 	}
-	return r.last.Sub(now)
+	return r.lastRetryAt.Sub(now)
 }

@@ -20,19 +20,19 @@ func TestContentionIsSeenAfterAReload(t *testing.T) {
 				}
 				return r
 			}
-			m.Set(before, time.Minute)
+			m.SetLimit(before, time.Minute)
 			stalled := reserveAll()
 			if waitsAfterReload {
-				m.Set(after, time.Minute)
+				m.SetLimit(after, time.Minute)
 				reserveAll()
 			}
-			if m.Contended(stalled) {
+			if m.HasWaiters(stalled) {
 				t.Error("the budget is contended although no request waits")
 			}
 			go reserveAll()
 			synctest.Wait()
-			m.Set(after, time.Minute)
-			if !m.Contended(stalled) {
+			m.SetLimit(after, time.Minute)
+			if !m.HasWaiters(stalled) {
 				t.Errorf("a waiting request is not seen; it came after the reload: %t", waitsAfterReload)
 			}
 		})

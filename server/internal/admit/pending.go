@@ -16,7 +16,7 @@ const maxExtraPending = 16
 // closed.
 func (l *Limiter) AddPending(ctx context.Context) (*atomic.Int64, error) {
 	limit := l.limits.Load().Streams
-	if n := l.pending.Add(1); limit == 0 || n <= max(int64(limit), l.MinPending.Load()) {
+	if n := l.pending.Add(1); limit == 0 || n <= max(int64(limit), l.MinPendingLimit.Load()) {
 		return &l.pending, nil
 	}
 	l.pending.Add(-1)

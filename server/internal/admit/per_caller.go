@@ -41,27 +41,27 @@ func ipOf(a net.Addr) netip.Addr {
 // rateLimiters holds a token bucket per caller. The bucket of an idle caller is dropped after one
 // to two minutes.
 type rateLimiters struct {
-	mu              sync.Mutex
-	recent, earlier map[string]*rate.Limiter
-	rotatedAt       time.Time
+	mu                sync.Mutex
+	current, previous map[string]*rate.Limiter
+	rotatedAt         time.Time
 }
 
-// rateRetention is the minimum time for which an idle caller's token bucket is kept.
-const rateRetention = time.Minute
+// idleLimiterRetention is the minimum time for which an idle caller's token bucket is kept.
+const idleLimiterRetention = time.Minute
 
 // allow reports whether the named caller is within limit requests per second. The burst size equals
 // limit.
 func (r *rateLimiters) allow(name string, limit int, now time.Time) bool {
 	r.mu.Lock()
-	if r.recent == nil || now.Sub(r.rotatedAt) > rateRetention {
-		r.earlier, r.recent, r.rotatedAt = r.recent, map[string]*rate.Limiter{}, now
+	if r.current == nil || now.Sub(r.rotatedAt) > idleLimiterRetention {
+		r.previous, r.current, r.rotatedAt = r.current, map[string]*rate.Limiter{}, now
 	}
-	one := r.recent[name]
+	one := r.current[name]
 	if one == nil {
-		if one = r.earlier[name]; one == nil {
+		if one = r.previous[name]; one == nil {
 			one = rate.NewLimiter(rate.Limit(limit), limit)
 		}
-		r.recent[name] = one
+		r.current[name] = one
 	}
 	r.mu.Unlock()
 	if one.Burst() != limit { // the limit has changed
@@ -73,29 +73,29 @@ func (r *rateLimiters) allow(name string, limit int, now time.Time) bool {
 
 // streamCounts counts the open streams per caller.
 type streamCounts struct {
-	mu   sync.Mutex
-	open map[string]int
+	mu       sync.Mutex
+	byCaller map[string]int
 }
 
-// add increments the named caller's stream count. It returns false if the count is already at
+// tryAdd increments the named caller's stream count. It returns false if the count is already at
 // limit. A limit of 0 means unlimited.
-func (s *streamCounts) add(name string, limit int) bool {
+func (s *streamCounts) tryAdd(name string, limit int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if limit > 0 && s.open[name] >= limit {
+	if limit > 0 && s.byCaller[name] >= limit {
 		return false
 	}
-	if s.open == nil {
-		s.open = map[string]int{}
+	if s.byCaller == nil {
+		s.byCaller = map[string]int{}
 	}
-	s.open[name]++
+	s.byCaller[name]++
 	return true
 }
 
 func (s *streamCounts) remove(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.open[name]--; s.open[name] == 0 {
-		delete(s.open, name)
+	if s.byCaller[name]--; s.byCaller[name] == 0 {
+		delete(s.byCaller, name)
 	}
 }

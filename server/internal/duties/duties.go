@@ -35,8 +35,8 @@ type Authorizer interface {
 	CheckServing() error
 }
 
-// Checks provides the periodic health checks that the leader runs. See monitor.Monitor.
-type Checks interface {
+// HealthChecks provides the periodic health checks that the leader runs. See monitor.Monitor.
+type HealthChecks interface {
 	WatchProcedures(ctx context.Context, t *member.Term)
 	WatchRisks(ctx context.Context, t *member.Term)
 }
@@ -45,7 +45,7 @@ type Checks interface {
 type Runner struct {
 	Member     *member.Member
 	Authorizer Authorizer
-	Checks     Checks
+	Checks     HealthChecks
 	Flags      control.Flags
 	Loads      *loadhistory.Keeper
 	Backups    *backup.Schedule
@@ -103,10 +103,10 @@ func (r *Runner) Run(ctx context.Context, l raftfsm.Leadership) error {
 	defer t.End()
 	defer r.Member.SetTerm(nil)
 	t.Run(ctx, t.Creations.Run, t.Failover.Run, t.Moves.Run, t.Restore.Run, t.Locks.Run, balancing.Run, t.Capacity.Run, r.Backups.Run,
-		func(ctx context.Context) { r.Loads.Record(ctx, t.History) },
+		func(ctx context.Context) { r.Loads.RunRecorder(ctx, t.History) },
 		func(ctx context.Context) { r.Checks.WatchProcedures(ctx, t) },
 		func(ctx context.Context) { r.Checks.WatchRisks(ctx, t) },
-		func(ctx context.Context) { r.Member.Reach().Run(ctx, r.Member, isFrontend, t.Log) },
+		func(ctx context.Context) { r.Member.Reachability().Run(ctx, r.Member, isFrontend, t.Log) },
 		func(ctx context.Context) { pause.Run(ctx, term) },
 		func(ctx context.Context) { groups.Elect(ctx, term) },
 		func(ctx context.Context) { groups.Follow(ctx, term) },
@@ -131,11 +131,11 @@ func withCause(parent context.Context, cause error) (context.Context, context.Ca
 func (r *Runner) stepDown(ctx context.Context) {
 	for ok := true; ok; ok = control.Pause(ctx, time.Second) {
 		for _, m := range r.Member.Members() {
-			if m.Leader || !m.Voter || m.Silent > 0 || !r.Member.ReportOf(ctx, m).GetSecurity().GetAuth() || ctx.Err() != nil {
+			if m.Leader || !m.Voter || m.Silent > 0 || !r.Member.PeerReport(ctx, m).GetSecurity().GetAuth() || ctx.Err() != nil {
 				continue
 			}
 			r.Member.Log().Warn("this member hands the metasrv leadership over, because it runs without --auth", "to", m.Record.GetId())
-			r.Member.TryTransfer(ctx, r.Member.Log(), m.Record.GetId())
+			r.Member.TryTransferLeadership(ctx, r.Member.Log(), m.Record.GetId())
 		}
 	}
 }

@@ -29,14 +29,14 @@ import (
 type Member interface {
 	ID() string
 	Leader() (*storagepb.MemberRecord, bool)
-	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
-	ReportOf(ctx context.Context, other raftfsm.Member) *peerpb.MemberReport
+	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
+	PeerReport(ctx context.Context, other raftfsm.Member) *peerpb.MemberReport
 	Shutdown() *member.Shutdown
 }
 
 const (
-	// forwardedBy is the metadata key with the id of the member that has forwarded a request.
-	forwardedBy = "metasrv-forwarded-by"
+	// forwardedByKey is the metadata key with the id of the member that has forwarded a request.
+	forwardedByKey = "metasrv-forwarded-by"
 	// leaderTimeout is how long forwarding waits for a metasrv leader to be known.
 	leaderTimeout    = 3 * time.Second
 	leaderPollPeriod = 20 * time.Millisecond
@@ -75,14 +75,14 @@ func New(m Member, config Config) *Protocol {
 // ErrOutcomeUnknown if the leader doesn't respond. With --auth, the caller needs a token, because
 // certificates can't be forwarded.
 func (p *Protocol) Forward(ctx context.Context, fullMethod string, request proto.Message, refusal error) (proto.Message, error) {
-	if md, ok := metadata.FromIncomingContext(ctx); ok && len(md.Get(forwardedBy)) > 0 {
+	if md, ok := metadata.FromIncomingContext(ctx); ok && len(md.Get(forwardedByKey)) > 0 {
 		return nil, refusal
 	}
 	if p.config.Auth && len(access.CredentialOf(ctx).Authorization) == 0 {
 		return nil, metasrv.ErrUnauthenticated.With("member %s forwards this request to the metasrv leader, but can't forward a certificate: send a token", p.member.ID())
 	}
 	method, _ := NativeMethod(fullMethod)
-	resp, err := responseOf(method)
+	resp, err := newResponse(method)
 	if err != nil {
 		return nil, refusal
 	}
@@ -90,7 +90,7 @@ func (p *Protocol) Forward(ctx context.Context, fullMethod string, request proto
 	if err != nil {
 		return nil, refusal
 	}
-	ctx = metadata.AppendToOutgoingContext(access.WithToken(ctx), forwardedBy, p.member.ID(), access.ForwardedFor, access.AddressOf(ctx))
+	ctx = metadata.AppendToOutgoingContext(access.ForwardToken(ctx), forwardedByKey, p.member.ID(), access.ForwardedForKey, access.CallerAddress(ctx))
 	var leader peer.Peer // set when the request has been sent on a connection
 	err = conn.Invoke(ctx, fullMethod, request, resp, grpc.Peer(&leader))
 	switch {
@@ -117,16 +117,16 @@ func (p *Protocol) leaderConn(ctx context.Context) (*grpc.ClientConn, error) {
 		case <-time.After(leaderPollPeriod):
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-p.member.Shutdown().Ending.Done():
-			return nil, context.Cause(p.member.Shutdown().Ending)
+		case <-p.member.Shutdown().Closing.Done():
+			return nil, context.Cause(p.member.Shutdown().Closing)
 		}
 	}
 }
 
-// leaderTrust returns the certificates to trust for the leader's gRPC port when no CA is configured
-// for it. It fetches the leader's certificate over the raft port. It also includes the peer CAs,
-// because older releases don't report a certificate.
-func (p *Protocol) leaderTrust(ctx context.Context) (trusted []*x509.Certificate) {
+// trustedLeaderCerts returns the certificates to trust for the leader's gRPC port when no CA is
+// configured for it. It fetches the leader's certificate over the raft port. It also includes the
+// peer CAs, because older releases don't report a certificate.
+func (p *Protocol) trustedLeaderCerts(ctx context.Context) (trusted []*x509.Certificate) {
 	if p.config.HasClientCA {
 		return nil
 	}
@@ -134,7 +134,7 @@ func (p *Protocol) leaderTrust(ctx context.Context) (trusted []*x509.Certificate
 		trusted = slices.Clone(peers.CAs())
 	}
 	leader, _ := p.member.Leader()
-	if cert, err := x509.ParseCertificate(p.member.ReportOf(ctx, raftfsm.Member{Record: leader}).GetCertificate()); err == nil {
+	if cert, err := x509.ParseCertificate(p.member.PeerReport(ctx, raftfsm.Member{Record: leader}).GetCertificate()); err == nil {
 		trusted = append(trusted, cert)
 	}
 	return trusted
@@ -148,7 +148,7 @@ func (p *Protocol) connTo(addr string) (*grpc.ClientConn, error) {
 	if p.addr == addr {
 		return p.conn, nil
 	}
-	target, options := p.config.TLS.DialMember(addr, p.leaderTrust)
+	target, options := p.config.TLS.MemberDialOptions(addr, p.trustedLeaderCerts)
 	conn, err := grpc.NewClient(target, append(append(options, p.config.DialOptions...), grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(), // gRPC would ask DNS for a service config
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(respond.MaxMessageBytes)),

@@ -34,8 +34,8 @@ func NativeMethod(fullMethod string) (method string, renamed bool) {
 	return fullMethod, false
 }
 
-// descriptorOf returns the protobuf descriptor of method.
-func descriptorOf(method string) (protoreflect.MethodDescriptor, error) {
+// methodDescriptor returns the protobuf descriptor of method.
+func methodDescriptor(method string) (protoreflect.MethodDescriptor, error) {
 	service, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 	d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service + "." + name))
 	if err != nil {
@@ -48,9 +48,9 @@ func descriptorOf(method string) (protoreflect.MethodDescriptor, error) {
 	return m, nil
 }
 
-// responseOf returns an empty response message for a method.
-func responseOf(method string) (proto.Message, error) {
-	d, err := descriptorOf(method)
+// newResponse returns an empty response message for a method.
+func newResponse(method string) (proto.Message, error) {
+	d, err := methodDescriptor(method)
 	if err != nil {
 		return nil, fmt.Errorf("find the response of %s: %w", method, err)
 	}
@@ -67,7 +67,7 @@ func (*Protocol) NativeMethod(fullMethod string) (string, bool) { return NativeM
 
 // ErrorResponse returns an empty response for a method, with the error in its header.
 func (*Protocol) ErrorResponse(method string, s *status.Status, h *metasrvpb.ResponseHeader) (proto.Message, error) {
-	resp, err := responseOf(method)
+	resp, err := newResponse(method)
 	if err != nil {
 		return nil, err
 	}

@@ -22,18 +22,18 @@ import (
 // RegisterReflection registers gRPC's reflection services. They also describe the GreptimeDB
 // protocol.
 func RegisterReflection(g *grpc.Server) {
-	options := reflection.ServerOptions{Services: g, DescriptorResolver: &descriptorResolver{files: sync.OnceValues(buildFiles)}}
+	options := reflection.ServerOptions{Services: g, DescriptorResolver: &descriptorResolver{files: sync.OnceValues(buildFileDescriptors)}}
 	reflectionpb.RegisterServerReflectionServer(g, reflection.NewServerV1(options))
 	reflectionalphapb.RegisterServerReflectionServer(g, reflection.NewServer(options))
 }
 
 // The protobuf package names of both protocols, and the directories of their .proto files.
 var (
-	nativeName, greptimeName     = strings.Trim(nativePrefix, "/."), strings.Trim(MethodPrefix, "/.")
-	nativeFolder, greptimeFolder = folderOf(nativeName), folderOf(greptimeName)
+	nativePackage, greptimePackage = strings.Trim(nativePrefix, "/."), strings.Trim(MethodPrefix, "/.")
+	nativeFolder, greptimeFolder   = protoDirOf(nativePackage), protoDirOf(greptimePackage)
 )
 
-func folderOf(pkg string) string { return strings.ReplaceAll(pkg, ".", "/") + "/" }
+func protoDirOf(pkg string) string { return strings.ReplaceAll(pkg, ".", "/") + "/" }
 
 // descriptorResolver resolves protobuf descriptors for gRPC reflection. It builds the GreptimeDB
 // descriptors at run time, because that protocol has no generated code.
@@ -55,7 +55,7 @@ func (d *descriptorResolver) FindFileByPath(path string) (protoreflect.FileDescr
 
 // FindDescriptorByName implements protodesc.Resolver.
 func (d *descriptorResolver) FindDescriptorByName(name protoreflect.FullName) (protoreflect.Descriptor, error) {
-	if !strings.HasPrefix(string(name), greptimeName+".") {
+	if !strings.HasPrefix(string(name), greptimePackage+".") {
 		return protoregistry.GlobalFiles.FindDescriptorByName(name)
 	}
 	files, err := d.files()
@@ -65,35 +65,36 @@ func (d *descriptorResolver) FindDescriptorByName(name protoreflect.FullName) (p
 	return files.FindDescriptorByName(name)
 }
 
-// buildFiles returns the descriptors of the GreptimeDB protocol, which are derived from metasrv.v1.
-func buildFiles() (*protoregistry.Files, error) {
+// buildFileDescriptors returns the descriptors of the GreptimeDB protocol, which are derived from
+// metasrv.v1.
+func buildFileDescriptors() (*protoregistry.Files, error) {
 	files := &protoregistry.Files{}
 	resolver := &descriptorResolver{files: func() (*protoregistry.Files, error) { return files, nil }}
 	for _, native := range []protoreflect.FileDescriptor{
 		metasrvpb.File_metasrv_v1_heartbeat_proto, metasrvpb.File_metasrv_v1_router_proto,
 		metasrvpb.File_metasrv_v1_store_proto, metasrvpb.File_metasrv_v1_lock_proto,
 	} {
-		if err := addFile(files, resolver, native); err != nil {
+		if err := registerRenamedFile(files, resolver, native); err != nil {
 			return nil, err
 		}
 	}
 	return files, nil
 }
 
-// addFile registers a copy of native with GreptimeDB names in files. It recursively registers the
-// imports first.
-func addFile(files *protoregistry.Files, resolver protodesc.Resolver, native protoreflect.FileDescriptor) error {
+// registerRenamedFile registers a copy of native with GreptimeDB names in files. It recursively
+// registers the imports first.
+func registerRenamedFile(files *protoregistry.Files, resolver protodesc.Resolver, native protoreflect.FileDescriptor) error {
 	file := protodesc.ToFileDescriptorProto(native)
-	file.Name = proto.String(toGreptime(file.GetName()))
+	file.Name = proto.String(toGreptimeName(file.GetName()))
 	if _, err := files.FindFileByPath(file.GetName()); err == nil {
 		return nil
 	}
 	for i := range native.Imports().Len() {
 		imported := native.Imports().Get(i)
-		if imported.Package() != native.Package() || isSpecFile(imported.Path()) {
+		if imported.Package() != native.Package() || isMethodSpecFile(imported.Path()) {
 			continue
 		}
-		if err := addFile(files, resolver, imported.FileDescriptor); err != nil {
+		if err := registerRenamedFile(files, resolver, imported.FileDescriptor); err != nil {
 			return err
 		}
 	}
@@ -108,10 +109,10 @@ func addFile(files *protoregistry.Files, resolver protodesc.Resolver, native pro
 // renameFile rewrites file to use the GreptimeDB package name, and removes the services and methods
 // that GreptimeDB lacks.
 func renameFile(file *descriptorpb.FileDescriptorProto) {
-	file.Package = proto.String(greptimeName)
-	file.Dependency = slices.DeleteFunc(file.GetDependency(), isSpecFile)
+	file.Package = proto.String(greptimePackage)
+	file.Dependency = slices.DeleteFunc(file.GetDependency(), isMethodSpecFile)
 	for i, path := range file.GetDependency() {
-		file.Dependency[i] = toGreptime(path)
+		file.Dependency[i] = toGreptimeName(path)
 	}
 	renameFields(file.GetMessageType())
 	file.Service = slices.DeleteFunc(file.GetService(), func(s *descriptorpb.ServiceDescriptorProto) bool {
@@ -123,34 +124,36 @@ func renameFile(file *descriptorpb.FileDescriptorProto) {
 		})
 		for _, m := range s.GetMethod() {
 			m.Options = nil
-			m.InputType, m.OutputType = proto.String(toGreptime(m.GetInputType())), proto.String(toGreptime(m.GetOutputType()))
+			m.InputType, m.OutputType = proto.String(toGreptimeName(m.GetInputType())), proto.String(toGreptimeName(m.GetOutputType()))
 		}
 	}
 }
 
-// isSpecFile reports whether path is method_spec.proto. That file must not be copied, because its
-// extension number would be declared twice.
-func isSpecFile(path string) bool { return path == metasrvpb.File_metasrv_v1_method_spec_proto.Path() }
+// isMethodSpecFile reports whether path is method_spec.proto. That file must not be copied, because
+// its extension number would be declared twice.
+func isMethodSpecFile(path string) bool {
+	return path == metasrvpb.File_metasrv_v1_method_spec_proto.Path()
+}
 
 func renameFields(messages []*descriptorpb.DescriptorProto) {
 	for _, m := range messages {
 		for _, f := range m.GetField() {
 			if f.TypeName != nil {
-				f.TypeName = proto.String(toGreptime(f.GetTypeName()))
+				f.TypeName = proto.String(toGreptimeName(f.GetTypeName()))
 			}
 		}
 		renameFields(m.GetNestedType())
 	}
 }
 
-// toGreptime maps a metasrv.v1 file path or type name to its GreptimeDB equivalent. Other names are
-// returned unchanged.
-func toGreptime(name string) string {
+// toGreptimeName maps a metasrv.v1 file path or type name to its GreptimeDB equivalent. Other names
+// are returned unchanged.
+func toGreptimeName(name string) string {
 	if file, ok := strings.CutPrefix(name, nativeFolder); ok {
 		return greptimeFolder + file
 	}
-	if short, ok := strings.CutPrefix(name, "."+nativeName+"."); ok {
-		return "." + greptimeName + "." + short
+	if short, ok := strings.CutPrefix(name, "."+nativePackage+"."); ok {
+		return "." + greptimePackage + "." + short
 	}
 	return name
 }

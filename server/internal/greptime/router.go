@@ -80,7 +80,7 @@ func (s routerService) convertResponse(resp *metasrvpb.RouteResponse, err error)
 	convertRoutes(resp)
 	encoded, err := convertEncodedRoutes(resp.ProtoReflect().GetUnknown())
 	if err != nil || len(encoded) <= respond.MaxCopiedBytes { // gRPC won't free this buffer, so release its budget here
-		s.budget.Drop(resp)
+		s.budget.ReleaseUnsent(resp)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("convert routes for the GreptimeDB protocol: %w", err)

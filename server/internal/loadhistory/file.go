@@ -14,20 +14,21 @@ import (
 )
 
 const (
-	// fileName is the name of the load history file. A save writes tempName and then renames it.
-	fileName, tempName = "loads", "loads.part"
+	// fileName is the name of the load history file. A save writes tempFileName and then renames
+	// it.
+	fileName, tempFileName = "loads", "loads.part"
 	// Saves are at least savePeriod apart, and further if needed to keep the average write rate
 	// below meanSaveRate. saveRate limits the write rate during a save. Both rates are in bytes per
 	// second.
 	savePeriod, meanSaveRate, saveRate = time.Minute, 512 << 10, 16 << 20
-	// syncBytes is the number of bytes written between fsyncs. It bounds the dirty data that can
+	// bytesPerSync is the number of bytes written between fsyncs. It bounds the dirty data that can
 	// delay an fsync of the raft log.
-	syncBytes = 2 << 20
-	// pollPeriod is the polling interval while waiting for the cluster id at startup.
-	pollPeriod = 100 * time.Millisecond
-	// lastSaveTimeout is the timeout of the final save at shutdown. On a timeout, the previous file
-	// is kept.
-	lastSaveTimeout = time.Second
+	bytesPerSync = 2 << 20
+	// clusterIDPollInterval is the polling interval while waiting for the cluster id at startup.
+	clusterIDPollInterval = 100 * time.Millisecond
+	// finalSaveTimeout is the timeout of the final save at shutdown. On a timeout, the previous
+	// file is kept.
+	finalSaveTimeout = time.Second
 )
 
 // SetMinFreeDisk sets the free disk space, in bytes, that is reserved for the raft log.
@@ -52,32 +53,32 @@ func (k *Keeper) Persist(ctx context.Context, dir string) {
 	}
 	status := k.member.Status()
 	for ; status.ClusterID == 0; status = k.member.Status() {
-		if !control.Pause(ctx, pollPeriod) {
+		if !control.Pause(ctx, clusterIDPollInterval) {
 			return
 		}
 	}
 	origin := history.Origin{Cluster: status.ClusterID, Incarnation: status.Incarnation}
-	_ = os.Remove(filepath.Join(k.dir, tempName)) // a crash may have left it
-	if err := k.readLoads(ctx, origin); err != nil && !errors.Is(err, fs.ErrNotExist) && ctx.Err() == nil {
+	_ = os.Remove(filepath.Join(k.dir, tempFileName)) // a crash may have left it
+	if err := k.loadFile(ctx, origin); err != nil && !errors.Is(err, fs.ErrNotExist) && ctx.Err() == nil {
 		k.member.Log().Warn("the saved history of loads is ignored", "file", filepath.Join(k.dir, fileName), "error", err)
 	}
 	close(k.loaded)
 	failing := false
-	for control.Pause(ctx, max(savePeriod, time.Duration(k.size/meanSaveRate)*time.Second)) {
-		err := k.saveLoads(ctx, origin, syncBytes*time.Second/saveRate)
+	for control.Pause(ctx, max(savePeriod, time.Duration(k.fileSize/meanSaveRate)*time.Second)) {
+		err := k.saveFile(ctx, origin, bytesPerSync*time.Second/saveRate)
 		if err != nil && !failing && ctx.Err() == nil {
 			k.member.Log().Warn("the history of loads can't be saved", "error", err)
 		}
 		failing = err != nil
 	}
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastSaveTimeout)
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalSaveTimeout)
 	defer cancel()
-	if err := k.saveLoads(last, origin, 0); err != nil {
+	if err := k.saveFile(last, origin, 0); err != nil {
 		k.member.Log().Info("the latest loads were not saved", "error", err)
 	}
 }
 
-func (k *Keeper) readLoads(ctx context.Context, origin history.Origin) error {
+func (k *Keeper) loadFile(ctx context.Context, origin history.Origin) error {
 	path := filepath.Join(k.dir, fileName)
 	info, err := os.Stat(path)
 	if err != nil {
@@ -94,46 +95,46 @@ func (k *Keeper) readLoads(ctx context.Context, origin history.Origin) error {
 	if err := k.Store.Load(ctx, file, info.Size(), origin); err != nil {
 		return err
 	}
-	k.saved, k.size = k.Store.Latest(), info.Size()
+	k.savedSeq, k.fileSize = k.Store.Latest(), info.Size()
 	return nil
 }
 
-// saveLoads atomically rewrites the history file if the history has changed. It sleeps for pause
-// after every syncBytes bytes.
-func (k *Keeper) saveLoads(ctx context.Context, origin history.Origin, pause time.Duration) error {
+// saveFile atomically rewrites the history file if the history has changed. It sleeps for pause
+// after every bytesPerSync bytes.
+func (k *Keeper) saveFile(ctx context.Context, origin history.Origin, pause time.Duration) error {
 	latest := k.Store.Latest()
-	if latest == k.saved {
+	if latest == k.savedSeq {
 		return nil
 	}
-	part := filepath.Join(k.dir, tempName)
+	part := filepath.Join(k.dir, tempFileName)
 	file, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	w := &throttledWriter{ctx: ctx, file: file, pause: pause, reserve: 2 * k.minFreeDisk.Load()}
+	w := &throttledWriter{ctx: ctx, file: file, pause: pause, minFreeBytes: 2 * k.minFreeDisk.Load()}
 	if err = errors.Join(k.Store.Save(w, origin), file.Sync(), file.Close()); err == nil {
 		err = os.Rename(part, filepath.Join(k.dir, fileName))
 	}
 	if err != nil {
 		return errors.Join(err, os.Remove(part))
 	}
-	k.saved, k.size = latest, w.written
+	k.savedSeq, k.fileSize = latest, w.written
 	return disk.SyncDir(k.dir)
 }
 
 // throttledWriter rate-limits writes to a file and fails if disk space is low, to protect the raft
 // log on the same disk.
 type throttledWriter struct {
-	ctx     context.Context
-	file    *os.File
-	pause   time.Duration
-	reserve uint64
+	ctx          context.Context
+	file         *os.File
+	pause        time.Duration
+	minFreeBytes uint64
 	// written is the number of bytes written, and synced is its value at the last fsync.
 	written, synced int64
 }
 
 func (w *throttledWriter) Write(p []byte) (int, error) {
-	if w.written-w.synced >= syncBytes {
+	if w.written-w.synced >= bytesPerSync {
 		if err := w.file.Sync(); err != nil {
 			return 0, err
 		}
@@ -143,7 +144,7 @@ func (w *throttledWriter) Write(p []byte) (int, error) {
 	if err := w.ctx.Err(); err != nil {
 		return 0, err
 	}
-	if free, err := disk.FreeSpace(filepath.Dir(w.file.Name())); err == nil && free < w.reserve+uint64(len(p)) {
+	if free, err := disk.FreeSpace(filepath.Dir(w.file.Name())); err == nil && free < w.minFreeBytes+uint64(len(p)) {
 		return 0, errors.New("the disk has less free space than twice --min-free-disk")
 	}
 	n, err := w.file.Write(p)

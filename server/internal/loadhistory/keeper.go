@@ -11,13 +11,13 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 )
 
-// Peers is the subset of member.Member that a Keeper uses.
-type Peers interface {
+// Member is the subset of member.Member that a Keeper uses.
+type Member interface {
 	AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error)
 	ID() string
 	Log() *slog.Logger
 	Members() []raftfsm.Member
-	OtherLeader() *metasrvpb.Member
+	RemoteLeader() *metasrvpb.Member
 	Status() raftfsm.Status
 }
 
@@ -27,58 +27,58 @@ type Keeper struct {
 	// Store is this member's in-memory load history.
 	Store *history.Store
 
-	member Peers
+	member Member
 	dir    string
 	// minFreeDisk is the value of --min-free-disk. A save aborts if less than twice this space
 	// would remain.
 	minFreeDisk atomic.Uint64
 	// loaded is closed when the file has been read.
 	loaded chan struct{}
-	// saved is the sequence number of the last saved record. size is the file size in bytes.
-	saved uint64
-	size  int64
+	// savedSeq is the sequence number of the last saved record. fileSize is the file size in bytes.
+	savedSeq uint64
+	fileSize int64
 }
 
 // New returns a Keeper with an empty history. Replication and recording block until Persist has
 // loaded the saved history.
-func New(m Peers, minFreeDisk uint64) *Keeper {
+func New(m Member, minFreeDisk uint64) *Keeper {
 	k := &Keeper{Store: history.NewStore(), member: m, loaded: make(chan struct{})}
 	k.SetMinFreeDisk(minFreeDisk)
 	return k
 }
 
-// Follow replicates the load history from the metasrv leader until ctx is done.
-func (k *Keeper) Follow(ctx context.Context) error {
+// ReplicateFromLeader replicates the load history from the metasrv leader until ctx is done.
+func (k *Keeper) ReplicateFromLeader(ctx context.Context) error {
 	if !k.awaitLoaded(ctx) {
 		return nil
 	}
 	k.Store.Follow(ctx, func() history.Ask {
-		if leader := k.member.OtherLeader(); leader != nil {
-			return k.askLoads(leader.GetId())
+		if leader := k.member.RemoteLeader(); leader != nil {
+			return k.historyFetcher(leader.GetId())
 		}
 		return nil
 	}, k.member.Log())
 	return nil
 }
 
-// askLoads returns a function that fetches load history from the given member.
-func (k *Keeper) askLoads(memberID string) history.Ask {
+// historyFetcher returns a function that fetches load history from the given member.
+func (k *Keeper) historyFetcher(memberID string) history.Ask {
 	return func(ctx context.Context, request *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 		response, err := k.member.AskMember(ctx, memberID, &peerpb.Request{Request: &peerpb.Request_Loads{Loads: request}})
 		return response.GetLoads(), err
 	}
 }
 
-// Record runs the leader's load recording loop l. It first catches up from the other members,
+// RunRecorder runs the leader's load recording loop l. It first catches up from the other members,
 // because a newly started member can become leader before it has replicated the history.
-func (k *Keeper) Record(ctx context.Context, l *history.Loop) {
+func (k *Keeper) RunRecorder(ctx context.Context, l *history.Loop) {
 	if !k.awaitLoaded(ctx) {
 		return
 	}
 	var others []history.Ask
 	for _, m := range k.member.Members() {
 		if id := m.Record.GetId(); id != k.member.ID() {
-			others = append(others, k.askLoads(id))
+			others = append(others, k.historyFetcher(id))
 		}
 	}
 	k.Store.CatchUp(ctx, others...)

@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 )
 
-// announcer notifies clients of membership changes. Every response carries a hash of the member
-// addresses, and a new hash is pushed on heartbeat streams. This lets a node with a single endpoint
-// discover the other members before that endpoint fails.
-type announcer struct {
+// membershipAnnouncer notifies clients of membership changes. Every response carries a hash of the
+// member addresses, and a new hash is pushed on heartbeat streams. This lets a node with a single
+// endpoint discover the other members before that endpoint fails.
+type membershipAnnouncer struct {
 	digest atomic.Uint32
 
 	mu sync.Mutex

@@ -9,8 +9,9 @@ import (
 // clusterIdentity identifies a cluster and its incarnation, which changes with each restore.
 type clusterIdentity struct{ id, incarnation, generation, restoredAtMs uint64 }
 
-// cluster returns the identity of the cluster. Its id is 0 if this member doesn't know it yet.
-func (m *Member) cluster() *clusterIdentity {
+// clusterIdentity returns the identity of the cluster. Its id is 0 if this member doesn't know it
+// yet.
+func (m *Member) clusterIdentity() *clusterIdentity {
 	if c := m.identity.Load(); c != nil {
 		return c
 	}
@@ -24,7 +25,7 @@ func (m *Member) cluster() *clusterIdentity {
 
 // CheckCluster returns ErrClusterMismatch if h specifies a different cluster id or incarnation.
 func (m *Member) CheckCluster(h *metasrvpb.RequestHeader) error {
-	c := m.cluster()
+	c := m.clusterIdentity()
 	switch id, incarnation := h.GetClusterId(), h.GetClusterIncarnation(); {
 	case c.id == 0:
 	case id != 0 && id != c.id:
@@ -38,7 +39,7 @@ func (m *Member) CheckCluster(h *metasrvpb.RequestHeader) error {
 
 // FillHeader sets the fields that all responses of this member share.
 func (m *Member) FillHeader(h *metasrvpb.ResponseHeader) {
-	c := m.cluster()
+	c := m.clusterIdentity()
 	h.ProtocolVersion, h.Member, h.MembersDigest = protocolVersion, m.id, m.announcer.digest.Load()
 	h.ClusterId, h.ClusterIncarnation, h.ClusterGeneration, h.ClusterRestoredAtMs = c.id, c.incarnation, c.generation, c.restoredAtMs
 }

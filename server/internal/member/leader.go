@@ -21,8 +21,8 @@ func (m *Member) LeaderInfo() *metasrvpb.Member {
 	return info
 }
 
-// OtherLeader returns the metasrv leader if it is another member, or else nil.
-func (m *Member) OtherLeader() *metasrvpb.Member {
+// RemoteLeader returns the metasrv leader if it is another member, or else nil.
+func (m *Member) RemoteLeader() *metasrvpb.Member {
 	if leader := m.LeaderInfo(); leader.GetId() != m.id {
 		return leader
 	}
@@ -59,9 +59,9 @@ func (m *Member) NotLeaderError() error {
 // transferTimeout limits one attempt to transfer the leadership.
 const transferTimeout = 10 * time.Second
 
-// TryTransfer transfers leadership to the given member and reports whether it succeeded. Failures
-// are logged.
-func (m *Member) TryTransfer(ctx context.Context, log *slog.Logger, to string) bool {
+// TryTransferLeadership transfers leadership to the given member and reports whether it succeeded.
+// Failures are logged.
+func (m *Member) TryTransferLeadership(ctx context.Context, log *slog.Logger, to string) bool {
 	bounded, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	_, err := m.TransferLeadership(bounded, to)
@@ -74,7 +74,7 @@ func (m *Member) TryTransfer(ctx context.Context, log *slog.Logger, to string) b
 // AdmitWrite is like RequireLeader, but also records the write for leader reachability tracking.
 func (m *Member) AdmitWrite(h *metasrvpb.RequestHeader) error {
 	err := m.RequireLeader()
-	m.Reach().RecordWrite(h.GetLeaderUnreached() && errors.Is(err, metasrv.ErrNotLeader))
+	m.Reachability().RecordWrite(h.GetLeaderUnreached() && errors.Is(err, metasrv.ErrNotLeader))
 	return err
 }
 

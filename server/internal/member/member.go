@@ -17,18 +17,18 @@ type Member struct {
 	Node
 	// CheckRead authorizes each client read of the given view. It must be set before Open.
 	CheckRead func(state.View) error
-	// Scans limits the concurrency of expensive reads, such as list calls.
-	Scans admit.ScanLimiter
+	// ScanLimiter limits the concurrency of expensive reads, such as list calls.
+	ScanLimiter admit.ScanLimiter
 
-	id         string
-	log        *slog.Logger
-	opened     chan struct{}
-	term       atomic.Pointer[Term]
-	shutdown   *Shutdown
-	goroutines sync.WaitGroup
-	replicas   *observed.Counter
-	reach      reach.Tracker
-	announcer  announcer
+	id             string
+	log            *slog.Logger
+	opened         chan struct{}
+	term           atomic.Pointer[Term]
+	shutdown       *Shutdown
+	goroutines     sync.WaitGroup
+	replicaCounter *observed.Counter
+	reach          reach.Tracker
+	announcer      membershipAnnouncer
 	// identity caches the cluster identity. It is nil until that is known, and immutable
 	// afterwards.
 	identity atomic.Pointer[clusterIdentity]
@@ -41,7 +41,7 @@ func New(id string, log *slog.Logger) *Member {
 
 // Open attaches the raft node and closes the Opened channel.
 func (m *Member) Open(node Node) {
-	m.Node, m.replicas = node, observed.NewCounter(node)
+	m.Node, m.replicaCounter = node, observed.NewCounter(node)
 	close(m.opened)
 }
 
@@ -65,7 +65,7 @@ func (m *Member) Go(f func()) { m.goroutines.Go(f) }
 func (m *Member) Wait() { m.goroutines.Wait() }
 
 // ReplicaCounter returns the counter of the replicas on each datanode.
-func (m *Member) ReplicaCounter() *observed.Counter { return m.replicas }
+func (m *Member) ReplicaCounter() *observed.Counter { return m.replicaCounter }
 
-// Reach returns the tracker that detects whether clients can reach the metasrv leader.
-func (m *Member) Reach() *reach.Tracker { return &m.reach }
+// Reachability returns the tracker that detects whether clients can reach the metasrv leader.
+func (m *Member) Reachability() *reach.Tracker { return &m.reach }

@@ -32,24 +32,24 @@ func memberInfo(r *storagepb.MemberRecord) *metasrvpb.Member {
 	}
 }
 
-// memberAsker is implemented by nodes that can send requests to peers. Simulated nodes may not
+// peerRequester is implemented by nodes that can send requests to peers. Simulated nodes may not
 // implement it.
-type memberAsker interface {
+type peerRequester interface {
 	AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error)
 }
 
 // AskMember sends a request to the raft port of another member.
 func (m *Member) AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error) {
-	node, ok := m.Node.(memberAsker)
+	node, ok := m.Node.(peerRequester)
 	if !ok {
 		return nil, metasrv.ErrNotReady.With("this node can't ask other members")
 	}
 	return node.AskMember(ctx, id, request)
 }
 
-// ReportOf returns the status report of the given member, fetching it if other.Report is nil. It
+// PeerReport returns the status report of the given member, fetching it if other.Report is nil. It
 // returns nil if the member doesn't respond in time.
-func (m *Member) ReportOf(ctx context.Context, other raftfsm.Member) *peerpb.MemberReport {
+func (m *Member) PeerReport(ctx context.Context, other raftfsm.Member) *peerpb.MemberReport {
 	if other.Report != nil {
 		return other.Report
 	}

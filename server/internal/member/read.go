@@ -18,8 +18,8 @@ import (
 // maxRevisionWait limits how long a read waits for its min_revision.
 const maxRevisionWait = 5 * time.Second
 
-// Reading is the view from which a read is served, with its staleness.
-type Reading struct {
+// ReadView is the view from which a read is served, with its staleness.
+type ReadView struct {
 	state.View
 	// age is an upper bound for the staleness of the view. It is known for some stale reads only.
 	age      time.Duration
@@ -27,7 +27,7 @@ type Reading struct {
 }
 
 // Header returns a response header with the view's revision and, if known, its staleness.
-func (r Reading) Header() *metasrvpb.ResponseHeader {
+func (r ReadView) Header() *metasrvpb.ResponseHeader {
 	h := HeaderAt(r.View)
 	if r.ageKnown {
 		h.AgeMs = proto.Uint64(uint64((r.age + time.Millisecond - 1).Milliseconds()))
@@ -36,25 +36,25 @@ func (r Reading) Header() *metasrvpb.ResponseHeader {
 }
 
 // ReadState returns a view at the consistency level requested in h. It works on any member.
-func (m *Member) ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (Reading, error) {
-	return m.readAfter(ctx, h, m.ReadBarrier)
+func (m *Member) ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (ReadView, error) {
+	return m.readWithBarrier(ctx, h, m.ReadBarrier)
 }
 
 // ReadAsLeader is like ReadState, but a linearizable read fails on followers. Use it for responses
 // that include heartbeat data, which only the leader has.
-func (m *Member) ReadAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (Reading, error) {
+func (m *Member) ReadAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (ReadView, error) {
 	if readLevel(h) == metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE {
 		if err := m.RequireLeader(); err != nil {
-			return Reading{}, err
+			return ReadView{}, err
 		}
 	}
-	return m.readAfter(ctx, h, m.Barrier)
+	return m.readWithBarrier(ctx, h, m.Barrier)
 }
 
-func (m *Member) readAfter(
+func (m *Member) readWithBarrier(
 	ctx context.Context, h *metasrvpb.RequestHeader, barrier func(context.Context) (state.View, error),
-) (Reading, error) {
-	var r Reading
+) (ReadView, error) {
+	var r ReadView
 	switch readLevel(h) {
 	case metasrvpb.ReadLevel_READ_LEVEL_STALE:
 		// Read the age before taking the view, so that the age is an upper bound for the view's
@@ -93,7 +93,7 @@ func readLevel(h *metasrvpb.RequestHeader) metasrvpb.ReadLevel {
 // AwaitRevision waits until the local state reaches revision. It returns ErrNotReady after
 // maxRevisionWait or on shutdown.
 func (m *Member) AwaitRevision(ctx context.Context, revision uint64) (state.View, error) {
-	ctx, unlink := CancelWith(ctx, m.shutdown.Ending)
+	ctx, unlink := WithShutdownCancel(ctx, m.shutdown.Closing)
 	defer unlink()
 	bounded, cancel := context.WithTimeout(ctx, maxRevisionWait)
 	defer cancel()
@@ -112,11 +112,11 @@ func (m *Member) AwaitRevision(ctx context.Context, revision uint64) (state.View
 // method is taken from ctx.
 func (m *Member) AcquireScanSlot(ctx context.Context, limit int) (release func(), err error) {
 	method, _ := grpc.Method(ctx)
-	return m.Scans.Acquire(ctx, method, limit)
+	return m.ScanLimiter.Acquire(ctx, method, limit)
 }
 
 // ScanAsLeader combines ReadAsLeader and BeginScan. On success, the caller must call release.
-func (m *Member) ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view Reading, release func(), err error) {
+func (m *Member) ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view ReadView, release func(), err error) {
 	if view, err = m.ReadAsLeader(ctx, h); err == nil {
 		release, err = m.BeginScan(ctx, &view)
 	}
@@ -126,7 +126,7 @@ func (m *Member) ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (
 // BeginScan waits for a slot in the scan concurrency limiter. Call it after the read, so that a
 // slow barrier holds no slot. It drops view while waiting, to avoid pinning old state in memory,
 // and then sets it to the current state.
-func (m *Member) BeginScan(ctx context.Context, view *Reading) (release func(), err error) {
+func (m *Member) BeginScan(ctx context.Context, view *ReadView) (release func(), err error) {
 	view.View = nil
 	if release, err = m.AcquireScanSlot(ctx, admit.MaxScans()); err != nil {
 		return nil, err
@@ -138,8 +138,8 @@ func (m *Member) BeginScan(ctx context.Context, view *Reading) (release func(), 
 	return release, nil
 }
 
-// NodeAddresses returns a lookup function for the node addresses in view. Unregistered nodes yield
-// "".
-func NodeAddresses(view state.View) func(metasrv.NodeID) string {
+// NodeAddressLookup returns a lookup function for the node addresses in view. Unregistered nodes
+// yield "".
+func NodeAddressLookup(view state.View) func(metasrv.NodeID) string {
 	return func(id metasrv.NodeID) string { return heartbeat.Address(heartbeat.Value(view, id)) }
 }

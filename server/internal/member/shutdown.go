@@ -13,22 +13,22 @@ import (
 //  2. Transfer leadership.
 //  3. Cancel all streams and remaining blocked calls, and redirect their clients to the new leader.
 type Shutdown struct {
-	// Resigning is cancelled when phase 1 begins, and Ending when phase 3 begins. Their cause is
+	// Resigning is cancelled when phase 1 begins, and Closing when phase 3 begins. Their cause is
 	// the error to return to clients.
-	Resigning, Ending context.Context
-	resign, end       context.CancelCauseFunc
+	Resigning, Closing             context.Context
+	cancelResigning, cancelClosing context.CancelCauseFunc
 
 	// mu serializes Join with the cancellation of Resigning, so that no call joins after shutdown
 	// has begun.
 	mu sync.Mutex
-	// joined counts the calls that must finish before leadership is transferred.
-	joined sync.WaitGroup
+	// activeCalls counts the calls that must finish before leadership is transferred.
+	activeCalls sync.WaitGroup
 }
 
 func newShutdown() *Shutdown {
 	o := &Shutdown{}
-	o.Resigning, o.resign = context.WithCancelCause(context.Background())
-	o.Ending, o.end = context.WithCancelCause(context.Background())
+	o.Resigning, o.cancelResigning = context.WithCancelCause(context.Background())
+	o.Closing, o.cancelClosing = context.WithCancelCause(context.Background())
 	return o
 }
 
@@ -36,11 +36,11 @@ func newShutdown() *Shutdown {
 // after a timeout.
 func (o *Shutdown) Run(cause error, handOver func()) {
 	o.mu.Lock()
-	o.resign(cause)
+	o.cancelResigning(cause)
 	o.mu.Unlock()
-	o.joined.Wait()
+	o.activeCalls.Wait()
 	handOver()
-	o.end(cause)
+	o.cancelClosing(cause)
 }
 
 // Join registers a call that must finish before leadership is transferred. The caller must call
@@ -51,16 +51,16 @@ func (o *Shutdown) Join() bool {
 	if o.Resigning.Err() != nil {
 		return false
 	}
-	o.joined.Add(1)
+	o.activeCalls.Add(1)
 	return true
 }
 
 // Leave marks a call registered by Join as finished.
-func (o *Shutdown) Leave() { o.joined.Done() }
+func (o *Shutdown) Leave() { o.activeCalls.Done() }
 
-// CancelWith returns a child of ctx that is also cancelled when phase is done, with the cause of
-// phase.
-func CancelWith(ctx, phase context.Context) (context.Context, context.CancelFunc) {
+// WithShutdownCancel returns a child of ctx that is also cancelled when phase is done, with the
+// cause of phase.
+func WithShutdownCancel(ctx, phase context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	unlink := context.AfterFunc(phase, func() { cancel(context.Cause(phase)) })
 	return ctx, func() {

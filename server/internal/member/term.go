@@ -29,9 +29,9 @@ type Term struct {
 	History   *history.Loop
 	Capacity  *capacity.Loop
 	Scheduler SchedulerLoop
-	// Observation caches the node liveness snapshot of the latest region listing, for reuse by its
-	// later pages.
-	Observation atomic.Pointer[observed.Cluster]
+	// CachedObservation caches the node liveness snapshot of the latest region listing, for reuse
+	// by its later pages.
+	CachedObservation atomic.Pointer[observed.Cluster]
 }
 
 // Term returns the current term, or nil if this member is not the metasrv leader.
@@ -48,9 +48,9 @@ func (m *Member) Tracker() *heartbeat.Tracker {
 	return nil
 }
 
-// Control returns the shared state of the scheduler loops, or nil if this member is not the metasrv
-// leader.
-func (m *Member) Control() *control.Term {
+// ControlTerm returns the shared state of the scheduler loops, or nil if this member is not the
+// metasrv leader.
+func (m *Member) ControlTerm() *control.Term {
 	if t := m.Term(); t != nil {
 		return t.Term
 	}
@@ -59,7 +59,7 @@ func (m *Member) Control() *control.Term {
 
 // PauseReason returns why failover and region moves are halted, or "" if they are not. Only the
 // metasrv leader can report a halt caused by many simultaneous node failures.
-func (m *Member) PauseReason(view state.View) string { return m.Control().Paused(view) }
+func (m *Member) PauseReason(view state.View) string { return m.ControlTerm().Paused(view) }
 
 // SchedulerLoop exposes the in-memory status of the leader's load balancing loop. The status is not
 // replicated.

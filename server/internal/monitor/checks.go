@@ -15,10 +15,10 @@ const (
 	// stallCheckPeriod.
 	stallThreshold   = 30 * time.Minute
 	stallCheckPeriod = 15 * time.Second
-	// The pause between risk scans is max(riskPeriod, riskCostFactor * duration of the last scan).
-	// This bounds their CPU use.
-	riskPeriod     = 15 * time.Second
-	riskCostFactor = 50
+	// The pause between risk scans is max(riskScanInterval, riskScanPauseFactor * duration of the
+	// last scan). This bounds their CPU use.
+	riskScanInterval    = 15 * time.Second
+	riskScanPauseFactor = 50
 )
 
 // ProcedureProgress summarizes the progress of the running procedures.
@@ -52,14 +52,14 @@ func (m *Monitor) WatchProcedures(ctx context.Context, t *member.Term) {
 func (m *Monitor) WatchRisks(ctx context.Context, t *member.Term) {
 	defer m.risks.Store(nil)
 	defer m.violations.Store(nil)
-	for pause := riskPeriod; control.Pause(ctx, pause); {
+	for pause := riskScanInterval; control.Pause(ctx, pause); {
 		began := time.Now()
 		if risks, err := m.findRisks(ctx, t); err == nil {
 			m.risks.Store(&risks)
 		} else if ctx.Err() == nil {
 			m.member.Log().Warn("the zones of regions and the dropped tables can't be read", "error", err)
 		}
-		pause = max(riskPeriod, riskCostFactor*time.Since(began))
+		pause = max(riskScanInterval, riskScanPauseFactor*time.Since(began))
 	}
 }
 
@@ -72,7 +72,7 @@ func (m *Monitor) findRisks(ctx context.Context, t *member.Term) (observed.Risks
 	if err != nil {
 		return observed.Risks{}, err
 	}
-	if err := m.findViolations(ctx, index, nodes); err != nil && ctx.Err() == nil {
+	if err := m.refreshViolations(ctx, index, nodes); err != nil && ctx.Err() == nil {
 		m.member.Log().Warn("the placement of regions can't be checked", "error", err)
 	}
 	return index.Risks(ctx, nodes)

@@ -19,12 +19,12 @@ type clusterStats struct {
 	members []*metasrvpb.Member
 	// nodes counts the registered nodes.
 	nodes map[nodeKind]int
-	// missing counts the datanodes that are down, except for drained ones.
-	missing int
+	// missingDatanodes counts the datanodes that are down, except for drained ones.
+	missingDatanodes int
 	// leaseWaits lists the node leases that must expire before their regions can get a new leader.
-	// at is when the list was read.
-	leaseWaits []observed.NodeLeaseWait
-	at         time.Time
+	// collectedAt is when the list was read.
+	leaseWaits  []observed.NodeLeaseWait
+	collectedAt time.Time
 	// procedures is nil until the first progress check of the term has finished.
 	procedures *ProcedureProgress
 }
@@ -36,16 +36,16 @@ type nodeKind struct {
 
 // collectStats gathers the values of the cluster-wide metrics. It fails on followers.
 func (m *Monitor) collectStats(ctx context.Context) (f clusterStats, err error) {
-	if f.totals, err = m.Totals(ctx, &metasrvpb.StatsRequest{}); err != nil {
+	if f.totals, err = m.ClusterStats(ctx, &metasrvpb.StatsRequest{}); err != nil {
 		return f, err
 	}
 	t := m.member.Term()
 	if t == nil {
 		return f, m.member.NotLeaderError()
 	}
-	f.members, f.nodes, f.at = m.member.MemberInfos(), map[nodeKind]int{}, time.Now()
+	f.members, f.nodes, f.collectedAt = m.member.MemberInfos(), map[nodeKind]int{}, time.Now()
 	view := m.member.View()
-	nodes, err := t.Tracker.Nodes(view, f.at)
+	nodes, err := t.Tracker.Nodes(view, f.collectedAt)
 	if err != nil {
 		return f, err
 	}
@@ -53,10 +53,10 @@ func (m *Monitor) collectStats(ctx context.Context) (f clusterStats, err error) 
 		f.nodes[nodeKind{n.Role, n.State}]++
 		if n.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && n.State == metasrvpb.NodeState_NODE_STATE_DOWN &&
 			n.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
-			f.missing++
+			f.missingDatanodes++
 		}
 	}
-	if f.leaseWaits, err = observed.LeaseWaits(ctx, view, t.Tracker, m.member.ReplicaCounter(), f.at); err != nil {
+	if f.leaseWaits, err = observed.LeaseWaits(ctx, view, t.Tracker, m.member.ReplicaCounter(), f.collectedAt); err != nil {
 		return f, err
 	}
 	f.procedures = m.Progress.Load()
@@ -77,12 +77,12 @@ var (
 	noticesDesc          = clusterDesc("cluster_notices", "Number of notices that metactl status shows.")
 	memberSilentDesc     = clusterDesc("member_silent_seconds", "How long a member has not responded to the metasrv leader. 0 if it responds.", "member")
 	nodesDesc            = clusterDesc("nodes", "Registered nodes, by role and by state.", "role", "state")
-	missingDesc          = clusterDesc("datanodes_missing", "Datanodes that are down, except for drained ones.")
+	missingDatanodesDesc = clusterDesc("datanodes_missing", "Datanodes that are down, except for drained ones.")
 	tablesDesc           = clusterDesc("tables", "Tables.")
 	regionsDesc          = clusterDesc("regions", "Regions.")
 	unservedRegionsDesc  = clusterDesc("regions_unserved", "Regions that can't be written, while no other node can lead them.")
 	lostRegionsDesc      = clusterDesc("regions_lost", "Unserved regions of which no node has all rows.")
-	shortRegionsDesc     = clusterDesc("regions_short_of_replicas",
+	underReplicatedDesc  = clusterDesc("regions_short_of_replicas",
 		"Regions that can be written, and have fewer complete replicas on working nodes than their table wants.")
 	waitingRegionsDesc = clusterDesc("regions_waiting_for_lease",
 		"Regions of nodes that are silent, or that lose regions, while a lease keeps other nodes from leading these regions.")
@@ -96,8 +96,8 @@ var (
 func (h *healthCache) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		clusterHealthDesc, memberFailuresDesc, datanodeFailuresDesc, problemsDesc, problemDesc, noticesDesc, memberSilentDesc,
-		nodesDesc, missingDesc, tablesDesc, regionsDesc,
-		unservedRegionsDesc, lostRegionsDesc, shortRegionsDesc, waitingRegionsDesc, leaseEndDesc, proceduresDesc, stallDesc,
+		nodesDesc, missingDatanodesDesc, tablesDesc, regionsDesc,
+		unservedRegionsDesc, lostRegionsDesc, underReplicatedDesc, waitingRegionsDesc, leaseEndDesc, proceduresDesc, stallDesc,
 	} {
 		out <- d
 	}
@@ -124,7 +124,7 @@ func (h *healthCache) Collect(out chan<- prometheus.Metric) {
 		gauge(datanodeFailuresDesc, float64(*result.DatanodeFailures))
 	}
 	gauge(problemsDesc, float64(len(result.Problems)))
-	for _, p := range result.reported {
+	for _, p := range result.reportedProblems {
 		gauge(problemDesc, 1, p.GetKind(), p.GetMember())
 	}
 	gauge(noticesDesc, float64(len(result.Notices)))
@@ -144,13 +144,13 @@ func (f *clusterStats) collect(gauge func(desc *prometheus.Desc, value float64, 
 				strings.ToLower(strings.TrimPrefix(role.String(), "NODE_ROLE_")), strings.ToLower(strings.TrimPrefix(state.String(), "NODE_STATE_")))
 		}
 	}
-	gauge(missingDesc, float64(f.missing))
+	gauge(missingDatanodesDesc, float64(f.missingDatanodes))
 	gauge(tablesDesc, float64(f.totals.GetTables()))
 	gauge(regionsDesc, float64(f.totals.GetRegions()))
 	gauge(unservedRegionsDesc, float64(f.totals.GetUnservedRegions()))
 	gauge(lostRegionsDesc, float64(f.totals.GetLostRegions()))
-	gauge(shortRegionsDesc, float64(f.totals.GetShortRegions()))
-	waiting, last := 0, f.at
+	gauge(underReplicatedDesc, float64(f.totals.GetShortRegions()))
+	waiting, last := 0, f.collectedAt
 	for _, w := range f.leaseWaits {
 		waiting += w.Regions
 		if w.Until.After(last) {

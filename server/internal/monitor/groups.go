@@ -37,7 +37,7 @@ func (m *Monitor) GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrv
 		info.Problem = "it gets its first writer when the quarantine ends, because a node with writes may still report; see: metactl quarantine show"
 	}
 	if g.SuccessorNodeId != 0 {
-		info.Successor = &metasrvpb.Peer{Id: g.SuccessorNodeId, Addr: member.NodeAddresses(view)(metasrv.NodeID(g.SuccessorNodeId))}
+		info.Successor = &metasrvpb.Peer{Id: g.SuccessorNodeId, Addr: member.NodeAddressLookup(view)(metasrv.NodeID(g.SuccessorNodeId))}
 	}
 	if g.WriterNodeId != 0 {
 		info.LeaseLeftMs = MillisUntil(t.Tracker.LeaseEnd(metasrv.NodeID(g.WriterNodeId)), now)

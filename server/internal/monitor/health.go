@@ -33,18 +33,19 @@ const (
 type healthCache struct {
 	monitor *Monitor
 
-	// evaluating merges concurrent evaluations into one.
-	evaluating singleflight.Group
-	latest     atomic.Pointer[healthStatus]
+	// evalGroup merges concurrent evaluations into one.
+	evalGroup singleflight.Group
+	latest    atomic.Pointer[healthStatus]
 }
 
 // healthStatus is a cached health evaluation, together with the values of the cluster-wide metrics.
 type healthStatus struct {
 	health.Status
 	stats clusterStats
-	// reported lists the structured problems, which are exported as metrics by kind and member.
-	reported []*metasrvpb.Problem
-	until    time.Time
+	// reportedProblems lists the structured problems, which are exported as metrics by kind and
+	// member.
+	reportedProblems []*metasrvpb.Problem
+	expiresAt        time.Time
 }
 
 var errNotStarted = errors.New("the member is starting or stopping")
@@ -57,10 +58,10 @@ func (h *healthCache) get() (*healthStatus, error) {
 	if err := h.monitor.member.RequireLeader(); err != nil {
 		return nil, err
 	}
-	if latest := h.latest.Load(); latest != nil && time.Now().Before(latest.until) {
+	if latest := h.latest.Load(); latest != nil && time.Now().Before(latest.expiresAt) {
 		return latest, nil
 	}
-	result, err, _ := h.evaluating.Do("", func() (any, error) { return h.evaluate() })
+	result, err, _ := h.evalGroup.Do("", func() (any, error) { return h.evaluate() })
 	if err != nil {
 		return nil, err
 	}
@@ -81,8 +82,8 @@ func (h *healthCache) evaluate() (*healthStatus, error) {
 	if !cluster.Leader.GetLeaderReady() { // the term has just ended
 		return nil, h.monitor.member.NotLeaderError()
 	}
-	result := &healthStatus{Status: health.Evaluate(cluster), stats: stats, reported: cluster.Reported()}
-	result.until = time.Now().Add(min(maxCacheTTL, max(minCacheTTL, cacheCostFactor*time.Since(began))))
+	result := &healthStatus{Status: health.Evaluate(cluster), stats: stats, reportedProblems: cluster.Reported()}
+	result.expiresAt = time.Now().Add(min(maxCacheTTL, max(minCacheTTL, cacheCostFactor*time.Since(began))))
 	h.latest.Store(result)
 	return result, nil
 }

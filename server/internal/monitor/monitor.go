@@ -37,11 +37,11 @@ type Member interface {
 	Members() []raftfsm.Member
 	NotLeaderError() error
 	PauseReason(view state.View) string
-	Reach() *reach.Tracker
+	Reachability() *reach.Tracker
 	PeerStatus() raftfsm.PeerStatus
 	ReplicaCounter() *observed.Counter
 	RequireLeader() error
-	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.Reading, release func(), err error)
+	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
 	Status() raftfsm.Status
 	Term() *member.Term
 	Tracker() *heartbeat.Tracker
@@ -69,22 +69,22 @@ type Sources struct {
 // cluster-wide problems.
 type Monitor struct {
 	Sources
-	member  Member
-	started time.Time
-	serving atomic.Bool
-	health  healthCache
+	member    Member
+	startedAt time.Time
+	serving   atomic.Bool
+	health    healthCache
 	// failedProbes is the latest result of ProbePeers, or nil.
 	failedProbes atomic.Pointer[[]raftfsm.TLSFailure]
 	// Progress, violations and risks hold the latest results of the leader's periodic checks. Each
 	// is nil until its first check in the current term.
 	Progress   atomic.Pointer[ProcedureProgress]
-	violations atomic.Pointer[violations]
+	violations atomic.Pointer[placementViolations]
 	risks      atomic.Pointer[observed.Risks]
 }
 
 // New returns a Monitor, which reports the member as not ready until SetServing(true).
-func New(of Member, sources Sources) *Monitor {
-	m := &Monitor{Sources: sources, member: of, started: time.Now()}
+func New(source Member, sources Sources) *Monitor {
+	m := &Monitor{Sources: sources, member: source, startedAt: time.Now()}
 	m.health.monitor = m
 	return m
 }
@@ -97,6 +97,6 @@ func (m *Monitor) HealthHandler() http.Handler { return &m.health }
 
 // Register registers the metrics of the member and the cluster. The member must be open.
 func (m *Monitor) Register(r prometheus.Registerer) {
-	r.MustRegister(newNodeCollector(m.member, func() bool { return Passed(m.Readiness()) }),
+	r.MustRegister(newNodeCollector(m.member, func() bool { return AllPassed(m.Readiness()) }),
 		certificateCollector(m.Certificates), &m.health, schedulerCollector{m}, securityCollector{m})
 }

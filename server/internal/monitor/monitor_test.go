@@ -36,7 +36,7 @@ func TestMembersOnLoopback(t *testing.T) {
 
 // After a restore, an old id may be used again. The advice must not be to remove that member.
 func TestMemberThatIsBackIsNotLost(t *testing.T) {
-	if got := stillLost(&storagepb.MemberPlan{Lost: []string{"c", "b"}}, membersAt("a:1", "b:1")); !slices.Equal(got, []string{"c"}) {
+	if got := missingMemberIDs(&storagepb.MemberPlan{Lost: []string{"c", "b"}}, membersAt("a:1", "b:1")); !slices.Equal(got, []string{"c"}) {
 		t.Errorf("lost are %v", got)
 	}
 }

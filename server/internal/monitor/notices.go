@@ -53,10 +53,10 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 	// After a restore, missing members are only a warning, because the backup may have been
 	// restored just for inspection.
 	plan := machine.Plan(m.member.View())
-	if lost, missing := stillLost(plan, m.member.Members()), m.member.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
+	if lost, missing := missingMemberIDs(plan, m.member.Members()), m.member.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
 		notices = append(notices, health.MembersMissing(missing, lost, "restore").String())
 	}
-	notices = slices.Concat(notices, m.memberSettings().Notices(), RestoredTokenNotices(m.member.View()), m.expiryNotices(now))
+	notices = slices.Concat(notices, m.memberSecuritySettings().Notices(), RestoredTokenNotices(m.member.View()), m.expiryNotices(now))
 	reported := CertificateNotices(m.Certificates, m.member.ID(), now)
 	for _, other := range m.member.Members() {
 		reported = append(reported, other.Notices...)
@@ -94,7 +94,7 @@ func CertificateNotices(stores map[string]*certs.Store, memberID string, now tim
 // riskNotices formats r as warnings. The suggested remedies depend on the scheduler settings.
 func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []string) {
 	if set, err := decision.SettingsOf(view); r.OneZone > 0 && err == nil { // the scheduler loops log the error
-		c := correctionOf(r.Table, set, now)
+		c := tableCorrectionMode(r.Table, set, now)
 		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To, c).String())
 	}
 	if r.Undropped > 0 {
@@ -139,9 +139,9 @@ func RestoredTokenNotices(v state.View) []string {
 	return nil
 }
 
-// memberSettings returns the reported security settings by member id. Only the metasrv leader has
-// the reports of other members.
-func (m *Monitor) memberSettings() health.MemberSettings {
+// memberSecuritySettings returns the reported security settings by member id. Only the metasrv
+// leader has the reports of other members.
+func (m *Monitor) memberSecuritySettings() health.MemberSettings {
 	all := health.MemberSettings{m.member.ID(): m.Settings()}
 	for _, other := range m.member.Members() {
 		if set := other.Report.GetSecurity(); set != nil {

@@ -17,25 +17,25 @@ import (
 	"github.com/metasrv/metasrv/server/internal/reach"
 )
 
-// Report fills r, this member's report to the metasrv leader, with local problems, security
+// FillReport fills r, this member's report to the metasrv leader, with local problems, security
 // settings and reachability data.
-func (m *Monitor) Report(r *peerpb.MemberReport) {
+func (m *Monitor) FillReport(r *peerpb.MemberReport) {
 	if !m.serving.Load() {
 		return
 	}
-	v := m.member.Reach()
-	r.Problems, r.Unreachable = m.ownProblems(m.member.Status()), len(v.Stranded()) > 0
+	v := m.member.Reachability()
+	r.Problems, r.Unreachable = m.localProblems(m.member.Status()), len(v.StrandedNodes()) > 0
 	r.Security, r.Expiries = m.Settings(), access.ExpiringSoon(m.Authorizer.CallerCredentials(time.Now()), time.Now())
 	if store := m.Certificates["client"]; store != nil {
 		r.Certificate = store.Certificate().Raw
 	}
 	if _, leads := m.member.Leadership(); !leads {
-		r.SearchingNodeIds = v.Searching(time.Now())
+		r.SearchingNodeIds = v.SearchingNodes(time.Now())
 	}
 }
 
-// ownProblems returns the problems of this member, and of its connections to the other members.
-func (m *Monitor) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Problem) {
+// localProblems returns the problems of this member, and of its connections to the other members.
+func (m *Monitor) localProblems(status raftfsm.Status) (problems []*metasrvpb.Problem) {
 	add := func(kind string, p health.Problem) { problems = append(problems, p.Of(kind, m.member.ID())) }
 	if status.Conflict != nil {
 		add(health.KindLostEntries, health.EntriesLost(m.member.ID(), status.Conflict))
@@ -51,14 +51,14 @@ func (m *Monitor) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Prob
 	if m.Authorizer.CheckServing() != nil {
 		add(health.KindAuthMissing, health.AuthMissing(m.member.ID()))
 	}
-	switch missing := m.member.Reach().Stranded(); {
+	switch missing := m.member.Reachability().StrandedNodes(); {
 	case len(missing) == 0:
-	case len(reach.WithoutClients(missing)) == 0:
+	case len(reach.RealNodeIDs(missing)) == 0:
 		add(health.KindUnreachable, health.ClientsMissMember(m.member.ID(), m.clientAddr()))
 	default:
-		add(health.KindUnreachable, health.NodesMissMember(m.member.ID(), m.clientAddr(), reach.WithoutClients(missing)))
+		add(health.KindUnreachable, health.NodesMissMember(m.member.ID(), m.clientAddr(), reach.RealNodeIDs(missing)))
 	}
-	if limit, connections := m.Conns.Exceeded(); limit == admit.OpenFilesLimit {
+	if limit, connections := m.Conns.ExceededLimit(); limit == admit.OpenFilesLimit {
 		add(health.KindConnections, health.OutOfFiles(m.member.ID(), connections, m.Conns.Files.Limit))
 	} else if limit != "" {
 		add(health.KindConnections, health.OutOfConnections(m.member.ID(), connections))
@@ -96,7 +96,7 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 			problems = append(problems, health.PromotionDue(id).Of(health.KindPromotion, id))
 		}
 	}
-	if lost := stillLost(plan, members); status.MissingVoters > 0 && len(lost) > 0 && plan.GetRecovered() {
+	if lost := missingMemberIDs(plan, members); status.MissingVoters > 0 && len(lost) > 0 && plan.GetRecovered() {
 		problems = append(problems, health.MembersMissing(status.MissingVoters, lost, "recovery").Of(health.KindMissingMembers, ""))
 	}
 	if addr, nodes := t.Tracker.SharedAddress(view, time.Now()); addr != "" {
@@ -109,9 +109,9 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 	return append(problems, m.violations.Load().problems(view, time.Now())...)
 }
 
-// stillLost returns the ids of the members that a restore or recovery dropped, and that have not
-// been added back.
-func stillLost(plan *storagepb.MemberPlan, members []raftfsm.Member) []string {
+// missingMemberIDs returns the ids of the members that a restore or recovery dropped, and that have
+// not been added back.
+func missingMemberIDs(plan *storagepb.MemberPlan, members []raftfsm.Member) []string {
 	return slices.DeleteFunc(slices.Clone(plan.GetLost()), func(id string) bool {
 		return slices.ContainsFunc(members, func(m raftfsm.Member) bool { return m.Record.GetId() == id })
 	})

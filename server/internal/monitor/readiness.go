@@ -9,19 +9,19 @@ import (
 	"github.com/metasrv/metasrv/raftfsm"
 )
 
-// Check is the result of one health check. Err is nil if the check has passed.
-type Check struct {
+// CheckResult is the result of one health check. Err is nil if the check has passed.
+type CheckResult struct {
 	Name string
 	Err  error
 }
 
 // Liveness returns the checks for /livez. If one fails, the process must be restarted.
-func (m *Monitor) Liveness() []Check {
-	return []Check{{"process", m.failure()}}
+func (m *Monitor) Liveness() []CheckResult {
+	return []CheckResult{{"process", m.fatalError()}}
 }
 
-// failure returns the error that stopped the node, or nil while the node runs.
-func (m *Monitor) failure() error {
+// fatalError returns the error that stopped the node, or nil while the node runs.
+func (m *Monitor) fatalError() error {
 	if !m.serving.Load() {
 		return nil
 	}
@@ -34,14 +34,14 @@ func (m *Monitor) failure() error {
 }
 
 // Readiness returns the checks for /readyz. If one fails, clients should use another member.
-func (m *Monitor) Readiness() []Check {
+func (m *Monitor) Readiness() []CheckResult {
 	if !m.serving.Load() {
-		return []Check{{"node", errNotStarted}}
+		return []CheckResult{{"node", errNotStarted}}
 	}
 	status := m.member.Status()
 	age, known := m.member.Age()
 	_, leads := m.member.Leadership()
-	checks := []Check{{"node", m.failure()}, {Name: "state"}, {Name: "leader"}, {"disk", checkDisk(status, leads)}}
+	checks := []CheckResult{{"node", m.fatalError()}, {Name: "state"}, {Name: "leader"}, {"disk", checkDisk(status, leads)}}
 	if known && age > MaxStaleness {
 		checks[1].Err = fmt.Errorf("its state was last known to be complete %s ago: it does not keep up with the metasrv leader, or does not reach it",
 			age.Round(time.Second))
@@ -68,7 +68,7 @@ func (m *Monitor) Readiness() []Check {
 			status.State, status.Term)
 	}
 	if err := m.Authorizer.CheckServing(); err != nil {
-		checks = append(checks, Check{"auth", err})
+		checks = append(checks, CheckResult{"auth", err})
 	}
 	return checks
 }
@@ -87,11 +87,11 @@ func checkDisk(status raftfsm.Status, leads bool) error {
 	return fmt.Errorf("this member can't follow the metasrv leader: %w", status.DiskFull)
 }
 
-// Passed reports whether all checks have passed.
-func Passed(checks []Check) bool { return Failures(checks) == "" }
+// AllPassed reports whether all checks have passed.
+func AllPassed(checks []CheckResult) bool { return FailureSummary(checks) == "" }
 
-// Failures returns the joined error messages of the failed checks, or "" if all passed.
-func Failures(checks []Check) string {
+// FailureSummary returns the joined error messages of the failed checks, or "" if all passed.
+func FailureSummary(checks []CheckResult) string {
 	var failed []string
 	for _, c := range checks {
 		if c.Err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
-// Totals counts the tables, regions and nodes of the cluster, and the regions with problems.
-func (m *Monitor) Totals(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error) {
+// ClusterStats counts the tables, regions and nodes of the cluster, and the regions with problems.
+func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error) {
 	view, leave, err := m.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ const observationTTL = 250 * time.Millisecond
 
 // Observe combines view with a snapshot of node liveness. If nextPage is true, it reuses a recent
 // snapshot. In large clusters, taking a snapshot costs more than building a page of regions.
-func (m *Monitor) Observe(view member.Reading, nextPage bool) (*observed.Cluster, error) {
+func (m *Monitor) Observe(view member.ReadView, nextPage bool) (*observed.Cluster, error) {
 	t, now := m.member.Term(), time.Now()
 	if t == nil {
 		c := observed.New(view.View, nil, nil, now)
@@ -89,7 +89,7 @@ func (m *Monitor) Observe(view member.Reading, nextPage bool) (*observed.Cluster
 		c.Remember()
 		return c, nil
 	}
-	c := t.Observation.Load()
+	c := t.CachedObservation.Load()
 	if !nextPage || c == nil || now.Sub(c.Now) >= observationTTL {
 		c = observed.New(view.View, t.Tracker, nil, now)
 		if _, err := c.Nodes(); err != nil {
@@ -97,7 +97,7 @@ func (m *Monitor) Observe(view member.Reading, nextPage bool) (*observed.Cluster
 		}
 		c.IgnoreFailoverTimeouts()
 		c.Remember()
-		t.Observation.Store(c.With(nil)) // omit the view, which would pin old state in memory
+		t.CachedObservation.Store(c.With(nil)) // omit the view, which would pin old state in memory
 	}
 	return c.With(view.View), nil
 }

@@ -13,14 +13,14 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// probePeriod is the interval between TLS probes of the other members.
-const probePeriod = 3 * time.Second
+// tlsProbeInterval is the interval between TLS probes of the other members.
+const tlsProbeInterval = 3 * time.Second
 
 // ProbePeers periodically tests a fresh TLS connection to each peer, until ctx is done. Long-lived
 // connections would otherwise hide an expired or wrongly renewed certificate until the next
 // restart.
 func (m *Monitor) ProbePeers(ctx context.Context, peers *peernet.TLS) {
-	for control.Pause(ctx, probePeriod) {
+	for control.Pause(ctx, tlsProbeInterval) {
 		var failures []raftfsm.TLSFailure
 		for _, other := range m.member.PeerStatus().Peers {
 			if other.ID == "" {

@@ -14,16 +14,16 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// violations lists the violated placement rules and the datanodes with more reserved throughput
-// than capacity.
-type violations struct {
+// placementViolations lists the violated placement rules and the datanodes with more reserved
+// throughput than capacity.
+type placementViolations struct {
 	rules      []observed.Violation
 	overbooked []metasrv.NodeID
 }
 
-// findViolations updates m.violations. It does nothing while any datanode's liveness is unknown,
+// refreshViolations updates m.violations. It does nothing while any datanode's liveness is unknown,
 // because rules could wrongly appear unsatisfiable.
-func (m *Monitor) findViolations(ctx context.Context, index *observed.Index, nodes []heartbeat.NodeStatus) error {
+func (m *Monitor) refreshViolations(ctx context.Context, index *observed.Index, nodes []heartbeat.NodeStatus) error {
 	if slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool {
 		return n.Role != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && n.State == metasrvpb.NodeState_NODE_STATE_UNKNOWN
 	}) {
@@ -37,7 +37,7 @@ func (m *Monitor) findViolations(ctx context.Context, index *observed.Index, nod
 	if err != nil {
 		return err
 	}
-	result, loads := &violations{}, counts.Loads(nodes)
+	result, loads := &placementViolations{}, counts.Loads(nodes)
 	for i := range loads {
 		if n := loads[i].Placement(); n.Available && n.Overbooked() {
 			result.overbooked = append(result.overbooked, loads[i].ID)
@@ -52,7 +52,7 @@ func (m *Monitor) findViolations(ctx context.Context, index *observed.Index, nod
 
 // problems converts v to health problems. The suggested remedies depend on the scheduler settings.
 // v may be nil.
-func (v *violations) problems(view state.View, now time.Time) (problems []*metasrvpb.Problem) {
+func (v *placementViolations) problems(view state.View, now time.Time) (problems []*metasrvpb.Problem) {
 	set, err := decision.SettingsOf(view)
 	if v == nil || err != nil { // the scheduler loops log the error
 		return nil
@@ -72,26 +72,27 @@ func (v *violations) problems(view state.View, now time.Time) (problems []*metas
 	}
 	if worst != nil {
 		delete(others, worst.Rule)
-		c := correctionOf(worst.Table, set, now)
+		c := tableCorrectionMode(worst.Table, set, now)
 		problems = append(problems, health.RuleViolated(worst.Rule, worst.Regions, worst.Region, worst.Obstacle, others, c).Of(health.KindViolatedRule, ""))
 	}
 	if n := len(v.overbooked); n > 0 {
-		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, correction(set, now), len(set.ExcludedTables) > 0).Of(health.KindOverbooked, ""))
+		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, correctionMode(set, now), len(set.ExcludedTables) > 0).Of(health.KindOverbooked, ""))
 	}
 	return problems
 }
 
-// correctionOf returns whether and how the scheduler fixes placement violations of the given table.
-func correctionOf(table metasrv.TableName, set decision.Settings, now time.Time) health.Correction {
+// tableCorrectionMode returns whether and how the scheduler fixes placement violations of the given
+// table.
+func tableCorrectionMode(table metasrv.TableName, set decision.Settings, now time.Time) health.Correction {
 	if set.Excludes(table) {
 		return health.CorrectionExcluded
 	}
-	return correction(set, now)
+	return correctionMode(set, now)
 }
 
-// correction returns whether and how the scheduler fixes placement violations, ignoring table
+// correctionMode returns whether and how the scheduler fixes placement violations, ignoring table
 // exclusions.
-func correction(set decision.Settings, now time.Time) health.Correction {
+func correctionMode(set decision.Settings, now time.Time) health.Correction {
 	switch mode := set.Mode(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES); {
 	case mode == metasrvpb.PolicyMode_POLICY_MODE_OFF:
 		return health.CorrectionOff

@@ -26,7 +26,7 @@ func TestRemediesOfViolationsFollowTheSettings(t *testing.T) {
 	for _, name := range []string{"a", "b"} {
 		configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Rule{Rule: &metasrvpb.PlacementRule{Name: name, Spread: "zone"}}})
 	}
-	v := &violations{
+	v := &placementViolations{
 		rules:      []observed.Violation{{Rule: "removed", Regions: 1}, {Rule: "a", Regions: 2}, {Rule: "b", Regions: 3}},
 		overbooked: []metasrv.NodeID{7},
 	}

@@ -65,10 +65,10 @@ func decompress(name string, data mem.BufferSlice, limit int) (mem.BufferSlice, 
 	return nil, tooLargeError(limit)
 }
 
-// receiveSmall decodes the next stream request into m, and returns io.EOF after the last one. It
-// enforces maxStreamRequest, because gRPC's size limit is too high for thousands of streams. single
-// is true if the client sends only one request.
-func (p *Pipeline) receiveSmall(in messageReader, m any, single bool) error {
+// receiveStreamRequest decodes the next stream request into m, and returns io.EOF after the last
+// one. It enforces maxStreamRequestBytes, because gRPC's size limit is too high for thousands of
+// streams. single is true if the client sends only one request.
+func (p *Pipeline) receiveStreamRequest(in messageReader, m any, single bool) error {
 	var header [5]byte
 	if err := in.ReadMessageHeader(header[:]); err != nil {
 		if errors.Is(err, io.EOF) && !single {
@@ -77,8 +77,8 @@ func (p *Pipeline) receiveSmall(in messageReader, m any, single bool) error {
 		return incompleteError(err)
 	}
 	size := int(binary.BigEndian.Uint32(header[1:]))
-	if size > maxStreamRequest {
-		return tooLargeError(maxStreamRequest)
+	if size > maxStreamRequestBytes {
+		return tooLargeError(maxStreamRequestBytes)
 	}
 	read := in.Read
 	if single {
@@ -89,7 +89,7 @@ func (p *Pipeline) receiveSmall(in messageReader, m any, single bool) error {
 		return incompleteError(err)
 	}
 	if header[0] != 0 {
-		if data, err = decompress(in.RecvCompress(), data, maxStreamRequest); err != nil {
+		if data, err = decompress(in.RecvCompress(), data, maxStreamRequestBytes); err != nil {
 			return err
 		}
 	}

@@ -11,8 +11,9 @@ import (
 // Metrics holds the gRPC request and stream metrics.
 type Metrics struct {
 	duration *prometheus.HistogramVec
-	// succeeded caches each method's histogram for status OK, to avoid a label lookup per request.
-	succeeded   sync.Map
+	// okObservers caches each method's histogram for status OK, to avoid a label lookup per
+	// request.
+	okObservers sync.Map
 	openStreams *prometheus.GaugeVec
 }
 
@@ -39,9 +40,9 @@ func (m *Metrics) observe(method string, code codes.Code, elapsed time.Duration)
 		m.duration.WithLabelValues(method, code.String()).Observe(elapsed.Seconds())
 		return
 	}
-	observer, known := m.succeeded.Load(method)
+	observer, known := m.okObservers.Load(method)
 	if !known {
-		observer, _ = m.succeeded.LoadOrStore(method, m.duration.WithLabelValues(method, code.String()))
+		observer, _ = m.okObservers.LoadOrStore(method, m.duration.WithLabelValues(method, code.String()))
 	}
 	observer.(prometheus.Observer).Observe(elapsed.Seconds())
 }

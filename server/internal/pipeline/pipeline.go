@@ -29,8 +29,8 @@ type Member interface {
 	Go(f func())
 	Log() *slog.Logger
 	NotLeaderError() error
-	OtherLeader() *metasrvpb.Member
-	Reach() *reach.Tracker
+	RemoteLeader() *metasrvpb.Member
+	Reachability() *reach.Tracker
 	RequireLeader() error
 	Shutdown() *member.Shutdown
 }
@@ -38,7 +38,7 @@ type Member interface {
 // Authorizer authenticates and authorizes callers. See access.Authorizer.
 type Authorizer interface {
 	WithCall(ctx context.Context, method string) context.Context
-	Authorize(ctx context.Context, method string, sent access.Credential) (auth.Caller, error)
+	Authorize(ctx context.Context, method string, credential access.Credential) (auth.Caller, error)
 	ServeStream(srv any, ss grpc.ServerStream, method string, handler grpc.StreamHandler) error
 }
 
@@ -80,25 +80,25 @@ const streamWorkers = 256
 // methods must be registered inside the register callback.
 func (p *Pipeline) NewServer(register func(grpc.ServiceRegistrar), options ...grpc.ServerOption) *grpc.Server {
 	server := grpc.NewServer(append([]grpc.ServerOption{
-		grpc.UnaryInterceptor(p.unary),
-		grpc.StreamInterceptor(p.stream),
+		grpc.UnaryInterceptor(p.interceptUnary),
+		grpc.StreamInterceptor(p.interceptStream),
 		grpc.ForceServerCodecV2(p.Codec),
 		grpc.MaxRecvMsgSize(metasrv.MaxRequestBytes),
-		grpc.StaticStreamWindowSize(admit.StreamWindow),
-		grpc.StaticConnWindowSize(connWindow),
+		grpc.StaticStreamWindowSize(admit.StreamWindowBytes),
+		grpc.StaticConnWindowSize(connWindowBytes),
 		grpc.MaxSendMsgSize(respond.MaxMessageBytes),
 		grpc.NumStreamWorkers(streamWorkers),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: admit.AckTimeout}),
 		grpc.WaitForHandlers(true),
 	}, options...)...)
-	register(&receiver{ServiceRegistrar: server, Pipeline: p})
+	register(&unaryReceiver{ServiceRegistrar: server, Pipeline: p})
 	return server
 }
 
-// resolve maps fullMethod to its native method name and its compatibility protocol. The protocol is
-// nil for metasrv.v1 and for gRPC's built-in services.
-func (p *Pipeline) resolve(fullMethod string) (string, Protocol) {
+// resolveMethod maps fullMethod to its native method name and its compatibility protocol. The
+// protocol is nil for metasrv.v1 and for gRPC's built-in services.
+func (p *Pipeline) resolveMethod(fullMethod string) (string, Protocol) {
 	for _, protocol := range p.Protocols {
 		if method, ok := protocol.NativeMethod(fullMethod); ok {
 			return method, protocol

@@ -16,8 +16,8 @@ import (
 // accepts new connections, and the others keep serving their existing ones.
 type Port struct {
 	listener admit.Listener
-	// build creates a server with the given MaxConcurrentStreams. 0 means unlimited.
-	build func(streams uint32) *grpc.Server
+	// newServer creates a server with the given MaxConcurrentStreams. 0 means unlimited.
+	newServer func(streams uint32) *grpc.Server
 
 	mu      sync.Mutex
 	servers map[uint32]*grpc.Server
@@ -64,7 +64,7 @@ func (t *serverListener) Close() error {
 
 // NewPort returns a port that calls build to create its servers.
 func NewPort(l admit.Listener, streams uint32, build func(streams uint32) *grpc.Server) *Port {
-	p := &Port{listener: l, build: build, servers: map[uint32]*grpc.Server{}, handoff: make(chan net.Conn, 1)}
+	p := &Port{listener: l, newServer: build, servers: map[uint32]*grpc.Server{}, handoff: make(chan net.Conn, 1)}
 	p.active = p.listenerFor(streams)
 	return p
 }
@@ -73,21 +73,21 @@ func NewPort(l admit.Listener, streams uint32, build func(streams uint32) *grpc.
 // if needed. The caller must hold p.mu.
 func (p *Port) listenerFor(streams uint32) *serverListener {
 	if p.servers[streams] == nil {
-		p.servers[streams] = p.build(streams)
+		p.servers[streams] = p.newServer(streams)
 	}
 	return &serverListener{Listener: p.listener, server: p.servers[streams], handoff: p.handoff}
 }
 
-// Latest returns the server that currently accepts new connections.
-func (p *Port) Latest() *grpc.Server {
+// ActiveServer returns the server that currently accepts new connections.
+func (p *Port) ActiveServer() *grpc.Server {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.active.server
 }
 
-// SetStreams changes the limit of concurrent streams per connection. Existing connections keep
-// their old limit.
-func (p *Port) SetStreams(streams uint32) {
+// SetMaxConcurrentStreams changes the limit of concurrent streams per connection. Existing
+// connections keep their old limit.
+func (p *Port) SetMaxConcurrentStreams(streams uint32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.stopped || p.active.server == p.servers[streams] {
@@ -95,12 +95,12 @@ func (p *Port) SetStreams(streams uint32) {
 	}
 	p.active.replaced.Store(true)
 	p.active = p.listenerFor(streams)
-	p.interrupt(time.Now())
+	p.setAcceptDeadline(time.Now())
 }
 
-// interrupt sets the listener's deadline to unblock Accept. The zero time clears it. If the
+// setAcceptDeadline sets the listener's deadline to unblock Accept. The zero time clears it. If the
 // listener doesn't support deadlines, Accept stays blocked until the next connection.
-func (p *Port) interrupt(at time.Time) {
+func (p *Port) setAcceptDeadline(at time.Time) {
 	if l, ok := p.listener.Listener.(interface{ SetDeadline(at time.Time) error }); ok {
 		_ = l.SetDeadline(at) // fails only if the port is closed, which ends Accept as well
 	}
@@ -116,7 +116,7 @@ func (p *Port) Serve() error {
 	for {
 		p.mu.Lock()
 		active := p.active
-		p.interrupt(time.Time{})
+		p.setAcceptDeadline(time.Time{})
 		p.mu.Unlock()
 		err := active.server.Serve(active)
 		switch {

@@ -25,7 +25,7 @@ func TestStopAfterChangeOfStreams(t *testing.T) {
 			served := make(chan error, 1)
 			go func() { served <- g.Serve() }()
 			<-accepting
-			g.SetStreams(2)
+			g.SetMaxConcurrentStreams(2)
 			stopped := make(chan struct{})
 			go func() {
 				g.Stop(graceful)
@@ -60,7 +60,7 @@ func TestConnectionAfterChangeOfStreamsGoesToTheNextServer(t *testing.T) {
 	served := make(chan error, 1)
 	go func() { served <- g.Serve() }()
 	<-accepting
-	g.SetStreams(2)
+	g.SetMaxConcurrentStreams(2)
 	conn, err := grpc.NewClient(port.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)

@@ -20,25 +20,25 @@ import (
 )
 
 const (
-	// connWindow is the HTTP/2 flow-control window per connection, in bytes. A large window costs
-	// no memory, because gRPC drains the connection immediately.
-	connWindow = 4 << 20
+	// connWindowBytes is the HTTP/2 flow-control window per connection, in bytes. A large window
+	// costs no memory, because gRPC drains the connection immediately.
+	connWindowBytes = 4 << 20
 	// receiveTimeout is the time limit for receiving a large request. It applies only while other
 	// requests are waiting for memory.
 	receiveTimeout = 10 * time.Second
-	// deflateRatio is gzip's maximum compression ratio, which bounds the decompressed size of a
+	// maxDeflateRatio is gzip's maximum compression ratio, which bounds the decompressed size of a
 	// request.
-	deflateRatio = 1032
-	// maxStreamRequest is the maximum size of a stream request in bytes. It is small because each
-	// watch retains its request. The largest valid watch request has two 4 KiB keys.
-	maxStreamRequest = 16 << 10
+	maxDeflateRatio = 1032
+	// maxStreamRequestBytes is the maximum size of a stream request in bytes. It is small because
+	// each watch retains its request. The largest valid watch request has two 4 KiB keys.
+	maxStreamRequestBytes = 16 << 10
 )
 
-// receiver reads unary requests under the memory budget. By default, gRPC buffers every request
-// fully before any interceptor runs. The receiver reads only the length prefix, and reserves memory
-// before it reads the body. Meanwhile, HTTP/2 flow control holds that body back without blocking
-// other requests.
-type receiver struct {
+// unaryReceiver reads unary requests under the memory budget. By default, gRPC buffers every
+// request fully before any interceptor runs. The receiver reads only the length prefix, and
+// reserves memory before it reads the body. Meanwhile, HTTP/2 flow control holds that body back
+// without blocking other requests.
+type unaryReceiver struct {
 	grpc.ServiceRegistrar
 	*Pipeline
 }
@@ -46,11 +46,11 @@ type receiver struct {
 // RegisterService registers service so that its unary requests go through the receiver. It declares
 // them as streams with neither ClientStreams nor ServerStreams, for which gRPC skips the stream
 // interceptor. That behavior is undocumented. If it changed, unary requests would be counted twice.
-func (r *receiver) RegisterService(desc *grpc.ServiceDesc, service any) {
+func (r *unaryReceiver) RegisterService(desc *grpc.ServiceDesc, service any) {
 	received := *desc
 	received.Methods, received.Streams = nil, slices.Clone(desc.Streams)
 	for _, m := range desc.Methods {
-		handler := r.receiveFor("/"+desc.ServiceName+"/"+m.MethodName, m.Handler)
+		handler := r.withMemoryBudget("/"+desc.ServiceName+"/"+m.MethodName, m.Handler)
 		received.Streams = append(received.Streams, grpc.StreamDesc{StreamName: m.MethodName, Handler: r.asStreamHandler(handler)})
 	}
 	r.ServiceRegistrar.RegisterService(&received, service)
@@ -59,9 +59,9 @@ func (r *receiver) RegisterService(desc *grpc.ServiceDesc, service any) {
 // asStreamHandler adapts a unary handler to a stream handler. If the client cancels the call during
 // the send, gRPC silently drops the response. The adapter detects this from the context and
 // releases the response's memory budget.
-func (r *receiver) asStreamHandler(handler grpc.MethodHandler) grpc.StreamHandler {
+func (r *unaryReceiver) asStreamHandler(handler grpc.MethodHandler) grpc.StreamHandler {
 	return func(service any, stream grpc.ServerStream) error {
-		resp, err := handler(service, stream.Context(), stream.RecvMsg, r.unary)
+		resp, err := handler(service, stream.Context(), stream.RecvMsg, r.interceptUnary)
 		if err != nil {
 			return err
 		}
@@ -74,16 +74,16 @@ func (r *receiver) asStreamHandler(handler grpc.MethodHandler) grpc.StreamHandle
 		}
 		err = stream.SendMsg(resp)
 		if isMessage && stream.Context().Err() != nil {
-			r.Budget.Drop(m)
+			r.Budget.ReleaseUnsent(m)
 		}
 		return err
 	}
 }
 
-// receiveFor wraps the generated handler next, so that its request is read and decoded under the
-// memory budget.
-func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.MethodHandler {
-	method, _ := r.resolve(fullMethod)
+// withMemoryBudget wraps the generated handler next, so that its request is read and decoded under
+// the memory budget.
+func (r *unaryReceiver) withMemoryBudget(fullMethod string, next grpc.MethodHandler) grpc.MethodHandler {
+	method, _ := r.resolveMethod(fullMethod)
 	return func(service any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
 		in, ok := grpc.ServerTransportStreamFromContext(ctx).(messageReader)
 		if !ok {
@@ -106,7 +106,7 @@ func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.M
 			return err
 		}, intercept)
 		if refusal != nil {
-			return r.respond(ctx, fullMethod, began, nil, r.redirect(ctx, method, refusal))
+			return r.finishUnary(ctx, fullMethod, began, nil, r.redirectAfterTransfer(ctx, method, refusal))
 		}
 		return resp, err
 	}
@@ -114,7 +114,7 @@ func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.M
 
 // receive reads a request and decodes it into m. It stores the reservation for the encoded bytes in
 // memory, and the reservation for decoding in cost.
-func (r *receiver) receive(ctx context.Context, fullMethod string, in messageReader, m any, memory, cost *admit.Reservation) error {
+func (r *unaryReceiver) receive(ctx context.Context, fullMethod string, in messageReader, m any, memory, cost *admit.Reservation) error {
 	arriving, err := r.Limiter.AddPending(ctx)
 	if err != nil {
 		return r.shedLoad(err)
@@ -130,12 +130,12 @@ func (r *receiver) receive(ctx context.Context, fullMethod string, in messageRea
 	}
 	needed := size
 	if compressed {
-		needed = min(size*deflateRatio, metasrv.MaxRequestBytes)
-		if method, _ := r.resolve(fullMethod); rpcspec.Of(method).IsExempt() { // these requests are small
-			needed = max(size, admit.SmallRequest)
+		needed = min(size*maxDeflateRatio, metasrv.MaxRequestBytes)
+		if method, _ := r.resolveMethod(fullMethod); rpcspec.Of(method).IsExempt() { // these requests are small
+			needed = max(size, admit.SmallRequestBytes)
 		}
 	}
-	data, err := r.read(ctx, fullMethod, in, size, needed, memory)
+	data, err := r.reserveAndRead(ctx, fullMethod, in, size, needed, memory)
 	if err != nil {
 		return incompleteError(err)
 	}
@@ -145,7 +145,7 @@ func (r *receiver) receive(ctx context.Context, fullMethod string, in messageRea
 		}
 		memory.Shrink(data.Len())
 	}
-	if data.Len() > admit.SmallRequest {
+	if data.Len() > admit.SmallRequestBytes {
 		if *cost, err = r.reserveDecodeCost(ctx, &data, m); err != nil {
 			data.Free()
 			return err
@@ -156,49 +156,49 @@ func (r *receiver) receive(ctx context.Context, fullMethod string, in messageRea
 
 // reserveDecodeCost reserves the memory needed to decode data into m. A request that exceeds the
 // budget reserves all of it.
-func (r *receiver) reserveDecodeCost(ctx context.Context, data *mem.BufferSlice, m any) (admit.Reservation, error) {
+func (r *unaryReceiver) reserveDecodeCost(ctx context.Context, data *mem.BufferSlice, m any) (admit.Reservation, error) {
 	cost, err := admit.DecodeCost(data, m)
-	if err != nil || cost <= admit.StreamWindow {
+	if err != nil || cost <= admit.StreamWindowBytes {
 		return admit.Reservation{}, err
 	}
-	taken, err := r.Limiter.Decoded.Reserve(ctx, cost)
+	taken, err := r.Limiter.DecodeBudget.Reserve(ctx, cost)
 	if errors.Is(err, metasrv.ErrOverloaded) {
 		err = r.shedLoad(err)
 	}
 	return taken, err
 }
 
-// read reserves needed bytes of memory and reads a request body of size bytes. A large request that
-// this member could not execute is rejected unread.
-func (r *receiver) read(ctx context.Context, fullMethod string, in messageReader, size, needed int, memory *admit.Reservation) (_ mem.BufferSlice, err error) {
-	if needed <= admit.SmallRequest {
+// reserveAndRead reserves needed bytes of memory and reads a request body of size bytes. A large
+// request that this member could not execute is rejected unread.
+func (r *unaryReceiver) reserveAndRead(ctx context.Context, fullMethod string, in messageReader, size, needed int, memory *admit.Reservation) (_ mem.BufferSlice, err error) {
+	if needed <= admit.SmallRequestBytes {
 		return readUnary(in, size)
 	}
-	if err := r.admitLarge(ctx, fullMethod); err != nil {
+	if err := r.admitLargeRequest(ctx, fullMethod); err != nil {
 		return nil, err
 	}
 	// Read a small compressed body before reserving memory, because the reservation is only needed
 	// for decompression.
 	var arrived mem.BufferSlice
-	if size < needed && size <= admit.StreamWindow {
+	if size < needed && size <= admit.StreamWindowBytes {
 		if arrived, err = readUnary(in, size); err != nil {
 			return nil, err
 		}
 	}
-	if *memory, err = r.Limiter.Encoded.Reserve(ctx, needed); err != nil {
+	if *memory, err = r.Limiter.ReceiveBudget.Reserve(ctx, needed); err != nil {
 		arrived.Free()
 		return nil, r.shedLoad(err)
 	}
 	if arrived != nil {
 		return arrived, nil
 	}
-	return r.await(in, size, memory)
+	return r.readWithTimeout(in, size, memory)
 }
 
-// admitLarge checks limits, authorization and leadership before a large request is read.
-func (r *receiver) admitLarge(ctx context.Context, fullMethod string) error {
-	method, protocol := r.resolve(fullMethod)
-	end, err := r.Limiter.Begin(ctx, method, false)
+// admitLargeRequest checks limits, authorization and leadership before a large request is read.
+func (r *unaryReceiver) admitLargeRequest(ctx context.Context, fullMethod string) error {
+	method, protocol := r.resolveMethod(fullMethod)
+	end, err := r.Limiter.Admit(ctx, method, false)
 	if err != nil {
 		return r.shedLoad(err)
 	}
@@ -216,9 +216,9 @@ func (r *receiver) admitLarge(ctx context.Context, fullMethod string) error {
 	return nil
 }
 
-// await reads a request body of size bytes. It returns ErrOverloaded if that exceeds receiveTimeout
-// while other requests are waiting for memory.
-func (r *receiver) await(in messageReader, size int, memory *admit.Reservation) (mem.BufferSlice, error) {
+// readWithTimeout reads a request body of size bytes. It returns ErrOverloaded if that exceeds
+// receiveTimeout while other requests are waiting for memory.
+func (r *unaryReceiver) readWithTimeout(in messageReader, size int, memory *admit.Reservation) (mem.BufferSlice, error) {
 	type result struct {
 		data mem.BufferSlice
 		err  error
@@ -236,7 +236,7 @@ func (r *receiver) await(in messageReader, size int, memory *admit.Reservation) 
 			return got.data, got.err
 		case <-overdue.C:
 			overdue.Reset(time.Second)
-			if r.Limiter.Encoded.Contended(*memory) {
+			if r.Limiter.ReceiveBudget.HasWaiters(*memory) {
 				return nil, metasrv.ErrOverloaded.With("the %d bytes of the request have not arrived within %s, and others wait for their memory: try again later",
 					size, receiveTimeout)
 			}

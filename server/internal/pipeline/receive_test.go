@@ -46,7 +46,7 @@ func TestDroppedResponseReleasesTheSlot(t *testing.T) {
 		}
 		stream := droppingStream{wire: respond.NewCodec(nil, s.Budget)}
 		stream.ctx, stream.cancel = context.WithCancel(t.Context())
-		if err := (&receiver{Pipeline: s}).asStreamHandler(handler)(nil, stream); err != nil {
+		if err := (&unaryReceiver{Pipeline: s}).asStreamHandler(handler)(nil, stream); err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()

@@ -14,10 +14,10 @@ import (
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
-func (p *Pipeline) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+func (p *Pipeline) interceptStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	started := time.Now()
-	method, protocol := p.resolve(info.FullMethod)
-	ctx, cancel := member.CancelWith(ss.Context(), p.Member.Shutdown().Ending)
+	method, protocol := p.resolveMethod(info.FullMethod)
+	ctx, cancel := member.WithShutdownCancel(ss.Context(), p.Member.Shutdown().Closing)
 	defer cancel()
 
 	open := p.Metrics.openStreams.WithLabelValues(method)
@@ -27,7 +27,7 @@ func (p *Pipeline) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServer
 	spec := rpcspec.Of(method)
 	caller, err := func() (caller auth.Caller, err error) {
 		defer recoverPanic(&err)
-		end, err := p.Limiter.Begin(ctx, method, true)
+		end, err := p.Limiter.Admit(ctx, method, true)
 		if err != nil {
 			return caller, p.shedLoad(err)
 		}
@@ -40,20 +40,20 @@ func (p *Pipeline) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServer
 			return caller, p.shedLoad(err)
 		}
 		defer release()
-		admitted := &stream{ServerStream: ss, ctx: ctx, pipeline: p, spec: spec, foreign: protocol != nil, single: !info.IsClientStream}
+		admitted := &interceptedStream{ServerStream: ss, ctx: ctx, pipeline: p, spec: spec, compatProtocol: protocol != nil, singleRequest: !info.IsClientStream}
 		return caller, p.Authorizer.ServeStream(srv, admitted, method, handler)
 	}()
 	if ctx.Err() != nil && (errors.Is(err, context.Canceled) || status.Code(err) == codes.Canceled) {
 		err = context.Cause(ctx)
 	}
-	err = p.redirect(ss.Context(), method, err)
+	err = p.redirectAfterTransfer(ss.Context(), method, err)
 	p.Auditor.Record(ss.Context(), method, caller, nil, err)
-	s := p.observe(ss.Context(), method, started, err)
+	s := p.recordOutcome(ss.Context(), method, started, err)
 	switch {
 	case s == nil:
 		return nil
 	case protocol != nil:
-		resp, err := protocol.ErrorResponse(method, s, p.header())
+		resp, err := protocol.ErrorResponse(method, s, p.newHeader())
 		if err != nil {
 			return err
 		}
@@ -62,35 +62,36 @@ func (p *Pipeline) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServer
 	return s.Err()
 }
 
-// stream is a server stream that checks its first request and fills the headers of its responses.
-type stream struct {
+// interceptedStream is a server stream that checks its first request and fills the headers of its
+// responses.
+type interceptedStream struct {
 	grpc.ServerStream
-	pipeline *Pipeline
-	ctx      context.Context
-	spec     *rpcspec.Spec
-	foreign  bool
-	admitted bool
-	// single is true if the client sends only one request.
-	single bool
+	pipeline       *Pipeline
+	ctx            context.Context
+	spec           *rpcspec.Spec
+	compatProtocol bool
+	admitted       bool
+	// singleRequest is true if the client sends only one request.
+	singleRequest bool
 }
 
 // Context returns the stream's context, which is also cancelled on member shutdown.
-func (s *stream) Context() context.Context { return s.ctx }
+func (s *interceptedStream) Context() context.Context { return s.ctx }
 
-func (s *stream) RecvMsg(m any) error {
+func (s *interceptedStream) RecvMsg(m any) error {
 	if s.admitted {
 		return s.ServerStream.RecvMsg(m)
 	}
-	if err := s.await(m); err != nil || !s.spec.Native { // gRPC's own streams, such as reflection, need no admission
+	if err := s.receiveCancellable(m); err != nil || !s.spec.Native { // gRPC's own streams, such as reflection, need no admission
 		return err
 	}
 	s.admitted = true
-	return s.pipeline.checkRequest(s.spec, s.foreign, m)
+	return s.pipeline.checkRequest(s.spec, s.compatProtocol, m)
 }
 
-// await receives a message into m, but returns early if s.ctx is cancelled. gRPC's RecvMsg ignores
-// s.ctx, so it runs in a goroutine, which exits once the handler returns.
-func (s *stream) await(m any) error {
+// receiveCancellable receives a message into m, but returns early if s.ctx is cancelled. gRPC's
+// RecvMsg ignores s.ctx, so it runs in a goroutine, which exits once the handler returns.
+func (s *interceptedStream) receiveCancellable(m any) error {
 	received := make(chan error, 1)
 	s.pipeline.Member.Go(func() { received <- s.receive(m) })
 	select {
@@ -101,16 +102,16 @@ func (s *stream) await(m any) error {
 	}
 }
 
-// receive reads one message into m. It enforces maxStreamRequest, except for heartbeats, which may
-// be large.
-func (s *stream) receive(m any) error {
+// receive reads one message into m. It enforces maxStreamRequestBytes, except for heartbeats, which
+// may be large.
+func (s *interceptedStream) receive(m any) error {
 	if in, ok := grpc.ServerTransportStreamFromContext(s.ServerStream.Context()).(messageReader); ok && !s.spec.IsHeartbeat() {
-		return s.pipeline.receiveSmall(in, m, s.single)
+		return s.pipeline.receiveStreamRequest(in, m, s.singleRequest)
 	}
 	return s.ServerStream.RecvMsg(m)
 }
 
-func (s *stream) SendMsg(m any) error {
+func (s *interceptedStream) SendMsg(m any) error {
 	s.pipeline.fillHeader(m)
 	return s.ServerStream.SendMsg(m)
 }

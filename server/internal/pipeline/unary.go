@@ -21,41 +21,41 @@ import (
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
-func (p *Pipeline) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (p *Pipeline) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	started := time.Now()
-	method, protocol := p.resolve(info.FullMethod)
+	method, protocol := p.resolveMethod(info.FullMethod)
 	ctx = p.Authorizer.WithCall(ctx, method)
-	resp, caller, err := p.handle(ctx, method, protocol != nil, req, handler)
+	resp, caller, err := p.admitAndHandle(ctx, method, protocol != nil, req, handler)
 	forwarded := protocol != nil && errors.Is(err, metasrv.ErrNotLeader)
 	if forwarded {
 		resp, err = protocol.Forward(ctx, info.FullMethod, req.(proto.Message), err)
 	}
-	err = p.redirect(ctx, method, err)
+	err = p.redirectAfterTransfer(ctx, method, err)
 	if !forwarded || err != nil { // the metasrv leader audits the calls that it serves
 		p.Auditor.Record(ctx, method, caller, req, err)
 	}
-	return p.respond(ctx, info.FullMethod, started, resp, err)
+	return p.finishUnary(ctx, info.FullMethod, started, resp, err)
 }
 
-// respond records metrics and logs for a finished call. It returns resp, or err converted for the
-// caller's protocol.
-func (p *Pipeline) respond(ctx context.Context, fullMethod string, started time.Time, resp any, err error) (any, error) {
-	method, protocol := p.resolve(fullMethod)
-	s := p.observe(ctx, method, started, err)
+// finishUnary records metrics and logs for a finished call. It returns resp, or err converted for
+// the caller's protocol.
+func (p *Pipeline) finishUnary(ctx context.Context, fullMethod string, started time.Time, resp any, err error) (any, error) {
+	method, protocol := p.resolveMethod(fullMethod)
+	s := p.recordOutcome(ctx, method, started, err)
 	switch {
 	case s == nil:
 		return resp, nil
 	case protocol != nil:
-		return protocol.ErrorResponse(method, s, p.header())
+		return protocol.ErrorResponse(method, s, p.newHeader())
 	}
 	return nil, s.Err()
 }
 
-func (p *Pipeline) handle(
+func (p *Pipeline) admitAndHandle(
 	ctx context.Context, method string, foreign bool, req any, handler grpc.UnaryHandler,
 ) (resp any, caller auth.Caller, err error) {
 	defer recoverPanic(&err)
-	end, err := p.Limiter.Begin(ctx, method, false)
+	end, err := p.Limiter.Admit(ctx, method, false)
 	if err != nil {
 		return nil, caller, p.shedLoad(err)
 	}
@@ -63,7 +63,7 @@ func (p *Pipeline) handle(
 	if caller, err = p.admitCaller(ctx, method); err != nil {
 		return nil, caller, err
 	}
-	if c := access.CallOf(ctx); c != nil {
+	if c := access.CallFromContext(ctx); c != nil {
 		c.Caller = caller
 	}
 	if spec := rpcspec.Of(method); spec.Native {
@@ -80,7 +80,7 @@ func (p *Pipeline) handle(
 // shedLoad converts an overload error to ErrNotReady if this member is a follower. That makes the
 // client try another member, whereas ErrOverloaded makes it retry the same one.
 func (p *Pipeline) shedLoad(err error) error {
-	if p.Member.OtherLeader() == nil {
+	if p.Member.RemoteLeader() == nil {
 		return err
 	}
 	return metasrv.ErrNotReady.With("%v", err)
@@ -107,7 +107,7 @@ func (p *Pipeline) checkRequest(spec *rpcspec.Spec, foreign bool, req any) error
 		}
 	}
 	if beat, is := req.(*metasrvpb.HeartbeatRequest); is {
-		p.Member.Reach().RecordCall(beat.GetPeer().GetId(), 0)
+		p.Member.Reachability().RecordCall(beat.GetPeer().GetId(), 0)
 	}
 	switch {
 	case spec.Err != nil:
@@ -130,8 +130,8 @@ func requestHeader(req any) *metasrvpb.RequestHeader {
 	return nil
 }
 
-// header returns a new response header with the fields common to all responses.
-func (p *Pipeline) header() *metasrvpb.ResponseHeader {
+// newHeader returns a new response header with the fields common to all responses.
+func (p *Pipeline) newHeader() *metasrvpb.ResponseHeader {
 	h := &metasrvpb.ResponseHeader{}
 	p.Member.FillHeader(h)
 	return h
@@ -154,12 +154,12 @@ func (p *Pipeline) fillHeader(resp any) {
 	p.Member.FillHeader(h)
 }
 
-// observe records metrics, trace attributes and logs for a finished RPC. It returns the gRPC status
-// of err, or nil on success.
-func (p *Pipeline) observe(ctx context.Context, method string, started time.Time, err error) *status.Status {
+// recordOutcome records metrics, trace attributes and logs for a finished RPC. It returns the gRPC
+// status of err, or nil on success.
+func (p *Pipeline) recordOutcome(ctx context.Context, method string, started time.Time, err error) *status.Status {
 	var s *status.Status
 	if err != nil {
-		s = rpcerr.Status(err, p.Member.OtherLeader())
+		s = rpcerr.Status(err, p.Member.RemoteLeader())
 	}
 	elapsed := time.Since(started)
 	p.Metrics.observe(method, s.Code(), elapsed)
@@ -202,10 +202,10 @@ func (e *panicError) Error() string {
 
 func (e *panicError) Unwrap() error { return metasrv.ErrInternal }
 
-// redirect delays a not-leader error during shutdown until the leadership transfer is over. The
-// error can then point to the new leader, so clients retry there immediately. Other errors are
-// returned unchanged.
-func (p *Pipeline) redirect(ctx context.Context, method string, err error) error {
+// redirectAfterTransfer delays a not-leader error during shutdown until the leadership transfer is
+// over. The error can then point to the new leader, so clients retry there immediately. Other
+// errors are returned unchanged.
+func (p *Pipeline) redirectAfterTransfer(ctx context.Context, method string, err error) error {
 	if err == nil || p.Member.Shutdown().Resigning.Err() == nil {
 		return err
 	}
@@ -215,10 +215,10 @@ func (p *Pipeline) redirect(ctx context.Context, method string, err error) error
 		return err
 	}
 	select {
-	case <-p.Member.Shutdown().Ending.Done():
+	case <-p.Member.Shutdown().Closing.Done():
 	case <-ctx.Done():
 	}
-	if p.Member.OtherLeader() == nil {
+	if p.Member.RemoteLeader() == nil {
 		return err
 	}
 	return p.Member.NotLeaderError()

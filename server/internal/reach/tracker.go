@@ -10,17 +10,17 @@ import (
 
 const (
 	// A node counts as searching for the leader once it has kept calling a follower for
-	// searchingAfter, with no gap above searchingGap. A node that reaches the leader stops calling
-	// followers.
-	searchingAfter, searchingGap = 2 * time.Second, 6 * time.Second
+	// nodeSearchThreshold, with no gap above nodeMaxCallGap. A node that reaches the leader stops
+	// calling followers.
+	nodeSearchThreshold, nodeMaxCallGap = 2 * time.Second, 6 * time.Second
 	// Clients other than nodes get longer thresholds. A single command tunneled to a follower must
 	// not trigger a transfer, and clients may wait for the leader between calls.
-	clientsAfter, clientsGap = 15 * time.Second, 15 * time.Second
+	clientSearchThreshold, clientMaxCallGap = 15 * time.Second, 15 * time.Second
 	// anyClient is a pseudo node id that represents all clients other than datanodes and frontends.
 	anyClient = 0
-	// maxSearching limits the node ids reported to the leader. maxTracked limits the nodes in a
-	// Tracker.
-	maxSearching, maxTracked = 1000, 100_000
+	// maxReportedNodes limits the node ids reported to the leader. maxTrackedNodes limits the nodes
+	// in a Tracker.
+	maxReportedNodes, maxTrackedNodes = 1000, 100_000
 )
 
 // Tracker records which nodes reach this member's client port, based on their heartbeats and
@@ -32,25 +32,25 @@ type Tracker struct {
 	// when any of them gets through.
 	stranded []uint64
 
-	// These flags keep the mutex off the write path. written is true if a write arrived since the
+	// These flags keep the mutex off the write path. sawWrite is true if a write arrived since the
 	// last reachability check. clientsStranded is true if stranded contains anyClient.
-	written, clientsStranded atomic.Bool
+	sawWrite, clientsStranded atomic.Bool
 }
 
 // callSeries is the time span of a node's latest uninterrupted run of calls.
 type callSeries struct {
 	first, last time.Time
-	// busy is the number of the node's heartbeats currently being handled.
-	busy int
+	// inFlight is the number of the node's heartbeats currently being handled.
+	inFlight int
 }
 
 // hasEnded reports whether node has been idle long enough to end the series.
-func (at callSeries) hasEnded(node uint64, now time.Time) bool {
-	gap := searchingGap
+func (series callSeries) hasEnded(node uint64, now time.Time) bool {
+	gap := nodeMaxCallGap
 	if node == anyClient {
-		gap = clientsGap
+		gap = clientMaxCallGap
 	}
-	return at.busy == 0 && now.Sub(at.last) > gap
+	return series.inFlight == 0 && now.Sub(series.last) > gap
 }
 
 // RecordCall records a call from node. busy adjusts the count of in-flight heartbeats: +1 at the
@@ -67,19 +67,19 @@ func (t *Tracker) RecordCall(node uint64, busy int) {
 func (t *Tracker) RecordWrite(searching bool) {
 	if searching {
 		t.record(anyClient, 0)
-	} else if !t.written.Load() {
-		t.written.Store(true)
+	} else if !t.sawWrite.Load() {
+		t.sawWrite.Store(true)
 	}
 	if t.clientsStranded.Load() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.stranded = WithoutClients(t.stranded)
+		t.stranded = RealNodeIDs(t.stranded)
 		t.clientsStranded.Store(false)
 	}
 }
 
-// WithoutClients returns a copy of nodes without the pseudo node id anyClient.
-func WithoutClients(nodes []uint64) []uint64 {
+// RealNodeIDs returns a copy of nodes without the pseudo node id anyClient.
+func RealNodeIDs(nodes []uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node uint64) bool { return node == anyClient })
 }
 
@@ -89,7 +89,7 @@ func (t *Tracker) record(node uint64, busy int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	was, known := t.nodes[node]
-	if !known && (len(t.nodes) >= maxTracked || busy < 0) {
+	if !known && (len(t.nodes) >= maxTrackedNodes || busy < 0) {
 		return
 	}
 	if was.hasEnded(node, now) {
@@ -98,7 +98,7 @@ func (t *Tracker) record(node uint64, busy int) {
 	if t.nodes == nil {
 		t.nodes = map[uint64]callSeries{}
 	}
-	t.nodes[node] = callSeries{was.first, now, max(0, was.busy+busy)}
+	t.nodes[node] = callSeries{was.first, now, max(0, was.inFlight+busy)}
 	if slices.Contains(t.stranded, node) {
 		t.stranded = nil
 		t.clientsStranded.Store(false)
@@ -106,32 +106,33 @@ func (t *Tracker) record(node uint64, busy int) {
 }
 
 // forEachRecent prunes idle nodes and calls f for each remaining node.
-func (t *Tracker) forEachRecent(now time.Time, f func(node uint64, at callSeries)) {
+func (t *Tracker) forEachRecent(now time.Time, f func(node uint64, series callSeries)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.nodes, func(node uint64, at callSeries) bool { return at.hasEnded(node, now) })
-	for node, at := range t.nodes {
-		f(node, at)
+	maps.DeleteFunc(t.nodes, func(node uint64, series callSeries) bool { return series.hasEnded(node, now) })
+	for node, series := range t.nodes {
+		f(node, series)
 	}
 }
 
-// Searching returns the sorted ids of the nodes that keep asking this member for the metasrv
+// SearchingNodes returns the sorted ids of the nodes that keep asking this member for the metasrv
 // leader.
-func (t *Tracker) Searching(now time.Time) (nodes []uint64) {
-	t.forEachRecent(now, func(node uint64, at callSeries) {
-		if calling := at.last.Sub(at.first); calling >= clientsAfter || calling >= searchingAfter && node != anyClient {
+func (t *Tracker) SearchingNodes(now time.Time) (nodes []uint64) {
+	t.forEachRecent(now, func(node uint64, series callSeries) {
+		if calling := series.last.Sub(series.first); calling >= clientSearchThreshold || calling >= nodeSearchThreshold && node != anyClient {
 			nodes = append(nodes, node)
 		}
 	})
 	slices.Sort(nodes)
-	return nodes[:min(len(nodes), maxSearching)]
+	return nodes[:min(len(nodes), maxReportedNodes)]
 }
 
-// connected returns the set of nodes that have called recently. It includes nodes with a heartbeat
-// in progress, so that an overloaded member doesn't look unreachable. A non-empty result always
-// includes anyClient, so that other clients can't force a transfer away from connected nodes.
-func (t *Tracker) connected(now time.Time) map[uint64]bool {
-	if t.written.Swap(false) {
+// connectedNodes returns the set of nodes that have called recently. It includes nodes with a
+// heartbeat in progress, so that an overloaded member doesn't look unreachable. A non-empty result
+// always includes anyClient, so that other clients can't force a transfer away from connected
+// nodes.
+func (t *Tracker) connectedNodes(now time.Time) map[uint64]bool {
+	if t.sawWrite.Swap(false) {
 		t.record(anyClient, 0)
 	}
 	nodes := map[uint64]bool{}
@@ -147,9 +148,9 @@ func (t *Tracker) setStranded(nodes []uint64) {
 	t.clientsStranded.Store(slices.Contains(nodes, anyClient))
 }
 
-// Stranded returns the nodes that could not reach this member while it was leader. It returns nil
-// once any of them has called.
-func (t *Tracker) Stranded() []uint64 {
+// StrandedNodes returns the nodes that could not reach this member while it was leader. It returns
+// nil once any of them has called.
+func (t *Tracker) StrandedNodes() []uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.stranded

@@ -14,24 +14,24 @@ import (
 
 const (
 	checkPeriod = time.Second
-	// strandedChecks is the number of consecutive checks that must find cut-off nodes before
+	// checksBeforeTransfer is the number of consecutive checks that must find cut-off nodes before
 	// leadership is transferred.
-	strandedChecks = 3
-	// retryPause is the delay after a failed leadership transfer.
-	retryPause = 10 * time.Second
+	checksBeforeTransfer = 3
+	// transferRetryDelay is the delay after a failed leadership transfer.
+	transferRetryDelay = 10 * time.Second
 )
 
-// result is the outcome of one reachability check. stranded lists the nodes that reach a follower
-// but not the leader.
-type result struct {
+// checkResult is the outcome of one reachability check. stranded lists the nodes that reach a
+// follower but not the leader.
+type checkResult struct {
 	stranded []uint64
 	// target is the follower to transfer leadership to, or "" for no transfer.
 	target string
 }
 
-// evaluate finds the nodes that reach only followers, and picks a follower to take over. A follower
-// qualifies if its stranded nodes outweigh the nodes connected to the leader.
-func evaluate(connected map[uint64]bool, members []raftfsm.Member, isFrontend func(node uint64) bool) (r result) {
+// evaluateReachability finds the nodes that reach only followers, and picks a follower to take
+// over. A follower qualifies if its stranded nodes outweigh the nodes connected to the leader.
+func evaluateReachability(connected map[uint64]bool, members []raftfsm.Member, isFrontend func(node uint64) bool) (r checkResult) {
 	weigh := func(nodes []uint64) (weight int) {
 		for _, node := range nodes {
 			switch {
@@ -40,7 +40,7 @@ func evaluate(connected map[uint64]bool, members []raftfsm.Member, isFrontend fu
 			case isFrontend(node):
 				weight += 2
 			default:
-				weight += 2 * maxTracked
+				weight += 2 * maxTrackedNodes
 			}
 		}
 		return weight
@@ -66,8 +66,9 @@ func evaluate(connected map[uint64]bool, members []raftfsm.Member, isFrontend fu
 // Leader is the subset of member.Member that Tracker.Run uses.
 type Leader interface {
 	Members() []raftfsm.Member
-	// TryTransfer transfers leadership to the given member and reports whether it succeeded.
-	TryTransfer(ctx context.Context, log *slog.Logger, to string) bool
+	// TryTransferLeadership transfers leadership to the given member and reports whether it
+	// succeeded.
+	TryTransferLeadership(ctx context.Context, log *slog.Logger, to string) bool
 }
 
 // Run periodically checks whether nodes can reach this leader, and transfers leadership if a
@@ -83,14 +84,14 @@ func (t *Tracker) Run(ctx context.Context, leader Leader, isFrontend func(node u
 	}()
 	// Wait before the first check, because clients need time to find a new leader.
 	t.record(anyClient, 0)
-	control.Pause(ctx, searchingGap)
+	control.Pause(ctx, nodeMaxCallGap)
 	for checks := 0; control.Pause(ctx, checkPeriod); {
-		r := evaluate(t.connected(time.Now()), leader.Members(), isFrontend)
+		r := evaluateReachability(t.connectedNodes(time.Now()), leader.Members(), isFrontend)
 		handsOver = r.target != ""
 		if checks++; len(r.stranded) == 0 {
 			checks = 0
 		}
-		if checks < strandedChecks {
+		if checks < checksBeforeTransfer {
 			t.setStranded(nil)
 			continue
 		}
@@ -98,9 +99,9 @@ func (t *Tracker) Run(ctx context.Context, leader Leader, isFrontend func(node u
 		if r.target == "" {
 			continue
 		}
-		log.Warn("this member hands the metasrv leadership over, because its clients reach only other members", "to", r.target, "nodes", len(WithoutClients(r.stranded)))
-		if !leader.TryTransfer(ctx, log, r.target) {
-			control.Pause(ctx, retryPause)
+		log.Warn("this member hands the metasrv leadership over, because its clients reach only other members", "to", r.target, "nodes", len(RealNodeIDs(r.stranded)))
+		if !leader.TryTransferLeadership(ctx, log, r.target) {
+			control.Pause(ctx, transferRetryDelay)
 		}
 	}
 }

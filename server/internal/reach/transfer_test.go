@@ -23,7 +23,7 @@ func TestDatanodesDecideWhoShouldLead(t *testing.T) {
 	} {
 		members := []raftfsm.Member{{Record: &storagepb.MemberRecord{Id: "a"}}, {Record: &storagepb.MemberRecord{Id: "b"}}}
 		members[1].Voter, members[1].Report = true, &peerpb.MemberReport{SearchingNodeIds: test.searching}
-		if got := evaluate(test.connected, members, func(node uint64) bool { return node >= 100 }); got.target != test.better {
+		if got := evaluateReachability(test.connected, members, func(node uint64) bool { return node >= 100 }); got.target != test.better {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// Conns maps RPCs to their client connections. See admit.ConnTracker.
-type Conns interface {
+// ConnLookup maps RPCs to their client connections. See admit.ConnTracker.
+type ConnLookup interface {
 	// ConnOf returns the connection on which call arrived, or nil if the connection is closed.
 	ConnOf(call context.Context) *admit.Conn
 	// OnClose calls f when the connection of a call is closed, unless stop is called first.
@@ -33,9 +33,9 @@ type Budget struct {
 	LargeBytes int
 	// LargeSlot allows only one large response to be built or sent at a time.
 	LargeSlot *semaphore.Semaphore
-	// memoryShort reports whether the process is near its memory limit, in which case large
+	// nearMemoryLimit reports whether the process is near its memory limit, in which case large
 	// responses are rejected.
-	memoryShort func() bool
+	nearMemoryLimit func() bool
 	// Memory is the budget in bytes for responses below LargeBytes.
 	Memory *semaphore.Semaphore
 	// Slow tracks the responses that their clients have not read within the timeout.
@@ -46,7 +46,7 @@ type Budget struct {
 	// pointer to the response's first byte.
 	unsent sync.Map
 	// conns detects connections that close while a response is being sent.
-	conns Conns
+	conns ConnLookup
 }
 
 const (
@@ -59,16 +59,16 @@ const (
 )
 
 // NewBudget returns a Budget scaled to the Go memory limit of this process.
-func NewBudget(conns Conns) *Budget { return budgetWithin(debug.SetMemoryLimit(-1), conns) }
+func NewBudget(conns ConnLookup) *Budget { return newBudgetForLimit(debug.SetMemoryLimit(-1), conns) }
 
-// budgetWithin returns a Budget scaled to the given memory limit in bytes.
-func budgetWithin(limit int64, conns Conns) *Budget {
+// newBudgetForLimit returns a Budget scaled to the given memory limit in bytes.
+func newBudgetForLimit(limit int64, conns ConnLookup) *Budget {
 	return &Budget{
 		MaxBytes: int(max(scaleToMemory(limit, maxResponseBytes), minResponseLimit)), PageBytes: 2 << 20,
-		memoryShort: heap.Short, LargeBytes: defaultLargeBytes, conns: conns,
+		nearMemoryLimit: heap.Short, LargeBytes: defaultLargeBytes, conns: conns,
 		// Allow one extra waiter, for the response that acquires the slot next.
 		LargeSlot: semaphore.New(semaphore.Limits{Capacity: 1, MaxWaiting: scaleToMemory(limit, maxWaitingLargeBytes)/defaultLargeBytes + 1}),
-		Memory:    semaphore.New(semaphore.Limits{Capacity: scaleToMemory(limit, budgetBytes), MaxWaiting: maxWaiting}),
+		Memory:    semaphore.New(semaphore.Limits{Capacity: scaleToMemory(limit, maxBudgetBytes), MaxWaiting: maxWaitingResponses}),
 		Slow:      SlowResponses{MaxBytes: int(scaleToMemory(limit, maxSlowBytes))}, ReadTimeout: defaultReadTimeout,
 	}
 }
@@ -77,15 +77,16 @@ func budgetWithin(limit int64, conns Conns) *Budget {
 const MaxRangeBytes = 64 << 20
 
 const (
-	// budgetBytes is the maximum capacity of Budget.Memory, which all responses below
+	// maxBudgetBytes is the maximum capacity of Budget.Memory, which all responses below
 	// Budget.LargeBytes share.
-	budgetBytes = 128 << 20
+	maxBudgetBytes = 128 << 20
 	// minBudgetedBytes is the size at which a growing response must reserve memory. Because the
-	// final size is unknown, it reserves in two steps: firstReservation, and then
+	// final size is unknown, it reserves in two steps: initialReservationBytes, and then
 	// Budget.LargeBytes.
-	minBudgetedBytes, firstReservation = MaxCopiedBytes, 256 << 10
-	// maxWaiting limits how many responses may queue to enlarge their initial memory reservation.
-	maxWaiting = 256
+	minBudgetedBytes, initialReservationBytes = MaxCopiedBytes, 256 << 10
+	// maxWaitingResponses limits how many responses may queue to enlarge their initial memory
+	// reservation.
+	maxWaitingResponses = 256
 	// defaultReadTimeout is the default for Budget.ReadTimeout.
 	defaultReadTimeout = 5 * time.Second
 	// maxSlowBytes limits the total size of the responses that remain unread after their timeout.
@@ -105,10 +106,10 @@ func (b *Budget) reservationFor(size int) int64 {
 	switch {
 	case size < minBudgetedBytes:
 		return 0
-	case size < firstReservation:
-		return firstReservation
+	case size < initialReservationBytes:
+		return initialReservationBytes
 	}
-	return int64(max(b.LargeBytes, firstReservation))
+	return int64(max(b.LargeBytes, initialReservationBytes))
 }
 
 // reserveMemory grows the page's reservation to cover size bytes. It releases the current
@@ -121,12 +122,12 @@ func (p *Page) reserveMemory(size int) error {
 	}
 	p.shrinkReservation(0)
 	acquire := p.budget.Memory.Acquire
-	if need <= firstReservation { // skip the queue limit, because the response is still tiny
+	if need <= initialReservationBytes { // skip the queue limit, because the response is still tiny
 		acquire = p.budget.Memory.Wait
 	}
 	switch err := acquire(p.ctx, need); {
 	case errors.Is(err, semaphore.ErrBusy):
-		return metasrv.ErrOverloaded.With("%d others wait until clients have read their responses: ask for smaller pages, or later", maxWaiting)
+		return metasrv.ErrOverloaded.With("%d others wait until clients have read their responses: ask for smaller pages, or later", maxWaitingResponses)
 	case err != nil:
 		return err
 	}

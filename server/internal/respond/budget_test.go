@@ -58,8 +58,8 @@ func TestSlowResponsesCloseFewConnections(t *testing.T) {
 	for _, next := range []*slowResponse{{bytes: 3, conn: a}, {bytes: 3, conn: b}, {bytes: 3, conn: a}, {bytes: 6, conn: c}} {
 		answers.add(next)
 	}
-	if closings != 1 || a.Closed().Err() == nil || b.Closed().Err() != nil || c.Closed().Err() != nil {
-		t.Errorf("%d connections were closed; a: %v, b: %v, c: %v; want only a", closings, a.Closed().Err(), b.Closed().Err(), c.Closed().Err())
+	if closings != 1 || a.Context().Err() == nil || b.Context().Err() != nil || c.Context().Err() != nil {
+		t.Errorf("%d connections were closed; a: %v, b: %v, c: %v; want only a", closings, a.Context().Err(), b.Context().Err(), c.Context().Err())
 	}
 	if answers.bytes != 9 || len(answers.responses) != 2 {
 		t.Errorf("%d slow responses with %d bytes are left, want 2 with 9", len(answers.responses), answers.bytes)
@@ -72,7 +72,7 @@ func TestSingleSlowResponseMayBeLarge(t *testing.T) {
 	conn := acceptCaller(t, listenTracked(t, &admit.ConnTracker{}))
 	answers := SlowResponses{MaxBytes: 10}
 	answers.add(&slowResponse{bytes: 11, conn: conn})
-	if conn.Closed().Err() != nil {
+	if conn.Context().Err() != nil {
 		t.Error("the connection of the only slow response was closed")
 	}
 }
@@ -88,12 +88,12 @@ func TestDroppedResponseIsForgotten(t *testing.T) {
 		defer a.Slow.mu.Unlock()
 		return a.Slow.bytes
 	}
-	encoded := make([]byte, firstReservation)
-	a.track(call, encoded, time.Millisecond, func() {})
-	buffer := a.buffer(encoded)
-	testwait.Poller{Timeout: time.Minute, Interval: time.Millisecond}.Until(t, "the response is late", func() bool { return late() == firstReservation })
+	encoded := make([]byte, initialReservationBytes)
+	a.releaseWhenSent(call, encoded, time.Millisecond, func() {})
+	buffer := a.trackedBuffer(encoded)
+	testwait.Poller{Timeout: time.Minute, Interval: time.Millisecond}.Until(t, "the response is late", func() bool { return late() == initialReservationBytes })
 	runtime.GC()
-	if late() != firstReservation {
+	if late() != initialReservationBytes {
 		t.Error("a response was forgotten that gRPC still has")
 	}
 	runtime.KeepAlive(buffer)
@@ -105,7 +105,7 @@ func TestDroppedResponseIsForgotten(t *testing.T) {
 		t.Error("the response is still tracked")
 		return true
 	})
-	if conn.Closed().Err() != nil {
+	if conn.Context().Err() != nil {
 		t.Error("the connection was closed")
 	}
 }
@@ -113,7 +113,7 @@ func TestDroppedResponseIsForgotten(t *testing.T) {
 // A member with little memory has less of it for responses, but enough for two of the largest.
 func TestBudgetForResponsesFitsIntoTheMemory(t *testing.T) {
 	for _, c := range []struct{ limit, want int64 }{
-		{math.MaxInt64, budgetBytes}, {4 << 30, budgetBytes}, {1 << 30, 64 << 20}, {100 << 20, 16 << 20},
+		{math.MaxInt64, maxBudgetBytes}, {4 << 30, maxBudgetBytes}, {1 << 30, 64 << 20}, {100 << 20, 16 << 20},
 	} {
 		before := debug.SetMemoryLimit(c.limit)
 		a := NewBudget(&admit.ConnTracker{})
@@ -136,7 +136,7 @@ func TestLargeResponsesFitIntoTheMemory(t *testing.T) {
 	}{
 		{math.MaxInt64, 128 << 20, 32}, {2 << 30, 128 << 20, 16}, {1 << 30, 72 << 20, 8}, {100 << 20, 72 << 20, 2},
 	} {
-		if a := budgetWithin(c.limit, nil); a.MaxBytes != c.maxBytes || a.LargeSlot.Limits().MaxWaiting-1 != c.waiting {
+		if a := newBudgetForLimit(c.limit, nil); a.MaxBytes != c.maxBytes || a.LargeSlot.Limits().MaxWaiting-1 != c.waiting {
 			t.Errorf("with a memory limit of %d MB, a response may have %d MB and %d may wait, want %d MB and %d",
 				c.limit>>20, a.MaxBytes>>20, a.LargeSlot.Limits().MaxWaiting-1, c.maxBytes>>20, c.waiting)
 		}
@@ -149,7 +149,7 @@ func TestResponseForADeadClientKeepsNoSlot(t *testing.T) {
 	a := NewBudget(&admit.ConnTracker{})
 	a.LargeSlot.TryAcquire(1)
 	gone := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}})
-	a.holdSlot(gone, []byte("answer"))
+	a.holdSlotUntilSent(gone, []byte("answer"))
 	if !a.LargeSlot.TryAcquire(1) {
 		t.Error("the slot is still held")
 	}
@@ -172,7 +172,7 @@ func TestLostResponseReleasesTheSlot(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if err := a.acquireSlot(t.Context()); err != nil || time.Since(began) != LargeReadTimeout {
+		if err := a.acquireLargeSlot(t.Context()); err != nil || time.Since(began) != LargeReadTimeout {
 			t.Errorf("the next large response began after %s, %v", time.Since(began), err)
 		}
 	})
@@ -183,21 +183,21 @@ func TestLostResponseReleasesTheSlot(t *testing.T) {
 func TestWaitingForLargeResponsesIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := NewBudget(&admit.ConnTracker{})
-		if err := a.acquireSlot(t.Context()); err != nil {
+		if err := a.acquireLargeSlot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		ctx, end := context.WithCancel(t.Context())
 		for range a.LargeSlot.Limits().MaxWaiting {
-			go func() { _ = a.acquireSlot(ctx) }()
+			go func() { _ = a.acquireLargeSlot(ctx) }()
 		}
 		synctest.Wait()
-		if err := a.acquireSlot(ctx); !errors.Is(err, metasrv.ErrOverloaded) {
+		if err := a.acquireLargeSlot(ctx); !errors.Is(err, metasrv.ErrOverloaded) {
 			t.Errorf("%d others wait: %v, want ErrOverloaded", a.LargeSlot.Limits().MaxWaiting-1, err)
 		}
 		end()
 		synctest.Wait()
 		a.LargeSlot.Release(1)
-		if err := a.acquireSlot(t.Context()); err != nil {
+		if err := a.acquireLargeSlot(t.Context()); err != nil {
 			t.Errorf("nobody waits: %v", err)
 		}
 	})
@@ -206,7 +206,7 @@ func TestWaitingForLargeResponsesIsBounded(t *testing.T) {
 // A member that is short of memory gives up a large response, and still makes small ones.
 func TestNoLargeResponseWhileMemoryIsShort(t *testing.T) {
 	a, short := NewBudget(&admit.ConnTracker{}), false
-	a.memoryShort = func() bool { return short }
+	a.nearMemoryLimit = func() bool { return short }
 	large, small := a.NewPage(t.Context(), 0), a.NewPage(t.Context(), 0)
 	defer large.Close()
 	defer small.Close()

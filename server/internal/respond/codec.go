@@ -17,9 +17,9 @@ import (
 // MaxMessageBytes is the size above which gRPC refuses to send a response.
 const MaxMessageBytes = 256 << 20
 
-// encoded is a response made of its own header and a pre-encoded body, which many responses can
-// share. This works because protobuf merges concatenated encodings.
-type encoded struct {
+// preEncodedResponse is a response made of its own header and a pre-encoded body, which many
+// responses can share. This works because protobuf merges concatenated encodings.
+type preEncodedResponse struct {
 	// Message is an empty message of the response type. The codec sets its header before
 	// marshaling.
 	proto.Message
@@ -28,14 +28,14 @@ type encoded struct {
 	shared []byte
 }
 
-// Encoded returns a response made of header and the pre-encoded body shared, which must not be
-// modified. empty must be a new message of the response type.
-func Encoded(empty proto.Message, header *metasrvpb.ResponseHeader, shared []byte) proto.Message {
-	return &encoded{Message: empty, header: header, shared: shared}
+// NewPreEncoded returns a response made of header and the pre-encoded body shared, which must not
+// be modified. empty must be a new message of the response type.
+func NewPreEncoded(empty proto.Message, header *metasrvpb.ResponseHeader, shared []byte) proto.Message {
+	return &preEncodedResponse{Message: empty, header: header, shared: shared}
 }
 
 // GetHeader returns the header, so that the pipeline can fill it.
-func (e *encoded) GetHeader() *metasrvpb.ResponseHeader { return e.header }
+func (e *preEncodedResponse) GetHeader() *metasrvpb.ResponseHeader { return e.header }
 
 // Codec wraps gRPC's protobuf codec to send pre-encoded response data without encoding it again.
 type Codec struct {
@@ -58,9 +58,9 @@ const largeHeartbeatBytes = 4 << 10
 // Marshal implements encoding.CodecV2.
 func (c Codec) Marshal(v any) (mem.BufferSlice, error) {
 	switch m := v.(type) {
-	case *encoded:
+	case *preEncodedResponse:
 		SetHeader(m.Message, m.header)
-		return marshalWith(m.Message, mem.SliceBuffer(m.shared))
+		return marshalWithSuffix(m.Message, mem.SliceBuffer(m.shared))
 	case *metasrvpb.WatchResponse:
 		if b, ok := encodeWatch(m); ok {
 			return b, nil
@@ -82,7 +82,7 @@ func (c Codec) marshal(m proto.Message) (mem.BufferSlice, error) {
 	if done := m.ProtoReflect().GetUnknown(); len(done) > MaxCopiedBytes {
 		m.ProtoReflect().SetUnknown(nil)
 		defer m.ProtoReflect().SetUnknown(done)
-		return marshalWith(m, c.budget.buffer(done))
+		return marshalWithSuffix(m, c.budget.trackedBuffer(done))
 	}
 	return c.CodecV2.Marshal(m)
 }
@@ -110,8 +110,8 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 // data is passed to gRPC as a separate buffer.
 const MaxCopiedBytes = 4 << 10
 
-// marshalWith marshals m and appends the pre-encoded buffer rest.
-func marshalWith(m proto.Message, rest mem.Buffer) (mem.BufferSlice, error) {
+// marshalWithSuffix marshals m and appends the pre-encoded buffer rest.
+func marshalWithSuffix(m proto.Message, rest mem.Buffer) (mem.BufferSlice, error) {
 	head, err := proto.Marshal(m)
 	if err != nil {
 		rest.Free()

@@ -33,17 +33,17 @@ func encodeWatch(m *metasrvpb.WatchResponse) (mem.BufferSlice, bool) {
 	if err != nil {
 		return nil, false
 	}
-	w := bufferChain{last: head}
+	w := bufferChain{tail: head}
 	for _, e := range m.GetEvents() {
 		kv, prev := encodePairPrefix(e.GetKv()), encodePairPrefix(e.GetPrevKv())
 		kind := protowire.AppendVarint(protowire.AppendTag(nil, typeField, protowire.VarintType), uint64(e.GetType()))
-		size := len(kind) + pairLength(kvField, e.GetKv(), kv) + pairLength(prevField, e.GetPrevKv(), prev)
-		w.last = protowire.AppendVarint(protowire.AppendTag(w.last, eventsField, protowire.BytesType), uint64(size))
-		w.last = append(w.last, kind...)
+		size := len(kind) + pairFieldSize(kvField, e.GetKv(), kv) + pairFieldSize(prevField, e.GetPrevKv(), prev)
+		w.tail = protowire.AppendVarint(protowire.AppendTag(w.tail, eventsField, protowire.BytesType), uint64(size))
+		w.tail = append(w.tail, kind...)
 		w.addPair(kvField, e.GetKv(), kv)
 		w.addPair(prevField, e.GetPrevKv(), prev)
 	}
-	return w.end(), true
+	return w.finish(), true
 }
 
 // encodeRange encodes a response with a single large value without copying that value. It returns
@@ -56,9 +56,9 @@ func encodeRange(m *metasrvpb.RangeResponse) (mem.BufferSlice, bool) {
 	if err != nil {
 		return nil, false
 	}
-	w, kv := bufferChain{last: head}, m.GetKvs()[0]
+	w, kv := bufferChain{tail: head}, m.GetKvs()[0]
 	w.addPair(kvsField, kv, encodePairPrefix(kv))
-	return w.end(), true
+	return w.finish(), true
 }
 
 // encodePairPrefix encodes all of p except the bytes of its value, which the caller must append.
@@ -73,9 +73,9 @@ func encodePairPrefix(p *metasrvpb.KeyValue) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, valueField, protowire.BytesType), uint64(len(p.GetValue())))
 }
 
-// pairLength returns the encoded size of p as the given field. fields is the result of
+// pairFieldSize returns the encoded size of p as the given field. fields is the result of
 // encodePairPrefix.
-func pairLength(field protowire.Number, p *metasrvpb.KeyValue, fields []byte) int {
+func pairFieldSize(field protowire.Number, p *metasrvpb.KeyValue, fields []byte) int {
 	if p == nil {
 		return 0
 	}
@@ -84,8 +84,8 @@ func pairLength(field protowire.Number, p *metasrvpb.KeyValue, fields []byte) in
 
 // bufferChain builds an encoded message as a list of buffers, so that large values are not copied.
 type bufferChain struct {
-	done mem.BufferSlice
-	last []byte
+	buffers mem.BufferSlice
+	tail    []byte
 }
 
 func (w *bufferChain) addPair(field protowire.Number, p *metasrvpb.KeyValue, fields []byte) {
@@ -93,19 +93,19 @@ func (w *bufferChain) addPair(field protowire.Number, p *metasrvpb.KeyValue, fie
 		return
 	}
 	value := p.GetValue()
-	w.last = protowire.AppendVarint(protowire.AppendTag(w.last, field, protowire.BytesType), uint64(len(fields)+len(value)))
-	w.last = append(w.last, fields...)
+	w.tail = protowire.AppendVarint(protowire.AppendTag(w.tail, field, protowire.BytesType), uint64(len(fields)+len(value)))
+	w.tail = append(w.tail, fields...)
 	if len(value) <= MaxCopiedBytes {
-		w.last = append(w.last, value...)
+		w.tail = append(w.tail, value...)
 		return
 	}
-	w.done = append(w.done, mem.SliceBuffer(w.last), mem.SliceBuffer(value))
-	w.last = nil
+	w.buffers = append(w.buffers, mem.SliceBuffer(w.tail), mem.SliceBuffer(value))
+	w.tail = nil
 }
 
-func (w *bufferChain) end() mem.BufferSlice {
-	if len(w.last) > 0 {
-		w.done = append(w.done, mem.SliceBuffer(w.last))
+func (w *bufferChain) finish() mem.BufferSlice {
+	if len(w.tail) > 0 {
+		w.buffers = append(w.buffers, mem.SliceBuffer(w.tail))
 	}
-	return w.done
+	return w.buffers
 }

@@ -19,25 +19,25 @@ const ContextCheckPeriod = 64
 // Page accumulates the entries of a list response. It encodes each entry immediately, because
 // encoded entries use much less memory than messages. The caller must call Close or Paginate.
 type Page struct {
-	budget *Budget
-	ctx    context.Context
-	Field  protowire.Number
+	budget      *Budget
+	ctx         context.Context
+	FieldNumber protowire.Number
 	// limit is the maximum number of entries on the page. 0 disables pagination.
 	limit int
 	// MaxScanned limits the items that Paginate examines for one page. 0 means no limit.
 	MaxScanned int
-	// Advice is the hint appended to the error message if the response is too large.
-	Advice string
+	// TooLargeHint is the hint appended to the error message if the response is too large.
+	TooLargeHint string
 	// Count is the number of entries added. candidates counts the calls to CheckContext.
 	Count, candidates int
 	encoded           []byte
-	// filled holds the full buffers that precede encoded, and filledBytes is their total size. Only
-	// unpaginated responses use it: their size is unknown, and growing one buffer would copy it
-	// repeatedly.
-	filled      [][]byte
-	filledBytes int
-	scratch     []byte
-	hasSlot     bool
+	// fullBuffers holds the full buffers that precede encoded, and fullBufferBytes is their total
+	// size. Only unpaginated responses use it: their size is unknown, and growing one buffer would
+	// copy it repeatedly.
+	fullBuffers     [][]byte
+	fullBufferBytes int
+	scratch         []byte
+	holdsLargeSlot  bool
 	// nextMemoryCheck is the size in bytes at which a large response checks again for memory
 	// pressure.
 	nextMemoryCheck int
@@ -60,21 +60,21 @@ const (
 
 // NewPage starts a response with up to limit entries. 0 means all entries.
 func (b *Budget) NewPage(ctx context.Context, limit uint32) *Page {
-	return &Page{budget: b, ctx: ctx, Field: entriesField, limit: int(limit), Advice: defaultAdvice}
+	return &Page{budget: b, ctx: ctx, FieldNumber: entriesField, limit: int(limit), TooLargeHint: defaultTooLargeHint}
 }
 
-// InScan registers the function that releases the request's scan slot, and returns p. The page
-// calls release before it waits for Budget.LargeSlot, so that it doesn't block smaller lists.
-func (p *Page) InScan(release func()) *Page {
+// WithScanRelease registers the function that releases the request's scan slot, and returns p. The
+// page calls release before it waits for Budget.LargeSlot, so that it doesn't block smaller lists.
+func (p *Page) WithScanRelease(release func()) *Page {
 	p.releaseScan = release
 	return p
 }
 
-// defaultAdvice is the default of Page.Advice.
-const defaultAdvice = "read it in pages: set limit, and ask for the next page with page_token while there is a next_page_token"
+// defaultTooLargeHint is the default of Page.TooLargeHint.
+const defaultTooLargeHint = "read it in pages: set limit, and ask for the next page with page_token while there is a next_page_token"
 
 // Size returns the size of the entries so far, in bytes.
-func (p *Page) Size() int { return p.filledBytes + len(p.encoded) }
+func (p *Page) Size() int { return p.fullBufferBytes + len(p.encoded) }
 
 // CheckContext returns an error if the request was cancelled. Call it for every scanned item. It
 // consults the context only every ContextCheckPeriod calls.
@@ -103,7 +103,7 @@ func (p *Page) AddFunc(appendTo func([]byte) ([]byte, error)) error {
 	if need := len(p.scratch) + entryOverhead; cap(p.encoded)-len(p.encoded) < need {
 		p.grow(need)
 	}
-	p.encoded = protowire.AppendTag(p.encoded, p.Field, protowire.BytesType)
+	p.encoded = protowire.AppendTag(p.encoded, p.FieldNumber, protowire.BytesType)
 	p.encoded = protowire.AppendBytes(p.encoded, p.scratch)
 	return nil
 }
@@ -115,8 +115,8 @@ func (p *Page) grow(need int) {
 	extra := max(len(p.encoded), minBufferBytes)
 	if p.limit == 0 {
 		if len(p.encoded) > 0 {
-			p.filled = append(p.filled, p.encoded)
-			p.filledBytes += len(p.encoded)
+			p.fullBuffers = append(p.fullBuffers, p.encoded)
+			p.fullBufferBytes += len(p.encoded)
 		}
 		p.encoded = make([]byte, 0, max(min(2*extra, maxBufferBytes), need))
 		return
@@ -135,58 +135,58 @@ func (p *Page) grow(need int) {
 // for Budget.LargeSlot. It returns ErrTooLarge if size exceeds the response limit.
 func (p *Page) Reserve(size int) error {
 	if p.limit == 0 && size > p.budget.MaxBytes {
-		return metasrv.ErrTooLarge.With("the response has more than the %d bytes that it can have; %s", p.budget.MaxBytes, p.Advice)
+		return metasrv.ErrTooLarge.With("the response has more than the %d bytes that it can have; %s", p.budget.MaxBytes, p.TooLargeHint)
 	}
-	if size < p.budget.LargeBytes && !p.hasSlot {
+	if size < p.budget.LargeBytes && !p.holdsLargeSlot {
 		return p.reserveMemory(size)
 	}
 	if size >= p.nextMemoryCheck {
 		p.nextMemoryCheck = size + maxBufferBytes
-		if p.budget.memoryShort() {
+		if p.budget.nearMemoryLimit() {
 			// Return ErrTooLarge rather than ErrOverloaded, so that clients don't retry. The memory
 			// pressure may persist.
-			return metasrv.ErrTooLarge.With("this member is short of memory, and builds no response above %d bytes now; %s", p.budget.LargeBytes, p.Advice)
+			return metasrv.ErrTooLarge.With("this member is short of memory, and builds no response above %d bytes now; %s", p.budget.LargeBytes, p.TooLargeHint)
 		}
 	}
-	if p.hasSlot {
+	if p.holdsLargeSlot {
 		return nil
 	}
 	p.shrinkReservation(0)
 	if p.releaseScan != nil {
 		p.releaseScan()
 	}
-	err := p.budget.acquireSlot(p.ctx)
-	p.hasSlot = err == nil
+	err := p.budget.acquireLargeSlot(p.ctx)
+	p.holdsLargeSlot = err == nil
 	return err
 }
 
 // Close releases the page's budget, unless Attach has transferred it to a response.
 func (p *Page) Close() {
 	p.shrinkReservation(0)
-	if p.hasSlot {
+	if p.holdsLargeSlot {
 		p.budget.LargeSlot.Release(1)
-		p.hasSlot = false
+		p.holdsLargeSlot = false
 	}
 }
 
 // Attach moves the encoded entries into resp as unknown fields, which protobuf marshals verbatim.
 // Their budget stays reserved until resp is sent.
 func (p *Page) Attach(resp proto.Message) {
-	if len(p.filled) > 0 {
-		p.encoded = slices.Concat(append(p.filled, p.encoded)...)
-		p.filled, p.filledBytes = nil, 0
+	if len(p.fullBuffers) > 0 {
+		p.encoded = slices.Concat(append(p.fullBuffers, p.encoded)...)
+		p.fullBuffers, p.fullBufferBytes = nil, 0
 	}
 	resp.ProtoReflect().SetUnknown(p.encoded)
 	switch {
-	case p.hasSlot:
-		p.budget.holdSlot(p.ctx, p.encoded)
-		p.hasSlot = false
+	case p.holdsLargeSlot:
+		p.budget.holdSlotUntilSent(p.ctx, p.encoded)
+		p.holdsLargeSlot = false
 	case len(p.encoded) <= MaxCopiedBytes: // small enough to be copied, so it needs no tracking
 		p.shrinkReservation(0)
 	case p.reserved > 0:
 		p.shrinkReservation(int64(len(p.encoded)))
 		extra, memory := p.reserved, p.budget.Memory // don't capture p, which references the response
-		p.budget.track(p.ctx, p.encoded, p.budget.ReadTimeout, func() { memory.Release(extra) })
+		p.budget.releaseWhenSent(p.ctx, p.encoded, p.budget.ReadTimeout, func() { memory.Release(extra) })
 		p.reserved = 0
 	}
 }

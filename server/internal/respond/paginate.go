@@ -19,7 +19,7 @@ func Paginate[T any](p *Page, resp proto.Message, items iter.Seq2[T, error], add
 		if err = cmp.Or(err, p.CheckContext()); err != nil {
 			return "", err
 		}
-		if p.full(scanned) {
+		if p.isFull(scanned) {
 			next = token(last)
 			break
 		}
@@ -33,7 +33,7 @@ func Paginate[T any](p *Page, resp proto.Message, items iter.Seq2[T, error], add
 	return next, nil
 }
 
-// full reports whether the page has reached its limit of entries, bytes or scanned items.
-func (p *Page) full(scanned int) bool {
+// isFull reports whether the page has reached its limit of entries, bytes or scanned items.
+func (p *Page) isFull(scanned int) bool {
 	return p.limit > 0 && (p.Count >= p.limit || len(p.encoded) >= p.budget.PageBytes || p.MaxScanned > 0 && scanned == p.MaxScanned)
 }

@@ -24,8 +24,8 @@ const LargeReadTimeout = 30 * time.Second
 // already buffered defaultLargeBytes.
 const maxWaitingLargeBytes = 256 << 20
 
-// acquireSlot waits for b.LargeSlot. It returns ErrOverloaded if the wait queue is full.
-func (b *Budget) acquireSlot(ctx context.Context) error {
+// acquireLargeSlot waits for b.LargeSlot. It returns ErrOverloaded if the wait queue is full.
+func (b *Budget) acquireLargeSlot(ctx context.Context) error {
 	err := b.LargeSlot.Acquire(ctx, 1)
 	if errors.Is(err, semaphore.ErrBusy) {
 		return metasrv.ErrOverloaded.With("%d others wait for a large response: ask for smaller pages, or later", b.LargeSlot.Limits().MaxWaiting-1)
@@ -33,25 +33,25 @@ func (b *Budget) acquireSlot(ctx context.Context) error {
 	return err
 }
 
-// holdSlot schedules the release of b.LargeSlot for when encoded is sent, its connection closes, or
-// LargeReadTimeout expires.
-func (b *Budget) holdSlot(call context.Context, encoded []byte) {
-	b.track(call, encoded, LargeReadTimeout, func() { b.LargeSlot.Release(1) })
+// holdSlotUntilSent schedules the release of b.LargeSlot for when encoded is sent, its connection
+// closes, or LargeReadTimeout expires.
+func (b *Budget) holdSlotUntilSent(call context.Context, encoded []byte) {
+	b.releaseWhenSent(call, encoded, LargeReadTimeout, func() { b.LargeSlot.Release(1) })
 }
 
-// track calls release once encoded is sent, its connection closes, or timeout expires. On a
-// timeout, the response moves to b.Slow.
+// releaseWhenSent calls release once encoded is sent, its connection closes, or timeout expires. On
+// a timeout, the response moves to b.Slow.
 //
 // A response that never reaches gRPC is untracked by a GC cleanup. Therefore no closure here may
 // reference encoded.
-func (b *Budget) track(call context.Context, encoded []byte, timeout time.Duration, release func()) {
+func (b *Budget) releaseWhenSent(call context.Context, encoded []byte, timeout time.Duration, release func()) {
 	release = sync.OnceFunc(release)
 	key := weak.Make(&encoded[0])
 	sending := &slowResponse{bytes: len(encoded), conn: b.conns.ConnOf(call)}
 	done := sync.OnceFunc(func() {
 		b.unsent.Delete(key)
 		release()
-		b.Slow.end(sending)
+		b.Slow.markDone(sending)
 	})
 	timer := time.AfterFunc(timeout, func() {
 		if sending.conn == nil { // the caller is in this process
@@ -71,13 +71,13 @@ func (b *Budget) track(call context.Context, encoded []byte, timeout time.Durati
 	runtime.AddCleanup(&encoded[0], func(forget func()) { forget() }, func() {
 		stopWatching()
 		b.unsent.Delete(key)
-		b.Slow.end(sending) // the timer calls release
+		b.Slow.markDone(sending) // the timer calls release
 	})
 }
 
-// Drop releases the budget held by resp, which will not be sent. It does nothing if resp holds no
-// budget.
-func (b *Budget) Drop(resp proto.Message) {
+// ReleaseUnsent releases the budget held by resp, which will not be sent. It does nothing if resp
+// holds no budget.
+func (b *Budget) ReleaseUnsent(resp proto.Message) {
 	encoded := resp.ProtoReflect().GetUnknown()
 	if len(encoded) == 0 {
 		return
@@ -87,8 +87,9 @@ func (b *Budget) Drop(resp proto.Message) {
 	}
 }
 
-// buffer wraps encoded in a gRPC buffer that releases the response's budget when gRPC frees it.
-func (b *Budget) buffer(encoded []byte) mem.Buffer {
+// trackedBuffer wraps encoded in a gRPC buffer that releases the response's budget when gRPC frees
+// it.
+func (b *Budget) trackedBuffer(encoded []byte) mem.Buffer {
 	if b == nil {
 		return mem.SliceBuffer(encoded)
 	}
@@ -96,14 +97,15 @@ func (b *Budget) buffer(encoded []byte) mem.Buffer {
 	if !tracked {
 		return mem.SliceBuffer(encoded)
 	}
-	return mem.NewBuffer(&encoded, sentPool{sent.(func())})
+	return mem.NewBuffer(&encoded, notifyOnFreePool{sent.(func())})
 }
 
-// sentPool is a mem.BufferPool that pools nothing, but calls done when gRPC frees the buffer.
-type sentPool struct{ done func() }
+// notifyOnFreePool is a mem.BufferPool that pools nothing, but calls done when gRPC frees the
+// buffer.
+type notifyOnFreePool struct{ done func() }
 
 // Get implements mem.BufferPool.
-func (sentPool) Get(length int) *[]byte { b := make([]byte, length); return &b }
+func (notifyOnFreePool) Get(length int) *[]byte { b := make([]byte, length); return &b }
 
 // Put implements mem.BufferPool.
-func (p sentPool) Put(*[]byte) { p.done() }
+func (p notifyOnFreePool) Put(*[]byte) { p.done() }

@@ -42,29 +42,29 @@ func (l *SlowResponses) add(a *slowResponse) {
 	for l.bytes > l.MaxBytes && len(l.responses) > 1 { // a single response may exceed the limit
 		conn := l.responses[0].conn
 		surplus = append(surplus, conn)
-		l.drop(func(other *slowResponse) bool { return other.conn == conn })
+		l.removeIf(func(other *slowResponse) bool { return other.conn == conn })
 	}
 	l.mu.Unlock()
 	for _, conn := range surplus {
 		if l.OnClose != nil {
-			l.OnClose(conn.Client)
+			l.OnClose(conn.ClientIP)
 		}
 		_ = conn.Close()
 	}
 }
 
-// end stops tracking a response that was sent or discarded.
-func (l *SlowResponses) end(a *slowResponse) {
+// markDone stops tracking a response that was sent or discarded.
+func (l *SlowResponses) markDone(a *slowResponse) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !a.done {
-		l.drop(func(other *slowResponse) bool { return other == a })
+		l.removeIf(func(other *slowResponse) bool { return other == a })
 		a.done = true
 	}
 }
 
-// drop removes the responses for which isDone returns true. l.mu is held.
-func (l *SlowResponses) drop(isDone func(*slowResponse) bool) {
+// removeIf removes the responses for which isDone returns true. l.mu is held.
+func (l *SlowResponses) removeIf(isDone func(*slowResponse) bool) {
 	l.responses = slices.DeleteFunc(l.responses, func(a *slowResponse) bool {
 		if !isDone(a) {
 			return false

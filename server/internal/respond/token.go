@@ -13,16 +13,16 @@ import (
 // PageRequest is a paginated list request.
 type PageRequest interface{ GetPageToken() string }
 
-// AfterID parses the page token of req as the last id of the previous page. It returns 0 for the
-// first page.
-func AfterID(req PageRequest) (uint64, error) {
+// ParseIDToken parses the page token of req as the last id of the previous page. It returns 0 for
+// the first page.
+func ParseIDToken(req PageRequest) (uint64, error) {
 	token := req.GetPageToken()
 	if token == "" {
 		return 0, nil
 	}
 	id, err := strconv.ParseUint(token, 10, 64)
 	if err != nil || id == 0 || id == math.MaxUint64 {
-		return 0, InvalidToken(token)
+		return 0, InvalidTokenError(token)
 	}
 	return id, nil
 }
@@ -32,12 +32,12 @@ func IDToken(last uint64) string {
 	return strconv.FormatUint(last, 10)
 }
 
-// AfterName parses the page token of req as the last name of the previous page. It returns "" for
-// the first page.
-func AfterName(req PageRequest) (string, error) {
+// ParseNameToken parses the page token of req as the last name of the previous page. It returns ""
+// for the first page.
+func ParseNameToken(req PageRequest) (string, error) {
 	name, err := base64.RawURLEncoding.DecodeString(req.GetPageToken())
 	if err != nil {
-		return "", InvalidToken(req.GetPageToken())
+		return "", InvalidTokenError(req.GetPageToken())
 	}
 	return string(name), nil
 }
@@ -45,7 +45,7 @@ func AfterName(req PageRequest) (string, error) {
 // NameToken returns the page token that resumes a list after the name last.
 func NameToken(last string) string { return base64.RawURLEncoding.EncodeToString([]byte(last)) }
 
-// InvalidToken returns the error for a page token that can't be parsed.
-func InvalidToken(token string) error {
+// InvalidTokenError returns the error for a page token that can't be parsed.
+func InvalidTokenError(token string) error {
 	return metasrv.InvalidArgument("page_token", "%q is not the next_page_token of a response", token)
 }

@@ -41,18 +41,18 @@ var retryDelays = map[string]time.Duration{
 	metasrv.ErrNotReady.Reason:         100 * time.Millisecond,
 	metasrv.ErrOutcomeUnknown.Reason:   100 * time.Millisecond,
 	metasrv.ErrStaleTerm.Reason:        100 * time.Millisecond,
-	metasrv.ErrOverloaded.Reason:       OverloadDelay,
+	metasrv.ErrOverloaded.Reason:       OverloadRetryDelay,
 	metasrv.ErrDiskFull.Reason:         2 * time.Second,
 	metasrv.ErrNodesNotHeard.Reason:    250 * time.Millisecond,
 	metasrv.ErrTooManyCreations.Reason: time.Second,
 	metasrv.ErrTooManyNodes.Reason:     10 * time.Second,
 }
 
-// OverloadDelay is the default retry delay for ErrOverloaded.
-const OverloadDelay = 500 * time.Millisecond
+// OverloadRetryDelay is the default retry delay for ErrOverloaded.
+const OverloadRetryDelay = 500 * time.Millisecond
 
-// electionDelay is how long a caller waits before a retry if there is no metasrv leader.
-const electionDelay = 200 * time.Millisecond
+// noLeaderRetryDelay is how long a caller waits before a retry if there is no metasrv leader.
+const noLeaderRetryDelay = 200 * time.Millisecond
 
 // retryError wraps an error with a custom retry delay.
 type retryError struct {
@@ -106,7 +106,7 @@ func statusOfError(e *metasrv.Error, message string, leader *metasrvpb.Member, d
 	if e.Reason == metasrv.ErrNotLeader.Reason {
 		details = append(details, &metasrvpb.NotLeader{Leader: leader})
 		if leader == nil {
-			delay, retry = electionDelay, true
+			delay, retry = noLeaderRetryDelay, true
 		}
 	}
 	if retry {

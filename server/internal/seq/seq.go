@@ -13,8 +13,8 @@ func Map[A, B any](in []A, f func(A) B) []B {
 	return out
 }
 
-// Of returns an iterator that yields each of items with a nil error.
-func Of[T any](items []T) iter.Seq2[T, error] {
+// FromSlice returns an iterator that yields each of items with a nil error.
+func FromSlice[T any](items []T) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for _, item := range items {
 			if !yield(item, nil) {

@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// watchLagBytes is how many bytes of changes may be dispatched during one blocked send before a
+	// maxLagBytes is how many bytes of changes may be dispatched during one blocked send before a
 	// lagging watch is cancelled. It is below the feed's capacity, so that the client can still
 	// resume.
-	watchLagBytes = 16 << 20
-	// watchStallBytes is the stricter limit for a client that is already more than watchLagBytes
+	maxLagBytes = 16 << 20
+	// maxStallBytes is the stricter limit for a client that is already more than maxLagBytes
 	// behind.
-	watchStallBytes = 4 << 20
-	// watchSearchBytes is how many bytes of changes are dispatched between checks for lagging
+	maxStallBytes = 4 << 20
+	// lagCheckIntervalBytes is how many bytes of changes are dispatched between checks for lagging
 	// watchers.
-	watchSearchBytes = 1 << 20
+	lagCheckIntervalBytes = 1 << 20
 )
 
 // Source provides the state and the change feed to watch. See member.Member.
@@ -29,8 +29,8 @@ type Source interface {
 	state.Viewer
 	// AwaitRevision waits, with a timeout, until the state reaches revision.
 	AwaitRevision(ctx context.Context, revision uint64) (state.View, error)
-	// CheckCurrent returns an error if the member has no contact with the metasrv leader.
-	CheckCurrent(ctx context.Context) error
+	// CheckUpToDate returns an error if the member has no contact with the metasrv leader.
+	CheckUpToDate(ctx context.Context) error
 	// Go runs f in a goroutine that the member waits for at shutdown.
 	Go(f func())
 }
@@ -47,58 +47,60 @@ type Hub struct {
 
 	mu       sync.Mutex
 	watchers map[*watcher]struct{}
-	// count mirrors len(watchers) for lock-free reads.
-	count atomic.Int64
-	index *watchIndex
-	// next is the next revision to dispatch.
-	next uint64
-	// done is the latest dispatched revision. All changes up to it have been queued for the synced
-	// watchers.
-	done atomic.Uint64
-	// changed is the total size of all dispatched changes. searched is that total at the last check
-	// for lagging watchers.
-	changed  atomic.Uint64
-	searched uint64
-	// marks samples the dispatched byte total at past revisions, oldest first. It spans the
-	// revisions still in the feed.
-	marks []revisionOffset
+	// watcherCount mirrors len(watchers) for lock-free reads.
+	watcherCount atomic.Int64
+	index        *watchIndex
+	// nextRevision is the next revision to dispatch.
+	nextRevision uint64
+	// dispatchedRevision is the latest dispatched revision. All changes up to it have been queued
+	// for the synced watchers.
+	dispatchedRevision atomic.Uint64
+	// dispatchedBytes is the total size of all dispatched changes. bytesAtLagCheck is that total at
+	// the last check for lagging watchers.
+	dispatchedBytes atomic.Uint64
+	bytesAtLagCheck uint64
+	// revisionOffsets samples the dispatched byte total at past revisions, oldest first. It spans
+	// the revisions still in the feed.
+	revisionOffsets []revisionOffset
 }
 
 // revisionOffset records the total bytes dispatched up to and including a revision.
-type revisionOffset struct{ revision, changed uint64 }
+type revisionOffset struct{ revision, dispatchedBytes uint64 }
 
 // NewHub returns a hub that starts at the current revision. Call Run to start dispatching.
 func NewHub(source Source) *Hub {
 	revision := source.View().Revision()
-	h := &Hub{source: source, watchers: make(map[*watcher]struct{}), index: newWatchIndex(), next: revision + 1, marks: []revisionOffset{{revision: revision}}}
-	h.done.Store(revision)
+	h := &Hub{source: source, watchers: make(map[*watcher]struct{}), index: newWatchIndex(), nextRevision: revision + 1, revisionOffsets: []revisionOffset{{revision: revision}}}
+	h.dispatchedRevision.Store(revision)
 	return h
 }
 
-// watch registers a watcher for ranges, starting at the given revision. The caller must remove the
-// watcher.
-func (h *Hub) watch(ranges []KeyRange, from uint64) *watcher { return h.watchIf(ranges, nil, from) }
+// addWatcher registers a watcher for ranges, starting at the given revision. The caller must remove
+// the watcher.
+func (h *Hub) addWatcher(ranges []KeyRange, from uint64) *watcher {
+	return h.addFilteredWatcher(ranges, nil, from)
+}
 
-// watchIf registers a watcher that only receives the changes that filter accepts. filter must be
-// fast, because the hub calls it for every change in ranges.
-func (h *Hub) watchIf(ranges []KeyRange, filter func(*state.Change) bool, from uint64) *watcher {
+// addFilteredWatcher registers a watcher that only receives the changes that filter accepts. filter
+// must be fast, because the hub calls it for every change in ranges.
+func (h *Hub) addFilteredWatcher(ranges []KeyRange, filter func(*state.Change) bool, from uint64) *watcher {
 	w := &watcher{
-		hub: h, ranges: ranges, filter: filter, next: from, lagging: true,
+		hub: h, ranges: ranges, filter: filter, nextRevision: from, lagging: true,
 		wake: make(chan struct{}, 1), canceled: make(chan struct{}),
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.watchers[w] = struct{}{}
-	h.count.Store(int64(len(h.watchers)))
+	h.watcherCount.Store(int64(len(h.watchers)))
 	h.index.add(w)
 	return w
 }
 
-func (h *Hub) remove(w *watcher) {
+func (h *Hub) removeWatcher(w *watcher) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.watchers, w)
-	h.count.Store(int64(len(h.watchers)))
+	h.watcherCount.Store(int64(len(h.watchers)))
 	h.index.remove(w)
 }
 
@@ -106,7 +108,7 @@ func (h *Hub) remove(w *watcher) {
 func (h *Hub) Run(ctx context.Context) error {
 	for {
 		// Reading the next revision needs no lock, because only this goroutine writes it.
-		revisions, err := h.source.Read(ctx, h.next)
+		revisions, err := h.source.Read(ctx, h.nextRevision)
 		e, compacted := errors.AsType[*metasrv.Error](err)
 		switch {
 		case ctx.Err() != nil:
@@ -130,8 +132,8 @@ func (h *Hub) dispatch(revisions []state.Revision) {
 	}
 	last := revisions[len(revisions)-1].Number
 	h.cancelLagging(last)
-	h.next = last + 1
-	h.done.Store(last)
+	h.nextRevision = last + 1
+	h.dispatchedRevision.Store(last)
 }
 
 // dispatchOne enqueues r for the matching watchers. Each watcher receives its changes as one unit,
@@ -143,7 +145,7 @@ func (h *Hub) dispatchOne(r *state.Revision) {
 		size += r.Changes[i].Size()
 		var one []state.Change
 		h.index.find(r.Changes[i].Key, func(w *watcher) {
-			if !w.wants(&r.Changes[i]) {
+			if !w.passesFilter(&r.Changes[i]) {
 				return
 			}
 			if w.collected == nil {
@@ -160,7 +162,7 @@ func (h *Hub) dispatchOne(r *state.Revision) {
 			w.collected = append(w.collected, r.Changes[i])
 		})
 	}
-	h.changed.Add(uint64(size))
+	h.dispatchedBytes.Add(uint64(size))
 	for _, w := range concerned {
 		w.push(state.Revision{Number: r.Number, Changes: w.collected})
 		w.collected = nil
@@ -174,61 +176,61 @@ func (h *Hub) skipTo(revision uint64, reason error) {
 	defer h.mu.Unlock()
 	for w := range h.watchers {
 		w.mu.Lock()
-		if w.next < revision {
+		if w.nextRevision < revision {
 			w.cancel(reason)
 		}
 		w.mu.Unlock()
 	}
-	h.next = revision
-	h.marks = []revisionOffset{{revision - 1, h.changed.Load()}}
-	h.done.Store(revision - 1)
+	h.nextRevision = revision
+	h.revisionOffsets = []revisionOffset{{revision - 1, h.dispatchedBytes.Load()}}
+	h.dispatchedRevision.Store(revision - 1)
 }
 
 // cancelLagging cancels lagging watchers whose next revision is compacted or whose client has
 // stalled. Stalled clients are cut off early, while they can still resume. The hub must do this,
 // because these watchers are blocked in a send. last is the latest dispatched revision.
 func (h *Hub) cancelLagging(last uint64) {
-	changed := h.changed.Load()
-	if changed-h.searched < watchSearchBytes {
+	changed := h.dispatchedBytes.Load()
+	if changed-h.bytesAtLagCheck < lagCheckIntervalBytes {
 		return
 	}
-	h.searched = changed
+	h.bytesAtLagCheck = changed
 	oldest, _ := h.source.Remembered()
-	for len(h.marks) > 1 && h.marks[1].revision < oldest {
-		h.marks = h.marks[1:]
+	for len(h.revisionOffsets) > 1 && h.revisionOffsets[1].revision < oldest {
+		h.revisionOffsets = h.revisionOffsets[1:]
 	}
-	h.marks = append(h.marks, revisionOffset{last, changed})
+	h.revisionOffsets = append(h.revisionOffsets, revisionOffset{last, changed})
 	for w := range h.watchers {
-		stalled := h.stalled(w, changed)
+		stalled := h.isStalled(w, changed)
 		w.mu.Lock()
-		if w.lagging && (stalled || w.next < oldest) {
-			w.cancel(w.errSlow("the member is at revision %d", last))
+		if w.lagging && (stalled || w.nextRevision < oldest) {
+			w.cancel(w.slowWatcherError("the member is at revision %d", last))
 		}
 		w.mu.Unlock()
 	}
 }
 
-// stalled reports whether w has been blocked in one send so long that its pending changes may soon
-// be compacted. A slow client that keeps accepting messages is not stalled, even if it is far
+// isStalled reports whether w has been blocked in one send so long that its pending changes may
+// soon be compacted. A slow client that keeps accepting messages is not stalled, even if it is far
 // behind.
-func (h *Hub) stalled(w *watcher, changed uint64) bool {
-	began := w.sending.Load()
+func (h *Hub) isStalled(w *watcher, changed uint64) bool {
+	began := w.sendStartOffset.Load()
 	if began == 0 {
 		return false
 	}
 	meanwhile := changed - (began - 1)
-	return meanwhile > watchLagBytes || meanwhile > watchStallBytes && h.changedSince(w.resume.Load(), changed) > watchLagBytes
+	return meanwhile > maxLagBytes || meanwhile > maxStallBytes && h.bytesSince(w.resumeRevision.Load(), changed) > maxLagBytes
 }
 
-// changedSince returns an upper bound for the bytes dispatched since revision. changed is the
+// bytesSince returns an upper bound for the bytes dispatched since revision. changed is the
 // current byte total.
-func (h *Hub) changedSince(revision, changed uint64) uint64 {
-	since := h.marks[0].changed
-	for _, m := range h.marks {
+func (h *Hub) bytesSince(revision, changed uint64) uint64 {
+	since := h.revisionOffsets[0].dispatchedBytes
+	for _, m := range h.revisionOffsets {
 		if m.revision >= revision {
 			break
 		}
-		since = m.changed
+		since = m.dispatchedBytes
 	}
 	return changed - since
 }
@@ -247,12 +249,12 @@ type Stats struct {
 func (h *Hub) Stats() Stats {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	stats := Stats{Revision: h.done.Load()}
+	stats := Stats{Revision: h.dispatchedRevision.Load()}
 	for w := range h.watchers {
 		w.mu.Lock()
 		if w.err == nil {
 			stats.Watchers++
-			if (w.lagging || len(w.queue) > 0) && w.sending.Load() == 0 {
+			if (w.lagging || len(w.queue) > 0) && w.sendStartOffset.Load() == 0 {
 				stats.Behind++
 			}
 		}

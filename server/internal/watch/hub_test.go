@@ -83,7 +83,7 @@ func TestHubAgainstTheHistory(t *testing.T) {
 		}
 		var readers []*reader
 		take := func(r *reader) (idle bool) {
-			got, err := r.take(context.Background())
+			got, err := r.nextBatch(context.Background())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -109,8 +109,8 @@ func TestHubAgainstTheHistory(t *testing.T) {
 				n.Publish([]state.Revision{r})
 			},
 			"dispatch": func(t *rapid.T) {
-				if uint64(len(history)) >= h.next {
-					read, err := n.Read(context.Background(), h.next)
+				if uint64(len(history)) >= h.nextRevision {
+					read, err := n.Read(context.Background(), h.nextRevision)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -120,7 +120,7 @@ func TestHubAgainstTheHistory(t *testing.T) {
 			"watch": func(t *rapid.T) {
 				from := rapid.Uint64Range(1, uint64(len(history))+3).Draw(t, "from")
 				ranges := rapid.SampledFrom([][]KeyRange{{{"a", "b"}}, {{"a", "c"}}, {{"b", "e"}}, {{"a", "b"}, {"c", "d"}}}).Draw(t, "ranges")
-				readers = append(readers, &reader{watcher: h.watch(ranges, from), from: from, upTo: from - 1})
+				readers = append(readers, &reader{watcher: h.addWatcher(ranges, from), from: from, upTo: from - 1})
 			},
 			"take": func(t *rapid.T) {
 				if len(readers) > 0 {
@@ -131,13 +131,13 @@ func TestHubAgainstTheHistory(t *testing.T) {
 				if len(readers) > 0 {
 					r := rapid.SampledFrom(readers).Draw(t, "reader")
 					r.mu.Lock()
-					r.queued = maxQueueBytes + 1 // the next change makes the watcher lag
+					r.queuedBytes = maxQueueBytes + 1 // the next change makes the watcher lag
 					r.mu.Unlock()
 				}
 			},
 		})
-		if uint64(len(history)) >= h.next {
-			read, _ := n.Read(context.Background(), h.next)
+		if uint64(len(history)) >= h.nextRevision {
+			read, _ := n.Read(context.Background(), h.nextRevision)
 			h.dispatch(read)
 		}
 		for _, r := range readers {
@@ -168,29 +168,29 @@ func TestReplacedStateCutsThoseWhoLackSomething(t *testing.T) {
 	n := &feedNode{Feed: machine.NewFeed(10, 1<<20), view: fixedRevision{revision: 10}}
 	h := NewHub(n)
 	all := []KeyRange{{"", "z"}}
-	lacks, future, lags := h.watch(all, 11), h.watch(all, 51), h.watch(all, 11)
+	lacks, future, lags := h.addWatcher(all, 11), h.addWatcher(all, 51), h.addWatcher(all, 11)
 	for _, w := range []*watcher{lacks, future} {
-		if _, err := w.take(t.Context()); err != nil {
+		if _, err := w.nextBatch(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	n.Reset(50)
-	_, err := n.Read(t.Context(), h.next)
+	_, err := n.Read(t.Context(), h.nextRevision)
 	e, _ := errors.AsType[*metasrv.Error](err)
 	h.skipTo(e.Revision, err)
 	for _, w := range []*watcher{lacks, lags} {
-		_, err := w.take(t.Context())
+		_, err := w.nextBatch(t.Context())
 		if e, ok := errors.AsType[*metasrv.Error](err); !ok || !errors.Is(err, metasrv.ErrCompacted) || e.Revision != 51 {
 			t.Errorf("one who lacks revisions is told %v", err)
 		}
 	}
 	n.Publish([]state.Revision{{Number: 51, Changes: []state.Change{{Key: "a"}}}})
-	read, err := n.Read(t.Context(), h.next)
+	read, err := n.Read(t.Context(), h.nextRevision)
 	if err != nil {
 		t.Fatal(err)
 	}
 	h.dispatch(read)
-	if got, err := future.take(t.Context()); err != nil || len(got.revisions) != 1 || got.revisions[0].Number != 51 {
+	if got, err := future.nextBatch(t.Context()); err != nil || len(got.revisions) != 1 || got.revisions[0].Number != 51 {
 		t.Errorf("one who lacks nothing got %v, %v", got, err)
 	}
 }
@@ -200,8 +200,8 @@ func TestReplacedStateCutsThoseWhoLackSomething(t *testing.T) {
 func TestQueueKeepsOnlyWhatConcernsTheWatcher(t *testing.T) {
 	n := &feedNode{Feed: machine.NewFeed(0, 1<<20)}
 	h := NewHub(n)
-	w := h.watch([]KeyRange{{"b", "c"}}, 1)
-	if _, err := w.take(t.Context()); err != nil {
+	w := h.addWatcher([]KeyRange{{"b", "c"}}, 1)
+	if _, err := w.nextBatch(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	entry := []state.Change{{Key: "a"}, {Key: "b"}, {Key: "c"}}
@@ -223,27 +223,27 @@ func TestStalledWatcherFarBehindIsCutOffSooner(t *testing.T) {
 	value := make([]byte, 1<<20)
 	write := func(mb int) {
 		for range mb {
-			n.Publish([]state.Revision{{Number: h.next, Changes: []state.Change{{Key: "k", Value: value}}}})
-			read, err := n.Read(t.Context(), h.next)
+			n.Publish([]state.Revision{{Number: h.nextRevision, Changes: []state.Change{{Key: "k", Value: value}}}})
+			read, err := n.Read(t.Context(), h.nextRevision)
 			if err != nil {
 				t.Fatal(err)
 			}
 			h.dispatch(read)
 		}
 	}
-	behind, near, takes := h.watch([]KeyRange{{"", "z"}}, 11), h.watch([]KeyRange{{"", "z"}}, 11), h.watch([]KeyRange{{"", "z"}}, 11)
+	behind, near, takes := h.addWatcher([]KeyRange{{"", "z"}}, 11), h.addWatcher([]KeyRange{{"", "z"}}, 11), h.addWatcher([]KeyRange{{"", "z"}}, 11)
 	for _, w := range []*watcher{behind, near, takes} {
-		w.resume.Store(11)
+		w.resumeRevision.Store(11)
 	}
 	write(14)
-	near.resume.Store(25)
+	near.resumeRevision.Store(25)
 	for _, w := range []*watcher{behind, near, takes} {
-		w.sending.Store(1 + h.changed.Load())
+		w.sendStartOffset.Store(1 + h.dispatchedBytes.Load())
 	}
 	write(3)
-	takes.sending.Store(1 + h.changed.Load())
+	takes.sendStartOffset.Store(1 + h.dispatchedBytes.Load())
 	write(2)
-	if behind.cause() == nil || near.cause() != nil || takes.cause() != nil {
-		t.Errorf("far behind: %v, near: %v, taking: %v; want only the first to be cut off", behind.cause(), near.cause(), takes.cause())
+	if behind.cancelCause() == nil || near.cancelCause() != nil || takes.cancelCause() != nil {
+		t.Errorf("far behind: %v, near: %v, taking: %v; want only the first to be cut off", behind.cancelCause(), near.cancelCause(), takes.cancelCause())
 	}
 }

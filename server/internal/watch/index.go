@@ -14,51 +14,51 @@ func (r KeyRange) contains(key string) bool { return r.From <= key && key < r.To
 // because the range end is built with '0', the next ASCII character.
 func PrefixRange(prefix string) KeyRange { return KeyRange{prefix, prefix[:len(prefix)-1] + "0"} }
 
-// oneKey returns the range that contains only key.
-func oneKey(key string) KeyRange { return KeyRange{key, key + "\x00"} }
+// singleKeyRange returns the range that contains only key.
+func singleKeyRange(key string) KeyRange { return KeyRange{key, key + "\x00"} }
 
-// isOneKey reports whether r contains exactly one key.
-func (r KeyRange) isOneKey() bool {
+// isSingleKey reports whether r contains exactly one key.
+func (r KeyRange) isSingleKey() bool {
 	return len(r.To) == len(r.From)+1 && r.To[len(r.From)] == 0 && r.To[:len(r.From)] == r.From
 }
 
 // watchIndex maps a key to its watchers. Single-key watchers are added and removed in constant
 // time, because they are numerous: every lock waiter has one.
 type watchIndex struct {
-	keys map[string]map[*watcher]struct{}
-	// wide is the set of watchers with a multi-key range.
-	wide map[*watcher]struct{}
+	keyWatchers map[string]map[*watcher]struct{}
+	// rangeWatchers is the set of watchers with a multi-key range.
+	rangeWatchers map[*watcher]struct{}
 	// ranges is an interval tree of the multi-key ranges. It is reset to nil when they change, and
 	// rebuilt by find.
 	ranges *rangeIndex
 }
 
 func newWatchIndex() *watchIndex {
-	return &watchIndex{keys: make(map[string]map[*watcher]struct{}), wide: make(map[*watcher]struct{})}
+	return &watchIndex{keyWatchers: make(map[string]map[*watcher]struct{}), rangeWatchers: make(map[*watcher]struct{})}
 }
 
 func (x *watchIndex) add(w *watcher) {
 	for _, r := range w.ranges {
-		if !r.isOneKey() {
-			x.wide[w], x.ranges = struct{}{}, nil
+		if !r.isSingleKey() {
+			x.rangeWatchers[w], x.ranges = struct{}{}, nil
 			continue
 		}
-		if x.keys[r.From] == nil {
-			x.keys[r.From] = make(map[*watcher]struct{})
+		if x.keyWatchers[r.From] == nil {
+			x.keyWatchers[r.From] = make(map[*watcher]struct{})
 		}
-		x.keys[r.From][w] = struct{}{}
+		x.keyWatchers[r.From][w] = struct{}{}
 	}
 }
 
 func (x *watchIndex) remove(w *watcher) {
 	for _, r := range w.ranges {
-		if !r.isOneKey() {
-			delete(x.wide, w)
+		if !r.isSingleKey() {
+			delete(x.rangeWatchers, w)
 			x.ranges = nil
 			continue
 		}
-		if delete(x.keys[r.From], w); len(x.keys[r.From]) == 0 {
-			delete(x.keys, r.From)
+		if delete(x.keyWatchers[r.From], w); len(x.keyWatchers[r.From]) == 0 {
+			delete(x.keyWatchers, r.From)
 		}
 	}
 }
@@ -66,9 +66,9 @@ func (x *watchIndex) remove(w *watcher) {
 // find calls found for each watcher of key, possibly more than once per watcher.
 func (x *watchIndex) find(key string, found func(*watcher)) {
 	if x.ranges == nil {
-		x.ranges = newRangeIndex(x.wide)
+		x.ranges = newRangeIndex(x.rangeWatchers)
 	}
-	for w := range x.keys[key] {
+	for w := range x.keyWatchers[key] {
 		found(w)
 	}
 	x.ranges.find(key, found)
@@ -91,7 +91,7 @@ func newRangeIndex(watchers map[*watcher]struct{}) *rangeIndex {
 	x := &rangeIndex{}
 	for w := range watchers {
 		for _, r := range w.ranges {
-			if r.isOneKey() {
+			if r.isSingleKey() {
 				continue
 			}
 			x.entries = append(x.entries, indexEntry{KeyRange: r, watcher: w})

@@ -18,22 +18,22 @@ type KeyWatcher struct {
 func (h *Hub) WatchKeys(since state.View, filter func(*state.Change) bool, keys ...string) *KeyWatcher {
 	ranges := make([]KeyRange, len(keys))
 	for i, key := range keys {
-		ranges[i] = oneKey(key)
+		ranges[i] = singleKeyRange(key)
 	}
 	c := &KeyWatcher{hub: h}
-	c.begin(ranges, filter, since.Revision())
+	c.startWatcher(ranges, filter, since.Revision())
 	return c
 }
 
-// begin registers the underlying watcher. New watchers start as lagging, so it signals wake to make
-// Next catch up from the feed.
-func (c *KeyWatcher) begin(ranges []KeyRange, filter func(*state.Change) bool, since uint64) {
-	c.watcher = c.hub.watchIf(ranges, filter, since+1)
+// startWatcher registers the underlying watcher. New watchers start as lagging, so it signals wake
+// to make Next catch up from the feed.
+func (c *KeyWatcher) startWatcher(ranges []KeyRange, filter func(*state.Change) bool, since uint64) {
+	c.watcher = c.hub.addFilteredWatcher(ranges, filter, since+1)
 	c.watcher.wake <- struct{}{}
 }
 
 // Close removes the watcher from its hub.
-func (c *KeyWatcher) Close() { c.hub.remove(c.watcher) }
+func (c *KeyWatcher) Close() { c.hub.removeWatcher(c.watcher) }
 
 // Next waits for a change. It returns false if timer fires first.
 func (c *KeyWatcher) Next(ctx context.Context, timer <-chan time.Time) (changed bool, err error) {
@@ -57,13 +57,13 @@ func (c *KeyWatcher) Next(ctx context.Context, timer <-chan time.Time) (changed 
 // compacted, it restarts the watcher and conservatively returns true.
 func (c *KeyWatcher) drain(ctx context.Context) (changed bool, err error) {
 	for {
-		next, err := c.watcher.take(ctx)
+		next, err := c.watcher.nextBatch(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return false, ctx.Err()
 		case err != nil:
-			c.hub.remove(c.watcher)
-			c.begin(c.watcher.ranges, c.watcher.filter, c.hub.source.View().Revision())
+			c.hub.removeWatcher(c.watcher)
+			c.startWatcher(c.watcher.ranges, c.watcher.filter, c.hub.source.View().Revision())
 			return true, nil
 		case next.idle:
 			return changed, nil

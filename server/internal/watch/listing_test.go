@@ -17,7 +17,7 @@ import (
 // the list fails with it after the last event.
 func countedTopic(n int, made *int, end error) Topic[metasrvpb.WatchCatalogResponse, *metasrvpb.CatalogEvent] {
 	return Topic[metasrvpb.WatchCatalogResponse, *metasrvpb.CatalogEvent]{
-		Initial: func(state.View) iter.Seq2[*metasrvpb.CatalogEvent, error] {
+		InitialEvents: func(state.View) iter.Seq2[*metasrvpb.CatalogEvent, error] {
 			return func(yield func(*metasrvpb.CatalogEvent, error) bool) {
 				for i := range n {
 					*made++
@@ -30,8 +30,8 @@ func countedTopic(n int, made *int, end error) Topic[metasrvpb.WatchCatalogRespo
 				}
 			}
 		},
-		Size: func(*metasrvpb.CatalogEvent) int { return 1 << 10 },
-		Message: func(_ state.View, h *metasrvpb.ResponseHeader, e []*metasrvpb.CatalogEvent, revision uint64) *metasrvpb.WatchCatalogResponse {
+		EventSize: func(*metasrvpb.CatalogEvent) int { return 1 << 10 },
+		NewMessage: func(_ state.View, h *metasrvpb.ResponseHeader, e []*metasrvpb.CatalogEvent, revision uint64) *metasrvpb.WatchCatalogResponse {
 			return &metasrvpb.WatchCatalogResponse{Header: h, Events: e, Revision: revision}
 		},
 	}
@@ -39,7 +39,7 @@ func countedTopic(n int, made *int, end error) Topic[metasrvpb.WatchCatalogRespo
 
 // readAll reads a list to its end, and returns the number of events. It fails if an event is
 // missing or repeated.
-func readAll(t *testing.T, l *listReader) (events int) {
+func readAll(t *testing.T, l *listingReader) (events int) {
 	t.Helper()
 	for i := 0; ; i++ {
 		page, last, err := l.next(t.Context())
@@ -77,10 +77,10 @@ func TestBeginningsAreShared(t *testing.T) {
 				return newListing(countedTopic(n, &made, nil), fixedRevision{revision: 7})
 			}
 			var lists Listings
-			stays := lists.join(0, begin)
+			stays := lists.newReader(0, begin)
 			var wg sync.WaitGroup
 			for range 20 {
-				l := lists.join(7, begin)
+				l := lists.newReader(7, begin)
 				wg.Go(func() {
 					defer l.close()
 					if got := readAll(t, l); got != n {
@@ -92,7 +92,7 @@ func TestBeginningsAreShared(t *testing.T) {
 			if made != n || begun != 1 {
 				t.Errorf("%d events were made in %d lists, want %d in one", made, begun, n)
 			}
-			newer := lists.join(8, begin)
+			newer := lists.newReader(8, begin)
 			if newer.list == stays.list {
 				t.Error("a watch got a list from before what it has seen")
 			}
@@ -110,7 +110,7 @@ func TestListThatFails(t *testing.T) {
 	var lists Listings
 	begin := func() *listing { return newListing(countedTopic(300, &made, broken), fixedRevision{revision: 7}) }
 	// The second reader must get the same pages.
-	for _, l := range []*listReader{lists.join(0, begin), lists.join(0, begin)} {
+	for _, l := range []*listingReader{lists.newReader(0, begin), lists.newReader(0, begin)} {
 		defer l.close()
 		for i := 0; ; i++ {
 			_, last, err := l.next(t.Context())
@@ -136,8 +136,8 @@ func TestListsKeepFewPages(t *testing.T) {
 		var lists Listings
 		begin := func() *listing {
 			topic := countedTopic(events, &made, nil)
-			message := topic.Message
-			topic.Message = func(v state.View, h *metasrvpb.ResponseHeader, e []*metasrvpb.CatalogEvent, revision uint64) *metasrvpb.WatchCatalogResponse {
+			message := topic.NewMessage
+			topic.NewMessage = func(v state.View, h *metasrvpb.ResponseHeader, e []*metasrvpb.CatalogEvent, revision uint64) *metasrvpb.WatchCatalogResponse {
 				for _, event := range e {
 					event.Change = &metasrvpb.CatalogEvent_Catalog{Catalog: &metasrvpb.CatalogInfo{Name: strings.Repeat("x", 1<<10)}}
 				}
@@ -145,7 +145,7 @@ func TestListsKeepFewPages(t *testing.T) {
 			}
 			return newListing(topic, fixedRevision{revision: 7})
 		}
-		fast, slow := lists.join(0, begin), lists.join(0, begin)
+		fast, slow := lists.newReader(0, begin), lists.newReader(0, begin)
 		defer slow.close()
 		highest := 0
 		for last := false; !last; {
@@ -155,7 +155,7 @@ func TestListsKeepFewPages(t *testing.T) {
 			}
 			highest = max(highest, fast.list.bytes)
 		}
-		if highest > 2*listingBytes {
+		if highest > 2*maxListingBufferBytes {
 			t.Errorf("the list kept %d bytes, of %d", highest, events<<10)
 		}
 		fast.close()

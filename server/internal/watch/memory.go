@@ -10,13 +10,17 @@ const (
 	maxQueueBytes, minQueueBytes, totalQueueBytes = 4 << 20, 16 << 10, 512 << 20
 )
 
-// messageBytes returns the size in bytes at which a batch of events is flushed.
-func (h *Hub) messageBytes() int { return h.share(totalMessageBytes, minMessageBytes, maxMessageBytes) }
+// flushThresholdBytes returns the size in bytes at which a batch of events is flushed.
+func (h *Hub) flushThresholdBytes() int {
+	return h.perWatcherShare(totalMessageBytes, minMessageBytes, maxMessageBytes)
+}
 
-// queueBytes returns the size limit of a watcher's queue, in bytes.
-func (h *Hub) queueBytes() int { return h.share(totalQueueBytes, minQueueBytes, maxQueueBytes) }
+// queueLimitBytes returns the size limit of a watcher's queue, in bytes.
+func (h *Hub) queueLimitBytes() int {
+	return h.perWatcherShare(totalQueueBytes, minQueueBytes, maxQueueBytes)
+}
 
-// share returns total divided by the number of watchers, clamped to [lowest, highest].
-func (h *Hub) share(total, lowest, highest int) int {
-	return min(max(total/int(max(h.count.Load(), 1)), lowest), highest)
+// perWatcherShare returns total divided by the number of watchers, clamped to [lowest, highest].
+func (h *Hub) perWatcherShare(total, lowest, highest int) int {
+	return min(max(total/int(max(h.watcherCount.Load(), 1)), lowest), highest)
 }

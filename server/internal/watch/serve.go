@@ -26,23 +26,23 @@ const (
 type Topic[M, E any] struct {
 	// Ranges lists the state key ranges to watch. They must not overlap.
 	Ranges []KeyRange
-	// Initial returns the events for the existing state, which are sent first. It is nil if the
-	// watch sends only changes.
-	Initial func(state.View) iter.Seq2[E, error]
-	// Changed converts one revision's changes within Ranges to events. The view is nil unless
+	// InitialEvents returns the events for the existing state, which are sent first. It is nil if
+	// the watch sends only changes.
+	InitialEvents func(state.View) iter.Seq2[E, error]
+	// ChangeEvents converts one revision's changes within Ranges to events. The view is nil unless
 	// WantsView is set, and may be newer than the revision.
-	Changed func(state.View, state.Revision) ([]E, error)
-	// Lists lets watches that start together share the encoded Initial events. If it is nil, each
-	// watch encodes its own.
-	Lists *Listings
-	// WantsView must be set if Changed needs a view. It is opt-in, because taking a view causes
-	// copy-on-write overhead.
+	ChangeEvents func(state.View, state.Revision) ([]E, error)
+	// Listings lets watches that start together share the encoded initial events. If it is nil,
+	// each watch encodes its own.
+	Listings *Listings
+	// WantsView must be set if ChangeEvents needs a view. It is opt-in, because taking a view
+	// causes copy-on-write overhead.
 	WantsView bool
-	// Size returns the approximate size of an event in a message, in bytes.
-	Size func(E) int
-	// Message builds a response from events. revision is the client's resume point, or 0 if the
+	// EventSize returns the approximate size of an event in a message, in bytes.
+	EventSize func(E) int
+	// NewMessage builds a response from events. revision is the client's resume point, or 0 if the
 	// current revision continues in the next message.
-	Message func(view state.View, h *metasrvpb.ResponseHeader, events []E, revision uint64) *M
+	NewMessage func(view state.View, h *metasrvpb.ResponseHeader, events []E, revision uint64) *M
 }
 
 // Serve streams the changes of t, starting at the revision from. If from is 0, it first sends the
@@ -58,18 +58,18 @@ func Serve[M, E any](
 	m := &batcher[M, E]{Topic: t, hub: h}
 	if from > 0 {
 		return m.serve(ctx, stream, from, func() error {
-			m.sender.watcher.resume.Store(from)
+			m.sender.watcher.resumeRevision.Store(from)
 			return nil
 		})
 	}
-	if t.Lists == nil || t.Initial == nil {
-		return m.serve(ctx, stream, view.Revision()+1, func() error { return m.begin(ctx, view) })
+	if t.Listings == nil || t.InitialEvents == nil {
+		return m.serve(ctx, stream, view.Revision()+1, func() error { return m.sendInitialState(ctx, view) })
 	}
-	list := t.Lists.join(header.GetMinRevision(), func() *listing { return newListing(t, view) })
+	list := t.Listings.newReader(header.GetMinRevision(), func() *listing { return newListing(t, view) })
 	defer list.close()
 	return m.serve(ctx, stream, list.revision()+1, func() error {
 		defer list.close()
-		return m.beginShared(ctx, list)
+		return m.sendSharedListing(ctx, list)
 	})
 }
 
@@ -78,14 +78,14 @@ func Serve[M, E any](
 func (m *batcher[M, E]) serve(
 	ctx context.Context, stream grpc.ServerStreamingServer[M], from uint64, begin func() error,
 ) error {
-	w := m.hub.watch(m.Ranges, from)
-	defer m.hub.remove(w)
+	w := m.hub.addWatcher(m.Ranges, from)
+	defer m.hub.removeWatcher(w)
 	m.sender = newSender(stream, w)
 	defer m.sender.close()
 	if err := begin(); err != nil {
 		return err
 	}
-	return m.follow(ctx, w)
+	return m.streamChanges(ctx, w)
 }
 
 // batcher groups the events of a watch into messages, and sends them.
@@ -100,12 +100,12 @@ type batcher[M, E any] struct {
 	sentRevision uint64
 }
 
-// begin sends the topic's Initial events, if any, and the revision of view. The client can resume
-// only after the last of these messages.
-func (m *batcher[M, E]) begin(ctx context.Context, view state.View) error {
+// sendInitialState sends the topic's initial events, if any, and the revision of view. The client
+// can resume only after the last of these messages.
+func (m *batcher[M, E]) sendInitialState(ctx context.Context, view state.View) error {
 	m.sentRevision = view.Revision()
-	if m.Initial != nil {
-		for e, err := range m.Initial(view) {
+	if m.InitialEvents != nil {
+		for e, err := range m.InitialEvents(view) {
 			if err != nil {
 				return err
 			}
@@ -117,30 +117,30 @@ func (m *batcher[M, E]) begin(ctx context.Context, view state.View) error {
 	return m.send(ctx, view, view.Revision())
 }
 
-// beginShared sends the initial state from a listing shared with other watches.
-func (m *batcher[M, E]) beginShared(ctx context.Context, list *listReader) error {
+// sendSharedListing sends the initial state from a listing shared with other watches.
+func (m *batcher[M, E]) sendSharedListing(ctx context.Context, list *listingReader) error {
 	m.sentRevision = list.revision()
 	for {
 		page, last, err := list.next(ctx)
 		if err != nil {
 			return err
 		}
-		if err := m.sender.send(ctx, respond.Encoded(any(new(M)).(proto.Message), &metasrvpb.ResponseHeader{Revision: m.sentRevision}, page)); err != nil {
+		if err := m.sender.send(ctx, respond.NewPreEncoded(any(new(M)).(proto.Message), &metasrvpb.ResponseHeader{Revision: m.sentRevision}, page)); err != nil {
 			return err
 		}
 		if last {
-			m.sender.watcher.resume.Store(m.sentRevision + 1)
+			m.sender.watcher.resumeRevision.Store(m.sentRevision + 1)
 			return nil
 		}
 	}
 }
 
-// follow streams changes and progress notifications until the watch fails or ctx is done.
-func (m *batcher[M, E]) follow(ctx context.Context, w *watcher) error {
+// streamChanges streams changes and progress notifications until the watch fails or ctx is done.
+func (m *batcher[M, E]) streamChanges(ctx context.Context, w *watcher) error {
 	progress := time.NewTicker(ProgressInterval)
 	defer progress.Stop()
 	for {
-		next, err := w.take(ctx)
+		next, err := w.nextBatch(ctx)
 		if err != nil {
 			return err
 		}
@@ -157,7 +157,7 @@ func (m *batcher[M, E]) follow(ctx context.Context, w *watcher) error {
 		case <-w.wake:
 		case <-w.canceled:
 		case <-progress.C:
-			if err := m.hub.source.CheckCurrent(ctx); err != nil {
+			if err := m.hub.source.CheckUpToDate(ctx); err != nil {
 				return err
 			}
 			if err := m.sendProgress(ctx, w); err != nil {
@@ -174,7 +174,7 @@ func (m *batcher[M, E]) follow(ctx context.Context, w *watcher) error {
 func (m *batcher[M, E]) sendRevisions(ctx context.Context, t batch) error {
 	view := m.view()
 	for i, r := range t.revisions {
-		events, err := m.Changed(view, r)
+		events, err := m.ChangeEvents(view, r)
 		if err != nil {
 			return err
 		}
@@ -188,7 +188,7 @@ func (m *batcher[M, E]) sendRevisions(ctx context.Context, t batch) error {
 		switch {
 		case last && len(m.events) > 0:
 			err = m.send(ctx, view, t.upTo)
-		case m.bytes >= m.hub.messageBytes()/2:
+		case m.bytes >= m.hub.flushThresholdBytes()/2:
 			err = m.send(ctx, view, r.Number)
 		}
 		if err != nil {
@@ -199,7 +199,7 @@ func (m *batcher[M, E]) sendRevisions(ctx context.Context, t batch) error {
 }
 
 func (m *batcher[M, E]) sendProgress(ctx context.Context, w *watcher) error {
-	next, err := w.take(ctx)
+	next, err := w.nextBatch(ctx)
 	if err != nil {
 		return err
 	}
@@ -218,25 +218,25 @@ func (m *batcher[M, E]) view() state.View {
 
 // add appends e to the pending message, flushing that message first if it is full.
 func (m *batcher[M, E]) add(ctx context.Context, view state.View, e E) error {
-	if m.bytes >= m.hub.messageBytes() {
+	if m.bytes >= m.hub.flushThresholdBytes() {
 		if err := m.send(ctx, view, 0); err != nil {
 			return err
 		}
 	}
 	m.events = append(m.events, e)
-	m.bytes += m.Size(e)
+	m.bytes += m.EventSize(e)
 	return nil
 }
 
 func (m *batcher[M, E]) send(ctx context.Context, view state.View, revision uint64) error {
 	m.sentRevision = max(m.sentRevision, revision)
-	message := m.Message(view, &metasrvpb.ResponseHeader{Revision: m.sentRevision}, m.events, revision)
+	message := m.NewMessage(view, &metasrvpb.ResponseHeader{Revision: m.sentRevision}, m.events, revision)
 	m.events, m.bytes = m.events[:0:0], 0
 	if err := m.sender.send(ctx, message); err != nil {
 		return err
 	}
 	if revision > 0 {
-		m.sender.watcher.resume.Store(revision + 1)
+		m.sender.watcher.resumeRevision.Store(revision + 1)
 	}
 	return nil
 }
@@ -244,14 +244,14 @@ func (m *batcher[M, E]) send(ctx context.Context, view state.View, revision uint
 // sender sends a watch's messages from a separate goroutine, so that the watch can be cancelled
 // while SendMsg blocks. When the handler returns, the stream closes and unblocks the goroutine.
 type sender struct {
-	watcher  *watcher
-	messages chan any
-	sent     chan error
-	stall    *time.Timer
+	watcher    *watcher
+	messages   chan any
+	sent       chan error
+	stallTimer *time.Timer
 }
 
 func newSender(stream grpc.ServerStream, w *watcher) *sender {
-	o := &sender{watcher: w, messages: make(chan any), sent: make(chan error, 1), stall: time.NewTimer(sendTimeout)}
+	o := &sender{watcher: w, messages: make(chan any), sent: make(chan error, 1), stallTimer: time.NewTimer(sendTimeout)}
 	w.hub.source.Go(func() {
 		for m := range o.messages {
 			o.sent <- stream.SendMsg(m)
@@ -262,23 +262,23 @@ func newSender(stream grpc.ServerStream, w *watcher) *sender {
 
 // close makes the goroutine exit once its current SendMsg returns.
 func (o *sender) close() {
-	o.stall.Stop()
+	o.stallTimer.Stop()
 	close(o.messages)
 }
 
 // send returns when gRPC has accepted the message. After an error, the caller must not send again.
 func (o *sender) send(ctx context.Context, m any) error {
-	o.watcher.sending.Store(1 + o.watcher.hub.changed.Load())
-	defer o.watcher.sending.Store(0)
+	o.watcher.sendStartOffset.Store(1 + o.watcher.hub.dispatchedBytes.Load())
+	defer o.watcher.sendStartOffset.Store(0)
 	o.messages <- m
-	o.stall.Reset(sendTimeout)
+	o.stallTimer.Reset(sendTimeout)
 	select {
 	case err := <-o.sent:
 		return err
 	case <-o.watcher.canceled:
-		return o.watcher.cause()
-	case <-o.stall.C:
-		return o.watcher.errSlow("it has taken no message for %s", sendTimeout)
+		return o.watcher.cancelCause()
+	case <-o.stallTimer.C:
+		return o.watcher.slowWatcherError("it has taken no message for %s", sendTimeout)
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Shared holds the caches that all watches of one topic share.
-type Shared[E any] struct {
+// TopicCaches holds the caches that all watches of one topic share.
+type TopicCaches[E any] struct {
 	Listings Listings
 	Cache    EventCache[E]
 }
@@ -27,16 +27,16 @@ type Listings struct {
 // then catch up on all later changes from the feed.
 const maxListingAge = time.Second
 
-// join returns a reader, which the caller must close. It reuses the current listing if that is
+// newReader returns a reader, which the caller must close. It reuses the current listing if that is
 // recent, still buffers page 0, and has a revision >= lowest. Otherwise it calls begin to create a
 // listing.
-func (l *Listings) join(lowest uint64, begin func() *listing) *listReader {
+func (l *Listings) newReader(lowest uint64, begin func() *listing) *listingReader {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := &listReader{lists: l, list: l.current}
-	if l.current == nil || l.current.revision < lowest || time.Since(l.current.began) > maxListingAge || !l.current.join(r) {
+	r := &listingReader{lists: l, list: l.current}
+	if l.current == nil || l.current.revision < lowest || time.Since(l.current.createdAt) > maxListingAge || !l.current.addReader(r) {
 		r.list = begin()
-		r.list.join(r)
+		r.list.addReader(r)
 		l.current = r.list
 	}
 	return r
@@ -45,7 +45,7 @@ func (l *Listings) join(lowest uint64, begin func() *listing) *listReader {
 // newListing returns a listing of t's initial events in view. Only the last page carries a resume
 // revision.
 func newListing[M, E any](t Topic[M, E], view state.View) *listing {
-	next, stop := iter.Pull2(t.Initial(view))
+	next, stop := iter.Pull2(t.InitialEvents(view))
 	revision := view.Revision()
 	var ahead *E
 	produce := func() ([]byte, bool, error) {
@@ -57,7 +57,7 @@ func newListing[M, E any](t Topic[M, E], view state.View) *listing {
 			}
 			if ahead != nil {
 				events = append(events, *ahead)
-				size += t.Size(*ahead)
+				size += t.EventSize(*ahead)
 				ahead = nil
 			}
 			if !ok {
@@ -72,14 +72,14 @@ func newListing[M, E any](t Topic[M, E], view state.View) *listing {
 		}
 	}
 	return &listing{
-		revision: revision, began: time.Now(), produce: produce, stop: stop, restart: func() *listing { return newListing(t, view) },
-		readers: map[*listReader]struct{}{}, dropped: make(chan struct{}),
+		revision: revision, createdAt: time.Now(), produce: produce, stop: stop, restart: func() *listing { return newListing(t, view) },
+		readers: map[*listingReader]struct{}{}, dropped: make(chan struct{}),
 	}
 }
 
 // encode returns an encoded message without its header.
 func (t Topic[M, E]) encode(view state.View, events []E, revision uint64) ([]byte, error) {
-	return proto.Marshal(any(t.Message(view, nil, events, revision)).(proto.Message))
+	return proto.Marshal(any(t.NewMessage(view, nil, events, revision)).(proto.Message))
 }
 
 // EventCache caches the events of the latest revisions for all watches of a topic.
@@ -93,12 +93,12 @@ type EventCache[E any] struct {
 
 // Events returns the cached events of r, computing them with the given function on a miss. The
 // caller must not modify the events.
-func (m *EventCache[E]) Events(view state.View, r state.Revision, make func(state.View, state.Revision) ([]E, error)) ([]E, error) {
+func (m *EventCache[E]) Events(view state.View, r state.Revision, compute func(state.View, state.Revision) ([]E, error)) ([]E, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	slot := &m.latest[r.Number%uint64(len(m.latest))]
 	if slot.number != r.Number || r.Number == 0 {
-		events, err := make(view, r)
+		events, err := compute(view, r)
 		if err != nil {
 			return nil, err
 		}

@@ -22,25 +22,25 @@ type watcher struct {
 	// collected accumulates this watcher's changes in the revision being dispatched. Only the hub
 	// accesses it.
 	collected []state.Change
-	// sending is 1 + the hub's dispatched byte total at the start of the current send, or 0 if no
-	// send is in progress.
-	sending atomic.Uint64
-	// resume is the revision from which the client can resume. 0 means that it must restart from
-	// the initial state.
-	resume atomic.Uint64
+	// sendStartOffset is 1 + the hub's dispatched byte total at the start of the current send, or 0
+	// if no send is in progress.
+	sendStartOffset atomic.Uint64
+	// resumeRevision is the revision from which the client can resume. 0 means that it must restart
+	// from the initial state.
+	resumeRevision atomic.Uint64
 
-	mu      sync.Mutex
-	queue   []state.Revision
-	queued  int
-	lagging bool
-	// next is the first revision that the watcher has not consumed yet.
-	next uint64
-	err  error
+	mu          sync.Mutex
+	queue       []state.Revision
+	queuedBytes int
+	lagging     bool
+	// nextRevision is the first revision that the watcher has not consumed yet.
+	nextRevision uint64
+	err          error
 }
 
-// errSlow returns the error for a watch whose client reads too slowly.
-func (w *watcher) errSlow(reason string, args ...any) error {
-	resume := w.resume.Load()
+// slowWatcherError returns the error for a watch whose client reads too slowly.
+func (w *watcher) slowWatcherError(reason string, args ...any) error {
+	resume := w.resumeRevision.Load()
 	how := fmt.Sprintf("go on from revision %d", resume)
 	if resume == 0 {
 		how = "begin again"
@@ -57,14 +57,14 @@ func (w *watcher) push(r state.Revision) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
-	case w.lagging || w.err != nil || r.Number < w.next:
+	case w.lagging || w.err != nil || r.Number < w.nextRevision:
 		return
-	case len(w.queue) > 0 && w.queued+size > w.hub.queueBytes():
-		w.lagging, w.next = true, w.queue[0].Number
-		w.queue, w.queued = nil, 0
+	case len(w.queue) > 0 && w.queuedBytes+size > w.hub.queueLimitBytes():
+		w.lagging, w.nextRevision = true, w.queue[0].Number
+		w.queue, w.queuedBytes = nil, 0
 	default:
 		w.queue = append(w.queue, r)
-		w.queued += size
+		w.queuedBytes += size
 	}
 	select {
 	case w.wake <- struct{}{}:
@@ -76,7 +76,7 @@ func (w *watcher) push(r state.Revision) {
 func (w *watcher) cancel(reason error) {
 	if w.err == nil {
 		w.err = reason
-		w.queue, w.queued = nil, 0
+		w.queue, w.queuedBytes = nil, 0
 		close(w.canceled)
 	}
 }
@@ -91,30 +91,31 @@ type batch struct {
 	idle bool
 }
 
-// take returns the watcher's pending changes, from its queue or, if it is lagging, from the feed.
-func (w *watcher) take(ctx context.Context) (batch, error) {
+// nextBatch returns the watcher's pending changes, from its queue or, if it is lagging, from the
+// feed.
+func (w *watcher) nextBatch(ctx context.Context) (batch, error) {
 	// Load the dispatched revision before reading the queue, so that the queue is complete up to
 	// that revision.
-	done := w.hub.done.Load()
+	done := w.hub.dispatchedRevision.Load()
 	w.mu.Lock()
 	if w.err == nil && w.lagging {
-		next := w.next
+		next := w.nextRevision
 		w.mu.Unlock()
-		return w.takeFromFeed(ctx, next)
+		return w.nextBatchFromFeed(ctx, next)
 	}
 	defer w.mu.Unlock()
 	revisions := w.queue
-	w.queue, w.queued = nil, 0
+	w.queue, w.queuedBytes = nil, 0
 	if len(revisions) > 0 {
 		done = revisions[len(revisions)-1].Number
 	}
-	w.next = max(w.next, done+1)
-	return batch{revisions: revisions, upTo: w.next - 1, idle: len(revisions) == 0}, w.err
+	w.nextRevision = max(w.nextRevision, done+1)
+	return batch{revisions: revisions, upTo: w.nextRevision - 1, idle: len(revisions) == 0}, w.err
 }
 
-// takeFromFeed reads the feed for a lagging watcher. If the watcher has caught up with the hub, it
-// becomes synced.
-func (w *watcher) takeFromFeed(ctx context.Context, next uint64) (batch, error) {
+// nextBatchFromFeed reads the feed for a lagging watcher. If the watcher has caught up with the
+// hub, it becomes synced.
+func (w *watcher) nextBatchFromFeed(ctx context.Context, next uint64) (batch, error) {
 	if w.trySync(next) {
 		return batch{upTo: next - 1}, nil
 	}
@@ -132,13 +133,13 @@ func (w *watcher) takeFromFeed(ctx context.Context, next uint64) (batch, error) 
 			}
 		}
 		next = read[i].Number + 1
-		if size > w.hub.messageBytes() {
+		if size > w.hub.flushThresholdBytes() {
 			break
 		}
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.next = next
+	w.nextRevision = next
 	return batch{revisions: revisions, upTo: next - 1}, w.err
 }
 
@@ -146,7 +147,7 @@ func (w *watcher) takeFromFeed(ctx context.Context, next uint64) (batch, error) 
 func (w *watcher) trySync(next uint64) bool {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
-	if next < w.hub.next {
+	if next < w.hub.nextRevision {
 		return false
 	}
 	w.mu.Lock()
@@ -155,15 +156,15 @@ func (w *watcher) trySync(next uint64) bool {
 	return true
 }
 
-// wants reports whether c passes the watcher's filter. It doesn't check the key ranges.
-func (w *watcher) wants(c *state.Change) bool { return w.filter == nil || w.filter(c) }
+// passesFilter reports whether c passes the watcher's filter. It doesn't check the key ranges.
+func (w *watcher) passesFilter(c *state.Change) bool { return w.filter == nil || w.filter(c) }
 
 // filterRevision returns r reduced to the changes that match w. It returns false if none match.
 func (w *watcher) filterRevision(r *state.Revision) (state.Revision, bool) {
 	var changes []state.Change
 	for i := range r.Changes {
 		for _, watched := range w.ranges {
-			if watched.contains(r.Changes[i].Key) && w.wants(&r.Changes[i]) {
+			if watched.contains(r.Changes[i].Key) && w.passesFilter(&r.Changes[i]) {
 				changes = append(changes, r.Changes[i])
 				break
 			}
@@ -172,8 +173,8 @@ func (w *watcher) filterRevision(r *state.Revision) (state.Revision, bool) {
 	return state.Revision{Number: r.Number, Changes: changes}, len(changes) > 0
 }
 
-// cause returns the error with which the hub cancelled the watch.
-func (w *watcher) cause() error {
+// cancelCause returns the error with which the hub cancelled the watch.
+func (w *watcher) cancelCause() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.err

@@ -23,9 +23,9 @@ const (
 	maxIdleConns = 100
 )
 
-// limitHTTP sets timeouts and connection limits on s. Above maxConns, it closes the least recently
+// withLimits sets timeouts and connection limits on s. Above maxConns, it closes the least recently
 // active connection. It never rejects a new one, because health probes must always get through.
-func limitHTTP(s *http.Server, maxConns int) *http.Server {
+func withLimits(s *http.Server, maxConns int) *http.Server {
 	s.ReadHeaderTimeout, s.ReadTimeout, s.IdleTimeout = readHeaderTimeout, readTimeout, idleTimeout
 	open := &httpConns{maxConns: maxConns}
 	s.ConnState = open.track

@@ -26,7 +26,7 @@ type httpPort struct {
 // onHTTPPort calls use for each HTTP port of a member.
 func onHTTPPort(t *testing.T, use func(t *testing.T, p *httpPort)) {
 	allowAll := func(_ string, next http.Handler) http.Handler { return next }
-	checks := func() []monitor.Check { return nil }
+	checks := func() []monitor.CheckResult { return nil }
 	for name, s := range map[string]func() *http.Server{
 		"http": func() *http.Server {
 			return NewServer(checks, checks, http.NotFoundHandler(), prometheus.NewRegistry(), allowAll)

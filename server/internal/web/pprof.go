@@ -9,7 +9,7 @@ import (
 
 // NewProfiler returns the pprof server. Profiling exposes internals and can slow the process, so it
 // uses a separate loopback port that is off by default.
-func NewProfiler(guard Guard) *http.Server {
+func NewProfiler(guard AuthMiddleware) *http.Server {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 	mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
@@ -17,5 +17,5 @@ func NewProfiler(guard Guard) *http.Server {
 	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	// Set no WriteTimeout, because the client chooses the duration of a profile or trace.
-	return limitHTTP(&http.Server{Handler: guard("GET /debug/pprof/", mux)}, admit.OpenFileBudget().MaxHTTP()/4+1)
+	return withLimits(&http.Server{Handler: guard("GET /debug/pprof/", mux)}, admit.OpenFileBudget().MaxHTTPConns()/4+1)
 }

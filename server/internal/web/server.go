@@ -12,30 +12,30 @@ import (
 	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
-// maxScrapes limits concurrent /metrics requests, because each uses about 1 MB. Excess requests get
-// 503.
-const maxScrapes = 16
+// maxConcurrentScrapes limits concurrent /metrics requests, because each uses about 1 MB. Excess
+// requests get 503.
+const maxConcurrentScrapes = 16
 
-// Guard wraps the handler of a method, such as "GET /metrics", with access control.
-type Guard func(method string, next http.Handler) http.Handler
+// AuthMiddleware wraps the handler of a method, such as "GET /metrics", with access control.
+type AuthMiddleware func(method string, next http.Handler) http.Handler
 
 // NewServer returns the server for health checks and metrics. health serves monitor.HealthPath.
-func NewServer(live, ready func() []monitor.Check, health http.Handler, metrics prometheus.Gatherer, guard Guard) *http.Server {
+func NewServer(live, ready func() []monitor.CheckResult, health http.Handler, metrics prometheus.Gatherer, guard AuthMiddleware) *http.Server {
 	mux := http.NewServeMux()
 	for method, handler := range map[string]http.Handler{
 		"GET /livez":                checkHandler("livez", live),
 		"GET /readyz":               checkHandler("readyz", ready),
 		"GET " + monitor.HealthPath: health,
-		"GET /metrics":              promhttp.HandlerFor(metrics, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes}),
+		"GET /metrics":              promhttp.HandlerFor(metrics, promhttp.HandlerOpts{MaxRequestsInFlight: maxConcurrentScrapes}),
 	} {
 		mux.Handle(method, guard(method, handler))
 	}
-	return limitHTTP(&http.Server{Handler: mux, WriteTimeout: writeTimeout, MaxHeaderBytes: 64 << 10}, admit.OpenFileBudget().MaxHTTP())
+	return withLimits(&http.Server{Handler: mux, WriteTimeout: writeTimeout, MaxHeaderBytes: 64 << 10}, admit.OpenFileBudget().MaxHTTPConns())
 }
 
 // checkHandler returns a handler that responds with 200 or 503. The body has one line per check, in
 // the format of Kubernetes.
-func checkHandler(name string, checks func() []monitor.Check) http.HandlerFunc {
+func checkHandler(name string, checks func() []monitor.CheckResult) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		var body strings.Builder
 		code, result := http.StatusOK, "passed"

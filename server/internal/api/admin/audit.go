@@ -21,25 +21,28 @@ func NewAudit(m Backend, budget *respond.Budget) *AuditService {
 	return &AuditService{member: m, budget: budget}
 }
 
-// tokenFormat is the format of an audit page token: the timestamp and id of the page's last record.
-const tokenFormat = "%d.%d"
+// auditPageTokenFormat is the format of an audit page token: the timestamp and id of the page's
+// last record.
+const auditPageTokenFormat = "%d.%d"
 
-func callToken(p audit.Position) string { return fmt.Sprintf(tokenFormat, p.TimeMs, p.ID) }
+func auditPageToken(p audit.Position) string {
+	return fmt.Sprintf(auditPageTokenFormat, p.TimeMs, p.ID)
+}
 
-// afterCall parses the page token of req into an audit log position. It returns zero for the first
-// page.
-func afterCall(req respond.PageRequest) (audit.Position, error) {
+// parseAuditPageToken parses the page token of req into an audit log position. It returns zero for
+// the first page.
+func parseAuditPageToken(req respond.PageRequest) (audit.Position, error) {
 	var p audit.Position
 	if token := req.GetPageToken(); token != "" {
-		if _, err := fmt.Sscanf(token, tokenFormat, &p.TimeMs, &p.ID); err != nil || callToken(p) != token {
-			return p, respond.InvalidToken(token)
+		if _, err := fmt.Sscanf(token, auditPageTokenFormat, &p.TimeMs, &p.ID); err != nil || auditPageToken(p) != token {
+			return p, respond.InvalidTokenError(token)
 		}
 	}
 	return p, nil
 }
 
 func (s *AuditService) ListCalls(ctx context.Context, req *metasrvpb.ListCallsRequest) (*metasrvpb.ListCallsResponse, error) {
-	before, err := afterCall(req)
+	before, err := parseAuditPageToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -52,13 +55,13 @@ func (s *AuditService) ListCalls(ctx context.Context, req *metasrvpb.ListCallsRe
 		return nil, err
 	}
 	defer release()
-	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
+	page := s.budget.NewPage(ctx, req.GetLimit()).WithScanRelease(release)
 	resp := &metasrvpb.ListCallsResponse{Header: view.Header()}
 	filter := audit.Filter{
 		SinceMs: req.GetSinceMs(), Who: req.GetWho(), Method: req.GetMethod(), Object: req.GetObject(), OnlyFailed: req.GetOnlyFailed(),
 	}
 	resp.NextPageToken, err = respond.Paginate(page, resp, audit.Latest(view, filter, before),
 		func(c *metasrvpb.AuditedCall) error { return page.Add(c) },
-		func(c *metasrvpb.AuditedCall) string { return callToken(audit.PositionOf(c)) })
+		func(c *metasrvpb.AuditedCall) string { return auditPageToken(audit.PositionOf(c)) })
 	return resp, err
 }

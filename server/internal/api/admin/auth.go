@@ -57,7 +57,7 @@ func (s *AuthService) CreateToken(ctx context.Context, req *metasrvpb.CreateToke
 }
 
 func (s *AuthService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensRequest) (*metasrvpb.ListTokensResponse, error) {
-	after, err := respond.AfterName(req)
+	after, err := respond.ParseNameToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -70,11 +70,11 @@ func (s *AuthService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensR
 		return nil, err
 	}
 	defer release()
-	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
+	page := s.budget.NewPage(ctx, req.GetLimit()).WithScanRelease(release)
 	resp := &metasrvpb.ListTokensResponse{Header: view.Header()}
 	tokens := slices.SortedFunc(auth.Tokens(view), func(a, b *metasrvpb.Token) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	tokens = slices.DeleteFunc(tokens, func(t *metasrvpb.Token) bool { return t.GetName() <= after })
-	resp.NextPageToken, err = respond.Paginate(page, resp, seq.Of(tokens),
+	resp.NextPageToken, err = respond.Paginate(page, resp, seq.FromSlice(tokens),
 		func(t *metasrvpb.Token) error { return page.Add(t) },
 		func(t *metasrvpb.Token) string { return respond.NameToken(t.GetName()) })
 	return resp, err
@@ -82,7 +82,7 @@ func (s *AuthService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensR
 
 func (s *AuthService) RevokeToken(ctx context.Context, req *metasrvpb.RevokeTokenRequest) (*metasrvpb.RevokeTokenResponse, error) {
 	if token := tokentext.Find(req.GetName()); token != "" {
-		return nil, s.tokenInPlaceOfName(ctx, token)
+		return nil, s.secretAsNameError(ctx, token)
 	}
 	var result storagepb.TokenResult
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_REVOKE_TOKEN, &storagepb.RevokeToken{Name: req.GetName()}, &result)
@@ -101,9 +101,9 @@ func (s *AuthService) ConfirmTokens(ctx context.Context, req *metasrvpb.ConfirmT
 	return &metasrvpb.ConfirmTokensResponse{Header: h, Confirmed: result.GetConfirmed()}, nil
 }
 
-// tokenInPlaceOfName returns the error for a request that passes a secret token where its name is
+// secretAsNameError returns the error for a request that passes a secret token where its name is
 // expected. Proposing such a request would leak the token into the raft log.
-func (s *AuthService) tokenInPlaceOfName(ctx context.Context, token string) error {
+func (s *AuthService) secretAsNameError(ctx context.Context, token string) error {
 	view, err := s.member.ReadState(ctx, nil)
 	if err != nil {
 		return err

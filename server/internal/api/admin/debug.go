@@ -18,8 +18,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
-// maxProfile is the longest duration of a CPU or mutex profile.
-const maxProfile = 5 * time.Minute
+// maxProfileDuration is the longest duration of a CPU or mutex profile.
+const maxProfileDuration = 5 * time.Minute
 
 // DefaultDebugTimeout is the default for DebugSources.Timeout.
 const DefaultDebugTimeout = 3 * time.Second
@@ -41,15 +41,15 @@ type debugFile struct {
 	write func(w io.Writer) error
 }
 
-// files returns the debug bundle's files, except the timed CPU and mutex profiles. Files that don't
-// depend on the raft node come first.
-func (d *DebugSources) files() []debugFile {
+// bundleFiles returns the debug bundle's files, except the timed CPU and mutex profiles. Files that
+// don't depend on the raft node come first.
+func (d *DebugSources) bundleFiles() []debugFile {
 	profile := func(name string) func(io.Writer) error {
 		return func(w io.Writer) error { return diagnosis.Profile(w, name) }
 	}
 	files := []debugFile{
-		{"log.txt", optionalText(d.LogLines, "the program that runs this member remembers no log lines")},
-		{"config.toml", optionalText(d.Settings, "the program that runs this member doesn't tell its settings")},
+		{"log.txt", optionalTextWriter(d.LogLines, "the program that runs this member remembers no log lines")},
+		{"config.toml", optionalTextWriter(d.Settings, "the program that runs this member doesn't tell its settings")},
 		{"goroutines.txt", diagnosis.Stacks},
 		{"goroutines.pprof", profile("goroutine")},
 		{"heap.pprof", profile("heap")},
@@ -66,7 +66,7 @@ func (d *DebugSources) files() []debugFile {
 	return files
 }
 
-func optionalText(text func() []byte, missing string) func(io.Writer) error {
+func optionalTextWriter(text func() []byte, missing string) func(io.Writer) error {
 	return func(w io.Writer) error {
 		if text == nil {
 			return metasrv.ErrNotReady.With("%s", missing)
@@ -91,8 +91,8 @@ func (d *DebugSources) writeMetrics(w io.Writer) error {
 
 // Debug streams the files of a debug bundle. The timed CPU and mutex profiles come last.
 func (s *MaintenanceService) Debug(req *metasrvpb.DebugRequest, stream grpc.ServerStreamingServer[metasrvpb.DebugResponse]) error {
-	if ms := req.GetProfileMs(); ms > uint64(maxProfile.Milliseconds()) {
-		return metasrv.InvalidArgument("profile_ms", "is %d; a profile takes at most %s", ms, maxProfile)
+	if ms := req.GetProfileMs(); ms > uint64(maxProfileDuration.Milliseconds()) {
+		return metasrv.InvalidArgument("profile_ms", "is %d; a profile takes at most %s", ms, maxProfileDuration)
 	}
 	duration := time.Duration(req.GetProfileMs()) * time.Millisecond
 	release, err := s.member.AcquireScanSlot(stream.Context(), admit.MaxDownloads)
@@ -100,7 +100,7 @@ func (s *MaintenanceService) Debug(req *metasrvpb.DebugRequest, stream grpc.Serv
 		return err
 	}
 	defer release()
-	for _, f := range s.debug.files() {
+	for _, f := range s.debug.bundleFiles() {
 		content, err := writeWithTimeout(stream.Context(), s.debug.Timeout, f.write)
 		if err := sendFile(stream, f.name, content, err); err != nil {
 			return err
@@ -147,7 +147,7 @@ func writeWithTimeout(ctx context.Context, timeout time.Duration, write func(io.
 // sendFile streams content in chunks. If failed is not nil, a final message carries that error.
 func sendFile(stream grpc.ServerStreamingServer[metasrvpb.DebugResponse], name string, content []byte, failed error) error {
 	for first := true; first && failed == nil || len(content) > 0; first = false {
-		n := min(len(content), maxChunk)
+		n := min(len(content), maxChunkBytes)
 		if err := stream.Send(&metasrvpb.DebugResponse{File: name, Chunk: content[:n]}); err != nil {
 			return err
 		}

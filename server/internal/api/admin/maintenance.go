@@ -23,7 +23,7 @@ type Backend interface {
 	AddMember(ctx context.Context, server raftfsm.Server, change raftfsm.Change) (uint64, error)
 	AnnounceMembers()
 	Barrier(ctx context.Context) (state.View, error)
-	BeginScan(ctx context.Context, view *member.Reading) (release func(), err error)
+	BeginScan(ctx context.Context, view *member.ReadView) (release func(), err error)
 	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
 	Hashes() raftfsm.Hashes
 	ID() string
@@ -31,10 +31,10 @@ type Backend interface {
 	Log() *slog.Logger
 	NotLeaderError() error
 	PromoteMember(ctx context.Context, id string, change raftfsm.Change) (uint64, error)
-	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
+	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
 	RemoveMember(ctx context.Context, id string, allowed raftfsm.Removal, change raftfsm.Change) (uint64, error)
 	RequestTransfer(ctx context.Context, id string) (string, error)
-	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.Reading, release func(), err error)
+	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
 	Snapshot() snapshot.Snapshot
 	Status() raftfsm.Status
 	Term() *member.Term
@@ -78,8 +78,8 @@ func (s *MaintenanceService) Snapshot(req *metasrvpb.SnapshotRequest, stream grp
 	return snap.Write(chunkWriter{stream})
 }
 
-// maxChunk is the maximum number of snapshot or file bytes in one stream message.
-const maxChunk = 1 << 20
+// maxChunkBytes is the maximum number of snapshot or file bytes in one stream message.
+const maxChunkBytes = 1 << 20
 
 // chunkWriter is an io.Writer that sends its data as chunks on a snapshot stream.
 type chunkWriter struct {
@@ -88,7 +88,7 @@ type chunkWriter struct {
 
 func (w chunkWriter) Write(p []byte) (int, error) {
 	for sent := 0; sent < len(p); {
-		chunk := p[sent:min(len(p), sent+maxChunk)]
+		chunk := p[sent:min(len(p), sent+maxChunkBytes)]
 		// No copy is needed, because gRPC encodes the message before Send returns.
 		if err := w.stream.Send(&metasrvpb.SnapshotResponse{Chunk: chunk}); err != nil {
 			return sent, err

@@ -13,7 +13,7 @@ import (
 
 // AddMember adds a member as a non-voter.
 func (s *MaintenanceService) AddMember(ctx context.Context, req *metasrvpb.AddMemberRequest) (*metasrvpb.AddMemberResponse, error) {
-	server, err := serverOf(req.GetId(), req.GetRaftAddr())
+	server, err := parseRaftServer(req.GetId(), req.GetRaftAddr())
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (s *MaintenanceService) RemoveMember(ctx context.Context, req *metasrvpb.Re
 
 // UpdateMember changes the raft address of a member.
 func (s *MaintenanceService) UpdateMember(ctx context.Context, req *metasrvpb.UpdateMemberRequest) (*metasrvpb.UpdateMemberResponse, error) {
-	server, err := serverOf(req.GetId(), req.GetRaftAddr())
+	server, err := parseRaftServer(req.GetId(), req.GetRaftAddr())
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (s *MaintenanceService) TransferLeadership(
 	return &metasrvpb.TransferLeadershipResponse{Header: member.HeaderAt(s.member.View()), Id: id}, nil
 }
 
-func serverOf(id, raftAddr string) (raftfsm.Server, error) {
+func parseRaftServer(id, raftAddr string) (raftfsm.Server, error) {
 	if err := member.ValidateID(id); err != nil {
 		return raftfsm.Server{}, err
 	}

@@ -23,7 +23,7 @@ import (
 // Quarantine reports whether a restored state still awaits an operator's confirmation, and which
 // replicas the confirmation would drop.
 func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.QuarantineRequest) (*metasrvpb.QuarantineResponse, error) {
-	after, err := respond.AfterID(req)
+	after, err := respond.ParseIDToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -51,9 +51,9 @@ func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quar
 	if err != nil {
 		return nil, err
 	}
-	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
-	page.Field = unknownField
-	datanodes := seq.Filter(seq.Of(nodes), func(n heartbeat.NodeStatus) bool {
+	page := s.budget.NewPage(ctx, req.GetLimit()).WithScanRelease(release)
+	page.FieldNumber = unknownReplicasField
+	datanodes := seq.Filter(seq.FromSlice(nodes), func(n heartbeat.NodeStatus) bool {
 		return uint64(n.ID) > after && heartbeat.RoleOf(n.Record) == metasrvpb.NodeRole_NODE_ROLE_DATANODE
 	})
 	resp.NextPageToken, err = respond.Paginate(page, resp, datanodes,
@@ -67,14 +67,14 @@ func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quar
 		func(n heartbeat.NodeStatus) string { return respond.IDToken(uint64(n.ID)) })
 	if err == nil && resp.NextPageToken == "" {
 		if resp.Report, err = t.Restore.Report(ctx, view, restore.MaxListed); err != nil {
-			s.budget.Drop(resp)
+			s.budget.ReleaseUnsent(resp)
 		}
 	}
 	return resp, err
 }
 
-// unknownField is the protobuf field number of the unknown replicas in QuarantineResponse.
-const unknownField = 5
+// unknownReplicasField is the protobuf field number of the unknown replicas in QuarantineResponse.
+const unknownReplicasField = 5
 
 // addUnknownReplicas adds to page the replicas that the given node reports but that are missing
 // from the state.

@@ -26,7 +26,7 @@ const sessionsField = 5
 // Sessions lists the open client sessions. Only the metasrv leader serves it, because idle times
 // are measured on the leader's clock.
 func (s *MaintenanceService) Sessions(ctx context.Context, req *metasrvpb.SessionsRequest) (*metasrvpb.SessionsResponse, error) {
-	after, err := respond.AfterID(req)
+	after, err := respond.ParseIDToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func (s *MaintenanceService) Sessions(ctx context.Context, req *metasrvpb.Sessio
 		return resp, nil
 	}
 	page := s.budget.NewPage(ctx, req.GetLimit())
-	page.Field = sessionsField
+	page.FieldNumber = sessionsField
 	sessions := seq.FromPairs(machine.SessionsBehind(view, after), func(id uint64, r *storagepb.SessionRecord) *metasrvpb.SessionInfo {
 		return &metasrvpb.SessionInfo{Session: id, IdleMs: uint64(now) - min(uint64(now), r.LastUsedMs), Results: r.Results, ResultBytes: r.ResultBytes}
 	})

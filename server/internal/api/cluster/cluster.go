@@ -25,17 +25,17 @@ import (
 type Backend interface {
 	AcquireScanSlot(ctx context.Context, limit int) (release func(), err error)
 	Barrier(ctx context.Context) (state.View, error)
-	Control() *control.Term
+	ControlTerm() *control.Term
 	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
 	Log() *slog.Logger
 	MemberInfos() []*metasrvpb.Member
 	NotLeaderError() error
 	PauseReason(view state.View) string
-	ReadAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
-	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
+	ReadAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
+	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
 	ReplicaCounter() *observed.Counter
 	ResultOfRetry(ctx context.Context, h *metasrvpb.RequestHeader, refusal error, result proto.Message) (*metasrvpb.ResponseHeader, error)
-	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.Reading, release func(), err error)
+	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
 	Status() raftfsm.Status
 	Submit(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command proto.Message) (state.Result, error)
 	Term() *member.Term
@@ -46,8 +46,8 @@ type Backend interface {
 // Monitor reports the status and the stats of the cluster. See monitor.Monitor.
 type Monitor interface {
 	Status(ctx context.Context) *metasrvpb.StatusResponse
-	Totals(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error)
-	Observe(view member.Reading, nextPage bool) (*observed.Cluster, error)
+	ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error)
+	Observe(view member.ReadView, nextPage bool) (*observed.Cluster, error)
 	GroupInfo(view state.View, g *storagepb.GroupRecord) (*metasrvpb.GroupInfo, error)
 }
 

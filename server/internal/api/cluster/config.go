@@ -24,7 +24,7 @@ func (s *Service) GetConfig(ctx context.Context, req *metasrvpb.GetConfigRequest
 	if err != nil {
 		return nil, err
 	}
-	resp := &metasrvpb.GetConfigResponse{Header: view.Header(), Config: s.configOf(c)}
+	resp := &metasrvpb.GetConfigResponse{Header: view.Header(), Config: s.toClusterConfig(c)}
 	t := s.member.Term()
 	if t == nil {
 		return resp, nil
@@ -50,7 +50,7 @@ func (s *Service) Configure(ctx context.Context, req *metasrvpb.ConfigureRequest
 	case *metasrvpb.ConfigureRequest_MaxFailedPercent:
 		command.Change = &storagepb.ConfigureCluster_MaxFailedPercent{MaxFailedPercent: change.MaxFailedPercent}
 	case *metasrvpb.ConfigureRequest_LeaseMs:
-		if err := cmp.Or(s.member.Control().CheckRecorded(), s.flags.CheckLease(change.LeaseMs)); err != nil {
+		if err := cmp.Or(s.member.ControlTerm().CheckRecorded(), s.flags.CheckLease(change.LeaseMs)); err != nil {
 			return nil, err
 		}
 		command.Change = &storagepb.ConfigureCluster_LeaseMs{LeaseMs: change.LeaseMs}
@@ -68,12 +68,12 @@ func (s *Service) Configure(ctx context.Context, req *metasrvpb.ConfigureRequest
 		return nil, err
 	}
 	s.member.Log().Info("a setting of the cluster was changed", "config", result.String())
-	return &metasrvpb.ConfigureResponse{Header: h, Config: s.configOf(result)}, nil
+	return &metasrvpb.ConfigureResponse{Header: h, Config: s.toClusterConfig(result)}, nil
 }
 
-// configOf converts the stored cluster settings to their API message. Unset values fall back to the
-// default or to this member's flag.
-func (s *Service) configOf(c *storagepb.ClusterConfig) *metasrvpb.ClusterConfig {
+// toClusterConfig converts the stored cluster settings to their API message. Unset values fall back
+// to the default or to this member's flag.
+func (s *Service) toClusterConfig(c *storagepb.ClusterConfig) *metasrvpb.ClusterConfig {
 	set := s.flags.SettingsOf(c)
 	out := &metasrvpb.ClusterConfig{
 		MaxFailedPercent: cmp.Or(c.GetMaxFailedPercent(), config.DefaultMaxFailedPercent),

@@ -13,7 +13,7 @@ import (
 )
 
 func (s *Service) ListGroups(ctx context.Context, req *metasrvpb.ListGroupsRequest) (*metasrvpb.ListGroupsResponse, error) {
-	after, err := respond.AfterName(req)
+	after, err := respond.ParseNameToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -22,7 +22,7 @@ func (s *Service) ListGroups(ctx context.Context, req *metasrvpb.ListGroupsReque
 		return nil, err
 	}
 	defer release()
-	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
+	page := s.budget.NewPage(ctx, req.GetLimit()).WithScanRelease(release)
 	resp := &metasrvpb.ListGroupsResponse{Header: view.Header()}
 	rest := seq.Filter(heartbeat.Groups(view), func(g *storagepb.GroupRecord) bool { return g.Name > after })
 	resp.NextPageToken, err = respond.Paginate(page, resp, rest,

@@ -61,7 +61,7 @@ func (s *Service) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*
 	} else if req.GetRegionId() != 0 {
 		known.Minutes, known.Hours = nil, nil // clients don't expect them for a region
 	}
-	addReport(resp, known)
+	copyLoadReport(resp, known)
 	return resp, nil
 }
 
@@ -91,7 +91,7 @@ func requestedIntervals(known history.Report, req *metasrvpb.GetLoadRequest, now
 const maxResolution = 28 * 24 * time.Hour
 
 func (s *Service) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsRequest) (*metasrvpb.ListLoadsResponse, error) {
-	after, err := respond.AfterID(req)
+	after, err := respond.ParseIDToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func (s *Service) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsRequest
 		return nil, err
 	}
 	defer release()
-	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
+	page := s.budget.NewPage(ctx, req.GetLimit()).WithScanRelease(release)
 	type table struct {
 		id      metasrv.TableID
 		regions []history.RegionSeries
@@ -133,8 +133,8 @@ func toRegionLoads(r history.RegionSeries) *metasrvpb.RegionLoads {
 	return out
 }
 
-// addReport copies the load history and forecasts from r into resp.
-func addReport(resp *metasrvpb.GetLoadResponse, r history.Report) {
+// copyLoadReport copies the load history and forecasts from r into resp.
+func copyLoadReport(resp *metasrvpb.GetLoadResponse, r history.Report) {
 	resp.Minutes, resp.Hours = toIntervals(r.Minutes), toIntervals(r.Hours)
 	for _, s := range r.Samples {
 		resp.Samples = append(resp.Samples, &metasrvpb.LoadInterval{StartMs: s.Start * 1000, Mean: toRate(s.Load)})

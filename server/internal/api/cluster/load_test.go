@@ -14,7 +14,7 @@ import (
 // Unknown errors are absent, because 0 would be a perfect forecast.
 func TestShowLoad(t *testing.T) {
 	resp := &metasrvpb.GetLoadResponse{}
-	addReport(resp, history.Report{
+	copyLoadReport(resp, history.Report{
 		Minutes: []history.Interval{{Start: 60, Mean: load.Load{Read: 1, Write: 2}, Peak: load.Load{Read: 3}}},
 		Samples: []load.Sample{{Start: 600, Load: load.Load{Write: 4}}},
 		Known:   true, Present: load.Load{Read: 5},

@@ -15,7 +15,7 @@ import (
 )
 
 func (s *Service) ListNodes(ctx context.Context, req *metasrvpb.ListNodesRequest) (*metasrvpb.ListNodesResponse, error) {
-	after, err := respond.AfterID(req)
+	after, err := respond.ParseIDToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -32,9 +32,9 @@ func (s *Service) ListNodes(ctx context.Context, req *metasrvpb.ListNodesRequest
 	if err != nil {
 		return nil, err
 	}
-	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
+	page := s.budget.NewPage(ctx, req.GetLimit()).WithScanRelease(release)
 	resp := &metasrvpb.ListNodesResponse{Header: view.Header()}
-	wanted := seq.Filter(seq.Of(statuses), func(n heartbeat.NodeStatus) bool {
+	wanted := seq.Filter(seq.FromSlice(statuses), func(n heartbeat.NodeStatus) bool {
 		return uint64(n.ID) > after && (req.GetRole() == metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED || req.GetRole() == n.Role)
 	})
 	resp.NextPageToken, err = respond.Paginate(page, resp, wanted,
@@ -114,5 +114,5 @@ func toNode(p observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node {
 }
 
 func (s *Service) Stats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error) {
-	return s.monitor.Totals(ctx, req)
+	return s.monitor.ClusterStats(ctx, req)
 }

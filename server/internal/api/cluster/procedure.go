@@ -49,7 +49,7 @@ func (s *Service) StartProcedure(ctx context.Context, req *metasrvpb.StartProced
 }
 
 func (s *Service) ListProcedures(ctx context.Context, req *metasrvpb.ListProceduresRequest) (*metasrvpb.ListProceduresResponse, error) {
-	after, err := respond.AfterID(req)
+	after, err := respond.ParseIDToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -62,11 +62,11 @@ func (s *Service) ListProcedures(ctx context.Context, req *metasrvpb.ListProcedu
 	if err != nil {
 		return nil, err
 	}
-	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
+	page := s.budget.NewPage(ctx, req.GetLimit()).WithScanRelease(release)
 	t := s.member.Term()
 	convert := procedureConverter(ctx, t, view.View)
 	resp := &metasrvpb.ListProceduresResponse{Header: view.Header()}
-	resp.NextPageToken, err = respond.Paginate(page, resp, seq.Of(list),
+	resp.NextPageToken, err = respond.Paginate(page, resp, seq.FromSlice(list),
 		func(r *storagepb.ProcedureRecord) error {
 			info, err := convert(r)
 			if err != nil {
@@ -79,7 +79,7 @@ func (s *Service) ListProcedures(ctx context.Context, req *metasrvpb.ListProcedu
 }
 
 // proceduresAfter returns the procedures that match req and have id > after, sorted by id.
-func proceduresAfter(view member.Reading, req *metasrvpb.ListProceduresRequest, after uint64) ([]*storagepb.ProcedureRecord, error) {
+func proceduresAfter(view member.ReadView, req *metasrvpb.ListProceduresRequest, after uint64) ([]*storagepb.ProcedureRecord, error) {
 	known := []iter.Seq2[*storagepb.ProcedureRecord, error]{procedure.Running(view)}
 	if req.GetEnded() {
 		known = append(known, procedure.Ended(view))
@@ -90,7 +90,7 @@ func proceduresAfter(view member.Reading, req *metasrvpb.ListProceduresRequest, 
 			if err != nil {
 				return nil, err
 			}
-			if r.Id > after && wantedProcedure(req, r) {
+			if r.Id > after && matchesProcedureFilter(req, r) {
 				list = append(list, r)
 			}
 		}
@@ -99,7 +99,7 @@ func proceduresAfter(view member.Reading, req *metasrvpb.ListProceduresRequest, 
 	return list, nil
 }
 
-func wantedProcedure(req *metasrvpb.ListProceduresRequest, r *storagepb.ProcedureRecord) bool {
+func matchesProcedureFilter(req *metasrvpb.ListProceduresRequest, r *storagepb.ProcedureRecord) bool {
 	return (req.GetRegionId() == 0 || req.GetRegionId() == r.Spec.RegionId) &&
 		(req.GetNodeId() == 0 || req.GetNodeId() == r.Spec.NodeId || req.GetNodeId() == r.Spec.TargetNodeId) &&
 		(req.GetParentId() == 0 || req.GetParentId() == r.Spec.ParentId)

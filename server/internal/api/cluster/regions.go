@@ -16,7 +16,7 @@ import (
 )
 
 func (s *Service) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsRequest) (*metasrvpb.ListRegionsResponse, error) {
-	after, err := respond.AfterID(req)
+	after, err := respond.ParseIDToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -36,21 +36,21 @@ func (s *Service) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsReq
 	if err != nil {
 		return nil, err
 	}
-	regions := s.regionList(cluster)
+	regions := s.newRegionLister(cluster)
 	regions.node, regions.onlyProblems = req.GetNodeId(), req.GetOnlyProblems()
-	page := s.budget.NewPage(ctx, req.GetLimit()).InScan(release)
+	page := s.budget.NewPage(ctx, req.GetLimit()).WithScanRelease(release)
 	defer page.Close()
 	resp := &metasrvpb.ListRegionsResponse{Header: view.Header()}
 	if req.GetTableName() == nil {
 		page.MaxScanned = catalog.MaxScanned
-		resp.NextPageToken, err = respond.Paginate(page, resp, regions.routes(index, metasrv.TableID(after)),
-			func(r router.StoredRoute) error { return regions.addStored(page, r) },
+		resp.NextPageToken, err = respond.Paginate(page, resp, regions.candidateRoutes(index, metasrv.TableID(after)),
+			func(r router.StoredRoute) error { return regions.addEncodedRoute(page, r) },
 			func(r router.StoredRoute) string { return respond.IDToken(uint64(r.Table)) })
 		return resp, err
 	}
 	record, err := router.Find(view, catalog.NameOf(req.GetTableName()))
 	if err == nil {
-		err = regions.add(page, record)
+		err = regions.addTableRegions(page, record)
 	}
 	if err != nil {
 		return nil, err
@@ -76,8 +76,8 @@ func (s *Service) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest
 	if err != nil {
 		return nil, err
 	}
-	regions := s.regionList(cluster)
-	resp := &metasrvpb.GetRegionResponse{Header: view.Header(), Region: regions.info(record, region, regions.problems.Of(record, region))}
+	regions := s.newRegionLister(cluster)
+	resp := &metasrvpb.GetRegionResponse{Header: view.Header(), Region: regions.regionInfo(record, region, regions.problems.Of(record, region))}
 	if running := procedure.OfRegion(view, id); running != 0 {
 		r, err := procedure.Get(view, running)
 		if err != nil {
@@ -90,8 +90,8 @@ func (s *Service) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest
 	return resp, nil
 }
 
-// regionList builds the RegionInfo messages of a response, reusing its buffers.
-type regionList struct {
+// regionLister builds the RegionInfo messages of a response, reusing its buffers.
+type regionLister struct {
 	*observed.Cluster
 	problems observed.Problems
 	// node and onlyProblems are the filters of the request.
@@ -104,13 +104,13 @@ type regionList struct {
 	replicas []*replicaBuffer
 }
 
-func (s *Service) regionList(c *observed.Cluster) *regionList {
-	return &regionList{Cluster: c, problems: c.Problems(s.member.PauseReason(c.View))}
+func (s *Service) newRegionLister(c *observed.Cluster) *regionLister {
+	return &regionLister{Cluster: c, problems: c.Problems(s.member.PauseReason(c.View))}
 }
 
-// routes returns the candidate routes for the filters, starting after the given table id. index may
-// be nil if no filter is set.
-func (l *regionList) routes(index *observed.Index, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
+// candidateRoutes returns the candidate routes for the filters, starting after the given table id.
+// index may be nil if no filter is set.
+func (l *regionLister) candidateRoutes(index *observed.Index, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
 	switch {
 	case l.node != 0:
 		return index.OnNode(metasrv.NodeID(l.node), after)
@@ -120,8 +120,9 @@ func (l *regionList) routes(index *observed.Index, after metasrv.TableID) iter.S
 	return router.StoredAfter(l.View, after)
 }
 
-// addStored is like add for an encoded route. It decodes only routes that may match the request.
-func (l *regionList) addStored(page *respond.Page, stored router.StoredRoute) error {
+// addEncodedRoute is like add for an encoded route. It decodes only routes that may match the
+// request.
+func (l *regionLister) addEncodedRoute(page *respond.Page, stored router.StoredRoute) error {
 	if l.node != 0 && !stored.Names(metasrv.NodeID(l.node)) {
 		return nil
 	}
@@ -132,11 +133,11 @@ func (l *regionList) addStored(page *respond.Page, stored router.StoredRoute) er
 	if err != nil {
 		return err
 	}
-	return l.add(page, router.Record{Table: table.Outline(), Route: &l.route})
+	return l.addTableRegions(page, router.Record{Table: table.Outline(), Route: &l.route})
 }
 
-// add appends the regions of table r that match the filters to page.
-func (l *regionList) add(page *respond.Page, r router.Record) error {
+// addTableRegions appends the regions of table r that match the filters to page.
+func (l *regionLister) addTableRegions(page *respond.Page, r router.Record) error {
 	for _, region := range router.RegionsByID(r.Route) {
 		if err := page.CheckContext(); err != nil {
 			return err
@@ -148,16 +149,16 @@ func (l *regionList) add(page *respond.Page, r router.Record) error {
 		if l.onlyProblems && problem == "" {
 			continue
 		}
-		if err := page.Add(l.info(r, region, problem)); err != nil {
+		if err := page.Add(l.regionInfo(r, region, problem)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// info converts region to its API message. The next call overwrites the result, so the caller must
-// encode it first.
-func (l *regionList) info(r router.Record, region *storagepb.RegionRecord, problem string) *metasrvpb.RegionInfo {
+// regionInfo converts region to its API message. The next call overwrites the result, so the caller
+// must encode it first.
+func (l *regionLister) regionInfo(r router.Record, region *storagepb.RegionRecord, problem string) *metasrvpb.RegionInfo {
 	info := &l.region
 	info.RegionId = region.GetRegionId()
 	info.TableName = r.Table.GetName()
@@ -172,7 +173,7 @@ func (l *regionList) info(r router.Record, region *storagepb.RegionRecord, probl
 		if i == len(l.replicas) {
 			l.replicas = append(l.replicas, &replicaBuffer{})
 		}
-		info.Replicas = append(info.Replicas, l.replica(l.replicas[i], region, replica))
+		info.Replicas = append(info.Replicas, l.fillReplica(l.replicas[i], region, replica))
 	}
 	return info
 }
@@ -183,9 +184,9 @@ type replicaBuffer struct {
 	stat metasrvpb.RegionStat
 }
 
-// replica converts r to its API message, using out as storage. It overwrites the previous content
-// of out.
-func (l *regionList) replica(out *replicaBuffer, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) *metasrvpb.Replica {
+// fillReplica converts r to its API message, using out as storage. It overwrites the previous
+// content of out.
+func (l *regionLister) fillReplica(out *replicaBuffer, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) *metasrvpb.Replica {
 	node := metasrv.NodeID(r.GetNodeId())
 	out.ReplicaId = r.GetReplicaId()
 	out.Peer = l.Peer(node)

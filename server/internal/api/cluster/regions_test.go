@@ -11,10 +11,10 @@ import (
 
 // A list must not examine regions that its filters exclude.
 func TestFiltersComeBeforeTheWork(t *testing.T) {
-	regions := &regionList{node: 2} // without a cluster, examining a region would panic
+	regions := &regionLister{node: 2} // without a cluster, examining a region would panic
 	route := &storagepb.RouteRecord{Regions: []*storagepb.RegionRecord{{RegionId: 1, Replicas: []*storagepb.ReplicaRecord{{NodeId: 1}}}}}
 	page := respond.NewBudget(nil).NewPage(t.Context(), 0)
-	if err := errors.Join(regions.addStored(page, router.StoredRoute{}), regions.add(page, router.Record{Route: route})); err != nil || page.Count != 0 {
+	if err := errors.Join(regions.addEncodedRoute(page, router.StoredRoute{}), regions.addTableRegions(page, router.Record{Route: route})); err != nil || page.Count != 0 {
 		t.Errorf("%d regions of a node without any, %v", page.Count, err)
 	}
 }

@@ -24,16 +24,18 @@ func (s *Service) WatchNodes(req *metasrvpb.WatchNodesRequest, stream grpc.Serve
 	}
 	t := watch.Topic[metasrvpb.WatchNodesResponse, *metasrvpb.NodeEvent]{
 		Ranges: []watch.KeyRange{watch.PrefixRange(heartbeat.NodePrefix)},
-		Changed: func(_ state.View, r state.Revision) ([]*metasrvpb.NodeEvent, error) {
+		ChangeEvents: func(_ state.View, r state.Revision) ([]*metasrvpb.NodeEvent, error) {
 			return nodeEvents(r, req.GetRole())
 		},
-		Size: func(e *metasrvpb.NodeEvent) int { return proto.Size(e) },
-		Message: func(_ state.View, h *metasrvpb.ResponseHeader, events []*metasrvpb.NodeEvent, resume uint64) *metasrvpb.WatchNodesResponse {
+		EventSize: func(e *metasrvpb.NodeEvent) int { return proto.Size(e) },
+		NewMessage: func(_ state.View, h *metasrvpb.ResponseHeader, events []*metasrvpb.NodeEvent, resume uint64) *metasrvpb.WatchNodesResponse {
 			return &metasrvpb.WatchNodesResponse{Header: h, Events: events, Revision: resume}
 		},
 	}
 	if !req.GetChangesOnly() {
-		t.Initial = func(view state.View) iter.Seq2[*metasrvpb.NodeEvent, error] { return initialNodes(view, req.GetRole()) }
+		t.InitialEvents = func(view state.View) iter.Seq2[*metasrvpb.NodeEvent, error] {
+			return initialNodeEvents(view, req.GetRole())
+		}
 	}
 	return watch.Serve(s.hub, stream, req.GetHeader(), req.GetStartRevision(), t)
 }
@@ -42,7 +44,7 @@ func hasRole(record *storagepb.NodeRecord, role metasrvpb.NodeRole) bool {
 	return role == metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED || heartbeat.RoleOf(record) == role
 }
 
-func initialNodes(view state.View, role metasrvpb.NodeRole) iter.Seq2[*metasrvpb.NodeEvent, error] {
+func initialNodeEvents(view state.View, role metasrvpb.NodeRole) iter.Seq2[*metasrvpb.NodeEvent, error] {
 	return func(yield func(*metasrvpb.NodeEvent, error) bool) {
 		for record, err := range heartbeat.EachNode(view) {
 			if err != nil {
@@ -52,7 +54,7 @@ func initialNodes(view state.View, role metasrvpb.NodeRole) iter.Seq2[*metasrvpb
 			if !hasRole(record, role) {
 				continue
 			}
-			if !yield(&metasrvpb.NodeEvent{Revision: view.Revision(), Change: registered(record)}, nil) {
+			if !yield(&metasrvpb.NodeEvent{Revision: view.Revision(), Change: registeredEvent(record)}, nil) {
 				return
 			}
 		}
@@ -68,28 +70,28 @@ func nodeEvents(r state.Revision, role metasrvpb.NodeRole) ([]*metasrvpb.NodeEve
 		switch {
 		case err != nil:
 			return nil, err
-		case !ok, onlyAnnounced(before, after):
+		case !ok, isAddressConfirmation(before, after):
 		case after != nil && hasRole(after, role):
-			events = append(events, &metasrvpb.NodeEvent{Revision: r.Number, Change: registered(after)})
+			events = append(events, &metasrvpb.NodeEvent{Revision: r.Number, Change: registeredEvent(after)})
 		case after == nil && hasRole(before, role):
-			events = append(events, &metasrvpb.NodeEvent{Revision: r.Number, Change: &metasrvpb.NodeEvent_Removed{Removed: nodeOf(before)}})
+			events = append(events, &metasrvpb.NodeEvent{Revision: r.Number, Change: &metasrvpb.NodeEvent_Removed{Removed: nodeFromRecord(before)}})
 		}
 	}
 	return events, nil
 }
 
-// onlyAnnounced reports whether a node update only marks the node's address as announced. The API
-// doesn't expose that flag, so the update needs no event.
-func onlyAnnounced(before, after *storagepb.NodeRecord) bool {
+// isAddressConfirmation reports whether a node update only marks the node's address as announced.
+// The API doesn't expose that flag, so the update needs no event.
+func isAddressConfirmation(before, after *storagepb.NodeRecord) bool {
 	return heartbeat.IsUnannounced(before) && after.GetAddressState() == storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
 }
 
-func registered(record *storagepb.NodeRecord) *metasrvpb.NodeEvent_Registered {
-	return &metasrvpb.NodeEvent_Registered{Registered: nodeOf(record)}
+func registeredEvent(record *storagepb.NodeRecord) *metasrvpb.NodeEvent_Registered {
+	return &metasrvpb.NodeEvent_Registered{Registered: nodeFromRecord(record)}
 }
 
-// nodeOf converts a node's registration record to its API message.
-func nodeOf(record *storagepb.NodeRecord) *metasrvpb.Node {
+// nodeFromRecord converts a node's registration record to its API message.
+func nodeFromRecord(record *storagepb.NodeRecord) *metasrvpb.Node {
 	return &metasrvpb.Node{
 		Peer: record.GetPeer(), Info: record.GetInfo(), Incarnation: record.GetIncarnation(), Legacy: record.GetLegacy(),
 	}

@@ -31,9 +31,9 @@ type Backend interface {
 	Log() *slog.Logger
 	Members() []raftfsm.Member
 	PauseReason(view state.View) string
-	ReadAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
-	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
-	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.Reading, release func(), err error)
+	ReadAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
+	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
+	ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
 	Term() *member.Term
 }
 
@@ -60,7 +60,7 @@ func (s *Service) schedulerLoop() member.SchedulerLoop {
 func (s *Service) GetScheduler(ctx context.Context, req *metasrvpb.GetSchedulerRequest) (*metasrvpb.GetSchedulerResponse, error) {
 	view, err := s.member.ReadAsLeader(ctx, req.GetHeader())
 	if err == nil {
-		err = s.requireDecisions(view)
+		err = s.checkDecisionsSupported(view)
 	}
 	if err != nil {
 		return nil, err
@@ -135,13 +135,13 @@ func (s *Service) ConfigureScheduler(
 }
 
 func (s *Service) ListDecisions(ctx context.Context, req *metasrvpb.ListDecisionsRequest) (*metasrvpb.ListDecisionsResponse, error) {
-	before, err := respond.AfterID(req)
+	before, err := respond.ParseIDToken(req)
 	if err != nil {
 		return nil, err
 	}
 	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err == nil {
-		err = s.requireDecisions(view)
+		err = s.checkDecisionsSupported(view)
 	}
 	if err != nil {
 		return nil, err
@@ -160,7 +160,7 @@ func (s *Service) ListDecisions(ctx context.Context, req *metasrvpb.ListDecision
 func (s *Service) GetDecision(ctx context.Context, req *metasrvpb.GetDecisionRequest) (*metasrvpb.GetDecisionResponse, error) {
 	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err == nil {
-		err = s.requireDecisions(view)
+		err = s.checkDecisionsSupported(view)
 	}
 	if err != nil {
 		return nil, err
@@ -186,7 +186,7 @@ func (s *Service) ReportDecision(ctx context.Context, req *metasrvpb.ReportDecis
 	for {
 		view, err := s.member.ReadState(ctx, nil)
 		if err == nil {
-			err = s.requireDecisions(view)
+			err = s.checkDecisionsSupported(view)
 		}
 		if err != nil {
 			return nil, err
@@ -201,7 +201,7 @@ func (s *Service) ReportDecision(ctx context.Context, req *metasrvpb.ReportDecis
 			return &metasrvpb.ReportDecisionResponse{Header: view.Header(), Decision: d}, err
 		}
 		if req.GetOutcome() == metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED {
-			withdrawn, err := s.confirm(ctx, stored)
+			withdrawn, err := s.revalidateDecision(ctx, stored)
 			if err != nil {
 				return nil, err
 			}
@@ -221,9 +221,9 @@ func (s *Service) ReportDecision(ctx context.Context, req *metasrvpb.ReportDecis
 	}
 }
 
-// confirm rechecks that the scaling decision d is still valid before the platform executes it. See
-// capacity.Loop.Confirm.
-func (s *Service) confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bool, err error) {
+// revalidateDecision rechecks that the scaling decision d is still valid before the platform
+// executes it. See capacity.Loop.Confirm.
+func (s *Service) revalidateDecision(ctx context.Context, d *metasrvpb.Decision) (withdrawn bool, err error) {
 	t := s.member.Term()
 	if t == nil {
 		return false, metasrv.ErrNotLeader.With("member %s is not the metasrv leader, and can't check decision %d", s.member.ID(), d.DecisionId)
@@ -253,7 +253,7 @@ func (s *Service) ExplainRegion(ctx context.Context, req *metasrvpb.ExplainRegio
 	if paused := s.member.PauseReason(view); paused != "" {
 		resp.StaysBecause = append(resp.StaysBecause, paused)
 	}
-	if err := s.requireDecisions(view); err != nil {
+	if err := s.checkDecisionsSupported(view); err != nil {
 		resp.StaysBecause = append(resp.StaysBecause, err.Error())
 		return resp, nil
 	}
@@ -267,9 +267,9 @@ func (s *Service) ExplainRegion(ctx context.Context, req *metasrvpb.ExplainRegio
 	return resp, nil
 }
 
-// requireDecisions returns an error if the cluster version is too low for scheduler decisions. The
-// error lists the members to upgrade.
-func (s *Service) requireDecisions(view state.View) error {
+// checkDecisionsSupported returns an error if the cluster version is too low for scheduler
+// decisions. The error lists the members to upgrade.
+func (s *Service) checkDecisionsSupported(view state.View) error {
 	if view.ClusterVersion() >= decision.Since {
 		return nil
 	}

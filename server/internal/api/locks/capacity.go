@@ -9,17 +9,17 @@ import (
 	"github.com/metasrv/metasrv/scheduler/locks"
 )
 
-// awaitCapacity blocks until the wait queue for name has room for another claim. The queue may be
+// awaitQueueSpace blocks until the wait queue for name has room for another claim. The queue may be
 // full of crashed candidates that will soon expire. It returns ErrTooManyClaims if the queue is
 // still full once every queued holder has proven alive by renewing.
-func (s *Claims) awaitCapacity(ctx context.Context, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
+func (s *ClaimQueues) awaitQueueSpace(ctx context.Context, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
 	t := s.member.Term()
 	err := lock.CheckCapacity(s.member.View(), kind, name, holder, value)
 	if err == nil || t == nil {
 		return err
 	}
 	if deadline, limited := ctx.Deadline(); limited {
-		bounded, cancel := context.WithTimeout(ctx, time.Until(deadline)*(deadlineParts-1)/deadlineParts)
+		bounded, cancel := context.WithTimeout(ctx, time.Until(deadline)*(deadlineMarginDivisor-1)/deadlineMarginDivisor)
 		defer cancel()
 		ctx = bounded
 	}
@@ -33,8 +33,8 @@ func (s *Claims) awaitCapacity(ctx context.Context, kind storagepb.ClaimKind, na
 			return err
 		case <-t.Context().Done():
 			return context.Cause(t.Context())
-		case <-s.member.Shutdown().Ending.Done():
-			return context.Cause(s.member.Shutdown().Ending)
+		case <-s.member.Shutdown().Closing.Done():
+			return context.Cause(s.member.Shutdown().Closing)
 		}
 		if err := s.authorizer.Reauthorize(ctx); err != nil {
 			return err

@@ -20,13 +20,13 @@ import (
 type Backend interface {
 	AwaitRevision(ctx context.Context, revision uint64) (state.View, error)
 	Barrier(ctx context.Context) (state.View, error)
-	CheckCurrent(ctx context.Context) error
+	CheckUpToDate(ctx context.Context) error
 	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
 	Go(f func())
 	Leadership() (raftfsm.Leadership, bool)
 	Log() *slog.Logger
 	Propose(ctx context.Context, p state.Proposal) (state.Result, error)
-	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
+	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
 	Shutdown() *member.Shutdown
 	Term() *member.Term
 	View() state.View
@@ -37,9 +37,9 @@ type Authorizer interface {
 	Reauthorize(ctx context.Context) error
 }
 
-// Claims implements the logic shared by locks and elections. Both are FIFO queues of claims
+// ClaimQueues implements the logic shared by locks and elections. Both are FIFO queues of claims
 // (acquire requests) on a name.
-type Claims struct {
+type ClaimQueues struct {
 	// ResumeTimeout is how long a waiter keeps its queue position after its RPC returns, so that a
 	// retry can resume it.
 	ResumeTimeout time.Duration
@@ -47,18 +47,18 @@ type Claims struct {
 	member     Backend
 	hub        *watch.Hub
 	authorizer Authorizer
-	// resumed maps a holder id to the latest *claimWait of its resumable lock request.
-	resumed sync.Map
+	// resumableWaits maps a holder id to the latest *claimWaiter of its resumable lock request.
+	resumableWaits sync.Map
 }
 
-// NewClaims returns the shared core of the Lock and Election services.
-func NewClaims(m Backend, hub *watch.Hub, authorizer Authorizer) *Claims {
-	return &Claims{ResumeTimeout: defaultResumeTimeout, member: m, hub: hub, authorizer: authorizer}
+// NewClaimQueues returns the shared core of the Lock and Election services.
+func NewClaimQueues(m Backend, hub *watch.Hub, authorizer Authorizer) *ClaimQueues {
+	return &ClaimQueues{ResumeTimeout: defaultResumeTimeout, member: m, hub: hub, authorizer: authorizer}
 }
 
 // renewHolder renews a holder (a lock session, like an etcd lease). If the raft write is rejected,
 // package scheduler/locks may accept the renewal in memory.
-func (s *Claims) renewHolder(
+func (s *ClaimQueues) renewHolder(
 	ctx context.Context, h *metasrvpb.RequestHeader, holder uint64,
 ) (*metasrvpb.ResponseHeader, *storagepb.HolderRecord, error) {
 	var result storagepb.HolderResult

@@ -20,12 +20,12 @@ import (
 // ElectionService implements the Election gRPC service on top of package lock.
 type ElectionService struct {
 	metasrvpb.UnimplementedElectionServer
-	*Claims
+	*ClaimQueues
 }
 
 // NewElection returns the Election service.
-func NewElection(claims *Claims) *ElectionService {
-	return &ElectionService{Claims: claims}
+func NewElection(claims *ClaimQueues) *ElectionService {
+	return &ElectionService{ClaimQueues: claims}
 }
 
 func (s *ElectionService) Campaign(ctx context.Context, req *metasrvpb.CampaignRequest) (*metasrvpb.CampaignResponse, error) {
@@ -35,10 +35,10 @@ func (s *ElectionService) Campaign(ctx context.Context, req *metasrvpb.CampaignR
 	if req.GetHolder() == 0 {
 		return nil, metasrv.InvalidArgument("holder", "is 0: a candidate is a holder, made by Lock.OpenHolder")
 	}
-	if err := s.checkOwner(ctx, req.GetHolder(), claimsWithHolder); err != nil {
+	if err := s.checkOwner(ctx, req.GetHolder(), actionClaim); err != nil {
 		return nil, err
 	}
-	if err := s.awaitCapacity(ctx, electionKind, req.GetName(), req.GetHolder(), req.GetValue()); err != nil {
+	if err := s.awaitQueueSpace(ctx, electionKind, req.GetName(), req.GetHolder(), req.GetValue()); err != nil {
 		return nil, err
 	}
 	var result storagepb.ClaimResult
@@ -50,17 +50,17 @@ func (s *ElectionService) Campaign(ctx context.Context, req *metasrvpb.CampaignR
 	}
 	claim := result.GetClaim()
 	if result.GetAhead() > 0 {
-		wait := claimWait{Claims: s.Claims, kind: electionKind, name: req.GetName(), holder: req.GetHolder(), stopping: s.member.Shutdown().Ending}
-		if claim, err = wait.awaitHeld(ctx); err != nil {
+		wait := claimWaiter{ClaimQueues: s.ClaimQueues, kind: electionKind, name: req.GetName(), holder: req.GetHolder(), shutdownCtx: s.member.Shutdown().Closing}
+		if claim, err = wait.awaitAcquired(ctx); err != nil {
 			return nil, err
 		}
 		h = member.HeaderAt(s.member.View())
 	}
-	return &metasrvpb.CampaignResponse{Header: h, Elected: elected(s.member.View(), claim)}, nil
+	return &metasrvpb.CampaignResponse{Header: h, Elected: toElectedCandidate(s.member.View(), claim)}, nil
 }
 
 func (s *ElectionService) Proclaim(ctx context.Context, req *metasrvpb.ProclaimRequest) (*metasrvpb.ProclaimResponse, error) {
-	if err := s.checkOwner(ctx, req.GetHolder(), usesHolder); err != nil {
+	if err := s.checkOwner(ctx, req.GetHolder(), actionUse); err != nil {
 		return nil, err
 	}
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_PROCLAIM, &storagepb.Proclaim{
@@ -88,7 +88,7 @@ func (s *ElectionService) Leader(ctx context.Context, req *metasrvpb.LeaderReque
 	if err := lock.ValidateName(req.GetName()); err != nil {
 		return nil, err
 	}
-	e, err := electedOf(view, req.GetName())
+	e, err := findElectedCandidate(view, req.GetName())
 	if err != nil {
 		return nil, err
 	}
@@ -104,13 +104,13 @@ func (s *ElectionService) Observe(req *metasrvpb.LeaderRequest, stream grpc.Serv
 		return err
 	}
 	view := s.member.View()
-	changes := s.hub.WatchKeys(view, changesElected, lock.Key(electionKind, req.GetName()))
+	changes := s.hub.WatchKeys(view, affectsElectedCandidate, lock.Key(electionKind, req.GetName()))
 	defer changes.Close()
 	contact := time.NewTicker(watch.ProgressInterval)
 	defer contact.Stop()
 	var last *metasrvpb.ElectedCandidate
 	for begun := false; ; view = s.member.View() {
-		e, err := electedOf(view, req.GetName())
+		e, err := findElectedCandidate(view, req.GetName())
 		if err != nil {
 			return err
 		}
@@ -134,25 +134,25 @@ func (s *ElectionService) awaitLeaderChange(ctx context.Context, changes *watch.
 		if err != nil || changed {
 			return err
 		}
-		if err := s.member.CheckCurrent(ctx); err != nil {
+		if err := s.member.CheckUpToDate(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// changesElected reports whether a change affects the elected candidate or its value.
-func changesElected(c *state.Change) bool { return !lock.SameFirst(c) }
+// affectsElectedCandidate reports whether a change affects the elected candidate or its value.
+func affectsElectedCandidate(c *state.Change) bool { return !lock.SameFirst(c) }
 
-// electedOf returns the elected candidate, or nil if there is none.
-func electedOf(view state.View, name []byte) (*metasrvpb.ElectedCandidate, error) {
+// findElectedCandidate returns the elected candidate, or nil if there is none.
+func findElectedCandidate(view state.View, name []byte) (*metasrvpb.ElectedCandidate, error) {
 	claims, err := lock.Claims(view, electionKind, name)
 	if err != nil || len(claims) == 0 {
 		return nil, err
 	}
-	return elected(view, claims[0]), nil
+	return toElectedCandidate(view, claims[0]), nil
 }
 
-func elected(view state.View, claim *storagepb.ClaimRecord) *metasrvpb.ElectedCandidate {
+func toElectedCandidate(view state.View, claim *storagepb.ClaimRecord) *metasrvpb.ElectedCandidate {
 	e := &metasrvpb.ElectedCandidate{Holder: claim.GetHolder(), FencingToken: claim.GetFencingToken(), Value: claim.GetValue()}
 	if holder, err := lock.Holder(view, claim.GetHolder()); err == nil {
 		e.HolderName = holder.GetName()

@@ -27,23 +27,23 @@ const (
 // LockService implements the Lock gRPC service on top of package lock.
 type LockService struct {
 	metasrvpb.UnimplementedLockServer
-	*Claims
+	*ClaimQueues
 	budget *respond.Budget
 }
 
 // NewLock returns the Lock service.
-func NewLock(claims *Claims, budget *respond.Budget) *LockService {
-	return &LockService{Claims: claims, budget: budget}
+func NewLock(claims *ClaimQueues, budget *respond.Budget) *LockService {
+	return &LockService{ClaimQueues: claims, budget: budget}
 }
 
 func (s *LockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*metasrvpb.LockResponse, error) {
-	command, err := claimOfLock(req)
+	command, err := newClaimCommand(req)
 	if err != nil {
 		return nil, err
 	}
 	if req.GetHolder() == 0 {
-		command.Owner = s.newOwner(ctx)
-	} else if err := s.checkOwner(ctx, req.GetHolder(), claimsWithHolder); err != nil {
+		command.Owner = s.callerAsOwner(ctx)
+	} else if err := s.checkOwner(ctx, req.GetHolder(), actionClaim); err != nil {
 		return nil, err
 	}
 	var result storagepb.ClaimResult
@@ -54,20 +54,20 @@ func (s *LockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*me
 	claim := result.GetClaim()
 	holder := claim.GetHolder()
 	if result.GetAhead() > 0 {
-		wait := &claimWait{Claims: s.Claims, kind: lockKind, name: req.GetName(), holder: holder, stopping: s.member.Shutdown().Ending}
+		wait := &claimWaiter{ClaimQueues: s.ClaimQueues, kind: lockKind, name: req.GetName(), holder: holder, shutdownCtx: s.member.Shutdown().Closing}
 		if command.GetHolder() == 0 {
 			if wait.resumable = req.GetHeader().GetRequestId() != nil; wait.resumable {
-				s.resumed.Store(holder, wait)
+				s.resumableWaits.Store(holder, wait)
 			} else {
-				wait.stopping = s.member.Shutdown().Resigning
+				wait.shutdownCtx = s.member.Shutdown().Resigning
 				if s.member.Shutdown().Join() {
 					defer s.member.Shutdown().Leave()
 				}
 			}
 			wait.renewPeriod = time.Duration(command.GetTtlMs()) * time.Millisecond / 3
-			defer wait.end(ctx)
+			defer wait.cleanup(ctx)
 		}
-		if claim, err = wait.awaitHeld(ctx); err != nil {
+		if claim, err = wait.awaitAcquired(ctx); err != nil {
 			return nil, err
 		}
 		h = member.HeaderAt(s.member.View())
@@ -75,8 +75,8 @@ func (s *LockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*me
 	return &metasrvpb.LockResponse{Header: h, Key: lock.UnlockKey(holder, req.GetName()), FencingToken: claim.GetFencingToken()}, nil
 }
 
-// claimOfLock validates req and converts it to a Claim command.
-func claimOfLock(req *metasrvpb.LockRequest) (*storagepb.Claim, error) {
+// newClaimCommand validates req and converts it to a Claim command.
+func newClaimCommand(req *metasrvpb.LockRequest) (*storagepb.Claim, error) {
 	if err := lock.ValidateName(req.GetName()); err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (s *LockService) OpenHolder(ctx context.Context, req *metasrvpb.OpenHolderR
 	}
 	var result storagepb.HolderResult
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER,
-		&storagepb.OpenHolder{TtlMs: req.GetTtlMs(), Name: req.GetName(), Owner: s.newOwner(ctx)}, &result)
+		&storagepb.OpenHolder{TtlMs: req.GetTtlMs(), Name: req.GetName(), Owner: s.callerAsOwner(ctx)}, &result)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (s *LockService) OpenHolder(ctx context.Context, req *metasrvpb.OpenHolderR
 }
 
 func (s *LockService) KeepHolder(ctx context.Context, req *metasrvpb.KeepHolderRequest) (*metasrvpb.KeepHolderResponse, error) {
-	if err := s.checkOwner(ctx, req.GetHolder(), renewsHolder); err != nil {
+	if err := s.checkOwner(ctx, req.GetHolder(), actionRenew); err != nil {
 		return nil, err
 	}
 	h, record, err := s.renewHolder(ctx, req.GetHeader(), req.GetHolder())
@@ -130,7 +130,7 @@ func (s *LockService) KeepHolder(ctx context.Context, req *metasrvpb.KeepHolderR
 }
 
 func (s *LockService) CloseHolder(ctx context.Context, req *metasrvpb.CloseHolderRequest) (*metasrvpb.CloseHolderResponse, error) {
-	if err := s.checkOwner(ctx, req.GetHolder(), closesHolder); err != nil {
+	if err := s.checkOwner(ctx, req.GetHolder(), actionClose); err != nil {
 		return &metasrvpb.CloseHolderResponse{Header: member.HeaderAt(s.member.View())}, ignoreUnknownHolder(err)
 	}
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CLOSE_HOLDER,
@@ -142,7 +142,7 @@ func (s *LockService) CloseHolder(ctx context.Context, req *metasrvpb.CloseHolde
 }
 
 func (s *LockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksRequest) (*metasrvpb.ListLocksResponse, error) {
-	after, err := respond.AfterName(req)
+	after, err := respond.ParseNameToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -157,15 +157,15 @@ func (s *LockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksReq
 	page := s.budget.NewPage(ctx, cmp.Or(req.GetLimit(), defaultListLimit))
 	resp := &metasrvpb.ListLocksResponse{Header: view.Header()}
 	resp.NextPageToken, err = respond.Paginate(page, resp, lock.AllAfter(view, kind, req.GetPrefix(), []byte(after)),
-		func(n lock.Named) error { return page.Add(s.namedClaims(view, n)) },
+		func(n lock.Named) error { return page.Add(s.toNamedClaims(view, n)) },
 		func(n lock.Named) string { return respond.NameToken(string(n.Name)) })
 	resp.More = resp.NextPageToken != ""
 	return resp, err
 }
 
-// namedClaims converts the queue of one lock or election to its API message. Ages are set only on
+// toNamedClaims converts the queue of one lock or election to its API message. Ages are set only on
 // the metasrv leader, because they are measured on its clock.
-func (s *LockService) namedClaims(view member.Reading, named lock.Named) *metasrvpb.NamedClaims {
+func (s *LockService) toNamedClaims(view member.ReadView, named lock.Named) *metasrvpb.NamedClaims {
 	claims := &metasrvpb.NamedClaims{Name: named.Name}
 	leadership, leads := s.member.Leadership()
 	for _, c := range named.Claims {

@@ -17,10 +17,10 @@ import (
 // Ownership of a holder (lock session) is checked before the command is proposed. That is free of
 // races, because owners never change and holder ids are never reused.
 
-// newOwner returns the caller's identity, to be stored in a new holder (lock session). It returns
-// nil without --auth, or if the cluster version doesn't support owners.
-func (s *Claims) newOwner(ctx context.Context) *storagepb.Owner {
-	c := access.CallOf(ctx)
+// callerAsOwner returns the caller's identity, to be stored in a new holder (lock session). It
+// returns nil without --auth, or if the cluster version doesn't support owners.
+func (s *ClaimQueues) callerAsOwner(ctx context.Context) *storagepb.Owner {
+	c := access.CallFromContext(ctx)
 	if c == nil || s.member.View().ClusterVersion() < lock.OwnersSince {
 		return nil
 	}
@@ -32,17 +32,17 @@ func (s *Claims) newOwner(ctx context.Context) *storagepb.Owner {
 type holderAction string
 
 const (
-	renewsHolder     holderAction = "renew"
-	claimsWithHolder holderAction = "claim with"
-	usesHolder       holderAction = "use"
-	closesHolder     holderAction = "close"
+	actionRenew holderAction = "renew"
+	actionClaim holderAction = "claim with"
+	actionUse   holderAction = "use"
+	actionClose holderAction = "close"
 )
 
 // checkOwner returns ErrPermissionDenied if the caller may not perform action on holder. It returns
 // ErrHolderNotFound for an id that is not allocated yet, because another caller could receive that
 // id before the command is applied.
-func (s *Claims) checkOwner(ctx context.Context, holder uint64, action holderAction) (err error) {
-	c := access.CallOf(ctx)
+func (s *ClaimQueues) checkOwner(ctx context.Context, holder uint64, action holderAction) (err error) {
+	c := access.CallFromContext(ctx)
 	if c == nil {
 		return nil
 	}
@@ -59,11 +59,11 @@ func (s *Claims) checkOwner(ctx context.Context, holder uint64, action holderAct
 		return nil // the holder is closed; let a retry get its stored result
 	case err != nil:
 		return err
-	case owner == nil, c.Caller.Is(owner), action == renewsHolder && c.Caller.MayRenew(owner):
+	case owner == nil, c.Caller.Is(owner), action == actionRenew && c.Caller.MayRenew(owner):
 		return nil
 	}
 	name := auth.Caller{Name: owner.GetName(), Role: owner.GetRole()}
-	if delegated := action == claimsWithHolder && auth.Delegates(owner); !delegated && !c.Caller.MayUse(view, owner, time.Now().UnixMilli()) {
+	if delegated := action == actionClaim && auth.Delegates(owner); !delegated && !c.Caller.MayUse(view, owner, time.Now().UnixMilli()) {
 		return metasrv.ErrPermissionDenied.With("%s may not %s holder %d, which belongs to %s; that needs the role admin or operator", c.Caller, action, holder, name)
 	}
 	c.OtherOwner = name.String()
@@ -72,8 +72,8 @@ func (s *Claims) checkOwner(ctx context.Context, holder uint64, action holderAct
 
 // withdraw checks ownership, then releases the lock or candidacy that command identifies. A missing
 // claim is not an error.
-func (s *Claims) withdraw(ctx context.Context, h *metasrvpb.RequestHeader, command *storagepb.Withdraw) (*metasrvpb.ResponseHeader, error) {
-	if err := s.checkOwner(ctx, command.GetHolder(), usesHolder); err != nil {
+func (s *ClaimQueues) withdraw(ctx context.Context, h *metasrvpb.RequestHeader, command *storagepb.Withdraw) (*metasrvpb.ResponseHeader, error) {
+	if err := s.checkOwner(ctx, command.GetHolder(), actionUse); err != nil {
 		return member.HeaderAt(s.member.View()), ignoreUnknownHolder(err)
 	}
 	return s.member.Execute(ctx, h, storagepb.CommandKind_COMMAND_KIND_WITHDRAW, command, &storagepb.ClaimResult{})

@@ -11,26 +11,26 @@ import (
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
-// claimWait is the state of an RPC that waits to reach the front of a lock or election queue.
-type claimWait struct {
-	*Claims
+// claimWaiter is the state of an RPC that waits to reach the front of a lock or election queue.
+type claimWaiter struct {
+	*ClaimQueues
 	kind   storagepb.ClaimKind
 	name   []byte
 	holder uint64
 	// renewPeriod is the interval at which the server renews the holder (lock session) during the
 	// wait. 0 means that the client renews it.
 	renewPeriod time.Duration
-	// stopping is the context of the shutdown phase that aborts this wait.
-	stopping context.Context
+	// shutdownCtx is the context of the shutdown phase that aborts this wait.
+	shutdownCtx context.Context
 	// resumable is true if the request has an id, so that a retry on any member keeps its queue
 	// position.
 	resumable bool
-	held      bool
+	acquired  bool
 }
 
-// deadlineParts makes a wait stop when a quarter of the caller's timeout remains, so that the
-// response arrives before the deadline.
-const deadlineParts = 4
+// deadlineMarginDivisor makes a wait stop when a quarter of the caller's timeout remains, so that
+// the response arrives before the deadline.
+const deadlineMarginDivisor = 4
 
 const (
 	// defaultResumeTimeout is the default for ResumeTimeout. It exceeds the retry backoff of the
@@ -41,41 +41,41 @@ const (
 	maxNewHolderAgeMs = 100
 )
 
-// awaitHeld blocks until the claim wins its lock or election, and returns it. Its errors are:
+// awaitAcquired blocks until the claim wins its lock or election, and returns it. Its errors are:
 //
 //   - ErrNotHeld: the claim is gone.
 //   - ErrNotLeader: this member can't renew the holder.
 //   - ErrNotReady: this member stops.
 //   - ErrUnauthenticated or ErrPermissionDenied: the caller has lost its rights while it waited.
 //   - ErrStillWaiting: the caller's deadline is near. The claim keeps its place.
-func (w *claimWait) awaitHeld(ctx context.Context) (*storagepb.ClaimRecord, error) {
-	ctx, cancel := member.CancelWith(ctx, w.stopping)
+func (w *claimWaiter) awaitAcquired(ctx context.Context) (*storagepb.ClaimRecord, error) {
+	ctx, cancel := member.WithShutdownCancel(ctx, w.shutdownCtx)
 	defer cancel()
 	claim, err := w.awaitBeforeDeadline(ctx)
-	if err != nil && w.stopping.Err() != nil {
-		return nil, context.Cause(w.stopping)
+	if err != nil && w.shutdownCtx.Err() != nil {
+		return nil, context.Cause(w.shutdownCtx)
 	}
 	return claim, err
 }
 
-func (w *claimWait) awaitBeforeDeadline(ctx context.Context) (*storagepb.ClaimRecord, error) {
+func (w *claimWaiter) awaitBeforeDeadline(ctx context.Context) (*storagepb.ClaimRecord, error) {
 	deadline, limited := ctx.Deadline()
 	if w.renewPeriod > 0 && !w.resumable || !limited {
-		return w.await(ctx)
+		return w.awaitQueueHead(ctx)
 	}
-	bounded, cancel := context.WithTimeout(ctx, time.Until(deadline)*(deadlineParts-1)/deadlineParts)
+	bounded, cancel := context.WithTimeout(ctx, time.Until(deadline)*(deadlineMarginDivisor-1)/deadlineMarginDivisor)
 	defer cancel()
-	claim, err := w.await(bounded)
+	claim, err := w.awaitQueueHead(bounded)
 	if err != nil && bounded.Err() != nil && ctx.Err() == nil {
 		return nil, metasrv.ErrStillWaiting.With("holder %d waits for %q", w.holder, w.name)
 	}
 	return claim, err
 }
 
-// await blocks until the claim is first in its queue. To avoid a thundering herd, it watches only
-// the claim itself and its direct predecessor.
-func (w *claimWait) await(ctx context.Context) (*storagepb.ClaimRecord, error) {
-	if err := w.resume(ctx); err != nil {
+// awaitQueueHead blocks until the claim is first in its queue. To avoid a thundering herd, it
+// watches only the claim itself and its direct predecessor.
+func (w *claimWaiter) awaitQueueHead(ctx context.Context) (*storagepb.ClaimRecord, error) {
+	if err := w.renewIfRetried(ctx); err != nil {
 		return nil, err
 	}
 	var renewal <-chan time.Time
@@ -94,19 +94,19 @@ func (w *claimWait) await(ctx context.Context) (*storagepb.ClaimRecord, error) {
 			if err := w.authorizer.Reauthorize(ctx); err != nil {
 				return nil, err
 			}
-			w.held = true
+			w.acquired = true
 			return place.Claim, nil
 		}
-		if err := w.awaitChange(ctx, view, place.Before, renewal); err != nil {
+		if err := w.awaitPredecessor(ctx, view, place.Before, renewal); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// resume renews the holder if this request is a retry. The holder was not renewed between the
-// attempts, and may have acquired the lock meanwhile. The renewal gives the caller the lock's full
-// TTL.
-func (w *claimWait) resume(ctx context.Context) error {
+// renewIfRetried renews the holder if this request is a retry. The holder was not renewed between
+// the attempts, and may have acquired the lock meanwhile. The renewal gives the caller the lock's
+// full TTL.
+func (w *claimWaiter) renewIfRetried(ctx context.Context) error {
 	leadership, leads := w.member.Leadership()
 	if !w.resumable || !leads {
 		return nil
@@ -118,9 +118,9 @@ func (w *claimWait) resume(ctx context.Context) error {
 	return w.keepAlive(ctx)
 }
 
-// awaitChange blocks until this claim or its predecessor leaves the queue. before is the
+// awaitPredecessor blocks until this claim or its predecessor leaves the queue. before is the
 // predecessor's holder id. Both claims must exist in view.
-func (w *claimWait) awaitChange(ctx context.Context, view state.View, before uint64, renewal <-chan time.Time) error {
+func (w *claimWaiter) awaitPredecessor(ctx context.Context, view state.View, before uint64, renewal <-chan time.Time) error {
 	changes := w.hub.WatchKeys(view, nil, lock.ClaimKey(w.kind, w.name, before), lock.ClaimKey(w.kind, w.name, w.holder))
 	defer changes.Close()
 	for {
@@ -135,7 +135,7 @@ func (w *claimWait) awaitChange(ctx context.Context, view state.View, before uin
 }
 
 // keepAlive reauthorizes the waiting caller and renews its holder (lock session).
-func (w *claimWait) keepAlive(ctx context.Context) error {
+func (w *claimWaiter) keepAlive(ctx context.Context) error {
 	if err := w.authorizer.Reauthorize(ctx); err != nil {
 		return err
 	}
@@ -143,20 +143,20 @@ func (w *claimWait) keepAlive(ctx context.Context) error {
 	return err
 }
 
-// end cleans up when the RPC returns. If the lock was not acquired, it removes the claim from the
-// queue. A resumable claim is removed only after ResumeTimeout, to allow a retry.
-func (w *claimWait) end(ctx context.Context) {
+// cleanup cleans up when the RPC returns. If the lock was not acquired, it removes the claim from
+// the queue. A resumable claim is removed only after ResumeTimeout, to allow a retry.
+func (w *claimWaiter) cleanup(ctx context.Context) {
 	switch {
-	case w.held:
-		w.resumed.Delete(w.holder)
+	case w.acquired:
+		w.resumableWaits.Delete(w.holder)
 	case !w.resumable:
 		w.withdraw(ctx)
 	default:
 		w.member.Go(func() {
 			select {
-			case <-w.stopping.Done(): // the claim keeps its place at the next metasrv leader
+			case <-w.shutdownCtx.Done(): // the claim keeps its place at the next metasrv leader
 			case <-time.After(w.ResumeTimeout):
-				if w.resumed.CompareAndDelete(w.holder, w) {
+				if w.resumableWaits.CompareAndDelete(w.holder, w) {
 					w.withdraw(ctx)
 				}
 			}
@@ -166,7 +166,7 @@ func (w *claimWait) end(ctx context.Context) {
 
 // withdraw removes the claim from the queue. A failure is only logged, because the claim expires
 // with its TTL.
-func (w *claimWait) withdraw(ctx context.Context) {
+func (w *claimWaiter) withdraw(ctx context.Context) {
 	if _, leads := w.member.Leadership(); !leads {
 		return // keep the claim, because the caller may resume on the new leader
 	}

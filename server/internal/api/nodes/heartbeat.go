@@ -30,7 +30,7 @@ type Backend interface {
 	Log() *slog.Logger
 	MembersChanged() <-chan struct{}
 	NotLeaderError() error
-	Reach() *reach.Tracker
+	Reachability() *reach.Tracker
 	Term() *member.Term
 }
 
@@ -59,7 +59,7 @@ func (s *Service) WithHandshake() *Service {
 
 // AskLeader returns the gRPC address of the metasrv leader. It can be called on any member.
 func (s *Service) AskLeader(_ context.Context, req *metasrvpb.AskLeaderRequest) (*metasrvpb.AskLeaderResponse, error) {
-	s.member.Reach().RecordCall(req.GetHeader().GetMemberId(), 0)
+	s.member.Reachability().RecordCall(req.GetHeader().GetMemberId(), 0)
 	resp := &metasrvpb.AskLeaderResponse{Header: member.HeaderAt(s.member.View())}
 	if record, ok := s.member.Leader(); ok && record.GetGrpcAddr() != "" {
 		resp.Leader = &metasrvpb.Peer{Addr: record.GetGrpcAddr()}
@@ -72,7 +72,7 @@ func (s *Service) AskLeader(_ context.Context, req *metasrvpb.AskLeaderRequest) 
 func (s *Service) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]) error {
 	req, err := stream.Recv()
 	if err != nil {
-		return streamEnd(err)
+		return ignoreEOF(err)
 	}
 	t := s.member.Term()
 	if t == nil {
@@ -80,7 +80,7 @@ func (s *Service) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.HeartbeatR
 	}
 	if s.expectsHandshake {
 		if req, err = s.handshake(stream, req); err != nil {
-			return streamEnd(err)
+			return ignoreEOF(err)
 		}
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
@@ -94,7 +94,7 @@ func (s *Service) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.HeartbeatR
 	})
 	defer session.Close()
 	n := nodeStream{Service: s, term: t, session: session, stream: stream}
-	s.member.Go(func() { inbox.fill(ctx, stream.Recv) })
+	s.member.Go(func() { inbox.receiveLoop(ctx, stream.Recv) })
 	err = n.serve(ctx, req, inbox)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -136,7 +136,7 @@ type nodeStream struct {
 func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatRequest, inbox *heartbeatInbox) error {
 	var pause <-chan time.Time // set for minPushInterval after a push
 	members := n.member.MembersChanged()
-	err := n.handle(ctx, first)
+	err := n.handleHeartbeat(ctx, first)
 	for err == nil {
 		wake := n.session.Wake()
 		if pause != nil {
@@ -145,10 +145,10 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 		select {
 		case r := <-inbox.queue:
 			if r.err != nil {
-				return streamEnd(r.err)
+				return ignoreEOF(r.err)
 			}
 			inbox.release(r)
-			err = n.handle(ctx, r.request)
+			err = n.handleHeartbeat(ctx, r.request)
 		case <-wake:
 			err = n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.Push(ctx) })
 			pause = time.After(minPushInterval)
@@ -166,14 +166,14 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 	return err
 }
 
-// handle processes one heartbeat and sends the response.
-func (n *nodeStream) handle(ctx context.Context, req *metasrvpb.HeartbeatRequest) error {
-	defer n.metrics.observe(time.Now())
+// handleHeartbeat processes one heartbeat and sends the response.
+func (n *nodeStream) handleHeartbeat(ctx context.Context, req *metasrvpb.HeartbeatRequest) error {
+	defer n.metrics.observeLatency(time.Now())
 	node := cmp.Or(uint64(n.session.NodeID()), req.GetPeer().GetId())
-	n.member.Reach().RecordCall(node, 1)
-	defer n.member.Reach().RecordCall(node, -1)
-	discardUnknown(req.GetNode())
-	discardUnknown(req.GetPeer())
+	n.member.Reachability().RecordCall(node, 1)
+	defer n.member.Reachability().RecordCall(node, -1)
+	discardUnknownFields(req.GetNode())
+	discardUnknownFields(req.GetPeer())
 	return n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.HandleBeat(ctx, req) })
 }
 
@@ -195,9 +195,9 @@ func (n *nodeStream) respond(build func() (*metasrvpb.HeartbeatResponse, error))
 	return n.stream.Send(resp)
 }
 
-// discardUnknown strips unknown protobuf fields from m. Newer nodes may send such fields, which
-// must not enter the raft log.
-func discardUnknown(m proto.Message) {
+// discardUnknownFields strips unknown protobuf fields from m. Newer nodes may send such fields,
+// which must not enter the raft log.
+func discardUnknownFields(m proto.Message) {
 	if !m.ProtoReflect().IsValid() || state.Known(m) == nil {
 		return
 	}
@@ -210,8 +210,8 @@ func discardUnknown(m proto.Message) {
 	}
 }
 
-// streamEnd maps io.EOF, a normal close by the client, to nil.
-func streamEnd(err error) error {
+// ignoreEOF maps io.EOF, a normal close by the client, to nil.
+func ignoreEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil
 	}

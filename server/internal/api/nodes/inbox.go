@@ -11,26 +11,26 @@ import (
 )
 
 const (
-	// inboxRequests is the maximum number of queued requests. A node sends at most 20 per heartbeat
-	// interval.
-	inboxRequests = 32
-	// inboxBytes limits the total encoded size of the queued requests, excluding the first. A
-	// single larger request is counted as inboxBytes.
-	inboxBytes = 128 << 10
+	// maxInboxRequests is the maximum number of queued requests. A node sends at most 20 per
+	// heartbeat interval.
+	maxInboxRequests = 32
+	// maxInboxBytes limits the total encoded size of the queued requests, excluding the first. A
+	// single larger request is counted as maxInboxBytes.
+	maxInboxBytes = 128 << 10
 )
 
 // heartbeatInbox is a read-ahead queue for a heartbeat stream. It lets the session skip a heartbeat
 // if a newer one has already arrived. Otherwise a slow leader would build up a backlog and grant
 // leases too late.
 type heartbeatInbox struct {
-	queue  chan received
+	queue  chan recvResult
 	budget *semaphore.Weighted
 	// waiting counts the requests that were received but not yet dequeued.
 	waiting atomic.Int32
 }
 
-// received is the result of one Recv on a heartbeat stream: a request or an error.
-type received struct {
+// recvResult is the result of one Recv on a heartbeat stream: a request or an error.
+type recvResult struct {
 	request *metasrvpb.HeartbeatRequest
 	err     error
 	// size is the number of bytes charged to the inbox's budget.
@@ -38,12 +38,12 @@ type received struct {
 }
 
 func newHeartbeatInbox() *heartbeatInbox {
-	return &heartbeatInbox{queue: make(chan received, inboxRequests), budget: semaphore.NewWeighted(inboxBytes)}
+	return &heartbeatInbox{queue: make(chan recvResult, maxInboxRequests), budget: semaphore.NewWeighted(maxInboxBytes)}
 }
 
-// fill enqueues the results of recv until ctx is done or recv fails. It can't leak, because gRPC
-// fails recv once the handler returns.
-func (in *heartbeatInbox) fill(ctx context.Context, recv func() (*metasrvpb.HeartbeatRequest, error)) {
+// receiveLoop enqueues the results of recv until ctx is done or recv fails. It can't leak, because
+// gRPC fails recv once the handler returns.
+func (in *heartbeatInbox) receiveLoop(ctx context.Context, recv func() (*metasrvpb.HeartbeatRequest, error)) {
 	for {
 		req, err := recv()
 		if err == nil {
@@ -51,13 +51,13 @@ func (in *heartbeatInbox) fill(ctx context.Context, recv func() (*metasrvpb.Hear
 		}
 		var size int64
 		if len(in.queue) > 0 { // skip the costly size computation if there is no backlog
-			size = int64(min(proto.Size(req), inboxBytes))
+			size = int64(min(proto.Size(req), maxInboxBytes))
 		}
 		if in.budget.Acquire(ctx, size) != nil {
 			return
 		}
 		select {
-		case in.queue <- received{req, err, size}:
+		case in.queue <- recvResult{req, err, size}:
 		case <-ctx.Done():
 			return
 		}
@@ -68,7 +68,7 @@ func (in *heartbeatInbox) fill(ctx context.Context, recv func() (*metasrvpb.Hear
 }
 
 // release returns the budget of r. It must be called for every dequeued request.
-func (in *heartbeatInbox) release(r received) {
+func (in *heartbeatInbox) release(r recvResult) {
 	in.waiting.Add(-1)
 	in.budget.Release(r.size)
 }

@@ -13,15 +13,15 @@ import (
 // request more than fits is read, and waits for its place.
 func TestHeartbeatInboxIsBounded(t *testing.T) {
 	for name, c := range map[string]struct{ bytes, fit int }{
-		"empty requests":         {0, inboxRequests},
-		"a quarter of the limit": {inboxBytes/4 - 100, 1 + 4},
-		"more than the limit":    {3 * inboxBytes, 1 + 1},
+		"empty requests":         {0, maxInboxRequests},
+		"a quarter of the limit": {maxInboxBytes/4 - 100, 1 + 4},
+		"more than the limit":    {3 * maxInboxBytes, 1 + 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				in := newHeartbeatInbox()
 				var read atomic.Int64
-				go in.fill(t.Context(), func() (*metasrvpb.HeartbeatRequest, error) {
+				go in.receiveLoop(t.Context(), func() (*metasrvpb.HeartbeatRequest, error) {
 					read.Add(1)
 					return &metasrvpb.HeartbeatRequest{Peer: &metasrvpb.Peer{Addr: strings.Repeat("x", c.bytes)}}, nil
 				})

@@ -24,8 +24,8 @@ func NewMetrics() *Metrics {
 	})}
 }
 
-// observe records the latency of a heartbeat that arrived at the given time.
-func (m *Metrics) observe(arrived time.Time) {
+// observeLatency records the latency of a heartbeat that arrived at the given time.
+func (m *Metrics) observeLatency(arrived time.Time) {
 	m.duration.Observe(time.Since(arrived).Seconds())
 }
 

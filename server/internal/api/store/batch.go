@@ -33,7 +33,7 @@ func (s *Service) BatchGet(ctx context.Context, req *metasrvpb.BatchGetRequest) 
 		if size += len(pair.Key) + len(pair.Value); size > respond.MaxRangeBytes {
 			return nil, metasrv.ErrTooLarge.With("the pairs have more than the %d bytes that one response can have; ask for fewer keys", respond.MaxRangeBytes)
 		}
-		if err := page.Add(pairOf(pair)); err != nil {
+		if err := page.Add(toKeyValue(pair)); err != nil {
 			return nil, err
 		}
 	}
@@ -53,7 +53,7 @@ func (s *Service) BatchPut(ctx context.Context, req *metasrvpb.BatchPutRequest) 
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.BatchPutResponse{Header: h, PrevKvs: keyValues(result.GetPrev())}, nil
+	return &metasrvpb.BatchPutResponse{Header: h, PrevKvs: storedToKeyValues(result.GetPrev())}, nil
 }
 
 func (s *Service) BatchDelete(ctx context.Context, req *metasrvpb.BatchDeleteRequest) (*metasrvpb.BatchDeleteResponse, error) {
@@ -66,7 +66,7 @@ func (s *Service) BatchDelete(ctx context.Context, req *metasrvpb.BatchDeleteReq
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.BatchDeleteResponse{Header: h, PrevKvs: keyValues(result.GetPrev())}, nil
+	return &metasrvpb.BatchDeleteResponse{Header: h, PrevKvs: storedToKeyValues(result.GetPrev())}, nil
 }
 
 func (s *Service) MoveValue(ctx context.Context, req *metasrvpb.MoveValueRequest) (*metasrvpb.MoveValueResponse, error) {

@@ -19,9 +19,9 @@ import (
 // Backend is the subset of member.Member that this package uses.
 type Backend interface {
 	AdmitWrite(h *metasrvpb.RequestHeader) error
-	BeginScan(ctx context.Context, view *member.Reading) (release func(), err error)
+	BeginScan(ctx context.Context, view *member.ReadView) (release func(), err error)
 	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
-	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
+	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
 	Submit(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command proto.Message) (state.Result, error)
 }
 
@@ -57,35 +57,35 @@ func (s *Service) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*meta
 	}
 	o := kv.Options{Limit: req.GetLimit(), KeysOnly: req.GetKeysOnly(), PageBytes: req.GetPageBytes(), MaxBytes: respond.MaxRangeBytes}
 	if len(r.End) > 0 {
-		return s.rangeOf(ctx, view, r, o)
+		return s.rangeResponse(ctx, view, r, o)
 	}
 	pairs, more, err := kv.Read(view, r, o)
 	if err != nil {
 		return nil, err
 	}
 	if len(pairs) > 0 && len(pairs[0].Value) > respond.MaxCopiedBytes { // large values count against the response budget
-		return s.rangeOf(ctx, view, r, o)
+		return s.rangeResponse(ctx, view, r, o)
 	}
-	return &metasrvpb.RangeResponse{Header: view.Header(), Kvs: pairsOf(pairs), More: more, Count: int64(len(pairs))}, nil
+	return &metasrvpb.RangeResponse{Header: view.Header(), Kvs: toKeyValues(pairs), More: more, Count: int64(len(pairs))}, nil
 }
 
 // ScanThreshold is the number of keys above which a read is subject to the scan concurrency limit.
 const ScanThreshold = 1000
 
 // beginScanIfLarge acquires a scan slot if ranges cover more than ScanThreshold keys.
-func (s *Service) beginScanIfLarge(ctx context.Context, view *member.Reading, ranges ...kv.Range) (release func(), err error) {
+func (s *Service) beginScanIfLarge(ctx context.Context, view *member.ReadView, ranges ...kv.Range) (release func(), err error) {
 	if !kv.HaveMore(view, ScanThreshold, ranges...) {
 		return func() {}, nil
 	}
 	return s.member.BeginScan(ctx, view)
 }
 
-// rangeOf builds the response for the key range r. It encodes pairs as it reads them, because a
-// small pair needs ten times its size as a Go message.
-func (s *Service) rangeOf(ctx context.Context, view member.Reading, r kv.Range, o kv.Options) (*metasrvpb.RangeResponse, error) {
+// rangeResponse builds the response for the key range r. It encodes pairs as it reads them, because
+// a small pair needs ten times its size as a Go message.
+func (s *Service) rangeResponse(ctx context.Context, view member.ReadView, r kv.Range, o kv.Options) (*metasrvpb.RangeResponse, error) {
 	page := s.budget.NewPage(ctx, 0)
 	defer page.Close()
-	page.Advice = "read it in pages: set limit, and go on behind the last key while there is more"
+	page.TooLargeHint = "read it in pages: set limit, and go on behind the last key while there is more"
 	pair := &metasrvpb.KeyValue{}
 	more, err := kv.Each(view, r, o, func(p kv.Pair) error {
 		if err := page.CheckContext(); err != nil {
@@ -148,12 +148,12 @@ func (s *Service) DeleteRange(ctx context.Context, req *metasrvpb.DeleteRangeReq
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.DeleteRangeResponse{Header: h, Deleted: result.GetDeleted(), PrevKvs: keyValues(result.GetPrev())}, nil
+	return &metasrvpb.DeleteRangeResponse{Header: h, Deleted: result.GetDeleted(), PrevKvs: storedToKeyValues(result.GetPrev())}, nil
 }
 
-// pairOf converts p to its API message, or returns nil if p is nil. The result aliases the key and
-// value of p.
-func pairOf(p *kv.Pair) *metasrvpb.KeyValue {
+// toKeyValue converts p to its API message, or returns nil if p is nil. The result aliases the key
+// and value of p.
+func toKeyValue(p *kv.Pair) *metasrvpb.KeyValue {
 	if p == nil {
 		return nil
 	}
@@ -162,27 +162,29 @@ func pairOf(p *kv.Pair) *metasrvpb.KeyValue {
 	}
 }
 
-func pairsOf(pairs []kv.Pair) []*metasrvpb.KeyValue {
+func toKeyValues(pairs []kv.Pair) []*metasrvpb.KeyValue {
 	kvs := make([]*metasrvpb.KeyValue, len(pairs))
 	for i := range pairs {
-		kvs[i] = pairOf(&pairs[i])
+		kvs[i] = toKeyValue(&pairs[i])
 	}
 	return kvs
 }
 
-func keyValue(p *storagepb.KvPair) *metasrvpb.KeyValue {
+func storedToKeyValue(p *storagepb.KvPair) *metasrvpb.KeyValue {
 	return &metasrvpb.KeyValue{
 		Key: p.GetKey(), Value: p.GetValue(),
 		CreateRevision: p.GetCreateRevision(), ModRevision: p.GetModRevision(), Version: p.GetVersion(),
 	}
 }
 
-func keyValues(pairs []*storagepb.KvPair) []*metasrvpb.KeyValue { return seq.Map(pairs, keyValue) }
+func storedToKeyValues(pairs []*storagepb.KvPair) []*metasrvpb.KeyValue {
+	return seq.Map(pairs, storedToKeyValue)
+}
 
 // firstPair returns the first pair, or nil if there is none.
 func firstPair(pairs []*storagepb.KvPair) *metasrvpb.KeyValue {
 	if len(pairs) == 0 {
 		return nil
 	}
-	return keyValue(pairs[0])
+	return storedToKeyValue(pairs[0])
 }

@@ -17,10 +17,10 @@ import (
 func (s *Service) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*metasrvpb.TxnResponse, error) {
 	command := &storagepb.Txn{Compares: req.GetCompare()}
 	var err error
-	if command.Success, err = txnOps("success", req.GetSuccess()); err != nil {
+	if command.Success, err = toStorageOps("success", req.GetSuccess()); err != nil {
 		return nil, err
 	}
-	if command.Failure, err = txnOps("failure", req.GetFailure()); err != nil {
+	if command.Failure, err = toStorageOps("failure", req.GetFailure()); err != nil {
 		return nil, err
 	}
 	if err := kv.ValidateTxn(command); err != nil {
@@ -50,7 +50,7 @@ func (s *Service) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, comman
 	if err != nil {
 		return nil, err
 	}
-	release, err := s.beginScanIfLarge(ctx, &view, rangesOf(command)...)
+	release, err := s.beginScanIfLarge(ctx, &view, txnReadRanges(command)...)
 	if err != nil {
 		return nil, err
 	}
@@ -63,9 +63,9 @@ func (s *Service) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, comman
 	if err != nil {
 		return nil, err
 	}
-	page := s.budget.NewPage(ctx, 0).InScan(release)
+	page := s.budget.NewPage(ctx, 0).WithScanRelease(release)
 	defer page.Close()
-	page.Field, page.Advice = responsesField, "read fewer keys in one transaction"
+	page.FieldNumber, page.TooLargeHint = responsesField, "read fewer keys in one transaction"
 	for _, r := range resp.GetResponses() {
 		if err := page.Reserve(page.Size() + proto.Size(r)); err != nil { // reserve before Add copies r
 			return nil, err
@@ -79,8 +79,8 @@ func (s *Service) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, comman
 	return resp, nil
 }
 
-// rangesOf returns the ranges that a transaction may read.
-func rangesOf(command *storagepb.Txn) (ranges []kv.Range) {
+// txnReadRanges returns the ranges that a transaction may read.
+func txnReadRanges(command *storagepb.Txn) (ranges []kv.Range) {
 	for _, c := range command.GetCompares() {
 		ranges = append(ranges, kv.Range{Key: c.GetKey(), End: c.GetRangeEnd()})
 	}
@@ -90,9 +90,9 @@ func rangesOf(command *storagepb.Txn) (ranges []kv.Range) {
 	return ranges
 }
 
-// txnOps converts API operations to their raft log representation. It rejects fields that are not
-// allowed in a transaction.
-func txnOps(list string, ops []*metasrvpb.TxnOp) ([]*storagepb.TxnOp, error) {
+// toStorageOps converts API operations to their raft log representation. It rejects fields that are
+// not allowed in a transaction.
+func toStorageOps(list string, ops []*metasrvpb.TxnOp) ([]*storagepb.TxnOp, error) {
 	out := make([]*storagepb.TxnOp, len(ops))
 	for i, op := range ops {
 		path := func(field string) string { return fmt.Sprintf("%s[%d].%s", list, i, field) }
@@ -150,13 +150,13 @@ func txnResponse(h *metasrvpb.ResponseHeader, req *metasrvpb.TxnRequest, result 
 		switch ops[i].GetOp().(type) {
 		case *metasrvpb.TxnOp_Range:
 			opResponse.Response = &metasrvpb.TxnOpResponse_Range{Range: &metasrvpb.RangeResponse{
-				Kvs: keyValues(r.GetPairs()), More: r.GetMore(), Count: r.GetCount(),
+				Kvs: storedToKeyValues(r.GetPairs()), More: r.GetMore(), Count: r.GetCount(),
 			}}
 		case *metasrvpb.TxnOp_Put:
 			opResponse.Response = &metasrvpb.TxnOpResponse_Put{Put: &metasrvpb.PutResponse{PrevKv: firstPair(r.GetPairs())}}
 		case *metasrvpb.TxnOp_DeleteRange:
 			opResponse.Response = &metasrvpb.TxnOpResponse_DeleteRange{DeleteRange: &metasrvpb.DeleteRangeResponse{
-				Deleted: r.GetCount(), PrevKvs: keyValues(r.GetPairs()),
+				Deleted: r.GetCount(), PrevKvs: storedToKeyValues(r.GetPairs()),
 			}}
 		}
 		resp.Responses = append(resp.Responses, opResponse)

@@ -27,16 +27,16 @@ func storeTopic(req *metasrvpb.WatchRequest, r kv.Range) watch.Topic[metasrvpb.W
 	from, to := r.Bounds()
 	t := watch.Topic[metasrvpb.WatchResponse, *metasrvpb.WatchEvent]{
 		Ranges: []watch.KeyRange{{From: from, To: to}},
-		Changed: func(_ state.View, revision state.Revision) ([]*metasrvpb.WatchEvent, error) {
+		ChangeEvents: func(_ state.View, revision state.Revision) ([]*metasrvpb.WatchEvent, error) {
 			return storeEvents(req, revision)
 		},
-		Size: func(e *metasrvpb.WatchEvent) int { return pairSize(e.GetKv()) + pairSize(e.GetPrevKv()) },
-		Message: func(_ state.View, h *metasrvpb.ResponseHeader, events []*metasrvpb.WatchEvent, resume uint64) *metasrvpb.WatchResponse {
+		EventSize: func(e *metasrvpb.WatchEvent) int { return pairSize(e.GetKv()) + pairSize(e.GetPrevKv()) },
+		NewMessage: func(_ state.View, h *metasrvpb.ResponseHeader, events []*metasrvpb.WatchEvent, resume uint64) *metasrvpb.WatchResponse {
 			return &metasrvpb.WatchResponse{Header: h, Events: events, Revision: resume}
 		},
 	}
 	if !req.GetChangesOnly() {
-		t.Initial = func(view state.View) iter.Seq2[*metasrvpb.WatchEvent, error] { return initialEvents(view, r) }
+		t.InitialEvents = func(view state.View) iter.Seq2[*metasrvpb.WatchEvent, error] { return initialEvents(view, r) }
 	}
 	return t
 }
@@ -45,7 +45,7 @@ func storeTopic(req *metasrvpb.WatchRequest, r kv.Range) watch.Topic[metasrvpb.W
 func initialEvents(view state.View, r kv.Range) iter.Seq2[*metasrvpb.WatchEvent, error] {
 	return func(yield func(*metasrvpb.WatchEvent, error) bool) {
 		for pair, err := range kv.Scan(view, r) {
-			if !yield(&metasrvpb.WatchEvent{Type: metasrvpb.WatchEvent_TYPE_PRESENT, Kv: pairOf(&pair)}, err) {
+			if !yield(&metasrvpb.WatchEvent{Type: metasrvpb.WatchEvent_TYPE_PRESENT, Kv: toKeyValue(&pair)}, err) {
 				return
 			}
 		}
@@ -64,12 +64,12 @@ func storeEvents(req *metasrvpb.WatchRequest, r state.Revision) ([]*metasrvpb.Wa
 		if err != nil {
 			return nil, err
 		}
-		e := &metasrvpb.WatchEvent{Type: metasrvpb.WatchEvent_TYPE_PUT, Kv: pairOf(after)}
+		e := &metasrvpb.WatchEvent{Type: metasrvpb.WatchEvent_TYPE_PUT, Kv: toKeyValue(after)}
 		if c.Value == nil {
 			e.Type = metasrvpb.WatchEvent_TYPE_DELETE
 		}
 		if req.GetPrevKv() {
-			e.PrevKv = pairOf(before)
+			e.PrevKv = toKeyValue(before)
 		}
 		events = append(events, e)
 	}

@@ -21,7 +21,7 @@ import (
 type Backend interface {
 	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
 	NotLeaderError() error
-	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.Reading, error)
+	ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
 	ResultOfRetry(ctx context.Context, h *metasrvpb.RequestHeader, refusal error, result proto.Message) (*metasrvpb.ResponseHeader, error)
 	Term() *member.Term
 	View() state.View
@@ -34,7 +34,7 @@ type CatalogService struct {
 	member  Backend
 	budget  *respond.Budget
 	hub     *watch.Hub
-	watches watch.Shared[*metasrvpb.CatalogEvent]
+	watches watch.TopicCaches[*metasrvpb.CatalogEvent]
 }
 
 // NewCatalog returns the Catalog service.
@@ -73,7 +73,7 @@ func (s *CatalogService) GetCatalog(ctx context.Context, req *metasrvpb.GetCatal
 func (s *CatalogService) ListCatalogs(
 	ctx context.Context, req *metasrvpb.ListCatalogsRequest,
 ) (*metasrvpb.ListCatalogsResponse, error) {
-	after, err := respond.AfterName(req)
+	after, err := respond.ParseNameToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func (s *CatalogService) GetSchema(ctx context.Context, req *metasrvpb.GetSchema
 }
 
 func (s *CatalogService) ListSchemas(ctx context.Context, req *metasrvpb.ListSchemasRequest) (*metasrvpb.ListSchemasResponse, error) {
-	after, err := respond.AfterName(req)
+	after, err := respond.ParseNameToken(req)
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTablesRequest) (*metasrvpb.ListTablesResponse, error) {
-	after, err := afterTable(req)
+	after, err := parseTablePageToken(req)
 	if err != nil {
 		return nil, err
 	}
@@ -43,20 +43,20 @@ func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTabl
 	return resp, err
 }
 
-// afterTable parses the page token of req into a catalog position. Unless req sorts by name, only
-// the ID field is set.
-func afterTable(req *metasrvpb.ListTablesRequest) (catalog.Position, error) {
+// parseTablePageToken parses the page token of req into a catalog position. Unless req sorts by
+// name, only the ID field is set.
+func parseTablePageToken(req *metasrvpb.ListTablesRequest) (catalog.Position, error) {
 	if !req.GetByName() {
-		id, err := respond.AfterID(req)
+		id, err := respond.ParseIDToken(req)
 		return catalog.Position{ID: metasrv.TableID(id)}, err
 	}
-	name, err := respond.AfterName(req)
+	name, err := respond.ParseNameToken(req)
 	if err != nil || name == "" {
 		return catalog.Position{}, err
 	}
 	position, ok := catalog.ParsePosition(name)
 	if !ok {
-		err = respond.InvalidToken(req.GetPageToken())
+		err = respond.InvalidTokenError(req.GetPageToken())
 	}
 	return position, err
 }

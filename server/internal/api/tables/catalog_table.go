@@ -17,7 +17,7 @@ func (s *CatalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableRe
 	if err != nil {
 		return nil, err
 	}
-	id, err := publicTable(view, req)
+	id, err := resolvePublicTableID(view, req)
 	if err != nil {
 		return nil, err
 	}
@@ -40,9 +40,9 @@ func (s *CatalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableRe
 	return resp, nil
 }
 
-// publicTable resolves the table name or id in req to the id of a PUBLIC (committed) table. It
-// decodes the table record only to build an error.
-func publicTable(view state.View, req *metasrvpb.GetTableRequest) (id metasrv.TableID, err error) {
+// resolvePublicTableID resolves the table name or id in req to the id of a PUBLIC (committed)
+// table. It decodes the table record only to build an error.
+func resolvePublicTableID(view state.View, req *metasrvpb.GetTableRequest) (id metasrv.TableID, err error) {
 	name := catalog.NameOf(req.GetTableName())
 	if id = metasrv.TableID(req.GetTableId()); req.GetTableName() != nil {
 		id, _, _ = catalog.NamedTable(view, name)
@@ -68,7 +68,7 @@ func (s *CatalogService) AlterTable(ctx context.Context, req *metasrvpb.AlterTab
 		return nil, err
 	}
 	var result storagepb.TableResult
-	done, err := s.reserve(ctx, req.GetTableId(), req.GetSchema())
+	done, err := s.reserveThroughput(ctx, req.GetTableId(), req.GetSchema())
 	if err != nil {
 		h, err := s.member.ResultOfRetry(ctx, req.GetHeader(), err, &result)
 		if err != nil {
@@ -86,10 +86,10 @@ func (s *CatalogService) AlterTable(ctx context.Context, req *metasrvpb.AlterTab
 	return &metasrvpb.AlterTableResponse{Header: h, Table: catalog.ToTable(result.GetTable())}, nil
 }
 
-// reserve sets aside datanode capacity for the throughput that schema requests, or fails if there
-// is too little. Call done with the revision of the change, or 0 on failure. On followers it is a
-// no-op, because they can't change tables.
-func (s *CatalogService) reserve(ctx context.Context, table uint64, schema *metasrvpb.TableSchema) (done func(uint64), err error) {
+// reserveThroughput sets aside datanode capacity for the throughput that schema requests, or fails
+// if there is too little. Call done with the revision of the change, or 0 on failure. On followers
+// it is a no-op, because they can't change tables.
+func (s *CatalogService) reserveThroughput(ctx context.Context, table uint64, schema *metasrvpb.TableSchema) (done func(uint64), err error) {
 	t := s.member.Term()
 	if t == nil || schema == nil {
 		return func(uint64) {}, nil
@@ -125,7 +125,7 @@ func (s *CatalogService) CommitTable(ctx context.Context, req *metasrvpb.CommitT
 		to.RegionId, to.ReplicaId, to.NodeId, to.Incarnation = r.GetRegionId(), r.GetReplicaId(), r.GetNodeId(), r.GetIncarnation()
 	}
 	var result router.TableOnly
-	done, err := s.reserve(ctx, req.GetTableId(), req.GetSchema())
+	done, err := s.reserveThroughput(ctx, req.GetTableId(), req.GetSchema())
 	if err != nil {
 		h, err := s.member.ResultOfRetry(ctx, req.GetHeader(), err, &result)
 		if err != nil {

@@ -17,18 +17,18 @@ func (s *CatalogService) Watch(req *metasrvpb.WatchCatalogRequest, stream grpc.S
 		return err
 	}
 	t := watch.Topic[metasrvpb.WatchCatalogResponse, *metasrvpb.CatalogEvent]{
-		Ranges: seq.Map(catalog.Prefixes(), watch.PrefixRange),
-		Lists:  &s.watches.Listings,
-		Changed: func(view state.View, r state.Revision) ([]*metasrvpb.CatalogEvent, error) {
+		Ranges:   seq.Map(catalog.Prefixes(), watch.PrefixRange),
+		Listings: &s.watches.Listings,
+		ChangeEvents: func(view state.View, r state.Revision) ([]*metasrvpb.CatalogEvent, error) {
 			return s.watches.Cache.Events(view, r, catalogEvents)
 		},
-		Size: func(e *metasrvpb.CatalogEvent) int { return proto.Size(e) },
-		Message: func(_ state.View, h *metasrvpb.ResponseHeader, events []*metasrvpb.CatalogEvent, resume uint64) *metasrvpb.WatchCatalogResponse {
+		EventSize: func(e *metasrvpb.CatalogEvent) int { return proto.Size(e) },
+		NewMessage: func(_ state.View, h *metasrvpb.ResponseHeader, events []*metasrvpb.CatalogEvent, resume uint64) *metasrvpb.WatchCatalogResponse {
 			return &metasrvpb.WatchCatalogResponse{Header: h, Events: events, Revision: resume}
 		},
 	}
 	if !req.GetChangesOnly() {
-		t.Initial = catalog.InitialEvents
+		t.InitialEvents = catalog.InitialEvents
 	}
 	return watch.Serve(s.hub, stream, req.GetHeader(), req.GetStartRevision(), t)
 }

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// maxPlans is the maximum number of placement attempts per table creation. An attempt fails if
-	// a chosen node re-registers before the table is created.
-	maxPlans = 4
+	// maxPlacementAttempts is the maximum number of placement attempts per table creation. An
+	// attempt fails if a chosen node re-registers before the table is created.
+	maxPlacementAttempts = 4
 )
 
 // RouterService implements the Router gRPC service, which creates and drops tables and serves their
@@ -29,7 +29,7 @@ type RouterService struct {
 	member  Backend
 	budget  *respond.Budget
 	hub     *watch.Hub
-	watches watch.Shared[routeChange]
+	watches watch.TopicCaches[routeChange]
 	// routes caches the encoded routes of tables.
 	routes *router.Encoder
 	// routePool is a pool of *storagepb.RouteRecord.
@@ -82,7 +82,7 @@ func (s *RouterService) create(ctx context.Context, req *metasrvpb.CreateRequest
 		done(h.GetRevision())
 		// A chosen node has re-registered, so plan again. The request id can be reused, because
 		// this error is not stored for deduplication.
-		if errors.Is(err, metasrv.ErrStaleIncarnation) && plans < maxPlans {
+		if errors.Is(err, metasrv.ErrStaleIncarnation) && plans < maxPlacementAttempts {
 			continue
 		}
 		if err != nil {
@@ -116,7 +116,7 @@ func (s *RouterService) Route(ctx context.Context, req *metasrvpb.RouteRequest) 
 	}
 	page := s.budget.NewPage(ctx, 0)
 	defer page.Close()
-	page.Advice = "ask for the routes of fewer tables at a time"
+	page.TooLargeHint = "ask for the routes of fewer tables at a time"
 	routes, err := s.routes.EncodeWithin(ctx, view.View, req.GetTableNames(), req.GetTableIds(), page.Reserve)
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (s *RouterService) Route(ctx context.Context, req *metasrvpb.RouteRequest) 
 
 func (s *RouterService) Delete(ctx context.Context, req *metasrvpb.DeleteRequest) (*metasrvpb.RouteResponse, error) {
 	if err := catalog.NameOf(req.GetTableName()).Validate(); err != nil {
-		return nil, inField("table_name", err)
+		return nil, withFieldPrefix("table_name", err)
 	}
 	var result storagepb.TableResult
 	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_DROP_TABLE,
@@ -136,14 +136,14 @@ func (s *RouterService) Delete(ctx context.Context, req *metasrvpb.DeleteRequest
 	if err != nil {
 		return nil, err
 	}
-	b := router.NewBuilder(member.NodeAddresses(s.member.View()))
+	b := router.NewBuilder(member.NodeAddressLookup(s.member.View()))
 	route := b.Add(router.Record{Table: result.GetTable(), Route: result.GetRoute()})
 	return &metasrvpb.RouteResponse{Header: h, Peers: b.Peers(), TableRoutes: []*metasrvpb.TableRoute{route}}, nil
 }
 
-// inField prepends field to the field path of a validation error. Other errors are returned
+// withFieldPrefix prepends field to the field path of a validation error. Other errors are returned
 // unchanged.
-func inField(field string, err error) error {
+func withFieldPrefix(field string, err error) error {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	if !ok || e.Field == "" {
 		return err

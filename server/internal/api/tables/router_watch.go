@@ -24,15 +24,15 @@ func (s *RouterService) Watch(req *metasrvpb.WatchRoutesRequest, stream grpc.Ser
 	t := watch.Topic[metasrvpb.WatchRoutesResponse, routeChange]{
 		WantsView: true,
 		Ranges:    []watch.KeyRange{watch.PrefixRange(catalog.TablePrefix), watch.PrefixRange(router.RoutePrefix), watch.PrefixRange(heartbeat.NodePrefix)},
-		Lists:     &s.watches.Listings,
-		Changed: func(view state.View, r state.Revision) ([]routeChange, error) {
+		Listings:  &s.watches.Listings,
+		ChangeEvents: func(view state.View, r state.Revision) ([]routeChange, error) {
 			return s.watches.Cache.Events(view, r, routeChanges)
 		},
-		Size:    routeChange.size,
-		Message: routesMessage,
+		EventSize:  routeChange.size,
+		NewMessage: routesMessage,
 	}
 	if !req.GetChangesOnly() {
-		t.Initial = initialRoutes
+		t.InitialEvents = initialRoutes
 	}
 	return watch.Serve(s.hub, stream, req.GetHeader(), req.GetStartRevision(), t)
 }
@@ -40,7 +40,7 @@ func (s *RouterService) Watch(req *metasrvpb.WatchRoutesRequest, stream grpc.Ser
 // routeChange is a route watch event: either a changed table route or a changed node address.
 type routeChange struct {
 	router.Change
-	moved *metasrvpb.Peer
+	readdressedNode *metasrvpb.Peer
 }
 
 func (c routeChange) size() int {
@@ -50,7 +50,7 @@ func (c routeChange) size() int {
 	case c.Removed != nil:
 		return proto.Size(c.Removed)
 	}
-	return proto.Size(c.moved)
+	return proto.Size(c.readdressedNode)
 }
 
 func initialRoutes(view state.View) iter.Seq2[routeChange, error] {
@@ -78,19 +78,19 @@ func routeChanges(view state.View, r state.Revision) ([]routeChange, error) {
 			return nil, err
 		}
 		if before != nil && after != nil && before.GetPeer().GetAddr() != after.GetPeer().GetAddr() {
-			out = append(out, routeChange{Change: router.Change{Revision: r.Number}, moved: after.GetPeer()})
+			out = append(out, routeChange{Change: router.Change{Revision: r.Number}, readdressedNode: after.GetPeer()})
 		}
 	}
 	return out, nil
 }
 
 func routesMessage(view state.View, h *metasrvpb.ResponseHeader, changes []routeChange, resume uint64) *metasrvpb.WatchRoutesResponse {
-	b := router.NewBuilder(member.NodeAddresses(view))
+	b := router.NewBuilder(member.NodeAddressLookup(view))
 	resp := &metasrvpb.WatchRoutesResponse{Header: h, Revision: resume}
 	for _, c := range changes {
-		if c.moved != nil {
+		if c.readdressedNode != nil {
 			resp.Events = append(resp.Events, &metasrvpb.RouteEvent{
-				Revision: c.Revision, Change: &metasrvpb.RouteEvent_Moved{Moved: c.moved},
+				Revision: c.Revision, Change: &metasrvpb.RouteEvent_Moved{Moved: c.readdressedNode},
 			})
 			continue
 		}
