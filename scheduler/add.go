@@ -12,41 +12,42 @@ import (
 
 // Addition is a request for one more replica of a region.
 type Addition struct {
-	// Have has the nodes with a replica of the region. They get no second one.
+	// Have lists the nodes that already host a replica of the region. Add never chooses them.
 	Have []metasrv.NodeID
 	// Leaves is the node whose replica will be removed after the addition, or 0 if there is none.
 	// The new replica may use the zone of this node.
 	Leaves metasrv.NodeID
-	// Busy has the nodes that get no replica now, because they have reached their limit of
-	// concurrent copies.
+	// Busy lists the nodes that have reached their limit of concurrent copies. Add never chooses
+	// them.
 	Busy []metasrv.NodeID
-	// Table has the number of replicas of the region's table on each node.
+	// Table maps each node to the number of replicas of the region's table that it hosts.
 	Table map[metasrv.NodeID]int
-	// Rotation is the same as Request.Rotation.
+	// Rotation varies the tie-break between equally good nodes, like Request.Rotation.
 	Rotation uint64
-	// ReservedRCUs and ReservedWCUs are the rates that the replica reserves, per second. Nodes with
-	// so much capacity left are preferred. A region must not lack a replica because its table
-	// reserves throughput, so other nodes are chosen if there is none.
+	// ReservedRCUs and ReservedWCUs are the read and write capacity units per second that the
+	// replica reserves. Add prefers nodes with enough unreserved capacity. It falls back to other
+	// nodes, because a reservation must not leave a region under-replicated.
 	ReservedRCUs, ReservedWCUs uint64
 	// Rules are the placement rules of the table.
 	Rules []placement.Rule
 	// Bytes is the size of the replica, or 0 if it is unknown.
 	Bytes uint64
-	// LastCopy says that the region has only one copy left. Then a node that the rules forbid is
-	// chosen if there is no other.
+	// LastCopy reports that the region has only one replica left. It lets Add violate the placement
+	// rules if no other node is available.
 	LastCopy bool
 }
 
-// ErrBusy is wrapped in the error of Add if a node can take the replica later.
+// ErrBusy is wrapped in the error that Add returns if the best nodes are at their limit of
+// concurrent copies. The caller should retry later.
 var ErrBusy = errors.New("the best datanodes are busy")
 
-// Add chooses the node for one more replica of a region. It compares nodes first by the constraints
-// that the replica would violate, and then as Place does. It chooses an unable node only if all
-// other nodes are unable or can't be chosen, and if NodeLoad.Retry is set.
+// Add chooses the node for one more replica of a region. It ranks nodes first by the constraints
+// that the replica would violate, and then as Place does. A node marked NodeLoad.Unable is the last
+// resort, and only if NodeLoad.Retry is set.
 //
 // Add returns metasrv.ErrTooFewDatanodes if no node can take the replica. If the nodes with the
-// fewest violations are busy, the error is also ErrBusy. Like Place, Add returns
-// metasrv.ErrNodesNotHeard if the metasrv leader is new.
+// fewest violations are busy, the error also wraps ErrBusy. Like Place, Add returns
+// metasrv.ErrNodesNotHeard if a new metasrv leader is still waiting for heartbeats.
 func (p Policy) Add(nodes []NodeLoad, a Addition) (Assignment, error) {
 	s := newCandidateSearch(nodes, a.Rules)
 	chosen, err := s.best(a)
@@ -70,7 +71,7 @@ func (p Policy) Add(nodes []NodeLoad, a Addition) (Assignment, error) {
 	return Assignment{Node: best.load.ID, Incarnation: best.load.Incarnation}, nil
 }
 
-// best returns the nodes with the fewest violations that can get one more replica now.
+// best returns the nodes that can accept the new replica now with the fewest constraint violations.
 func (s *candidateSearch) best(a Addition) ([]candidate, error) {
 	s.region.Size, s.region.Reserved = float64(a.Bytes), placement.Throughput{RCUs: float64(a.ReservedRCUs), WCUs: float64(a.ReservedWCUs)}
 	empty := placement.Region{Rules: s.region.Rules}
@@ -89,7 +90,7 @@ func (s *candidateSearch) best(a Addition) ([]candidate, error) {
 	all, found := s.candidates(hard, false, func(n *NodeLoad) bool { return slices.Contains(a.Have, n.ID) })
 	if !slices.ContainsFunc(s.region.Replicas, func(position int) bool { return barredLeader(position) == 0 }) {
 		for i := range all {
-			all[i].violates |= barredLeader(all[i].position) // the new replica should be able to lead
+			all[i].violates |= barredLeader(all[i].position) // no other replica may lead, so prefer a node that may
 		}
 	}
 	if len(all) > 0 {
@@ -133,7 +134,7 @@ func (o candidate) retryPenalty() int {
 	return o.failurePenalty()
 }
 
-// busyError is an error that is also ErrBusy.
+// busyError wraps an error so that it also matches ErrBusy.
 type busyError struct{ error }
 
 func (e busyError) Unwrap() []error { return []error{e.error, ErrBusy} }

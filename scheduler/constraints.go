@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// Placement returns the node in the form that package placement needs.
+// Placement converts n to a placement.Node.
 func (n *NodeLoad) Placement() placement.Node {
 	labels := n.Info.GetLabels()
 	if labels == nil && n.Zone+n.Rack+n.Host != "" {
@@ -17,7 +17,7 @@ func (n *NodeLoad) Placement() placement.Node {
 	}
 	reserved := placement.Throughput{RCUs: float64(n.ReservedRCUs), WCUs: float64(n.ReservedWCUs)}
 	used := reserved
-	if n.reads() > used.RCUs { // not NaN
+	if n.reads() > used.RCUs { // false for NaN
 		used.RCUs = n.reads()
 	}
 	if n.writes() > used.WCUs {
@@ -31,8 +31,8 @@ func (n *NodeLoad) Placement() placement.Node {
 	}
 }
 
-// Constraints returns a placement.Cluster with the nodes, in the same order, and the rules of a
-// table. It also returns a region of that table without replicas.
+// Constraints builds a placement.Cluster from nodes, keeping their order, and from a table's
+// placement rules. It also returns an empty placement.Region to which all these rules apply.
 func Constraints(nodes []NodeLoad, rules []placement.Rule) (*placement.Cluster, placement.Region) {
 	all := make([]placement.Node, len(nodes))
 	for i := range nodes {
@@ -48,13 +48,14 @@ func Constraints(nodes []NodeLoad, rules []placement.Rule) (*placement.Cluster, 
 // candidate is a live datanode that could get a replica.
 type candidate struct {
 	*NodeLoad
-	// position is the position of the node among all registered nodes.
+	// position is the node's index in candidateSearch.nodes.
 	position int
-	// violates has the constraints that the replica would violate there.
+	// violates is the set of constraints that a replica on this node would violate.
 	violates placement.Constraints
 }
 
-// isLastResort reports whether the node is chosen only if there are not enough others.
+// isLastResort reports whether the node should be avoided if possible, because it failed an
+// instruction or its disk is nearly full.
 func (o candidate) isLastResort() bool { return o.Unable || o.violates.Has(placement.DiskHeadroom) }
 
 // candidateSearch finds the candidate nodes for the replicas of a table.
@@ -62,7 +63,7 @@ type candidateSearch struct {
 	nodes   []NodeLoad
 	rules   []placement.Rule
 	cluster *placement.Cluster
-	// region is the region that gets a replica.
+	// region is the region for which a replica is being placed.
 	region placement.Region
 }
 
@@ -103,14 +104,15 @@ func (s *candidateSearch) candidates(hard placement.Constraints, allowLegacy boo
 	return all, c
 }
 
-// nodeCounts counts the datanodes, and the reasons why some can't be chosen.
+// nodeCounts counts the datanodes by liveness state and by reason for exclusion, for error
+// messages.
 type nodeCounts struct {
 	registered, live, suspect, down, unknown, legacy, full, draining, unable, forbidden int
-	// rules are the rules of the table.
+	// rules are the table's placement rules, which the message cites.
 	rules []placement.Rule
 }
 
-// countLive counts a datanode by its state, and reports whether it is live.
+// countLive adds n to the counter for its liveness state, and reports whether n is live.
 func (c *nodeCounts) countLive(n *NodeLoad) bool {
 	c.registered++
 	switch n.State {
@@ -154,7 +156,7 @@ func (c *nodeCounts) String() string {
 	return fmt.Sprintf("%d registered: %s", c.registered, strings.Join(parts, ", "))
 }
 
-// NameRules names the rules that limit the nodes of replicas, for error messages.
+// NameRules formats the rules that restrict replicas by node label, for use in error messages.
 func NameRules(rules []placement.Rule) string {
 	var names []string
 	for _, r := range slices.DeleteFunc(slices.Clone(rules), func(r placement.Rule) bool { return r.Leaders || r.Asks() == "" }) {

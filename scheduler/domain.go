@@ -5,28 +5,29 @@ import (
 	"encoding/binary"
 )
 
-// location has the failure domains of a node.
+// location holds the failure domains of a node.
 type location struct {
-	// domains has the domain of the node at each level of placement.Cluster.Levels. Domains of
-	// different levels have different numbers.
+	// domains holds the node's failure domain id at each level (such as zone, rack or host) of
+	// placement.Cluster.Levels. The ids are unique across levels.
 	domains []int
 	// zone is the index of the node's zone.
 	zone int
-	// group is shared by the nodes that have the same failure domains and leader rules.
+	// group identifies the set of nodes that are equivalent in failure domains and leader placement
+	// rules.
 	group int
 }
 
-// domains has the failure domains of all registered nodes.
+// domains maps each registered node to its failure domain at each level.
 type domains struct {
 	levels [][]int
-	// stride is the number of domains that a level can have.
+	// stride is the number of domain ids reserved for each level.
 	stride int
 }
 
-// count returns the upper bound of the domain numbers.
+// count returns an exclusive upper bound for the failure domain ids.
 func (d domains) count() int { return len(d.levels) * d.stride }
 
-// appendDomains appends the domains of the node at a position to a list.
+// appendDomains appends the given node's failure domain ids to list, one per level.
 func (d domains) appendDomains(list []int, position int) []int {
 	for i, level := range d.levels {
 		list = append(list, i*d.stride+level[position])
@@ -34,8 +35,8 @@ func (d domains) appendDomains(list []int, position int) []int {
 	return list
 }
 
-// compare compares two locations for one more replica of a region. used has the number of replicas
-// that the region has in each domain.
+// compare orders p and other so that the location whose failure domains hold fewer replicas comes
+// first. used is the region's replica count per domain id.
 func (p *location) compare(other *location, used []int) int {
 	for i, d := range p.domains {
 		if c := cmp.Compare(used[d], used[other.domains[i]]); c != 0 {
@@ -45,15 +46,16 @@ func (p *location) compare(other *location, used []int) int {
 	return 0
 }
 
-// addTo adds a number of replicas to the count of each of the location's domains.
+// addTo adds replicas to used[d] for each failure domain d of p.
 func (p *location) addTo(used []int, replicas int) {
 	for _, d := range p.domains {
 		used[d] += replicas
 	}
 }
 
-// assignGroups sets the groups of the nodes, and returns their number. A domain with a single node
-// needs no group, because a region doesn't use a node twice. domains is the number of domains.
+// assignGroups gives the same group number to nodes with equal failure domains and leader rules,
+// and returns the number of groups. Single-node domains are ignored, because a region never uses a
+// node twice.
 func assignGroups(nodes []*node, domains int) int {
 	sizes := make([]int, domains)
 	for _, n := range nodes {

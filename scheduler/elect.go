@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// Elector chooses new leaders for regions, one region after the other. It takes its earlier choices
-// into account. So the regions of a failed node are spread over all nodes that can lead them.
+// Elector chooses new region leaders, one region at a time. It counts its earlier choices, so that
+// the regions of a failed node are spread over all eligible nodes.
 type Elector struct {
 	nodes map[metasrv.NodeID]*node
 	// average is the average number of regions that a node leads, at least 1.
@@ -39,19 +39,19 @@ func NewElector(nodes []NodeLoad) *Elector {
 	return e
 }
 
-// Choose returns the index in among of the node that should lead a region next, or -1 if no node
-// can. It is ChooseBy without rules.
+// Choose returns the index of the candidate that should lead a region next, or -1 if none can. It
+// is ChooseBy without placement rules.
 func (e *Elector) Choose(led metasrv.NodeID, among []metasrv.NodeID) int {
 	return e.ChooseBy(nil, led, among)
 }
 
-// ChooseBy returns the index in among of the node that should lead a region next, or -1 if no node
-// can. rules are the placement rules of the region. They never leave it without a leader. led is
-// the node that led the region before. ChooseBy compares the nodes in this order:
+// ChooseBy returns the index of the candidate that should lead a region next, or -1 if none can.
+// The placement rules are only preferences, so that they never leave the region without a leader.
+// Candidates are compared by these criteria, in order:
 //
 //   - fitness: a node should be live, able to execute instructions, and not draining
-//   - rules: they should let the node lead
-//   - failure domain: the node should share neither host, rack nor zone with the node led
+//   - rules: the placement rules should allow a leader on the node
+//   - failure domain: the node should share neither host, rack nor zone with previousLeader
 //   - cost: the node should lead few regions for its capacity, and have a low load
 func (e *Elector) ChooseBy(rules []placement.Rule, led metasrv.NodeID, among []metasrv.NodeID) int {
 	best, from := -1, e.nodes[led]
@@ -71,7 +71,8 @@ func (e *Elector) ChooseBy(rules []placement.Rule, led metasrv.NodeID, among []m
 	return best
 }
 
-// canLead reports whether a node in this state will probably be able to serve a region soon.
+// canLead reports whether a node in state s is eligible as a region leader. Suspect nodes qualify,
+// because they usually recover soon.
 func canLead(s metasrvpb.NodeState) bool {
 	return s == metasrvpb.NodeState_NODE_STATE_LIVE || s == metasrvpb.NodeState_NODE_STATE_SUSPECT
 }
@@ -79,7 +80,7 @@ func canLead(s metasrvpb.NodeState) bool {
 // rank is the sort key of a node that could lead a region. The node with the lowest rank is chosen.
 type rank struct {
 	penalty int
-	// violates has the rules that the node violates as the leader.
+	// violates is the set of placement rules that a leader on this node would violate.
 	violates placement.Constraints
 	// sharedDomain is the smallest failure domain that the node shares with the previous leader: 1
 	// is the zone, 2 the rack, and 3 the host. It is 0 if they share none.
@@ -103,8 +104,8 @@ func (e *Elector) rank(n, from *node, rules []placement.Rule) rank {
 	}
 }
 
-// healthPenalty ranks a node as a region leader by its health, with 0 as the best. A draining node
-// is better than a node that may not serve at all.
+// healthPenalty returns a sort key for n's fitness as a region leader, where 0 is best. Draining
+// nodes rank ahead of suspect or failing nodes, because they can still serve.
 func healthPenalty(n *NodeLoad) int {
 	switch {
 	case n.Unable:
@@ -122,8 +123,8 @@ func (r rank) compare(o rank) int {
 		cmp.Compare(r.sharedDomain, o.sharedDomain), cmp.Compare(r.cost, o.cost), cmp.Compare(r.id, o.id))
 }
 
-// sharedDomain returns the smallest failure domain that two nodes share, as in rank.sharedDomain. A
-// missing label is never shared.
+// sharedDomain returns the smallest failure domain that two nodes share: 3 for the host, 2 for the
+// rack, 1 for the zone, 0 for none. Empty labels never match.
 func sharedDomain(n, from *node) int {
 	if from == nil {
 		return 0

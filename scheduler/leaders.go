@@ -2,16 +2,16 @@ package scheduler
 
 import "slices"
 
-// chooseLeaders moves the leader of each region to the front of its replicas.
+// chooseLeaders picks the leader of each region, and moves it to the front of the region's
+// replicas.
 //
 // Each additional leader on a node costs more than the previous one. The cost depends first on the
-// rules for leaders, then on the leaders of this table, and then on all leaders in the cluster. The
-// numbers are relative to the node's capacity.
+// leader placement rules, then on the node's leaders of this table, and then on all its leaders.
+// Leader counts are relative to the node's capacity.
 //
-// The function begins with a greedy choice. Then it moves leaderships along chains of regions, as
-// long as this reduces the cost. In a chain, node a hands a region to node b, b hands another
-// region to c, and so on. Because the costs are convex, the result is optimal for the given
-// replicas.
+// It starts with a greedy assignment, and improves it along augmenting paths while the cost falls.
+// On such a path, node a passes one leadership to b, b passes another to c, and so on. The costs
+// are convex, so the result is optimal for the given replicas.
 func (t *tablePlacement) chooseLeaders() {
 	for _, region := range t.regions {
 		best := 0
@@ -34,21 +34,21 @@ func (t *tablePlacement) chooseLeaders() {
 	}
 }
 
-// holders has the nodes with replicas of a table. In a large cluster, these are only a few of all
-// nodes. node.holder is the index of a node in holders.
+// holders is the search state for balancing a table's leaders. It covers only the nodes that host a
+// replica of the table. Its slices are indexed by node.holder.
 type holders struct {
 	nodes []*node
-	// led has the indexes of the regions that each node leads.
+	// led lists, for each node, the indexes of the regions that it leads.
 	led [][]int
-	// reached has the step with which the latest search reached each node. searches is the number
-	// of searches.
+	// reached holds the edge by which the breadth-first search reached each node. searches numbers
+	// the searches, so that reached never needs clearing.
 	reached  []chainStep
 	searches int
 }
 
-// chainStep is one step of a chain along which leaderships move.
+// chainStep is one leader transfer on an augmenting path.
 type chainStep struct {
-	by     *node // the node that hands on the region
+	by     *node // the node that gives up the leadership
 	region int
 	search int
 }
@@ -70,8 +70,8 @@ func (t *tablePlacement) holders() *holders {
 	return h
 }
 
-// leaderCost returns the cost of one more region leader on a node that already has the given number
-// of leaders of this table.
+// leaderCost returns the marginal cost of another region leader on n. leaders is the number of this
+// table's regions that n already leads.
 func (n *node) leaderCost(leaders int) int64 {
 	const tableFirst, rulesFirst = 1 << 20, 1 << 50
 	table := int64(2*leaders+1) * tableFirst
@@ -79,8 +79,8 @@ func (n *node) leaderCost(leaders int) int64 {
 	return int64(n.barredLeader)*rulesFirst + (table+cluster)*unit/n.model.weight
 }
 
-// shiftLeader takes one leadership from a node and moves it along a chain to the node with the
-// lowest cost. It returns false if no move reduces the cost.
+// shiftLeader moves one leadership from the given node to the cheapest node reachable by a chain of
+// transfers. It returns false if no chain reduces the cost.
 func (t *tablePlacement) shiftLeader(from *node, h *holders) bool {
 	cost := from.leaderCost(from.leaders - 1)
 	if !slices.ContainsFunc(h.nodes, func(n *node) bool { return n.leaderCost(n.leaders) < cost }) {
@@ -119,5 +119,5 @@ func (t *tablePlacement) shiftLeader(from *node, h *holders) bool {
 	return true
 }
 
-// setLeader moves the replica with index i to the front.
+// setLeader makes replica i the leader by swapping it to the front.
 func setLeader(region []*node, i int) { region[0], region[i] = region[i], region[0] }

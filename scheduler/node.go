@@ -5,59 +5,60 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// NodeLoad has the data of a registered node that placement needs.
+// NodeLoad describes a registered node's status, capacity and load, as input for replica placement.
 type NodeLoad struct {
 	ID          metasrv.NodeID
 	Incarnation metasrv.Incarnation
-	// Role is the role of the node. Frontends are ignored.
+	// Role distinguishes datanodes from frontends, which placement ignores.
 	Role metasrvpb.NodeRole
-	// State is the state of the node. Place chooses only live nodes.
+	// State is the node's liveness. Place chooses only live nodes.
 	State metasrvpb.NodeState
 	// Legacy is true if the node supports only the GreptimeDB protocol. See Request.AllowLegacy.
 	Legacy bool
-	// Grouped is true if the node belongs to a group that replicates by itself. Such a node is
-	// chosen together with its group and not separately.
+	// Grouped is true if the node belongs to a self-replicating datanode group. Placement chooses
+	// only whole groups, never their individual nodes.
 	Grouped bool
-	// Draining is true if the node gets no replicas, because it is being drained or was drained.
+	// Draining is true if the node is draining or drained, and so accepts no new replicas.
 	Draining bool
 	// Unable is true if the node recently failed to execute instructions. Other nodes are
 	// preferred.
 	Unable bool
-	// Retry is true if an unable node may get a replica that no other node can take. See Add.
+	// Retry lets Add choose the node as a last resort even though Unable is set.
 	Retry bool
 	// Zone is the failure domain of the node. All nodes without a zone count as one zone.
 	Zone string
 	// Rack and Host are failure domains within the zone, or "" if they are unknown.
 	Rack, Host string
-	// Info has all labels of the node, for placement rules. It may be nil. Its labels take
+	// Info supplies the node's labels for placement rules. It may be nil. Its labels take
 	// precedence over Zone, Rack and Host.
 	Info *metasrvpb.NodeInfo
 
-	// Replicas and Leaders are the numbers of replicas and region leaders that the routes place on
-	// the node. They include unfinished changes.
+	// Replicas and Leaders count the replicas and region leaders assigned to the node, including
+	// changes in progress.
 	Replicas, Leaders int
 
 	// Measured is true if the node has reported its load. Otherwise the node counts as average.
 	Measured bool
-	// RCUs and WCUs are rates per second. RCUsPerSecond and WCUsPerSecond are the rates that the
-	// node can serve, or 0 if they are unknown. RCUs includes the compute units of queries.
+	// RCUs and WCUs are the current read and write load, in capacity units per second. RCUs
+	// includes the compute units of queries. RCUsPerSecond and WCUsPerSecond are the node's
+	// capacity, or 0 if unknown.
 	RCUs, WCUs                   float64
 	RCUsPerSecond, WCUsPerSecond uint64
-	// ExpectedRCUs and ExpectedWCUs are the highest rates that are forecast for the next day. 0
-	// means that there is no forecast. Then RCUs and WCUs count.
+	// ExpectedRCUs and ExpectedWCUs are the forecast peak rates over the next day. If they are 0,
+	// placement uses RCUs and WCUs.
 	ExpectedRCUs, ExpectedWCUs float64
 	// ReservedRCUs and ReservedWCUs are the rates that tables have reserved on the node. They count
 	// as used, even if the tables are idle.
 	ReservedRCUs, ReservedWCUs uint64
-	// Arrived is the number of replicas whose load is not in the other fields yet, because they
-	// arrived on the node recently. They count as average replicas. It is below 0 if replicas have
-	// left.
+	// Arrived is the net number of replicas added so recently that the load fields don't reflect
+	// them. Each is assumed to have average load. It is negative if more replicas were removed than
+	// added.
 	Arrived float64
-	// CPU is the used share of all cores, from 0 to 1.
+	// CPU is the CPU utilisation across all cores, from 0 to 1.
 	CPU float64
 	// CPUCores is the number of cores, or 0 if it is unknown.
 	CPUCores uint32
-	// These are sizes in bytes. A capacity of 0 means that it is unknown.
+	// The used and total memory and disk space, in bytes. A total of 0 means unknown.
 	MemoryUsed, MemoryBytes uint64
 	DiskUsed, DiskBytes     uint64
 }

@@ -2,10 +2,10 @@ package scheduler
 
 import "container/heap"
 
-// nodeHeap is a heap with the nodes of one group. The node with the best score and rank is on top.
+// nodeHeap is a min-heap of nodes in the same failure domains, ordered by score and then by rank.
 type nodeHeap []*node
 
-// groupHeaps returns the ranking of each group.
+// groupHeaps builds one nodeHeap for each value of node.group.
 func groupHeaps(nodes []*node, groups int) []nodeHeap {
 	all, sizes := make([]nodeHeap, groups), make([]int, groups)
 	for _, n := range nodes {

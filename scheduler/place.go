@@ -16,23 +16,23 @@ type Request struct {
 	// Replicas is the number of replicas for each region, including the region leader. 0 means 2,
 	// or 1 if only one datanode can be chosen.
 	Replicas int
-	// Rotation changes the order of equal nodes, so that small tables don't all begin at the same
-	// node. Use a number that differs between tables, such as the next table id.
+	// Rotation shifts the tie-break order of equally good nodes, so that small tables don't all
+	// start on the same node. Use a number that differs between tables, such as the next table id.
 	Rotation uint64
-	// AllowLegacy allows nodes that support only the GreptimeDB protocol. Such nodes can't report
-	// which incarnation created a replica, and can't execute instructions. So they are allowed only
-	// for tables that are PUBLIC at once. Clients of that protocol create such tables.
+	// AllowLegacy allows nodes that support only the GreptimeDB protocol. Set it only for tables
+	// that become PUBLIC without a commit, as in that protocol. Legacy nodes can't execute
+	// instructions or report which process created a replica.
 	AllowLegacy bool
-	// ReservedRCUs and ReservedWCUs are the rates that each replica reserves on its node, per
-	// second. Only nodes that have so much capacity left are chosen. If there are not enough, nodes
-	// that report no capacity are chosen too.
+	// ReservedRCUs and ReservedWCUs are the read and write capacity units per second that each
+	// replica reserves. Place chooses only nodes with that much free capacity, falling back to
+	// nodes of unknown capacity.
 	ReservedRCUs, ReservedWCUs uint64
-	// rules is a pointer, so that requests are comparable.
+	// rules holds the table's placement rules. It is a pointer to keep Request comparable with ==.
 	rules *[]placement.Rule
 }
 
-// WithRules returns the request with the placement rules of its table. Nodes that the rules forbid
-// are never chosen.
+// WithRules returns a copy of r with the given placement rules. Place never chooses a node that
+// they forbid.
 func (r Request) WithRules(rules []placement.Rule) Request {
 	r.rules = nil
 	if len(rules) > 0 {
@@ -58,15 +58,15 @@ type Assignment struct {
 // Place chooses the nodes for the replicas of each region. The first node of a region is its
 // leader. The order of nodes does not matter. The zero Policy is the default policy.
 //
-// Each replica of a region is on a different node. The replicas use as many values as possible of
-// the labels that rules spread them over, then as many zones, racks and hosts. A rule for leaders
-// holds if any node can follow it. The policy decides how the table's replicas and leaders are
-// spread over the nodes.
+// Each replica of a region is on a different node. Replicas are spread as widely as possible: first
+// over the Spread labels of the rules, then over zones, racks and hosts. Leader rules are satisfied
+// if any node matches them. The policy decides how the table's replicas and leaders are spread over
+// the nodes.
 //
-// Place returns ErrNoLiveDatanode or ErrTooFewDatanodes if there are not enough live datanodes, or
-// if they have not enough capacity left for what the table reserves. It returns ErrNodesNotHeard if
-// there may be enough, but a new metasrv leader has not heard from them yet. The caller should then
-// retry.
+// Place returns ErrNoLiveDatanode or ErrTooFewDatanodes if there are too few live datanodes, or if
+// they lack the capacity for the table's reservation. It returns ErrNodesNotHeard if there may be
+// enough, but a new metasrv leader has not received their heartbeats yet. The caller should retry
+// after that error.
 func (p Policy) Place(nodes []NodeLoad, req Request) ([][]Assignment, error) {
 	if req.Regions < 1 {
 		return nil, metasrv.InvalidArgument("regions", "%d: a table has at least one", req.Regions)
@@ -91,7 +91,7 @@ func (p Policy) Place(nodes []NodeLoad, req Request) ([][]Assignment, error) {
 	return t.assignments(), nil
 }
 
-// describeNeed says, for an error message, how many datanodes a region needs.
+// describeNeed formats the number of datanodes that a region needs, for an error message.
 func describeNeed(replicas int) string {
 	if replicas == 1 {
 		return "a region needs a datanode"
@@ -107,8 +107,8 @@ func eligibleNodes(s *candidateSearch, req Request) ([]candidate, int, error) {
 	if replicas == 0 {
 		replicas = min(2, max(1, usable))
 		if usable == 1 && found.unknown > 0 {
-			// The cluster may have more datanodes, but the new metasrv leader has heard from only
-			// one so far.
+			// Require two replicas anyway, because the datanodes that have not reached the new
+			// metasrv leader yet may be live.
 			replicas = 2
 		}
 	}
@@ -143,7 +143,7 @@ func eligibleNodes(s *candidateSearch, req Request) ([]candidate, int, error) {
 	return fit, replicas, nil
 }
 
-// tablePlacement is the placement of a new table while it is being computed.
+// tablePlacement is the working state for placing the replicas of a new table.
 type tablePlacement struct {
 	policy   Policy
 	nodes    []*node
@@ -154,19 +154,19 @@ type tablePlacement struct {
 	replicas int
 }
 
-// node is a datanode that can be chosen.
+// node is the working state of an eligible datanode during placement.
 type node struct {
 	load      *NodeLoad
-	rank      int // order among equal nodes
+	rank      int // tie-break order among equally good nodes
 	index     int
 	holder    int // index among the nodes with replicas of this table
-	location      // where the node is
+	location      // failure domains
 	zoneSize  int
 	model     scoreInputs
 	replicas  int // replicas of this table
-	freeSlots int // replicas of this table for which the node has capacity left
+	freeSlots int // how many more replicas of this table fit into the capacity
 	leaders   int // leaders of this table
-	// barredLeader is 1 if a rule doesn't let the node lead, and otherwise 0.
+	// barredLeader is 1 if a placement rule forbids leaders on the node, and otherwise 0.
 	barredLeader int
 	score        int64 // the policy's score for one more replica; the lowest is the best
 }
@@ -203,10 +203,11 @@ func newTablePlacement(p Policy, d domains, chosen []candidate, req Request, rep
 	return t
 }
 
-// placeReplicas chooses the best node for each replica, one after the other. It compares first the
-// domains that the region already uses, then the policy's score, and then how much this table uses
-// each zone. There may be thousands of nodes, so the nodes of each group are in a heap with the
-// best node on top. It returns false if the nodes have not enough capacity left in this way.
+// placeReplicas greedily chooses the best node for each replica. It returns false if the greedy
+// choices run out of reservable capacity.
+//
+// Nodes are ranked by the failure domains that the region already uses, then by the policy's score,
+// and then by the table's replicas per zone. Heaps keep this fast for thousands of nodes.
 func (t *tablePlacement) placeReplicas() bool {
 	groups := groupHeaps(t.nodes, t.groups)
 	used := make([]int, t.domains.count()) // replicas of the region in each domain
@@ -227,7 +228,7 @@ func (t *tablePlacement) placeReplicas() bool {
 			t.assign(n, used)
 			region[j] = n
 		}
-		// The nodes return to their heaps only now, so that a region does not use a node twice.
+		// Push the nodes back only after the region is complete, so that it can't use a node twice.
 		for _, n := range region {
 			n.addTo(used, -1)
 			n.score = t.policy.score(n)
@@ -240,8 +241,8 @@ func (t *tablePlacement) placeReplicas() bool {
 	return true
 }
 
-// assign counts a replica of a region on a node. used has the replicas of the region in each
-// domain.
+// assign updates the counters for a new replica on n. used is the current region's replica count
+// per failure domain.
 func (t *tablePlacement) assign(n *node, used []int) {
 	n.replicas++
 	n.freeSlots--
@@ -249,8 +250,8 @@ func (t *tablePlacement) assign(n *node, used []int) {
 	n.addTo(used, 1)
 }
 
-// compareFor compares two nodes for the replica of a region with an index. The first replica is on
-// a node that may lead.
+// compareFor orders a and b as hosts for the replica with the given index, best first. For index 0,
+// it prefers nodes that are allowed to lead.
 func (t *tablePlacement) compareFor(replica int, used []int, a, b *node) int {
 	if replica == 0 && a.barredLeader != b.barredLeader {
 		return a.barredLeader - b.barredLeader
@@ -265,9 +266,9 @@ func (t *tablePlacement) compare(used []int, a, b *node) int {
 	if c := cmp.Compare(a.score, b.score); c != 0 {
 		return c
 	}
-	// Compare the replicas for each node in the zone. Otherwise, the choice among equal nodes could
-	// neglect one zone. Later regions need this zone, and their other replicas would then pile up
-	// on the nodes of the other zones.
+	// Break ties by the zone's replicas per node, to keep the zones balanced. Otherwise one zone
+	// could fall behind, and later regions, which must span zones, would pile up replicas in the
+	// other zones.
 	if c := cmp.Compare(t.zones[a.zone]*b.zoneSize, t.zones[b.zone]*a.zoneSize); c != 0 {
 		return c
 	}

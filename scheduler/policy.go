@@ -7,7 +7,7 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// Policy decides which of two live datanodes is better for a replica.
+// Policy is a scoring strategy that ranks live datanodes for a new replica.
 type Policy struct {
 	name  string
 	score func(n *node) int64
@@ -15,8 +15,8 @@ type Policy struct {
 
 // Names of the policies.
 const (
-	// PolicyDefault considers the replicas of the table, the replicas of the cluster and the
-	// measured load, each relative to the node's capacity.
+	// PolicyDefault scores a node by its replicas of this table, its total replicas and its
+	// measured load, each relative to its capacity.
 	PolicyDefault = "default"
 	// PolicyLoadBased considers only the measured load. It assumes that a new replica causes as
 	// much load as an average replica of the cluster.
@@ -58,29 +58,31 @@ func PolicyNames() []string {
 // Name returns the policy's name.
 func (p Policy) Name() string { return p.name }
 
-// unit represents 1 in the fixed-point numbers of this package. Integers are used because the sum
-// of floats depends on their order. Integers also make it easy to verify a score by hand.
+// unit is 1.0 in this package's fixed-point arithmetic. Unlike floats, integers sum to the same
+// result in any order, and make scores easy to verify by hand.
 const unit = 1000
 
-// scoreInputs has the inputs for the score of a node, in thousandths.
+// scoreInputs holds the inputs of a node's placement score, in thousandths.
 type scoreInputs struct {
 	// weight is the node's capacity relative to the average.
 	weight int64
 	// fairShare is the node's fair share of this table's replicas, at least one replica.
 	fairShare int64
-	// replicaDensity is the number of replicas of all tables on the node, relative to the average
-	// for the node's weight.
+	// replicaDensity is the node's total replica count per capacity, relative to the cluster
+	// average.
 	replicaDensity int64
-	// load is how busy the node is: the average of the mean and the maximum over all dimensions.
+	// load is the node's utilisation: the midpoint of the mean and the maximum over its resources
+	// (CPU, memory and so on).
 	load int64
 	// replicaLoad is the estimated load of one more replica.
 	replicaLoad int64
 }
 
-// defaultScore returns the score for the default policy. A node with its fair share of the table
-// gets 2 for the table. It gets 1 for an average number of replicas from all tables, and 2 if it is
-// fully loaded. So a new, empty node gets at most about half more than its fair share of a table. A
-// busy node gets less than its share, and no replicas of a small table.
+// defaultScore returns n's score under the default policy; lower is better. It sums three linear
+// terms: 2 at a fair share of this table, 1 at an average total replica count, and 2 at full load.
+//
+// With these weights, a new, empty node receives at most about 1.5 times its fair share of a table.
+// A busy node receives less than its share, and no replicas of a small table.
 func (n *node) defaultScore() int64 {
 	table := 2 * int64(n.replicas) * unit * unit / n.model.fairShare
 	return table + n.model.replicaDensity + 2*n.model.load
@@ -88,7 +90,7 @@ func (n *node) defaultScore() int64 {
 
 func (n *node) loadScore() int64 { return n.model.load + int64(n.replicas)*n.model.replicaLoad }
 
-// computeModels computes the models of all candidates, for a table with total replicas.
+// computeModels fills in the scoreInputs of nodes. total is the number of replicas to place.
 func computeModels(nodes []*node, total int) {
 	computeWeights(nodes)
 	computeLoads(nodes)
@@ -98,8 +100,8 @@ func computeModels(nodes []*node, total int) {
 		replicas += int64(n.load.Replicas)
 		load += n.model.load
 	}
-	// If the cluster has few replicas, most of the measured load has other causes. So one replica
-	// counts as at most a tenth of a node.
+	// Cap the estimated load per replica at a tenth of a node, because with few replicas most of
+	// the measured load is unrelated to them.
 	step := min(max(unit/50, load/max(1, replicas)), unit/minReplicasPerNode)
 	if replicas == 0 {
 		step = unit / 50
@@ -114,8 +116,8 @@ func computeModels(nodes []*node, total int) {
 	}
 }
 
-// computeWeights computes the weights of the nodes from their capacities. It uses only the
-// dimensions that are known for all nodes.
+// computeWeights sets each node's weight to its capacity relative to the average. It uses only the
+// resources whose capacity all nodes report.
 func computeWeights(nodes []*node) {
 	dimensions := [](func(*NodeLoad) float64){
 		func(l *NodeLoad) float64 { return float64(l.RCUsPerSecond) },
@@ -152,9 +154,9 @@ func computeWeights(nodes []*node) {
 	}
 }
 
-// computeLoads computes how busy each node is. It ignores dimensions whose capacity is not known
-// for all nodes, because a node must not look idle only because it reports less. A node without a
-// report gets the average load.
+// computeLoads sets each node's utilisation. It uses only the resources whose capacity all nodes
+// report, so that missing data can't make a node look idle. A node without any measurement is
+// assumed to have the average load.
 func computeLoads(nodes []*node) {
 	var measured, sum int64
 	for _, n := range nodes {
@@ -197,12 +199,13 @@ func computeLoads(nodes []*node) {
 	}
 }
 
-// dimension is a kind of load.
+// dimension describes how to measure one resource of a node, such as CPU or disk space.
 type dimension struct {
 	usage func(*NodeLoad) (used, capacity float64)
-	// growsWithReplicas means that a new replica soon adds to this kind of load.
+	// growsWithReplicas reports whether a new replica raises the usage of this resource right away.
 	growsWithReplicas bool
-	// reserved returns the reserved amount. It may be nil.
+	// reserved returns how much of the resource is reserved on a node. It is nil if the resource
+	// can't be reserved.
 	reserved func(*NodeLoad) float64
 }
 
@@ -220,7 +223,7 @@ var dimensions = []dimension{
 	{usage: func(l *NodeLoad) (float64, float64) { return float64(l.DiskUsed), float64(l.DiskBytes) }},
 }
 
-// reads and writes return the rates that the node is expected to serve.
+// reads returns the node's forecast read rate, or its current rate if there is no forecast.
 func (n *NodeLoad) reads() float64 {
 	if n.ExpectedRCUs > 0 {
 		return n.ExpectedRCUs
@@ -235,12 +238,13 @@ func (n *NodeLoad) writes() float64 {
 	return n.WCUs
 }
 
-// One replica counts as at most 1/minReplicasPerNode of a node's capacity. If the cluster has few
-// replicas, most of the load has other causes.
+// minReplicasPerNode caps the estimated load of one replica at 1/minReplicasPerNode of a node's
+// capacity. Without the cap, a cluster with few replicas would attribute its background load to
+// them.
 const minReplicasPerNode = 10
 
-// meanReplicaLoad returns the mean load of a replica, or 0 if a new replica doesn't soon add to
-// this dimension.
+// meanReplicaLoad returns the mean usage of resource d per replica, or 0 unless d.growsWithReplicas
+// is set.
 func (d *dimension) meanReplicaLoad(nodes []*node) float64 {
 	if !d.growsWithReplicas {
 		return 0
@@ -248,7 +252,7 @@ func (d *dimension) meanReplicaLoad(nodes []*node) float64 {
 	sum, replicas := 0.0, 0.0
 	for _, n := range nodes {
 		if n.load.Measured {
-			if used, _ := d.usage(n.load); used > 0 { // not NaN
+			if used, _ := d.usage(n.load); used > 0 { // false for NaN
 				sum += used
 			}
 			replicas += max(0, float64(n.load.Replicas)-n.load.Arrived)

@@ -14,14 +14,14 @@ import (
 // reserves reports whether the table reserves throughput.
 func (r *Request) reserves() bool { return r.ReservedRCUs > 0 || r.ReservedWCUs > 0 }
 
-// capacityKnown reports whether the node states a capacity for each kind of throughput that the
-// table reserves.
+// capacityKnown reports whether n's capacity is known for each dimension (reads or writes) that r
+// reserves.
 func (r *Request) capacityKnown(n *NodeLoad) bool {
 	return (r.ReservedRCUs == 0 || n.RCUsPerSecond > 0) && (r.ReservedWCUs == 0 || n.WCUsPerSecond > 0)
 }
 
-// freeSlots returns for how many replicas the node has enough capacity left. A capacity that the
-// node doesn't report is no limit.
+// freeSlots returns how many of r's replicas fit into n's free capacity. An unknown capacity counts
+// as unlimited.
 func (r *Request) freeSlots(n *NodeLoad) int {
 	freeSlots := uint64(math.MaxInt32)
 	if r.ReservedRCUs > 0 && n.RCUsPerSecond > 0 {
@@ -50,10 +50,12 @@ func freeCapacity(capacity, reserved uint64, load float64) uint64 {
 	return capacity - min(capacity, reserved)
 }
 
-// eligibleForReservation returns the nodes with capacity left for the table. If these are too few,
-// it adds the last-resort nodes, and then nodes that report no capacity. Such nodes can't guarantee
-// the reservation, but older clients and datanodes must keep working. It returns an error if all
-// nodes together lack the capacity.
+// eligibleForReservation returns the nodes with enough free capacity for the table's reservation,
+// or an error if all nodes together lack it.
+//
+// If necessary, it falls back to lastResort, and then to nodes of unknown capacity. The latter
+// can't guarantee the reservation, but are allowed for compatibility with older clients and
+// datanodes.
 func eligibleForReservation(fit, lastResort []candidate, found nodeCounts, req Request, replicas int) ([]candidate, error) {
 	all := slices.Concat(fit, lastResort)
 	sortByID(all)
@@ -61,7 +63,8 @@ func eligibleForReservation(fit, lastResort []candidate, found nodeCounts, req R
 	for _, nodes := range [][]candidate{
 		slices.DeleteFunc(slices.Clone(fit), unreported), slices.DeleteFunc(slices.Clone(all), unreported), fit, all,
 	} {
-		// Each region uses a node once, so a node contributes at most one slot per region.
+		// Cap each node's slots at the number of regions, because a node hosts at most one replica
+		// per region.
 		freeSlots := 0
 		for _, n := range nodes {
 			freeSlots += min(req.Regions, req.freeSlots(n.NodeLoad))
@@ -78,8 +81,8 @@ func eligibleForReservation(fit, lastResort []candidate, found nodeCounts, req R
 		pluralize(req.Regions*replicas, "replica"), formatThroughput(req.ReservedRCUs, req.ReservedWCUs), describeFreeCapacity(all, req))
 }
 
-// describeFreeCapacity says how much capacity is free on the nodes, of the kinds that the table
-// reserves.
+// describeFreeCapacity formats the nodes' free capacity in the dimensions that req reserves, for an
+// error message.
 func describeFreeCapacity(nodes []candidate, req Request) string {
 	var parts []string
 	say := func(unit string, free func(*NodeLoad) uint64, capacity func(*NodeLoad) uint64) {
@@ -125,11 +128,11 @@ func pluralize(n int, what string) string {
 	return fmt.Sprintf("%d %ss", n, what)
 }
 
-// placeByFreeCapacity places each region on the nodes with the most capacity left. In contrast to
-// placeReplicas, it always finds nodes if there are enough. Zones decide only among equal nodes.
+// placeByFreeCapacity places each region on the nodes with the most free capacity, using failure
+// domains only to break ties. Unlike placeReplicas, it always succeeds if a placement exists.
 //
-// A node with free slots for all remaining regions keeps that property. So each group has two
-// heaps: one with these nodes, and one with the others, ordered by their free slots.
+// It keeps two heaps per node group. ample holds the nodes with a free slot for every remaining
+// region, which can never run out. scarce holds the other nodes, ordered by free slots.
 func (t *tablePlacement) placeByFreeCapacity() {
 	ample, scarce := make([]nodeHeap, t.groups), make([]freeSlotsHeap, t.groups)
 	for _, n := range t.nodes {
@@ -153,7 +156,7 @@ func (t *tablePlacement) placeByFreeCapacity() {
 			t.assign(best, used)
 			t.regions[i] = append(t.regions[i], best)
 		}
-		// The nodes return only now, so that a region does not use a node twice.
+		// Push the nodes back only after the region is complete, so that it can't use a node twice.
 		for _, n := range t.regions[i] {
 			n.addTo(used, -1)
 			n.score = t.policy.score(n)
@@ -162,8 +165,8 @@ func (t *tablePlacement) placeByFreeCapacity() {
 	}
 }
 
-// bestByFreeCapacity returns the best node for a replica of a region. left is the number of regions
-// that are left.
+// bestByFreeCapacity returns the best node at the top of any heap, preferring more free slots.
+// regionsLeft is the number of regions still to place.
 func (t *tablePlacement) bestByFreeCapacity(used []int, left int, ample []nodeHeap, scarce []freeSlotsHeap) (best *node) {
 	for g := range ample {
 		nodes := ample[g]
@@ -181,7 +184,7 @@ func (t *tablePlacement) bestByFreeCapacity(used []int, left int, ample []nodeHe
 	return best
 }
 
-// freeSlotsHeap is a heap with the node that has the most free slots on top.
+// freeSlotsHeap is a max-heap of nodes, ordered by how many more replicas fit into their capacity.
 type freeSlotsHeap struct{ nodeHeap }
 
 // popBest removes and returns the node with the most free slots.

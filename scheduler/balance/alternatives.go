@@ -1,7 +1,7 @@
 package balance
 
-// alternatives returns the alternatives to a move: other moves, and the best transfer of a leader.
-// Any of them may be nil.
+// alternatives converts the moves and the leader transfer that lost against m to Alternatives. It
+// skips nil candidates.
 func (m *moveCandidate) alternatives(moves []*moveCandidate, t *leaderCandidate) (list []Alternative) {
 	for _, o := range moves {
 		if o != nil {
@@ -14,7 +14,7 @@ func (m *moveCandidate) alternatives(moves []*moveCandidate, t *leaderCandidate)
 	return list
 }
 
-// alternatives returns the alternatives to a transfer, if there are any: the best move, or nil.
+// alternatives returns the move m as the only alternative to t, or nil if m is nil.
 func (t *leaderCandidate) alternatives(m *moveCandidate) []Alternative {
 	if m == nil {
 		return nil

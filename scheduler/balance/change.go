@@ -11,17 +11,18 @@ type moveCandidate struct {
 	region, from int
 	delta        loadDelta
 	price        float32
-	// relief is how much the objective falls if the replica leaves the node from. costs is how much
-	// the objective rises if a node gets the replica, for each node in plan.focus.
+	// relief is the decrease of the objective function when the replica leaves its node. costs[i]
+	// is the increase when node plan.focus[i] receives the replica.
 	relief float32
 	costs  []float32
-	// to is the best target node, and gain is the gain of that move minus its price.
+	// to is the best target node. gain is the improvement of the objective function by moving
+	// there, minus price.
 	to   int
 	gain float32
 }
 
-// gainPerPrice ranks moves. A node runs few copies at once, so this order balances the load sooner
-// than the order by absolute gain.
+// gainPerPrice returns the score by which moves are ranked. A node runs only a few copies at once,
+// so this ratio balances the load faster than ranking by absolute gain.
 func (m *moveCandidate) gainPerPrice() float32 { return m.gain / m.price }
 
 // leaderCandidate is a possible leader transfer to a follower.
@@ -30,7 +31,7 @@ type leaderCandidate struct {
 	// delta is the load that goes from the old leader to the new leader. It can be negative if
 	// followers serve reads.
 	delta loadDelta
-	// gain is the gain of the transfer minus its price.
+	// gain is the improvement of the objective function, minus the price of a leader transfer.
 	gain float32
 }
 
@@ -61,8 +62,9 @@ func (p *plan) listCandidates() {
 	p.moves, p.transfers = moves.best(), leads.best()
 }
 
-// sampleRegions returns the first region to examine, and the stride. A plan examines all regions,
-// unless very many have a replica on the nodes in p.focus. Then each plan takes another sample.
+// sampleRegions returns the index of the first region to examine, and the stride. The stride is 1
+// unless the nodes in p.focus host about maxExaminedRegions regions or more. The first index
+// rotates over time, so that successive plans examine different samples.
 func (p *plan) sampleRegions() (first, step int) {
 	near := min(len(p.cluster.Regions), int(float32(len(p.focus))*p.meanReplicas))
 	step = 1 + near/maxExaminedRegions
@@ -94,7 +96,8 @@ func (p *plan) addMove(to *shortlist[moveCandidate], region, replica int, o *loa
 	to.add(m.from, m.gain, &listed)
 }
 
-// newMove returns the candidate for a replica. Its costs share the buffer p.costs.
+// newMove returns the candidate for moving the given replica. The result's costs slice aliases
+// p.costs, so clone it before the next call.
 func (p *plan) newMove(region, replica int, o *load.Outlook) moveCandidate {
 	r := &p.cluster.Regions[region]
 	l := p.cluster.replicaLoad(r, replica, o)
@@ -107,7 +110,7 @@ func (p *plan) newMove(region, replica int, o *load.Outlook) moveCandidate {
 	return m
 }
 
-// updateGain calculates the gain again after the load of two nodes has changed.
+// updateGain recomputes m.gain and m.to after the load of nodes a and b has changed.
 func (m *moveCandidate) updateGain(p *plan, a, b int) {
 	if p.busy[m.region] {
 		return
@@ -133,8 +136,8 @@ func (m *moveCandidate) chooseTarget(p *plan) {
 	}
 }
 
-// mayMoveTo reports whether the replica on from may move to a node for the sake of balance. A node
-// that is too slow to lead gets no leader of a region that has followers.
+// mayMoveTo reports whether balancing may move r's replica between the given nodes. A leader
+// replica may not move to a node that is too slow to lead, unless r has no followers.
 func (p *plan) mayMoveTo(r *Region, from, to int) bool {
 	if n := &p.cluster.Nodes[to]; n.OnProbation || from == r.Replicas[0] && len(r.Replicas) > 1 && n.tooSlow() {
 		return false
@@ -158,7 +161,7 @@ func (p *plan) addTransfer(all *shortlist[leaderCandidate], region, to int, o *l
 	}
 }
 
-// transferOf returns the candidate that makes the follower on the node to the leader.
+// transferOf returns the candidate for transferring the region's leadership to the given node.
 func (p *plan) transferOf(region, to int) leaderCandidate {
 	var o load.Outlook
 	p.cluster.Regions[region].History.Outlook(p.now, &o)
@@ -181,15 +184,15 @@ func (p *plan) movePrice(r *Region) float32 {
 // leadPrice returns the minimum gain that justifies a leader transfer.
 func (p *plan) leadPrice() float32 { return leadPrice / p.meanReplicas }
 
-// updateGain calculates the gain again after the load of two nodes has changed.
+// updateGain recomputes t.gain after the load of nodes a and b has changed.
 func (t *leaderCandidate) updateGain(p *plan, a, b int) {
 	if t.from == a || t.from == b || t.to == a || t.to == b {
 		t.gain = -p.shiftCost(t.from, t.to, &t.delta) - p.leadPrice()
 	}
 }
 
-// bestMoves returns the moves that gain most for their price, the best first. waits means that a
-// move must wait until copies have ended.
+// bestMoves returns the moves with the highest ratio of gain to price, best first. waits reports
+// whether the limit of concurrent copies blocked any move.
 func (p *plan) bestMoves() (best [1 + maxAlternatives]*moveCandidate, waits bool) {
 	for _, m := range p.moves {
 		switch {
@@ -211,7 +214,7 @@ func (p *plan) bestMoves() (best [1 + maxAlternatives]*moveCandidate, waits bool
 	return best, waits
 }
 
-// bestTransfer returns the best transfer of a leader, or nil.
+// bestTransfer returns the allowed leader transfer with the highest positive gain, or nil.
 func (p *plan) bestTransfer() (best *leaderCandidate) {
 	for _, t := range p.transfers {
 		if p.mayTransfer(t.from, t.to, maxLoadTransfers) && !p.busy[t.region] && t.gain > 0 && (best == nil || t.gain > best.gain) {

@@ -12,20 +12,20 @@ import (
 type Cluster struct {
 	Nodes   []Node
 	Regions []Region
-	// Rules are the placement rules. Each region names those that apply to it.
+	// Rules lists all placement rules. Region.Rules references them by index.
 	Rules []Rule
 	// Splits enables advice to split regions whose load is too high for any node. Load balancing
 	// doesn't move such regions.
 	Splits bool
-	// IgnoreFullDisks makes a plan leave replicas on disks that are too full.
+	// IgnoreFullDisks disables moving replicas off nearly full disks.
 	IgnoreFullDisks bool
-	// IgnoreViolations makes a plan leave regions that violate rules, failure domains or
-	// reservations. It still adds no violation.
+	// IgnoreViolations disables fixing existing violations of placement rules, failure domains and
+	// reservations. A plan still never adds a violation.
 	IgnoreViolations bool
 	// IgnoreLoad turns load balancing off, for example while the load is unknown. A plan still
 	// relieves full disks, fixes violations, and balances leader counts.
 	IgnoreLoad bool
-	// Pending has the changes in progress, including changes that the balancer did not start.
+	// Pending lists the changes in progress, including changes that the balancer did not start.
 	Pending []Decision
 	// WriteWeight is the load of a write capacity unit, relative to a read capacity unit. 0 means
 	// 1.
@@ -36,7 +36,7 @@ type Cluster struct {
 	Limits     Limits
 }
 
-// Limits bounds the rate of changes. A field that is 0 has its default.
+// Limits bounds the rate of changes. Zero fields select the defaults.
 type Limits struct {
 	// Copies is the maximum number of concurrent replica copies from and to a node.
 	Copies int
@@ -59,28 +59,29 @@ func (c *Cluster) writeWeight() float32 {
 
 // Node is a datanode.
 type Node struct {
-	// ID identifies the node in the reasons of decisions.
+	// ID is the node id that appears in Decision.Why.
 	ID uint64
 	// Live means that the node serves its replicas. Nodes that are not live are left alone.
 	Live bool
-	// Capacity is the load at which the node should be fully used, in read capacity units per
-	// second. Load balancing ignores a node without a capacity.
+	// Capacity is the nominal load at 100% utilisation, in read capacity units per second. Load
+	// balancing ignores the node if Capacity is 0.
 	Capacity float64
-	// Speed is what the node can serve, relative to Capacity. It is below 1 if the node is slower
-	// than the others, or disturbed. 0 means unknown.
+	// Speed is the ratio of the node's effective capacity to Capacity. It is below 1 if the node is
+	// degraded or slower than the other nodes. 0 means unknown.
 	Speed float64
-	// Utilisation is what the node measures. 1 means fully used. Recent is the same for the last
-	// minutes, or 0.
+	// Utilisation is the utilisation that the node reports, where 1 means fully used. Recent is the
+	// utilisation over the last few minutes, or 0.
 	Utilisation, Recent float64
 	// Returned is when the node came back after a restart or an outage, in Unix seconds, or 0.
 	Returned int64
-	// OnProbation means that the node has recovered recently and may fail again. It only gets
-	// replicas that have to move.
+	// OnProbation means that the node has recovered recently and may fail again. It is a target
+	// only for mandatory moves, not for load balancing.
 	OnProbation bool
-	// Throughput is the capacity that reservations are compared with, or 0 if it is unknown.
+	// Throughput is the total throughput that tables can reserve on the node, or zero if unknown.
 	Throughput placement.Throughput
 
-	// Labels are what placement rules ask for. The labels zone, rack and host are failure domains.
+	// Labels are the node's labels, which placement rules match against. The labels zone, rack and
+	// host define failure domains.
 	Labels map[string]string
 	// DiskMB is the size of the node's disk, and DiskUsedMB the used part. A DiskMB of 0 means that
 	// both are unknown.
@@ -91,32 +92,34 @@ type Node struct {
 type Region struct {
 	// Table identifies the region's table. Any number that is unique to the table will do.
 	Table int
-	// Replicas are the nodes with a replica. The first one leads.
+	// Replicas lists the nodes that host a replica, as indexes into Cluster.Nodes. The leader is
+	// first.
 	Replicas []int
-	// FollowerReads means that the followers serve the reads, if there are any.
+	// FollowerReads means that reads go to the followers, unless the region has no followers.
 	FollowerReads bool
 	// Fixed means that the plan must not change the region.
 	Fixed bool
-	// Unopened has a bit for each position in Replicas whose node has not opened the replica yet.
-	// Such a replica can't lead.
+	// Unopened is a bit mask: bit i is set if node Replicas[i] has not opened its replica yet. An
+	// unopened replica can't become the leader.
 	Unopened uint16
 	// MB is the size of a replica.
 	MB float64
-	// Moved is when a replica moved last, and Led when the leader changed last, in Unix seconds.
+	// Moved is the time of the last replica move, and Led is the time of the last leader change, in
+	// Unix seconds.
 	Moved, Led int64
-	// Manual is when an operator last moved a replica, or 0. During the cooldown after that move,
-	// the region doesn't move for the sake of failure domains.
+	// Manual is the time of the last replica move by an operator, or 0. Failure domain violations
+	// are not fixed until the cooldown after that move has expired.
 	Manual int64
 	// Reserved is the throughput that each replica reserves.
 	Reserved placement.Throughput
-	// History is the load of the region. It is never nil.
+	// History is the region's load history. It is never nil.
 	History *load.History
-	// Rules are the positions in Cluster.Rules of the rules that apply to the region. The regions
-	// of a table can share the list.
+	// Rules lists the region's placement rules, as indexes into Cluster.Rules. The regions of a
+	// table may share the slice.
 	Rules []int
 }
 
-// Rule says where replicas or region leaders should be, by the labels of nodes.
+// Rule is a placement rule: it restricts replicas or region leaders to nodes with matching labels.
 type Rule = placement.Rule
 
 // ReadShare returns the fraction of the region's reads that a replica serves.

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// balanceDisks moves cold replicas from full disks to empty ones, because load balancing never
-// moves them. It is slow: only nodes without other copies take part, with one copy each.
+// balanceDisks evens out disk usage by moving cold replicas, which load balancing never moves. It
+// is throttled to one copy per node, and skips nodes that are already copying.
 func (p *plan) balanceDisks() {
 	var known []int
 	used, size := 0.0, 0.0

@@ -6,7 +6,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// constraints returns the nodes and the rules in the form of package placement.
+// constraints converts the nodes and rules of c to a placement.Cluster, which checks constraints.
 func (c *Cluster) constraints() *placement.Cluster {
 	nodes := make([]placement.Node, len(c.Nodes))
 	for i, n := range c.Nodes {
@@ -15,8 +15,7 @@ func (c *Cluster) constraints() *placement.Cluster {
 	return placement.New(nodes, c.Rules)
 }
 
-// forPlacement returns a region in the form of package placement, with the load of one of its
-// replicas.
+// forPlacement converts r to a placement.Region whose Load is the load of the given replica.
 func (r *Region) forPlacement(replica int) placement.Region {
 	now := r.History.Current()
 	return placement.Region{
@@ -43,7 +42,7 @@ func (p *plan) checkLead(r *Region, to int) placement.Effect {
 	return p.constraints.Check(&placement.Region{Rules: r.Rules, Replicas: r.Replicas}, placement.Lead(to))
 }
 
-// opened reports whether a node has opened its replica of a region.
+// opened reports whether the given node has opened its replica of r.
 func (r *Region) opened(node int) bool {
 	return r.Unopened == 0 || r.Unopened&(1<<slices.Index(r.Replicas, node)) == 0
 }
@@ -64,8 +63,9 @@ func (p *plan) inMoveCooldown(r *Region, replica int) bool {
 	return p.now-r.Moved <= p.limits.MoveRest || replica == 0 && p.now-r.Led <= p.limits.LeadRest
 }
 
-// inLeaderCooldown reports whether the leader changed too recently for a transfer to the node to. A
-// node that has returned since then is exempt, because it lost its leaders by a failure.
+// inLeaderCooldown reports whether r's leader changed too recently for a transfer to the given
+// node. A node that recovered after that change is exempt, so that it can regain the leaders it
+// lost by failing.
 func (p *plan) inLeaderCooldown(r *Region, to int) bool {
 	returned := p.cluster.Nodes[to].Returned
 	return p.now-r.Led <= p.limits.LeadRest && (returned == 0 || returned < r.Led)

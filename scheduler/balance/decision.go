@@ -2,20 +2,21 @@ package balance
 
 import "slices"
 
-// The kinds of decisions.
+// The values of Decision.Op.
 const (
-	// Move moves the replica on From to To. A leader replica remains the leader.
+	// Move moves a replica from node From to node To. A leader replica remains the leader.
 	Move = "move"
-	// Lead makes the replica on To the leader, in place of the one on From.
+	// Lead transfers the region's leadership from node From to node To.
 	Lead = "lead"
-	// Add copies a replica from the leader to To, in place of the one on the lost node From.
+	// Add replaces the replica on the lost node From by copying the leader's replica to node To.
 	Add = "add"
 	// Split is advice to split the region, because its load is too high for any node. From and To
-	// both name the region's busiest node. Callers list open advice in Cluster.Pending.
+	// are both the region's busiest node. Callers must include outstanding split advice in
+	// Cluster.Pending.
 	Split = "split"
 )
 
-// The policies behind decisions.
+// The values of Decision.Policy.
 const (
 	// PolicyBalance spreads load, leaders and data evenly over the nodes.
 	PolicyBalance = ""
@@ -35,23 +36,23 @@ type Decision struct {
 	From, To int
 	// Why is the human-readable reason.
 	Why string
-	// Before and After are the expected utilisation of the nodes without the change, and with it.
-	// Only decisions of Plan have them.
+	// Before and After are the expected node utilisation before and after the change. They are set
+	// only in decisions that a plan has produced.
 	Before, After Use
-	// Others has the best alternatives that the plan rejected.
+	// Others lists the best alternatives that the plan rejected.
 	Others []Alternative
 }
 
 // Use describes the expected utilisation of the nodes.
 type Use struct {
-	// From, To and Mean are the utilisation of the decision's nodes and of all nodes, in the next
-	// two hours. 1 means fully used.
+	// From and To are the utilisation of the source and target nodes over the next two hours, and
+	// Mean is the cluster average. 1 means fully used.
 	From, To, Mean float64
 	// Spread is the coefficient of variation of the nodes' utilisation. 0 is even.
 	Spread float64
 }
 
-// Alternative is a change that was compared with a decision.
+// Alternative is a change that the plan considered but rejected in favour of a Decision.
 type Alternative struct {
 	Op       string
 	Region   int

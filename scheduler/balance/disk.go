@@ -8,7 +8,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// disk is the disk of a node in a plan, in MB.
+// disk tracks a node's disk space during planning. All sizes are in MB.
 type disk struct {
 	size, used float64
 	// incoming and outgoing are the sizes of the replicas that are moving to and from the node.
@@ -18,7 +18,7 @@ type disk struct {
 // usedAfterMoves returns the used space after all planned moves.
 func (d *disk) usedAfterMoves() float64 { return d.used + d.incoming - d.outgoing }
 
-// excess returns how much is to be moved away. It is 0 if the disk isn't too full.
+// excess returns how many MB above the fullDisk threshold remain after all planned moves, or 0.
 func (d *disk) excess() float64 {
 	if d.size <= 0 {
 		return 0
@@ -76,9 +76,9 @@ func (p *plan) relieveFullDisks() {
 	}
 }
 
-// relieveNode moves regions away from a node until its disk isn't too full, or until the node
-// reaches its limit of concurrent copies. Large replicas free the disk with few copies. Smaller
-// ones follow if none of the large ones can go.
+// relieveNode moves replicas off node n until its disk usage falls to fullDisk or the limit of
+// concurrent copies is reached. It tries the largest replicas first, because they free the space
+// with the fewest copies.
 func (p *plan) relieveNode(n int, regions []int) {
 	slices.SortStableFunc(regions, func(a, b int) int { return cmp.Compare(p.cluster.Regions[b].MB, p.cluster.Regions[a].MB) })
 	d, waits := &p.nodes[n].disk, false

@@ -2,12 +2,11 @@ package balance
 
 import "fmt"
 
-// minLeaderSpeed reports whether a node is so much slower than the others that it should lead
-// nothing.
+// tooSlow reports whether n is so much slower than the other nodes that it should lead no regions.
 func (n *Node) tooSlow() bool { return n.Speed > 0 && n.Speed <= minLeaderSpeed }
 
-// countLeaders counts the leader of a region on its node. It also raises the fair share of leaders
-// of each node with a replica.
+// countLeaders increments the leader count of the node that leads r. It also splits one unit of
+// fairLeaders among the nodes that could lead r, in proportion to their capacity.
 func (p *plan) countLeaders(r *Region) {
 	if len(r.Replicas) == 0 {
 		return
@@ -32,12 +31,14 @@ func (p *plan) countLeaders(r *Region) {
 	}
 }
 
-// leaderSurplus returns how many more regions a node leads than is fair.
+// leaderSurplus returns the node's leader count minus its fair share.
 func (n *node) leaderSurplus() float64 { return float64(n.leaders) - n.fairLeaders }
 
-// spreadLeaders balances the leader counts, as far as the load allows. Leading costs more than the
-// region loads show, and a failure should hit few leaders. Transfers that also balance the load
-// come first. So do large differences, so that no leader is transferred twice.
+// spreadLeaders evens out the leader counts, as far as the load allows. Even counts matter because
+// leaders have unmeasured overhead, and because a node failure should affect few leaders.
+//
+// Transfers that also balance the load are planned first. Large imbalances are fixed before small
+// ones, so that no leader is transferred twice.
 func (p *plan) spreadLeaders() {
 	for _, maxCost := range []float32{0, p.leadPrice() / 2} {
 		for _, gap := range []float64{2, 1} {
@@ -48,8 +49,9 @@ func (p *plan) spreadLeaders() {
 	}
 }
 
-// spreadLeader transfers a region's leadership to the follower with the lowest leader surplus. That
-// surplus must be lower by more than gap, and the objective may rise by maxCost at most.
+// spreadLeader transfers the region's leadership to the follower with the lowest leader surplus.
+// The surpluses of the two nodes must differ by more than gap, and the objective function may rise
+// by at most maxCost.
 func (p *plan) spreadLeader(region int, gap float64, maxCost float32) {
 	r := &p.cluster.Regions[region]
 	if p.busy[region] || len(r.Replicas) < 2 {
@@ -59,7 +61,8 @@ func (p *plan) spreadLeader(region int, gap float64, maxCost float32) {
 	leader, slow := &p.nodes[from], p.cluster.Nodes[from].tooSlow()
 	gap = max(gap, leaderTolerance*leader.fairLeaders) + 0.01 // allow for rounding errors
 	for _, n := range r.Replicas[1:] {
-		// Load balancing places the leaders of regions with reads, unless a node has just returned.
+		// Leave the leaders of regions with read load to load balancing, unless the follower's node
+		// has just recovered.
 		returned := p.cluster.Nodes[n].Returned
 		byLoad := !p.idle && (returned == 0 || p.now-returned > p.limits.LeadRest) && r.History.Current().Read > 0
 		switch difference := leader.leaderSurplus() - p.nodes[n].leaderSurplus(); {
@@ -90,7 +93,7 @@ func (p *plan) spreadLeader(region int, gap float64, maxCost float32) {
 	p.decideTransfer(&t, PolicyBalance, why)
 }
 
-// mayLead reports whether a follower may become the leader for the sake of balance.
+// mayLead reports whether balancing may transfer r's leadership to the given node.
 func (p *plan) mayLead(r *Region, node int) bool {
 	return !p.cluster.Nodes[node].tooSlow() && r.opened(node) && p.checkLead(r, node).Violates == 0
 }

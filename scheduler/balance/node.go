@@ -3,15 +3,17 @@ package balance
 import "github.com/metasrv/metasrv/scheduler/load"
 
 const (
-	// tablePoints is the number of vector elements that serve to spread each table over the nodes.
+	// tablePoints is the number of buckets in the per-table load sketch at the end of a vector.
 	tablePoints = 16
 	points      = load.Points + tablePoints
 )
 
-// vector has a load for each point of a load.Outlook, followed by a count sketch of the load by
-// table. The regions of a table are often busy together, even if the load history doesn't show it
-// yet. So each table is hashed to one element of the sketch, with a sign. Nodes with equal sketches
-// have about equal shares of each table, because colliding tables cancel out on average.
+// vector holds one load value per time point of a load.Outlook, followed by a count sketch of the
+// load per table.
+//
+// The sketch makes the balancer spread each table over the nodes, because a table's regions often
+// become busy together. Each table hashes to one bucket and a sign, so collisions cancel out on
+// average. Nodes with equal sketches therefore have about equal shares of each table.
 type vector = [points]float32
 
 // replicaLoad returns the load that a replica puts on its node.
@@ -23,7 +25,7 @@ func (c *Cluster) replicaLoad(r *Region, replica int, o *load.Outlook) vector {
 	return r.weightedLoad(o, c.writeWeight()*float32(writes), float32(r.ReadShare(replica)))
 }
 
-// forecastMean returns the mean of a vector in the next two hours.
+// forecastMean returns the mean of the forecast part of v, which covers the next two hours.
 func forecastMean(v *vector) float32 { return mean(v[load.Points-load.Ahead : load.Points]) }
 
 // weightedLoad returns the load of a region, with its writes and reads multiplied by the given
@@ -34,7 +36,7 @@ func (r *Region) weightedLoad(o *load.Outlook, writes, reads float32) (v vector)
 		v[k] = writes*o.Write[k] + reads*o.Read[k]
 		sum += v[k]
 	}
-	// The multiplier is that of Fibonacci hashing.
+	// Map the table to a sketch bucket and a sign by Fibonacci hashing.
 	hash := uint64(r.Table) * 0x9E3779B97F4A7C15
 	if hash>>63 == 0 {
 		sum = -sum
@@ -43,14 +45,14 @@ func (r *Region) weightedLoad(o *load.Outlook, writes, reads float32) (v vector)
 	return v
 }
 
-// node is a node in a plan.
+// node is the state of a datanode during planning, including the effects of the decisions so far.
 type node struct {
 	live     bool
 	capacity float32
-	// copies is the number of copies from and to the node.
+	// copies is the number of running and planned replica copies from or to the node.
 	copies int
-	// transfers counts the leader transfers from and to the node in this plan. countTransfers is
-	// how many of them serve to balance leader counts.
+	// transfers is the number of planned leader transfers from or to the node. countTransfers
+	// counts only the transfers that even out leader counts.
 	transfers, countTransfers int
 	// leaders is the number of regions that the node leads, and fairLeaders is its fair share.
 	leaders     int
@@ -83,7 +85,7 @@ func (n *node) update(even *vector) {
 // way.
 type loadDelta struct {
 	load vector
-	// peak and low are the highest and the lowest load, or 0.
+	// peak is the maximum load over time (at least 0), and low is the minimum (at most 0).
 	peak, low float32
 }
 
@@ -100,12 +102,12 @@ func newLoadDelta(l *vector) loadDelta {
 type objective struct {
 	// evenUtilisation is the utilisation of each node if the load were even.
 	evenUtilisation vector
-	// weight is the weight of a squared deviation.
+	// weight is the factor for the squared deviation in each element of a vector.
 	weight vector
 }
 
-// cost returns by how much the objective rises if a node gets a load. With sign -1, the node loses
-// the load.
+// cost returns the increase of the objective function when load p is added to node n (sign 1) or
+// removed from it (sign -1).
 func (o *objective) cost(n *node, p *loadDelta, sign float32) float32 {
 	scale := sign / n.capacity
 	sum := float32(0)

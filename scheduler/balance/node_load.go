@@ -17,8 +17,8 @@ func (n *Node) speed() float64 {
 	return n.Speed
 }
 
-// computeNodeLoads calculates the expected load of each node, with the decisions that are being
-// executed.
+// computeNodeLoads computes the expected load of each node, assuming that all pending decisions
+// complete.
 func (p *plan) computeNodeLoads() {
 	for i, n := range p.cluster.Nodes {
 		p.nodes[i] = node{live: n.Live && n.Capacity > 0, capacity: float32(n.Capacity * n.speed()), disk: disk{size: n.DiskMB, used: n.DiskUsedMB}}
@@ -28,7 +28,7 @@ func (p *plan) computeNodeLoads() {
 	}
 	for _, d := range p.cluster.Pending {
 		if d.Op == Split {
-			continue // only advice
+			continue // split advice moves no load
 		}
 		p.busy[d.Region] = true
 		for _, n := range d.copyNodes(&p.cluster.Regions[d.Region]) {

@@ -19,13 +19,13 @@ type plan struct {
 	meanReplicas, meanMB float32
 	// busy marks the regions that this plan must not change any further.
 	busy []bool
-	// focus has the nodes that load balancing considers: the most and the least loaded ones.
+	// focus lists the nodes that load balancing considers: the most and the least loaded nodes.
 	focus     []int
 	moves     []*moveCandidate
 	transfers []*leaderCandidate
-	// constraints checks placement constraints. It includes the decisions so far.
+	// constraints is the placement checker. Its node usage reflects the decisions planned so far.
 	constraints *placement.Cluster
-	// heavy has the regions whose load is too high for any node. maxCapacity is the largest
+	// heavy contains the regions whose load is too high for any node. maxCapacity is the largest
 	// capacity of a live node.
 	heavy       map[*Region]heavyReplica
 	maxCapacity float32
@@ -35,19 +35,19 @@ type plan struct {
 	costs []float32
 
 	decisions []Decision
-	// deferred means that further changes must wait until the planned ones have ended.
+	// deferred reports that some changes were postponed until the planned changes complete.
 	deferred bool
 	problems []Problem
 }
 
-// Plan returns the changes whose gain exceeds their price, the best first. deferred means that
-// further changes must wait until running copies have ended.
+// Plan returns the changes whose benefit exceeds their cost, best first. deferred reports that
+// further changes must wait for running replica copies to finish.
 func Plan(now int64, c *Cluster) (decisions []Decision, deferred bool) {
 	return newPlan(now, c).decide()
 }
 
-// newPlan returns a plan that has relieved full disks and corrected violations, and has compared
-// all changes that may balance the load.
+// newPlan starts a planning run. It plans the moves for full disks and placement violations, and
+// scores the candidates for load balancing.
 func newPlan(now int64, c *Cluster) *plan {
 	p := &plan{
 		now: now, cluster: c, limits: c.Limits.withDefaults(), constraints: c.constraints(), heavy: map[*Region]heavyReplica{},
@@ -77,7 +77,8 @@ func (p *plan) decide() (decisions []Decision, deferred bool) {
 	return p.decisions, p.deferred
 }
 
-// balanceLoad repeatedly picks the best change, until no gain exceeds its price.
+// balanceLoad greedily adds the best move or leader transfer to the plan, until no candidate has a
+// positive net gain.
 func (p *plan) balanceLoad() {
 	for {
 		moves, waits := p.bestMoves()

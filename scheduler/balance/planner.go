@@ -2,10 +2,11 @@ package balance
 
 import "slices"
 
-// Planner decides when to plan. Its zero value is ready for use.
+// Planner runs the balancing algorithm periodically, and keeps the result of the last run. Its zero
+// value is ready for use.
 type Planner struct {
-	// Period is the time between two plans, in seconds. 0 stands for 10 minutes. With busy nodes it
-	// is 3/10 of that, and 1/10 while changes wait.
+	// Period is the interval between plans, in seconds. 0 means 10 minutes. The interval shrinks to
+	// 30% of Period while a node is hot, and to 10% while changes are deferred.
 	Period int64
 
 	hasPlanned bool
@@ -23,17 +24,18 @@ func (p *Planner) Problems() []Problem {
 	return p.last.plan.problems
 }
 
-// Hot reports whether the node is so busy that it needs relief within minutes.
+// Hot reports whether the node is live and so highly utilised that it should shed load within
+// minutes.
 func (n *Node) Hot() bool { return n.Live && max(n.Utilisation, n.Recent) > hotUtilisation }
 
 // Full reports whether the disk of the node is so full that replicas have to leave it.
 func (n *Node) Full() bool { return n.Live && n.DiskMB > 0 && n.DiskUsedMB > fullDisk*n.DiskMB }
 
-// Due reports whether Decide would plan now. So a caller needn't collect a million regions for
-// nothing.
+// Due reports whether Decide would plan now. Callers use it to avoid building an expensive Cluster
+// snapshot that Decide would ignore.
 func (p *Planner) Due(now int64, nodes []Node) bool {
 	since := now - p.plannedAt
-	clockWentBack := since < 0 // the clock was ahead
+	clockWentBack := since < 0 // plannedAt was read from a clock that ran ahead
 	return !p.hasPlanned || clockWentBack || since >= p.interval || since >= p.scaleInterval(hotPeriod) && slices.ContainsFunc(nodes, func(n Node) bool { return n.Hot() })
 }
 
@@ -54,8 +56,8 @@ func (p *Planner) Decide(now int64, c *Cluster) []Decision {
 	return decisions
 }
 
-// Correct returns the changes that don't depend on the load, as with Cluster.IgnoreLoad. It doesn't
-// delay the next plan of Decide. deferred means that further changes must wait.
+// Correct plans only the changes that don't depend on load, as if Cluster.IgnoreLoad were set. It
+// doesn't affect when Decide plans next. deferred reports that some changes were postponed.
 func (p *Planner) Correct(now int64, c *Cluster) (decisions []Decision, deferred bool) {
 	unloaded := *c
 	unloaded.IgnoreLoad = true
@@ -65,7 +67,8 @@ func (p *Planner) Correct(now int64, c *Cluster) (decisions []Decision, deferred
 	return decisions, deferred
 }
 
-// Hasten lets Decide plan again a minute after its last plan, because some changes have to wait.
+// Hasten shortens the current planning interval to a tenth of Period (by default one minute). Call
+// it when changes had to be postponed.
 func (p *Planner) Hasten() { p.interval = p.scaleInterval(deferredPeriod) }
 
 // scaleInterval scales an interval by the ratio of Period to the default period.

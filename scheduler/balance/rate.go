@@ -6,12 +6,13 @@ import "github.com/metasrv/metasrv/scheduler/load"
 type Rating struct {
 	Op       string
 	From, To int
-	// Gain is the gain of the change divided by its price. Above 1, the change pays off.
+	// Gain is the benefit of the change divided by its cost. A value above 1 means that the change
+	// is worthwhile.
 	Gain float64
 }
 
-// Assessment holds the node loads that a plan has computed. It can rate changes that the plan
-// didn't choose. Any number of goroutines may use it.
+// Assessment holds the node loads that a plan has computed, for scoring changes that the plan
+// didn't choose. It is safe for concurrent use.
 type Assessment struct{ plan plan }
 
 // Assessment returns the assessment of the last plan, or nil if there was none.
@@ -20,8 +21,9 @@ func (p *Planner) Assessment() *Assessment { return p.last }
 // Idle reports whether the nodes have too little load for load balancing.
 func (a *Assessment) Idle() bool { return a.plan.idle }
 
-// Rate returns the best change of a region. It ignores cooldowns and other limits. It returns false
-// if no change is possible. r.Replicas must use the node indexes of the plan.
+// Rate returns the highest-scoring move or leader transfer for r, ignoring cooldowns and other
+// limits. It returns false if no change is possible. r.Replicas must use the node indexes of the
+// plan.
 func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
 	plan := a.plan
 	cluster := *a.plan.cluster
@@ -54,7 +56,8 @@ func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
 	return best, ok
 }
 
-// assessment returns what Rate needs of a plan, without the regions.
+// assessment returns a copy of p with only the fields that an Assessment needs. It omits the
+// regions.
 func (p *plan) assessment() *Assessment {
 	return &Assessment{plan{
 		objective: p.objective, nodes: p.nodes, meanReplicas: p.meanReplicas, meanMB: p.meanMB, focus: p.focus,

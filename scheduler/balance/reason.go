@@ -8,7 +8,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// explain adds the reason to a decision. Call it before addDecision shifts the load.
+// explain returns d with its reason and expected utilisation filled in. Call it before addDecision,
+// which changes the node loads.
 func (p *plan) explain(d Decision, l *loadDelta) Decision {
 	d = p.withUtilisation(d, l)
 	gives, gets, before, after := d.From, d.To, d.Before, d.After
@@ -30,8 +31,8 @@ func (p *plan) explain(d Decision, l *loadDelta) Decision {
 	return d
 }
 
-// withUtilisation adds the expected utilisation of the nodes to a decision, if their capacities are
-// known.
+// withUtilisation returns d with Before and After set, if both of its nodes are live and have a
+// known capacity.
 func (p *plan) withUtilisation(d Decision, l *loadDelta) Decision {
 	if p.nodes[d.From].live && p.nodes[d.To].live {
 		d.Before, d.After = p.utilisationAfter(d, &loadDelta{}), p.utilisationAfter(d, l)
@@ -57,8 +58,8 @@ func mean(values []float32) float32 {
 	return sum / float32(len(values))
 }
 
-// spread returns the expected coefficient of variation of the nodes' utilisation, after a load has
-// gone from one node to another.
+// spread returns the expected coefficient of variation of node utilisation after load l has shifted
+// between the given nodes.
 func (p *plan) spread(l *loadDelta, from, to int) float64 {
 	sum, live := 0.0, 0.0
 	for i := range p.nodes {

@@ -2,15 +2,15 @@ package balance
 
 import "github.com/metasrv/metasrv/scheduler/placement"
 
-// When to plan, in seconds.
+// Planning intervals, in seconds.
 const (
 	period = 600
-	// hotPeriod applies while a node's utilisation is above hotUtilisation.
+	// hotPeriod is the planning interval while any node's utilisation is above hotUtilisation.
 	hotPeriod      = 180
 	hotUtilisation = 0.85
-	// deferredPeriod applies while changes wait for copies to end.
+	// deferredPeriod is the planning interval while changes wait for replica copies to finish.
 	deferredPeriod = 60
-	// historyDelay is how long after the end of a period its loads reach the load histories.
+	// historyDelay is the delay between the end of a period and the update of the load histories.
 	historyDelay = 15
 )
 
@@ -21,29 +21,29 @@ const (
 	defaultMaxCopies      = 2
 	defaultMoveCooldown   = 4 * 3600
 	defaultLeaderCooldown = 3600
-	// maxLoadTransfers limits the leader transfers from and to a node that one plan makes for load
-	// balancing. maxTransfers is the limit for other reasons.
+	// maxLoadTransfers is the maximum number of load-balancing leader transfers per node and plan.
+	// maxTransfers is the corresponding limit for transfers with any other reason.
 	maxLoadTransfers = 8
 	maxTransfers     = 64
 	// leaderTolerance is the fraction by which a node may exceed its fair share of leaders.
 	leaderTolerance = 0.1
-	// minLeaderSpeed is the speed up to which a node gives up its leaders.
+	// minLeaderSpeed is the Node.Speed at or below which a node's leaders are transferred away.
 	minLeaderSpeed = 0.55
-	// idleUtilisation is the utilisation below which differences hardly count. Nothing moves
-	// because of the load while all nodes are below it.
+	// idleUtilisation is the utilisation below which a node counts as idle. Load balancing is off
+	// while all nodes are idle.
 	idleUtilisation = 0.05
-	// focusNodes is how many of the most loaded nodes a plan considers, and how many of the least
-	// loaded.
+	// focusNodes limits load balancing to this many nodes at each end of the ranking by load.
 	focusNodes = 16
-	// maxCandidates is how many moves, and how many leader transfers, a plan keeps as candidates
-	// for each of these nodes.
+	// maxCandidates is the maximum number of candidate moves per node in plan.focus. The same limit
+	// applies to leader transfers.
 	maxCandidates = 64
 	// fullDisk is the disk usage above which a node gets no replicas, and some of its replicas move
 	// away.
 	fullDisk = placement.NearlyFull
-	// Two disks are balanced if their usage differs by diskTolerance of the mean, and if
-	// minImbalanceMB can move. A replica is cold up to coldLoad of the mean load per MB. Replicas
-	// below smallReplica of the used space move one after another without a pause.
+	// Disk balancing starts when the usage of two disks differs by more than diskTolerance times
+	// the mean, and at least minImbalanceMB can move. A replica is cold if its load per MB is at
+	// most coldLoad times the mean. Moving a replica smaller than smallReplica times the used space
+	// triggers the next plan early.
 	diskTolerance  = 0.15
 	minImbalanceMB = 500
 	coldLoad       = 0.25
@@ -51,34 +51,35 @@ const (
 	// splitThreshold is the load above which a region should be split, as a fraction of the largest
 	// node's capacity.
 	splitThreshold = 0.8
-	// maxExaminedRegions is about how many regions a plan examines on the nodes in plan.focus.
+	// maxExaminedRegions is the approximate maximum number of regions that load balancing examines
+	// per plan. Beyond it, regions are sampled.
 	maxExaminedRegions = 100_000
-	// maxAlternatives is how many other moves a decision names.
+	// maxAlternatives is the maximum number of rejected moves recorded in a decision.
 	maxAlternatives = 2
 )
 
 // The weights of the objective function, and the prices of changes. A price is the minimum gain
-// that justifies a change. The unit is the squared deviation of one node from the mean utilisation,
-// relative to that mean: a node that is 10 % above it counts 0.01.
+// that justifies a change. Gains and prices are squared relative deviations from the mean
+// utilisation: one node 10% above the mean contributes 0.01.
 const (
 	// historyWeight is the weight of the load history. The forecast has the remaining weight.
 	historyWeight = 0.7
-	// tableWeight is the weight of a table's imbalance over the nodes. It stands for the relative
-	// variance of a table's load that the load history doesn't show.
+	// tableWeight is the weight of the penalty for spreading a table unevenly. It estimates the
+	// relative variance of a table's load that the load history can't predict.
 	tableWeight = 0.3
 	// Utilisation above overloadThreshold has an extra penalty, with the weight overloadWeight.
 	overloadThreshold = 0.8
 	overloadWeight    = 4
-	// A move has a price for the replica and one for its data. Both are relative to an average
-	// node: to move all replicas of a node costs movePrice + dataPrice, however many they are.
+	// movePrice and dataPrice are the fixed and the size-dependent part of a move's price. They are
+	// normalised so that moving all replicas of an average node costs movePrice + dataPrice.
 	movePrice = 0.0455
 	dataPrice = 0.0528
 	// leadPrice is the equivalent of movePrice for leader transfers.
 	leadPrice = 0.026
-	// transferPreference is the factor by which a move's gain must exceed the best leader
-	// transfer's gain to come first. A transfer often makes the move unnecessary.
+	// transferPreference favours leader transfers, because they often make a move unnecessary. A
+	// move is chosen only if it gains at least this many times as much as the best transfer.
 	transferPreference = 1.3
-	// usedDiskPrice is the penalty for a full disk on the target of a move that isn't for load
-	// balancing. It equals the cost of a load 30 % above the mean.
+	// usedDiskPrice steers mandatory moves towards emptier disks. A completely full target disk
+	// costs as much as a load 30% above the mean.
 	usedDiskPrice = 0.1
 )

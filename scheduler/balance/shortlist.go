@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// shortlist collects the best changes of each node. It never keeps many more than it returns.
+// shortlist collects the top maxCandidates changes per node, by gain. It trims itself as it grows,
+// to bound its memory.
 type shortlist[T any] struct {
 	changes []candidate[T]
 	// minGain is, for each node, the gain that a change must exceed to enter the list.
@@ -27,7 +28,7 @@ func newShortlist[T any](nodes int) *shortlist[T] {
 	return s
 }
 
-// admits reports whether a change of a node with this gain may be among the best.
+// admits reports whether gain is high enough to enter the shortlist of the given node.
 func (s *shortlist[T]) admits(node int, gain float32) bool { return gain > s.minGain[node] }
 
 func (s *shortlist[T]) add(node int, gain float32, change *T) {
@@ -36,7 +37,7 @@ func (s *shortlist[T]) add(node int, gain float32, change *T) {
 	}
 }
 
-// trim keeps the best changes of each node, the best first.
+// trim sorts the changes by descending gain, and keeps at most maxCandidates per node.
 func (s *shortlist[T]) trim() {
 	slices.SortStableFunc(s.changes, func(a, b candidate[T]) int { return cmp.Compare(b.gain, a.gain) })
 	chosen := make([]int, len(s.minGain))
@@ -48,7 +49,7 @@ func (s *shortlist[T]) trim() {
 	})
 }
 
-// best returns the best changes of each node, the best first.
+// best returns the top maxCandidates changes of each node, sorted by descending gain.
 func (s *shortlist[T]) best() []*T {
 	s.trim()
 	all := make([]*T, len(s.changes))

@@ -13,8 +13,8 @@ type heavyReplica struct {
 	load float32
 }
 
-// recordHeavy records a replica if its expected load l is too high for any node. It keeps only the
-// busiest replica of each region.
+// recordHeavy adds r to p.heavy if l, the load of its replica on the given node, is too high for
+// any node. Only the busiest replica of each region is kept.
 func (p *plan) recordHeavy(r *Region, node int, l *vector) {
 	if !p.cluster.Splits || p.cluster.IgnoreLoad || forecastMean(l) <= splitThreshold*p.maxCapacity {
 		return
@@ -25,9 +25,9 @@ func (p *plan) recordHeavy(r *Region, node int, l *vector) {
 	}
 }
 
-// adviseSplits advises splitting the regions whose load is too high for any node, and excludes them
-// from load balancing. If alone is true, it skips such regions that share a node, so that they can
-// still move apart.
+// adviseSplits adds split advice for the regions in p.heavy, and excludes them from load balancing.
+// If skipColocated is true, it skips heavy regions that share a node, so that load balancing can
+// still separate them.
 func (p *plan) adviseSplits(alone bool) {
 	if len(p.heavy) == 0 {
 		return

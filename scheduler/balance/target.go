@@ -8,27 +8,28 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// Problem is something that no change of a plan can fix, such as a placement rule that can't be
-// followed.
+// Problem is a condition that the balancer can't fix, such as an unsatisfiable placement rule.
 type Problem struct {
-	// Policy is the policy that can't do its work.
+	// Policy is the affected policy, such as PolicyRules.
 	Policy string
 	// Why is the human-readable reason.
 	Why string
 }
 
-// target is a destination for a replica that moves because of disk space or a violation.
+// target is a possible replica move that frees disk space or fixes a placement violation.
 type target struct {
 	found    bool
 	from, to int
-	// region is the region of the replica.
+	// region is an index into Cluster.Regions.
 	region int
 	effect placement.Effect
-	// cost is the rise of the objective, plus a penalty for the disk usage.
+	// cost is the increase of the objective function, plus a penalty for the destination's disk
+	// usage.
 	cost float32
 }
 
-// better reports whether a target corrects more than another one, violates less, or costs less.
+// better reports whether t is preferable to other. It compares the violations fixed, then the
+// violations added, and then the cost.
 func (t *target) better(than *target) bool {
 	if !t.found || !than.found {
 		return t.found
@@ -39,8 +40,8 @@ func (t *target) better(than *target) bool {
 	) > 0
 }
 
-// bestTarget returns the best node for the replica on from, among the nodes that wanted accepts.
-// waits means that there is one, but that copies must end first.
+// bestTarget returns the best move for the region's replica on the given node, among the moves that
+// pass filter. waits reports whether the limit of concurrent copies blocked any of these moves.
 func (p *plan) bestTarget(region, from int, wanted func(to int, v placement.Effect, l *loadDelta) bool) (best target, waits bool) {
 	r := &p.cluster.Regions[region]
 	l := p.deltaOf(r, slices.Index(r.Replicas, from))
@@ -63,12 +64,13 @@ func (p *plan) bestTarget(region, from int, wanted func(to int, v placement.Effe
 	return best, waits
 }
 
-// mayCopy reports whether both nodes can take part in one more copy.
+// mayCopy reports whether both nodes are below their limit of concurrent replica copies.
 func (p *plan) mayCopy(from, to int) bool {
 	return p.nodes[from].copies < p.limits.Copies && p.nodes[to].copies < p.limits.Copies
 }
 
-// shiftCost returns by how much the objective rises if a load goes from one node to another.
+// shiftCost returns the increase of the objective function when load l moves between the given
+// nodes.
 func (p *plan) shiftCost(from, to int, l *loadDelta) (cost float32) {
 	if n := &p.nodes[to]; n.live {
 		cost += p.cost(n, l, 1)
@@ -79,14 +81,14 @@ func (p *plan) shiftCost(from, to int, l *loadDelta) (cost float32) {
 	return cost
 }
 
-// wouldOverload reports whether a node is busier than the mean, and l would raise it above
-// overloadThreshold.
+// wouldOverload reports whether the node is already busier than the mean, and would exceed
+// overloadThreshold with the additional load l.
 func (p *plan) wouldOverload(node int, l *loadDelta) bool {
 	n := &p.nodes[node]
 	return n.live && (forecastMean(&n.load)+forecastMean(&l.load))/n.capacity > overloadThreshold && forecastMean(&n.deviation) > 0
 }
 
-// deltaOf returns the load that moves with a replica.
+// deltaOf returns the load that moving the given replica of r would shift to another node.
 func (p *plan) deltaOf(r *Region, replica int) loadDelta {
 	var o load.Outlook
 	r.History.Outlook(p.now, &o)
@@ -94,7 +96,7 @@ func (p *plan) deltaOf(r *Region, replica int) loadDelta {
 	return newLoadDelta(&v)
 }
 
-// decideMove adds the decision to move a replica to the plan.
+// decideMove records the replica move t as a decision of the plan.
 func (p *plan) decideMove(t *target, policy, why string) {
 	r := &p.cluster.Regions[t.region]
 	l := p.deltaOf(r, slices.Index(r.Replicas, t.from))
@@ -102,11 +104,11 @@ func (p *plan) decideMove(t *target, policy, why string) {
 	p.addDecision(p.withUtilisation(d, &l), &l)
 }
 
-// decideTransfer adds the decision to transfer a leader to the plan.
+// decideTransfer records the leader transfer t as a decision of the plan.
 func (p *plan) decideTransfer(t *leaderCandidate, policy, why string) {
 	d := Decision{Policy: policy, Op: Lead, Region: t.region, From: t.from, To: t.to, Why: why}
 	p.addDecision(p.withUtilisation(d, &t.delta), &t.delta)
 }
 
-// nodeID returns the ID of the node with an index.
+// nodeID converts an index into Cluster.Nodes to the node's ID.
 func (p *plan) nodeID(node int) uint64 { return p.cluster.Nodes[node].ID }

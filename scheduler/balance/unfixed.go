@@ -19,7 +19,8 @@ type unmetRule struct {
 	*Rule
 	regions int
 	why     string
-	// obstacle caches why the rule can't be met, for the last table and replica count.
+	// obstacle caches the reason why the rule is unsatisfiable. The fields table and replicas are
+	// the cache key.
 	obstacle        string
 	table, replicas int
 }
@@ -32,7 +33,7 @@ func newUnfixedViolations(rules []Rule) *unfixedViolations {
 	return u
 }
 
-// add counts the violations of a region that the plan leaves unchanged.
+// add counts the violations of r, which the plan could not fix.
 func (u *unfixedViolations) add(c *placement.Cluster, r *placement.Region, table int, violated placement.Constraints) {
 	if violated.Has(placement.Domains) {
 		u.tooFewDomains++

@@ -8,11 +8,12 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// maxTargets limits the target nodes that a plan compares to fix violations. In a large cluster,
-// later plans continue with the other regions.
+// maxTargets limits how many replica and destination pairs one plan evaluates to fix violations.
+// The remaining regions are left to later plans.
 const maxTargets = 1 << 20
 
-// fixViolations changes the regions that violate placement rules, failure domains or reservations.
+// fixViolations plans moves and leader transfers for the regions that violate placement rules,
+// failure domains or reservations.
 func (p *plan) fixViolations() {
 	if p.cluster.IgnoreViolations {
 		return
@@ -75,8 +76,8 @@ func (p *plan) fixLeader(region int) bool {
 	return true
 }
 
-// fixReplicas moves a replica if that corrects a violated constraint. It returns false if no move
-// helps. No node becomes overloaded for the sake of failure domains.
+// fixReplicas plans a replica move that fixes one of the violated constraints. It returns false if
+// no move helps. A move that only improves failure domains must not overload its destination.
 func (p *plan) fixReplicas(region int, violated placement.Constraints) bool {
 	best, waits := target{}, false
 	for _, n := range p.cluster.Regions[region].Replicas {
@@ -93,12 +94,12 @@ func (p *plan) fixReplicas(region int, violated placement.Constraints) bool {
 	case best.found:
 		p.decideMove(&best, PolicyRules, p.fixReason(&best))
 	case waits:
-		p.busy[region], p.deferred = true, true // it must not move for another reason meanwhile
+		p.busy[region], p.deferred = true, true // block other moves until the fix can start
 	}
 	return best.found || waits
 }
 
-// fixReason names the constraint that a change corrects.
+// fixReason returns the human-readable reason for t: the violation that it fixes.
 func (p *plan) fixReason(t *target) string {
 	placed, from, to := p.cluster.Regions[t.region].forPlacement(0), p.nodeID(t.from), p.nodeID(t.to)
 	for _, i := range placed.Rules {

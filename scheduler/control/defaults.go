@@ -11,8 +11,8 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// createDefaults creates the settings of the cluster, the default catalog and the default schema if
-// they are missing. It retries after errors, and returns false if ctx ends first.
+// createDefaults creates the cluster settings, the default catalog and the default schema if they
+// are missing. It retries after errors, and returns false if ctx is cancelled first.
 func (t *Term) createDefaults(ctx context.Context) bool {
 	var loggedAt time.Time
 	for {

@@ -1,6 +1,7 @@
-// Package control represents one term of a member as the metasrv leader. It has the data that the
-// loops of the term share, the settings in force, and the reasons to halt.
+// Package control manages one raft term in which this member is the metasrv leader. It holds the
+// data that the leader's background loops share, the effective cluster settings, and the conditions
+// that halt scheduling.
 //
-// A loop collects data, decides, and then acts in one place, Term.Propose. The packages beside this
-// one have the loops, and package server starts them.
+// Each loop gathers data, decides, and applies its changes through Term.Propose. The loops live in
+// sibling packages, and package server starts them.
 package control

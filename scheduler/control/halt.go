@@ -10,15 +10,15 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Kinds of halts.
+// The values of Halt.Kind.
 const (
 	HaltMaintenance = "maintenance"
 	HaltStorm       = "storm"
 	HaltQuarantine  = "quarantine"
 )
 
-// Halt is a reason why no region is given to another node. The zero Halt means that there is no
-// such reason.
+// Halt describes why failover and automatic region moves are suspended. The zero Halt means that
+// they are not suspended.
 type Halt struct {
 	// Kind is a short name for metrics.
 	Kind string
@@ -26,12 +26,12 @@ type Halt struct {
 	Reason string
 }
 
-// Quarantined reports whether the state was restored or recovered and still has to be confirmed.
-// Such a state may not know all replicas on the nodes.
+// Quarantined reports whether the state was restored or recovered and awaits an operator's
+// confirmation. A quarantined state may lack replicas that exist on the datanodes.
 func Quarantined(v state.View) bool { return machine.Quarantined(v) != nil }
 
-// Halted returns a halt because of a quarantine or maintenance mode. It also returns the settings
-// of the cluster.
+// Halted returns the Halt caused by quarantine or maintenance mode, or the zero Halt if neither is
+// active. It also returns the cluster settings.
 func Halted(v state.View) (Halt, *storagepb.ClusterConfig, error) {
 	c, err := config.Of(v)
 	if err != nil {
@@ -48,9 +48,8 @@ func Halted(v state.View) (Halt, *storagepb.ClusterConfig, error) {
 	return Halt{}, c, nil
 }
 
-// Paused returns the reason why no region is given to another node, or "" if there is none. t is
-// nil on members that are not the metasrv leader. They don't know whether too many nodes are
-// silent.
+// Paused returns the reason why failover is suspended, or "" if it is not. t may be nil on a
+// follower. Only the metasrv leader can report a halt caused by too many unresponsive datanodes.
 func (t *Term) Paused(v state.View) string {
 	if h, _, err := Halted(v); err == nil && h.Kind != "" {
 		return h.Reason
@@ -63,7 +62,8 @@ func (t *Term) Paused(v state.View) string {
 	return ""
 }
 
-// SetStorm records whether failover has halted because too many nodes are silent at once.
+// SetStorm records whether h is a HaltStorm, which means that too many datanodes stopped sending
+// heartbeats at once. Paused reports the recorded reason.
 func (t *Term) SetStorm(h Halt) {
 	if h.Kind != HaltStorm {
 		t.storm.Store(nil)

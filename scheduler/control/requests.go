@@ -2,15 +2,15 @@ package control
 
 import "sync"
 
-// requests counts the requests that are being handled as part of a term.
+// requests tracks the in-flight requests of a term, so that Term.End can wait for them.
 type requests struct {
 	mu      sync.Mutex
 	ended   bool
 	running sync.WaitGroup
 }
 
-// Join registers a request that must end before the term does, such as a heartbeat. It returns
-// false if the term has ended. Otherwise the caller must call Leave after the request.
+// Join registers an in-flight request, such as a heartbeat, that End must wait for. It returns
+// false if the term has ended. Otherwise the caller must call Leave when the request completes.
 func (t *Term) Join() bool {
 	t.requests.mu.Lock()
 	defer t.requests.mu.Unlock()
@@ -21,10 +21,10 @@ func (t *Term) Join() bool {
 	return true
 }
 
-// Leave removes a request that has joined the term.
+// Leave marks a request registered by Join as complete.
 func (t *Term) Leave() { t.requests.running.Done() }
 
-// End refuses new requests, and waits for the requests that have joined.
+// End makes later calls of Join fail, and waits for the in-flight requests to complete.
 func (t *Term) End() {
 	t.requests.mu.Lock()
 	t.requests.ended = true

@@ -12,35 +12,36 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// settingsPeriod is the time between two reads of the cluster's settings.
+// settingsPeriod is the polling interval for the cluster settings.
 const settingsPeriod = 100 * time.Millisecond
 
-// configuredSince is the cluster version from which the state can have settings.
+// configuredSince is the first cluster version that stores cluster settings in the replicated
+// state.
 const configuredSince = 2
 
-// Flags has this member's command line flags for heartbeats, repairs and load balancing.
+// Flags holds this member's command line flags for heartbeats, repairs and load balancing.
 type Flags struct {
 	Beats       heartbeat.Config
 	RepairAfter time.Duration
-	// LoadWindow is the time after which the loads of regions are recorded and balanced. 0 stands
-	// for load.Window. Only tests and demonstrations have a shorter one.
+	// LoadWindow is the interval at which region load is recorded and balanced. 0 means
+	// load.Window. Only tests and demos shorten it.
 	LoadWindow time.Duration
 }
 
-// Settings are the settings of the cluster that the metasrv leader uses all the time.
+// Settings holds the cluster settings for leases and repairs, which the metasrv leader caches.
 type Settings struct {
-	// Lease is the length of new leases. longest is the length of the longest lease that may still
-	// run, or 0 if that is Lease.
+	// Lease is the duration of new leases. longest is the maximum duration of any lease that may
+	// still be valid, or 0 if none is longer than Lease.
 	Lease, longest time.Duration
-	// changes counts the changes of Lease.
+	// changes is the number of times that Lease has been changed.
 	changes     uint64
 	RepairAfter time.Duration
-	// Recorded is true if the state has the settings. Otherwise the flags of the metasrv leader
-	// apply.
+	// Recorded reports whether the settings are stored in the replicated state. If not, the metasrv
+	// leader's flags apply.
 	Recorded bool
 }
 
-// Settings returns the settings in a state. The flags replace missing settings.
+// Settings reads the cluster settings from v, using f as the defaults for missing values.
 func (f Flags) Settings(v state.View) (Settings, error) {
 	c, err := config.Of(v)
 	if err != nil {
@@ -49,7 +50,7 @@ func (f Flags) Settings(v state.View) (Settings, error) {
 	return f.SettingsOf(c), nil
 }
 
-// SettingsOf returns the settings in a record. The flags replace missing settings.
+// SettingsOf converts c to Settings, using f as the defaults for missing values.
 func (f Flags) SettingsOf(c *storagepb.ClusterConfig) Settings {
 	s := Settings{
 		Lease: milliseconds(c.LeaseMs), longest: milliseconds(c.LongestLeaseMs), changes: c.LeaseChanges,
@@ -73,8 +74,8 @@ func InMilliseconds(d time.Duration) uint64 {
 	return uint64(d.Milliseconds())
 }
 
-// trackerConfig returns the configuration of a tracker. If a lease ended before the next heartbeat,
-// writes would stop. So short leases also shorten the heartbeat interval.
+// trackerConfig returns the heartbeat tracker's configuration for s. It caps the heartbeat interval
+// at s.Lease/MinBeats, because writes stop if a lease expires between two heartbeats.
 func (f Flags) trackerConfig(s Settings) heartbeat.Config {
 	cfg := f.Beats
 	cfg.Lease, cfg.Longest = s.Lease, s.longest
@@ -82,12 +83,12 @@ func (f Flags) trackerConfig(s Settings) heartbeat.Config {
 	return cfg
 }
 
-// MinBeats is the number of heartbeat intervals that a lease must last at least.
+// MinBeats is the minimum lease duration, in heartbeat intervals.
 const MinBeats = 2
 
-// CheckRecorded returns ErrNotReady if the length of leases can't be changed yet, because the state
-// doesn't have the current length. t is nil on members that are not the metasrv leader. They don't
-// check it.
+// CheckRecorded returns ErrNotReady until the initial lease duration is stored in the replicated
+// state. The duration must not be changed earlier. On a follower, t is nil and the check is
+// skipped.
 func (t *Term) CheckRecorded() error {
 	if t != nil && !t.Settings().Recorded {
 		return metasrv.ErrNotReady.With("the lease that this cluster began with is not recorded yet, which takes a moment " +
@@ -96,7 +97,8 @@ func (t *Term) CheckRecorded() error {
 	return nil
 }
 
-// CheckLease returns ErrInvalidArgument if this member could not lead with leases of this length.
+// CheckLease returns ErrInvalidArgument if a lease duration of ms milliseconds is out of range. The
+// minimum depends on this member's heartbeat interval.
 func (f Flags) CheckLease(ms uint64) error {
 	minLease := max(config.MinLease, MinBeats*f.Beats.Interval)
 	if ms < InMilliseconds(minLease) || ms > InMilliseconds(config.MaxLease) {
@@ -106,7 +108,7 @@ func (f Flags) CheckLease(ms uint64) error {
 	return nil
 }
 
-// CheckRepairAfter returns ErrInvalidArgument if the time can't be used as RepairAfter.
+// CheckRepairAfter returns ErrInvalidArgument if ms milliseconds is out of range for RepairAfter.
 func (f Flags) CheckRepairAfter(ms uint64) error {
 	if ms > 0 && ms < InMilliseconds(f.Beats.DownAfter) || ms > InMilliseconds(config.MaxRepairAfter) {
 		return metasrv.InvalidArgument("repair_after_ms", "is %d ms; it can be 0 for never, or %s (--down-after) to %s",
@@ -115,9 +117,9 @@ func (f Flags) CheckRepairAfter(ms uint64) error {
 	return nil
 }
 
-// recordSettings records the flags of this member as the settings of the cluster, if the cluster
-// has none. Members with an older version don't know the command. So recordSettings does nothing
-// until the cluster version allows it.
+// recordSettings stores this member's flags as the cluster settings, unless settings are already
+// stored. It does nothing below cluster version configuredSince, because older members can't apply
+// the command.
 func (t *Term) recordSettings(ctx context.Context) error {
 	view := t.View()
 	s, err := t.flags.Settings(view)
@@ -136,8 +138,9 @@ func (t *Term) configure(ctx context.Context, command *storagepb.ConfigureCluste
 	return nil
 }
 
-// followSettings applies changed settings in this term. When all longer leases have ended, it
-// records this in the state.
+// followSettings polls the cluster settings and applies changes until ctx is cancelled. After the
+// lease duration is reduced, it also records in the state when all older, longer leases have
+// expired.
 func (t *Term) followSettings(ctx context.Context) {
 	ticker := time.NewTicker(settingsPeriod)
 	defer ticker.Stop()

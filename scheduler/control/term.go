@@ -20,43 +20,44 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// RetryPause is the pause before a loop retries after an error.
+// RetryPause is the delay before a background loop retries after an error.
 const RetryPause = 100 * time.Millisecond
 
-// Node is the replicated part of the member, with the methods that the loops need.
+// Node is the part of the raft node that the leader's background loops use.
 type Node interface {
 	state.Proposer
 	state.Viewer
 	state.Feed
-	// Glance calls use with the current state, between two commands. use must not keep anything
-	// from the view.
+	// Glance calls use with the current state while no command is being applied. The callback must
+	// not retain the view or any data from it.
 	Glance(use func(state.View))
 }
 
-// Config has the data that a member passes to each of its terms.
+// Config holds the dependencies of a Term. A member reuses them across terms.
 type Config struct {
 	Node  Node
 	Flags Flags
 	// Placed counts the replicas on each node.
 	Placed *observed.Counter
-	// Counters has the heartbeat counters of all terms.
+	// Counters accumulates the heartbeat metrics across terms.
 	Counters *heartbeat.Counters
 	Logger   *slog.Logger
 }
 
-// Term is one term of the member as the metasrv leader.
+// Term holds the state that the background loops share during one raft term in which this member
+// leads.
 type Term struct {
 	Node   Node
 	Number uint64
-	// Now returns the leader time.
+	// Now returns the current time on the metasrv leader's clock.
 	Now func() state.LeaderTime
-	// Tracker has what nodes have reported in this term.
+	// Tracker holds the heartbeat reports received in this term.
 	Tracker    *heartbeat.Tracker
 	Dispatcher *heartbeat.Dispatcher
 	Placed     *observed.Counter
 	Log        *slog.Logger
-	// Expected returns the highest load that is forecast for a node for the next day, and whether
-	// it is known. It may be nil, and must be set before the loops start.
+	// Expected returns a node's forecast peak load over the next day, or false if there is no
+	// forecast. It is optional, and must not be set after the loops start.
 	Expected func(metasrv.NodeID) (load.Load, bool)
 
 	ctx      context.Context
@@ -66,9 +67,9 @@ type Term struct {
 	requests requests
 }
 
-// Begin prepares a term, which lasts until ctx ends. It creates the settings, the default catalog
-// and the default schema if they are missing. It retries after errors, and returns nil if ctx ends
-// first. An error means that the member can't lead.
+// Begin initialises a term that lasts until ctx is cancelled. It creates the cluster settings, the
+// default catalog and the default schema if they are missing, retrying after errors. It returns
+// nil, nil if ctx is cancelled first. An error means that the member can't act as leader.
 func Begin(ctx context.Context, cfg Config, number uint64, now func() state.LeaderTime) (*Term, error) {
 	t := &Term{Node: cfg.Node, Number: number, Now: now, Placed: cfg.Placed, Log: cfg.Logger, ctx: ctx, flags: cfg.Flags}
 	if !t.createDefaults(ctx) {
@@ -87,8 +88,8 @@ func Begin(ctx context.Context, cfg Config, number uint64, now func() state.Lead
 	return t, nil
 }
 
-// Expect adds the forecasts to the loads of nodes, which must have their numbers of replicas. A
-// node without replicas gets no forecast.
+// Expect fills in the forecast load of each element of loads. It skips nodes without replicas, so
+// the caller must set NodeLoad.Replicas first.
 func (t *Term) Expect(loads []scheduler.NodeLoad) {
 	if t.Expected == nil {
 		return
@@ -100,7 +101,8 @@ func (t *Term) Expect(loads []scheduler.NodeLoad) {
 	}
 }
 
-// Run runs the loops of the term until ctx ends, and returns when all of them have ended.
+// Run runs the given loops and the term's built-in loops until ctx is cancelled. It waits for all
+// of them to return.
 func (t *Term) Run(ctx context.Context, loops ...func(context.Context)) {
 	var all sync.WaitGroup
 	for _, loop := range append([]func(context.Context){t.detectPauses, t.dispatch, t.followSettings}, loops...) {
@@ -109,35 +111,35 @@ func (t *Term) Run(ctx context.Context, loops ...func(context.Context)) {
 	all.Wait()
 }
 
-// Context returns a context that ends with the term. Its cause is then the reason.
+// Context returns a context that is cancelled when the term ends. context.Cause reports why.
 func (t *Term) Context() context.Context { return t.ctx }
 
 // View returns the current state.
 func (t *Term) View() state.View { return t.Node.View() }
 
-// Observe returns an observation of the cluster as it is now.
+// Observe returns the current replicated state combined with the latest heartbeat reports.
 func (t *Term) Observe() *observed.Cluster { return observed.New(t.View(), t.Tracker, nil, time.Now()) }
 
-// Settings returns the settings in force.
+// Settings returns the cluster settings currently in effect.
 func (t *Term) Settings() Settings { return *t.settings.Load() }
 
 // Interval returns the heartbeat interval from the flags of this member.
 func (t *Term) Interval() time.Duration { return t.flags.Beats.Interval }
 
-// LoadWindow returns the time after which the loads of regions are recorded and balanced.
+// LoadWindow returns the interval at which region load is recorded and balanced.
 func (t *Term) LoadWindow() time.Duration {
 	return cmp.Or(t.flags.LoadWindow, load.Window*time.Second)
 }
 
-// Propose executes a command that was planned in this term. The command is refused in any later
-// term.
+// Propose replicates and applies a command, fenced by this term: the command is rejected in any
+// later term.
 func (t *Term) Propose(ctx context.Context, kind storagepb.CommandKind, command proto.Message) error {
 	_, err := t.Node.Propose(ctx, state.Proposal{Kind: kind, Payload: command, PlannedTerm: t.Number})
 	return err
 }
 
-// Avoid makes the loops prefer other nodes for a while, because this node failed to execute an
-// instruction.
+// Avoid records that node failed to execute an instruction, so that scheduling temporarily prefers
+// other nodes.
 func (t *Term) Avoid(node metasrv.NodeID, why string, now time.Time) {
 	if until, began := t.Tracker.NoteFailure(node, why, now); began {
 		t.Log.Warn("a datanode could not do what it was told: other datanodes are preferred for a while",
@@ -145,7 +147,8 @@ func (t *Term) Avoid(node metasrv.NodeID, why string, now time.Time) {
 	}
 }
 
-// detectPauses regularly tells the tracker's pause detector that this process is running.
+// detectPauses ticks the heartbeat tracker periodically, so that the tracker can detect when this
+// process was stalled.
 func (t *Term) detectPauses(ctx context.Context) {
 	ticker := time.NewTicker(heartbeat.TickInterval)
 	defer ticker.Stop()
@@ -159,7 +162,8 @@ func (t *Term) detectPauses(ctx context.Context) {
 	}
 }
 
-// dispatch notifies nodes of changes of the state.
+// dispatch runs the Dispatcher, which pushes state changes to the nodes, and restarts it after
+// errors.
 func (t *Term) dispatch(ctx context.Context) {
 	for {
 		err := t.Dispatcher.Run(ctx)
@@ -173,7 +177,7 @@ func (t *Term) dispatch(ctx context.Context) {
 	}
 }
 
-// Pause sleeps for d. It returns false if ctx ends first.
+// Pause sleeps for d. It returns false if ctx is cancelled first.
 func Pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():

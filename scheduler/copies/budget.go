@@ -1,5 +1,5 @@
-// Package copies has the budget for replica copies, which repairs, drains and decisions share. It
-// chooses no nodes, and has no clock.
+// Package copies limits the concurrency and bandwidth of replica copies. Repairs, drains and load
+// balancing share one budget. The package chooses no nodes and reads no clock.
 package copies
 
 import (
@@ -11,10 +11,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Budget decides whether another copy may begin. The source of a copy is the node of the region
-// leader, which sends the data.
+// Budget decides whether another replica copy may start. The source of a copy is always the region
+// leader's node.
 type Budget struct {
-	// RepairWaits says that a repair waits for the budget. Then only repairs begin.
+	// RepairWaits reports that a repair is waiting for budget. While it is set, only repairs may
+	// start.
 	RepairWaits bool
 
 	limits *metasrvpb.SchedulerSettings
@@ -22,16 +23,19 @@ type Budget struct {
 	// all copies.
 	byNode, bySource map[metasrv.NodeID]int
 	total            int
-	// bytesLeft is the content of the bandwidth's token bucket. It is negative after an overdraft.
+	// bytesLeft is the balance of the bandwidth token bucket. It is negative if the bucket is
+	// overdrawn.
 	bytesLeft float64
 }
 
-// New returns a budget without copies. limits must have the defaults filled in.
+// New returns a Budget with no copies counted yet. The caller must have applied the defaults to
+// limits.
 func New(limits *metasrvpb.SchedulerSettings, b *Bandwidth, now time.Time) *Budget {
 	return &Budget{limits: limits, byNode: map[metasrv.NodeID]int{}, bySource: map[metasrv.NodeID]int{}, bytesLeft: b.refill(now, limits.CopyBytesPerSecond)}
 }
 
-// Add counts a copy. size is its size in bytes if it begins now, and 0 if it runs already.
+// Add charges one replica copy to the budget. size is the replica's size in bytes for a new copy,
+// and 0 for a copy already in progress.
 func (b *Budget) Add(source, target metasrv.NodeID, size uint64) {
 	b.total++
 	b.byNode[source]++
@@ -42,8 +46,8 @@ func (b *Budget) Add(source, target metasrv.NodeID, size uint64) {
 	}
 }
 
-// Wait returns why no copy between some nodes may begin now, or "". The text stays the same while
-// the reason does.
+// Wait returns the reason why a copy involving the given nodes must wait, or "" if it may start. It
+// doesn't block. The same cause always yields the same text.
 func (b *Budget) Wait(nodes ...metasrv.NodeID) string {
 	if b.RepairWaits {
 		return "repairs come first, and wait for the limits of copies"
@@ -51,8 +55,8 @@ func (b *Budget) Wait(nodes ...metasrv.NodeID) string {
 	return b.waitReason(b.bytesLeft < 0, nodes)
 }
 
-// WaitToRepair is like Wait, for a repair. One repair may always use the bandwidth, because a large
-// copy that has failed would otherwise hold it up for hours.
+// WaitToRepair is like Wait, but for a repair. It ignores the bandwidth limit if no copy is
+// running. Otherwise the overdraft of a large failed copy could delay the repair for hours.
 func (b *Budget) WaitToRepair(nodes ...metasrv.NodeID) string {
 	return b.waitReason(b.bytesLeft < 0 && b.total > 0, nodes)
 }
@@ -72,8 +76,8 @@ func (b *Budget) waitReason(spent bool, nodes []metasrv.NodeID) string {
 	return ""
 }
 
-// Busy returns the nodes that can take part in no more copies, sorted by id. A node for which
-// unsure returns true may receive only one copy at a time.
+// Busy returns the nodes that have reached their limit of concurrent copies, sorted by id. Nodes
+// for which isUnreliable returns true are limited to one incoming copy.
 func (b *Budget) Busy(unsure func(metasrv.NodeID) bool) (nodes []metasrv.NodeID) {
 	for node, n := range b.byNode {
 		if n >= int(b.limits.CopiesPerNode) || n > b.bySource[node] && unsure(node) {
@@ -84,8 +88,8 @@ func (b *Budget) Busy(unsure func(metasrv.NodeID) bool) (nodes []metasrv.NodeID)
 	return nodes
 }
 
-// Bandwidths returns how many bytes each source may send in a second. others is for a node that
-// begins a copy before the next call. 0 means that there is no limit.
+// Bandwidths divides the bandwidth limit among the source nodes, in bytes per second. newSourceRate
+// applies to any other node that starts a copy before the next call. 0 means unlimited.
 func (b *Budget) Bandwidths() (bySource map[metasrv.NodeID]uint64, others uint64) {
 	limit := b.limits.CopyBytesPerSecond
 	if limit == 0 {
@@ -99,16 +103,16 @@ func (b *Budget) Bandwidths() (bySource map[metasrv.NodeID]uint64, others uint64
 	return bySource, share(1, b.total+1)
 }
 
-// Bandwidth is a token bucket for the bytes of copies. It keeps the average within the limit also
-// for datanodes that ignore their share. A copy may begin unless earlier ones have used up the
-// bucket. So a large region can move too, and the next copy waits longer.
+// Bandwidth is a token bucket that limits the average byte rate of replica copies, even if
+// datanodes ignore their rate limits. A copy may overdraw the bucket, so that regions of any size
+// can move. The next copy waits until the overdraft is repaid.
 type Bandwidth struct {
 	refilledAt time.Time
 	bytesLeft  float64
 }
 
-// refill refills the bucket and returns its bytes. The bucket holds a minute's worth at most.
-// perSecond is the limit in bytes, or 0 for none.
+// refill adds the bytes accrued since the last refill, and returns the balance, capped at one
+// minute's worth. perSecond is the limit in bytes per second, or 0 for unlimited.
 func (b *Bandwidth) refill(now time.Time, perSecond uint64) float64 {
 	if perSecond == 0 {
 		b.bytesLeft = 0

@@ -12,12 +12,13 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// Reserve checks that the datanodes of a table have enough capacity left for what a new schema of
-// the table reserves. It returns ErrTooFewDatanodes if one of them has not. Datanodes that report
-// no capacity don't count. Reserve returns ErrInvalidArgument if the schema has a new invalid
-// value.
+// Reserve sets aside the additional throughput that a table's new schema requests, on each of the
+// table's datanodes. It returns ErrTooFewDatanodes if a datanode lacks the capacity; datanodes of
+// unknown capacity always pass. It returns ErrInvalidArgument if the schema introduces an invalid
+// throughput option.
 //
-// The caller must call done as after Plan. Until then, other tables can't reserve that capacity.
+// The caller must call done, as described for Plan. Until then, other tables can't reserve that
+// capacity.
 func (l *Loop) Reserve(ctx context.Context, id metasrv.TableID, schema *metasrvpb.TableSchema) (done func(revision uint64), err error) {
 	view := l.View()
 	stored := catalog.TableValue(view, id)
@@ -55,9 +56,9 @@ func (l *Loop) Reserve(ctx context.Context, id metasrv.TableID, schema *metasrvp
 	})
 }
 
-// checkExtraReservation returns ErrTooFewDatanodes if the tables on a node can't reserve more. The
-// node's current load doesn't count, because the load of the table is a part of it. A node that
-// reports no capacity admits everything, but can't keep the reservation.
+// checkExtraReservation returns ErrTooFewDatanodes if the additional reservation would exceed n's
+// capacity. It ignores n's current load, which already includes the table's own load. A node of
+// unknown capacity always passes, although it can't guarantee the reservation.
 func checkExtraReservation(n *scheduler.NodeLoad, more catalog.Throughput) error {
 	for _, kind := range []struct {
 		unit                     string

@@ -1,6 +1,6 @@
-// Package creation chooses the nodes of new tables, and aborts creations that nobody commits.
+// Package creation chooses the nodes of new tables, and aborts table creations that are never
+// committed.
 //
-// Loop.Plan returns the command that reserves a table. Placer has data that outlives a term: the
-// replicas of unfinished creations, which the routes don't have yet. scheduler.Policy chooses the
-// nodes.
+// Loop.Plan builds the CreateTable command, using scheduler.Policy to choose the nodes. Placer
+// outlives a term, and tracks the planned replicas that are not in the routes yet.
 package creation

@@ -13,9 +13,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// placeTable chooses the nodes of a table. It chooses whole groups if the caller names a group, or
-// if all datanodes are in groups. Otherwise it chooses single datanodes. loads and statuses have
-// the same nodes in the same order.
+// placeTable chooses the nodes of a new table. It places regions on whole datanode groups if group
+// is set, or if all datanodes belong to groups. Otherwise it chooses individual datanodes. loads
+// and statuses are parallel slices.
 func placeTable(
 	view state.View, group string, statuses []heartbeat.NodeStatus, loads []scheduler.NodeLoad, req scheduler.Request,
 ) ([][]scheduler.Assignment, error) {
@@ -30,8 +30,9 @@ func placeTable(
 	return placeInGroups(view, group, statuses, loads, req)
 }
 
-// placeInGroups places each region in one group. The writer of the group leads the region, and
-// other live nodes follow. A group is chosen only if the rules allow all of these nodes.
+// placeInGroups places each region on one datanode group. The group's writer becomes the region
+// leader, and its other live nodes become followers. A group is eligible only if the placement
+// rules allow all its live nodes.
 func placeInGroups(
 	view state.View, group string, statuses []heartbeat.NodeStatus, loads []scheduler.NodeLoad, req scheduler.Request,
 ) ([][]scheduler.Assignment, error) {
@@ -82,7 +83,7 @@ func placeInGroups(
 	return placed, nil
 }
 
-// liveMembers returns the indexes of the live members of a group in statuses.
+// liveMembers returns the live nodes of group g, as indexes into statuses.
 func liveMembers(g *storagepb.GroupRecord, statuses []heartbeat.NodeStatus) []int {
 	var live []int
 	for i, status := range statuses {

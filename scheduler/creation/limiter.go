@@ -7,19 +7,20 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// Limits for the creations that are neither committed nor aborted.
+// Limits on pending table creations, which are neither committed nor aborted.
 const (
-	// A frontend commits a table within a second. So 1,000 frontends that always create tables have
-	// a few thousand unfinished creations.
+	// The limit leaves ample headroom: a creation is committed within a second, so 1,000 busy
+	// frontends have only a few thousand pending.
 	maxCreations     = 50_000
 	maxCreationBytes = 128 << 20
 )
 
-// limiter limits the unfinished creations. The loop counts them in the state from time to time.
+// limiter bounds the number and total size of pending table creations. Loop.Run periodically
+// refreshes its totals from the state.
 type limiter struct {
 	mu sync.Mutex
-	// counted is the result of the latest count. admitted has the creations that were admitted
-	// since the latest count began.
+	// counted is the total found by the last scan of the state. admitted is the total admitted
+	// since that scan began.
 	counted, admitted router.Unfinished
 }
 
@@ -37,8 +38,8 @@ func (r *limiter) admit(size int) error {
 	return nil
 }
 
-// beginCount must be called before the creations in the state are counted. It adds the creations
-// that were admitted before to the previous result, which applies until the count ends.
+// beginCount must be called before scanning the state for pending creations. It folds r.admitted
+// into r.counted, which serves as the estimate until endCount replaces it.
 func (r *limiter) beginCount() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -47,7 +48,7 @@ func (r *limiter) beginCount() {
 	r.admitted = router.Unfinished{}
 }
 
-// endCount sets the result of the count that began with the latest call of beginCount.
+// endCount stores the totals found by the scan that followed beginCount.
 func (r *limiter) endCount(counted router.Unfinished) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -15,21 +15,21 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// abortPeriod is the time between two searches for unfinished creations. A creation is aborted late
-// by at most this time.
+// abortPeriod is the interval between scans for abandoned table creations. It bounds the delay of
+// an abort.
 const abortPeriod = 200 * time.Millisecond
 
-// Loop plans the creations of one term, and aborts creations that nobody commits.
+// Loop plans table creations during one leader term, and aborts abandoned creations.
 type Loop struct {
 	*control.Term
 	placer  *Placer
 	limiter limiter
 }
 
-// New returns the loop of a term.
+// New returns the table creation loop for term t.
 func New(t *control.Term, p *Placer) *Loop { return &Loop{Term: t, placer: p} }
 
-// Run aborts creations that nobody will commit, until ctx ends.
+// Run aborts abandoned table creations until ctx is cancelled.
 func (l *Loop) Run(ctx context.Context) {
 	ticker := time.NewTicker(abortPeriod)
 	defer ticker.Stop()
@@ -62,7 +62,7 @@ func (l *Loop) Run(ctx context.Context) {
 		}
 		l.limiter.endCount(creations.Unfinished())
 		if control.Quarantined(view) {
-			continue // the commit may be missing in the restored state
+			continue // abort nothing: the restored state may lack the commit
 		}
 		for _, a := range aborts {
 			l.abort(ctx, a)
@@ -70,8 +70,8 @@ func (l *Loop) Run(ctx context.Context) {
 	}
 }
 
-// updateCounter updates the replica counter. It needs an update once in each observed.ArrivalPeriod
-// to know when replicas arrived on nodes.
+// updateCounter brings the replica counter l.Placed up to date. Call it once per
+// observed.ArrivalPeriod, so that the counter can estimate when replicas were added to nodes.
 func (l *Loop) updateCounter(ctx context.Context) {
 	revision := uint64(0)
 	l.Node.Glance(func(v state.View) { revision = v.Revision() })
@@ -87,13 +87,15 @@ func (l *Loop) abort(ctx context.Context, a router.Abort) {
 	case err == nil:
 		l.Log.Info("creation aborted", "table_id", uint64(a.Table), "table", a.Name.String(), "reason", a.Reason)
 	case errors.Is(err, metasrv.ErrCreationEnded), errors.Is(err, metasrv.ErrTableNotFound), ctx.Err() != nil:
-		// The frontend has ended the creation first, or the term has ended.
+		// Nothing to log: the frontend committed or aborted the creation first, or the term has
+		// ended.
 	default:
 		l.Log.Warn("creation could not be aborted yet", "table_id", uint64(a.Table), "table", a.Name.String(), "error", err)
 	}
 }
 
-// isGone reports whether an incarnation of a node can't come back. It also returns the reason.
+// isGone reports whether the given node process is down, unregistered or replaced by a restart. It
+// also returns the reason.
 func (l *Loop) isGone(view state.View, id metasrv.NodeID, incarnation metasrv.Incarnation) (bool, string) {
 	status, err := l.Tracker.Node(view, id, time.Now())
 	switch {

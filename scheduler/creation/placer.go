@@ -16,37 +16,40 @@ import (
 )
 
 const (
-	// Candidates are cached for 100 µs per node, at most 50 ms. Collecting them takes some hundred
-	// nanoseconds per node. With cached candidates, a creation may choose a node that has just
-	// become suspect, or use an old load.
+	// The candidate nodes are cached for 100 µs per node, up to 50 ms, because collecting them
+	// costs several hundred nanoseconds per node. In exchange, placement may see slightly stale
+	// liveness and load.
 	cacheTTLPerNode = 100 * time.Microsecond
 	maxCacheTTL     = 50 * time.Millisecond
 )
 
-// Placer chooses the nodes of new tables. It also counts the replicas of unfinished creations,
-// which the routes don't have yet. Otherwise many concurrent creations would choose the same nodes.
+// Placer chooses the nodes of new tables. It tracks planned replicas that are not in the routes
+// yet, so that concurrent creations don't all choose the same nodes.
 type Placer struct {
 	placed *observed.Counter
 	node   state.Viewer
 
 	mu sync.Mutex
-	// reserved has the replicas and the throughput of unfinished table creations and changes.
+	// reserved holds the replicas and throughput set aside for in-flight table creations and schema
+	// changes.
 	reserved   observed.Counts
 	candidates *candidates
-	// executed is the revision of the latest executed creation. Its replicas are no longer
-	// reserved. So the count of replicas must be at this revision or later.
+	// executed is the revision of the last applied table creation. Replica counts must be read at
+	// this revision or later, because that table's replicas have been removed from reserved.
 	executed uint64
-	// rotation is the number of placements.
+	// rotation counts the placements. It supplies scheduler.Request.Rotation, which varies
+	// tie-breaks.
 	rotation atomic.Uint64
 }
 
-// NewPlacer returns the Placer of a member.
+// NewPlacer returns a Placer. A member uses the same Placer in all its terms.
 func NewPlacer(placed *observed.Counter, node state.Viewer) *Placer {
 	return &Placer{placed: placed, node: node, reserved: observed.Counts{}}
 }
 
-// place calls choose with the candidates, and reserves what it returns. The caller must call done
-// with the revision of the creation, or with 0 if the creation has failed.
+// place calls choose with the candidate nodes, and reserves the replicas and throughput that choose
+// returns. The caller must call done with the revision of the applied command, or with 0 if it
+// failed.
 func (p *Placer) place(
 	ctx context.Context, v state.View, t *control.Term, choose func(*candidates) (observed.Counts, error),
 ) (done func(revision uint64), err error) {
@@ -57,15 +60,16 @@ func (p *Placer) place(
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var chosen observed.Counts
-	err = p.placed.Use(ctx, max(v.Revision(), p.executed), func(counted observed.Counts, arrived observed.Arrived, nodes uint64) error {
-		cached, err := p.refreshCandidates(t, counted, promised, arrived, nodes)
+	err = p.placed.Use(ctx, max(v.Revision(), p.executed), func(counted observed.Counts, arrived observed.Arrived, nodesRevision uint64) error {
+		cached, err := p.refreshCandidates(t, counted, promised, arrived, nodesRevision)
 		if err != nil {
 			return err
 		}
 		if chosen, err = choose(p.candidates); err != nil && cached {
-			// A missing node may have registered since the candidates were cached.
+			// Retry with fresh candidates, because a suitable node may have registered since they
+			// were cached.
 			p.candidates = nil
-			if _, err := p.refreshCandidates(t, counted, promised, arrived, nodes); err != nil {
+			if _, err := p.refreshCandidates(t, counted, promised, arrived, nodesRevision); err != nil {
 				return err
 			}
 			chosen, err = choose(p.candidates)
@@ -84,12 +88,12 @@ func (p *Placer) place(
 	}, nil
 }
 
-// refreshCandidates updates the candidates. It returns true if they came from the cache. promised
-// has the reservations of moves that have just begun. p.mu is held.
-func (p *Placer) refreshCandidates(t *control.Term, counted, promised observed.Counts, arrived observed.Arrived, nodes uint64) (cached bool, err error) {
+// refreshCandidates updates p.candidates, and reports whether it reused the cached node list.
+// promised is the throughput reserved by moves that have just started. The caller must hold p.mu.
+func (p *Placer) refreshCandidates(t *control.Term, counted, promised observed.Counts, arrived observed.Arrived, nodesRevision uint64) (cached bool, err error) {
 	now := time.Now()
-	if cached = p.candidates.isValid(t.Tracker, nodes, now); !cached {
-		if p.candidates, err = gatherCandidates(p.node.View(), t, counted, nodes, now); err != nil {
+	if cached = p.candidates.isValid(t.Tracker, nodesRevision, now); !cached {
+		if p.candidates, err = gatherCandidates(p.node.View(), t, counted, nodesRevision, now); err != nil {
 			return false, err
 		}
 	}
@@ -104,7 +108,7 @@ func (p *Placer) refreshCandidates(t *control.Term, counted, promised observed.C
 	return cached, nil
 }
 
-// countOf returns the chosen replicas by node. Each of them reserves a throughput.
+// countOf totals the chosen replicas, leaders and reserved throughput by node.
 func countOf(chosen [][]scheduler.Assignment, each catalog.Throughput) observed.Counts {
 	count := observed.Counts{}
 	for _, replicas := range chosen {
@@ -121,22 +125,22 @@ func countOf(chosen [][]scheduler.Assignment, each catalog.Throughput) observed.
 	return count
 }
 
-// candidates are the registered nodes, with the data that placement needs.
+// candidates is a cached list of the registered nodes, with the data that placement needs.
 type candidates struct {
 	statuses []heartbeat.NodeStatus
-	// loads has the same nodes as statuses, with the replica counts of the latest placement.
+	// loads is parallel to statuses. Its replica counts are refreshed for each placement.
 	loads []scheduler.NodeLoad
 
 	tracker *heartbeat.Tracker
-	// nodesRevision is the revision of the latest change of a node record that the candidates
-	// include.
+	// nodesRevision is the revision of the last node record change at the time of caching. A newer
+	// change invalidates the cache.
 	nodesRevision uint64
 	expires       time.Time
 }
 
-// gatherCandidates returns the candidates in a state. The forecasts depend on the replicas in
-// counted.
-func gatherCandidates(view state.View, t *control.Term, counted observed.Counts, nodes uint64, now time.Time) (*candidates, error) {
+// gatherCandidates collects the registered nodes in view, with their load forecasts and the replica
+// counts in counted.
+func gatherCandidates(view state.View, t *control.Term, counted observed.Counts, nodesRevision uint64, now time.Time) (*candidates, error) {
 	statuses, err := t.Tracker.Nodes(view, now)
 	if err != nil {
 		return nil, err
@@ -144,14 +148,15 @@ func gatherCandidates(view state.View, t *control.Term, counted observed.Counts,
 	loads := counted.Loads(statuses)
 	t.Expect(loads)
 	return &candidates{
-		statuses: statuses, loads: loads, tracker: t.Tracker, nodesRevision: nodes,
+		statuses: statuses, loads: loads, tracker: t.Tracker, nodesRevision: nodesRevision,
 		expires: now.Add(min(time.Duration(len(statuses))*cacheTTLPerNode, maxCacheTTL)),
 	}, nil
 }
 
-// isValid reports whether the cached candidates are still valid.
-func (c *candidates) isValid(t *heartbeat.Tracker, nodes uint64, now time.Time) bool {
-	return c != nil && c.tracker == t && c.nodesRevision == nodes && now.Before(c.expires)
+// isValid reports whether c is non-nil and unexpired, and neither the tracker nor any node record
+// has changed.
+func (c *candidates) isValid(t *heartbeat.Tracker, nodesRevision uint64, now time.Time) bool {
+	return c != nil && c.tracker == t && c.nodesRevision == nodesRevision && now.Before(c.expires)
 }
 
 // without returns the candidates without the given nodes.

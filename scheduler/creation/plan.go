@@ -27,11 +27,12 @@ import (
 // defaultCreationTimeout is how long a frontend may take to create the replicas of a table.
 const defaultCreationTimeout = time.Minute
 
-// Plan checks a request, and returns the command that creates the table with its regions on live
-// nodes. legacy is true for callers of the GreptimeDB protocol, which has no commit.
+// Plan validates req, places the table's regions on live nodes, and returns the CreateTable
+// command. legacy is true for callers of the GreptimeDB protocol, which has no separate commit
+// step.
 //
-// The caller must call done with the revision of the creation, or with 0 if the creation has
-// failed. Until then, other creations take its replicas into account.
+// The caller must call done with the revision of the applied command, or with 0 if it failed. Until
+// then, the planned replicas count towards the node loads that other creations see.
 func (l *Loop) Plan(
 	ctx context.Context, view state.View, req *metasrvpb.CreateRequest, legacy bool,
 ) (command *storagepb.CreateTable, done func(revision uint64), err error) {
@@ -99,7 +100,7 @@ func createCommand(
 	if command.CreationTimeoutMs == 0 {
 		command.CreationTimeoutMs = uint64(defaultCreationTimeout.Milliseconds())
 	}
-	// A table can have many regions, so they share one allocation.
+	// Allocate regions and replicas in slabs, because a table can have many of them.
 	var planned wire.Slab[storagepb.PlannedRegion]
 	var replicas wire.Slab[storagepb.PlannedReplica]
 	command.Regions = planned.Take(nil, len(placed), 1)
@@ -114,7 +115,7 @@ func createCommand(
 	return command
 }
 
-// newToken returns a random number that identifies a creation. It is never 0.
+// newToken returns a random, non-zero token that identifies a table creation.
 func newToken() uint64 {
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // never fails

@@ -1,3 +1,3 @@
-// Package explain says why the replicas of a region are where they are, and why the region stays
-// there. It reads only the replicated state. It decides nothing.
+// Package explain reports how a region's replicas came to be on their nodes, and what keeps them
+// from moving. It only reads the replicated state, and makes no decisions.
 package explain

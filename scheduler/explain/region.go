@@ -17,30 +17,31 @@ import (
 // maxDecisions is the largest number of decisions in an explanation.
 const maxDecisions = 50
 
-// Region is the explanation of a region.
+// Region explains the current placement of a region's replicas.
 type Region struct {
-	// Replicas has the region leader first.
+	// Replicas holds one explanation per replica, with the leader first.
 	Replicas []*metasrvpb.ReplicaExplanation
-	// Decisions has the last decisions about the region, the latest first.
+	// Decisions lists the recent scheduler decisions about the region, newest first.
 	Decisions []*metasrvpb.Decision
-	// Running is the id of the procedure that changes the region, or 0.
+	// Running is the id of the procedure that is currently changing the region, or 0.
 	Running uint64
-	// Stays has the reasons why the region doesn't move. It is empty while a procedure changes the
-	// region.
+	// Stays lists the reasons why the region is not being moved. It is empty while a procedure is
+	// changing the region.
 	Stays []string
 }
 
-// history has the recorded decisions and procedures of a region.
+// history holds the recorded decisions and completed procedures of a region.
 type history struct {
 	settings  decision.Settings
 	decisions []*metasrvpb.Decision
-	// moved has the procedure that created each replica. led is the last leader transfer.
+	// moved maps a replica id to the procedure that created the replica. led is the last completed
+	// leader transfer.
 	moved map[uint64]*storagepb.ProcedureRecord
 	led   *storagepb.ProcedureRecord
 }
 
-// Of explains a region by the state at the time now. It returns ErrRegionNotFound if the region
-// does not exist.
+// Of explains the placement of the given region. It returns ErrRegionNotFound if the region does
+// not exist.
 func Of(v state.View, id metasrv.RegionID, now time.Time) (*Region, error) {
 	record, err := router.Outline(v, id.Table())
 	if err != nil {
@@ -99,7 +100,8 @@ func historyOf(v state.View, id metasrv.RegionID) (*history, error) {
 	return h, nil
 }
 
-// explain says why a replica is on its node, and why it leads if it does.
+// explain describes how replica r came to be on its node and, for a leader, how it became the
+// leader.
 func (h *history) explain(r *storagepb.ReplicaRecord, leads bool) *metasrvpb.ReplicaExplanation {
 	e := &metasrvpb.ReplicaExplanation{ReplicaId: r.GetReplicaId(), NodeId: r.GetNodeId(), Leader: leads}
 	if r.GetLearner() {
@@ -122,7 +124,7 @@ func (h *history) explain(r *storagepb.ReplicaRecord, leads bool) *metasrvpb.Rep
 	return e
 }
 
-// describeProcedure describes a procedure and its reason.
+// describeProcedure formats the id and reason of p, or of the decision that started p.
 func (h *history) describeProcedure(p *storagepb.ProcedureRecord) string {
 	i := slices.IndexFunc(h.decisions, func(d *metasrvpb.Decision) bool { return d.DecisionId == p.Spec.GetDecisionId() })
 	switch {
@@ -145,7 +147,7 @@ func describeDecision(d *metasrvpb.Decision) string {
 	return fmt.Sprintf("decision %d (%s)", d.DecisionId, d.Reason)
 }
 
-// lastExecuted returns the latest executed decision of a kind whose target is node, or nil.
+// lastExecuted returns the latest completed decision with the given kind and target node, or nil.
 func (h *history) lastExecuted(kind metasrvpb.DecisionKind, node uint64) *metasrvpb.Decision {
 	for _, d := range h.decisions {
 		if d.Kind == kind && d.ToNodeId == node && d.State == metasrvpb.DecisionState_DECISION_STATE_DONE {
@@ -188,7 +190,7 @@ func (h *history) stayReasons(now time.Time) []string {
 	return why
 }
 
-// waitReason says why an admitted decision is not executed yet.
+// waitReason explains why the admitted decision d has not started yet.
 func (h *history) waitReason(d *metasrvpb.Decision, now time.Time) string {
 	why := "the limits allow it"
 	if wait := h.settings.OpensIn(now); wait > 0 {
@@ -199,8 +201,8 @@ func (h *history) waitReason(d *metasrvpb.Decision, now time.Time) string {
 	return fmt.Sprintf("decision %d waits until %s", d.DecisionId, why)
 }
 
-// lastChanges returns when a replica has moved last, and when the leader has changed last. The
-// times are zero if the state remembers no change.
+// lastChanges returns the times of the last replica move and the last leader transfer. A time is
+// zero if no such change is recorded.
 func (h *history) lastChanges() (moved, led time.Time) {
 	later := func(t *time.Time, ms int64) {
 		if at := time.UnixMilli(ms); ms != 0 && at.After(*t) {

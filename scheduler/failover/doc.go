@@ -1,13 +1,12 @@
-// Package failover gives regions to other replicas when their leaders can't serve them.
+// Package failover elects a new leader for each region whose leader is unavailable.
 //
-// Loop works in rounds. A round observes the cluster (gather) and decides which replica leads each
-// region next (planner). Then it acts with ChangeRegions commands (elect, shrink). It replaces
-// three kinds of region leaders:
+// Loop works in rounds. A round observes the cluster and chooses the new leaders (planner). Then it
+// proposes ChangeRegions commands (elect, shrinkInSyncSets). It replaces three kinds of leaders:
 //
 //   - Leaders on failed nodes. Such a node has been silent for longer than its lease, and all its
 //     leases have ended (node.go).
-//   - Leaders whose node lacks the replica or can't lead with it (repair.go).
-//   - Leaders in a handover that nobody completes (repair.go).
+//   - Leaders that are missing on their node or fail to start leading (repair.go).
+//   - Leaders stuck in an abandoned leader transfer (repair.go).
 //
 // Failover halts in maintenance mode, in quarantine, and while too many nodes are silent at once
 // (halt.go). heartbeat/DESIGN.md proves that a region never has two writers.

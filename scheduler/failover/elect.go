@@ -11,26 +11,27 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// takeover is an election that takes a region from a node.
+// takeover is a planned election that replaces the region leader on node.
 type takeover struct {
 	node   metasrv.NodeID
 	change *storagepb.RegionChange
 	// next is the node of the elected replica.
 	next metasrv.NodeID
-	// until is the end of the last lease for the region, if the region is already withheld.
-	// Otherwise it is zero.
+	// until is the expiry of the old leader's last lease, if lease renewal is already blocked for
+	// the region. Otherwise it is zero.
 	until time.Time
 }
 
 func (t takeover) region() metasrv.RegionID { return metasrv.RegionID(t.change.GetRegionId()) }
 
-// elect carries out elections, and returns how many have succeeded. It follows rule 17:
+// elect runs the elections in batch, and returns how many succeeded. It follows rule 17 of
+// docs/correctness.md:
 //
-//  1. Withhold each region from its leader's node.
-//  2. Check that all leases for the region have ended. A node that got a new lease is back, and
+//  1. Stop renewing the old leader's lease for each region.
+//  2. Check that all leases for the region have expired. A node with a new lease has recovered, and
 //     keeps its regions.
 //  3. Propose the elections.
-//  4. Release each region when the result is applied.
+//  4. Allow leases for each region again once the result is applied.
 func (f *Loop) elect(ctx context.Context, batch []takeover) (elected int, err error) {
 	command := &storagepb.ChangeRegions{}
 	var proposed []takeover
@@ -66,9 +67,10 @@ func (f *Loop) elect(ctx context.Context, batch []takeover) (elected int, err er
 	return elected, nil
 }
 
-// releaseAfterElection releases a region after the result of its election is applied. If the term
-// has ended, the result is unknown. The next metasrv leader may apply the election while this
-// member still responds to a heartbeat. So the region stays withheld until the tracker is dropped.
+// releaseAfterElection allows leases for the region again after its election is applied.
+//
+// If the term has ended, it leaves leases blocked, because the outcome is unknown. The next metasrv
+// leader may apply the election while this member is still responding to a heartbeat.
 func (f *Loop) releaseAfterElection(ctx context.Context, t takeover) {
 	if ctx.Err() == nil {
 		f.Tracker.Release(t.node, t.region())
@@ -88,8 +90,9 @@ func (f *Loop) recordElection(t takeover) {
 		"region_id", change.GetRegionId(), "replica_id", change.GetElect().GetReplicaId(), "leader_epoch", change.GetLeaderEpoch()+1)
 }
 
-// changeRegions executes a command, and retries until the outcome is known. Until then, no node may
-// get a lease for the regions. If the first try was executed, its retry is refused.
+// changeRegions proposes command, and retries until the outcome is known. No node may be granted a
+// lease for the affected regions in the meantime. Retries are safe, because a change that was
+// already applied is rejected.
 func (f *Loop) changeRegions(ctx context.Context, command *storagepb.ChangeRegions) (*storagepb.ChangeRegionsResult, error) {
 	for {
 		out, err := f.Node.Propose(ctx, state.Proposal{

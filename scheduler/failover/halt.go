@@ -12,20 +12,21 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// Status is the result of a round.
+// Status summarises the latest failover round.
 type Status struct {
 	halt   control.Halt
 	Failed []metasrv.NodeID
-	// Leaderless counts the regions whose leader can't serve them. The key is the reason why no
-	// other replica leads them.
+	// Leaderless counts the regions without a working leader, keyed by the reason that prevents
+	// failover.
 	Leaderless map[string]int
 }
 
-// detectStorm returns a halt if many datanodes fell silent at about the same time. Then the network
-// or metasrv is more likely to have failed than the datanodes. Only datanodes with leases count.
+// detectStorm returns a Halt if more than maxPercent of the datanodes stopped sending heartbeats at
+// about the same time. That pattern suggests a fault of the network or of metasrv, not of the
+// datanodes.
 //
-// canFailOver reports whether another node could lead a region of a node. Nodes that have been
-// silent for longer, and have no such region, don't count.
+// Only datanodes that use leases are counted. Long-silent nodes are counted only if canFailOver
+// reports that one of their regions could fail over.
 func detectStorm(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, canFailOver func(metasrv.NodeID) bool, maxPercent uint32, now time.Time) control.Halt {
 	var silent []time.Duration
 	all, together := 0, t.Config().DownAfter
@@ -37,7 +38,7 @@ func detectStorm(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, canFailO
 		doubtful := silence >= t.Config().Doubtful()
 		switch {
 		case doubtful && (!s.Heard || silence > together) && !canFailOver(s.ID):
-			continue // it has been silent for longer than the others, or since an unknown time
+			continue // not part of this outage: it went silent earlier, or at an unknown time
 		case doubtful:
 			silent = append(silent, silence)
 		}
@@ -51,7 +52,8 @@ func detectStorm(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, canFailO
 		"metasrv is at fault; bring them back, or, if they are lost, raise the limit with: metactl config set max-failed-percent %d", n, all, maxPercent, (n*100+all-1)/all)}
 }
 
-// maxWithinSpan returns the largest number of times that lie within one span.
+// maxWithinSpan returns the maximum number of values in any window of length span. It sorts times
+// in place.
 func maxWithinSpan(times []time.Duration, span time.Duration) int {
 	slices.Sort(times)
 	found, first := 0, 0
@@ -64,8 +66,8 @@ func maxWithinSpan(times []time.Duration, span time.Duration) int {
 	return found
 }
 
-// updateHalt returns the current halt, or the zero Halt if regions may be given to other nodes. It
-// logs each change.
+// updateHalt recomputes and returns f.halt, which is zero if failover may proceed. It logs each
+// transition.
 func (f *Loop) updateHalt(plan *planner) (control.Halt, error) {
 	p, c, err := control.Halted(plan.View)
 	if err != nil {
@@ -90,7 +92,7 @@ func (f *Loop) updateHalt(plan *planner) (control.Halt, error) {
 	return p, nil
 }
 
-// publish sets the Status, for metrics and the API.
+// publish stores this round's Status, which metrics and the API read.
 func (f *Loop) publish(failed []metasrv.NodeID) {
 	found := &Status{halt: f.halt, Leaderless: map[string]int{}}
 	for _, node := range failed {
@@ -122,7 +124,7 @@ func (f *Loop) Status() Status {
 	return Status{}
 }
 
-// Sum returns the number of regions without a leader that can serve them.
+// Sum returns the total number of regions without a working leader.
 func (l Status) Sum() int {
 	n := 0
 	for count := range maps.Values(l.Leaderless) {

@@ -12,29 +12,27 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// leaderIndex is an index of the tables in which each node leads regions. It exists only while a
-// node may be about to fail. So it is ready when the last lease of the node ends.
+// leaderIndex maps each node to the tables in which it leads regions. It covers only PUBLIC tables,
+// because no other tables are served. It is not safe for concurrent use.
 //
-// Counting a million regions takes 0.2 s. After that, leaderIndex follows the changes of the state.
-// This takes 5 % of the processor time of a metasrv leader that creates many tables. So leaderIndex
-// is dropped while no node is silent.
-//
-// Tables that are not PUBLIC don't count, because no node serves them. leaderIndex is not safe for
-// concurrent use.
+// Building it takes 0.2 s for a million regions, so it is built shortly before a silent node's last
+// lease expires. Keeping it up to date costs 5% of the leader's CPU time under heavy table
+// creation, so it is dropped while no node is silent.
 type leaderIndex struct {
 	source observed.Source
-	// counted has the encoded route of each table, as it was when the table was counted.
+	// counted holds the encoded route of each table at the time it was indexed.
 	counted map[metasrv.TableID][]byte
-	// nodes has the regions that each node leads. It is nil before the first count.
+	// nodes maps each node to the regions that it leads. It is nil until the index is built.
 	nodes    map[metasrv.NodeID]*ledRegions
 	revision uint64
-	// changed has the nodes that lead regions in tables whose routes have changed. If recounted is
-	// true, any node may be affected.
+	// changed is the set of leader nodes affected by route changes since the last takeChanged. If
+	// recounted is true, all nodes count as affected.
 	changed   map[metasrv.NodeID]struct{}
 	recounted bool
 }
 
-// ledRegions has the number of regions that a node leads, and their tables, sorted by id.
+// ledRegions counts the regions that one node leads, in total and per table. tables is sorted by
+// id.
 type ledRegions struct {
 	regions int
 	tables  []ledTable
@@ -45,8 +43,8 @@ type ledTable struct {
 	regions int
 }
 
-// add adds a number of regions of a table. The number may be negative. It is fastest if tables are
-// added in the order of their ids.
+// add adjusts the given table's region count by regions, which may be negative. It is fastest if
+// tables are added in id order.
 func (l *ledRegions) add(id metasrv.TableID, regions int) {
 	l.regions += regions
 	at := len(l.tables) - 1
@@ -62,15 +60,15 @@ func (l *ledRegions) add(id metasrv.TableID, regions int) {
 	}
 }
 
-// takeChanged returns the nodes that lead regions in tables whose routes have changed since the
-// previous call. If all is true, any node may be affected.
+// takeChanged returns and clears the set of leader nodes affected by route changes. all is true if
+// the index was rebuilt, so that any node may be affected.
 func (l *leaderIndex) takeChanged() (changed map[metasrv.NodeID]struct{}, all bool) {
 	changed, all = l.changed, l.recounted
 	l.changed, l.recounted = nil, false
 	return changed, all
 }
 
-// advance updates the index to the revision of a view or a later one.
+// advance updates the index to at least the revision of v.
 func (l *leaderIndex) advance(ctx context.Context, v state.View) error {
 	if l.nodes == nil {
 		return l.recount(ctx, v)
@@ -101,7 +99,7 @@ func (l *leaderIndex) advance(ctx context.Context, v state.View) error {
 	}
 	for table := range touched {
 		if err := l.set(table, router.PublicRoute(current, table)); err != nil {
-			l.nodes = nil // the table is counted only in part
+			l.nodes = nil // force a rebuild after the partial update
 			return err
 		}
 	}
@@ -109,7 +107,7 @@ func (l *leaderIndex) advance(ctx context.Context, v state.View) error {
 	return nil
 }
 
-// addChangedTables adds the tables that are affected by some changes.
+// addChangedTables adds the id of each table affected by changes to the set touched.
 func addChangedTables(touched map[metasrv.TableID]struct{}, changes []state.Change) error {
 	for _, c := range changes {
 		table, _, err := router.ChangedTable(c.Key)
@@ -123,7 +121,7 @@ func addChangedTables(touched map[metasrv.TableID]struct{}, changes []state.Chan
 	return nil
 }
 
-// set replaces the counted route of a table. If route is nil, the table is removed.
+// set reindexes a table with the given encoded route. A nil route removes the table.
 func (l *leaderIndex) set(table metasrv.TableID, route []byte) error {
 	err := errors.Join(l.add(table, l.counted[table], -1), l.add(table, route, 1))
 	if route == nil {
@@ -134,7 +132,8 @@ func (l *leaderIndex) set(table metasrv.TableID, route []byte) error {
 	return err
 }
 
-// recount counts all routes again. It stops when ctx ends, because the next term waits for it.
+// recount rebuilds the index from all routes. It returns early if ctx is cancelled, so as not to
+// delay the next term.
 func (l *leaderIndex) recount(ctx context.Context, v state.View) error {
 	l.nodes, l.changed, l.recounted = make(map[metasrv.NodeID]*ledRegions), nil, true
 	l.counted = make(map[metasrv.TableID][]byte)
@@ -152,9 +151,9 @@ func (l *leaderIndex) recount(ctx context.Context, v state.View) error {
 	return nil
 }
 
-// add adds the regions in an encoded route if times is 1, and removes them if times is -1. route
-// may be nil.
-func (l *leaderIndex) add(table metasrv.TableID, route []byte, times int) error {
+// add adds the region leaders of an encoded route to the index if sign is 1, and removes them if
+// sign is -1. route may be nil.
+func (l *leaderIndex) add(table metasrv.TableID, route []byte, sign int) error {
 	return router.ReplicasIn(route, func(node uint64, leads bool) {
 		if !leads {
 			return
@@ -171,16 +170,16 @@ func (l *leaderIndex) add(table metasrv.TableID, route []byte, times int) error 
 			by = &ledRegions{}
 			l.nodes[id] = by
 		}
-		if by.add(table, times); len(by.tables) == 0 {
+		if by.add(table, sign); len(by.tables) == 0 {
 			delete(l.nodes, id)
 		}
 	})
 }
 
-// forget drops the index until the next call of advance.
+// forget frees the index. The next call of advance rebuilds it.
 func (l *leaderIndex) forget() { l.nodes, l.changed, l.counted = nil, nil, nil }
 
-// leads reports whether a node leads a region.
+// leads reports whether the given node leads any region.
 func (l *leaderIndex) leads(node metasrv.NodeID) bool { return l.nodes[node] != nil }
 
 // count returns how many regions a node leads.

@@ -11,19 +11,20 @@ import (
 )
 
 const (
-	// Period is the longest pause between two rounds. A round begins earlier if a node is known to
-	// fail earlier.
+	// Period is the maximum delay between failover rounds. A round starts sooner if a silent node
+	// is due to be declared failed.
 	Period = 100 * time.Millisecond
-	// planTime limits the time that a round plans. If work is left, the next round begins after
-	// roundPause. Raft and heartbeats need the same processors.
+	// planTime limits the planning time per round, to leave CPU time for raft and heartbeats. If
+	// work remains, the next round starts after roundPause.
 	planTime   = 50 * time.Millisecond
 	roundPause = 10 * time.Millisecond
-	// fullScanPeriod is the time between two rounds that check all nodes, even if no node has
-	// failed.
+	// fullScanPeriod is the interval between checks of all nodes. These checks run even if no node
+	// has failed.
 	fullScanPeriod = time.Second
 )
 
-// Loop runs the failover of one term. Only one goroutine may use it, except for Status.
+// Loop runs region failover during one leader term. Only its Status method is safe for concurrent
+// use.
 type Loop struct {
 	*control.Term
 	metrics *Metrics
@@ -31,27 +32,29 @@ type Loop struct {
 	status atomic.Pointer[Status]
 
 	led leaderIndex
-	// scans has the failed nodes that were scanned. failed has all failed nodes of the latest
-	// round.
+	// scans holds the progress of the region scan for each failed node. failed is the set of failed
+	// nodes in the latest round.
 	scans  map[metasrv.NodeID]*failedNode
 	failed map[metasrv.NodeID]struct{}
-	// budget is planTime. planned is the part of it that the current round has used.
+	// budget is the planning time allowed per round, normally planTime. planned is the time used in
+	// the current round.
 	budget, planned time.Duration
-	// halt is the halt of the latest round. nextFullScan is the time of the next round that checks
-	// all nodes.
+	// halt is the reason why failover was suspended in the latest round, if it was. nextFullScan is
+	// when all nodes are checked next.
 	halt         control.Halt
 	nextFullScan time.Time
 	// termStart is the time at which the term began.
 	termStart time.Time
-	// pending has the elected leaders that may not lead yet.
+	// pending tracks the newly elected region leaders until they report that they are leading.
 	pending pendingLeaders
 	// successorCache caches whether other nodes could lead the regions of a silent node.
 	successorCache successorCache
-	// waiting has the regions that are withheld from a live node until the node's lease ends.
+	// waiting holds the regions whose leader is on a live node but must be replaced. Their leases
+	// are not renewed, and the election waits for them to expire.
 	waiting map[metasrv.RegionID]waitingRegion
 }
 
-// New returns the failover loop of a term.
+// New returns the failover loop for term t.
 func New(t *control.Term, m *Metrics) *Loop {
 	return &Loop{
 		Term: t, metrics: m, led: leaderIndex{source: t.Node}, scans: make(map[metasrv.NodeID]*failedNode),
@@ -60,7 +63,7 @@ func New(t *control.Term, m *Metrics) *Loop {
 	}
 }
 
-// Run gives the regions of failed nodes to other nodes, until ctx ends.
+// Run replaces failed region leaders until ctx is cancelled.
 func (f *Loop) Run(ctx context.Context) {
 	f.metrics.begin(f)
 	defer f.metrics.end()
@@ -92,7 +95,7 @@ func (f *Loop) round(ctx context.Context) (time.Duration, error) {
 	}
 	doubtful := len(failed) > 0 || f.mayFail(next, now)
 	if !doubtful && now.Before(f.nextFullScan) {
-		return wait, nil // returns without a view, because a view costs copy-on-write pages
+		return wait, nil // avoid taking a state snapshot, which causes copy-on-write
 	}
 	if err := f.updateIndex(ctx, doubtful); err != nil {
 		return 0, err
@@ -123,16 +126,16 @@ func (f *Loop) round(ctx context.Context) (time.Duration, error) {
 	return wait, nil
 }
 
-// mayFail reports whether the next possible failure of a node is so near that regions must be
-// counted now. next is the time of that failure. During the first lease of a term, mayFail returns
-// false. All nodes are reconnecting then, and need the processors.
+// mayFail reports whether a node may be declared failed so soon that the leader index should be
+// built now. next is the earliest time of a failure. mayFail returns false during the term's first
+// lease period, to leave CPU time for the reconnecting nodes.
 func (f *Loop) mayFail(next, now time.Time) bool {
 	return !next.IsZero() && next.Sub(now) <= f.Interval()+2*Period &&
 		now.Sub(f.termStart) > heartbeat.HeldFor(f.Settings().Lease)
 }
 
-// updateIndex updates the index of region leaders if a leader may have to be replaced. Otherwise it
-// drops the index.
+// updateIndex brings the index of region leaders up to date if needed is true, and frees it
+// otherwise.
 func (f *Loop) updateIndex(ctx context.Context, needed bool) error {
 	if !needed {
 		f.led.forget()
@@ -141,8 +144,8 @@ func (f *Loop) updateIndex(ctx context.Context, needed bool) error {
 	return f.led.advance(ctx, f.View())
 }
 
-// act gives the regions of failed nodes to other nodes, unless there is a halt. more is true if the
-// time of the round is used up and work is left.
+// act replaces the region leaders on the given failed nodes and runs repair, unless failover is
+// halted. more reports that the round's time budget ran out with work remaining.
 func (f *Loop) act(ctx context.Context, p *planner, due []metasrv.NodeID) (more bool, err error) {
 	halt, err := f.updateHalt(p)
 	if err != nil || halt.Kind != "" {

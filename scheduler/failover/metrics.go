@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// Outcomes of elections after a failure.
+// The values of the outcome label of metasrv_failover_regions_total.
 const (
 	outcomeElected = "elected"
 	outcomeUnclean = "elected_unclean"
@@ -18,7 +18,7 @@ const (
 	outcomeShrunk  = "left_in_sync_set"
 )
 
-// Metrics counts the elections of all terms, and exports the status of the current term.
+// Metrics exports the failover counters, which span all terms, and gauges for the current term.
 type Metrics struct {
 	// loop is the failover loop of the current term. It is nil if this member is not the metasrv
 	// leader.
@@ -61,7 +61,7 @@ func NewMetrics() *Metrics {
 	return m
 }
 
-// begin sets the failover loop to export.
+// begin counts a new leader term, and makes f the source of the gauges.
 func (m *Metrics) begin(f *Loop) {
 	m.terms.Inc()
 	m.loop.Store(f)

@@ -14,40 +14,43 @@ import (
 )
 
 const (
-	// minRescanBackoff is the first pause before a new scan of regions that no replica can lead.
+	// minRescanBackoff is the initial delay before retrying the regions of a failed node that could
+	// not fail over.
 	minRescanBackoff = time.Second
-	// maxRescanBackoff is the longest such pause. The pause doubles after each scan, because a scan
-	// of all routes of a node is expensive. If a failed node could help, its return ends the pause.
+	// maxRescanBackoff caps the rescan delay. The delay doubles after each scan, because reading
+	// all routes of a node is expensive. It is reset when a node with an in-sync replica recovers.
 	maxRescanBackoff = 30 * time.Second
 )
 
-// failedNode has the result of the scan of a failed node.
+// failedNode tracks the failover of one failed node's regions.
 type failedNode struct {
-	// nextScan is the time of the next scan. backoff is the delay before it, or zero until the
-	// first scan has ended.
+	// nextScan is the time of the next scan. backoff is the current delay between scans, or zero
+	// until the first scan completes.
 	nextScan time.Time
 	backoff  time.Duration
-	// stuck counts the regions that no replica can lead, by reason.
+	// stuck counts the regions that could not fail over, by reason.
 	stuck map[string]int
-	// waitsFor has the failed nodes that could lead some of these regions.
+	// waitsFor is the set of other failed nodes whose recovery could let a stuck region fail over.
 	waitsFor map[metasrv.NodeID]struct{}
 	// scan is the running scan, or nil.
 	scan *scan
 }
 
-// scan goes through all regions that a failed node led. It may take several rounds.
+// scan is the state of one pass over the regions that a failed node led. A pass may span several
+// rounds.
 type scan struct {
 	began     time.Time
 	remaining []metasrv.TableID
 	elected   int
 	stuck     map[string]int
 	waitsFor  map[metasrv.NodeID]struct{}
-	// retrySoon is true if live nodes could lead some regions once they have reported them.
+	// retrySoon disables the backoff for the next scan, for example because a live node has yet to
+	// report its replica.
 	retrySoon bool
 }
 
-// dueForScan returns the failed nodes that lead regions and must be scanned now. Nodes whose first
-// scan has not ended come first.
+// dueForScan returns the failed nodes that still lead regions and are due for a scan. Nodes that
+// have never been fully scanned come first.
 func (f *Loop) dueForScan(failed []metasrv.NodeID, now time.Time) []metasrv.NodeID {
 	before := f.failed
 	f.failed = make(map[metasrv.NodeID]struct{}, len(failed))
@@ -98,8 +101,8 @@ func (k *failedNode) resetBackoff() {
 	}
 }
 
-// replaceLeaders elects leaders for the regions that a node led. more is true if the time of the
-// round is used up and work is left.
+// replaceLeaders elects new leaders for the regions of the given failed node. more reports that the
+// round's time budget ran out with work remaining.
 func (f *Loop) replaceLeaders(ctx context.Context, p *planner, node metasrv.NodeID) (more bool, err error) {
 	k := f.scans[node]
 	if k == nil {
@@ -108,9 +111,9 @@ func (f *Loop) replaceLeaders(ctx context.Context, p *planner, node metasrv.Node
 	}
 	if current, ok := p.Registration(node); ok && !current.KeepsLeases {
 		*k = failedNode{nextScan: p.Now.Add(minRescanBackoff), backoff: minRescanBackoff}
-		why := router.StandstillUnleased // the node may still serve them
+		why := router.StandstillUnleased // without leases, the node may still be serving its regions
 		if current.Group != "" {
-			why = router.StandstillGroup // the next writer of the group will lead them
+			why = router.StandstillGroup // the group's next writer will take over the regions
 		}
 		k.stuck = map[string]int{why: f.led.count(node)}
 		return false, nil
@@ -148,7 +151,8 @@ func (f *Loop) replaceLeaders(ctx context.Context, p *planner, node metasrv.Node
 	return false, nil
 }
 
-// successors adds the elections for the next table of a scan to batch.
+// successors plans an election for each region that node leads in the next table of s, and appends
+// the elections to batch.
 func (f *Loop) successors(p *planner, node metasrv.NodeID, s *scan, batch []takeover) ([]takeover, error) {
 	record, err := router.Outline(p.View, s.remaining[0])
 	if errors.Is(err, metasrv.ErrTableNotFound) {
@@ -171,9 +175,10 @@ func (f *Loop) successors(p *planner, node metasrv.NodeID, s *scan, batch []take
 	return batch, nil
 }
 
-// recordAwaitedNodes records which nodes could help a region that no replica can lead.
+// recordAwaitedNodes records when to retry a region that could not fail over. Failed nodes with an
+// in-sync follower are added to waitsFor, and any other in-sync follower sets retrySoon.
 func (l *scan) recordAwaitedNodes(p *planner, route *storagepb.RouteRecord, region *storagepb.RegionRecord) {
-	l.retrySoon = l.retrySoon || route.GetUncleanFailover() // allowed when the other nodes are down
+	l.retrySoon = l.retrySoon || route.GetUncleanFailover() // unclean failover becomes possible once nodes are declared down
 	for _, r := range region.GetReplicas() {
 		node := metasrv.NodeID(r.GetNodeId())
 		switch {
@@ -186,7 +191,7 @@ func (l *scan) recordAwaitedNodes(p *planner, route *storagepb.RouteRecord, regi
 	}
 }
 
-// electAll carries out elections. Each command has at most router.MaxRegionChanges of them.
+// electAll proposes the elections in batch, in chunks of at most router.MaxRegionChanges.
 func (f *Loop) electAll(ctx context.Context, s *scan, batch []takeover) error {
 	for part := range slices.Chunk(batch, router.MaxRegionChanges) {
 		n, err := f.elect(ctx, part)
@@ -198,7 +203,7 @@ func (f *Loop) electAll(ctx context.Context, s *scan, batch []takeover) error {
 	return nil
 }
 
-// finishScan records the result of a complete scan.
+// finishScan stores the result of k's completed scan, and schedules the next scan.
 func (f *Loop) finishScan(k *failedNode, node metasrv.NodeID, now time.Time) {
 	s, first := k.scan, k.backoff == 0
 	pause := min(max(minRescanBackoff, 2*k.backoff), maxRescanBackoff)

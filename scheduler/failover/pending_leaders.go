@@ -15,19 +15,23 @@ import (
 )
 
 const (
-	// pendingLeaderPeriod is the pause between rounds while some elected leaders don't lead yet.
+	// pendingLeaderPeriod is the delay between rounds while any newly elected region leader has not
+	// started leading.
 	pendingLeaderPeriod = 20 * time.Millisecond
-	// tableBatchDelay is how long a region waits for other regions of its table. After each change
-	// of a table, all its regions are compared with the reports of their nodes again.
+	// tableBatchDelay is how long an in-sync set change waits to be batched with other regions of
+	// the same table. Batching matters because every route change reconciles all regions of the
+	// table with the heartbeat reports.
 	tableBatchDelay = 250 * time.Millisecond
-	// pendingLeaderTimeout is how long failover watches an elected leader. After that, the leader
-	// itself asks for a smaller in-sync set.
+	// pendingLeaderTimeout is how long failover waits for an elected replica to start leading.
+	// After the timeout, the new leader must itself request the removal of failed replicas from the
+	// in-sync set.
 	pendingLeaderTimeout = time.Minute
 )
 
-// pendingLeaders has the replicas that failover has elected, by region. An elected replica may turn
-// out to be unable to lead. So replicas on failed nodes first stay in the in-sync set. They leave
-// the set when the elected replica leads. Until then, no write is acknowledged.
+// pendingLeaders tracks the newly elected leader of each region until it starts leading.
+//
+// Replicas on failed nodes stay in the in-sync set during that time, because the elected replica
+// may prove unable to lead. No write is acknowledged before they are removed from the set.
 type pendingLeaders map[metasrv.RegionID]pendingLeader
 
 type pendingLeader struct {
@@ -46,8 +50,8 @@ func (l pendingLeaders) add(t takeover) {
 	}
 }
 
-// shrinkAfterElections removes replicas on failed nodes from in-sync sets. It does so for regions
-// whose elected leaders have begun to lead.
+// shrinkAfterElections removes the replicas on failed nodes from a region's in-sync set, once the
+// newly elected leader has started leading.
 func (f *Loop) shrinkAfterElections(ctx context.Context, now time.Time) error {
 	leading := f.leading(now)
 	if len(leading) == 0 {
@@ -77,8 +81,8 @@ func (f *Loop) shrinkAfterElections(ctx context.Context, now time.Time) error {
 	return f.shrink(ctx, command)
 }
 
-// leading returns the regions whose elected leaders lead, sorted by id. It omits regions that wait
-// for other regions of their table.
+// leading returns the regions in f.pending whose new leader has started leading, sorted by id. It
+// holds a region back for up to tableBatchDelay while other regions of its table are not ready.
 func (f *Loop) leading(now time.Time) []metasrv.RegionID {
 	var found []metasrv.RegionID
 	waits := map[metasrv.TableID]bool{}
@@ -103,8 +107,8 @@ func (f *Loop) leading(now time.Time) []metasrv.RegionID {
 	})
 }
 
-// withoutFailed returns the change that removes replicas on failed nodes from the in-sync set of a
-// region. It returns nil if there are no such replicas, or if the region has another leader epoch.
+// withoutFailed returns the change that removes the replicas on failed nodes from region's in-sync
+// set. It returns nil if there is nothing to remove, or if the leader epoch differs from epoch.
 func (f *Loop) withoutFailed(view state.View, region *storagepb.RegionRecord, epoch uint64, now time.Time) *storagepb.RegionChange {
 	if region.GetLeaderEpoch() != epoch {
 		return nil

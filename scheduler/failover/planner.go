@@ -13,15 +13,15 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// planner chooses new region leaders. All its choices use the same observation of the cluster.
+// planner chooses new region leaders, based on a single observation of the cluster.
 type planner struct {
 	*observed.Cluster
-	// statuses has all registered nodes.
+	// statuses lists all registered nodes.
 	statuses []heartbeat.NodeStatus
 	elector  *scheduler.Elector
 }
 
-// gather returns a planner for a state.
+// gather collects the node statuses and loads for view, and returns a planner that uses them.
 func (f *Loop) gather(ctx context.Context, view state.View, now time.Time) (*planner, error) {
 	seen := observed.New(view, f.Tracker, nil, now)
 	statuses, err := seen.Nodes()
@@ -35,8 +35,8 @@ func (f *Loop) gather(ctx context.Context, view state.View, now time.Time) (*pla
 	return &planner{Cluster: seen, statuses: statuses, elector: scheduler.NewElector(placed.Loads(statuses))}, nil
 }
 
-// successor returns the election of the next leader of a region. If no replica can lead, ok is
-// false and why is the reason.
+// successor chooses the region's next leader and returns the planned election. If no replica can
+// lead, it returns the reason and false.
 func (p *planner) successor(route *storagepb.RouteRecord, region *storagepb.RegionRecord) (t takeover, why string, ok bool) {
 	s := p.Succession(route, region)
 	if s.Unclean && len(s.Candidates) == 0 {

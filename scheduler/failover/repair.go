@@ -15,11 +15,11 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// repair changes regions on live nodes that can't continue in their current configuration:
+// repair fixes regions that are stuck although their nodes are live:
 //
-//   - A follower that its node lacks leaves the in-sync set (rule 21).
-//   - A region leader is replaced if its node lacks it or can't lead with it.
-//   - A handover that nobody completes is reversed.
+//   - A follower missing on its node leaves the in-sync set (rule 21 of docs/correctness.md).
+//   - A region leader is replaced if it is missing on its node or fails to start leading.
+//   - An abandoned leader transfer is cancelled.
 func (f *Loop) repair(ctx context.Context, p *planner) error {
 	wanted := map[metasrv.RegionID]bool{}
 	for _, a := range p.Absent {
@@ -46,13 +46,15 @@ func (f *Loop) repair(ctx context.Context, p *planner) error {
 	return f.replace(ctx, work.replace)
 }
 
-// repairs has the changes of one round. There are at most router.MaxRegionChanges of each kind.
+// repairs holds the in-sync set changes and the elections planned in one round, at most
+// router.MaxRegionChanges of each.
 type repairs struct {
 	shrink  *storagepb.ChangeRegions
 	replace []takeover
 }
 
-// planRepairs plans the repairs of regions. The regions must be sorted by id.
+// planRepairs plans an in-sync set change or an election for each given region that needs one.
+// regions must be sorted by id.
 func (f *Loop) planRepairs(p *planner, regions []metasrv.RegionID) (repairs, error) {
 	w := repairs{shrink: &storagepb.ChangeRegions{}}
 	var record router.Record
@@ -80,12 +82,12 @@ func (f *Loop) planRepairs(p *planner, regions []metasrv.RegionID) (repairs, err
 	return w, nil
 }
 
-// withoutMissing returns the change that removes missing followers from the in-sync set of a
-// region, or nil. After the change, the region leader can acknowledge writes without them.
+// withoutMissing returns the change that removes missing followers from region's in-sync set, or
+// nil. The change lets the leader acknowledge writes without them.
 //
-// No follower leaves the set unless the leader serves, and has been heard since the follower went
-// missing. Otherwise both nodes may have failed together. The follower may then be the only replica
-// with all rows, and its node has not opened it yet.
+// A follower is removed only if the leader is serving and has sent a heartbeat since the follower
+// went missing. Otherwise both nodes may have failed together, and the follower, though not
+// reopened yet, may be the only replica with all rows.
 func (p *planner) withoutMissing(region *storagepb.RegionRecord) *storagepb.RegionChange {
 	if !p.IsLed(region) {
 		return nil
@@ -106,7 +108,8 @@ func (p *planner) withoutMissing(region *storagepb.RegionRecord) *storagepb.Regi
 	return setInSync(region, stay)
 }
 
-// shrink executes changes of in-sync sets.
+// shrink proposes a command that removes replicas from in-sync sets, and logs and counts the
+// results.
 func (f *Loop) shrink(ctx context.Context, command *storagepb.ChangeRegions) error {
 	result, err := f.changeRegions(ctx, command)
 	if err != nil {
@@ -127,14 +130,14 @@ func (f *Loop) shrink(ctx context.Context, command *storagepb.ChangeRegions) err
 	return nil
 }
 
-// waitingRegion is a region that is withheld from a live node until the last lease for it has
-// ended.
+// waitingRegion records the live node whose lease on a region must expire before a new leader is
+// elected.
 type waitingRegion struct {
 	node metasrv.NodeID
 }
 
-// replacement returns the election for a region whose leader is on a live node. It returns true if
-// all leases for the region have ended.
+// replacement plans an election if the region's leader is on a live node but can't serve, and stops
+// renewing its lease. It returns true once all leases for the region have expired.
 func (f *Loop) replacement(p *planner, route *storagepb.RouteRecord, region *storagepb.RegionRecord) (takeover, bool) {
 	id, node := metasrv.RegionID(region.GetRegionId()), observed.LeaderNode(region)
 	leader := observed.Replica(region, region.GetLeaderReplicaId())
@@ -160,7 +163,8 @@ func (f *Loop) replacement(p *planner, route *storagepb.RouteRecord, region *sto
 	return t, !p.Now.Before(t.until)
 }
 
-// reelectLeader returns the election of the current region leader, which ends a handover.
+// reelectLeader returns a change that re-elects the region's current leader, and so cancels a
+// leader transfer.
 func reelectLeader(region *storagepb.RegionRecord) *storagepb.RegionChange {
 	return &storagepb.RegionChange{
 		RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
@@ -168,7 +172,8 @@ func reelectLeader(region *storagepb.RegionRecord) *storagepb.RegionChange {
 	}
 }
 
-// replace carries out elections for regions that are already withheld.
+// replace proposes the given elections, and then allows leases for their regions again. Lease
+// renewal must already be blocked.
 func (f *Loop) replace(ctx context.Context, due []takeover) error {
 	if len(due) == 0 {
 		return nil
@@ -195,7 +200,7 @@ func (f *Loop) release(id metasrv.RegionID) {
 	}
 }
 
-// releaseExcept releases all waiting regions that are not in wanted.
+// releaseExcept allows leases again for all regions in f.waiting, except the regions in wanted.
 func (f *Loop) releaseExcept(wanted map[metasrv.RegionID]bool) {
 	for id := range f.waiting {
 		if !wanted[id] {

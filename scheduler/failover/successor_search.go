@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// successorCacheTTL is how long the results of canFailOver are cached. It may have to read all
-// regions that the silent nodes lead.
+// successorCacheTTL is how long the results of canFailOver are cached. Computing them may require
+// reading every region led by a silent node.
 const successorCacheTTL = 5 * time.Second
 
 // successorCache caches the results of canFailOver. All results expire together, so one search
@@ -20,7 +20,8 @@ type successorCache struct {
 	until time.Time
 }
 
-// canFailOver reports whether another node could lead one of the regions that this node leads.
+// canFailOver reports whether any region led by the given node has another replica that could take
+// over.
 func (f *Loop) canFailOver(s *successorSearch, node metasrv.NodeID) bool {
 	if !f.led.leads(node) {
 		return false
@@ -38,7 +39,8 @@ func (f *Loop) canFailOver(s *successorSearch, node metasrv.NodeID) bool {
 	}
 	f.successorCache.nodes[node] = found
 	if s.cacheExpired {
-		// The period begins after the search, so a slow search leaves time for elections.
+		// Start the TTL after the search, so that slow searches can't run back to back and starve
+		// elections.
 		f.successorCache.until = time.Now().Add(successorCacheTTL)
 	}
 	return found
@@ -48,20 +50,21 @@ func (f *Loop) canFailOver(s *successorSearch, node metasrv.NodeID) bool {
 // reads each table at most once, because many silent nodes may share a table.
 type successorSearch struct {
 	planner *planner
-	// cacheExpired says that the cache has expired in this round.
+	// cacheExpired reports that Loop.successorCache expired in this round, so its TTL must be
+	// restarted.
 	cacheExpired bool
-	// cluster is the planner's observation, with the registrations and failures of the nodes at the
-	// start of the search. It is nil before the first table is read.
+	// cluster is a copy of the planner's observation, with node registrations and failures cached
+	// at the start of the search. It is nil before the first table is read.
 	cluster *observed.Cluster
 	read    map[metasrv.TableID]bool
-	// replaceable has the leaders of the regions that could fail over, in the tables read so far.
+	// replaceable is the set of nodes found so far to lead a region that could fail over.
 	replaceable map[metasrv.NodeID]bool
-	// route is reused for each table.
+	// route is a decoding buffer, reused for each table.
 	route storagepb.RouteRecord
 }
 
-// hasSuccessor reports whether another node could lead a region of a node. tables has the tables in
-// which the node leads regions.
+// hasSuccessor reports whether any region led by node has another replica that could take over.
+// tables lists the tables in which node leads regions.
 func (s *successorSearch) hasSuccessor(node metasrv.NodeID, tables []metasrv.TableID) (bool, error) {
 	if s.cluster == nil {
 		s.cluster = s.planner.With(s.planner.View)
@@ -83,7 +86,7 @@ func (s *successorSearch) hasSuccessor(node metasrv.NodeID, tables []metasrv.Tab
 	return s.replaceable[node], nil
 }
 
-// readTable marks a node as replaceable if one of its regions in a table could fail over.
+// readTable adds to s.replaceable the leader node of each region in table that could fail over.
 func (s *successorSearch) readTable(table metasrv.TableID) error {
 	stored := router.StoredRoute{Table: table, Value: router.PublicRoute(s.cluster.View, table)}
 	if stored.Value == nil {

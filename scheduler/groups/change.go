@@ -13,13 +13,14 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// Propose executes a change of a group, and returns the changed group.
+// Propose replicates and applies a ChangeGroup command, and returns the updated group.
 type Propose func(context.Context, *storagepb.ChangeGroup) (*storagepb.GroupRecord, error)
 
-// ChangeWriter gives a group the writer that an operator asks for. If the group has a writer, this
-// begins a handover, and Elect completes it. Only a request that accepts the loss of writes has the
-// node elected at once. ChangeWriter then returns ErrNotGroupWriter while the current writer may
-// have a lease.
+// ChangeWriter makes the requested node the writer of a datanode group. If the group already has a
+// writer, it starts a graceful handover, which Elect completes.
+//
+// With req.LoseWrites, it skips the handover and elects the node directly. That fails with
+// ErrNotGroupWriter while the current writer may still hold a lease.
 func ChangeWriter(
 	ctx context.Context, t *control.Term, view state.View, req *metasrvpb.ElectGroupWriterRequest, propose Propose,
 ) (*storagepb.GroupRecord, error) {
@@ -51,12 +52,12 @@ func ChangeWriter(
 	return replaceWriter(t, g, change, propose)
 }
 
-// replaceWriter elects another writer, unless the current writer may have a lease. As in every
-// election, it first withholds the lease, and then looks at its end (rule 17).
+// replaceWriter elects a new writer, unless the current writer may still hold a lease. It blocks
+// lease renewal first and checks the expiry second (rule 17 in docs/correctness.md).
 //
-// The lease must be withheld until the outcome is known, even if the caller gives up. So the
-// proposal has the context of the term. If its outcome is unknown, the term is over, and the next
-// metasrv leader may execute it. So the lease then stays withheld.
+// Renewal must stay blocked until the outcome is known, even if the caller gives up, so the
+// proposal uses the term's context. After ErrOutcomeUnknown, renewal stays blocked, because the
+// next metasrv leader may still apply the election.
 func replaceWriter(t *control.Term, g *storagepb.GroupRecord, change *storagepb.ChangeGroup, propose Propose) (*storagepb.GroupRecord, error) {
 	writer := metasrv.NodeID(g.WriterNodeId)
 	end := t.Tracker.WithholdWriter(writer)

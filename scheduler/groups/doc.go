@@ -1,7 +1,6 @@
-// Package groups makes sure that each group of datanodes has a writer, and that routes name the
-// writer.
+// Package groups ensures that each datanode group has a writer, and that the routes point to it.
 //
-// The nodes of a group replicate among themselves, and one of them writes. When the writer fails,
-// Elect has another one elected. ChangeWriter does so for an operator. Follow makes the writer the
-// leader of the regions on its group. The rules of the elections are in package heartbeat.
+// The nodes of a group replicate among themselves, and only the writer accepts writes. Elect
+// replaces a failed writer, and ChangeWriter replaces a writer at an operator's request. Follow
+// makes the writer the leader of its group's regions. Package heartbeat defines the election rules.
 package groups

@@ -9,11 +9,11 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// groupPeriod is the time between two checks of the groups. An election is late by at most this
-// time.
+// groupPeriod is the polling interval for groups that need a writer. It bounds the delay of an
+// election.
 const groupPeriod = 50 * time.Millisecond
 
-// Elect elects a writer for each group that needs one, until ctx ends.
+// Elect elects a writer for each datanode group that needs one, until ctx is cancelled.
 func Elect(ctx context.Context, t *control.Term) {
 	ticker := time.NewTicker(groupPeriod)
 	defer ticker.Stop()

@@ -17,7 +17,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// Follow makes the writers of groups the leaders of their regions, until ctx ends.
+// Follow updates the routes so that each group's writer leads the group's regions. It runs until
+// ctx is cancelled.
 func Follow(ctx context.Context, t *control.Term) {
 	f := &routeSyncer{Term: t}
 	for ctx.Err() == nil {
@@ -33,18 +34,20 @@ func Follow(ctx context.Context, t *control.Term) {
 	}
 }
 
-// routeSyncer tracks the tables with replicas on nodes of groups.
+// routeSyncer tracks the tables hosted on datanode groups, and keeps their region leaders on the
+// groups' writers.
 type routeSyncer struct {
 	*control.Term
 
-	// revision is the revision up to which tables is complete. It is 0 before the first count.
+	// revision is the last revision reflected in tables. It is 0 before the first scan.
 	revision uint64
 	tables   map[metasrv.TableID]struct{}
-	// due has the tables whose region leaders must be compared with the writers.
+	// due is the set of tables whose region leaders may differ from their groups' writers.
 	due map[metasrv.TableID]struct{}
 }
 
-// advance applies the changes of the state to tables. It waits for a change, unless due has tables.
+// advance applies the next state changes to f.tables and f.due. It blocks until there is a change,
+// unless f.due is non-empty.
 func (f *routeSyncer) advance(ctx context.Context) error {
 	if f.tables == nil {
 		return f.scanRoutes()
@@ -72,8 +75,7 @@ func (f *routeSyncer) advance(ctx context.Context) error {
 	return nil
 }
 
-// scanRoutes finds the tables again from all routes. If there are no groups, no table is on a
-// group.
+// scanRoutes rebuilds f.tables from all routes. It skips the scan if no group exists.
 func (f *routeSyncer) scanRoutes() error {
 	view := f.View()
 	f.tables, f.due = make(map[metasrv.TableID]struct{}), make(map[metasrv.TableID]struct{})
@@ -103,9 +105,9 @@ func groupedIn(current func() state.View) func(metasrv.NodeID) bool {
 	}
 }
 
-// applyChanges applies the changes of one revision. It returns true if all routes must be counted
-// again. This happens when a node of a group registers or is removed. So tables can be ignored
-// until there is a group.
+// applyChanges updates the tracked tables for the changes of one revision. It returns true if a
+// node joined or left a group, which requires a rescan of all routes. That rescan makes it safe to
+// ignore table changes while no group exists.
 func (f *routeSyncer) applyChanges(current func() state.View, anyGroup bool, changes []state.Change) (rescan bool, err error) {
 	for i := range changes {
 		if strings.HasPrefix(changes[i].Key, heartbeat.GroupPrefix) {
@@ -131,7 +133,7 @@ func (f *routeSyncer) applyChanges(current func() state.View, anyGroup bool, cha
 	})
 }
 
-// syncLeaders makes the writers lead the regions of the tables in due.
+// syncLeaders moves the region leaders of the tables in f.due to their groups' writers.
 func (f *routeSyncer) syncLeaders(ctx context.Context) error {
 	if len(f.due) == 0 {
 		return nil
@@ -158,13 +160,13 @@ func (f *routeSyncer) syncLeaders(ctx context.Context) error {
 			return err
 		}
 	}
-	// A change is refused if its region has changed in the meantime. That change adds the table to
-	// due again.
+	// Rejected changes need no retry here. They conflict with a concurrent region change, which
+	// adds the table to f.due again.
 	clear(f.due)
 	return nil
 }
 
-// changeRegions executes the collected changes, and empties the command.
+// changeRegions proposes cmd, and resets it for reuse.
 func (f *routeSyncer) changeRegions(ctx context.Context, cmd *storagepb.ChangeRegions) error {
 	err := f.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, cmd)
 	if err != nil {

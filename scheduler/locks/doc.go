@@ -1,4 +1,4 @@
-// Package locks takes locks and elections away from holders that are silent. If the log refuses the
-// renewal of a holder, the package decides whether the renewal counts all the same. Package lock
-// has the rules.
+// Package locks expires lock holders (sessions, like etcd leases) that are not renewed, which
+// releases their locks and election candidacies. While the raft log rejects writes, it accepts
+// renewals in memory. Package lock defines the rules.
 package locks

@@ -10,21 +10,21 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// Period is the time between two searches for expired holders. A holder expires late by at most
-// this time.
+// Period is the interval between scans for expired lock holders. It bounds the delay of their
+// removal.
 const Period = 250 * time.Millisecond
 
-// Loop removes the holders that expire in one term.
+// Loop removes expired lock holders during one leader term.
 type Loop struct {
 	*control.Term
-	// Renewals has the renewals that the log has refused. Renew adds them.
+	// Renewals holds the in-memory renewals that Renew accepted while the raft log rejected writes.
 	Renewals lock.Renewals
 }
 
-// New returns the loop of a term.
+// New returns the lock expiry loop for term t.
 func New(t *control.Term) *Loop { return &Loop{Term: t} }
 
-// Run removes holders of locks and candidacies that were not renewed in time, until ctx ends.
+// Run removes the lock holders that were not renewed in time, until ctx is cancelled.
 func (l *Loop) Run(ctx context.Context) {
 	since := l.Now()
 	ticker := time.NewTicker(Period)

@@ -10,10 +10,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Renew renews a holder in memory, after the replicated renewal has failed with the error refusal.
-// It does so only while the log refuses the writes of clients. Holders still expire then, and a
-// live holder must not lose its locks. Renew returns the holder and the state that has it. In all
-// other cases it returns refusal.
+// Renew is the in-memory fallback for a lock holder's renewal whose proposal failed with
+// proposeErr. It keeps live holders from expiring while the raft log rejects client writes. It
+// returns the current state and the holder's record, or proposeErr if the fallback doesn't apply.
 func (l *Loop) Renew(
 	ctx context.Context, barrier state.Barrier, holder uint64, refusal error,
 ) (state.View, *storagepb.HolderRecord, error) {
@@ -28,7 +27,7 @@ func (l *Loop) Renew(
 	return view, record, err
 }
 
-// refusesWrites reports whether err means that the log refuses writes, while reads still work.
+// refusesWrites reports whether err means that the raft log rejects writes, while reads still work.
 func refusesWrites(err error) bool {
 	return errors.Is(err, metasrv.ErrDiskFull) || errors.Is(err, metasrv.ErrOverloaded) || errors.Is(err, metasrv.ErrStatesDiffer)
 }

@@ -15,23 +15,23 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// repairPriorityPeriod is how long other copies are blocked after a repair had to wait for the
-// budget.
+// repairPriorityPeriod is how long the copy budget is reserved for repairs after a repair was
+// throttled.
 const repairPriorityPeriod = 3 * RepairPeriod
 
-// copyLimiter is the state of the copy budget that the loop shares with Execute.
+// copyLimiter holds the replica copy limits' state that Loop.Run and Loop.Execute share.
 type copyLimiter struct {
-	// slot is a lock. It is held from counting the running copies until the new ones are in the
-	// state.
+	// slot is a cancellable mutex. Hold it from counting the running copies until the new copies
+	// are committed.
 	slot chan struct{}
 
 	mu        sync.Mutex // guards the fields below
 	bandwidth copies.Bandwidth
-	// repairWaited is when a repair last had to wait for the budget.
+	// repairWaited is the last time that the copy budget throttled a repair.
 	repairWaited time.Time
 }
 
-// acquire waits for the slot. The caller must call release.
+// acquire locks c.slot, unless ctx is cancelled first. On success, the caller must call release.
 func (c *copyLimiter) acquire(ctx context.Context) (release func(), err error) {
 	select {
 	case c.slot <- struct{}{}:
@@ -59,9 +59,11 @@ func (c *copyLimiter) spend(bytes uint64) {
 	c.bandwidth.Spend(bytes)
 }
 
-// Budget returns the budget of copies, with the copies of the running procedures. A copy doesn't
-// count while its region has no leader or its target is down, because no data flows then. In
-// maintenance mode, a stopped procedure counts only while its new replica catches up.
+// Budget returns the replica copy budget, charged with the copies of the running procedures.
+//
+// A copy is not charged while its region has no leader or its target is down, because it transfers
+// no data. A procedure paused by maintenance mode is charged only while its new replica is catching
+// up.
 func (d *Loop) Budget(obs *observed.Cluster, running []*storagepb.ProcedureRecord) (*copies.Budget, error) {
 	settings, err := obs.Scheduling()
 	if err != nil {
@@ -99,9 +101,9 @@ type repairRequest struct {
 	copies int
 }
 
-// reserveTarget returns the node for one more replica of a region, if the budget allows the copy.
-// leaves is the node of the replica that will be replaced, or 0. repair is nil for other copies
-// than repairs. Later choices in this round take this choice into account.
+// reserveTarget chooses the node for a new replica of region, and charges the copy to this round's
+// budget and node loads. It fails if the budget is exhausted. replacedNode hosts the replica being
+// replaced, or is 0. repair is nil unless the copy is a repair.
 func (d *Loop) reserveTarget(obs *observation, region *storagepb.RegionRecord, leaves uint64, repair *repairRequest) (uint64, error) {
 	source := observed.LeaderNode(region)
 	why := d.budget.Wait(source)
@@ -111,11 +113,11 @@ func (d *Loop) reserveTarget(obs *observation, region *storagepb.RegionRecord, l
 	if why != "" && (repair == nil || obs.repairWaits) {
 		return 0, errors.New(why)
 	}
-	// Choose a node even if the budget is used up. A repair blocks other copies only if a node can
-	// take its replica.
+	// Choose a node even if the budget is exhausted, because a waiting repair should block other
+	// copies only if it has a possible target.
 	to, err := obs.chooseTarget(region, scheduler.Addition{
 		Leaves: metasrv.NodeID(leaves), LastCopy: repair != nil && repair.copies <= 1,
-		Busy: d.budget.Busy(func(node metasrv.NodeID) bool { // an avoided node may fail again
+		Busy: d.budget.Busy(func(node metasrv.NodeID) bool { // limit nodes that failed recently to one copy
 			status, err := d.Tracker.Node(obs.View, node, obs.Now)
 			return err == nil && status.Unable != ""
 		}),

@@ -11,17 +11,17 @@ import (
 )
 
 const (
-	// createTimeoutFactor is how long a node may take to create a new replica, in units of
-	// --down-after.
+	// createTimeoutFactor is the timeout for creating a new replica, as a multiple of --down-after.
 	createTimeoutFactor = 3
-	// defaultStallTimeout is how long a replica may make no progress if automatic repairs are off.
+	// defaultStallTimeout is the time without progress after which a replica counts as stuck. It
+	// applies only if automatic repairs are off.
 	defaultStallTimeout = 10 * time.Minute
-	// progressRetention is how long the progress of a replica is remembered after the latest call
-	// of stalledFor.
+	// progressRetention is how long a replica's catch-up progress is kept after it was last
+	// checked.
 	progressRetention = time.Hour
 )
 
-// catchUps has the progress of replicas that are not in sync. Only one goroutine may use it.
+// catchUps tracks the catch-up progress of out-of-sync replicas. It is not safe for concurrent use.
 type catchUps map[metasrv.ReplicaID]*catchUp
 
 type catchUp struct {
@@ -32,8 +32,8 @@ type catchUp struct {
 	report                heartbeat.RegionReport
 }
 
-// stalledFor returns how long a replica has made no progress. report is the current report of its
-// node, if reported is true.
+// stalledFor records the given replica's latest report, and returns the time since the replica last
+// made progress. reported is false if its node has not reported the replica.
 func (c catchUps) stalledFor(id metasrv.ReplicaID, report heartbeat.RegionReport, reported bool, now time.Time) time.Duration {
 	known := c[id]
 	if known == nil {
@@ -49,7 +49,7 @@ func (c catchUps) stalledFor(id metasrv.ReplicaID, report heartbeat.RegionReport
 	return now.Sub(known.progressAt)
 }
 
-// prune removes the replicas for which stalledFor was not called for a long time.
+// prune removes the replicas that were not checked within progressRetention.
 func (c catchUps) prune(now time.Time) {
 	for id, known := range c {
 		if now.Sub(known.checkedAt) > progressRetention {
@@ -58,12 +58,12 @@ func (c catchUps) prune(now time.Time) {
 	}
 }
 
-// stuckReason returns the reason why a replica can't get in sync on its node, or "" if it still
-// may. A node with a stuck replica is avoided for a while.
+// stuckReason returns why replica r can't catch up, or "" if it still may. It also makes scheduling
+// temporarily avoid the node of a stuck replica.
 //
-// fresh is true for a replica that a procedure is creating. The procedure can try another node
-// soon. Any other replica gets as much time as a silent node. Its node may need minutes to open all
-// replicas, or an operator may have to free disk space.
+// isNew marks a replica that a procedure is creating. It fails fast, because the procedure can try
+// another node. Other replicas get the full repair delay, because their node may need minutes to
+// open them or may be out of disk space.
 func (d *Loop) stuckReason(obs *observation, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord, fresh bool) string {
 	id, node := metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId)
 	leader := observed.Replica(region, region.LeaderReplicaId)
@@ -96,6 +96,6 @@ func (d *Loop) stuckReason(obs *observation, region *storagepb.RegionRecord, r *
 		if fresh {
 			d.Tracker.NoteFailedCreation(node, obs.Now)
 		}
-	} // otherwise its files were deleted, and the node can create them again
+	} // otherwise the node is healthy: only the replica's files were deleted
 	return why
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// constraints is a region with the nodes and rules that its changes are checked against.
+// constraints holds what is needed to check placement changes of one region: the region, the nodes
+// and the rules.
 type constraints struct {
 	*placement.Cluster
 	region placement.Region
@@ -18,8 +19,8 @@ type constraints struct {
 	rules  []placement.Rule
 }
 
-// constraints returns the current constraints of a region. It counts only the reserved throughput
-// of a node, because the rates of a single heartbeat are too noisy.
+// constraints returns a placement checker for region. It treats a node's reserved throughput as its
+// usage, because the rates in a single heartbeat are too noisy.
 func (s *observation) constraints(region *storagepb.RegionRecord) (c constraints, err error) {
 	if c.nodes, err = s.loads(region, nil); err != nil {
 		return c, err
@@ -48,13 +49,14 @@ func (s *observation) constraints(region *storagepb.RegionRecord) (c constraints
 	return c, nil
 }
 
-// position returns the position of a node, or -1.
+// position returns the index of the given node in c.nodes, or -1.
 func (c *constraints) position(node uint64) int {
 	return slices.IndexFunc(c.nodes, func(n scheduler.NodeLoad) bool { return uint64(n.ID) == node })
 }
 
-// check evaluates the constraints for a new replica on a node. leaves is the node of the replica
-// that it replaces, or 0. If leads is true, the node only gets the leadership.
+// check returns the constraints that a new replica on node would violate or fix. replacedNode hosts
+// the replica being replaced, or is 0. If isTransfer is true, it checks a leader transfer to node
+// instead.
 func (c *constraints) check(leaves, node uint64, leads bool) (placement.Effect, error) {
 	from, to := c.position(leaves), c.position(node)
 	switch {
@@ -68,8 +70,8 @@ func (c *constraints) check(leaves, node uint64, leads bool) (placement.Effect, 
 	return c.Check(&c.region, placement.Move(from, to)), nil
 }
 
-// checkRequestedNode returns an error if a node that an operator has named must not get a replica
-// of a region.
+// checkRequestedNode returns an error if disk space or a placement rule forbids a replica of region
+// on the node that an operator requested.
 func (s *observation) checkRequestedNode(region *storagepb.RegionRecord, leaves, node uint64) error {
 	c, err := s.constraints(region)
 	if err != nil {

@@ -12,13 +12,13 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// ErrBudget means that a copy has to wait for other copies.
+// ErrBudget means that a replica copy can't start yet because of the concurrency or bandwidth
+// limits.
 var ErrBudget = errors.New("the limits of copies are reached")
 
-// Execute creates the procedure of an ADMITTED decision to move a replica or a region leader. It
-// first checks the constraints of placement and the budget of copies, as they are now. The command
-// also makes the decision RUNNING, and is refused if the decision isn't ADMITTED. So a decision is
-// executed at most once.
+// Execute starts the procedure that carries out an ADMITTED decision to move a replica or a region
+// leader. It first rechecks the placement constraints and the copy budget. The command atomically
+// changes the decision from ADMITTED to RUNNING, so a decision is executed at most once.
 func (d *Loop) Execute(ctx context.Context, decision *metasrvpb.Decision) error {
 	leads := decision.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER
 	req := &metasrvpb.StartProcedureRequest{Reason: decision.Reason, Procedure: &metasrvpb.StartProcedureRequest_TransferRegionLeader{
@@ -60,7 +60,7 @@ func (d *Loop) Execute(ctx context.Context, decision *metasrvpb.Decision) error 
 	return nil
 }
 
-// checkPlacement returns ErrTooFewDatanodes if a decision would violate a constraint of placement.
+// checkPlacement returns ErrTooFewDatanodes if decision d would violate a placement constraint.
 func (s *observation) checkPlacement(region *storagepb.RegionRecord, d *metasrvpb.Decision, leads bool) error {
 	c, err := s.constraints(region)
 	if err != nil {
@@ -73,7 +73,7 @@ func (s *observation) checkPlacement(region *storagepb.RegionRecord, d *metasrvp
 	return metasrv.ErrTooFewDatanodes.With("node %d doesn't fit any more: %s", d.ToNodeId, effect.Violates)
 }
 
-// checkBudget returns ErrBudget if a copy of a region to a node has to wait.
+// checkBudget returns ErrBudget if the copy limits don't allow copying region to target now.
 func (d *Loop) checkBudget(obs *observation, region *storagepb.RegionRecord, target metasrv.NodeID) error {
 	var running []*storagepb.ProcedureRecord
 	for r, err := range procedure.Running(obs.View) {

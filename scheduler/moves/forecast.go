@@ -2,23 +2,24 @@ package moves
 
 import "sync"
 
-// maxForecasts limits the number of procedures with a forecast. Only procedures that clients ask
-// for have one.
+// maxForecasts limits the number of cached completion estimates. An estimate is created only when a
+// client queries a procedure.
 const maxForecasts = 1000
 
-// forecasts estimates when procedures will end, from their speed at the latest progress. Without
-// progress, the expected time of the end stays the same. Once it has passed, the end is unknown.
+// forecasts estimates when procedures will finish, by extrapolating their speed so far. An estimate
+// is updated only when its procedure makes progress. An overdue estimate is reported as unknown.
 type forecasts struct {
 	mu          sync.Mutex
 	byProcedure map[uint64]forecast
 }
 
-// forecast has the step and the amount of finished work at the latest progress. end is the expected
-// duration of the step, in ms.
+// forecast is the completion estimate for one procedure step. done is the work finished when it was
+// made, and end is the step's expected total duration in ms.
 type forecast struct{ step, done, end uint64 }
 
-// timeLeft estimates the ms until a step of a procedure ends, and adds extraMs. age is the time
-// since the step began. It returns 0 if there is no estimate.
+// timeLeft estimates the remaining milliseconds of a procedure step, plus extraMs. done and left
+// are amounts of work, and age is the step's elapsed milliseconds. It returns 0 if there is no
+// estimate.
 func (f *forecasts) timeLeft(procedure, step, done, left, age, extraMs uint64) uint64 {
 	if done == 0 {
 		return 0
@@ -36,5 +37,5 @@ func (f *forecasts) timeLeft(procedure, step, done, left, age, extraMs uint64) u
 	return remaining(known.end, age)
 }
 
-// remaining returns the time from age to end, or 0 if end has passed.
+// remaining returns end - age, or 0 if age exceeds end.
 func remaining(end, age uint64) uint64 { return end - min(end, age) }

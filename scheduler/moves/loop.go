@@ -17,16 +17,17 @@ import (
 )
 
 const (
-	// procedurePeriod is the pause between rounds while procedures run. idlePeriod is the pause
-	// otherwise. Procedures wait for reports of nodes, and no signal announces a report.
+	// procedurePeriod is the polling interval while procedures run, and idlePeriod applies
+	// otherwise. The loop must poll, because it is not notified of the heartbeat reports that
+	// procedures wait for.
 	procedurePeriod = 25 * time.Millisecond
 	idlePeriod      = 100 * time.Millisecond
 )
 
-// Loop drives the procedures of one term.
+// Loop advances the running procedures during one leader term.
 type Loop struct {
 	*control.Term
-	// waitReasons has the reason why a multi-region procedure waits, by procedure id.
+	// waitReasons maps the id of a blocked multi-region procedure to the reason why it is blocked.
 	waitReasons sync.Map
 	// forecasts estimates when procedures will end.
 	forecasts forecasts
@@ -35,14 +36,14 @@ type Loop struct {
 	withheld map[uint64]withheldLease
 	backoffs map[uint64]backoff
 	moves    map[uint64]*moveQueue
-	// chosen has the replicas that this round has planned on each node. budget has the running
-	// copies, including chosen ones.
+	// chosen counts the new replicas planned in this round, by node. budget accounts for both
+	// running and newly planned copies.
 	chosen      observed.Counts
 	budget      *copies.Budget
 	copyLimiter copyLimiter
 	repairScan  repairScan
 	catchUps    catchUps
-	// decoded caches the tables of the latest round.
+	// decoded caches the decoded table records that the latest round used.
 	decoded router.Decoded
 }
 
@@ -52,13 +53,13 @@ type withheldLease struct {
 	region metasrv.RegionID
 }
 
-// backoff delays a procedure after a refused step.
+// backoff is the retry delay of a procedure whose last step was rejected.
 type backoff struct {
 	until time.Time
 	next  time.Duration
 }
 
-// New returns the procedure loop of a term.
+// New returns the procedure loop for term t.
 func New(t *control.Term) *Loop {
 	return &Loop{
 		Term: t, withheld: map[uint64]withheldLease{}, backoffs: map[uint64]backoff{}, moves: map[uint64]*moveQueue{}, catchUps: catchUps{},
@@ -66,8 +67,8 @@ func New(t *control.Term) *Loop {
 	}
 }
 
-// Run drives procedures until ctx ends. After that, withheld regions stay withheld until the
-// tracker is dropped, because the next metasrv leader may still apply a proposed step.
+// Run advances procedures until ctx is cancelled. It doesn't unblock withheld region leases on
+// return, because the next metasrv leader may still apply a step proposed in this term.
 func (d *Loop) Run(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -107,7 +108,7 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 	view := d.View()
 	if control.Quarantined(view) {
 		d.repairScan.next = time.Now().Add(RepairPeriod)
-		return false, nil // the nodes may have newer regions than the state
+		return false, nil // do nothing: the restored routes may be outdated
 	}
 	var records []*storagepb.ProcedureRecord
 	running := map[uint64]bool{}
@@ -157,8 +158,9 @@ func stepProposal(r *storagepb.ProcedureRecord, step *storagepb.StepProcedure, v
 	return proposal{record: r, kind: storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, command: step, view: v}
 }
 
-// leaseOver stops the renewal of the region leader's lease during a handover. It reports whether
-// the last lease has expired. The lease stays withheld until the outcome is applied on this member.
+// leaseOver stops renewing the region leader's lease while procedure r transfers the leadership,
+// and reports whether the last lease has expired. Renewal stays blocked until this member has
+// applied the transfer's outcome.
 func (d *Loop) leaseOver(r *storagepb.ProcedureRecord, region *storagepb.RegionRecord) bool {
 	held, is := d.withheld[r.Id]
 	var leader metasrv.NodeID
@@ -187,7 +189,8 @@ func (d *Loop) release(id uint64) {
 	}
 }
 
-// pruneEnded removes the data of procedures that have ended.
+// pruneEnded drops the in-memory state and unblocks the leases of procedures that are not in
+// running.
 func (d *Loop) pruneEnded(running map[uint64]bool) {
 	for id := range d.withheld {
 		if !running[id] {

@@ -10,10 +10,11 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// checkMovable returns ErrNodeKeepsNoLease if a procedure can't change the leader or the replicas
-// of a region. There are two such cases. If the region leader's node has no leases, it would serve
-// the region after any decision. If the node is in a group, only the group replicates the region
-// and elects its leader. A region that waits after a restore can't be changed either.
+// checkMovable returns an error if procedures can't change region's leader or replicas.
+//
+// It returns ErrNodeKeepsNoLease if the leader's node doesn't use leases and so can't be fenced, or
+// belongs to a self-replicating group. It also fails if the region still awaits reconciliation
+// after a restore.
 func (s *observation) checkMovable(region *storagepb.RegionRecord) error {
 	id := metasrv.RegionID(region.RegionId)
 	if router.Waits(region) {
@@ -45,7 +46,8 @@ func (s *observation) checkCopySource(region *storagepb.RegionRecord) error {
 	return fmt.Errorf("region %s has no leader that could fill a new replica", metasrv.RegionID(region.RegionId))
 }
 
-// checkDrainable returns ErrNodeKeepsNoLease if some replicas could never leave a node.
+// checkDrainable returns ErrNodeKeepsNoLease if the given node hosts replicas that can never be
+// moved.
 func (s *observation) checkDrainable(node metasrv.NodeID) error {
 	var first error
 	total := 0

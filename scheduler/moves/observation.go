@@ -19,17 +19,19 @@ import (
 type observation struct {
 	*observed.Cluster
 	loop *Loop
-	// elector chooses region leaders. It is nil before the first choice.
+	// elector chooses region leaders. It is created on first use.
 	elector *scheduler.Elector
-	// incoming has the replicas that running procedures will add. It is nil before the first use.
+	// incoming is the throughput reserved for replicas that running procedures are about to add. It
+	// is computed on first use.
 	incoming observed.Counts
-	// repairWaits is true if a repair of this round has to wait for the budget.
+	// repairWaits reports that the copy budget has throttled a repair in this round.
 	repairWaits bool
 	// ctx is the context of the request or round that uses the observation.
 	ctx context.Context
 }
 
-// observe returns an observation of a state. decoded may be nil.
+// observe combines view with the current heartbeat reports. decoded is an optional cache of table
+// records.
 func (d *Loop) observe(ctx context.Context, view state.View, decoded *router.Decoded) *observation {
 	return &observation{Cluster: observed.New(view, d.Tracker, decoded, time.Now()), loop: d, ctx: ctx}
 }
@@ -55,8 +57,9 @@ func (s *observation) replicasOn(node uint64) (int, error) {
 	return count[node].Replicas, err
 }
 
-// limits returns the timeouts of the steps. With a bandwidth limit, the copy has no timeout. A copy
-// that makes no progress is still aborted.
+// limits returns the timeouts of procedure steps. It disables the catch-up timeout if copy
+// bandwidth is limited, because throttled copies can take arbitrarily long. Stalled copies are
+// still aborted.
 func (s *observation) limits() procedure.Limits {
 	limits := procedure.DefaultLimits(s.Tracker.Config().Lease)
 	if settings, err := s.Scheduling(); err == nil && settings.CopyBytesPerSecond > 0 {

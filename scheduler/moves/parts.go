@@ -13,21 +13,21 @@ import (
 )
 
 const (
-	// maxMoves limits the parts of a procedure that run at the same time. Each part copies a
+	// maxMoves limits the concurrent child procedures of one procedure, because each may copy a
 	// replica.
 	maxMoves = 8
-	// minRescan is the pause before all routes are scanned again for remaining regions. It is
-	// short, because a move may succeed as soon as a node is back.
+	// minRescan is the initial delay before rescanning all routes for regions that still must move.
+	// It is short, so that moves resume soon after a node recovers.
 	//
-	// While no progress is made, the pause doubles. Its limit is maxRescan, or rescanPauseFactor
-	// times the duration of a scan if that is longer.
+	// The delay doubles while there is no progress. It is capped at maxRescan or at
+	// rescanPauseFactor times the scan duration, whichever is longer.
 	minRescan         = 250 * time.Millisecond
 	maxRescan         = 2 * time.Second
 	rescanPauseFactor = 20
 )
 
-// nextRescan returns the pause after a scan of all routes. took is the duration of the scan. fewer
-// is true if the scan has found fewer regions than the previous one.
+// nextRescan returns the delay before the next scan of all routes, given the last delay and scan
+// duration. madeProgress reports that the last scan found fewer regions than the scan before.
 func nextRescan(last, took time.Duration, fewer bool) time.Duration {
 	if fewer {
 		return minRescan
@@ -35,27 +35,27 @@ func nextRescan(last, took time.Duration, fewer bool) time.Duration {
 	return min(max(2*last, minRescan), max(maxRescan, rescanPauseFactor*took))
 }
 
-// moveQueue has the regions that a procedure still has to move.
+// moveQueue holds the regions that a multi-region procedure still has to move.
 type moveQueue struct {
 	regions []metasrv.RegionID
-	// scanned is the time of the latest scan of all routes. rescan is the pause before the next
-	// one. left is the number of regions that the latest scan has found.
+	// scanned is the time of the last scan of all routes, and rescanDelay is the delay until the
+	// next scan. regionsLeft is the number of regions that the last scan found.
 	scanned time.Time
 	rescan  time.Duration
 	left    int
-	// refused counts the regions that could not be planned since the latest success. If no region
-	// can be planned, the procedure backs off for pause, which ends at until.
+	// refused counts the regions that could not be planned since the last success. Once all queued
+	// regions have failed, planning backs off until retryAt.
 	refused int
 	until   time.Time
 	pause   time.Duration
-	// stalled is true if the latest try has planned no part.
+	// stalled reports that the last attempt started no child procedure.
 	stalled bool
-	// parts is the number of parts that ran at the latest try.
+	// parts is the number of child procedures that were running at the last attempt.
 	parts int
 }
 
-// recordAttempt records how many parts were planned and refused. While no region can be planned,
-// the pause doubles.
+// recordAttempt records how many regions were planned and how many failed. It doubles the backoff
+// while no queued region can be planned.
 func (q *moveQueue) recordAttempt(now time.Time, planned, refused int) {
 	q.refused, q.stalled = q.refused+refused, planned == 0
 	switch {
@@ -67,13 +67,14 @@ func (q *moveQueue) recordAttempt(now time.Time, planned, refused int) {
 	}
 }
 
-// partPlanner divides a procedure into parts. A part is a child procedure that changes one region.
+// partPlanner splits a multi-region procedure into child procedures, each of which changes one
+// region.
 type partPlanner interface {
-	// pendingRegions returns the regions that a procedure must still change. waits is true if more
-	// regions will follow.
+	// pendingRegions returns the regions that the procedure must still change. waits reports that
+	// the list is incomplete, because a table is still being created.
 	pendingRegions(s *observation, spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error)
-	// nextPart returns the next part for a region, or nil if nothing is left to do. For a handover
-	// it also returns the id of the replica that will lead.
+	// nextPart returns the next child procedure for region, or nil if none is needed. For a leader
+	// transfer, it also returns the new leader's replica id.
 	nextPart(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error)
 }
 
@@ -81,7 +82,8 @@ func isRollingBack(r *storagepb.ProcedureRecord) bool {
 	return r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK
 }
 
-// endAfterParts returns the step that ends a procedure, or nil while one of its parts is running.
+// endAfterParts returns the step that finishes procedure r, or nil while any of its child
+// procedures is running.
 func endAfterParts(r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) []proposal {
 	if slices.ContainsFunc(running, func(part *storagepb.ProcedureRecord) bool { return part.Spec.ParentId == r.Id }) {
 		return nil
@@ -89,7 +91,8 @@ func endAfterParts(r *storagepb.ProcedureRecord, running []*storagepb.ProcedureR
 	return []proposal{endProposal(r, "")}
 }
 
-// planParts returns the commands that create the next parts of a procedure, or that end it.
+// planParts returns the commands that start the next child procedures of r, or that finish r if no
+// work is left.
 func (d *Loop) planParts(
 	p partPlanner, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord,
 ) ([]proposal, error) {
@@ -112,7 +115,8 @@ func (d *Loop) planParts(
 	return d.startParts(p, obs, r, q, active)
 }
 
-// endProposal returns the step that ends a procedure that moves several replicas.
+// endProposal returns the step that moves the multi-region procedure r to its final state: DONE,
+// CANCELLED or FAILED.
 func endProposal(r *storagepb.ProcedureRecord, why string) proposal {
 	ended := metasrvpb.ProcedureState_PROCEDURE_STATE_DONE
 	switch {
@@ -134,8 +138,8 @@ func (d *Loop) queueOf(id uint64) *moveQueue {
 	return q
 }
 
-// queue returns the queue of a procedure. If the queue is empty or stalled, it scans all routes for
-// remaining regions. done is true if there are none.
+// queue returns the queue of regions that r must still move. If the queue is empty or stalled, it
+// refills the queue by scanning all routes. done reports that the scan found no work.
 func (d *Loop) queue(p partPlanner, obs *observation, r *storagepb.ProcedureRecord, parts int) (q *moveQueue, done bool, err error) {
 	q = d.queueOf(r.Id)
 	if len(q.regions) > 0 && !q.stalled || parts > 0 || obs.Now.Sub(q.scanned) < q.rescan {
@@ -154,8 +158,9 @@ func (d *Loop) queue(p partPlanner, obs *observation, r *storagepb.ProcedureReco
 	return q, len(regions) == 0 && !waits, nil
 }
 
-// refill replaces the regions. Regions that were already queued come last, in their previous order.
-// So no region starves, although an attempt stops after a few refusals.
+// refill replaces the queue's contents with regions. New regions go first, and previously queued
+// regions keep their order. This prevents starvation, because each attempt gives up after a few
+// failures.
 func (q *moveQueue) refill(regions []metasrv.RegionID) {
 	position := make(map[metasrv.RegionID]int, len(q.regions))
 	for i, id := range q.regions {
@@ -165,19 +170,19 @@ func (q *moveQueue) refill(regions []metasrv.RegionID) {
 	q.regions = regions
 }
 
-// recordScan records the result of a scan of all routes.
+// recordScan records how many regions a scan of all routes found, and schedules the next scan.
 func (q *moveQueue) recordScan(began time.Time, left int) {
 	q.scanned = time.Now()
 	q.rescan = nextRescan(q.rescan, q.scanned.Sub(began), left < q.left)
 	q.left = left
 }
 
-// startParts returns commands that create new parts of a procedure. A region stays in the queue if
-// another procedure works on it, or if no node can take its replica.
+// startParts returns the commands that start child procedures of r for the regions in q. A region
+// stays queued if another procedure is changing it, or if no node can take its replica.
 func (d *Loop) startParts(
 	p partPlanner, obs *observation, r *storagepb.ProcedureRecord, q *moveQueue, parts int,
 ) (work []proposal, err error) {
-	ended := parts < q.parts // so the limits allow another copy
+	ended := parts < q.parts // a finished child frees copy budget, so skip the backoff
 	if q.parts = parts; obs.Now.Before(q.until) && !ended {
 		return nil, nil
 	}
@@ -227,7 +232,8 @@ func (d *Loop) startParts(
 	return work, nil
 }
 
-// describeWait tells operators what a multi-region procedure waits for.
+// describeWait returns the operator-facing description of what the multi-region procedure r is
+// waiting for.
 func (s *observation) describeWait(r *storagepb.ProcedureRecord, left int) string {
 	running := 0
 	for part, err := range procedure.Running(s.View) {

@@ -5,20 +5,20 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// planner drives one kind of procedure.
+// planner plans the steps and reports the progress of one kind of procedure.
 type planner interface {
-	// plan returns the next commands of procedure r. running has all running procedures.
+	// plan returns the next commands of procedure r. running lists all running procedures.
 	plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error)
 	// replicasLeft returns how many replicas a procedure still has to move. It returns 0 for a
 	// procedure that changes a single region.
 	replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error)
-	// progress returns a number that rises while a procedure makes progress.
+	// progress returns an opaque number that increases as r advances. It is used to detect stalls.
 	progress(s *observation, r *storagepb.ProcedureRecord) (int, error)
-	// showProgress sets the progress, the expected end and the reason for waiting in p.
+	// showProgress fills in p's progress, estimated remaining time and wait reason.
 	showProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error
 }
 
-// multiRegionPlanners has the planners of the kinds that change more than one region.
+// multiRegionPlanners maps each kind of multi-region procedure to its planner.
 var multiRegionPlanners = map[metasrvpb.ProcedureKind]planner{
 	metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE:   drainPlanner{},
 	metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE:  removeNodePlanner{},
@@ -35,7 +35,8 @@ func plannerOf(spec *storagepb.ProcedureSpec) planner {
 // replicaProgress is embedded by the planners that measure progress in moved replicas.
 type replicaProgress struct{}
 
-// progressPerMove is greater than any result of regionPlanner.progress.
+// progressPerMove is the progress value of one completed move. It must exceed any result of
+// regionPlanner.progress, so that finishing a move always counts as progress.
 const progressPerMove = 2000
 
 func (replicaProgress) progress(s *observation, r *storagepb.ProcedureRecord) (int, error) {

@@ -11,7 +11,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// drainPlanner moves all replicas off a node, with one part for each handover and each migration.
+// drainPlanner moves all replicas off a node, with one child procedure per leader transfer or
+// replica migration.
 type drainPlanner struct{ replicaProgress }
 
 func (p drainPlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
@@ -25,7 +26,8 @@ func (drainPlanner) replicasLeft(s *observation, spec *storagepb.ProcedureSpec) 
 	return s.replicasOn(spec.NodeId)
 }
 
-// pendingRegions lists the regions that the node leads first, because a handover is quick.
+// pendingRegions returns the regions on the draining node. Regions that it leads come first,
+// because leader transfers are fast.
 func (drainPlanner) pendingRegions(s *observation, spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error) {
 	led := map[metasrv.RegionID]bool{}
 	waits, err = router.OnNode(s.View, metasrv.NodeID(spec.NodeId), func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {

@@ -11,11 +11,10 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// removeNodePlanner removes the replicas of a node from their regions, and then ends the procedure.
-// Failover elects leaders for the regions that the node led.
+// removeNodePlanner removes a node's replicas from their regions, and then finishes the procedure.
+// It relies on failover to replace the region leaders on the node.
 //
-// The last replica with all rows stays in the route, which is then the only record of where the
-// rows were.
+// A region's last complete replica is kept in the route, as the only record of where the data was.
 type removeNodePlanner struct{ replicaProgress }
 
 func (removeNodePlanner) replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error) {

@@ -30,7 +30,7 @@ func (setReplicasPlanner) replicasLeft(s *observation, spec *storagepb.Procedure
 	for _, region := range route.GetRegions() {
 		learners := 0
 		for _, r := range region.Replicas {
-			if r.Learner { // it is being copied
+			if r.Learner { // a learner is still being copied
 				learners++
 			}
 		}

@@ -13,18 +13,20 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// Progress returns a function that adds the progress of a running procedure to its API form.
+// Progress returns a function that fills in the progress fields of a running procedure's API
+// message.
 func (d *Loop) Progress(ctx context.Context, view state.View) func(*storagepb.ProcedureRecord, *metasrvpb.Procedure) error {
 	return d.observe(ctx, view, nil).showProgress
 }
 
-// showProgress sets the progress of a running procedure. It also sets the expected end if an
-// estimate is possible.
+// showProgress fills in p's age, progress and, if possible, estimated remaining time from the
+// running procedure r.
 func (s *observation) showProgress(r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
 	now := uint64(s.loop.Now())
 	p.AgeMs, p.StepAgeMs = now-min(now, r.CreatedAtMs), now-min(now, r.StepSinceMs)
 	if wall := s.Now.UnixMilli(); r.StartedWallMs > 0 && wall > r.StartedWallMs {
-		// A new metasrv leader continues from the time of the last command, which may be days old.
+		// Use the wall clock as a lower bound, because leader time can lag by days: a new metasrv
+		// leader resumes it from the last command.
 		p.AgeMs = max(p.AgeMs, uint64(wall-r.StartedWallMs))
 	}
 	if r.StepTimeoutMs > p.StepAgeMs {
@@ -37,8 +39,8 @@ func (s *observation) showProgress(r *storagepb.ProcedureRecord, p *metasrvpb.Pr
 	return plannerOf(r.Spec).showProgress(s, r, p)
 }
 
-// copiedPermille returns which part of a region a new replica has, in thousandths below 1000. It
-// compares the sizes that the two nodes report.
+// copiedPermille returns the copy progress of a new replica, from 0 to 999 thousandths. It compares
+// the replica's reported size with the leader's.
 func (s *observation) copiedPermille(region *storagepb.RegionRecord, replica uint64) uint32 {
 	var have, all uint64
 	for _, r := range region.GetReplicas() {
@@ -56,7 +58,8 @@ func (s *observation) copiedPermille(region *storagepb.RegionRecord, replica uin
 	return uint32(min(999, have*1000/all))
 }
 
-// withLease adds the end of a lease to the text, if the procedure waits for that lease.
+// withLease appends the lease expiry time to waitingFor, if procedure r is waiting for a lease to
+// expire.
 func (s *observation) withLease(r *storagepb.ProcedureRecord, waitingFor string) string {
 	var w heartbeat.LeaseWait
 	waits := false

@@ -16,8 +16,8 @@ import (
 const (
 	// maxProposals limits the number of concurrent proposals.
 	maxProposals = 64
-	// minBackoff is the pause of a procedure after a refused step. It doubles with each refusal, up
-	// to maxBackoff.
+	// minBackoff is the initial retry delay after a procedure step is rejected. The delay doubles
+	// with each rejection, up to maxBackoff.
 	minBackoff = 100 * time.Millisecond
 	maxBackoff = 10 * time.Second
 )
@@ -50,7 +50,8 @@ func (d *Loop) proposeAll(ctx context.Context, work []proposal) bool {
 	return moved
 }
 
-// handleOutcome handles the outcome of a step, and reports whether the step has succeeded.
+// handleOutcome logs the result err of proposal p, and updates the procedure's retry backoff. It
+// reports whether p succeeded.
 func (d *Loop) handleOutcome(ctx context.Context, p proposal, err error) bool {
 	id := p.record.GetId()
 	switch {
@@ -60,8 +61,8 @@ func (d *Loop) handleOutcome(ctx context.Context, p proposal, err error) bool {
 		return true
 	case ctx.Err() != nil, errors.Is(err, metasrv.ErrRegionChanged), errors.Is(err, metasrv.ErrProcedureChanged), errors.Is(err, metasrv.ErrProcedureEnded),
 		errors.Is(err, metasrv.ErrProcedureConflict):
-		// Something else has changed the region or the procedure first, or the term has ended. The
-		// next round plans from the new state.
+		// No backoff is needed: the proposal lost to a concurrent change, or the term has ended.
+		// The next round plans from the new state.
 		return false
 	}
 	if step, is := p.command.(*storagepb.StepProcedure); is && IsRefusal(err) {
@@ -77,8 +78,8 @@ func (d *Loop) handleOutcome(ctx context.Context, p proposal, err error) bool {
 	return false
 }
 
-// IsRefusal reports whether err means that the command itself is refused. Other errors mean that
-// this member can't execute any command now.
+// IsRefusal reports whether err rejects this particular command. It is false for errors that would
+// currently fail any command, such as lost leadership or overload.
 func IsRefusal(err error) bool {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	if !ok {

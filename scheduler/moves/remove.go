@@ -31,8 +31,8 @@ func (s *observation) drainSpec(r *metasrvpb.DrainNode) (*storagepb.ProcedureSpe
 	return &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: uint64(id)}, s.checkDrainable(id)
 }
 
-// checkCopiable returns an error if a silent node has the only replica with all rows of some
-// regions. A drain of the node would wait for ever.
+// checkCopiable returns an error if the given node is unresponsive and hosts the last in-sync
+// replica of any region. Draining that node would never finish.
 func (s *observation) checkCopiable(id metasrv.NodeID) error {
 	silence := s.silence(id)
 	if silence < missedBeats*s.Tracker.Config().Interval {
@@ -91,7 +91,8 @@ func (s *observation) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.Proced
 	return spec, err
 }
 
-// mayHaveOrphans reports whether a datanode may have replicas that a restored state lacks.
+// mayHaveOrphans reports whether the datanode may host replicas that are missing from the metadata
+// after a restore.
 func (s *observation) mayHaveOrphans(record *storagepb.NodeRecord) bool {
 	if heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
 		return false
@@ -102,11 +103,11 @@ func (s *observation) mayHaveOrphans(record *storagepb.NodeRecord) bool {
 		(!listed || len(inventory.Tables) > 0) && (router.AnyWaiting(s.View) || control.Quarantined(s.View))
 }
 
-// missedBeats is the number of missed heartbeats after which a node counts as silent in these
-// checks.
+// missedBeats is the number of missed heartbeats after which the checks for draining and removal
+// treat a node as unresponsive.
 const missedBeats = 2
 
-// silence returns how long a node has sent no heartbeat.
+// silence returns the time since the given node's last heartbeat.
 func (s *observation) silence(id metasrv.NodeID) time.Duration {
 	status, err := s.Tracker.Node(s.View, id, s.Now)
 	if err != nil {
@@ -115,7 +116,8 @@ func (s *observation) silence(id metasrv.NodeID) time.Duration {
 	return s.Tracker.Silence(status, s.Now)
 }
 
-// notDownYet returns the error for the removal of a silent node that doesn't count as down yet.
+// notDownYet returns the error for an attempt to remove an unresponsive node before it has been
+// declared down.
 func (s *observation) notDownYet(id metasrv.NodeID, needsForce bool) error {
 	silence, downAfter := s.silence(id), s.Tracker.Config().DownAfter
 	advice := ""
@@ -126,8 +128,8 @@ func (s *observation) notDownYet(id metasrv.NodeID, needsForce bool) error {
 		id, silence.Round(time.Second), downAfter, max(time.Second, (downAfter-silence).Round(time.Second)), advice)
 }
 
-// lastCopiesOn returns the number of regions whose only in-sync replica is on a node. first has the
-// first of these regions.
+// lastCopiesOn counts the regions whose only in-sync replica is on the given node. It also returns
+// up to maxListedRegions of their ids, for error messages.
 func (s *observation) lastCopiesOn(node metasrv.NodeID) (first []string, total int, err error) {
 	_, err = router.OnNode(s.View, node, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 		if r := observed.ReplicaOn(region, uint64(node)); s.isLastCopy(region, r) {
@@ -144,16 +146,15 @@ func (s *observation) lastCopiesOn(node metasrv.NodeID) (first []string, total i
 	return first, total, err
 }
 
-// isLastCopy reports whether a replica is the only one with all rows of its region. In-sync
-// replicas that may soon come back count as other copies, because a removal waits for them.
+// isLastCopy reports whether r is the only complete replica of region. Temporarily unavailable
+// in-sync replicas count as complete, because a removal waits for them.
 func (s *observation) isLastCopy(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
 	available, expected := s.otherCopies(region, r)
 	return r.InSync && !s.Gone(r) && available+expected == 0
 }
 
-// otherCopies counts the other in-sync replicas of a region. available counts the replicas that can
-// serve now, and expected the replicas that may soon come back. The conditions are the same as in
-// failover.
+// otherCopies counts the in-sync replicas of region other than except, by the same criteria as
+// failover. available is how many can serve now, and expected is how many may recover soon.
 func (s *observation) otherCopies(region *storagepb.RegionRecord, except *storagepb.ReplicaRecord) (available, expected int) {
 	for _, r := range region.Replicas {
 		switch {

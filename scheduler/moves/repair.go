@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// RepairPeriod is the time between two searches for missing replicas. Each search checks about
-	// regionsPerRepairScan regions, so it takes some minutes to check a million regions. Checking
-	// all of them at once would occupy a processor for a second.
+	// RepairPeriod is the interval between scans for missing replicas. Each scan covers only about
+	// regionsPerRepairScan regions, because a million regions would take a second of CPU time. A
+	// full pass over that many takes several minutes.
 	RepairPeriod         = time.Second
 	regionsPerRepairScan = 2000
 	// maxRepairs limits the number of concurrent repairs. Each repair copies a replica, and
@@ -27,21 +27,21 @@ const (
 	maxRepairs = 8
 )
 
-// repairScan has the progress of the search for missing replicas.
+// repairScan holds the state of the incremental scan for missing replicas.
 type repairScan struct {
 	next   time.Time
 	cursor metasrv.TableID
-	// waiting is the first table whose repair had to wait for the budget, or 0. Each search begins
-	// with this table, because a search of a large cluster returns to it only after minutes.
+	// waiting is the first table whose repair was throttled by the copy budget, or 0. The next scan
+	// retries it first, because the cursor may need minutes to reach it again.
 	waiting metasrv.TableID
-	// silent has the datanodes whose replicas must be rebuilt on other nodes, and how long they
-	// have been silent.
+	// silent maps each datanode whose replicas must be rebuilt elsewhere to the time since its last
+	// heartbeat.
 	silent map[metasrv.NodeID]time.Duration
-	// rebuildable caches the result of countRebuildable from the time countedAt. silentAtCount is
-	// the number of silent nodes at that time.
+	// rebuildable caches the result of countRebuildable, computed at countedAt. silentAtCount is
+	// the number of silent nodes at that time; a change invalidates the cache.
 	rebuildable, silentAtCount int
 	countedAt                  time.Time
-	// running is the number of repairs in the latest round.
+	// running is the number of repairs that were running in the latest round.
 	running int
 }
 
@@ -49,11 +49,11 @@ type repairScan struct {
 // nodes. 0 means that repairs are off.
 func (d *Loop) repairAfter() time.Duration { return d.Settings().RepairAfter }
 
-// planRepairs returns commands that create procedures to rebuild missing replicas of some regions.
-// It returns none in maintenance mode. It also returns none if so many datanodes are down that the
-// others could not take their replicas.
+// planRepairs returns the commands that start the next batch of procedures to rebuild missing
+// replicas. It returns none in maintenance mode, or if too many datanodes are down for the rest to
+// absorb their replicas.
 func (d *Loop) planRepairs(ctx context.Context, obs *observation, running int) ([]proposal, error) {
-	freed := running < d.repairScan.running && d.copyLimiter.repairWaits(obs.Now) // the limits allow another repair
+	freed := running < d.repairScan.running && d.copyLimiter.repairWaits(obs.Now) // a finished repair frees copy budget
 	d.repairScan.running = running
 	if d.repairAfter() == 0 || obs.Now.Before(d.repairScan.next) && !freed || running >= maxRepairs {
 		return nil, nil
@@ -70,11 +70,11 @@ func (d *Loop) planRepairs(ctx context.Context, obs *observation, running int) (
 	return d.searchRepairs(obs, maxRepairs-running)
 }
 
-// searchRepairs returns the repairs for the table that waits for the budget, and for the next
-// tables of the search. limit caps their number.
+// searchRepairs continues the scan for missing replicas, and returns at most limit repairs. It
+// first retries the table whose repair was throttled.
 func (d *Loop) searchRepairs(obs *observation, limit int) (work []proposal, err error) {
 	visit := func(table metasrv.TableID) error {
-		// The columns are not decoded, because a table may have hundreds of them.
+		// Read only the table's state, to avoid decoding what may be hundreds of columns.
 		if catalog.StateIn(catalog.TableValue(obs.View, table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 			return nil
 		}
@@ -98,7 +98,7 @@ func (d *Loop) searchRepairs(obs *observation, limit int) (work []proposal, err 
 	}
 	scanned := 0
 	after := d.repairScan.cursor
-	d.repairScan.cursor = 0 // the search begins again after the last table
+	d.repairScan.cursor = 0 // wrap around, unless the loop below stops early
 	for stored, err := range router.StoredAfter(obs.View, after) {
 		if err == nil && stored.Table != first {
 			err = visit(stored.Table)
@@ -115,8 +115,8 @@ func (d *Loop) searchRepairs(obs *observation, limit int) (work []proposal, err 
 	return work, nil
 }
 
-// repairTable returns the repairs for a table. limit caps their number. If a procedure is changing
-// the number of the table's replicas, that procedure adds missing replicas.
+// repairTable returns at most limit repairs for the regions in route. It adds no replicas while
+// another procedure is changing the table's replica count.
 func (d *Loop) repairTable(obs *observation, route *storagepb.RouteRecord, limit int) (work []proposal, err error) {
 	wanted := int(route.Replicas)
 	if len(route.Regions) > 0 && procedure.OfTable(obs.View, metasrv.RegionID(route.Regions[0].RegionId).Table()) != 0 {
@@ -145,11 +145,11 @@ func (d *Loop) repairTable(obs *observation, route *storagepb.RouteRecord, limit
 	return work, nil
 }
 
-// repair returns the next procedure for a region with missing replicas. It returns nil if there is
-// nothing to do, or if no node can take a replica.
+// repair returns the next procedure that repairs region. It returns nil if there is nothing to do,
+// or if no node can take a replica.
 //
 // New replicas copy from the region leader, so a region without a leader must wait for failover. A
-// region is never repaired if its leader's node has no leases or is in a group.
+// region is never repaired if its leader's node doesn't use leases or belongs to a group.
 func (d *Loop) repair(obs *observation, region *storagepb.RegionRecord, wanted int) *storagepb.ProcedureSpec {
 	leader := observed.LeaderNode(region)
 	replica := observed.Replica(region, region.LeaderReplicaId)
@@ -192,7 +192,7 @@ func (d *Loop) repair(obs *observation, region *storagepb.RegionRecord, wanted i
 			return spec
 		}
 	}
-	if len(region.Replicas) < wanted { // a replica that waits for its move will be replaced
+	if len(region.Replicas) < wanted { // replicas that await a move still count
 		if to, err := d.reserveTarget(obs, region, 0, &repairRequest{copies: d.copiesOf(obs, region)}); err == nil {
 			return &storagepb.ProcedureSpec{
 				Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, RegionId: region.RegionId, TargetNodeId: to,
@@ -203,8 +203,8 @@ func (d *Loop) repair(obs *observation, region *storagepb.RegionRecord, wanted i
 	return nil
 }
 
-// copiesOf returns how many replicas of a region are neither lost nor on nodes that are to be
-// replaced.
+// copiesOf counts region's in-sync replicas, except lost replicas and replicas on nodes that are
+// down long enough for repair.
 func (d *Loop) copiesOf(obs *observation, region *storagepb.RegionRecord) (copies int) {
 	for _, r := range region.Replicas {
 		if _, silent := d.repairScan.silent[metasrv.NodeID(r.NodeId)]; !silent && !obs.Lost(r) && r.InSync {
@@ -214,9 +214,9 @@ func (d *Loop) copiesOf(obs *observation, region *storagepb.RegionRecord) (copie
 	return copies
 }
 
-// runsInMaintenance reports whether a procedure continues in maintenance mode. Procedures that
-// operators have started continue. Automatic procedures stop before a handover, but they complete a
-// handover that has begun. Otherwise the region would have no leader.
+// runsInMaintenance reports whether procedure r continues in maintenance mode. Procedures started
+// by an operator always continue. Automatic procedures continue only once their leader transfer has
+// begun, because pausing it would leave the region without a leader.
 func runsInMaintenance(r *storagepb.ProcedureRecord) bool {
 	switch r.Step {
 	case metasrvpb.ProcedureStep_PROCEDURE_STEP_ADD, metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP, metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE:

@@ -11,8 +11,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// tooManySilent updates the list of nodes that have been silent for long. It returns true if too
-// many of them have replicas that other nodes would have to take.
+// tooManySilent refreshes the set of datanodes that are down long enough for repair. It reports
+// whether more than maxPercent of the datanodes need their replicas rebuilt.
 func (d *Loop) tooManySilent(ctx context.Context, obs *observation, maxPercent int) (bool, error) {
 	statuses, err := d.Tracker.Nodes(obs.View, obs.Now)
 	if err != nil {
@@ -73,8 +73,8 @@ func (d *Loop) countRebuildable(obs *observation) (int, error) {
 	return r.rebuildable, nil
 }
 
-// findRebuildable adds the silent nodes with a replica of a region to found, if another node serves
-// the region.
+// findRebuildable adds to found each silent node that hosts a replica of region, provided that
+// region has a serving leader to copy from.
 func (d *Loop) findRebuildable(obs *observation, region *storagepb.RegionRecord, found map[uint64]bool) {
 	for _, r := range region.GetReplicas() {
 		if _, silent := d.repairScan.silent[metasrv.NodeID(r.GetNodeId())]; !silent || found[r.GetNodeId()] {

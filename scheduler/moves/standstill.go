@@ -22,7 +22,7 @@ type progressMark struct {
 	at       time.Time
 }
 
-// Standstill is the time for which a procedure has made no progress.
+// Standstill identifies a stalled procedure, and how long it has made no progress.
 type Standstill struct {
 	ProcedureID uint64
 	For         time.Duration

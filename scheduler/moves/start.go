@@ -15,8 +15,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// Start returns the command that creates the procedure of a request. It checks the request, and
-// chooses a node if the request names none. Each step checks again what may have changed since.
+// Start validates req and returns the command that creates the requested procedure. It chooses a
+// target node if req specifies none. The procedure's steps recheck any conditions that can change
+// later.
 func (d *Loop) Start(ctx context.Context, req *metasrvpb.StartProcedureRequest) (*storagepb.CreateProcedure, error) {
 	return d.observe(ctx, d.View(), nil).command(req)
 }
@@ -30,8 +31,8 @@ func (s *observation) command(req *metasrvpb.StartProcedureRequest) (*storagepb.
 	return s.create(spec, target)
 }
 
-// create returns the command that creates a procedure. target is the id of the replica that will
-// lead, or 0 if that replica doesn't exist yet.
+// create returns the CreateProcedure command for spec. target is the new leader's replica id, or 0
+// if that replica doesn't exist yet.
 func (s *observation) create(spec *storagepb.ProcedureSpec, target uint64) (*storagepb.CreateProcedure, error) {
 	step := procedure.FirstStep(spec.Kind)
 	limits := s.limits()
@@ -42,8 +43,8 @@ func (s *observation) create(spec *storagepb.ProcedureSpec, target uint64) (*sto
 	}, err
 }
 
-// spec returns the procedure of a request. For a handover it also returns the id of the replica
-// that will lead.
+// spec validates req and converts it to a ProcedureSpec. For a leader transfer, it also returns the
+// new leader's replica id.
 func (s *observation) spec(req *metasrvpb.StartProcedureRequest) (spec *storagepb.ProcedureSpec, target uint64, err error) {
 	switch r := req.GetProcedure().(type) {
 	case *metasrvpb.StartProcedureRequest_MigrateRegion:
@@ -66,7 +67,8 @@ func (s *observation) spec(req *metasrvpb.StartProcedureRequest) (spec *storagep
 	return spec, 0, err
 }
 
-// region returns a region of a PUBLIC table, or ErrRegionNotFound.
+// region returns the region with the given id, or ErrRegionNotFound unless it exists in a PUBLIC
+// table.
 func (s *observation) region(id uint64) (*storagepb.RegionRecord, error) {
 	region, err := s.Region(metasrv.RegionID(id))
 	if err == nil && region == nil {
@@ -75,8 +77,8 @@ func (s *observation) region(id uint64) (*storagepb.RegionRecord, error) {
 	return region, err
 }
 
-// movableRegion returns a region of a PUBLIC table whose leader and replicas a procedure can
-// change.
+// movableRegion returns the region with the given id, or an error if it doesn't exist or fails
+// checkMovable.
 func (s *observation) movableRegion(id uint64) (*storagepb.RegionRecord, error) {
 	region, err := s.region(id)
 	if err != nil {
@@ -105,7 +107,7 @@ func (s *observation) migrateSpec(r *metasrvpb.MigrateRegion) (*storagepb.Proced
 	}, err
 }
 
-// replica returns the replica of a region on a node, or ErrReplicaNotFound.
+// replica returns region's replica on the given node, or ErrReplicaNotFound.
 func (s *observation) replica(region *storagepb.RegionRecord, node uint64) (*storagepb.ReplicaRecord, error) {
 	if r := observed.ReplicaOn(region, node); r != nil {
 		return r, nil
@@ -113,8 +115,8 @@ func (s *observation) replica(region *storagepb.RegionRecord, node uint64) (*sto
 	return nil, metasrv.ErrReplicaNotFound.With("region %s has no replica on node %d", metasrv.RegionID(region.RegionId), node)
 }
 
-// target returns the node for a new replica. That is the named node if it can take the replica, or
-// the best node if named is 0.
+// target validates and returns requestedNode as the node for a new replica. If requestedNode is 0,
+// it chooses the best node.
 func (s *observation) target(region *storagepb.RegionRecord, named, leaves uint64) (uint64, error) {
 	if named == 0 {
 		return s.chooseTarget(region, scheduler.Addition{Leaves: metasrv.NodeID(leaves)}, nil)

@@ -15,7 +15,7 @@ import (
 //  2. replicas on down nodes
 //  3. replicas that are not in sync
 //  4. replicas on draining or drained nodes
-//  5. replicas without which the region violates the fewest constraints
+//  5. replicas whose removal leaves the fewest constraint violations
 func (s *observation) replicaToRemove(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
 	var best *storagepb.ReplicaRecord
 	harm := s.violationsWithout(region)
@@ -41,8 +41,8 @@ func (s *observation) replicaToRemove(region *storagepb.RegionRecord) *storagepb
 	return best
 }
 
-// violationsWithout returns, for each node of a region, the constraints that the region would
-// violate without its replica on that node. It returns nil after an error.
+// violationsWithout maps each node of region to the constraints that would be violated if its
+// replica were removed. It returns nil after an error.
 func (s *observation) violationsWithout(region *storagepb.RegionRecord) map[uint64]placement.Constraints {
 	c, err := s.constraints(region)
 	if err != nil {

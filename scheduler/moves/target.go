@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// loads returns the nodes that could get a replica of a region, and those that have one. extra has
-// choices that are not in the state yet.
+// loads returns the loads of the nodes that host or could host a replica of region. extra adds
+// planned replicas that are not in the state yet.
 func (s *observation) loads(region *storagepb.RegionRecord, extra observed.Counts) ([]scheduler.NodeLoad, error) {
 	statuses, err := s.Tracker.Nodes(s.View, s.Now)
 	if err != nil {
@@ -49,8 +49,8 @@ func (s *observation) size(region *storagepb.RegionRecord) uint64 {
 	return report.Size
 }
 
-// chooseTarget returns the node for one more replica of a region. request says which replica
-// leaves, and which nodes are busy. extra has choices that are not in the state yet.
+// chooseTarget returns the best node for a new replica of region. The caller sets only Leaves, Busy
+// and LastCopy in request. extra counts planned replicas that are not in the state yet.
 func (s *observation) chooseTarget(region *storagepb.RegionRecord, request scheduler.Addition, extra observed.Counts) (uint64, error) {
 	nodes, err := s.loads(region, extra)
 	if err != nil {
@@ -83,9 +83,8 @@ func (s *observation) chooseTarget(region *storagepb.RegionRecord, request sched
 	return uint64(chosen.Node), err
 }
 
-// successor returns the replica that should lead a region after its current leader, or nil. The
-// replica must be in sync on a live node. A node that recently failed to lead with the replica
-// doesn't qualify.
+// successor returns the best follower to take over region's leadership, or nil. The follower must
+// be in sync, be on a live node, and not have failed a recent promotion.
 func (s *observation) successor(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
 	var able []*storagepb.ReplicaRecord
 	for _, r := range region.Replicas {
@@ -122,7 +121,7 @@ func (s *observation) bestLeader(region *storagepb.RegionRecord, able []*storage
 		among[i] = metasrv.NodeID(r.NodeId)
 	}
 	rules, _ := s.Rules(metasrv.RegionID(region.RegionId).Table()) // after an error, choose without rules
-	// ChooseBy returns -1 if all these nodes have just fallen silent. The next step checks that
-	// again.
+	// Fall back to the first replica if ChooseBy returns -1, because all candidates have just
+	// become unresponsive. The procedure's next step rechecks liveness.
 	return able[max(0, s.elector.ChooseBy(rules, observed.LeaderNode(region), among))]
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Undrain returns the command after which a drained node can get replicas again. It cancels a
-// running drain, and reverses a finished one.
+// Undrain returns the command that makes node eligible for replicas again. It cancels a running
+// drain, or clears the drained state.
 func Undrain(v state.View, node metasrv.NodeID) (storagepb.CommandKind, proto.Message, error) {
 	if _, err := heartbeat.Node(v, node); err != nil {
 		return 0, nil, err

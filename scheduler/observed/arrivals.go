@@ -8,28 +8,30 @@ import (
 )
 
 const (
-	// arrivalDecay is the factor by which the count of newly arrived replicas decays in each
-	// arrivalStep. It matches the rate at which load.History picks up their load.
+	// arrivalDecay is the factor by which the count of recently added replicas decays per
+	// arrivalStep. It matches the rate at which their load appears in load.History.
 	arrivalDecay = 0.75
 	arrivalStep  = 10 * time.Minute
-	// ArrivalPeriod is how often a Counter must be used, so that it knows when replicas arrived.
+	// ArrivalPeriod is how often Counter.Use must be called for the Counter to track when replicas
+	// were added to nodes.
 	ArrivalPeriod = 10 * time.Second
 )
 
-// Arrived has the net number of replicas that recently arrived on each node. The numbers decay
-// exponentially.
+// Arrived maps a node id to the net number of replicas recently added to the node. The numbers
+// decay exponentially.
 type Arrived map[uint64]float64
 
-// arrivals counts the replicas that recently arrived on nodes.
+// arrivals maintains the exponentially decaying counts of replicas recently added to each node.
 type arrivals struct {
 	count Arrived
-	// decayedAt is the time of the last decay, and readAt the time of the last use.
+	// decayedAt is when the counts were last decayed, and readAt is when the Counter was last used.
 	decayedAt, readAt time.Time
-	// stale means that the changes that are being read may be from long ago.
+	// stale makes add ignore route changes. It is set after a long idle time, when unread changes
+	// may not be recent.
 	stale bool
 }
 
-// decay decays the counts up to now. Call it before changes are added.
+// decay applies the exponential decay for the time elapsed until now. Call it before add.
 func (a *arrivals) decay(now time.Time) {
 	a.stale = now.Sub(a.readAt) > 6*ArrivalPeriod
 	a.readAt = now
@@ -49,7 +51,7 @@ func (a *arrivals) decay(now time.Time) {
 	}
 }
 
-// add adds the replicas in an encoded route if times is 1, and removes them if times is -1.
+// add counts the replicas of an encoded route as added if sign is 1, and as removed if sign is -1.
 func (a *arrivals) add(route []byte, times float64) error {
 	if a.stale {
 		return nil

@@ -15,50 +15,52 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// Cluster is an observation of the cluster at one moment. Only one goroutine may use it.
+// Cluster combines the replicated state with the nodes' heartbeat reports at one moment. It is not
+// safe for concurrent use.
 type Cluster struct {
 	// View is the replicated state.
 	View state.View
-	// Tracker has the reports of the nodes. It is nil on members that are not the metasrv leader.
-	// Such members don't know which nodes are silent.
+	// Tracker holds the nodes' heartbeat reports. It is nil on followers, which have no liveness
+	// information.
 	Tracker *heartbeat.Tracker
 	Now     time.Time
 
 	// nodesLoaded is true if Nodes has set the fields below.
 	nodesLoaded bool
-	// statuses has the registered nodes. nodes has the same nodes by id.
+	// statuses lists the registered nodes, and nodes indexes them by id.
 	statuses []heartbeat.NodeStatus
 	nodes    map[metasrv.NodeID]heartbeat.NodeStatus
-	// Absent has the replicas that are missing on their nodes.
+	// Absent holds the replicas that are in the routes but missing on their nodes.
 	Absent map[metasrv.ReplicaID]heartbeat.NodeAbsence
-	// Unled has the regions whose leaders were told to lead, but don't lead yet. Unable has the
-	// regions among them whose nodes can't lead them. Its key is the replica that should lead.
+	// Unled lists the regions whose designated leader has not started leading. Unable is the subset
+	// whose promotion has failed or timed out, keyed by the leader's replica id.
 	Unled  []heartbeat.UnledRegion
 	Unable map[metasrv.ReplicaID]heartbeat.UnledRegion
 
-	// known has the nodes as they were at the call of Remember. Lists use it, because they look up
-	// the same nodes up to a million times. It is nil for elections and moves, because they need
-	// the latest heartbeat.
+	// known is the node cache that Remember fills. It speeds up list requests, which may do a
+	// million lookups. Elections and moves leave it nil, because they need the latest heartbeat.
 	known map[metasrv.NodeID]*knownNode
 	// tables caches the routes of PUBLIC tables.
 	tables map[metasrv.TableID]*storagepb.RouteRecord
-	// decoded caches tables for several observations. Its records must not be modified.
+	// decoded caches decoded table records across observations. The records must not be modified.
 	decoded        *router.Decoded
 	procedureNodes map[metasrv.NodeID]procedure.Node
-	// scheduling has the settings of the scheduler after the first call of Scheduling.
+	// scheduling caches the result of Scheduling.
 	scheduling decision.Settings
 }
 
-// knownNode has the data of a registered node from the state and its heartbeats.
+// knownNode holds a node's address, registration and liveness.
 type knownNode struct {
 	peer         *metasrvpb.Peer
 	registration metasrv.Registration
-	// state is UNSPECIFIED if the node has registered after the call of Nodes.
+	// state is the node's liveness, or UNSPECIFIED if it registered after Cluster.Nodes loaded the
+	// nodes.
 	state  metasrvpb.NodeState
 	failed bool
 }
 
-// New returns an observation of a state at the time now. decoded may be nil.
+// New returns a Cluster for view and the heartbeat reports in t. decoded is an optional cache of
+// table records.
 func New(view state.View, t *heartbeat.Tracker, decoded *router.Decoded, now time.Time) *Cluster {
 	if decoded == nil {
 		decoded = &router.Decoded{}
@@ -69,8 +71,7 @@ func New(view state.View, t *heartbeat.Tracker, decoded *router.Decoded, now tim
 	}
 }
 
-// Nodes returns the registered nodes, sorted by id. The first call collects them, and later calls
-// return the same nodes.
+// Nodes returns the registered nodes, sorted by id. The result is cached after the first call.
 func (c *Cluster) Nodes() ([]heartbeat.NodeStatus, error) {
 	if c.nodesLoaded {
 		return c.statuses, nil
@@ -94,8 +95,7 @@ func (c *Cluster) Nodes() ([]heartbeat.NodeStatus, error) {
 	return statuses, nil
 }
 
-// Nodes returns the registered nodes of a state, sorted by id. If t is nil, the state of all nodes
-// is UNKNOWN.
+// Nodes returns the nodes registered in view, sorted by id. If t is nil, their liveness is UNKNOWN.
 func Nodes(view state.View, t *heartbeat.Tracker, now time.Time) ([]heartbeat.NodeStatus, error) {
 	if t != nil {
 		return t.Nodes(view, now)
@@ -119,8 +119,8 @@ func Unheard(record *storagepb.NodeRecord) heartbeat.NodeStatus {
 	}
 }
 
-// Remember caches the registrations and failures of all nodes. The clusters that With returns use
-// the same cache. Nodes must be called first.
+// Remember caches each node's registration and failure status for fast lookups. Copies made by With
+// share the cache. Nodes must be called first.
 func (c *Cluster) Remember() {
 	known := make(map[metasrv.NodeID]*knownNode, len(c.statuses))
 	for _, s := range c.statuses {
@@ -132,14 +132,14 @@ func (c *Cluster) Remember() {
 	c.known = known
 }
 
-// Used reports whether Route was called for a table.
+// Used reports whether the given table's route was read through c.Route.
 func (c *Cluster) Used(id metasrv.TableID) bool {
 	_, is := c.tables[id]
 	return is
 }
 
-// With returns an observation with the same nodes and another state, such as for the next page of a
-// list. Nodes must be called first.
+// With returns a Cluster that reads from view but reuses c's node data, for example for the next
+// page of a list request. Nodes must be called first.
 func (c *Cluster) With(view state.View) *Cluster {
 	own := New(view, c.Tracker, nil, c.Now)
 	own.nodesLoaded, own.statuses, own.nodes = c.nodesLoaded, c.statuses, c.nodes
@@ -164,7 +164,8 @@ func (c *Cluster) Peer(id metasrv.NodeID) *metasrvpb.Peer {
 	return &metasrvpb.Peer{Id: uint64(id), Addr: heartbeat.Address(heartbeat.Value(c.View, id))}
 }
 
-// node returns the data of a node. ok is false if the node is not registered.
+// node returns the given node's registration and liveness. ok is false if the node is not
+// registered.
 func (c *Cluster) node(id metasrv.NodeID) (n knownNode, ok bool) {
 	if k := c.known[id]; k != nil {
 		return *k, true
@@ -178,7 +179,8 @@ func (c *Cluster) node(id metasrv.NodeID) (n knownNode, ok bool) {
 	return n, true
 }
 
-// Condition returns the condition of a replica.
+// Condition classifies the availability of replica, based on its node's registration and
+// heartbeats.
 func (c *Cluster) Condition(replica *storagepb.ReplicaRecord) router.Condition {
 	if _, err := c.Nodes(); err != nil {
 		return router.Silent
@@ -228,16 +230,16 @@ func (c *Cluster) IsAbsent(replica *storagepb.ReplicaRecord) bool {
 	return is
 }
 
-// IsHeardSince reports whether a node has sent a heartbeat since another node first reported that
-// it lacks a replica. If both nodes failed together, the result is false, even while the first
-// node's lease lasts. Without such a report, the result is true.
+// IsHeardSince reports whether node has sent a heartbeat since the given replica, on another node,
+// was first reported missing. This detects two nodes that failed together, even before their leases
+// expire. It returns true if the replica was not reported missing.
 func (c *Cluster) IsHeardSince(node metasrv.NodeID, missing *storagepb.ReplicaRecord) bool {
 	absence, reported := c.Absent[metasrv.ReplicaID(missing.GetReplicaId())]
 	return !reported || c.Now.Add(-c.nodes[node].Age).After(absence.Since)
 }
 
-// IsLed reports whether a region has a leader that has begun to lead. Until then, the leader has
-// acknowledged no writes in its epoch, so any other in-sync replica may still become the leader.
+// IsLed reports whether region's designated leader is reachable and has started leading. Before it
+// starts, no writes are acknowledged in its epoch, so any in-sync replica can safely replace it.
 func (c *Cluster) IsLed(region *storagepb.RegionRecord) bool {
 	leader := Replica(region, region.GetLeaderReplicaId())
 	if leader == nil || c.ElectionCondition(region)(leader) != router.Reachable {
@@ -245,13 +247,14 @@ func (c *Cluster) IsLed(region *storagepb.RegionRecord) bool {
 	}
 	report, reported := c.Tracker.Region(
 		metasrv.NodeID(leader.GetNodeId()), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(leader.GetReplicaId()))
-	// Without a report, the node has confirmed the replica by its digest.
+	// A missing report counts as leading, because the node has confirmed the replica through the
+	// digest in its heartbeat.
 	return !reported || report.Leads() && report.LeaderEpoch == region.GetLeaderEpoch()
 }
 
-// ElectionCondition returns a function that returns the condition of a region's replicas for an
-// election. A replica that its node has not reported yet counts as silent: not electable, still in
-// sync.
+// ElectionCondition returns a stricter variant of Condition for electing region's leader. It
+// classifies a replica that its node has not reported yet as router.Silent: not electable, but
+// still in sync.
 func (c *Cluster) ElectionCondition(region *storagepb.RegionRecord) func(*storagepb.ReplicaRecord) router.Condition {
 	return func(r *storagepb.ReplicaRecord) router.Condition {
 		found := c.Condition(r)
@@ -265,8 +268,8 @@ func (c *Cluster) ElectionCondition(region *storagepb.RegionRecord) func(*storag
 	}
 }
 
-// Succession returns the replicas that can lead a region next. Members that are not the metasrv
-// leader use only the state for this.
+// Succession returns the replicas eligible to become region's next leader. On metasrv followers, it
+// uses only the replicated state.
 func (c *Cluster) Succession(route *storagepb.RouteRecord, region *storagepb.RegionRecord) router.Succession {
 	if c.Tracker == nil {
 		return router.Succeed(route, region, c.Condition)
@@ -276,7 +279,8 @@ func (c *Cluster) Succession(route *storagepb.RouteRecord, region *storagepb.Reg
 	case s.Unclean && c.awaitsStorage(region):
 		s.Candidates = nil // a replica with all rows may soon be back
 	case c.IsUnable(Replica(region, region.GetLeaderReplicaId())):
-		// Otherwise two nodes that can't lead would replace each other for ever.
+		// Skip replicas that recently failed to lead, so that two broken nodes don't replace each
+		// other for ever.
 		s.Candidates = slices.DeleteFunc(s.Candidates, func(r *storagepb.ReplicaRecord) bool {
 			return c.Tracker.Unfit(metasrv.NodeID(r.GetNodeId()), metasrv.ReplicaID(r.GetReplicaId()), c.Now)
 		})
@@ -306,7 +310,7 @@ func (c *Cluster) Region(id metasrv.RegionID) (*storagepb.RegionRecord, error) {
 	return router.FindRegion(route, id), nil
 }
 
-// Node returns the data about a node that procedures need.
+// Node returns the given node's liveness and drain status, for planning procedures.
 func (c *Cluster) Node(id metasrv.NodeID) procedure.Node {
 	if n, known := c.procedureNodes[id]; known {
 		return n
@@ -320,8 +324,8 @@ func (c *Cluster) Node(id metasrv.NodeID) procedure.Node {
 	return n
 }
 
-// Serves reports whether a replica serves its region as the leader. Its node must be live, have the
-// replica, and have begun to lead with it.
+// Serves reports whether replica r is available: its node is live and has reported it, and the
+// region's leader has started leading. A responsive node that doesn't use leases always qualifies.
 func (c *Cluster) Serves(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
 	found := c.ElectionCondition(region)(r)
 	return found == router.Unleased || found == router.Reachable && c.IsLed(region)
@@ -338,19 +342,21 @@ func nodeOf(status heartbeat.NodeStatus) procedure.Node {
 	}
 }
 
-// Lost reports whether the node of a replica has replaced the storage that held the replica.
+// Lost reports whether r's node now runs with a different storage (data folder) from the one that
+// held r.
 func (c *Cluster) Lost(r *storagepb.ReplicaRecord) bool {
 	id := metasrv.NodeID(r.NodeId)
 	current, ok := c.Registration(id)
 	if c.known != nil && router.Lost(r, current, ok) {
-		// The node may have got the storage of the replica after the call of Remember.
+		// Recheck against the state, because the node may have changed its storage since Remember
+		// cached the registration.
 		current, ok = heartbeat.Registration(c.View, id)
 	}
 	return router.Lost(r, current, ok)
 }
 
-// Gone reports whether a replica is lost for good, because its node can't come back with the
-// replica's storage.
+// Gone reports whether r is permanently lost, because its node can't rejoin with the storage that
+// held r.
 func (c *Cluster) Gone(r *storagepb.ReplicaRecord) bool {
 	if !c.Lost(r) {
 		return false
@@ -359,8 +365,8 @@ func (c *Cluster) Gone(r *storagepb.ReplicaRecord) bool {
 	return err != nil || heartbeat.EarlierStorage(record, r.StorageGeneration) == ""
 }
 
-// IsMissing reports whether the node of a replica lacks the replica or some of its rows, or has not
-// opened the replica yet.
+// IsMissing reports whether c means that a replica is absent from its node, has lost rows, or is
+// not open yet.
 func IsMissing(c router.Condition) bool {
 	return c == router.Opening || c == router.Absent || c == router.SetBack || c == router.OtherStorage
 }

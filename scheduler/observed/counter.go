@@ -17,19 +17,19 @@ import (
 	"github.com/metasrv/metasrv/scheduler"
 )
 
-// Counts has the number of replicas that the routes place on each node, by node id. Nodes without
-// replicas are not in it.
+// Counts maps a node id to the replicas that the routes assign to the node. Nodes without replicas
+// have no entry.
 type Counts map[uint64]Count
 
-// Count has the number of replicas on a node, and how many of them lead their region.
+// Count holds the number of replicas and region leaders on one node.
 type Count struct {
 	Replicas, Leaders int
-	// Reserved is the throughput that the tables of the replicas reserve on the node.
+	// Reserved is the total throughput reserved for the node's replicas.
 	Reserved catalog.Throughput
 }
 
-// add adds the replicas in an encoded route if times is 1, and removes them if times is -1. route
-// may be nil.
+// add adds the replicas of an encoded route to p if sign is 1, and subtracts them if sign is -1.
+// route may be nil.
 func (p Counts) add(route []byte, times int) error {
 	return router.ReplicasIn(route, func(node uint64, leads bool) {
 		n := p[node]
@@ -43,7 +43,7 @@ func (p Counts) add(route []byte, times int) error {
 	})
 }
 
-// Add adds other counts.
+// Add adds the given counts to p, node by node.
 func (p Counts) Add(more Counts) {
 	for node, m := range more {
 		n := p[node]
@@ -63,19 +63,19 @@ func (p Counts) Remove(less Counts) {
 	}
 }
 
-// Source provides the routes and their changes.
+// Source provides the current state and its change feed.
 type Source interface {
 	state.Feed
 	View() state.View
 }
 
-// Counter keeps Counts, and the summaries of the routes, up to date with the changes of the
-// state. Counting all routes would take a second for a million regions.
+// Counter maintains per-node replica counts and route summaries incrementally from the change feed.
+// This avoids a full scan, which takes a second for a million regions.
 type Counter struct {
 	source Source
 
 	mu sync.Mutex
-	// routeCounts is the count at revision.
+	// routeCounts reflects the state as of revision.
 	routeCounts
 	revision uint64
 	arrivals arrivals
@@ -83,11 +83,12 @@ type Counter struct {
 	nodesRevision uint64
 }
 
-// routeCounts has the counts for the routes of one revision.
+// routeCounts holds the totals derived from all routes at one revision.
 type routeCounts struct {
-	// counted is nil before the first count.
+	// counted holds the totals per node. It is nil before the first full scan.
 	counted Counts
-	// reserved has what each table reserves on its nodes. Most tables reserve nothing.
+	// reserved holds each table's reserved throughput per node. Most tables reserve nothing and
+	// have no entry.
 	reserved  map[metasrv.TableID]Counts
 	summaries *summaries
 }
@@ -95,7 +96,7 @@ type routeCounts struct {
 // NewCounter returns a Counter. Its first use counts all routes.
 func NewCounter(source Source) *Counter { return &Counter{source: source} }
 
-// At returns the count at the revision of a view, or at a later revision.
+// At returns a copy of the per-node counts, at least as recent as v.
 func (p *Counter) At(ctx context.Context, v state.View) (Counts, error) {
 	var counted Counts
 	err := p.Use(ctx, v.Revision(), func(current Counts, _ Arrived, _ uint64) error {
@@ -105,8 +106,9 @@ func (p *Counter) At(ctx context.Context, v state.View) (Counts, error) {
 	return counted, err
 }
 
-// Use calls f with the count at a revision or a later one, and with the replicas that arrived
-// recently. nodes is the revision of the latest change of a node record. f must not keep the maps.
+// Use brings the counts up to at least revision, and calls f with them and with the recently added
+// replicas. f also receives the revision of the last node record change. f must not retain the
+// maps.
 func (p *Counter) Use(ctx context.Context, revision uint64, f func(counted Counts, arrived Arrived, nodes uint64) error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -116,7 +118,7 @@ func (p *Counter) Use(ctx context.Context, revision uint64, f func(counted Count
 	return f(p.counted, p.arrivals.count, p.nodesRevision)
 }
 
-// advance updates the count to a revision or a later one. p.mu is held.
+// advance brings the counts up to at least the given revision. The caller must hold p.mu.
 func (p *Counter) advance(ctx context.Context, revision uint64) error {
 	if followed, err := p.applyFeed(ctx, revision); followed || err != nil {
 		return err
@@ -124,7 +126,8 @@ func (p *Counter) advance(ctx context.Context, revision uint64) error {
 	return p.count(p.source.View())
 }
 
-// advanceToCurrent updates the count to the current state, and returns that state. p.mu is held.
+// advanceToCurrent brings the counts up to the current state, and returns that state. The caller
+// must hold p.mu.
 func (p *Counter) advanceToCurrent(ctx context.Context) (state.View, error) {
 	v := p.source.View()
 	if followed, err := p.applyFeed(ctx, v.Revision()); followed || err != nil {
@@ -133,8 +136,8 @@ func (p *Counter) advanceToCurrent(ctx context.Context) (state.View, error) {
 	return v, p.count(v)
 }
 
-// applyFeed counts the changes up to a revision, and no later ones. It returns false if all routes
-// must be counted instead. p.mu is held.
+// applyFeed applies the change feed up to exactly the given revision. It returns false if a full
+// recount is needed. The caller must hold p.mu.
 func (p *Counter) applyFeed(ctx context.Context, revision uint64) (bool, error) {
 	p.arrivals.decay(time.Now())
 	if p.counted == nil {
@@ -154,7 +157,7 @@ func (p *Counter) applyFeed(ctx context.Context, revision uint64) (bool, error) 
 				break
 			}
 			if err := p.applyRevision(r, touched); err != nil {
-				p.counted = nil // the revision is counted only in part
+				p.counted = nil // force a full recount after the partial update
 				return false, err
 			}
 		}
@@ -166,8 +169,8 @@ func (p *Counter) applyFeed(ctx context.Context, revision uint64) (bool, error) 
 	return true, nil
 }
 
-// applyRevision counts the changes of a revision. touched gets the tables whose reservations may
-// have changed.
+// applyRevision updates the counts for the changes in r. It adds the tables whose reservations may
+// have changed to touched.
 func (p *Counter) applyRevision(r state.Revision, touched map[metasrv.TableID]bool) error {
 	for _, c := range r.Changes {
 		if strings.HasPrefix(c.Key, heartbeat.NodePrefix) {
@@ -199,8 +202,8 @@ func (p *Counter) applyRevision(r state.Revision, touched map[metasrv.TableID]bo
 	return nil
 }
 
-// count counts all routes of a state. The count can't be cancelled, because the next caller
-// needs the result, too. p.mu is held.
+// count rebuilds the counts from all routes in v. It is not cancellable, because the next caller
+// would have to repeat the work. The caller must hold p.mu.
 func (p *Counter) count(v state.View) error {
 	all, err := countAll(v)
 	if err != nil {
@@ -210,7 +213,7 @@ func (p *Counter) count(v state.View) error {
 	return nil
 }
 
-// CountAll counts the replicas in all routes of a state.
+// CountAll scans all routes in v, and returns the replica counts per node.
 func CountAll(v state.View) (Counts, error) {
 	all, err := countAll(v)
 	return all.counted, err
@@ -226,7 +229,7 @@ func countAll(v state.View) (routeCounts, error) {
 			return routeCounts{}, err
 		}
 	}
-	all.counted = all.summaries.counts() // so each route is read only once
+	all.counted = all.summaries.counts() // avoids a second pass over the routes
 	for id := range catalog.Reserving(v) {
 		reserved, err := reservedBy(v, id)
 		if err != nil {
@@ -238,7 +241,7 @@ func countAll(v state.View) (routeCounts, error) {
 	return all, nil
 }
 
-// Loads returns the nodes in the form that package scheduler needs.
+// Loads converts each of statuses to a scheduler.NodeLoad, as Load does.
 func (p Counts) Loads(statuses []heartbeat.NodeStatus) []scheduler.NodeLoad {
 	loads := make([]scheduler.NodeLoad, len(statuses))
 	for i, status := range statuses {
@@ -247,7 +250,7 @@ func (p Counts) Loads(statuses []heartbeat.NodeStatus) []scheduler.NodeLoad {
 	return loads
 }
 
-// Load returns a node in the form that package scheduler needs.
+// Load combines a node's status with its counts in p into a scheduler.NodeLoad.
 func (p Counts) Load(status heartbeat.NodeStatus) scheduler.NodeLoad {
 	info, stat := status.Record.GetInfo(), status.Stat
 	load := scheduler.NodeLoad{

@@ -1,7 +1,7 @@
-// Package observed collects what the metasrv leader knows about the cluster at one moment. It
-// combines the replicated state with the reports of the nodes.
+// Package observed provides read-only views of the cluster that combine the replicated state with
+// the nodes' heartbeat reports.
 //
-// Cluster is such an observation. The loops of the metasrv leader use it for decisions, and the API
-// shows it. Counter counts the replicas that the routes place on each node. Index selects the
-// tables that a list must decode. The package decides nothing and changes nothing.
+// Cluster is such a view at one moment, used by the leader's background loops and by the API.
+// Counter counts the replicas on each node. Index narrows down the tables that a list request must
+// decode.
 package observed

@@ -14,21 +14,21 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// Index selects the tables of one state that a list must decode. It may select more tables than
-// the list needs, so the caller must still filter their regions. An Index never changes.
+// Index narrows down the tables that a list request must decode. Its results may include false
+// positives, so the caller must still filter the regions. An Index is immutable.
 type Index struct {
 	// View is the state that the index describes.
 	View state.View
 
 	tables *btree.Map[metasrv.TableID, summary]
-	// storages has the storages that have replicas.
+	// storages lists the datanode storages (data folders) that hold at least one replica.
 	storages []nodeStorage
-	// pending has the tables that are not PUBLIC.
+	// pending is the set of tables that are not PUBLIC.
 	pending map[metasrv.TableID]bool
 }
 
-// Index returns the index of the current state. Searches of the index don't delay other users of
-// the Counter.
+// Index returns an Index of the current state. It is a snapshot, so searching it doesn't block
+// other users of the Counter.
 func (p *Counter) Index(ctx context.Context) (*Index, error) {
 	x, err := p.copyIndex(ctx)
 	if err != nil {
@@ -43,7 +43,8 @@ func (p *Counter) Index(ctx context.Context) (*Index, error) {
 	return x, nil
 }
 
-// copyIndex returns an Index without its pending tables. The tree is copied on write.
+// copyIndex returns an Index with a copy-on-write clone of the route summaries. The caller must
+// fill in Index.pending.
 func (p *Counter) copyIndex(ctx context.Context) (*Index, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,8 +55,8 @@ func (p *Counter) copyIndex(ctx context.Context) (*Index, error) {
 	return &Index{View: v, tables: p.summaries.tables.Copy(), storages: p.summaries.storages(), pending: map[metasrv.TableID]bool{}}, nil
 }
 
-// Totals returns the number of regions of the PUBLIC tables, and the lowest number of replicas that
-// one of these regions has. fewest is -1 without regions.
+// Totals returns the number of regions in PUBLIC tables, and the minimum replica count among them.
+// The minimum is -1 if there are no regions.
 func (x *Index) Totals() (regions uint64, fewest int) {
 	fewest = -1
 	x.tables.Scan(func(id metasrv.TableID, table summary) bool {
@@ -68,12 +69,13 @@ func (x *Index) Totals() (regions uint64, fewest int) {
 	return regions, fewest
 }
 
-// OnNode returns the routes of the tables in any state that may have a replica on a node, even a
-// dropped one. Like router.StoredAfter, it begins after an id.
+// OnNode iterates over the routes that may have a replica on node, for table ids greater than
+// after. It includes non-PUBLIC tables and dropped replicas.
 func (x *Index) OnNode(node metasrv.NodeID, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
 	hash := hashOf(node)
 	return x.routes(after, func(id metasrv.TableID, table summary) bool {
-		// A summary lacks dropped replicas, which only tables that are not PUBLIC can have.
+		// Always include non-PUBLIC tables, because they may have dropped replicas, which summaries
+		// omit.
 		return x.pending[id] || slices.Contains(table.nodes, hash)
 	})
 }
@@ -89,11 +91,11 @@ func (x *Index) OnNodes(nodes []metasrv.NodeID) iter.Seq2[router.StoredRoute, er
 	})
 }
 
-// Doubtful returns the routes of the PUBLIC tables whose regions may have a problem in an
-// observation. Like router.StoredAfter, it begins after an id. c.Nodes must be called first.
+// Doubtful iterates over the routes of the PUBLIC tables that may have an unhealthy region
+// according to c, for table ids greater than after. c.Nodes must be called first.
 //
-// In the other PUBLIC tables, each region has a leader and all its replicas. The replicas are in
-// sync, and their nodes serve them.
+// In the omitted PUBLIC tables, every region has a leader and a full set of available, in-sync
+// replicas.
 func (x *Index) Doubtful(c *Cluster, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
 	doubts := c.suspects(x.storages)
 	return x.routes(after, func(id metasrv.TableID, table summary) bool {
@@ -101,7 +103,7 @@ func (x *Index) Doubtful(c *Cluster, after metasrv.TableID) iter.Seq2[router.Sto
 	})
 }
 
-// routes returns the routes after an id for which selects returns true.
+// routes iterates over the routes that pass filter, for table ids greater than after.
 func (x *Index) routes(after metasrv.TableID, selects func(metasrv.TableID, summary) bool) iter.Seq2[router.StoredRoute, error] {
 	return func(yield func(router.StoredRoute, error) bool) {
 		x.tables.Ascend(after, func(id metasrv.TableID, table summary) bool {
@@ -110,22 +112,24 @@ func (x *Index) routes(after metasrv.TableID, selects func(metasrv.TableID, summ
 	}
 }
 
-// suspects has the tables and nodes that may have a problem that their routes don't show.
+// suspects holds the tables and nodes that may be unhealthy for reasons not visible in the routes,
+// such as missed heartbeats.
 type suspects struct {
-	// tables has the tables in which a single replica or region may have a problem.
+	// tables is the set of tables with an individual replica or region that may be unhealthy.
 	tables map[metasrv.TableID]bool
-	// nodes has the nodes on which all replicas may have a problem.
+	// nodes is the set of nodes whose replicas may all be unhealthy.
 	nodes hashSet
-	// anyNode is false if nodes is empty.
+	// anyNode reports whether nodes is non-empty.
 	anyNode bool
 }
 
-// includes reports whether a table may have one of the problems.
+// includes reports whether the table is suspect itself, or may have a replica on a suspect node.
 func (d *suspects) includes(id metasrv.TableID, table summary) bool {
 	return d.tables[id] || d.anyNode && slices.ContainsFunc(table.nodes, d.nodes.has)
 }
 
-// suspects returns the tables and nodes that may have a problem. It checks the given storages.
+// suspects returns the tables and nodes that may be unhealthy. It checks only the nodes listed in
+// storages.
 func (c *Cluster) suspects(storages []nodeStorage) *suspects {
 	d := &suspects{tables: map[metasrv.TableID]bool{}}
 	for _, absent := range c.Absent {

@@ -11,13 +11,13 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// ClockTime formats a time of the monotonic clock as a wall-clock time for messages.
+// ClockTime formats the monotonic time at as a UTC time of day, for messages.
 func ClockTime(at, now time.Time) string {
 	return time.Now().Add(at.Sub(now)).UTC().Format("15:04:05 UTC")
 }
 
-// LeaseWait returns the lease that must end before another node can lead a region. It returns false
-// if there is none.
+// LeaseWait returns the lease that must expire before another node can lead region, or false if
+// there is none.
 func (c *Cluster) LeaseWait(region *storagepb.RegionRecord) (heartbeat.LeaseWait, bool) {
 	node := LeaderNode(region)
 	if c.Tracker == nil || node == 0 {
@@ -29,15 +29,15 @@ func (c *Cluster) LeaseWait(region *storagepb.RegionRecord) (heartbeat.LeaseWait
 	return c.Tracker.WaitFor(node, metasrv.RegionID(region.GetRegionId()), c.Now)
 }
 
-// NodeLeaseWait is a lease that keeps regions of a node from getting another leader.
+// NodeLeaseWait is an unexpired lease that blocks the election of new leaders for a node's regions.
 type NodeLeaseWait struct {
 	heartbeat.LeaseWait
 	// Regions is the number of regions that the node leads.
 	Regions int
 }
 
-// LeaseWaits returns the leases for which regions wait, at most one for each node. It leaves out
-// short waits, as Tracker.LongWaits does.
+// LeaseWaits returns the unexpired leases that block region elections, at most one per node. It
+// omits short waits, as Tracker.LongWaits does.
 func LeaseWaits(ctx context.Context, v state.View, t *heartbeat.Tracker, placed *Counter, now time.Time) ([]NodeLeaseWait, error) {
 	waits := t.LongWaits(now)
 	if len(waits) == 0 {
@@ -56,7 +56,7 @@ func LeaseWaits(ctx context.Context, v state.View, t *heartbeat.Tracker, placed 
 	return list, nil
 }
 
-// DescribeLeaseWaits returns a text for each node in LeaseWaits.
+// DescribeLeaseWaits formats each result of LeaseWaits as a message for operators.
 func DescribeLeaseWaits(ctx context.Context, v state.View, t *heartbeat.Tracker, placed *Counter) []string {
 	now := time.Now()
 	waits, err := LeaseWaits(ctx, v, t, placed, now)

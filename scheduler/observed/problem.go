@@ -18,7 +18,7 @@ type Problems struct {
 	health  router.Health
 }
 
-// Problems returns the problems of the observed regions. paused is the reason why failover is
+// Problems returns a reporter for the region problems in c. paused is the reason why failover is
 // paused, or "".
 func (c *Cluster) Problems(paused string) Problems {
 	health := router.Health{
@@ -31,8 +31,8 @@ func (c *Cluster) Problems(paused string) Problems {
 	return Problems{cluster: c, health: health}
 }
 
-// Of returns what is wrong with a region, or "" if no problem is known. If the region waits for the
-// end of a lease, the text has the time.
+// Of describes what is wrong with region, or returns "" if no problem is known. If the region is
+// waiting for a lease to expire, the text includes the expiry time.
 func (p Problems) Of(r router.Record, region *storagepb.RegionRecord) string {
 	problem := p.health.Problem(r, region)
 	if r.Table.GetState() != metasrvpb.TableState_TABLE_STATE_PUBLIC {
@@ -51,8 +51,8 @@ func (p Problems) Of(r router.Record, region *storagepb.RegionRecord) string {
 	return fmt.Sprintf("%s; it waits until %s for the last lease of node %d", problem, ClockTime(w.Until, p.cluster.Now), w.Node)
 }
 
-// refusal returns why a node could not execute an instruction for a replica. It returns "" if the
-// node has reported no such error.
+// refusal returns the error that r's node reported for an instruction about r, or "" if there is
+// none.
 func (c *Cluster) refusal(r *storagepb.ReplicaRecord) string {
 	if c.Tracker == nil {
 		return ""

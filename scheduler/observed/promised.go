@@ -11,8 +11,8 @@ import (
 )
 
 // Promised returns the throughput to reserve for the replicas that running procedures are about to
-// add. A Counter lacks these replicas, because no route has them yet. The Counts have only
-// reservations.
+// add. A Counter misses these replicas, because they are not in the routes yet. Only Count.Reserved
+// is set in the result.
 func Promised(v state.View) (Counts, error) {
 	promised := Counts{}
 	for r, err := range procedure.Running(v) {

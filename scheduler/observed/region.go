@@ -16,7 +16,7 @@ func LeaderNode(region *storagepb.RegionRecord) metasrv.NodeID {
 	return 0
 }
 
-// Replica returns the replica of a region with an id, or nil.
+// Replica returns region's replica with the given id, or nil.
 func Replica(region *storagepb.RegionRecord, id uint64) *storagepb.ReplicaRecord {
 	for _, r := range region.GetReplicas() {
 		if r.GetReplicaId() == id {
@@ -26,7 +26,7 @@ func Replica(region *storagepb.RegionRecord, id uint64) *storagepb.ReplicaRecord
 	return nil
 }
 
-// ReplicaOn returns the replica of a region on a node, or nil.
+// ReplicaOn returns region's replica on the given node, or nil.
 func ReplicaOn(region *storagepb.RegionRecord, node uint64) *storagepb.ReplicaRecord {
 	for _, r := range region.GetReplicas() {
 		if r.NodeId == node {
@@ -36,7 +36,7 @@ func ReplicaOn(region *storagepb.RegionRecord, node uint64) *storagepb.ReplicaRe
 	return nil
 }
 
-// Region returns the region of a table with an id, or nil.
+// Region returns the region with the given id from record's route, or nil.
 func Region(record router.Record, id metasrv.RegionID) *storagepb.RegionRecord {
 	return router.FindRegion(record.Route, id)
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// step is something that an operator can do for regions with a problem. One step may help many
-// regions.
+// step is an operator action that fixes unhealthy regions, such as starting a node. One action may
+// fix many regions.
 type step struct {
 	kind metasrvpb.RegionStep
-	// node is 0 for steps that are not about a datanode. For them, only the number of regions
-	// counts.
+	// node is the datanode to act on. It is 0 if the action concerns no particular node, so that
+	// all its regions are counted together.
 	node    uint64
 	storage string
 }
 
-// steps has all steps, the easiest first.
+// steps lists all kinds of operator actions, easiest first.
 var steps = []metasrvpb.RegionStep{
 	metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS,
 	metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE,
@@ -41,12 +41,12 @@ func (s step) compare(other step) int {
 	)
 }
 
-// remedies counts the regions that each step helps.
+// remedies maps each operator action to the number of regions that it would help.
 type remedies map[step]*remedyCount
 
 type remedyCount struct {
 	regions uint64
-	// example is one of the regions.
+	// example is the id of one affected region.
 	example uint64
 }
 
@@ -59,8 +59,8 @@ func (m remedies) add(region *storagepb.RegionRecord, s step) {
 	h.regions++
 }
 
-// Best returns the step that helps most regions, or nil if there are no regions. Ties go to the
-// easier step, and then to the lowest node id.
+// Best returns the operator action that helps the most regions, or nil if m is empty. Ties go to
+// the easier action, and then to the lowest node id.
 func (m remedies) Best() *metasrvpb.RegionRemedy {
 	var best step
 	bestCount := &remedyCount{}
@@ -75,8 +75,8 @@ func (m remedies) Best() *metasrvpb.RegionRemedy {
 	return &metasrvpb.RegionRemedy{Step: best.kind, Regions: bestCount.regions, RegionId: bestCount.example, NodeId: best.node, StorageUuid: best.storage}
 }
 
-// addRecoverySteps adds the steps after which a region can be written again. One of them is enough.
-// If there is no such step, it adds the step fallback.
+// addRecoverySteps adds to m each operator action that would by itself make region writable again.
+// If there is none, it adds fallback.
 func (u *Unserved) addRecoverySteps(m remedies, region *storagepb.RegionRecord, fallback metasrvpb.RegionStep) {
 	found := false
 	for _, r := range region.GetReplicas() {
@@ -85,7 +85,8 @@ func (u *Unserved) addRecoverySteps(m remedies, region *storagepb.RegionRecord, 
 		}
 		s := u.stepFor(r)
 		if u.condition(r) == router.Absent {
-			// A node with a full disk reports no replicas, although it has them.
+			// Suggest fixing the disk, because a node with a full disk reports no replicas although
+			// it still has them.
 			s = step{kind: metasrvpb.RegionStep_REGION_STEP_MEND_DISK, node: r.GetNodeId()}
 		}
 		switch s.kind {
@@ -100,7 +101,8 @@ func (u *Unserved) addRecoverySteps(m remedies, region *storagepb.RegionRecord, 
 	}
 }
 
-// addReplicationSteps adds the steps after which a region has more complete replicas.
+// addReplicationSteps adds to m the operator actions that would give an under-replicated region
+// more healthy replicas.
 func (u *Unserved) addReplicationSteps(m remedies, region *storagepb.RegionRecord, wanted int) {
 	for _, r := range region.GetReplicas() {
 		if !r.GetInSync() || !u.serves(r) {
@@ -112,7 +114,7 @@ func (u *Unserved) addReplicationSteps(m remedies, region *storagepb.RegionRecor
 	}
 }
 
-// stepFor returns what to do for a replica that is not complete, or can't serve.
+// stepFor returns the operator action that fixes the out-of-sync or unavailable replica r.
 func (u *Unserved) stepFor(r *storagepb.ReplicaRecord) step {
 	s := step{node: r.GetNodeId()}
 	switch u.condition(r) {

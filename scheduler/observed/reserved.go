@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// reservedBy returns the throughput that a table reserves on its nodes. Each replica reserves the
-// region's part of the reads and writes, because each replica may lead the region next.
+// reservedBy returns the throughput that the given table reserves on each node. Every replica
+// reserves its region's full share, because any replica may become the leader.
 func reservedBy(v state.View, id metasrv.TableID) (Counts, error) {
 	t := catalog.ThroughputIn(catalog.TableValue(v, id))
 	if t == (catalog.Throughput{}) {
@@ -34,9 +34,9 @@ func reservedBy(v state.View, id metasrv.TableID) (Counts, error) {
 	return reserved, nil
 }
 
-// recountReservations counts what some tables reserve in the current state. That state may be later
-// than the revision of the count. Then the tables are counted again with the later revision. p.mu
-// is held.
+// recountReservations recomputes the reserved throughput of the given tables from the current
+// state. That state may be ahead of p.revision, which is harmless: the later changes trigger
+// another recount. The caller must hold p.mu.
 func (p *Counter) recountReservations(tables map[metasrv.TableID]bool) error {
 	if len(tables) == 0 {
 		return nil

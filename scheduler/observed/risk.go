@@ -16,25 +16,24 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// Risks has the conditions that need no immediate action, but should be fixed.
+// Risks describes conditions that need no immediate action, but should be fixed.
 type Risks struct {
-	// OneZone counts the regions with several replicas that are all in one zone, although live
-	// datanodes are in others. Region is one of them, with its Table and Zone. From has its last
-	// replica, and To is a live datanode in another zone. Datanodes that the rules of a table
-	// forbid don't count.
+	// OneZone counts the replicated regions that are confined to one zone, although their rules
+	// allow a live datanode in another zone. Region, Table and Zone identify one example. Moving
+	// its replica from node From to node To would fix it.
 	OneZone  uint64
 	Region   metasrv.RegionID
 	Table    metasrv.TableName
 	Zone     string
 	From, To metasrv.NodeID
-	// Undropped counts the dropped tables that wait for a datanode that is down. Node is one of
-	// these datanodes.
+	// Undropped counts the dropped tables whose cleanup is blocked by a down datanode. Node is one
+	// such datanode.
 	Undropped uint64
 	Node      metasrv.NodeID
 }
 
-// Risks returns the risks in the index. nodes are the registered nodes. With several zones, it
-// reads all routes.
+// Risks finds single-zone regions and blocked table drops. nodes must list all registered nodes. In
+// a multi-zone cluster, Risks reads all routes.
 func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risks, err error) {
 	zones, down, open := map[uint64]string{}, map[uint64]bool{}, []heartbeat.NodeStatus{}
 	for _, n := range nodes {
@@ -76,7 +75,7 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 	return r, nil
 }
 
-// byZone returns the first node of each zone that the rules allow to have replicas.
+// byZone maps each zone to its first node on which rules allow replicas.
 func byZone(nodes []heartbeat.NodeStatus, rules []placement.Rule) map[string]metasrv.NodeID {
 	first := map[string]metasrv.NodeID{}
 	for _, n := range nodes {
@@ -89,7 +88,8 @@ func byZone(nodes []heartbeat.NodeStatus, rules []placement.Rule) map[string]met
 	return first
 }
 
-// onlyZone returns the zone of a region with several replicas if all are in it, or "".
+// onlyZone returns the zone that holds all replicas of region. It returns "" if they span several
+// zones, or if there are fewer than two.
 func onlyZone(region *storagepb.RegionRecord, zones map[uint64]string) string {
 	replicas := region.GetReplicas()
 	if len(replicas) < 2 {
@@ -102,7 +102,7 @@ func onlyZone(region *storagepb.RegionRecord, zones map[uint64]string) string {
 	return zone
 }
 
-// addRegion counts a region in one zone, if targets has a node in another zone.
+// addRegion counts a single-zone region as a risk, if targets offers a node in another zone.
 func (r *Risks) addRegion(table metasrv.TableName, region *storagepb.RegionRecord, zone string, targets map[string]metasrv.NodeID) {
 	to := metasrv.NodeID(0)
 	for other, node := range targets {
@@ -139,7 +139,7 @@ func (r *Risks) addUndropped(v state.View, down map[uint64]bool) error {
 	return nil
 }
 
-// awaitedNode returns a node that is down and has yet to drop a replica of a route, or 0.
+// awaitedNode returns a down node that still has to drop one of route's replicas, or 0.
 func awaitedNode(route *storagepb.RouteRecord, down map[uint64]bool) metasrv.NodeID {
 	for _, region := range route.GetRegions() {
 		for _, replica := range region.GetReplicas() {

@@ -12,14 +12,14 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// EarlierStorage returns the UUID of the storage that a lost replica is on. It returns "" if the
-// node can't come back with that storage.
+// EarlierStorage returns the UUID of the storage (data folder) that holds the lost replica r. It
+// returns "" if the node can't rejoin with that storage.
 func (c *Cluster) EarlierStorage(r *storagepb.ReplicaRecord) string {
 	return heartbeat.EarlierStorage(c.nodes[metasrv.NodeID(r.GetNodeId())].Record, r.GetStorageGeneration())
 }
 
-// awaitsStorage reports whether an in-sync replica of a region may soon be back with its storage.
-// Its node must have come back with another storage less than DownAfter ago.
+// awaitsStorage reports whether a lost in-sync replica of region may soon reappear. That is assumed
+// for DownAfter after its node restarted with a different storage (data folder).
 func (c *Cluster) awaitsStorage(region *storagepb.RegionRecord) bool {
 	for _, r := range region.GetReplicas() {
 		if !r.GetInSync() || c.Condition(r) != router.OtherStorage || c.EarlierStorage(r) == "" {
@@ -33,7 +33,8 @@ func (c *Cluster) awaitsStorage(region *storagepb.RegionRecord) bool {
 	return false
 }
 
-// LostReplicas returns how many replicas the routes have on an earlier storage of a node.
+// LostReplicas counts the replicas that the routes still place on a previous storage (data folder)
+// of the given node.
 func LostReplicas(ctx context.Context, view state.View, record *storagepb.NodeRecord) (uint32, error) {
 	if record.GetStorageGeneration() == 0 && len(record.GetEarlierStorages()) == 0 {
 		return 0, nil

@@ -10,37 +10,35 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// summaries has a summary of each route, for an Index.
+// summaries holds a compact summary of each table's route. An Index is built from it.
 type summaries struct {
 	tables *btree.Map[metasrv.TableID, summary]
-	// nodes has the nodes that have replicas.
+	// nodes holds the replica counts of each node that hosts replicas.
 	nodes map[metasrv.NodeID]*nodeReplicas
-	// hashes and seen are buffers for the nodes of one route.
+	// hashes and seen are scratch space for deduplicating the nodes of one route.
 	hashes []nodeHash
 	seen   hashSet
 }
 
-// nodeStorage is a node with one of its storages.
+// nodeStorage identifies a storage (data folder) by node id and storage generation.
 type nodeStorage struct{ node, generation uint64 }
 
-// summary describes the route of a table.
+// summary holds enough of a table's route to filter tables without decoding their routes.
 type summary struct {
-	// nodes has the hashes of the nodes that have replicas.
+	// nodes lists the hashed ids of the nodes that host the table's replicas.
 	nodes   []nodeHash
 	regions uint32
-	// minReplicas is the lowest number of replicas that a region has.
+	// minReplicas is the minimum replica count among the table's regions.
 	minReplicas int16
-	// settled says that each region is settled, and has as many replicas as the table wants. See
-	// router.Layout.
+	// settled reports that every region is fully replicated and in a steady state, as defined by
+	// router.Layout.Settled.
 	settled bool
 }
 
-// nodeHash is a short hash of a node id. If two nodes have the same hash, a search for one of them
-// also finds the tables of the other.
+// nodeHash is a 16-bit hash of a node id. Collisions only cause false positives in searches.
 type nodeHash uint16
 
-// hashOf returns the hash of a node. The hash mixes all bits, because ids may differ only in their
-// high bits.
+// hashOf hashes a node id. It mixes all bits, because ids may differ only in their high bits.
 func hashOf(node metasrv.NodeID) nodeHash {
 	const goldenRatio = 0x9e3779b97f4a7c15
 	return nodeHash(uint64(node) * goldenRatio >> 48)
@@ -59,7 +57,7 @@ func newSummaries() *summaries {
 	return &summaries{tables: &btree.Map[metasrv.TableID, summary]{}, nodes: map[metasrv.NodeID]*nodeReplicas{}}
 }
 
-// add adds the summary of a route. It ignores a route without a value.
+// add summarises route and counts its replicas. It does nothing if route.Value is nil.
 func (x *summaries) add(route router.StoredRoute) error {
 	if route.Value == nil {
 		return nil
@@ -92,7 +90,8 @@ func (x *summaries) remove(route router.StoredRoute) error {
 	return route.Layouts(func(l router.Layout) { x.count(&l, -1) })
 }
 
-// count adds the replicas of a region if times is 1, and removes them if times is -1.
+// count adds a region's replicas to the per-node counts if sign is 1, and subtracts them if sign is
+// -1.
 func (x *summaries) count(l *router.Layout, times int) {
 	for i, id := range l.Nodes {
 		n := x.nodes[id]
@@ -109,7 +108,7 @@ func (x *summaries) count(l *router.Layout, times int) {
 	}
 }
 
-// storages returns the storages that have replicas.
+// storages returns every datanode storage that holds at least one replica.
 func (x *summaries) storages() []nodeStorage {
 	all := make([]nodeStorage, 0, len(x.nodes))
 	for id, n := range x.nodes {
@@ -120,7 +119,7 @@ func (x *summaries) storages() []nodeStorage {
 	return all
 }
 
-// counts returns the number of replicas on each node, without what their tables reserve.
+// counts returns the replica and leader counts per node. It leaves Count.Reserved zero.
 func (x *summaries) counts() Counts {
 	counted := make(Counts, len(x.nodes))
 	for id, n := range x.nodes {
@@ -133,7 +132,8 @@ func (x *summaries) counts() Counts {
 	return counted
 }
 
-// nodeReplicas counts the replicas on a node. Most nodes have all of them on one storage.
+// nodeReplicas counts a node's region leaders, and its replicas per storage generation. Most nodes
+// have a single generation.
 type nodeReplicas struct {
 	leaders  int
 	storages []storageReplicas
@@ -144,7 +144,7 @@ type storageReplicas struct {
 	replicas   int
 }
 
-// add adds a number of replicas on a storage. The number may be negative.
+// add adjusts the count for the given storage generation by replicas, which may be negative.
 func (n *nodeReplicas) add(generation uint64, replicas int) {
 	for i := range n.storages {
 		if s := &n.storages[i]; s.generation == generation {

@@ -9,9 +9,8 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// failedToLead returns the unled regions whose nodes can't lead them, by the id of the replica that
-// should lead. Such a node has reported an error, or has taken too long. That time doubles with
-// each failure of the node.
+// failedToLead returns the elements of unled whose leader promotion has failed or timed out, keyed
+// by the leader's replica id. The timeout doubles with each failure of the node.
 func failedToLead(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now time.Time) map[metasrv.ReplicaID]heartbeat.UnledRegion {
 	found := map[metasrv.ReplicaID]heartbeat.UnledRegion{}
 	for _, u := range unled {
@@ -22,8 +21,9 @@ func failedToLead(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now time.
 	return found
 }
 
-// IgnoreFailoverTimeouts also marks replicas as absent or unable whose failover timeout has not
-// expired yet. The health status uses it. Nodes must be called first, and Tracker must be set.
+// IgnoreFailoverTimeouts adds replicas to c.Absent and c.Unable without waiting for the failover
+// timeouts, so that the health status shows problems early. Nodes must be called first, and Tracker
+// must be set.
 func (c *Cluster) IgnoreFailoverTimeouts() {
 	for _, a := range c.Tracker.Unopened() {
 		c.Absent[a.Replica] = a
@@ -35,17 +35,18 @@ func (c *Cluster) IgnoreFailoverTimeouts() {
 	}
 }
 
-// IsUnreporting reports whether the heartbeats of a node lack a report of its replicas.
+// IsUnreporting reports whether the given node sends heartbeats that omit its replica report.
 func (c *Cluster) IsUnreporting(node uint64) bool {
 	return c.Tracker != nil && IsUnreporting(c.nodes[metasrv.NodeID(node)], c.Tracker.Config())
 }
 
-// IsUnreporting reports whether the heartbeats of a node lack a report of its replicas.
+// IsUnreporting reports whether the node sends heartbeats, but has omitted its replica report for
+// at least cfg.SuspectAfter.
 func IsUnreporting(s heartbeat.NodeStatus, cfg heartbeat.Config) bool {
 	return s.Heard && s.Age < cfg.SuspectAfter && s.Unreported >= cfg.SuspectAfter
 }
 
-// IsUnable reports whether the node of a replica can't lead with the replica.
+// IsUnable reports whether the promotion of replica to region leader has failed or timed out.
 func (c *Cluster) IsUnable(replica *storagepb.ReplicaRecord) bool {
 	_, is := c.Unable[metasrv.ReplicaID(replica.GetReplicaId())]
 	return is

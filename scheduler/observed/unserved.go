@@ -8,28 +8,28 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// Unserved counts regions that can't be written, and regions that lack replicas.
+// Unserved counts unwritable and under-replicated regions.
 type Unserved struct {
-	// Regions is the number of regions that can't be written, and for which failover has no other
-	// node now. Lost counts the regions among them that no node can serve with all rows.
+	// Regions is the number of unwritable regions that can't currently fail over. Lost is how many
+	// of them have no complete replica left.
 	Regions, Lost uint64
-	// Short is the number of other regions with fewer complete replicas on working nodes than their
-	// table wants. Fewest is the lowest number of complete replicas that any region has. It is -1
-	// before the first region.
+	// Short is the number of under-replicated regions that are not counted in Regions. Fewest is
+	// the minimum number of available in-sync replicas of any region, or -1 if no region was added.
 	Short  uint64
 	Fewest int
-	// ForLost, ForWaiting and ForShort have the steps that help the lost regions, the other regions
-	// that can't be written, and the short ones.
+	// ForLost, ForWaiting and ForShort hold the suggested operator actions for lost, otherwise
+	// unwritable, and under-replicated regions, respectively.
 	ForLost, ForWaiting, ForShort remedies
 
 	cluster *Cluster
 	// paused is true if failover is paused.
 	paused bool
-	// conditions caches the condition of the replicas on each storage.
+	// conditions caches Cluster.Condition by node and storage generation.
 	conditions map[nodeStorage]router.Condition
 }
 
-// Unserved returns a new count without any tables. paused says that failover is paused.
+// Unserved returns an empty counter of unwritable and under-replicated regions. paused reports
+// whether failover is paused.
 func (c *Cluster) Unserved(paused bool) *Unserved {
 	return &Unserved{
 		Fewest: -1, ForLost: remedies{}, ForWaiting: remedies{}, ForShort: remedies{},
@@ -65,12 +65,12 @@ func (u *Unserved) Add(route *storagepb.RouteRecord) {
 	}
 }
 
-// AddRest lowers Fewest for the tables that Index.Doubtful has left out. The argument comes from
-// Index.Totals, which also counts the doubtful tables. These tables can't make Fewest too low,
-// because Add counts at most the same number of replicas for them.
+// AddRest updates Fewest for the healthy tables that Index.Doubtful skipped. Pass the minimum
+// replica count from Index.Totals. That minimum also covers the tables passed to Add, which is
+// harmless because Add never counts more replicas.
 func (u *Unserved) AddRest(fewest int) { u.Fewest = minKnown(u.Fewest, fewest) }
 
-// minKnown returns the lower of two numbers of replicas. -1 stands for no number.
+// minKnown returns the smaller of a and b, ignoring a value of -1 (unknown).
 func minKnown(a, b int) int {
 	if a < 0 || b < 0 {
 		return max(a, b)
@@ -90,20 +90,20 @@ func (u *Unserved) completeReplicas(region *storagepb.RegionRecord) int {
 	return n
 }
 
-// serves reports whether a replica may serve its region as the leader.
+// serves reports whether replica is available, so that it could act as the region leader.
 func (u *Unserved) serves(replica *storagepb.ReplicaRecord) bool {
 	return !u.isAbsentOrUnable(replica) && u.condition(replica).MayLead()
 }
 
-// hasSuccessor reports whether failover can give a region to another replica now.
+// hasSuccessor reports whether region could fail over to another replica now.
 func (u *Unserved) hasSuccessor(route *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
-	// Only reachable replicas are elected. This check is much cheaper than the succession, and it
-	// is enough when whole zones are down.
+	// Check for a reachable replica first, because that is much cheaper than Succession and rules
+	// out most regions when whole zones are down.
 	reachable := func(r *storagepb.ReplicaRecord) bool { return u.condition(r) == router.Reachable }
 	return !u.paused && !router.Waits(region) && slices.ContainsFunc(region.GetReplicas(), reachable) && len(u.cluster.Succession(route, region).Candidates) > 0
 }
 
-// condition returns the condition of a replica. It caches the result for each storage.
+// condition is like Cluster.Condition, but caches the result by node and storage generation.
 func (u *Unserved) condition(replica *storagepb.ReplicaRecord) router.Condition {
 	if u.isAbsentOrUnable(replica) {
 		return u.cluster.Condition(replica)
@@ -117,7 +117,8 @@ func (u *Unserved) condition(replica *storagepb.ReplicaRecord) router.Condition 
 	return c
 }
 
-// isAbsentOrUnable reports whether a node lacks this replica, or can't lead with it.
+// isAbsentOrUnable reports whether replica is missing on its node or has failed to become the
+// leader.
 func (u *Unserved) isAbsentOrUnable(replica *storagepb.ReplicaRecord) bool {
 	return u.cluster.IsAbsent(replica) || u.cluster.IsUnable(replica)
 }

@@ -14,16 +14,18 @@ import (
 type Violation struct {
 	Rule    string
 	Regions uint64
-	// Region is one of the regions, and Table is its table. Obstacle says why Region can't follow
-	// the rule. It is "" if all regions can.
+	// Region and Table identify one violating region. Obstacle explains why that region can't
+	// satisfy the rule. It is "" if all violations can be fixed.
 	Region   metasrv.RegionID
 	Table    metasrv.TableName
 	Obstacle string
 }
 
-// Violations returns a Violation for each rule, at the same position. It reads the routes of the
-// PUBLIC tables that have a rule. Silent nodes are a problem of their own, so a region doesn't
-// count if its leader waits for one. Neither does a region with a replica on a removed node.
+// Violations returns one Violation per rule, in the order of rules. It reads the routes of all
+// PUBLIC tables to which a rule applies.
+//
+// Node failures are reported separately. It therefore skips regions with a replica on a removed
+// node, and leaders that are misplaced only because a node is unresponsive.
 func (x *Index) Violations(ctx context.Context, nodes []scheduler.NodeLoad, rules placement.Rules) ([]Violation, error) {
 	if len(rules) == 0 {
 		return nil, nil

@@ -11,13 +11,13 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// violationScan checks regions against their rules.
+// violationScan is the state of one scan for regions that violate their placement rules.
 type violationScan struct {
 	nodes     []scheduler.NodeLoad
 	positions map[uint64]int
 	cluster   *placement.Cluster
 	found     []Violation
-	// route and region are reused.
+	// route and region are scratch space, reused to avoid allocations.
 	route  storagepb.RouteRecord
 	region placement.Region
 }
@@ -26,7 +26,8 @@ func (s *violationScan) addTable(name metasrv.TableName, stored router.StoredRou
 	if err := stored.Decode(&s.route); err != nil {
 		return err
 	}
-	// Within a table, only the number of replicas changes the obstacle of a rule.
+	// Remember the replica count at which each rule was last checked, because Obstacle depends on
+	// nothing else within a table.
 	checked := make([]int, len(s.found))
 	for _, region := range s.route.GetRegions() {
 		if !s.locate(region) {
@@ -50,7 +51,8 @@ func (s *violationScan) addTable(name metasrv.TableName, stored router.StoredRou
 	return nil
 }
 
-// locate sets the replicas of s.region. It returns false if one of their nodes isn't registered.
+// locate fills s.region.Replicas with the node indexes of region's replicas, leader first. It
+// returns false if any of the nodes isn't registered.
 func (s *violationScan) locate(region *storagepb.RegionRecord) bool {
 	replicas := s.region.Replicas[:0]
 	for _, r := range region.GetReplicas() {
@@ -66,8 +68,8 @@ func (s *violationScan) locate(region *storagepb.RegionRecord) bool {
 	return true
 }
 
-// awaitsLeader reports whether a region has no leader, or whether all of its replicas that a rule
-// lets lead are on silent nodes.
+// awaitsLeader reports whether a failure explains region's violation of a leader rule. That is the
+// case if region has no leader, or if all replicas that match the rule are on unresponsive nodes.
 func (s *violationScan) awaitsLeader(region *storagepb.RegionRecord, rule int) bool {
 	fits := func(i int) bool { return s.cluster.Fits(rule, i) }
 	serves := func(i int) bool { return fits(i) && s.nodes[i].State == metasrvpb.NodeState_NODE_STATE_LIVE }

@@ -1,5 +1,5 @@
-// Package pause ends a pause of the scheduler on time, even if the clock was wrong when it began.
-// The policies obey a pause by themselves: see decision.Settings.Paused.
+// Package pause resumes a paused scheduler when the pause expires, even if the wall clock was wrong
+// when it began. It doesn't enforce the pause: each policy checks decision.Settings.Paused.
 package pause
 
 import (
@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// period is the time between two checks of the pause.
+	// period is the interval between checks for an expired pause.
 	period = 5 * time.Second
-	// maxClockSkew is by how much the clocks of members may differ without a correction.
+	// maxClockSkew is the clock error that is tolerated before a pause's end time is corrected.
 	maxClockSkew = time.Minute
 )
 
-// Run corrects the pause in the settings until ctx ends.
+// Run removes an expired scheduler pause and corrects a wrong end time, until ctx is cancelled.
 func Run(ctx context.Context, t *control.Term) {
 	for control.Pause(ctx, period) {
 		set, err := decision.SettingsOf(t.View())
@@ -35,11 +35,11 @@ func Run(ctx context.Context, t *control.Term) {
 	}
 }
 
-// correction returns the command that removes a pause whose time is over, or that gives a pause its
-// real end. It returns nil if there is nothing to do.
+// correction returns the command that removes an expired pause or corrects its end time, or nil if
+// neither is needed.
 //
-// Leader time doesn't depend on wall clocks, but stands still while there is no metasrv leader. So
-// a pause has lasted for the longer of both times.
+// It takes the larger of the elapsed wall time and the elapsed leader time. Wall clocks can be
+// wrong, and leader time stops while there is no metasrv leader.
 func correction(set decision.Settings, now time.Time, leaderNow state.LeaderTime) *storagepb.ConfigureScheduler {
 	p := set.GetPause()
 	if p.GetDurationMs() == 0 {

@@ -2,7 +2,7 @@ package placement
 
 import "slices"
 
-// Change is a change of a region. Add, Move and Lead return one.
+// Change is a proposed change to a region's placement. Create it with Add, Move or Lead.
 type Change struct {
 	from, to int
 	leads    bool
@@ -10,17 +10,18 @@ type Change struct {
 
 const none = -1
 
-// Add returns the change that adds a replica on a node. The first replica of a region leads.
+// Add returns the Change that adds a replica on the given node. A region's first replica becomes
+// its leader.
 func Add(to int) Change { return Change{from: none, to: to} }
 
 // Move returns the change that moves a replica to another node. A leader replica remains the
 // leader.
 func Move(from, to int) Change { return Change{from: from, to: to} }
 
-// Lead returns the change that lets a node lead.
+// Lead returns the Change that transfers the region's leadership to the given node.
 func Lead(to int) Change { return Change{from: none, to: to, leads: true} }
 
-// appendResult appends the replicas of a region after the change to a list.
+// appendResult appends replicas to the empty buffer list, and applies ch to that copy.
 func (ch Change) appendResult(list, replicas []int) []int {
 	list = append(list, replicas...)
 	i := slices.Index(list, ch.from)
@@ -36,23 +37,22 @@ func (ch Change) appendResult(list, replicas []int) []int {
 	return list
 }
 
-// Effect is the effect of a change on the constraints of a region.
+// Effect lists the constraints that a Change would violate or fix.
 type Effect struct {
-	// Violates has the constraints that the change violates, or violates by more replicas than
-	// before. A change without any is always allowed.
+	// Violates is the set of constraints that the change newly violates or makes worse. If it is
+	// empty, the change is always allowed.
 	Violates Constraints
-	// Corrects has the constraints that fewer replicas violate afterwards.
+	// Corrects is the set of constraints whose violations the change reduces.
 	Corrects Constraints
 }
 
-// Allowed reports whether metasrv may make the change when it is optional. It may violate only
-// failure domains, and only to fix a more important constraint.
+// Allowed reports whether the effect is acceptable for an optional change, such as load balancing.
+// The change may violate only failure domains, and only to fix a more important constraint.
 func (v Effect) Allowed() bool {
 	return v.Violates == 0 || v.Violates&^Domains == 0 && v.Corrects > v.Violates
 }
 
-// record marks a constraint as violated or corrected, by the numbers of replicas that violate it
-// before and after a change.
+// record adds c to Violates if the number of violating replicas rises, and to Corrects if it falls.
 func (v *Effect) record(c Constraints, before, after int) {
 	switch {
 	case after > before:
@@ -62,10 +62,10 @@ func (v *Effect) record(c Constraints, before, after int) {
 	}
 }
 
-// Check says whether a node may get or lead a replica of a region.
+// Check returns the constraints that applying ch to r would violate or fix.
 //
-// Each rule is checked separately. So changes without violations can't move a region for ever
-// between rules that contradict each other.
+// Each rule is checked separately, so fixing one rule can't offset breaking another. This keeps
+// contradictory rules from moving a region back and forth.
 func (c *Cluster) Check(r *Region, ch Change) (v Effect) {
 	var buf [8]int
 	after := ch.appendResult(buf[:0], r.Replicas)
@@ -86,12 +86,12 @@ func (c *Cluster) Check(r *Region, ch Change) (v Effect) {
 		return v
 	}
 	if c.forbiddingRule(r.Rules, ch.to) >= 0 {
-		v.Violates |= LabelRules // also if the replica leaves another forbidden node
+		v.Violates |= LabelRules // even if the source node is forbidden too
 	}
 	for k, l := range c.domains {
 		before, then := len(r.Replicas)-l.distinct(r.Replicas), len(after)-l.distinct(after)
 		if v.record(domainConstraints[k], before, then); then < before {
-			break // another zone is worth more than racks, and another rack more than hosts
+			break // a gain at this level outweighs any loss at the smaller levels
 		}
 	}
 	v.Violates |= to.checkDisk(r.Size) | to.checkThroughput(r)
@@ -120,8 +120,8 @@ func (n *Node) checkDisk(size float64) Constraints {
 	return 0
 }
 
-// checkThroughput checks the capacity of a node only if the node or the region has a reservation.
-// Otherwise the load is a matter of balance.
+// checkThroughput returns the capacity constraints that a replica of r would violate on n. They
+// apply only if n or r has a reservation; other overload is left to load balancing.
 func (n *Node) checkThroughput(r *Region) Constraints {
 	need := r.Reserved.Max(r.Load)
 	exceeds := func(capacity, reserved, used, need float64) bool {
@@ -137,7 +137,8 @@ func (n *Node) checkThroughput(r *Region) Constraints {
 	return 0
 }
 
-// misplaced returns how many replicas are on nodes without the labels that the rule asks for.
+// misplaced counts the replicas on nodes whose labels don't match r. For a leader rule, it checks
+// only the leader.
 func (r *rule) misplaced(replicas []int) (count int) {
 	if r.Leaders {
 		replicas = replicas[:min(1, len(replicas))]
@@ -150,8 +151,8 @@ func (r *rule) misplaced(replicas []int) (count int) {
 	return count
 }
 
-// spreadViolations returns how many replicas share the value of the label over which a rule spreads
-// them. A replica counts only if there is another value for it.
+// spreadViolations counts the replicas that duplicate a value of the rule's Spread label, although
+// an unused value is available.
 func (c *Cluster) spreadViolations(r *Region, rule int, replicas []int) int {
 	spread := c.rules[rule].spread
 	if spread == nil {

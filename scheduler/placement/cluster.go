@@ -8,87 +8,96 @@ import (
 // Throughput is a rate of reads and writes, in capacity units per second.
 type Throughput struct{ RCUs, WCUs float64 }
 
-// Plus returns t + times × more.
+// Plus returns t + factor × other.
 func (t Throughput) Plus(times float64, more Throughput) Throughput {
 	return Throughput{t.RCUs + times*more.RCUs, t.WCUs + times*more.WCUs}
 }
 
-// Max returns the higher reads and the higher writes of two throughputs.
+// Max returns the component-wise maximum of t and other.
 func (t Throughput) Max(other Throughput) Throughput {
 	return Throughput{max(t.RCUs, other.RCUs), max(t.WCUs, other.WCUs)}
 }
 
 // Node is a datanode.
 type Node struct {
-	// Labels are what placement rules ask for. The labels zone, rack and host are failure domains.
+	// Labels are the node's labels, which placement rules match against. The labels zone, rack and
+	// host define failure domains.
 	Labels map[string]string
-	// Available says that the node could get replicas now. A region needn't use the failure domains
-	// of unavailable nodes.
+	// Available reports whether the node can accept replicas now. Regions are not required to
+	// spread to failure domains without an available node.
 	Available bool
-	// Draining says that the node is drained, or being drained.
+	// Draining reports whether the node is draining or drained.
 	Draining bool
 	// Disk is the size of the node's disk, or 0 if it is unknown. DiskUsed has the same unit.
 	Disk, DiskUsed float64
-	// Capacity is what the node can serve, or 0 if it is unknown. Reserved is what tables have
-	// reserved on the node. Used is the load, in which reservations count even if they are idle.
+	// Capacity is the node's maximum throughput, or 0 if unknown. Reserved is the throughput that
+	// tables have reserved on it. Used is the current load, counting reserved throughput as used
+	// even when idle.
 	Capacity, Reserved, Used Throughput
 }
 
-// Overbooked reports whether more is reserved on the node than it can serve.
+// Overbooked reports whether the node's reserved throughput exceeds its capacity.
 func (n *Node) Overbooked() bool { return n.overbookedBy(n.Reserved) }
 
-// overbookedBy reports whether a reservation contributes to overbooking the node.
+// overbookedBy reports whether n's reservations exceed its capacity in a dimension (reads or
+// writes) that r uses.
 func (n *Node) overbookedBy(r Throughput) bool {
 	return r.RCUs > 0 && n.Capacity.RCUs > 0 && n.Reserved.RCUs > n.Capacity.RCUs ||
 		r.WCUs > 0 && n.Capacity.WCUs > 0 && n.Reserved.WCUs > n.Capacity.WCUs
 }
 
-// knowsCapacityFor reports whether the node states its capacity for each kind of throughput in r.
+// knowsCapacityFor reports whether n's capacity is known for each dimension (reads or writes) that
+// r uses.
 func (n *Node) knowsCapacityFor(r Throughput) bool {
 	return (r.RCUs == 0 || n.Capacity.RCUs > 0) && (r.WCUs == 0 || n.Capacity.WCUs > 0)
 }
 
-// Region is a region with its replicas. Nodes and rules are named by their positions in a Cluster.
+// Region describes a region's placement. It references nodes and rules by their indexes in a
+// Cluster.
 type Region struct {
-	// Rules are the rules that apply to the region.
+	// Rules lists the indexes of the placement rules that apply to the region.
 	Rules []int
-	// Replicas are the nodes with a replica. The first one leads.
+	// Replicas lists the indexes of the nodes that host a replica, leader first.
 	Replicas []int
 	// Size is the size of a replica, in the unit of Node.Disk.
 	Size float64
-	// Reserved is what each replica reserves. Load is the load of the replica that is placed.
+	// Reserved is the throughput that each replica reserves. Load is the load of the replica being
+	// added or moved.
 	Reserved, Load Throughput
 }
 
-// Cluster has nodes and placement rules. Any number of goroutines may use it while Nodes doesn't
-// change.
+// Cluster checks placements against a set of nodes and rules. It is safe for concurrent use as long
+// as Nodes is not modified.
 type Cluster struct {
-	// Nodes are the nodes. The caller may change their disks and throughputs between two calls.
+	// Nodes lists the datanodes. The caller may update their disk and throughput fields between
+	// method calls.
 	Nodes []Node
 
 	rules []rule
-	// domains has the zones, the racks and the hosts. It is empty if no node has such a label.
+	// domains maps the nodes to zones, racks and hosts, in that order. It is empty if no node has
+	// any of these labels.
 	domains []level
 
 	mu sync.Mutex
-	// options has the results of spreadOptionsOf, by the rules of a region.
+	// options caches the results of spreadOptionsOf, keyed by the encoded rule indexes.
 	options map[string]*spreadOptions
 }
 
-// rule is a Rule, evaluated for each node.
+// rule is a Rule with its label matches precomputed for each node.
 type rule struct {
 	*Rule
-	// fit says for each node whether it has the labels that the rule asks for.
+	// fit reports, by node index, whether the node's labels match the rule.
 	fit []bool
-	// spread has each node's value of the label Spread. It is nil if the rule has no such label.
+	// spread groups the nodes by their value of the Rule.Spread label. It is nil if the rule
+	// doesn't spread replicas.
 	spread level
 }
 
-// level is one level of failure domains, such as racks. It has the domain number of each node. The
-// numbers are below twice the number of nodes.
+// level maps each node index to a failure domain id at one level, such as racks. Ids are less than
+// twice the number of nodes.
 type level []int
 
-// New returns a cluster. It doesn't copy the slices.
+// New returns a Cluster for the given nodes and rules. It retains both slices.
 func New(nodes []Node, rules []Rule) *Cluster {
 	c := &Cluster{Nodes: nodes, rules: make([]rule, len(rules))}
 	for i := range rules {
@@ -114,18 +123,19 @@ func New(nodes []Node, rules []Rule) *Cluster {
 	return c
 }
 
-// domain is the value of a label, or a zone with a rack and a host.
+// domain identifies a failure domain by label values: either a single value, or the path zone,
+// rack, host.
 type domain [3]string
 
-// domainLabels has the label of each level in Cluster.domains, and domainConstraints its
-// constraint.
+// domainLabels and domainConstraints hold the label name and the constraint for each level of
+// Cluster.domains.
 var (
 	domainLabels      = [...]string{"zone", "rack", "host"}
 	domainConstraints = [...]Constraints{Zones, Racks, Hosts}
 )
 
-// level numbers the domains of the nodes. A node shares a domain with no other node if alone says
-// so. alone may be nil.
+// level assigns each node the id of the failure domain that domainOf returns for its labels. If the
+// optional isUnlabelled returns true, the node gets a unique id instead.
 func (c *Cluster) level(of func(labels map[string]string) domain, alone func(domain) bool) level {
 	known, all := map[domain]int{}, make(level, len(c.Nodes))
 	for i := range c.Nodes {
@@ -144,7 +154,7 @@ func (c *Cluster) level(of func(labels map[string]string) domain, alone func(dom
 	return all
 }
 
-// distinct returns how many domains some nodes are in.
+// distinct returns the number of distinct failure domains among the given nodes.
 func (l level) distinct(nodes []int) int {
 	count := len(nodes)
 	for i, n := range nodes {
@@ -158,12 +168,12 @@ func (l level) distinct(nodes []int) int {
 	return count
 }
 
-// Levels returns what the replicas of a region are spread over, the most important first: the
-// labels of its rules, then zones, racks and hosts. Each level has a number for each node, which is
-// below twice the number of nodes. The caller must not change the lists.
+// Levels returns the failure domain levels for a region with the given rules, most important first:
+// the rules' Spread labels, then zones, racks and hosts. Each level maps a node index to a domain
+// id, which is less than twice the number of nodes. The caller must not modify the slices.
 //
-// All nodes without a zone, or without the label of a rule, share one number. A node without a rack
-// or a host shares it with no other node.
+// Nodes without a zone or Spread label share one id. Nodes without a rack or host label each get a
+// unique id.
 func (c *Cluster) Levels(rules []int) (levels [][]int) {
 	for _, i := range rules {
 		if spread := c.rules[i].spread; spread != nil {
@@ -176,13 +186,13 @@ func (c *Cluster) Levels(rules []int) (levels [][]int) {
 	return levels
 }
 
-// spreadOptions says how far the replicas of a region can be spread, on the available nodes that
-// its rules allow.
+// spreadOptions counts the failure domains that a region could use, considering only available
+// nodes that its rules allow.
 type spreadOptions struct {
-	// domains has the numbers of zones, racks and hosts. Only nodes with the label count. So
-	// replicas don't crowd onto a node whose labels were forgotten.
+	// domains holds the number of usable zones, racks and hosts. Unlabelled nodes are not counted,
+	// so that a missing label doesn't attract replicas.
 	domains [len(domainLabels)]int
-	// values has the number of values for each rule of the cluster that spreads the region.
+	// values holds the number of usable values of each rule's Spread label, by rule index.
 	values []int
 }
 
@@ -213,8 +223,8 @@ func (c *Cluster) spreadOptionsOf(rules []int) *spreadOptions {
 	return found
 }
 
-// countDomains returns the number of domains with an available node that some rules allow. Unless
-// label is "", the node must have the label.
+// countDomains counts the failure domains in l that contain an available node allowed by rules. If
+// label is not "", only nodes with that label count.
 func (c *Cluster) countDomains(l level, rules []int, label string) int {
 	seen := map[int]bool{}
 	for i := range c.Nodes {
@@ -225,7 +235,7 @@ func (c *Cluster) countDomains(l level, rules []int, label string) int {
 	return len(seen)
 }
 
-// forbiddingRule returns the first of some rules that allows no replica on a node, or -1.
+// forbiddingRule returns the first element of rules that forbids replicas on the given node, or -1.
 func (c *Cluster) forbiddingRule(rules []int, node int) int {
 	for _, i := range rules {
 		if r := &c.rules[i]; !r.Leaders && !r.fit[node] {

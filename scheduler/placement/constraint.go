@@ -2,13 +2,14 @@ package placement
 
 import "strings"
 
-// Constraints is a bit set of constraints. Higher bits are more important. So a caller that must
-// violate constraints chooses the numerically smallest set.
+// Constraints is a bit set of placement constraints. Higher bits are more important, so the
+// numerically smaller of two sets of violations is less severe.
 type Constraints uint16
 
 // The constraints, from the least important to the most important.
 const (
-	// Hosts, Racks and Zones ask that the replicas of a region use as many of them as possible.
+	// Hosts, Racks and Zones require a region's replicas to span as many hosts, racks and zones as
+	// possible.
 	Hosts Constraints = 1 << iota
 	Racks
 	Zones
@@ -16,27 +17,28 @@ const (
 	LeaderRules
 	// SpreadRules are the placement rules that spread replicas over the values of a label.
 	SpreadRules
-	// KnownCapacity asks that the node of a replica with a reservation reports its capacity.
+	// KnownCapacity requires a replica that reserves throughput to be on a node of known capacity.
 	KnownCapacity
-	// Reservations asks that no load takes the throughput that tables have reserved.
+	// Reservations requires a node to have enough capacity for its load and its reserved
+	// throughput.
 	Reservations
-	// DiskHeadroom asks that a disk is at most NearlyFull.
+	// DiskHeadroom requires a node's disk usage to be at most NearlyFull.
 	DiskHeadroom
 	// LabelRules are the placement rules that require or forbid labels for all replicas.
 	LabelRules
-	// DiskSpace asks that a disk is less than Full.
+	// DiskSpace requires a node's disk usage to be below Full.
 	DiskSpace
-	// NoDrain asks that a node is neither drained nor being drained.
+	// NoDrain requires a node to be neither draining nor drained.
 	NoDrain
 )
 
 const (
-	// Domains are the failure domains.
+	// Domains is the set of all failure domain constraints.
 	Domains = Hosts | Racks | Zones
-	// AllRules are the placement rules.
+	// AllRules is the set of all constraints that come from placement rules.
 	AllRules = LeaderRules | SpreadRules | LabelRules
-	// Hard are the constraints that no new replica violates. LabelRules may be violated only for
-	// the second copy of a region.
+	// Hard is the set of constraints that a new replica must not violate. As an exception,
+	// LabelRules may be violated to repair a region that has only one replica left.
 	Hard = LabelRules | DiskSpace | NoDrain
 )
 
@@ -46,8 +48,8 @@ const (
 	Full       = 0.98
 )
 
-// Has reports whether the set has any of some constraints.
-func (c Constraints) Has(some Constraints) bool { return c&some != 0 }
+// Has reports whether c contains any constraint in mask.
+func (c Constraints) Has(mask Constraints) bool { return c&mask != 0 }
 
 var violationTexts = [...]string{
 	"two replicas would share a host", "two replicas would share a rack", "two replicas would share a zone",
@@ -56,7 +58,7 @@ var violationTexts = [...]string{
 	"a placement rule forbids it", "its disk would be full", "it is drained, or being drained",
 }
 
-// String explains why a node violates the constraints. The most important one comes first.
+// String describes each constraint in c as a violation, most important first.
 func (c Constraints) String() string {
 	var texts []string
 	for i := len(violationTexts) - 1; i >= 0; i-- {

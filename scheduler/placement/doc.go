@@ -1,6 +1,6 @@
-// Package placement says whether a datanode may get or lead a replica. New tables, drains, repairs
-// and failover ask Cluster.Check. So does each decision of a policy when it begins.
+// Package placement checks whether a datanode may host a replica or lead a region. Table creation,
+// drains, repairs, failover and scheduler decisions all call Cluster.Check.
 //
-// The package knows placement rules, failure domains, disks, reservations and drains. It refuses to
-// choose among the nodes that are allowed, and knows neither the state nor a clock.
+// The checks cover placement rules, failure domains, disk space, reservations and drains. The
+// package doesn't choose among the allowed nodes, and reads neither the state nor a clock.
 package placement

@@ -9,20 +9,21 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Rule says where replicas or region leaders should be, by the labels of nodes.
+// Rule is a placement rule: it restricts replicas or region leaders to nodes with matching labels.
 type Rule struct {
 	// Name identifies the rule in messages.
 	Name string
-	// Leaders limits the rule to region leaders. They can't be spread.
+	// Leaders makes the rule apply only to region leaders. Spread is ignored if Leaders is set.
 	Leaders bool
-	// Require has the labels that the nodes must have, and Forbid those that they must not have.
+	// Require holds the labels that a node must have, and Forbid holds the labels that it must not
+	// have.
 	Require, Forbid map[string]string
-	// Spread is a label. The replicas of each region should be on nodes with different values of
-	// it.
+	// Spread is the name of a node label whose value should differ between the replicas of a
+	// region.
 	Spread string
 }
 
-// Fits reports whether a node has the labels that the rule asks for.
+// Fits reports whether labels satisfy r.Require and r.Forbid.
 func (r *Rule) Fits(labels map[string]string) bool {
 	for label, value := range r.Require {
 		if labels[label] != value {
@@ -37,7 +38,7 @@ func (r *Rule) Fits(labels map[string]string) bool {
 	return true
 }
 
-// Asks describes the labels that the rule asks for, such as "zone=a, not host=h".
+// Asks formats the rule's label conditions, such as "zone=a, not host=h".
 func (r *Rule) Asks() string {
 	var labels []string
 	for _, label := range slices.Sorted(maps.Keys(r.Require)) {
@@ -49,10 +50,10 @@ func (r *Rule) Asks() string {
 	return strings.Join(labels, ", ")
 }
 
-// Rules are the placement rules in the settings of the scheduler.
+// Rules is the list of placement rules as stored in the scheduler settings.
 type Rules []*metasrvpb.PlacementRule
 
-// All returns all rules, at the same positions.
+// All converts every element of r to a Rule, keeping the order.
 func (r Rules) All() (all []Rule) {
 	for _, rule := range r {
 		all = append(all, ruleOf(rule))
@@ -61,14 +62,14 @@ func (r Rules) All() (all []Rule) {
 }
 
 // Of returns the rules that apply to the regions of a table.
-func (r Rules) Of(table metasrv.TableName) (some []Rule) {
+func (r Rules) Of(table metasrv.TableName) (matching []Rule) {
 	for _, i := range r.Positions(table) {
-		some = append(some, ruleOf(r[i]))
+		matching = append(matching, ruleOf(r[i]))
 	}
-	return some
+	return matching
 }
 
-// Positions returns the positions of the rules that apply to the regions of a table.
+// Positions returns the indexes of the rules that apply to the given table.
 func (r Rules) Positions(table metasrv.TableName) (positions []int) {
 	covers := func(wanted, name string) bool { return wanted == "" || wanted == name }
 	for i, rule := range r {

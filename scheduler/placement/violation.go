@@ -2,8 +2,8 @@ package placement
 
 import "fmt"
 
-// Violated returns the rules, failure domains and reservations that a region violates where it is.
-// A region needn't use more failure domains than the available nodes have.
+// Violated returns the rule, failure domain and reservation constraints that r's current placement
+// violates. Sharing a failure domain is a violation only if another domain is available.
 func (c *Cluster) Violated(r *Region) (violated Constraints) {
 	for _, i := range r.Rules {
 		violated |= c.ViolatedRule(r, i)
@@ -39,11 +39,11 @@ func (c *Cluster) ViolatedRule(r *Region, rule int) (violated Constraints) {
 	return violated
 }
 
-// Fits reports whether a node has the labels that a rule asks for.
+// Fits reports whether the given node's labels match the given rule. Both arguments are indexes.
 func (c *Cluster) Fits(rule, node int) bool { return c.rules[rule].fit[node] }
 
-// Obstacle returns why a region can't follow one of its rules on the available nodes, as a message.
-// It returns "" if there are enough nodes with the right labels.
+// Obstacle returns a message that explains why r can't satisfy the given rule on the available
+// nodes. It returns "" if enough nodes have matching labels.
 func (c *Cluster) Obstacle(r *Region, rule int) string {
 	own := &c.rules[rule]
 	fitting, needed := 0, len(r.Replicas)

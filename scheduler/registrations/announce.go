@@ -13,21 +13,22 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// A replica knows the addresses of the other replicas from the configuration of its region, which
-// it gets when the conf_version rises. So Announce raises the conf_version of each region of a
-// datanode that has a new address. The heartbeat then tells the replicas, also those that are down
-// at the moment. The node's record says that this is due, so the next metasrv leader does it again
-// if this one doesn't finish.
+// Replicas learn their peers' addresses from the region configuration, which is resent only when
+// its conf_version rises. After a datanode changes its address, Announce therefore increments the
+// conf_version of its regions. Heartbeat responses deliver the update, even to replicas that are
+// currently down. The pending announcement is stored in the node's record, so a new metasrv leader
+// can finish it.
 
 const (
-	// announcePeriod is the time between two searches for new addresses.
+	// announcePeriod is the polling interval for changed datanode addresses.
 	announcePeriod = 500 * time.Millisecond
-	// announcePause is the pause after a command of the maximum size. Each change costs each
-	// replica a write.
+	// announcePause is the delay after each full batch of region changes. It throttles the disk
+	// writes that the changes cause on every replica.
 	announcePause = 100 * time.Millisecond
 )
 
-// Announce tells the replicas of regions the new addresses of their datanodes, until ctx ends.
+// Announce propagates each changed datanode address to the replicas of that datanode's regions,
+// until ctx is cancelled.
 func Announce(ctx context.Context, t *control.Term) {
 	var checked uint64 // the latest revision without unannounced addresses
 	for control.Pause(ctx, announcePeriod) {
@@ -49,7 +50,8 @@ func Announce(ctx context.Context, t *control.Term) {
 	}
 }
 
-// announce raises the conf_version of the regions of some nodes, and records that it has.
+// announce increments the conf_version of the regions on the given nodes, and then marks the nodes'
+// addresses as announced.
 func announce(ctx context.Context, t *control.Term, records []*storagepb.NodeRecord) error {
 	index, err := t.Placed.Index(ctx)
 	if err != nil {
@@ -85,9 +87,11 @@ func announce(ctx context.Context, t *control.Term, records []*storagepb.NodeRec
 	return t.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIRM_ADDRESSES, confirm)
 }
 
-// mayHaveStaleAddress reports whether the replicas of a region may have an earlier address of one
-// of the nodes. Most nodes of earlier releases never had another address. So they count only if
-// their replica is out of sync. Otherwise an upgrade would change all regions.
+// mayHaveStaleAddress reports whether region's replicas may hold an outdated address for a node in
+// states.
+//
+// For a node registered by an older release, it is unknown whether the address changed. Such a node
+// counts only if its replica is out of sync, so that an upgrade doesn't change every region.
 func mayHaveStaleAddress(region *storagepb.RegionRecord, states map[uint64]storagepb.AddressState) bool {
 	return len(region.GetReplicas()) > 1 && slices.ContainsFunc(region.GetReplicas(), func(r *storagepb.ReplicaRecord) bool {
 		s, concerned := states[r.GetNodeId()]
@@ -102,9 +106,12 @@ func announcement(region *storagepb.RegionRecord) *storagepb.RegionChange {
 	}
 }
 
-// raiseConfVersions executes changes. If a region has changed meanwhile, it repeats the change: a
-// region leader learns the outcome of its own request without the addresses. Other refusals do no
-// harm. The region is gone then, or it waits after a restore and gets a new configuration anyway.
+// raiseConfVersions proposes changes in batches. It retries a change that conflicts with a
+// concurrent region change, because a leader that requested that change receives no addresses in
+// the response.
+//
+// Other rejections are ignored: the region was dropped, or it awaits reconciliation after a restore
+// and will get a new configuration anyway.
 func raiseConfVersions(ctx context.Context, t *control.Term, changes []*storagepb.RegionChange) error {
 	for len(changes) > 0 {
 		n := min(len(changes), router.MaxRegionChanges)

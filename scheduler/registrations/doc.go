@@ -1,7 +1,8 @@
-// Package registrations has the loops that follow the registrations of nodes.
+// Package registrations contains the background loops that maintain node registrations.
 //
-// Some processes choose a new id at each start, and so leave a registration behind each time.
-// Forget removes them when they have been silent for long. It keeps nodes with replicas.
+// Some processes choose a new id at each start, and leave a stale registration behind. Forget
+// unregisters nodes that have long sent no heartbeats, unless they host replicas.
 //
-// A datanode may return at another address. Announce passes it on to the replicas of its regions.
+// A datanode may restart at a new address. Announce propagates the address to the replicas of its
+// regions.
 package registrations

@@ -13,15 +13,16 @@ import (
 )
 
 const (
-	// forgetPeriod is the time between two searches for silent nodes.
+	// forgetPeriod is the interval between scans for stale node registrations.
 	forgetPeriod = time.Minute
-	// forgetAfter is how long a node without replicas stays registered after its last heartbeat. If
-	// many nodes are registered, the time is crowdedForgetAfter.
+	// forgetAfter is how long a node without replicas stays registered after its last heartbeat.
+	// crowdedForgetAfter applies instead while very many nodes are registered.
 	forgetAfter        = 24 * time.Hour
 	crowdedForgetAfter = 10 * time.Minute
 )
 
-// Forget removes the registrations of silent nodes without replicas, until ctx ends.
+// Forget periodically unregisters nodes that host no replicas and have long sent no heartbeats,
+// until ctx is cancelled.
 func Forget(ctx context.Context, t *control.Term) {
 	ticker := time.NewTicker(forgetPeriod)
 	defer ticker.Stop()
@@ -41,8 +42,8 @@ func Forget(ctx context.Context, t *control.Term) {
 	}
 }
 
-// forgetSilent removes the registrations of all nodes that have been silent for long and are not in
-// use. It returns the number of removed registrations.
+// forgetSilent unregisters all unused nodes that have long sent no heartbeats, and returns how many
+// it unregistered.
 func forgetSilent(ctx context.Context, t *control.Term, now time.Time) (forgotten int, err error) {
 	for {
 		view := t.View()
@@ -65,10 +66,10 @@ func forgetSilent(ctx context.Context, t *control.Term, now time.Time) (forgotte
 	}
 }
 
-// forgettableNodes returns nodes that have been silent for at least the given time and are not in
-// use. It returns at most as many as one command can forget.
+// forgettableNodes returns the unused nodes that have sent no heartbeat for at least the given
+// duration. The result is limited to what fits in one ForgetNodes command.
 func forgettableNodes(ctx context.Context, t *control.Term, view state.View, now time.Time, silence time.Duration) ([]*storagepb.SilentNode, error) {
-	// Most of the time no node is silent. Then the nodes in use needn't be counted.
+	// Check for silent nodes first: usually there are none, which saves computing the nodes in use.
 	noneInUse := func(metasrv.NodeID) bool { return false }
 	if silent, err := t.Tracker.Forgettable(view, now, silence, noneInUse); err != nil || len(silent) == 0 {
 		return nil, err
@@ -80,8 +81,8 @@ func forgettableNodes(ctx context.Context, t *control.Term, view state.View, now
 	return t.Tracker.Forgettable(view, now, silence, func(id metasrv.NodeID) bool { return used[uint64(id)] })
 }
 
-// inUse returns the nodes that have replicas or are part of a running procedure. It includes
-// replicas of tables in any state.
+// inUse returns the set of nodes that host replicas, even of non-PUBLIC tables, or take part in a
+// running procedure.
 func inUse(ctx context.Context, t *control.Term, view state.View) (map[uint64]bool, error) {
 	placed, err := t.Placed.At(ctx, view)
 	if err != nil {
@@ -100,11 +101,12 @@ func inUse(ctx context.Context, t *control.Term, view state.View) (map[uint64]bo
 	return used, nil
 }
 
-// remove removes the registrations of nodes that are still silent, and returns their number.
+// remove unregisters the given nodes if they are still silent, and returns how many it
+// unregistered.
 //
-// The command can't check whether a node is silent or has replicas. So the nodes can't connect
-// until the command is done, and silent nodes get no new replicas. After any error they may connect
-// again: if the outcome of the command is unknown, the term is over.
+// The command can't verify that a node is silent and empty. The nodes are therefore blocked from
+// reconnecting until it completes, which also keeps them from receiving replicas. Unblocking them
+// after an error is safe, because an unknown outcome means that the term has ended.
 func remove(ctx context.Context, t *control.Term, silent []*storagepb.SilentNode, now time.Time, silence time.Duration) (int, error) {
 	barred := t.Tracker.Bar(silent, now, silence)
 	if len(barred) == 0 {

@@ -9,20 +9,21 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 )
 
-// blockers collects why regions of a table wait.
+// blockers collects the reasons why a restored table's regions can't elect leaders yet.
 type blockers struct {
-	// silent has the nodes that have not reported. lacking has the nodes whose reports lack an
-	// expected replica. removed has the nodes that were removed from the cluster.
+	// silent lists the nodes that have not reported. lacking lists the nodes whose reports omit an
+	// expected replica. removed lists the nodes that were removed from the cluster.
 	silent, lacking, removed []metasrv.NodeID
-	// anywhere is true if replicas may be on any silent node.
+	// anywhere is true if the missing replicas could be on any node that has not reported.
 	anywhere bool
 	// absent is true if no datanode reports the table.
 	absent bool
-	// unreported is the number of regions of which no replica was reported.
+	// unreported is the number of regions without any reported replica.
 	unreported int
-	// unlocated is true if a replica is missing whose node is unknown.
+	// unlocated is true if the node of a missing replica is unknown.
 	unlocated bool
-	// group is the group of the table, if its nodes can't be compared yet.
+	// group is the name of the table's datanode group, if the table is waiting for that group's
+	// reports.
 	group string
 }
 
@@ -52,8 +53,8 @@ func (d *blockers) add(s *scan, c comparison) {
 	}
 }
 
-// text tells operators what the regions wait for. Its cost grows with the number of silent nodes,
-// so call it only for listed tables.
+// text formats the blockers as a message for operators. Its cost grows with the number of silent
+// nodes, so call it only for tables that are displayed.
 func (d *blockers) text(s *scan) string {
 	var parts []string
 	silent := d.silent
@@ -91,7 +92,7 @@ func (d *blockers) text(s *scan) string {
 	return text
 }
 
-// maxListedNodes is the highest number of nodes that a text names.
+// maxListedNodes is the maximum number of node ids in a message.
 const maxListedNodes = 10
 
 // nodeList returns a text such as "node 3" or "nodes 1, 3".

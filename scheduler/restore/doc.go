@@ -1,6 +1,6 @@
-// Package restore rebuilds the routes of a restored or recovered state from the reports of the
-// datanodes. It gives each region its newest replica as the leader, adopts tables that were created
-// after the backup, and sets aside tables that were dropped. DESIGN.md says why no row is lost.
+// Package restore reconciles a restored or recovered state with the datanodes' reports. It makes
+// each region's newest replica the leader, and adopts (re-imports) tables created after the backup.
+// It sets aside tables dropped after the backup. DESIGN.md explains why no row is lost.
 //
-// The records and the command belong to package router.
+// Package router defines the stored records and applies the RestoreTables command.
 package restore

@@ -21,32 +21,34 @@ import (
 )
 
 const (
-	// period is the shortest pause between two rounds. After a round that changes nothing, the
-	// pause is at least idlePauseFactor times as long as the round.
+	// period is the minimum delay between reconciliation rounds. After a round that changes
+	// nothing, the delay is at least idlePauseFactor times the round's duration.
 	period          = 200 * time.Millisecond
 	idlePauseFactor = 10
 	// acceptTimeout is how long AcceptDataLoss may take.
 	acceptTimeout = 5 * time.Minute
-	// maxCommandBytes is the size after which a command is proposed.
+	// maxCommandBytes is the size above which table changes are split into another RestoreTables
+	// command.
 	maxCommandBytes = 256 << 10
 )
 
-// Loop rebuilds the routes in one term.
+// Loop reconciles the restored routes with the datanodes' reports during one leader term.
 type Loop struct {
 	*control.Term
-	// roundSlot is a lock that allows one round at a time.
+	// roundSlot is a cancellable mutex that serialises reconciliation rounds.
 	roundSlot chan struct{}
-	// namesReserved is closed when the tables on all running datanodes are adopted, so that new
-	// tables can't take their names.
+	// namesReserved is closed once all tables found on running datanodes are in the catalog, so
+	// that new tables can't take their names.
 	namesReserved     chan struct{}
 	markNamesReserved func()
 	orphaned          atomic.Uint64
-	// renamed is the result of findRenamed. It is up to date if renamedKnown is set.
+	// renamed caches the ids of the tables that were adopted under a different name. renamedKnown
+	// reports whether the cache is current.
 	renamed      atomic.Pointer[[]metasrv.TableID]
 	renamedKnown atomic.Bool
 }
 
-// New returns the loop of a term.
+// New returns the restore reconciliation loop for term t.
 func New(t *control.Term) *Loop {
 	l := &Loop{Term: t, roundSlot: make(chan struct{}, 1), namesReserved: make(chan struct{})}
 	l.markNamesReserved = sync.OnceFunc(func() { close(l.namesReserved) })
@@ -56,8 +58,8 @@ func New(t *control.Term) *Loop {
 	return l
 }
 
-// Run rebuilds routes until ctx ends. It continues after the quarantine, because datanodes may
-// return at any time.
+// Run reconciles the restored routes with the datanodes until ctx is cancelled. It keeps running
+// after the quarantine ends, because a missing datanode may reconnect at any time.
 func (l *Loop) Run(ctx context.Context) {
 	if state.RestoredAt(l.View()) == 0 {
 		return
@@ -77,19 +79,21 @@ func (l *Loop) Run(ctx context.Context) {
 			pause = max(period, idlePauseFactor*time.Since(began))
 		}
 		if due := l.Tracker.ReportsDue(); began.Before(due) {
-			pause = min(pause, time.Until(due)) // no round changes anything earlier
+			pause = min(pause, time.Until(due)) // wake at the report deadline, when changes become possible
 		}
 	}
 }
 
-// AwaitNames waits until the tables that running datanodes have and the backup lacks are adopted.
-// Until then, a new table could take the name or the id of such a table.
+// AwaitNames blocks until the tables created after the backup have been adopted from the running
+// datanodes. Call it before creating a table, which could otherwise reuse one of their names or
+// ids.
 func (l *Loop) AwaitNames(ctx context.Context) error {
 	if l.areNamesReserved() {
 		return nil
 	}
 	if deadline, ok := ctx.Deadline(); ok {
-		// The caller must get the refusal in time. Otherwise it can't know the outcome.
+		// Wait only half the remaining time, so that the client receives a definite error and not
+		// an ambiguous timeout.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
 		defer cancel()
@@ -113,11 +117,12 @@ func (l *Loop) areNamesReserved() bool {
 	}
 }
 
-// Orphaned returns the number of tables whose replicas are kept, although they can't be adopted.
+// Orphaned returns the number of tables that have replicas on datanodes but can't be added to the
+// restored catalog.
 func (l *Loop) Orphaned() uint64 { return l.orphaned.Load() }
 
-// step makes one round. accepts says for which tables an operator has accepted the loss of rows.
-// step reports whether anything has changed, or is about to.
+// step runs one reconciliation round, and reports whether anything has changed or is about to.
+// acceptsLoss reports whether an operator has accepted data loss for a table.
 func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (busy bool, err error) {
 	select {
 	case l.roundSlot <- struct{}{}:
@@ -166,11 +171,11 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 	return busy || changed, err
 }
 
-// changedNodes returns the command that records which datanodes have orphaned replicas. So the next
-// metasrv leader knows that even for silent nodes.
+// changedNodes returns the command that records which datanodes have orphaned replicas. The record
+// lets the next metasrv leader know this even for nodes that are down.
 //
-// A node with a full disk may list no replicas without reporting an error. So an empty list is
-// trusted only from a new node, which has no record yet.
+// An empty replica list never overwrites an existing record, because a node with a full disk may
+// list no replicas without reporting an error.
 func changedNodes(v state.View, listed map[metasrv.NodeID]heartbeat.Listing) *storagepb.RestoreTables {
 	cmd := &storagepb.RestoreTables{}
 	for _, id := range slices.Sorted(maps.Keys(listed)) {
@@ -187,7 +192,8 @@ func changedNodes(v state.View, listed map[metasrv.NodeID]heartbeat.Listing) *st
 	return cmd
 }
 
-// scan inspects all tables that wait, or that the state lacks.
+// scan inspects each table that awaits reconciliation, or that datanodes report but the state
+// lacks.
 func (l *Loop) scan(ctx context.Context, view state.View, now time.Time) (*scan, map[metasrv.TableID]*finding, error) {
 	s, err := newScan(view, l.Tracker, now)
 	if err != nil {
@@ -209,8 +215,8 @@ func (l *Loop) scan(ctx context.Context, view state.View, now time.Time) (*scan,
 	return s, findings, nil
 }
 
-// commands returns the commands for the findings. Later tables are adopted first, so that the
-// latest table with a name gets that name.
+// commands batches the changes in findings into RestoreTables commands. Higher table ids come
+// first, so that the newest table wins a name conflict.
 func (s *scan) commands(findings map[metasrv.TableID]*finding, accepts func(metasrv.TableID) bool) []*storagepb.RestoreTables {
 	last, size := &storagepb.RestoreTables{}, 0
 	commands := []*storagepb.RestoreTables{last}
@@ -238,9 +244,9 @@ func (s *scan) commands(findings map[metasrv.TableID]*finding, accepts func(meta
 	return commands
 }
 
-// freeName returns the change that frees the name of a newly adopted table, or nil. It sets aside
-// an older table with that name if no datanode reports it, because that table was dropped after the
-// backup.
+// freeName returns the change that sets aside an older table whose name f's adopted table needs, or
+// nil. It does so only if no datanode reports the older table, which shows that it was dropped
+// after the backup.
 func (s *scan) freeName(findings map[metasrv.TableID]*finding, f *finding) *storagepb.RestoreTable {
 	if f.change.GetDefinition() == nil {
 		return nil
@@ -275,9 +281,9 @@ func (l *Loop) execute(ctx context.Context, commands []*storagepb.RestoreTables)
 	return changed, nil
 }
 
-// AcceptDataLoss stops waiting for replicas that have not been reported, and gives up the replicas
-// of tables that can't be adopted. It does so for the given tables, or for all tables and groups if
-// there are none. It first waits for the reports of all running datanodes.
+// AcceptDataLoss stops waiting for unreported replicas, and discards the replicas of tables that
+// can't be adopted. If tables is empty, it applies to all tables and groups. It first waits for the
+// reports of all running datanodes.
 func (l *Loop) AcceptDataLoss(ctx context.Context, tables []metasrv.TableID) error {
 	if state.RestoredAt(l.View()) == 0 {
 		return nil
@@ -289,11 +295,12 @@ func (l *Loop) AcceptDataLoss(ctx context.Context, tables []metasrv.TableID) err
 	if !control.Pause(ctx, time.Until(l.Tracker.ReportsDue())) {
 		return context.Cause(ctx)
 	}
-	// In a large cluster, the rounds take longer than a caller waits. They must not start over with
-	// each retry.
+	// Detach from the caller's context. In a large cluster the rounds outlast the caller's
+	// deadline, and would otherwise start over with each retry.
 	ctx, cancel := context.WithTimeout(l.Context(), acceptTimeout)
 	defer cancel()
-	// Each round may bring more evidence. The loss is accepted when there is no more.
+	// First reconcile without data loss until nothing changes, because each round may find more
+	// replicas. Only then accept the loss.
 	for _, accepts := range []func(metasrv.TableID) bool{
 		func(metasrv.TableID) bool { return false },
 		func(id metasrv.TableID) bool { return len(tables) == 0 || slices.Contains(tables, id) },
@@ -322,7 +329,8 @@ func (l *Loop) AcceptDataLoss(ctx context.Context, tables []metasrv.TableID) err
 	})
 }
 
-// eachGroup calls f with the plan for each group that waits after a restore.
+// eachGroup calls f with the writer election plan of each datanode group that awaits reconciliation
+// after a restore.
 func (l *Loop) eachGroup(view state.View, acceptLoss bool, f func(*storagepb.GroupRecord, heartbeat.GroupPlan) error) error {
 	for g, err := range heartbeat.Groups(view) {
 		if err != nil {

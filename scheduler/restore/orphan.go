@@ -13,20 +13,21 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// maxTableIDGap is how far the id of an orphaned table may be above the next table id. So a wrong
-// report can't use up all ids.
+// maxTableIDGap is how far a reported table id may exceed the next unallocated id. It keeps a
+// corrupt report from exhausting the id space.
 const maxTableIDGap = 1 << 24
 
-// reasonUnfinished says why the empty replicas of a table are not adopted.
+// reasonUnfinished is the reason shown for not adopting a table whose creation was never committed.
 const reasonUnfinished = "its creation was not finished"
 
 func (s *scan) isPlausible(id metasrv.TableID) bool {
 	return id < catalog.NextTableID(s.view)+maxTableIDGap
 }
 
-// inspectOrphans decides about the replicas of a table that the state lacks. taken is true if
-// another table has its id. It returns nil if there are no such replicas.
-func (s *scan) inspectOrphans(id metasrv.TableID, taken bool) (*finding, error) {
+// inspectOrphans decides whether to adopt a table that datanodes report but the state lacks.
+// idInUse is true if another table has the same id. It returns nil if no orphaned replica is
+// reported.
+func (s *scan) inspectOrphans(id metasrv.TableID, idInUse bool) (*finding, error) {
 	outcome, err := router.Restored(s.view, id)
 	if err != nil {
 		return nil, err
@@ -48,7 +49,7 @@ func (s *scan) inspectOrphans(id metasrv.TableID, taken bool) (*finding, error) 
 		f.name, why = outcome.DroppedTable.Name, reasonUnfinished
 	case outcome.DroppedTable != nil:
 		f.name, f.change = outcome.DroppedTable.Name, adopt
-	case taken || !s.isPlausible(id):
+	case idInUse || !s.isPlausible(id):
 		why = "its id can't be used"
 	case r.changed, r.definition == nil && len(r.undescribed) > 0:
 		f.waitsFor, f.nodesToAsk = "its definition", r.undescribed
@@ -66,12 +67,12 @@ func (s *scan) inspectOrphans(id metasrv.TableID, taken bool) (*finding, error) 
 	return f, nil
 }
 
-// fillAdoption adds the definition and the regions of a table to the command that adopts it. It
-// returns why the table can't be adopted, or "".
+// fillAdoption fills in the table definition and regions of the command adopt. It returns the
+// reason why the table can't be adopted, or "".
 func fillAdoption(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas []replica) string {
 	count, err := router.RegionsIn(definition)
-	// Datanodes don't report the partition of a region. It is known only if the table still has the
-	// regions of its creation.
+	// Accept only the region numbers that the table was created with. Datanodes don't report
+	// partitions, so the partition of any other region is unknown.
 	index := router.SequentialIndex(count)
 	unexpected := func(r replica) bool {
 		_, ok := index.Position(r.Region.Number())
@@ -103,8 +104,8 @@ func fillAdoption(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, re
 	return ""
 }
 
-// wantedReplicas returns the number of replicas that the regions of a table should have. The
-// definition lacks it, so it is the median of the regions. A move adds a replica to a few of them.
+// wantedReplicas infers a table's replication factor, which its definition omits. It uses the
+// median replica count, because regions that are being moved have an extra replica.
 func wantedReplicas(byRegion [][]replica) uint32 {
 	var counts []int
 	for _, reported := range byRegion {
@@ -123,7 +124,8 @@ func wantedReplicas(byRegion [][]replica) uint32 {
 	return uint32(min(counts[len(counts)/2], router.MaxReplicas))
 }
 
-// describeRows tells operators how much data some replicas hold.
+// describeRows formats the region count, nodes and approximate row count of replicas, for
+// operators.
 func describeRows(replicas []replica) string {
 	var nodes []metasrv.NodeID
 	rows, total := map[metasrv.RegionID]uint64{}, uint64(0)

@@ -13,13 +13,14 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// replica is a replica that a datanode reports.
+// replica is a datanode's report of one replica, with the node's identity.
 type replica struct {
 	heartbeat.RegionReport
 	node metasrv.NodeID
-	// storage is the generation of the node's storage.
+	// storage is the generation number of the node's data folder.
 	storage uint64
-	// described is nil if the node has not described the replica.
+	// described holds the replica's details, including its region configuration. It is nil until
+	// the node has sent them.
 	described *metasrvpb.ReplicaDescription
 }
 
@@ -27,7 +28,8 @@ func (r replica) id() uint64 { return uint64(r.Replica) }
 
 func (r replica) version() version { return version{r.LeaderEpoch, r.ConfVersion} }
 
-// version orders the configurations of a region.
+// version identifies a region configuration by leader epoch and conf_version, compared in that
+// order.
 type version struct{ epoch, conf uint64 }
 
 func versionOf(c *metasrvpb.RegionConfig) version {
@@ -38,43 +40,49 @@ func (v version) compare(o version) int {
 	return cmp.Or(cmp.Compare(v.epoch, o.epoch), cmp.Compare(v.conf, o.conf))
 }
 
-// evidence is all that is known about a waiting region.
+// evidence holds the backup's record and the datanodes' reports for a region that awaits
+// reconciliation.
 type evidence struct {
-	// backup is the region as the backup has it. It has only an id if the backup lacks it.
+	// backup is the region's record in the backup. Only its id is set if the region is not in the
+	// backup.
 	backup   *storagepb.RegionRecord
 	reported []replica
-	// unclean is true if the table lets replicas lead that are not in sync.
+	// unclean is true if the table allows out-of-sync replicas to become the leader.
 	unclean bool
-	// group is the group of the reporting nodes, or "". Such a region has a replica on each node of
-	// the group, and nowhere else.
+	// group is the datanode group that hosts the region, or "". If set, the region's replicas are
+	// on exactly the nodes of that group.
 	group string
-	// anySilent is true if a registered datanode that may have a replica has not reported.
+	// anySilent is true if a report is still missing from any registered datanode that could host a
+	// replica.
 	anySilent bool
 }
 
 // comparison is the result of comparing the replicas of a region.
 type comparison struct {
 	evidence
-	// config is the newest known configuration, or nil. configIsLatest is true if no replica
-	// reports a newer one.
+	// config is the newest known region configuration, or nil. configIsLatest is true if no replica
+	// reports a higher version.
 	config         *metasrvpb.RegionConfig
 	configIsLatest bool
-	// latest is the highest version that a replica reports.
+	// latest is the highest configuration version that any replica reports.
 	latest version
-	// missing has the replicas of config that may be newer than all reported ones.
+	// missing lists the unreported replicas in config that may have newer data than the reported
+	// replicas.
 	missing []*metasrvpb.ReplicaConfig
-	// hasAllWrites is true if no unreported replica can have a write that the reported ones lack.
+	// hasAllWrites is true if the reported replicas are certain to contain every acknowledged
+	// write.
 	hasAllWrites bool
 }
 
-// compare finds out whether the reported replicas of a region have all acknowledged writes.
+// compare determines whether the reported replicas of a region contain all acknowledged writes.
 //
-// A region leader replicates only to the replicas in its configuration, so only they can lead next.
-// If all replicas of the newest known configuration report nothing newer, no later leader exists.
+// A region leader replicates only to the replicas in its configuration, so only they can succeed
+// it. If they have all reported, and none reports a newer configuration, no later leader exists.
 func compare(e evidence) comparison {
 	c := comparison{evidence: e, config: configOf(e.backup)}
 	if slices.ContainsFunc(e.reported, func(r replica) bool { return r.Rows > 0 && r.Log() == succession.Log{} }) {
-		// A node doesn't report its log, so logs can't be compared.
+		// Ignore all log positions, because at least one non-empty replica doesn't report its
+		// position.
 		c.reported = slices.Clone(e.reported)
 		for i := range c.reported {
 			c.reported[i].LogEpoch, c.reported[i].LogSequence = 0, 0
@@ -82,21 +90,23 @@ func compare(e evidence) comparison {
 	}
 	for _, r := range e.reported {
 		c.latest = slices.MaxFunc([]version{c.latest, r.version()}, version.compare)
-		// A new learner may know the version of its configuration, but not the replicas.
+		// Use a replica's configuration only if it lists that replica, because a new learner may
+		// know the version but not the members.
 		if own := r.described.GetConfig(); memberOf(own, r.id()) != nil && (c.config == nil || versionOf(own).compare(versionOf(c.config)) > 0) {
 			c.config = own
 		}
 	}
 	c.configIsLatest = c.config != nil && c.latest.compare(versionOf(c.config)) <= 0
 	if !c.configIsLatest {
-		// The configuration is unknown, so replicas may be on any node. The latest leader reports
-		// its peers.
+		// The latest configuration is unknown, so replicas may be on any node. Require reports from
+		// all nodes, including the latest leader and all its peers.
 		c.hasAllWrites = !e.anySilent && slices.ContainsFunc(e.reported, func(r replica) bool {
 			return e.group != "" || r.Leads() && r.LeaderEpoch == c.latest.epoch && c.hasPeersOf(r)
 		})
 		return c
 	}
-	// The leader may know which replicas can have been in sync, and so can have been elected.
+	// Find the leader's report of its final in-sync set, if any. It rules out replicas that could
+	// never have been elected.
 	leader := slices.IndexFunc(e.reported, func(r replica) bool {
 		return r.described.GetInSyncFinal() && r.id() == c.config.LeaderReplicaId && versionOf(r.described.GetConfig()) == versionOf(c.config)
 	})
@@ -110,10 +120,10 @@ func compare(e evidence) comparison {
 	return c
 }
 
-// hasPeersOf reports whether all peers of a region leader have been reported. A leader without
-// peers is trusted only if the backup has no other replica either.
+// hasPeersOf reports whether all peers of leader are among the reported replicas. If leader reports
+// no peers, the backup must also list at most one replica.
 func (c comparison) hasPeersOf(leader replica) bool {
-	sums := map[uint16]bool{0: true} // of all subsets
+	sums := map[uint16]bool{0: true} // hash sums of all subsets of the other replicas
 	for _, r := range c.reported {
 		if r.Replica != leader.Replica {
 			for _, sum := range slices.Collect(maps.Keys(sums)) {
@@ -124,7 +134,8 @@ func (c comparison) hasPeersOf(leader replica) bool {
 	return sums[leader.Peers] && (leader.Peers != 0 || len(c.backup.GetReplicas()) <= 1)
 }
 
-// configOf returns the configuration of a region in the backup, or nil if the backup lacks it.
+// configOf converts a region record to a RegionConfig. It returns nil if the record has no
+// replicas.
 func configOf(region *storagepb.RegionRecord) *metasrvpb.RegionConfig {
 	if len(region.GetReplicas()) == 0 {
 		return nil
@@ -138,7 +149,7 @@ func configOf(region *storagepb.RegionRecord) *metasrvpb.RegionConfig {
 	return config
 }
 
-// memberOf returns a replica of a configuration, or nil.
+// memberOf returns the replica with the given id in config, or nil.
 func memberOf(config *metasrvpb.RegionConfig, id uint64) *metasrvpb.ReplicaConfig {
 	if i := slices.IndexFunc(config.GetReplicas(), func(m *metasrvpb.ReplicaConfig) bool { return m.GetReplicaId() == id }); i >= 0 {
 		return config.Replicas[i]
@@ -150,8 +161,8 @@ func (c comparison) isReported(id uint64) bool {
 	return slices.ContainsFunc(c.reported, func(r replica) bool { return r.id() == id })
 }
 
-// member returns a replica of the region's current configuration, or nil if the replica was removed
-// or the configuration is unknown.
+// member returns r's entry in the region's latest configuration. It returns nil if r was removed or
+// that configuration is unknown.
 func (c comparison) member(r replica) *metasrvpb.ReplicaConfig {
 	if !c.configIsLatest {
 		return nil
@@ -159,8 +170,8 @@ func (c comparison) member(r replica) *metasrvpb.ReplicaConfig {
 	return memberOf(c.config, r.id())
 }
 
-// rank orders replicas as candidates for the leadership. The longest log wins. The other criteria
-// break ties, also between nodes that report no log.
+// rank compares a and b as leader candidates, and is positive if a is better. The most advanced log
+// wins. The other criteria decide if the logs are equal or not reported.
 func (c comparison) rank(a, b replica) int {
 	prefer := func(holds func(replica) bool) int {
 		switch x, y := holds(a), holds(b); {
@@ -182,10 +193,11 @@ func (c comparison) rank(a, b replica) int {
 	)
 }
 
-// elected returns the region with its newest replica as the leader. There must be a reported
-// replica. storage returns the storage generation of a registered node that has not reported.
+// elected builds the region record with the newest reported replica as its leader. c.reported must
+// not be empty. storage returns the storage generation of a registered node that has not reported.
 //
-// Learners and removed replicas are left out. Silent replicas stay, but are not in sync.
+// Learners and removed replicas are omitted. Replicas on nodes that have not reported are kept, but
+// marked out of sync.
 func (c comparison) elected(storage func(metasrv.NodeID) (uint64, bool)) *storagepb.RegionRecord {
 	ranked := slices.SortedFunc(slices.Values(c.reported), func(a, b replica) int { return c.rank(b, a) })
 	leader := ranked[0]
@@ -210,7 +222,8 @@ func (c comparison) elected(storage func(metasrv.NodeID) (uint64, bool)) *storag
 	return region
 }
 
-// addReplica adds a replica to a region, unless the region has the replica or its node, or is full.
+// addReplica appends r to region, unless r's id or node is already present or region has
+// router.MaxReplicas replicas.
 func addReplica(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) {
 	taken := slices.ContainsFunc(region.Replicas, func(have *storagepb.ReplicaRecord) bool {
 		return have.NodeId == r.NodeId || have.ReplicaId == r.ReplicaId
@@ -220,8 +233,8 @@ func addReplica(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) {
 	}
 }
 
-// wasServed reports whether a replica shows that its table was committed. created is the version
-// with which its region was created.
+// wasServed reports whether r has data or a version above the initial version created. Either
+// proves that the table's creation was committed.
 func (r replica) wasServed(created version) bool {
 	return r.Rows > 0 || r.Log() != succession.Log{} || r.version().compare(created) > 0
 }

@@ -19,11 +19,11 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// MaxListed is the highest number of tables in a report.
+// MaxListed is the maximum number of tables in a RestoreReport.
 const MaxListed = 5000
 
-// Report says what has become of the tables since the latest restore, and lists at most limit of
-// them. Unchanged tables are listed only in quarantine. Report returns nil if there was no restore.
+// Report returns the reconciliation status of up to limit tables after the latest restore, or nil
+// if there was no restore. Unchanged tables are listed only during the quarantine.
 func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrvpb.RestoreReport, error) {
 	if state.RestoredAt(view) == 0 {
 		return nil, nil
@@ -70,8 +70,8 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 	})
 }
 
-// noteUnregistered returns the nodes for which tables wait, but which the state lacks. They count
-// as silent from now on, because they may have the missing replicas of other tables too.
+// noteUnregistered returns the unregistered nodes whose reports some table is waiting for. It also
+// adds them to s.silent, because they may host the missing replicas of other tables too.
 func (s *scan) noteUnregistered(findings map[metasrv.TableID]*finding) []metasrv.NodeID {
 	found := map[metasrv.NodeID]bool{}
 	for _, f := range findings {
@@ -89,7 +89,7 @@ func (s *scan) noteUnregistered(findings map[metasrv.TableID]*finding) []metasrv
 	return nodes
 }
 
-// states returns the state of each table that a report lists.
+// states returns the reconciliation state of each table that belongs in the RestoreReport.
 func (s *scan) states(findings map[metasrv.TableID]*finding) (map[metasrv.TableID]metasrvpb.RestoredTableState, error) {
 	states := map[metasrv.TableID]metasrvpb.RestoredTableState{}
 	if control.Quarantined(s.view) {
@@ -121,7 +121,8 @@ func (s *scan) states(findings map[metasrv.TableID]*finding) (map[metasrv.TableI
 	return states, nil
 }
 
-// tableReport returns a table for a report. f is nil if nothing is left to do for the table.
+// tableReport builds the given table's entry in the RestoreReport. f is nil if the table is fully
+// reconciled.
 func (s *scan) tableReport(id metasrv.TableID, state metasrvpb.RestoredTableState, f *finding) (*metasrvpb.RestoredTable, error) {
 	outcome, err := router.Restored(s.view, id)
 	if err != nil {
@@ -153,7 +154,8 @@ func (s *scan) tableReport(id metasrv.TableID, state metasrvpb.RestoredTableStat
 	return shown, nil
 }
 
-// findRenamed records the tables that have come back under another name.
+// findRenamed refreshes l.renamed with the tables that were adopted under a different name because
+// of a name conflict.
 func (l *Loop) findRenamed(view state.View) error {
 	var ids []metasrv.TableID
 	for outcome, err := range router.RestoredTables(view) {
@@ -168,7 +170,8 @@ func (l *Loop) findRenamed(view state.View) error {
 	return nil
 }
 
-// Renamed returns the names of the tables that have come back under another name, and still exist.
+// Renamed returns the current names of the existing tables that were renamed on adoption because of
+// a name conflict.
 func (l *Loop) Renamed(view state.View) (names []string) {
 	if ids := l.renamed.Load(); ids != nil {
 		for _, id := range *ids {

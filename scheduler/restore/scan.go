@@ -13,38 +13,42 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// scan is a snapshot of the inventories of all datanodes. It is not safe for concurrent use.
+// scan is a snapshot of the replica lists that all datanodes have reported. It is not safe for
+// concurrent use.
 type scan struct {
 	view    state.View
 	tracker *heartbeat.Tracker
-	// reportsDue is true if all running datanodes have had time to report. Nothing changes before
-	// that.
+	// reportsDue is true once all running datanodes have had time to report. No table is changed
+	// earlier.
 	reportsDue bool
-	// confirmed is true if the quarantine has ended.
+	// confirmed is true once an operator has confirmed the restored state, which ends the
+	// quarantine.
 	confirmed bool
 	nodes     map[metasrv.NodeID]datanode
-	// silent has the datanodes with region leases whose reports can't be used yet.
+	// silent lists the datanodes that use region leases and have not sent a final report yet.
 	silent []metasrv.NodeID
-	// waitingGroups has the groups whose nodes can't be compared yet.
+	// waitingGroups marks the datanode groups that are not reconciled yet or lack a node's final
+	// report.
 	waitingGroups map[string]bool
 	// awaitsInventory is true if a running datanode with region leases has not listed its replicas
 	// yet.
 	awaitsInventory bool
-	// holders has the tables to inspect, with the datanodes that report them.
+	// holders maps each table that needs inspection to the datanodes that report it.
 	holders map[metasrv.TableID][]metasrv.NodeID
 }
 
-// datanode is a registered datanode.
+// datanode is the reporting status of a registered datanode during a scan.
 type datanode struct {
 	incarnation metasrv.Incarnation
 	storage     uint64
-	// listed is true if the process has listed its replicas. final is heartbeat.Inventory.Final.
+	// listed is true if the node's current process has sent its replica list. final is true if that
+	// list is final, as defined by heartbeat.Inventory.Final.
 	listed, final bool
-	// neverLeased is true if the node runs without leases, as it did at the time of the backup.
+	// neverLeased is true if the node uses no leases, and used none at the time of the backup.
 	neverLeased bool
 	// opened is true if the node has had time to open its replicas.
 	opened bool
-	// empty is true if the node lists no replicas. leased is true if it keeps region leases.
+	// empty is true if the node reports no replicas. leased is true if it uses region leases.
 	empty, leased bool
 	group         string
 }
@@ -115,33 +119,36 @@ func newScan(view state.View, t *heartbeat.Tracker, now time.Time) (*scan, error
 	return s, nil
 }
 
-// silentStorage returns the storage generation of a registered datanode that has not reported.
+// silentStorage returns the given datanode's storage generation, and whether the node is registered
+// but has sent no final report.
 func (s *scan) silentStorage(id metasrv.NodeID) (uint64, bool) {
 	n, registered := s.nodes[id]
 	return n.storage, registered && !n.final
 }
 
-// reports has what the datanodes have said about one table.
+// reports collects the datanodes' reports about one table.
 type reports struct {
-	// regions has the replicas whose reports are final. provisional has all other replicas,
-	// including replicas without an id.
+	// regions holds the replicas with final reports, by region. provisional holds all other
+	// replicas, including replicas without an id.
 	regions     map[metasrv.RegionID][]replica
 	provisional []replica
-	// definition is the latest definition that a datanode has, or nil.
+	// definition is the reported table definition with the highest schema version, or nil.
 	definition *metasrvpb.Table
-	// undescribed has the live nodes that can describe the table, but have not done so.
+	// undescribed lists the live nodes that support sending a table description, but have not sent
+	// it yet.
 	undescribed []metasrv.NodeID
 	// changed is true if a node has restarted since the scan began.
 	changed bool
 }
 
-// all returns the replicas of all nodes.
+// all returns all reported replicas, both final and provisional.
 func (r *reports) all() []replica {
 	return slices.Concat(r.provisional, slices.Concat(slices.Collect(maps.Values(r.regions))...))
 }
 
-// reportsOf returns the replicas of a table for which counts returns true.
-func (s *scan) reportsOf(table metasrv.TableID, counts func(heartbeat.RegionReport) bool) *reports {
+// reportsOf collects the datanodes' reports about table, keeping only the replicas that pass
+// filter.
+func (s *scan) reportsOf(table metasrv.TableID, filter func(heartbeat.RegionReport) bool) *reports {
 	found := &reports{regions: map[metasrv.RegionID][]replica{}}
 	for _, id := range s.holders[table] {
 		node := s.nodes[id]
@@ -154,10 +161,11 @@ func (s *scan) reportsOf(table metasrv.TableID, counts func(heartbeat.RegionRepo
 		for _, d := range reported.Description.GetReplicas() {
 			described[d.GetReplicaId()] = d
 		}
-		reported.Replicas = slices.DeleteFunc(reported.Replicas, func(r heartbeat.RegionReport) bool { return !counts(r) })
+		reported.Replicas = slices.DeleteFunc(reported.Replicas, func(r heartbeat.RegionReport) bool { return !filter(r) })
 		for _, report := range reported.Replicas {
 			r := replica{RegionReport: report, node: id, storage: node.storage, described: described[uint64(report.Replica)]}
-			// Without an epoch, the process has not read the replica yet.
+			// Treat a report without a leader epoch as provisional, because the datanode has not
+			// loaded that replica yet.
 			if node.final && r.Replica != 0 && (r.LeaderEpoch != 0 || !node.leased) {
 				found.regions[r.Region] = append(found.regions[r.Region], r)
 			} else {

@@ -19,23 +19,23 @@ const (
 	dropped  = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED
 )
 
-// finding is the result of inspecting one table.
+// finding holds one table's reconciliation state and the next change to make.
 type finding struct {
 	id metasrv.TableID
-	// name is nil if it is unknown.
+	// name is the table's name, or nil if it is unknown.
 	name  *metasrvpb.TableName
 	state metasrvpb.RestoredTableState
-	// regions is the number of waiting regions.
+	// regions is the number of regions that await reconciliation.
 	regions             int
 	waitsFor, wouldLose string
-	// blockers replaces waitsFor, unless it is nil.
+	// blockers, if not nil, supplies the wait reason in place of waitsFor.
 	blockers *blockers
-	// change is the next change of the table, or nil. forced, if set, replaces change when an
+	// change is the next change of the table, or nil. forcedChange, if set, is used instead when an
 	// operator accepts data loss.
 	change, forced *storagepb.RestoreTable
-	// nodesToAsk has the nodes that must describe the table.
+	// nodesToAsk lists the nodes from which to request the table's description.
 	nodesToAsk []metasrv.NodeID
-	// unknown is true if the state lacks the table.
+	// unknown is true if the table is not in the restored state.
 	unknown bool
 }
 
@@ -43,7 +43,8 @@ func (f *finding) action(a storagepb.RestoreAction) *storagepb.RestoreTable {
 	return &storagepb.RestoreTable{TableId: uint64(f.id), Action: a}
 }
 
-// inspect returns the finding about a table, or nil if there is nothing to do for it.
+// inspect compares the given table with the datanodes' reports. It returns nil if the table needs
+// no reconciliation.
 func (s *scan) inspect(id metasrv.TableID) (*finding, error) {
 	table, err := catalog.GetTable(s.view, id)
 	if err != nil && !errors.Is(err, metasrv.ErrTableNotFound) {
@@ -85,8 +86,8 @@ func (s *scan) inspect(id metasrv.TableID) (*finding, error) {
 	return f, nil
 }
 
-// unchanged returns the regions of a backup whose leaders never kept leases, and of which no newer
-// replica is reported. Such a region can't have had another leader.
+// unchanged returns the regions in backup whose leader can't have changed since. That holds if the
+// leader's node never used leases, and no newer replica is reported.
 func (s *scan) unchanged(backup *storagepb.RouteRecord, r *reports) (regions []*storagepb.RegionRecord) {
 	for _, region := range backup.Regions {
 		fixed := slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
@@ -103,7 +104,8 @@ func (s *scan) unchanged(backup *storagepb.RouteRecord, r *reports) (regions []*
 	return regions
 }
 
-// inspectUnverified decides about a table whose datanodes kept no leases at the time of the backup.
+// inspectUnverified checks a table whose datanodes used no leases at the time of the backup. If any
+// of them uses leases now, the table is suspended for reconciliation.
 func (s *scan) inspectUnverified(table *storagepb.TableRecord, backup *storagepb.RouteRecord) *finding {
 	f := &finding{id: metasrv.TableID(table.Id), name: table.Name, state: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED}
 	switch {
@@ -116,20 +118,20 @@ func (s *scan) inspectUnverified(table *storagepb.TableRecord, backup *storagepb
 	return f
 }
 
-// allReported reports whether all nodes of a route have reported, with the storage of their
-// replicas.
+// allReported reports whether every node in route has sent a final report, and still uses the
+// storage recorded for its replicas.
 func (s *scan) allReported(route *storagepb.RouteRecord) bool {
 	return s.allNodes(route, func(n datanode, r *storagepb.ReplicaRecord) bool { return n.final && n.storage == r.StorageGeneration })
 }
 
-// haveOpened reports whether the state is confirmed, and all nodes of a route have had time to open
+// haveOpened reports whether the quarantine has ended, and all nodes in route have had time to open
 // their replicas.
 func (s *scan) haveOpened(route *storagepb.RouteRecord) bool {
 	return s.confirmed && s.allNodes(route, func(n datanode, _ *storagepb.ReplicaRecord) bool { return n.opened })
 }
 
-// allNodes reports whether holds is true for each replica of a route and its node. Nodes that were
-// removed don't count.
+// allNodes reports whether predicate is true for every replica in route and its node. It skips
+// unregistered nodes.
 func (s *scan) allNodes(route *storagepb.RouteRecord, holds func(datanode, *storagepb.ReplicaRecord) bool) bool {
 	return !slices.ContainsFunc(route.Regions, func(region *storagepb.RegionRecord) bool {
 		return slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
@@ -139,7 +141,8 @@ func (s *scan) allNodes(route *storagepb.RouteRecord, holds func(datanode, *stor
 	})
 }
 
-// inspectAbsent decides about a table that no datanode reports.
+// inspectAbsent fills in f for a table that no datanode reports. The table counts as dropped once
+// no datanode could still have it.
 func (s *scan) inspectAbsent(f *finding, route *storagepb.RouteRecord) {
 	f.forced = f.action(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
 	d := &blockers{anywhere: true, absent: true}
@@ -165,10 +168,11 @@ func (s *scan) inspectAbsent(f *finding, route *storagepb.RouteRecord) {
 	}
 }
 
-// inspectCreation decides about a table that was being created at the time of the backup. It is
-// aborted only if all its replicas are there and empty. Missing replicas may have rows.
+// inspectCreation fills in f for a table that was being created at the time of the backup. The
+// creation is aborted only if all replicas are reported and empty, because an unreported replica
+// may hold rows.
 func (s *scan) inspectCreation(f *finding, backup *storagepb.RouteRecord, r *reports) {
-	f.regions = 0 // clients don't see the table
+	f.regions = 0 // don't count its regions: the table is not visible to clients yet
 	end := f.action(storagepb.RestoreAction_RESTORE_ACTION_RELEASE)
 	for _, region := range backup.Regions {
 		if !compare(evidence{backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)]}).hasAllWrites {
@@ -188,14 +192,15 @@ func (s *scan) inspectCreation(f *finding, backup *storagepb.RouteRecord, r *rep
 	}
 }
 
-// anyServed reports whether one of the replicas shows that its table was committed. created is the
-// route with which the table was created.
+// anyServed reports whether any of replicas has been used, which proves that the table's creation
+// was committed. created is the table's initial route.
 func anyServed(replicas []replica, created *storagepb.RouteRecord) bool {
 	first := versionOf(configOf(created.Regions[0]))
 	return slices.ContainsFunc(replicas, func(r replica) bool { return r.wasServed(first) })
 }
 
-// inspectRegions compares the replicas of each waiting region of a table.
+// inspectRegions compares the reported replicas of each unreconciled region, and records the
+// resulting elections or blockers in f.
 func (s *scan) inspectRegions(f *finding, route, backup *storagepb.RouteRecord, r *reports) {
 	elect, force := f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT), f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT)
 	f.blockers = &blockers{}

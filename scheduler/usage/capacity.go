@@ -4,23 +4,23 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 )
 
-// assumedUtilisation is the mean utilisation that is assumed if the datanodes report neither their
-// capacity nor the use of their processors.
+// assumedUtilisation is the mean utilisation to assume if the datanodes report neither their
+// capacity nor their CPU usage.
 const assumedUtilisation = 0.25
 
-// MinCapacity is the lowest mean capacity to assume of datanodes that state none, in capacity
-// units per second. Otherwise a cluster with a few requests would look busy.
+// MinCapacity is the lower bound for the mean estimated datanode capacity, in capacity units per
+// second. Estimates scale with the load, so a nearly idle cluster would otherwise look busy.
 const MinCapacity = 100
 
-// Datanode has the inputs for estimating the capacity of a datanode.
+// Datanode holds the inputs for estimating a datanode's capacity.
 type Datanode struct {
-	// Absent says that the datanode doesn't count, because it takes no load from others.
+	// Absent excludes the datanode from the estimate, because it can't take over load from other
+	// datanodes.
 	Absent bool
-	// MaxReads and MaxWrites are the capacity that the datanode reports, in capacity units per
-	// second. Cores is the number of its cores. 0: unknown.
+	// MaxReads and MaxWrites are the datanode's reported capacity, in capacity units per second.
+	// Cores is its number of CPU cores. 0 means unknown.
 	MaxReads, MaxWrites, Cores float64
-	// Used is what the datanode has measured lately, and Known says that there is such a
-	// measurement.
+	// Used is the datanode's recent load and CPU usage. It is valid only if Known is true.
 	Used  Measured
 	Known bool
 }
@@ -33,40 +33,40 @@ func (u *Samples) Datanode(s heartbeat.NodeStatus) Datanode {
 	return d
 }
 
-// Basis is the source of the capacities.
+// Basis identifies how datanode capacities were determined.
 type Basis int
 
-// The bases, the best one last.
+// The values of Basis, from least to most accurate.
 const (
-	// Unknown capacities are 0.
+	// Unknown means that the capacities could not be determined, and are 0.
 	Unknown Basis = iota
-	// Assumed capacities are the same for all datanodes.
+	// Assumed means that all datanodes are assumed to have the same capacity.
 	Assumed
-	// Processors capacities are estimated from the CPU usage, assuming that all cores are equally
-	// fast.
+	// Processors means that the capacities are estimated from CPU usage, assuming that all cores
+	// are equally fast.
 	Processors
-	// Reported capacities are those that the datanodes report.
+	// Reported means that the datanodes report their own capacities.
 	Reported
 )
 
-// Capacities are what the datanodes can serve.
+// Capacities holds the reported or estimated maximum throughput of each datanode.
 type Capacities struct {
-	// Of has the capacity of each datanode, in read units per second.
+	// Of holds each datanode's capacity in read capacity units per second, in the order passed to
+	// CapacitiesOf.
 	Of []float64
-	// WriteWeight is the load of a write unit, if a read unit is 1.
+	// WriteWeight is the cost of one write capacity unit, in read capacity units.
 	WriteWeight float64
 	Basis       Basis
 	// Missing explains why the capacities are unknown. It is "" if they are known.
 	Missing string
-	// Sized says that the capacities are based on what each datanode states: its capacity or its
-	// cores.
+	// Sized reports whether the capacities reflect each datanode's reported capacity or core count.
 	Sized bool
-	// Idle says that no datanode serves a load.
+	// Idle reports whether all datanodes have zero load.
 	Idle bool
 }
 
-// CapacitiesOf returns the capacities that the datanodes report. If any of them reports none, they
-// are estimated for all datanodes, because the reported ones could not be compared.
+// CapacitiesOf returns the reported capacities of nodes. If any node reports no capacity, it
+// estimates all capacities instead, because reported and estimated values are not comparable.
 func CapacitiesOf(nodes []Datanode) Capacities {
 	c := Capacities{Of: make([]float64, len(nodes)), WriteWeight: 1}
 	var reads, writes, load, busy, count float64
@@ -124,8 +124,8 @@ func CapacitiesOf(nodes []Datanode) Capacities {
 	return c
 }
 
-// AtLeast raises estimated and unknown capacities, so that their mean is at least minMean. nodes
-// must be the argument of CapacitiesOf.
+// AtLeast scales up estimated or unknown capacities, so that their mean is at least minMean. nodes
+// must be the slice that was passed to CapacitiesOf.
 func (c *Capacities) AtLeast(minMean float64, nodes []Datanode) {
 	sum, count := 0.0, 0.0
 	for i, n := range nodes {
@@ -147,13 +147,13 @@ func (c *Capacities) AtLeast(minMean float64, nodes []Datanode) {
 	}
 }
 
-// Load returns a load in read units.
+// Load combines reads and writes into one load, in read capacity units.
 func (c *Capacities) Load(reads, writes float32) float64 {
 	return float64(reads) + c.WriteWeight*float64(writes)
 }
 
-// Pace returns a datanode's load relative to its capacity, divided by its CPU usage. ok is false if
-// that is unknown. A slow datanode has a lower pace than others.
+// Pace returns a datanode's efficiency: load / capacity / CPU usage. A slower datanode has a lower
+// value. ok is false if the capacity or the CPU usage is unknown.
 func (c *Capacities) Pace(node int, m Measured) (pace float64, ok bool) {
 	if m.CPU == 0 || c.Of[node] == 0 {
 		return 1, false
@@ -161,7 +161,8 @@ func (c *Capacities) Pace(node int, m Measured) (pace float64, ok bool) {
 	return c.Load(m.Reads, m.Writes) / c.Of[node] / float64(m.CPU), true
 }
 
-// Speed is like Pace, but returns 1 at most. Speeds also allows for the CPU usage of other work.
+// Speed is like Pace, but capped at 1. Use the Speeds type for an estimate that excludes background
+// CPU usage.
 func (c *Capacities) Speed(node int, m Measured) (speed float64, ok bool) {
 	pace, ok := c.Pace(node, m)
 	return min(1, pace), ok

@@ -3,36 +3,41 @@ package usage
 import "math"
 
 const (
-	// initialBase is the initial estimate of the CPU usage without load, and baseStdDev its
-	// standard deviation. So datanodes with the same constant load may differ by 16 % of their CPU.
+	// initialBase is the initial estimate of the idle CPU usage, and baseStdDev is its standard
+	// deviation. Under equal, constant load, a CPU difference of up to 16 percentage points is
+	// therefore attributed to idle usage.
 	initialBase, baseStdDev = 0.05, 0.08
 	maxBase                 = 0.5
-	// initialSlopeStdDev is the standard deviation of the initial slope, which is 1.
+	// initialSlopeStdDev is the uncertainty of the initial estimate of cpuModel.slope. The estimate
+	// starts at 1.
 	initialSlopeStdDev = 3
 	minSlope           = 0.02
 	minUsage           = 0.001
-	// baseDrift and slopeDrift are the standard deviations by which base and slope change in a
-	// period. slopeDrift is relative.
+	// baseDrift and slopeDrift are the Kalman filter's process noise, as standard deviations per
+	// period. slopeDrift is relative to the slope.
 	baseDrift, slopeDrift = 0.0003, 0.002
 	// saturatedCPU is the CPU usage above which additional load can't be measured.
 	saturatedCPU = 0.97
-	// minSensitivity is a lower bound that lets the filter correct a slope that is much too high.
+	// minSensitivity is the lower bound for the derivative that cappedUsage returns. Without it,
+	// the filter could never correct a slope so high that it predicts saturation.
 	minSensitivity = 0.2
-	// residualWeight is the weight of a period in the mean error.
+	// residualWeight is the smoothing factor of the moving average cpuModel.meanResidual.
 	residualWeight = 0.25
-	// A period is an outlier if its error is above outlierThreshold standard deviations. Up to
-	// ignoredOutliers of them in a row are a burst of other work, such as a compaction.
+	// A measurement is an outlier if its error exceeds outlierThreshold standard deviations. Up to
+	// ignoredOutliers consecutive outliers are discarded as a burst of background work, such as a
+	// compaction.
 	outlierThreshold, ignoredOutliers = 3, 4
 )
 
-// cpuModel is a Kalman filter for the line on which the CPU usage of a datanode rises with its
-// load: base + slope × load ÷ capacity. Under a constant load, base and slope can't be told apart,
-// which the covariance reflects.
+// cpuModel is a Kalman filter that fits a datanode's CPU usage to the linear model base + slope ×
+// load ÷ capacity. Under constant load, base and slope can't be separated, so their variances stay
+// high.
 type cpuModel struct {
 	base, slope float64
 	// These fields are the covariance matrix of base and slope.
 	baseVariance, slopeVariance, covariance float64
-	// meanResidual is the mean error of the last periods. If it is large, the speed has changed.
+	// meanResidual is the moving average of the prediction error. A large value indicates that the
+	// datanode's speed has changed.
 	meanResidual float64
 	// outliers is the number of outliers in a row.
 	outliers int
@@ -45,16 +50,17 @@ func newCPUModel() cpuModel {
 // slopeStdDev returns the standard deviation of the slope.
 func (r *cpuModel) slopeStdDev() float64 { return math.Sqrt(max(0, r.slopeVariance)) }
 
-// usageAt returns the CPU usage for a load.
+// usageAt returns the predicted CPU usage at the given load.
 func (r *cpuModel) usageAt(load float64) float64 { return max(minUsage, r.base+r.slope*load) }
 
-// deviation returns the standard deviation by which a measurement at a load may miss the line.
+// deviation returns the standard deviation of the prediction error at the given load, including
+// measurement noise.
 func (r *cpuModel) deviation(load, level float64) float64 {
 	line := max(0, r.baseVariance+2*load*r.covariance+load*load*r.slopeVariance)
 	return math.Hypot(level*math.Sqrt(line), noiseAt(level*r.usageAt(load)))
 }
 
-// noiseAt returns the standard deviation of the measurements of a CPU usage.
+// noiseAt returns the standard deviation of the measurement noise at the given CPU usage.
 func noiseAt(usage float64) float64 { return 0.015 + 0.07*min(1, usage) }
 
 // rescale adjusts the slope when the capacity changes by a factor.
@@ -62,8 +68,8 @@ func (r *cpuModel) rescale(factor float64) {
 	r.slope, r.covariance, r.slopeVariance = r.slope*factor, r.covariance*factor, r.slopeVariance*factor*factor
 }
 
-// observe adds the mean load of a period, relative to the capacity, with the mean CPU usage. level
-// is the common factor of all datanodes.
+// observe updates the filter with one period's mean load (as a fraction of capacity) and mean CPU
+// usage. cpuScale is the cluster-wide multiplier for CPU usage.
 func (r *cpuModel) observe(load, cpu, level float64) {
 	needed := level * r.usageAt(load)
 	expected, sensitivity := cappedUsage(needed, noiseAt(needed))
@@ -74,7 +80,8 @@ func (r *cpuModel) observe(load, cpu, level float64) {
 	r.baseVariance += baseDrift * baseDrift
 	r.slopeVariance += slopeDrift * slopeDrift * r.slope * r.slope
 	if r.meanResidual += (miss - r.meanResidual) * residualWeight; math.Abs(r.meanResidual) > 1.5*noise {
-		// With almost no load, the error comes from background work.
+		// The error persists, so raise the uncertainty to adapt faster. At almost no load,
+		// attribute it to the base (background work), and otherwise to the slope.
 		jump := r.meanResidual * r.meanResidual
 		if r.slope*load < baseStdDev {
 			r.baseVariance += jump
@@ -94,8 +101,8 @@ func (r *cpuModel) observe(load, cpu, level float64) {
 	r.base, r.slope = base, max(minSlope, r.slope+(base-r.base)*r.covariance/r.baseVariance)
 }
 
-// skipOutlier counts consecutive outliers, and reports whether this one is among the first
-// ignoredOutliers.
+// skipOutlier reports whether to discard a measurement whose error is the given number of standard
+// deviations. It discards at most ignoredOutliers in a row.
 func (r *cpuModel) skipOutlier(deviations float64) bool {
 	if math.Abs(deviations) <= outlierThreshold {
 		r.outliers = 0
@@ -105,9 +112,9 @@ func (r *cpuModel) skipOutlier(deviations float64) bool {
 	return r.outliers <= ignoredOutliers
 }
 
-// cappedUsage returns the mean CPU usage of a datanode whose demand varies around needed, and its
-// derivative by the demand. The usage is capped at all cores. Without this correction, a datanode
-// near its limit would look fast, and would get even more load.
+// cappedUsage returns the expected CPU usage, capped at 100%, for a normally distributed demand
+// with the given mean and deviation. It also returns the derivative with respect to the mean.
+// Without the cap, a nearly saturated datanode would look fast and attract more load.
 func cappedUsage(needed, deviation float64) (usage, sensitivity float64) {
 	z := (needed - 1) / deviation
 	above, density := math.Erfc(-z/math.Sqrt2)/2, math.Exp(-z*z/2)/math.Sqrt(2*math.Pi)

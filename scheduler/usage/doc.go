@@ -1,5 +1,5 @@
-// Package usage says how busy the datanodes are, relative to what they can serve.
+// Package usage estimates the capacity and utilisation of datanodes.
 //
-// Samples has what the datanodes have measured in the last minutes. CapacitiesOf estimates what
-// each datanode can serve, in a unit that all of them have in common.
+// Samples holds the datanodes' measurements from the last few minutes. CapacitiesOf estimates each
+// datanode's capacity, in a unit that is comparable across datanodes.
 package usage

@@ -11,33 +11,34 @@ import (
 
 // Measured is the load and the CPU usage that a datanode reports.
 type Measured struct {
-	// Reads and Writes are in capacity units per second. Reads include compute units, like the
-	// loads of regions.
+	// Reads and Writes are in capacity units per second. Reads includes the compute units of
+	// queries, as region loads do.
 	Reads, Writes float32
-	// CPU is the used part of all cores. 0: unknown.
+	// CPU is the utilisation of all cores, from 0 to 1. 0 means unknown.
 	CPU float32
 }
 
 type sample struct {
 	at time.Time
 	Measured
-	// copying says that a procedure copies a replica from or to the datanode.
+	// copying reports whether a replica was being copied from or to the datanode when the sample
+	// was taken.
 	copying bool
 }
 
-// Samples has the latest samples of each datanode.
+// Samples holds the recent load and CPU measurements of each datanode.
 type Samples struct {
 	retention time.Duration
 	byNode    map[metasrv.NodeID][]sample
 }
 
-// NewSamples returns an empty Samples. Each sample is kept for the duration keep.
+// NewSamples returns an empty Samples that keeps each sample for the given duration.
 func NewSamples(keep time.Duration) *Samples {
 	return &Samples{retention: keep, byNode: map[metasrv.NodeID][]sample{}}
 }
 
-// Add adds a sample of each live node, and forgets old samples. copies has the number of copies
-// from and to each node.
+// Add records a sample for each live node, and drops expired samples. copies is the number of
+// running replica copies from or to each node.
 func (u *Samples) Add(now time.Time, statuses []heartbeat.NodeStatus, copies map[metasrv.NodeID]int) {
 	for id, samples := range u.byNode {
 		first := slices.IndexFunc(samples, func(s sample) bool { return now.Sub(s.at).Abs() < u.retention })
@@ -58,13 +59,13 @@ func (u *Samples) Add(now time.Time, statuses []heartbeat.NodeStatus, copies map
 	}
 }
 
-// Mean returns the mean of the samples of a node, and whether there are any. If undisturbed is
-// true, it leaves out the samples with copies.
+// Mean returns the mean of the given node's samples, or false if there are none. If excludeCopying
+// is true, it omits samples taken during replica copies.
 func (u *Samples) Mean(id metasrv.NodeID, undisturbed bool) (mean Measured, ok bool) {
 	return u.mean(id, func(s *sample) bool { return !undisturbed || !s.copying })
 }
 
-// Since returns the mean of the samples of a node that were taken after a time.
+// Since returns the mean of the node's samples taken after the given time.
 func (u *Samples) Since(id metasrv.NodeID, after time.Time) Measured {
 	mean, _ := u.mean(id, func(s *sample) bool { return s.at.After(after) })
 	return mean

@@ -13,53 +13,58 @@ import (
 const (
 	// period is the time over which samples are averaged. Shorter periods are too noisy.
 	period = time.Minute
-	// A datanode's speed counts as different above differThreshold, until it falls below
-	// alikeThreshold again.
+	// differThreshold and alikeThreshold provide hysteresis. A datanode's speed counts as different
+	// once it deviates from the median by more than differThreshold, and until the deviation falls
+	// below alikeThreshold.
 	differThreshold, alikeThreshold = 0.1, 0.05
-	// minSpeed and maxSpeed bound a speed. Values outside them are measurement errors.
+	// minSpeed and maxSpeed clamp a relative speed, because more extreme values are measurement
+	// errors.
 	minSpeed, maxSpeed = 0.1, 10
-	// smoothing is the weight of the last period in the moving averages of load and level.
+	// smoothing is the weight of the latest period in the exponential moving averages.
 	smoothing = 0.2
-	// minNodesForLevel is the number of datanodes needed to change Speeds.level, so that no single
-	// datanode changes it.
+	// minNodesForLevel is the minimum number of busy datanodes for updating Speeds.cpuScale, so
+	// that one datanode can't skew it.
 	minNodesForLevel = 3
-	// driftThreshold is the drift above which the level changes.
+	// driftThreshold is the magnitude of Speeds.drift above which Speeds.cpuScale is updated.
 	driftThreshold = 3
 )
 
-// Speeds estimates how fast each datanode is, relative to the others. It compares how their CPU
-// usage rises with their load. So the CPU usage of other work doesn't make a datanode slow, and
-// neither does a capacity that all datanodes overstate.
+// Speeds estimates the relative speed of datanodes, by comparing how steeply their CPU usage rises
+// with load. The estimate is unaffected by background CPU usage, or by a capacity that all
+// datanodes overstate.
 type Speeds struct {
 	byNode map[metasrv.NodeID]*nodeEstimate
 	// periodStart is the beginning of the current period.
 	periodStart time.Time
-	// level is a common factor of the CPU usage of all datanodes, and meanLevel its moving average.
-	// It changes with the workload, which makes no datanode slow.
+	// level is a cluster-wide multiplier for the predicted CPU usage, and meanLevel is its moving
+	// average. It absorbs workload changes that affect all datanodes, so that they aren't mistaken
+	// for slow nodes.
 	level, meanLevel float64
-	// drift is the recent deviation of the median datanode from its model, in standard errors.
+	// drift is the moving average of the median CPU prediction error across datanodes, in standard
+	// errors.
 	drift float64
 }
 
-// nodeEstimate is a datanode whose speed is estimated.
+// nodeEstimate holds the CPU model and the current period's samples of one datanode.
 type nodeEstimate struct {
 	cpuModel
-	// capacity is what the loads in cpuModel are relative to.
+	// capacity is the datanode's capacity, by which loads are divided before they enter cpuModel.
 	capacity float64
-	// load and cpu are the sums of the count samples in the current period.
+	// load and cpuSum are totals over the current period's samples, and sampleCount is the number
+	// of samples.
 	load, cpu, count float64
 	// meanLoad is the moving average of the load, relative to the capacity.
 	meanLoad float64
 	differs  bool
 }
 
-// NewSpeeds returns an estimator that knows no datanode yet.
+// NewSpeeds returns an empty speed estimator.
 func NewSpeeds() *Speeds {
 	return &Speeds{byNode: map[metasrv.NodeID]*nodeEstimate{}, level: 1, meanLevel: 1}
 }
 
-// Add adds a sample of a datanode that copies no replicas. load and capacity have the same unit.
-// cpu is the used part of all cores, or 0 if it is unknown.
+// Add records a sample for a datanode, which must not be copying replicas. load and capacity have
+// the same unit. cpu is the utilisation of all cores, or 0 if unknown.
 func (s *Speeds) Add(id metasrv.NodeID, load, capacity, cpu float64) {
 	if cpu <= 0 || capacity <= 0 {
 		return
@@ -73,8 +78,8 @@ func (s *Speeds) Add(id metasrv.NodeID, load, capacity, cpu float64) {
 	n.capacity, n.load, n.cpu, n.count = capacity, n.load+load, n.cpu+cpu, n.count+1
 }
 
-// Learn updates the estimates from the samples, if a period has ended. Call it after each round of
-// samples.
+// Learn updates the speed estimates from the recorded samples, at most once per averaging period.
+// Call it after adding each round of samples.
 func (s *Speeds) Learn(now time.Time) {
 	if s.periodStart.IsZero() {
 		s.periodStart = now
@@ -94,14 +99,15 @@ func (s *Speeds) Learn(now time.Time) {
 	}
 }
 
-// means returns the load of the current period, relative to the capacity, and its CPU usage.
+// means returns the current period's mean load (as a fraction of capacity) and mean CPU usage.
 func (n *nodeEstimate) means() (load, cpu float64) {
 	return n.load / n.count / n.capacity, n.cpu / n.count
 }
 
-// updateLevel changes s.level if most datanodes deviate significantly from their models in the same
-// direction. Their models would adapt to such a change at different times. Nearly idle datanodes
-// don't count, because background work dominates there.
+// updateLevel adjusts s.cpuScale if most datanodes deviate significantly from their models in the
+// same direction. Otherwise the models would adapt at different times, and show false speed
+// differences. Nearly idle datanodes are ignored, because background work dominates their CPU
+// usage.
 func (s *Speeds) updateLevel() {
 	var ratios, deviations []float64
 	for _, n := range s.byNode {
@@ -125,8 +131,8 @@ func medianOf(values []float64) float64 {
 	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
 }
 
-// Needs returns the CPU usage that a datanode needs for a load, or 0 if it is unknown. It is free
-// of the noise of single measurements.
+// Needs returns the datanode's predicted CPU usage at the given load, or 0 if unknown. The
+// prediction is less noisy than a single measurement.
 func (s *Speeds) Needs(id metasrv.NodeID, load float64) float64 {
 	n := s.byNode[id]
 	if n == nil {
@@ -135,14 +141,14 @@ func (s *Speeds) Needs(id metasrv.NodeID, load float64) float64 {
 	return s.meanLevel * n.usageAt(load/n.capacity)
 }
 
-// Keep forgets the datanodes that are not registered any more.
+// Keep drops the estimates of the datanodes for which registered returns false.
 func (s *Speeds) Keep(registered func(metasrv.NodeID) bool) {
 	maps.DeleteFunc(s.byNode, func(id metasrv.NodeID, _ *nodeEstimate) bool { return !registered(id) })
 }
 
-// Compare returns the speed of some datanodes, relative to their median. It is 1 unless the
-// measurements show a significant difference. all is the fraction of its capacity that the median
-// datanode can serve, or 1 if it can serve more.
+// Compare returns the speed of each given datanode, relative to the median datanode. A speed is 1
+// unless the difference is statistically significant. The second result is the fraction of its
+// nominal capacity that the median datanode can serve, capped at 1.
 func (s *Speeds) Compare(ids []metasrv.NodeID) (speeds []float64, all float64) {
 	speeds = slices.Repeat([]float64{1}, len(ids))
 	median := s.median(ids)
@@ -167,9 +173,9 @@ func (s *Speeds) Compare(ids []metasrv.NodeID) (speeds []float64, all float64) {
 	return speeds, 1 / max(1, s.meanLevel*(median.slope-3*median.slopeStdDev()))
 }
 
-// usageConfirmsSlope reports whether the CPU usage at the mean load differs from that of another
-// datanode in the same direction as the slope. Noise tilts a line around that point: it trades base
-// for slope.
+// usageConfirmsSlope reports whether n and other differ in predicted CPU usage, at n's mean load,
+// in the same direction as their slopes. This filters out noise, which can change the fitted slope
+// but barely affects the usage at the mean load.
 func (n *nodeEstimate) usageConfirmsSlope(other *nodeEstimate) bool {
 	ratio := n.usageAt(n.meanLoad) / other.usageAt(n.meanLoad)
 	if n.slope < other.slope {
@@ -178,8 +184,8 @@ func (n *nodeEstimate) usageConfirmsSlope(other *nodeEstimate) bool {
 	return ratio > 1+differThreshold
 }
 
-// median returns the datanode with the median slope, among those whose slope is known best. It
-// returns nil if no datanode reports its CPU usage.
+// median returns the estimate with the median slope, ignoring estimates with a highly uncertain
+// slope. It returns nil if none of the datanodes reports its CPU usage.
 func (s *Speeds) median(ids []metasrv.NodeID) *nodeEstimate {
 	var known []*nodeEstimate
 	minStdDev := math.Inf(1)
