@@ -17,20 +17,20 @@ import (
 // members is the number of processes in a cluster.
 const members = 3
 
-// storeDriver starts and calls one of the compared stores.
+// storeDriver abstracts how a benchmarked store (metasrv or etcd) is started and called.
 type storeDriver interface {
 	name() string
 	// command returns the program and arguments of member i.
 	command(c *cluster, i int) (bin string, args []string)
-	// leader returns the member that leads and is ready, or an error if there is none.
+	// leader returns the index of the leader, or an error if no leader is ready.
 	leader(ctx context.Context, c *cluster) (int, error)
-	// load runs a load on the cluster, in a process of its own.
+	// load runs the workload l against the cluster, in a separate load generator process.
 	load(ctx context.Context, c *cluster, l load) (*loadgen.Report, error)
 	// writer returns a function that writes one key, with the client library of the store.
 	writer(c *cluster) (put func(context.Context) error, end func(), err error)
 }
 
-// load describes one measurement of one cluster.
+// load holds the parameters of one benchmark workload.
 type load struct {
 	op         string
 	clients    int
@@ -41,17 +41,17 @@ type load struct {
 	count      uint64
 	sequential bool
 	rate       float64
-	// extraArgs has further arguments for metactl bench.
+	// extraArgs are additional arguments for metactl bench.
 	extraArgs []string
 	// whileMeasuring runs concurrently with the load, after the warm-up. It may be nil.
 	whileMeasuring func()
 }
 
-// cluster has the processes of one store.
+// cluster is a running metasrv or etcd cluster of local processes.
 type cluster struct {
 	storeDriver
 	dir string
-	// client and peer have the addresses of each member.
+	// client and peer are the client and raft addresses, indexed by member.
 	client, peer []string
 	processes    []*proc.Process
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// options has the settings of a comparison.
+// options holds the command-line flags of the benchmark.
 type options struct {
 	metasrv, metactl, etcd string
 	duration, warmup       time.Duration
@@ -30,7 +30,7 @@ type options struct {
 	quick                  bool
 }
 
-// measurements has all measurements in order.
+// measurements lists the benchmarks in the order in which they run.
 var measurements = []struct {
 	name string
 	run  func(*comparison, context.Context) error
@@ -45,7 +45,7 @@ var measurements = []struct {
 	{"heartbeat", (*comparison).heartbeat},
 }
 
-// comparison is one run of this program.
+// comparison holds the state of one benchmark run of metasrv against etcd.
 type comparison struct {
 	options
 	out          io.Writer
@@ -125,7 +125,7 @@ func (c *comparison) check() error {
 
 func (c *comparison) printf(format string, args ...any) { fmt.Fprintf(c.out, format+"\n", args...) }
 
-// loadAverage returns how busy the machine is before the comparison, if that is known.
+// loadAverage formats the system load average, or returns "load unknown".
 func loadAverage() string {
 	b, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
@@ -138,12 +138,13 @@ func (c *comparison) store() storeDriver {
 	return metasrv{label: "metasrv", bin: c.metasrv, metactl: c.metactl}
 }
 
-// load returns a load with this number of clients.
+// load returns a workload for op with the given number of clients and the configured defaults.
 func (c *comparison) load(op string, clients int) load {
 	return load{op: op, clients: clients, keys: c.keys, valueSize: c.valueSize, warmup: c.warmup, duration: c.duration}
 }
 
-// alternate measures the clusters in turn, each once a round.
+// alternate runs l against each cluster in turn, for c.rounds rounds, and returns the stats per
+// cluster.
 func (c *comparison) alternate(ctx context.Context, clusters []*cluster, l load) ([]*stats, error) {
 	all := make([]*stats, len(clusters))
 	for i := range all {
@@ -151,7 +152,8 @@ func (c *comparison) alternate(ctx context.Context, clusters []*cluster, l load)
 	}
 	for range c.rounds {
 		for i, cl := range clusters {
-			// settle waits until the work from the previous load is done and on disk.
+			// Let the disk writes of the previous run finish, so that they don't slow down this
+			// run.
 			if err := c.settle(ctx); err != nil {
 				return nil, err
 			}
@@ -166,7 +168,7 @@ func (c *comparison) alternate(ctx context.Context, clusters []*cluster, l load)
 }
 
 func (c *comparison) settle(ctx context.Context) error {
-	// If there is no sync command, the pause must be enough.
+	// Ignore errors: on a system without the sync command, rely on the pause below.
 	_ = exec.CommandContext(ctx, "sync").Run()
 	pause := 3 * time.Second
 	if c.quick {
@@ -176,7 +178,7 @@ func (c *comparison) settle(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// start starts one cluster of each kind. The returned function ends them.
+// start starts one cluster per driver. The returned function stops all clusters.
 func (c *comparison) start(ctx context.Context, kinds ...storeDriver) (clusters []*cluster, end func(), err error) {
 	end = func() {
 		for _, cl := range clusters {

@@ -8,20 +8,20 @@ import (
 	"github.com/metasrv/metasrv/internal/proc"
 )
 
-// samplePeriod is the interval at which the CPU time of the servers is read. It limits the error at
-// each end of a measurement.
+// samplePeriod is the sampling interval for the CPU time of the servers. It bounds the
+// interpolation error at the start and end of a measurement.
 const samplePeriod = 50 * time.Millisecond
 
-// cpuMeter records the CPU time of servers while a load runs. Only the load knows when its warm-up
-// ends.
+// cpuMeter periodically samples the CPU time of the servers. Sampling is needed because the end of
+// the warm-up is only known afterwards, from the load generator's report.
 type cpuMeter struct {
 	pids  []int
 	times []time.Time
 	cpu   []time.Duration
 }
 
-// measure runs a load on servers. It returns the load's report, and the CPU time of the servers for
-// each operation. The CPU time is 0 if it is unknown.
+// measure calls load, and returns its report and the CPU time per operation of the processes in
+// pids. The CPU time is 0 if it is unknown.
 func measure(ctx context.Context, pids []int, load func() (*loadgen.Report, error)) (*loadgen.Report, time.Duration, error) {
 	m := &cpuMeter{pids: pids}
 	ctx, cancel := context.WithCancel(ctx)

@@ -53,7 +53,8 @@ func (etcd) leader(ctx context.Context, c *cluster) (int, error) {
 	return 0, errNoLeader
 }
 
-// load runs the load of this program on the leader. It uses the same loop as metactl bench.
+// load runs this program's load generator against the etcd leader. The generator shares its request
+// loop with metactl bench.
 func (e etcd) load(ctx context.Context, c *cluster, l load) (*loadgen.Report, error) {
 	i, err := c.awaitLeader(ctx)
 	if err != nil {

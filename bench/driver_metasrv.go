@@ -27,8 +27,8 @@ type metasrv struct {
 
 func (m metasrv) name() string { return m.label }
 
-// command names members by --node-id, the older name of --member-id. So it can start earlier
-// releases, too.
+// command returns the command line of member i. It uses --node-id, an alias of --member-id, so that
+// it also works with earlier releases.
 func (m metasrv) command(c *cluster, i int) (string, []string) {
 	var initialMembers []string
 	for j := range members {
@@ -73,11 +73,11 @@ func (m metasrv) load(ctx context.Context, c *cluster, l load) (*loadgen.Report,
 	return reportWhile(exec.CommandContext(ctx, m.metactl, append(args, l.extraArgs...)...), l.whileMeasuring)
 }
 
-// report runs a load, and returns the report that it prints.
+// report runs the load generator cmd, and parses the JSON report that it prints.
 func report(cmd *exec.Cmd) (*loadgen.Report, error) { return reportWhile(cmd, nil) }
 
-// outputTrigger collects output. When the output first contains text, it runs the callback in a new
-// goroutine.
+// outputTrigger is an io.Writer that buffers output. It starts callback in a goroutine as soon as
+// the output contains the string in the text field.
 type outputTrigger struct {
 	output   bytes.Buffer
 	text     string
@@ -94,8 +94,8 @@ func (a *outputTrigger) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// reportWhile runs a load, and returns the report that it prints. It calls measuring when the
-// warm-up is over.
+// reportWhile runs the load generator cmd, and parses the JSON report that it prints. It calls the
+// callback, if not nil, when the warm-up is over.
 func reportWhile(cmd *exec.Cmd, measuring func()) (*loadgen.Report, error) {
 	var out bytes.Buffer
 	says := &outputTrigger{text: "measuring", callback: measuring}

@@ -17,7 +17,8 @@ import (
 // emptyCommand is the argument that runs this program as a no-op gRPC server.
 const emptyCommand = "empty-server"
 
-// emptyWorkers is the number of workers, as in a member of metasrv.
+// emptyWorkers is the number of gRPC stream workers of the no-op server. metasrv uses the same
+// number.
 const emptyWorkers = 512
 
 type emptyServer struct {

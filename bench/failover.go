@@ -15,8 +15,8 @@ import (
 // that etcd accepts while there is no leader would wait for seconds.
 const attemptTimeout = 250 * time.Millisecond
 
-// failovers kills the leader of a cluster again and again while one client writes. It returns the
-// times from each kill to the next acknowledged write.
+// failovers repeatedly kills the leader of c while one client writes. It returns the time from each
+// kill to the next acknowledged write.
 func failovers(ctx context.Context, c *cluster, runs int) ([]time.Duration, error) {
 	put, end, err := c.writer(c)
 	if err != nil {
@@ -46,7 +46,7 @@ func failovers(ctx context.Context, c *cluster, runs int) ([]time.Duration, erro
 	return took, nil
 }
 
-// steadyWriter writes one key again and again.
+// steadyWriter writes one key in a loop, to detect when writes resume after a failover.
 type steadyWriter struct {
 	put   func(context.Context) error
 	count atomic.Uint64
@@ -71,7 +71,8 @@ func (w *steadyWriter) run(ctx context.Context) {
 	}
 }
 
-// failover kills the leader once, and restarts it.
+// failover kills the leader, measures the time to the next acknowledged write, and restarts the
+// killed member.
 func (w *steadyWriter) failover(ctx context.Context, c *cluster) (time.Duration, error) {
 	const steady = 100 // writes before the kill
 	limit := time.Now().Add(electionTimeout)

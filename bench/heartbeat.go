@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// heartbeatLoad returns a load of nodes with leases, each with many replicas of regions.
+// heartbeatLoad returns a workload of simulated datanodes that renew the leases of many regions.
 func (c *comparison) heartbeatLoad() load {
 	nodes, regions := 1000, 1000
 	if c.quick {
@@ -37,8 +37,8 @@ func (c *comparison) heartbeat(ctx context.Context) error {
 	return nil
 }
 
-// measureHeartbeats makes one measurement. If kill is set, it kills the leader after half of the
-// time.
+// measureHeartbeats runs the heartbeat workload once. If kill is set, it kills the leader halfway
+// through.
 func (c *comparison) measureHeartbeats(ctx context.Context, cl *cluster, kill bool) error {
 	l, what := c.heartbeatLoad(), "heartbeat"
 	if kill {

@@ -16,8 +16,8 @@ import (
 	"github.com/metasrv/metasrv/internal/proc"
 )
 
-// These clients write while a new member receives the state. Their rate is limited, because a
-// higher one would fill the queues by itself.
+// Parameters of the write workload that runs while a new member receives a snapshot. The rate is
+// limited, so that queueing delay doesn't hide the effect of the snapshot.
 const (
 	joinClients = 64
 	joinRate    = 2000

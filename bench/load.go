@@ -22,7 +22,7 @@ import (
 // loadCommand is the argument that runs this program as a load generator.
 const loadCommand = "load"
 
-// clientLoad is a load on one server, in the server's protocol.
+// clientLoad generates gRPC requests for etcd or for the no-op server.
 type clientLoad struct {
 	target, op, addr string
 	clients, conns   int
@@ -93,7 +93,8 @@ func (l *clientLoad) close() {
 	}
 }
 
-// operation returns the operation of a client. Only the messages differ from metactl bench.
+// operation returns a factory for each client's request function. The functions match metactl
+// bench, except for the message types.
 func (l *clientLoad) operation() (func(int) loadgen.Op, error) {
 	names := loadgen.NewKeys("metactl-bench/", l.keys)
 	first := names.Append(nil, 0)

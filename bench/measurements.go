@@ -10,7 +10,7 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// manyClients is the number of clients in measurements that don't vary this number.
+// manyClients is the client count of the benchmarks that ignore the -clients flag.
 const manyClients = 256
 
 func (c *comparison) manyClientCount() int {
@@ -46,7 +46,7 @@ func (c *comparison) measureGRPC(ctx context.Context) error {
 
 func (c *comparison) put(ctx context.Context) error { return c.puts(ctx, "metasrv", c.store()) }
 
-// putWAL measures writes with the other log store, if this build has it.
+// putWAL measures writes with --log-store=wal, if the metasrv binary supports that flag.
 func (c *comparison) putWAL(ctx context.Context) error {
 	help, err := exec.CommandContext(ctx, c.metasrv, "server", "--help").CombinedOutput()
 	if err != nil {
@@ -98,8 +98,8 @@ func (c *comparison) ranges(ctx context.Context) error {
 	return nil
 }
 
-// fillAttempts is how often fill repeats all writes until none fails. On a busy machine, the leader
-// may change.
+// fillAttempts is the maximum number of attempts to write all keys. An attempt can fail on a busy
+// machine, because the leader may change.
 const fillAttempts = 5
 
 // fill writes every key once.
@@ -118,7 +118,7 @@ func (c *comparison) fill(ctx context.Context, cl *cluster) error {
 	return fmt.Errorf("%s was not filled: %v", cl.name(), failed)
 }
 
-// routeTables is the number of tables among which lookups choose. Each has 10 regions.
+// routeTables is the number of tables in the route lookup benchmark. Each table has 10 regions.
 const routeTables = 2000
 
 // route measures lookups of routes on the leader.
@@ -154,8 +154,8 @@ func (c *comparison) route(ctx context.Context) error {
 	return nil
 }
 
-// createTables creates about this number of tables on simulated datanodes. Each table has 10
-// regions with two replicas.
+// createTables creates about count tables on simulated datanodes. Each table has 10 regions with
+// two replicas.
 func createTables(ctx context.Context, cl *cluster, count uint64) error {
 	r, err := tableLoad(ctx, cl, count)
 	if err == nil && r.Operations < count/2 {

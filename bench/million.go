@@ -50,7 +50,8 @@ func (c *comparison) measureMillionRegions(ctx context.Context) error {
 	return c.measureJoin(ctx, cl)
 }
 
-// printMemory prints how much more memory the members use than before, for each region.
+// printMemory prints each member's memory use, and its growth per region relative to the baseline
+// in before.
 func (c *comparison) printMemory(when string, cl *cluster, before []proc.Memory, regions uint64) {
 	perRegion := func(b, a int64) float64 { return float64(a-min(a, b)) / float64(regions) }
 	for i, now := range cl.memory()[:members] {
@@ -59,8 +60,8 @@ func (c *comparison) printMemory(when string, cl *cluster, before []proc.Memory,
 	}
 }
 
-// awaitIdle waits until the members have written their checkpoints and released unused memory. They
-// do both after a burst.
+// awaitIdle sleeps long enough for the members to write a checkpoint and release unused memory
+// after a burst of writes.
 func (c *comparison) awaitIdle(ctx context.Context) error {
 	if !c.quick {
 		loadgen.Sleep(ctx, 20*time.Second)

@@ -10,7 +10,7 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// stats has the result of all rounds of one measurement of one store.
+// stats aggregates all rounds of one benchmark for one store.
 type stats struct {
 	rounds     int
 	perSecond  float64
@@ -47,8 +47,8 @@ func (f *stats) formatErrors(name string) string {
 	return b.String()
 }
 
-// comparisonLine returns the line for a measurement of two stores. Pairs of values are in the order
-// metasrv, etcd.
+// comparisonLine formats the results of metasrv (a) and etcd (b) as one line. Paired values are
+// printed as a/b.
 func comparisonLine(what, label string, a, b *stats) string {
 	line := fmt.Sprintf("%s %s=%.0f/s etcd=%.0f/s ratio=%.2f p50=%.2f/%.2f p99=%.1f/%.1f", what, label, a.perSecond, b.perSecond,
 		ratio(a.perSecond, b.perSecond), a.p50, b.p50, a.p99, b.p99)
@@ -58,7 +58,7 @@ func comparisonLine(what, label string, a, b *stats) string {
 	return line + a.formatErrors(label) + b.formatErrors("etcd")
 }
 
-// resultLine returns the line for a measurement of one store.
+// resultLine formats the results of a single store as one line.
 func resultLine(what string, f *stats) string {
 	line := fmt.Sprintf("%s %.0f/s", what, f.perSecond)
 	if f.items > 0 {

@@ -16,7 +16,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// defaultAuditLimit is the default number of listed calls.
+// defaultAuditLimit is the default --limit of "metactl audit".
 const defaultAuditLimit = 100
 
 func (a *app) auditCommand() *cobra.Command {

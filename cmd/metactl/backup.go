@@ -38,7 +38,8 @@ this release can restore it. It needs no cluster, and exits with 1 if anything i
 	return group("backup", "Backups that the metasrv leader saves by schedule", list, verify, a.backupRestoreCommand())
 }
 
-// backupError is an error of the backup store. metactl doesn't probe the endpoints after it.
+// backupError wraps an error of the backup store. The cluster is not involved, so metactl skips its
+// usual endpoint diagnosis.
 type backupError struct{ error }
 
 func (e *backupError) Unwrap() error { return e.error }
@@ -50,7 +51,7 @@ func wrapBackupError(err error) error {
 	return &backupError{err}
 }
 
-// savedBackup has the metadata of a backup, without reading its content.
+// savedBackup is one entry in the output of "metactl backup list".
 type savedBackup struct {
 	File      string    `json:"file"`
 	Time      time.Time `json:"time"`
@@ -96,7 +97,7 @@ func (a *app) listBackups(ctx context.Context, location string) error {
 	return nil
 }
 
-// mentionSnapshots names the files of "snapshot save" in a folder of backups.
+// mentionSnapshots lists the manual snapshots ("metactl snapshot save") found in the backup folder.
 func (a *app) mentionSnapshots(files []string) {
 	if len(files) == 0 {
 		return
@@ -108,7 +109,7 @@ func (a *app) mentionSnapshots(files []string) {
 	a.out.Printf("To look at one: metactl snapshot inspect FILE. To restore one, name the file itself.\n")
 }
 
-// verifiedBackup describes a backup that was read.
+// verifiedBackup describes a backup that passed verification.
 type verifiedBackup struct {
 	File      string `json:"file"`
 	ClusterID uint64 `json:"clusterId,string"`

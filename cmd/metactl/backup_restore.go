@@ -18,7 +18,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 )
 
-// restoreFlags has the flags of "metasrv restore", which does the work.
+// restoreFlags lists the flags that "metactl backup restore" forwards to "metasrv restore".
 var restoreFlags = []struct{ name, usage string }{
 	{"member-id", "`NAME` name of the new member"},
 	{"data-dir", "`FOLDER` data folder of the new member, which must be absent or empty"},
@@ -61,8 +61,8 @@ what happens to the old members.`,
 	return cmd
 }
 
-// restoreBackup restores a backup, or the latest one in a folder. flags are passed to "metasrv
-// restore".
+// restoreBackup runs "metasrv restore" with flags on the backup at source. If source is a folder or
+// bucket, it uses the latest backup there.
 func (a *app) restoreBackup(ctx context.Context, source string, flags []string) error {
 	program, err := findMetasrv()
 	if err != nil {

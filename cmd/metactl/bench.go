@@ -34,7 +34,8 @@ func (a *app) benchCommand() *cobra.Command {
 	return cmd
 }
 
-// benchCommandOf returns the command of one measurement. flags adds the flags of the measurement.
+// benchCommandOf returns the bench subcommand that runs m. The flags callback registers the flags
+// specific to m.
 func (a *app) benchCommandOf(
 	use, short, long string, m bench.Measurement, flags func(*bench.Options, *pflag.FlagSet),
 ) *cobra.Command {
@@ -42,7 +43,8 @@ func (a *app) benchCommandOf(
 	cmd := &cobra.Command{
 		Use: use, Args: noArgs(), Short: short, Long: long + benchHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			// If only --count is given, the run has no limit of time and no warm-up.
+			// With --count, disable the default duration and warm-up, unless they were set
+			// explicitly.
 			if o.Count > 0 && !cmd.Flags().Changed("duration") {
 				o.Duration = 0
 			}
@@ -98,7 +100,7 @@ func (a *app) printReport(report *loadgen.Report) error {
 	return a.out.Buffered(func(w *output.Printer) { w.Printf("%s", output.Lines(report.Text())) })
 }
 
-// benchError returns a usageError for a wrong option.
+// benchError converts a bench.OptionError to a usageError, and returns other errors unchanged.
 func benchError(err error) error {
 	if wrong, ok := errors.AsType[*bench.OptionError](err); ok {
 		return usagef("%s", wrong.Error())
@@ -106,7 +108,7 @@ func benchError(err error) error {
 	return err
 }
 
-// benchMembers returns the members that respond.
+// benchMembers probes the cluster, and returns the reachable members.
 func (a *app) benchMembers(ctx context.Context) []bench.Member {
 	results := a.probeCluster(ctx).results
 	leader := leaderOf(results)
@@ -122,7 +124,7 @@ func (a *app) benchMembers(ctx context.Context) []bench.Member {
 	return members
 }
 
-// progressSeconds is the number of seconds between two lines of progress if there is no terminal.
+// progressSeconds is the interval between progress lines when metactl is not run from a terminal.
 const progressSeconds = 10
 
 // benchProgress returns a function that shows the progress of a run. On a terminal it rewrites one

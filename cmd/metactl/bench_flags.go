@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/internal/bench"
 )
 
-// The commands of the measurements.
+// This file defines the subcommands of "metactl bench" and their flags.
 
 func keepFlag(o *bench.Options, f *pflag.FlagSet) {
 	f.BoolVar(&o.Keep, "keep", false, "keep the written data in the cluster")
@@ -118,9 +118,8 @@ func (a *app) benchTableCommand() *cobra.Command {
 	return cmd
 }
 
-// creatingClients is the default number of clients that create the tables of bench heartbeat. The
-// placement of a table on many nodes is expensive. More clients would take processor time from the
-// members.
+// creatingClients is the default --clients of "bench heartbeat", whose clients only create tables.
+// It is low, because placing tables on many nodes is CPU-intensive for the members.
 const creatingClients = "4"
 
 func (a *app) benchHeartbeatCommand() *cobra.Command {
@@ -149,7 +148,7 @@ func (a *app) benchHeartbeatCommand() *cobra.Command {
 	return cmd
 }
 
-// percent is a share of the replicas, written as 5 or 5%.
+// percent is a flag value for a percentage, written as 5 or 5%.
 type percent float64
 
 func (p *percent) String() string { return fmt.Sprintf("%g%%", float64(*p)) }
@@ -157,7 +156,7 @@ func (p *percent) String() string { return fmt.Sprintf("%g%%", float64(*p)) }
 // Type returns the name of the flag's type.
 func (*percent) Type() string { return "percent" }
 
-// Set parses a share.
+// Set parses a percentage from 0 to 100.
 func (p *percent) Set(s string) error {
 	var v float64
 	if _, err := fmt.Sscanf(s, "%g", &v); err != nil || v < 0 || v > 100 {

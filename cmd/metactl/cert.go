@@ -24,16 +24,16 @@ const (
 	caDays, certDays = 3650, 365
 )
 
-// loopback has the names and addresses that each certificate of a server has.
+// loopback lists the hosts that are added to every server certificate.
 var loopback = []string{"localhost", "127.0.0.1", "::1"}
 
-// certFlags has the flags of "metactl cert".
+// certFlags holds the flags of the "metactl cert" commands.
 type certFlags struct {
 	app   *app
 	dir   string
 	days  int
 	renew bool
-	// renewed is the certificate that --renew replaces, after previousOwner has read it.
+	// renewed is the old certificate that --renew replaces. previousOwner sets it.
 	renewed *x509.Certificate
 }
 
@@ -185,7 +185,8 @@ func (c *certFlags) validity() (time.Duration, error) {
 	return time.Duration(c.days) * day, nil
 }
 
-// sign writes a certificate that the CA in the folder signs.
+// sign loads the CA from c.dir, calls create to issue a certificate, and writes NAME.crt and
+// NAME.key.
 func (c *certFlags) sign(name string, create func(ca *issue.CA, valid time.Duration) (issue.Pair, error)) error {
 	if err := metasrv.ValidateName("name", name); err != nil || name == "ca" || name != filepath.Base(name) {
 		return usagef("%q can't be the name of a certificate: use letters, digits and '-', for example m1", name)
@@ -205,7 +206,7 @@ func (c *certFlags) sign(name string, create func(ca *issue.CA, valid time.Durat
 	return c.write(name, pair)
 }
 
-// ca reads the CA in the folder.
+// ca loads the CA from ca.crt and ca.key in c.dir.
 func (c *certFlags) ca() (*issue.CA, error) {
 	var pair issue.Pair
 	var err error
@@ -252,9 +253,10 @@ func (c *certFlags) write(name string, pair issue.Pair) error {
 	return nil
 }
 
-// certValidity says how long a new certificate is valid. Its CA may allow fewer days than wanted.
+// certValidity describes how long cert is valid. The period is shorter than the wanted number of
+// days if the CA expires earlier.
 func certValidity(cert *x509.Certificate, wanted int, now time.Time) string {
-	// The extra minute covers the time since the certificate was signed.
+	// Add a minute, so that the time elapsed since signing doesn't round the result down by a day.
 	daysFrom := func(t time.Time) int { return int((cert.NotAfter.Sub(t) + time.Minute) / day) }
 	text := "less than a day"
 	if days := min(daysFrom(now), daysFrom(cert.NotBefore)); days > 0 {

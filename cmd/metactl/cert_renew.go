@@ -11,7 +11,8 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// certOwner is the subject of a certificate. It is zero if there is no certificate.
+// certOwner is the identity stored in a certificate. The zero value means that no certificate
+// exists.
 type certOwner struct {
 	hosts []string
 	// isMember is true if the certificate is for a member. role and node are then empty.
@@ -45,21 +46,21 @@ func (c *certFlags) previousOwner(name string) (certOwner, error) {
 		owner.hosts = append(owner.hosts, ip.String())
 	}
 	owner.isMember = slices.Contains(certs.RolesOf(cert), certs.RoleMember)
-	// FromCertificate returns an error for members, because they have no role of a client.
+	// Ignore the error: FromCertificate fails for member certificates, which have no client role.
 	if caller, named, err := auth.FromCertificate(cert.Subject.CommonName, certs.RolesOf(cert), certs.NodesOf(cert)); err == nil && named {
 		owner.role, owner.node = auth.NameOf(caller.Role), uint64(caller.Node)
 	}
 	return owner, nil
 }
 
-// kindMismatchError returns the error if --renew would turn the certificate of a client into one of
-// a member, or the reverse. That would change the rights of its owner.
+// kindMismatchError returns the error for renewing a client certificate as a member certificate, or
+// vice versa. Such a renewal would change the owner's permissions.
 func (c *certFlags) kindMismatchError(name, is, command string) error {
 	path, _ := c.paths(name)
 	return usagef("%s is the certificate of a %s. Renew it with: metactl cert %s %s --renew", path, is, command, name)
 }
 
-// withLoopback returns hosts and the names of loopback, each of them once.
+// withLoopback returns hosts plus the loopback names and addresses that it lacks.
 func withLoopback(hosts []string) []string {
 	all := slices.Clone(hosts)
 	for _, host := range loopback {

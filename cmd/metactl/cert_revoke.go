@@ -42,7 +42,8 @@ CAs and members can't be revoked. If somebody else has the key of one, change th
 	return cmd
 }
 
-// revoke writes the list with one more certificate. If name is empty, nothing is added.
+// revoke adds the named certificate to the revocation list. If name is empty, it writes the list
+// without a new entry.
 func (c *certFlags) revoke(name string) error {
 	ca, err := c.ca()
 	if err != nil {

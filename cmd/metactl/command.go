@@ -31,25 +31,25 @@ const (
 	// cluster.
 	exitDegraded    = 3
 	exitUnavailable = 4
-	// exitInterrupted is the code that shells return for a command that was ended by Ctrl-C.
+	// exitInterrupted is the conventional shell exit code after Ctrl-C (128 + SIGINT).
 	exitInterrupted = 130
 
 	defaultEndpoint = "127.0.0.1:3002"
 	defaultTimeout  = 5 * time.Second
 
-	// defaultProbeTimeout limits the probes of the endpoints after a command has failed. It is
-	// short, because the user has already waited for the command.
+	// defaultProbeTimeout limits the endpoint probes that diagnose a failed command. It is short,
+	// because the user has already waited for the command.
 	defaultProbeTimeout = time.Second
 )
 
-// streams has the input and the output of a command.
+// streams holds the standard input, output and error of metactl.
 type streams struct {
 	in       io.Reader
 	out, err io.Writer
-	// interactive means that in is a terminal.
+	// interactive is true if standard input is a terminal.
 	interactive bool
-	// size returns the size of the output terminal, or false if the output is no terminal. It may
-	// be nil, which means no terminal.
+	// size returns the terminal size, or false if standard output is not a terminal. A nil function
+	// also means no terminal.
 	size func() (width, height int, terminal bool)
 }
 
@@ -60,23 +60,23 @@ func (e *usageError) Error() string { return e.msg }
 
 func usagef(format string, args ...any) error { return &usageError{fmt.Sprintf(format, args...)} }
 
-// app is one run of metactl.
+// app holds the streams, global flags and credentials of one metactl invocation.
 type app struct {
 	in io.Reader
 	// interactive and size are copied from streams.
 	interactive bool
 	size        func() (width, height int, terminal bool)
 	out, err    *output.Printer
-	// probeTimeout limits how long explain waits for the endpoints.
+	// probeTimeout limits the endpoint probes that diagnose a failed command.
 	probeTimeout time.Duration
-	// completionTimeout limits how long a shell waits for names.
+	// completionTimeout limits the cluster lookups for shell completion.
 	completionTimeout time.Duration
 	// environ is the environment, a list of NAME=value.
 	environ []string
 
 	endpoints []string
-	// tls has the TLS files, and caller has the token. security has the gRPC dial options for both.
-	// https is nil without TLS.
+	// Connection security. The gRPC dial options and the HTTPS configuration are derived from the
+	// TLS files and the token. The HTTPS configuration is nil without TLS.
 	tls      client.TLSFiles
 	caller   credential
 	security []grpc.DialOption
@@ -84,7 +84,7 @@ type app struct {
 	timeout  time.Duration
 	format   string
 	stale    bool
-	// prepare checks the flags that all commands have, and reads the files that they name.
+	// prepare validates the global flags, and loads the token and TLS files.
 	prepare func(cmd *cobra.Command) error
 	// table is the table that the command is about, if any.
 	table metasrv.TableName
@@ -180,13 +180,13 @@ state, which may be older. That also works while the cluster has no metasrv lead
 	complete := func(names ...string) cobra.CompletionFunc {
 		return cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp)
 	}
-	// It fails only if the flag doesn't exist.
+	// Ignore the error, which only occurs for an undefined flag.
 	_ = root.RegisterFlagCompletionFunc("output", complete(output.FormatTable, output.FormatJSON))
 	return root
 }
 
-// endpointVariables are the environment variables with the endpoints of the cluster. The first one
-// that is set counts.
+// endpointVariables are the environment variables that set the default --endpoints, in order of
+// precedence.
 var endpointVariables = []string{"METACTL_ENDPOINTS", "METASRV_ENDPOINTS"}
 
 func endpointsFrom(getenv func(string) string) []string {
@@ -203,8 +203,8 @@ var ownVariables = []string{
 	endpointVariables[0], tokenVariable, tokenFileVariable, plaintextTokenVariable, caVariable, certVariable, keyVariable,
 }
 
-// warnOfVariables warns of variables that are probably misspelt. Variables that were meant to name
-// the endpoints don't matter if the endpoints were set in another way.
+// warnOfVariables warns about environment variables that are probably misspelt. It skips misspelt
+// endpoint variables if the endpoints are configured anyway.
 func (a *app) warnOfVariables() {
 	isSet := !slices.Equal(a.endpoints, []string{defaultEndpoint})
 	for _, v := range slices.Concat(
@@ -254,7 +254,7 @@ func (a *app) checkReachable(ctx context.Context) error {
 	return err
 }
 
-// withClient calls f with a client of the cluster. Only the time to reach the cluster is limited.
+// withClient calls f with a cluster client. a.timeout applies only to connecting, not to f.
 func (a *app) withClient(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	if err := a.checkReachable(ctx); err != nil {
 		return err
@@ -267,7 +267,7 @@ func (a *app) withClient(ctx context.Context, f func(context.Context, *client.Cl
 	return f(ctx, c)
 }
 
-// readHeader returns the header of a read.
+// readHeader returns the request header for reads, with the read level that --stale selects.
 func (a *app) readHeader() *metasrvpb.RequestHeader {
 	h := &metasrvpb.RequestHeader{}
 	if a.stale {
@@ -276,8 +276,8 @@ func (a *app) readHeader() *metasrvpb.RequestHeader {
 	return h
 }
 
-// group returns a command that only has subcommands. For an unknown subcommand it returns an error
-// that names the most similar one. cobra itself would print the help and report success.
+// group returns a parent command for children. An unknown subcommand fails with a suggestion,
+// whereas cobra's default would print the help and exit with 0.
 func group(use, short string, children ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: cobra.ArbitraryArgs,
@@ -304,7 +304,8 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	return usagef("%s", msg)
 }
 
-// args converts cobra's errors about arguments to usage errors.
+// args wraps the argument validator check, so that it fails with a usageError. want describes the
+// expected arguments.
 func args(check cobra.PositionalArgs, want string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := check(cmd, args); err != nil {

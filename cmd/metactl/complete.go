@@ -15,18 +15,18 @@ import (
 )
 
 const (
-	// maxCompletions limits the number of completions. A shell can't show more in a useful way.
+	// maxCompletions limits the number of shell completion candidates.
 	maxCompletions = 1000
-	// completionTimeout limits how long a shell waits for them.
+	// completionTimeout limits the cluster lookups for shell completion.
 	completionTimeout = 2 * time.Second
 )
 
-// nameFinder returns the names of objects of the cluster that begin with a prefix. If an error
-// occurs, it also returns the names that it has found before.
+// nameFinder looks up shell completion candidates that start with prefix, such as table names. On
+// error it returns the partial result.
 type nameFinder func(ctx context.Context, c *client.Client, prefix string) ([]cobra.Completion, error)
 
-// complete returns the completion of a first argument. It completes nothing if the cluster can't be
-// reached.
+// complete returns a function that completes a command's first argument by calling find. It offers
+// no candidates if the cluster is unreachable.
 func (a *app) complete(find nameFinder) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) (names []cobra.Completion, _ cobra.ShellCompDirective) {
 		if len(args) == 0 && a.prepare(cmd) == nil {
@@ -55,14 +55,15 @@ func (a *app) completeMembers(cmd *cobra.Command, args []string, typed string) (
 	return a.complete(membersWithPrefix)(cmd, args, typed)
 }
 
-// completeNodeFlags completes node ids for --node, --from and --to in the subcommands of a group.
+// completeNodeFlags registers node id completion for --node, --from and --to on the subcommands of
+// group.
 func (a *app) completeNodeFlags(group *cobra.Command) {
 	for _, cmd := range group.Commands() {
 		for _, flag := range []string{"node", "from", "to"} {
 			if cmd.Flags().Lookup(flag) == nil {
 				continue
 			}
-			// It fails only if the flag doesn't exist.
+			// Ignore the error, which only occurs for an undefined flag.
 			_ = cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
 				return a.completeNodes(cmd, nil, typed)
 			})
@@ -81,9 +82,10 @@ func staleHeader() *metasrvpb.RequestHeader {
 	return &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE}
 }
 
-// addCompletion adds a name with a description, if the name begins with a prefix.
+// addCompletion appends name and its description to names, if name starts with prefix.
 func addCompletion(names []cobra.Completion, prefix, name, description string) []cobra.Completion {
-	// The shell would take a line break or a tab for the end of the name.
+	// Also skip names with control characters, because the shell splits candidates at newlines and
+	// tabs.
 	if len(names) == maxCompletions || !strings.HasPrefix(name, prefix) || cli.Plain(name) != name {
 		return names
 	}
@@ -117,7 +119,8 @@ func nodesWithPrefix(ctx context.Context, c *client.Client, prefix string) (name
 	return names, err
 }
 
-// regionsWithPrefix looks only at the first regions, because a cluster can have a million of them.
+// regionsWithPrefix returns the region ids that start with prefix. It searches only the first page,
+// because a cluster can have a million regions.
 func regionsWithPrefix(ctx context.Context, c *client.Client, prefix string) (names []cobra.Completion, err error) {
 	page, err := c.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: staleHeader(), Limit: maxCompletions})
 	for _, r := range page.GetRegions() {

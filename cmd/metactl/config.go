@@ -14,11 +14,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// setting is a setting of the whole cluster.
+// setting describes a cluster setting that "metactl config set" can change.
 type setting struct {
 	name string
-	// request returns the request that changes the setting, and the value as it is shown. It
-	// returns a usage error for an invalid value.
+	// request parses value, and returns the ConfigureRequest and the value formatted for display.
+	// It returns a usage error for an invalid value.
 	request func(value string) (*metasrvpb.ConfigureRequest, string, error)
 }
 
@@ -52,7 +52,7 @@ var settings = []setting{
 // longLease is the lease length at which metactl starts to warn of slow failovers.
 const longLease = 10 * time.Second
 
-// parseMillis reads a time span of whole milliseconds.
+// parseMillis parses a non-negative duration that is a whole number of milliseconds.
 func parseMillis(value string) (time.Duration, error) {
 	d, err := time.ParseDuration(value)
 	if err != nil || d < 0 || d != d.Truncate(time.Millisecond) {

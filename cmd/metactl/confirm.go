@@ -13,8 +13,8 @@ type declinedError struct{ msg string }
 
 func (e *declinedError) Error() string { return e.msg }
 
-// confirm returns nil if the user types a word. Otherwise it returns a declinedError with the given
-// text.
+// confirm reads a line from standard input, and returns nil if it equals word. Any other input
+// yields a declinedError with the given message.
 func (a *app) confirm(word, otherwise string) error {
 	line, err := bufio.NewReader(a.in).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {

@@ -11,19 +11,18 @@ import (
 	"github.com/metasrv/metasrv/internal/tokentext"
 )
 
-// Environment variables with the token, or with the name of its file. Flags take precedence.
+// Environment variables for the auth token. Flags take precedence.
 const (
 	tokenVariable     = "METACTL_TOKEN"
 	tokenFileVariable = "METACTL_TOKEN_FILE"
-	// plaintextTokenVariable has the value of --allow-plaintext-token.
+	// plaintextTokenVariable is the environment variable for --allow-plaintext-token.
 	plaintextTokenVariable = "METACTL_ALLOW_PLAINTEXT_TOKEN"
 )
 
 // credential is the token with which metactl authenticates.
 type credential struct {
 	token, file string
-	// allowPlaintext also sends the token to other machines without encryption. plaintextFlag is
-	// its flag.
+	// allowPlaintext permits sending the token to remote hosts without TLS.
 	allowPlaintext bool
 	plaintextFlag  *pflag.Flag
 }
@@ -37,7 +36,7 @@ func (c *credential) register(flags *pflag.FlagSet) {
 	c.plaintextFlag = flags.Lookup("allow-plaintext-token")
 }
 
-// read completes the flags from the environment, and checks the token.
+// read fills unset token flags from the environment, and validates the token.
 func (c *credential) read(getenv func(string) string) error {
 	if c.token == "" && c.file == "" {
 		c.token, c.file = getenv(tokenVariable), getenv(tokenFileVariable)
@@ -61,8 +60,8 @@ func (c *credential) read(getenv func(string) string) error {
 	return nil
 }
 
-// readOnce reads the token from a file that can be read only once, such as /dev/stdin. The client
-// library reads other files again when they change.
+// readOnce loads the token up front if its file is a pipe or device, such as /dev/stdin. Regular
+// files are left to the client library, which reloads them when they change.
 func (c *credential) readOnce() error {
 	if c.file == "" {
 		return nil

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// defaultProfile is how long a bundle profiles each member.
+	// defaultProfile is the default profiling duration of "metactl debug bundle".
 	defaultProfile = 5 * time.Second
 	maxProfile     = 5 * time.Minute
 	// toStdout is the value of --output for the standard output.
@@ -28,7 +28,7 @@ const (
 
 func (a *app) debugCommand() *cobra.Command {
 	var to string
-	var long time.Duration
+	var profileDuration time.Duration
 	bundle := &cobra.Command{
 		Use: "bundle", Args: noArgs(),
 		Short: "Save all that helps to find a fault in one archive",
@@ -47,22 +47,22 @@ you give it to others. Log lines and profiles need the role operator.`,
   metactl debug bundle --duration 30s --output /tmp/slow.tar.gz
   kubectl exec metasrv-0 -- metactl debug bundle --output - > bundle.tar.gz`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if long < 0 || long > maxProfile {
-				return usagef("--duration is %v; it can be from 0 to %v", long, maxProfile)
+			if profileDuration < 0 || profileDuration > maxProfile {
+				return usagef("--duration is %v; it can be from 0 to %v", profileDuration, maxProfile)
 			}
-			return a.saveBundle(cmd.Context(), to, long)
+			return a.saveBundle(cmd.Context(), to, profileDuration)
 		},
 	}
 	flags := bundle.Flags()
 	flags.SortFlags = false
 	flags.StringVarP(&to, "output", "o", "", "`FILE` archive to write, or an existing folder for it; -: standard output (default a new name in this folder)")
-	flags.DurationVar(&long, "duration", defaultProfile, "`TIME` how long to profile the CPU and locks of each member; 0: not at all")
+	flags.DurationVar(&profileDuration, "duration", defaultProfile, "`TIME` how long to profile the CPU and locks of each member; 0: not at all")
 	cli.ReadableDurations(flags)
 	return group("debug", "Collect what helps to find a fault", bundle)
 }
 
-// saveBundle writes a bundle to a file that doesn't exist yet.
-func (a *app) saveBundle(ctx context.Context, to string, long time.Duration) (err error) {
+// saveBundle collects a debug bundle, and writes it to a new file or to standard output.
+func (a *app) saveBundle(ctx context.Context, to string, profileDuration time.Duration) (err error) {
 	if err := a.checkBundlePath(to); err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (a *app) saveBundle(ctx context.Context, to string, long time.Duration) (er
 	name := bundleName(results, time.Now())
 	if to == toStdout {
 		b := newBundle(a.out.Writer(), name)
-		a.collect(ctx, b, results, long)
+		a.collect(ctx, b, results, profileDuration)
 		return errors.Join(b.close(), interruption(ctx, "the archive"))
 	}
 	if info, err := os.Stat(to); to == "" || err == nil && info.IsDir() {
@@ -92,7 +92,7 @@ func (a *app) saveBundle(ctx context.Context, to string, long time.Duration) (er
 		return err
 	}
 	b := newBundle(f, name)
-	a.collect(ctx, b, results, long)
+	a.collect(ctx, b, results, profileDuration)
 	if err := errors.Join(b.close(), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(to))
 	}
@@ -103,8 +103,8 @@ func (a *app) saveBundle(ctx context.Context, to string, long time.Duration) (er
 	return interruption(ctx, to)
 }
 
-// checkBundlePath returns an error if a bundle can't be written to a path. For other commands,
-// --output is a format.
+// checkBundlePath validates the --output path of a debug bundle. It rejects values such as "json",
+// which --output means in other commands.
 func (a *app) checkBundlePath(to string) error {
 	info, err := os.Stat(to)
 	switch {
@@ -122,7 +122,7 @@ func (a *app) checkBundlePath(to string) error {
 	return nil
 }
 
-// bundleName returns a name with the id of the cluster and the time.
+// bundleName returns the default name of a debug bundle, built from the cluster id and now.
 func bundleName(results []probeResult, now time.Time) string {
 	name := "metasrv-debug"
 	for _, a := range results {
@@ -134,7 +134,7 @@ func bundleName(results []probeResult, now time.Time) string {
 	return name + now.UTC().Format("-20060102T150405Z")
 }
 
-// interruption returns an error if ctx has ended.
+// interruption returns a partialBundleError if ctx is cancelled, and nil otherwise.
 func interruption(ctx context.Context, file string) error {
 	if ctx.Err() == nil {
 		return nil
@@ -151,8 +151,8 @@ func (e *partialBundleError) Error() string {
 
 func (*partialBundleError) Unwrap() error { return context.Canceled }
 
-// collect adds the files of all members, and those about the whole cluster.
-func (a *app) collect(ctx context.Context, b *bundle, results []probeResult, long time.Duration) {
+// collect adds the per-member and cluster-wide diagnostic files to b.
+func (a *app) collect(ctx context.Context, b *bundle, results []probeResult, profileDuration time.Duration) {
 	var wg sync.WaitGroup
 	var saying sync.Mutex
 	say := func(format string, args ...any) {
@@ -160,13 +160,13 @@ func (a *app) collect(ctx context.Context, b *bundle, results []probeResult, lon
 		defer saying.Unlock()
 		a.err.Printf(format+"\n", args...)
 	}
-	say("collecting from %s, with a profile of %v", output.Plural(uint64(len(results)), "member"), long)
+	say("collecting from %s, with a profile of %v", output.Plural(uint64(len(results)), "member"), profileDuration)
 	for i, from := range results {
 		folder := safeFileName(from.id)
 		if folder == "" || slices.ContainsFunc(results[:i], func(earlier probeResult) bool { return safeFileName(earlier.id) == folder }) {
 			folder = safeFileName(from.endpoint)
 		}
-		wg.Go(func() { say("%s", a.collectMember(ctx, b, folder, from, long)) })
+		wg.Go(func() { say("%s", a.collectMember(ctx, b, folder, from, profileDuration)) })
 	}
 	wg.Go(func() { say("%s", a.collectCluster(ctx, b, leaderOf(results))) })
 	wg.Wait()

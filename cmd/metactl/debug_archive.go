@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/internal/cli"
 )
 
-// bundle is an archive that is being written. Files can be added concurrently.
+// bundle writes a debug bundle as a .tar.gz archive. It is safe for concurrent use.
 type bundle struct {
 	folder string
 	zip    *gzip.Writer
@@ -42,14 +42,14 @@ type bundleFile struct {
 	Error string `json:"error,omitempty"`
 }
 
-// newBundle begins an archive in which all files are in one folder.
+// newBundle returns a bundle that writes to w, with all files under the given top-level folder.
 func newBundle(w io.Writer, folder string) *bundle {
 	zip := gzip.NewWriter(w)
 	return &bundle{folder: folder, zip: zip, tar: tar.NewWriter(zip), manifest: manifest{Created: time.Now().UTC(), Metactl: cli.Version()}}
 }
 
-// add adds a file. If failed is not empty, it says why the file is missing or incomplete. Then
-// there is another file with that text.
+// add adds a file to the archive. A non-empty failed explains why the file is missing or
+// incomplete, and is saved as NAME.error.txt.
 func (b *bundle) add(name, from string, content []byte, failed string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -62,7 +62,7 @@ func (b *bundle) add(name, from string, content []byte, failed string) {
 	}
 }
 
-// write writes a file. The caller holds b.mu.
+// write appends one entry to the tar archive. The caller holds b.mu.
 func (b *bundle) write(name string, content []byte) {
 	if b.err != nil {
 		return
@@ -83,7 +83,7 @@ func (b *bundle) missing() (n int) {
 	return n
 }
 
-// close adds the manifest, and ends the archive.
+// close writes the manifest, and closes the archive.
 func (b *bundle) close() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	// bundleConcurrency is the number of commands that run at the same time for a bundle. It is
+	// bundleConcurrency limits the metactl commands that run concurrently for a debug bundle. It is
 	// low, because the cluster may already be overloaded.
 	bundleConcurrency = 4
-	// maxBundleFileBytes is the largest output of a command in a bundle, in bytes.
+	// maxBundleFileBytes limits the size of each command's output in a debug bundle.
 	maxBundleFileBytes = 32 << 20
 )
 
-// clusterFiles has the commands whose output is in a bundle, by the name of the file. None of them
-// shows stored values, or options of tables.
+// clusterFiles lists the metactl commands whose output a debug bundle includes, with their file
+// names. None of the commands prints stored values or table options.
 var clusterFiles = []struct{ file, command string }{
 	{"status.txt", "status"},
 	{"status.json", "status -o json"},
@@ -43,8 +43,8 @@ var clusterFiles = []struct{ file, command string }{
 	{"audit.json", "audit --limit 1000 -o json"},
 }
 
-// collectCluster adds the output of commands, and returns a line about them. If leader can't
-// respond, each command asks any member.
+// collectCluster adds the output of the clusterFiles commands to b, and returns a summary line.
+// Without a ready leader, the commands run with --stale.
 func (a *app) collectCluster(ctx context.Context, b *bundle, leader *probeResult) output.Text {
 	var running errgroup.Group
 	running.SetLimit(bundleConcurrency)
@@ -67,7 +67,8 @@ func (a *app) collectCluster(ctx context.Context, b *bundle, leader *probeResult
 	return output.Textf("cluster: %s", output.Plural(uint64(len(clusterFiles)), "file"))
 }
 
-// outputOf runs another command, and returns its output. If the command fails, failed says why.
+// outputOf runs a metactl command in-process, and returns its output. On failure, failed contains
+// the error message.
 func (a *app) outputOf(ctx context.Context, command string) (content []byte, failed string) {
 	out, errOut := &limitedBuffer{}, &limitedBuffer{}
 	other := newApp(streams{in: strings.NewReader(""), out: out, err: errOut})
@@ -82,7 +83,8 @@ func (a *app) outputOf(ctx context.Context, command string) (content []byte, fai
 	case !slices.Contains([]int{0, exitDegraded, exitUnavailable}, code):
 		failed = strings.TrimSpace(errOut.String())
 	case !strings.Contains(command, "-o json"):
-		// These exit codes report an unhealthy cluster. Only the JSON output includes its problems.
+		// In text mode, "status" prints the problems of an unhealthy cluster to stderr, so include
+		// stderr.
 		_, _ = out.Write(errOut.Bytes()) // if the buffer is full, the check below says so
 	}
 	if out.full {
@@ -91,7 +93,7 @@ func (a *app) outputOf(ctx context.Context, command string) (content []byte, fai
 	return out.Bytes(), failed
 }
 
-// limitedBuffer is a buffer that fails when it is full.
+// limitedBuffer is a buffer that rejects writes beyond maxBundleFileBytes.
 type limitedBuffer struct {
 	bytes.Buffer
 	full bool
@@ -105,11 +107,11 @@ func (l *limitedBuffer) Write(p []byte) (int, error) {
 	return l.Buffer.Write(p)
 }
 
-// attributeLine is a line of JSON with one attribute.
+// attributeLine matches one "key": value line of indented JSON.
 var attributeLine = regexp.MustCompile(`^(\s*"(?:[^"\\]|\\.)*": ).*?(,?\n?)$`)
 
-// withoutAttributes hides the values of attributes in a list of nodes. Nodes choose these values
-// themselves, and may put secrets into them. Each attribute has a line of its own.
+// withoutAttributes redacts the attribute values in the JSON output of "node list", because nodes
+// may put secrets there. It expects one attribute per line.
 func withoutAttributes(list []byte) []byte {
 	var shown []byte
 	inside := false

@@ -14,15 +14,15 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// collectMember adds the files that a member sends, and returns a line about them. It also asks a
-// member that returned no status, because its stacks show why it hangs.
-func (a *app) collectMember(ctx context.Context, b *bundle, folder string, from probeResult, long time.Duration) output.Text {
+// collectMember adds one member's diagnostic files to b, and returns a summary line. It tries even
+// if the status probe failed, because goroutine stacks show why a member hangs.
+func (a *app) collectMember(ctx context.Context, b *bundle, folder string, from probeResult, profileDuration time.Duration) output.Text {
 	source := output.Textf("%s at %s", folder, from.endpoint)
 	files, failed := 0, 0
-	// Save the files when all have arrived. Otherwise, a slow output would look like a silent
-	// member.
+	// Write the files only after all have arrived, so that slow output can't trigger the receive
+	// timeout.
 	var save []func()
-	err := a.receiveFiles(ctx, from.endpoint, long, func(name string, content []byte, why string) {
+	err := a.receiveFiles(ctx, from.endpoint, profileDuration, func(name string, content []byte, why string) {
 		save = append(save, func() { b.add(folder+"/"+safeFileName(name), string(source), content, why) })
 		files, failed = files+1, failed+btoi(why != "")
 	})
@@ -40,17 +40,17 @@ func (a *app) collectMember(ctx context.Context, b *bundle, folder string, from 
 	return output.Textf("%s: %s", source, output.Plural(uint64(files), "file"))
 }
 
-// receiveFiles calls add for each file that a member sends. It gives up if nothing arrives for
-// a.timeout.
-func (a *app) receiveFiles(ctx context.Context, endpoint string, long time.Duration, add func(name string, content []byte, why string)) error {
+// receiveFiles calls add for each diagnostic file that the member at endpoint streams. It fails if
+// the stream stalls for a.timeout plus the profiling duration.
+func (a *app) receiveFiles(ctx context.Context, endpoint string, profileDuration time.Duration, add func(name string, content []byte, why string)) error {
 	conn, err := a.connect(endpoint)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	ctx, progress, cancel := stallContext(ctx, a.timeout+long)
+	ctx, progress, cancel := stallContext(ctx, a.timeout+profileDuration)
 	defer cancel()
-	stream, err := metasrvpb.NewMaintenanceClient(conn).Debug(ctx, &metasrvpb.DebugRequest{ProfileMs: uint64(long.Milliseconds())})
+	stream, err := metasrvpb.NewMaintenanceClient(conn).Debug(ctx, &metasrvpb.DebugRequest{ProfileMs: uint64(profileDuration.Milliseconds())})
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (a *app) receiveFiles(ctx context.Context, endpoint string, long time.Durat
 	}
 }
 
-// whyNoFiles says why a member has not sent its files.
+// whyNoFiles formats an error of the Debug RPC for the user.
 func whyNoFiles(err error) string {
 	if status.Code(err) == codes.Unimplemented {
 		return "this member runs an earlier release, which doesn't send its log, settings and profiles"

@@ -16,7 +16,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// decisionArgHelp describes the argument of commands for one decision.
+// decisionArgHelp describes the ID argument of the decision commands in usage errors.
 const decisionArgHelp = "the id of a decision"
 
 func (a *app) decisionCommand(getenv func(string) string) *cobra.Command {
@@ -88,7 +88,7 @@ func decisionState(d *metasrvpb.Decision) string {
 	return output.EnumPhrase(d.State, "DECISION_STATE_")
 }
 
-// decisionStates returns the names of all states.
+// decisionStates returns the valid values of the --state flag.
 func decisionStates() []string { return enumNames(metasrvpb.DecisionState_name, "DECISION_STATE_") }
 
 func parseDecisionState(s string) (metasrvpb.DecisionState, error) {
@@ -99,8 +99,8 @@ func parseDecisionState(s string) (metasrvpb.DecisionState, error) {
 	return metasrvpb.DecisionState(n), nil
 }
 
-// enumNames returns the names of an enum's values without the prefix, except for the first value,
-// in the order of their numbers.
+// enumNames returns the lower-case names of a protobuf enum in numeric order, without prefix. It
+// skips value 0 (UNSPECIFIED).
 func enumNames(values map[int32]string, prefix string) []string {
 	var names []string
 	for n := int32(1); values[n] != ""; n++ {
@@ -109,7 +109,7 @@ func enumNames(values map[int32]string, prefix string) []string {
 	return names
 }
 
-// decisionText says what a decision changes, or what an alternative would change.
+// decisionText describes a scheduling action, such as "split region 1024/0".
 func decisionText(kind metasrvpb.DecisionKind, region, from, to uint64) string {
 	id := metasrv.RegionID(region)
 	switch kind {
@@ -156,8 +156,7 @@ INSTEAD has the best other changes. A gain of 90% means that the change would ha
 	}
 }
 
-// decisionDetails prints a decision. It begins with the change, its reason, and whether the
-// operator must act.
+// decisionDetails prints d for "metactl decision get".
 func decisionDetails(w *output.Printer, d *metasrvpb.Decision) {
 	g := output.NewGrid(w)
 	g.Row("Decision", output.Number(d.DecisionId))
@@ -216,7 +215,7 @@ func decisionDetails(w *output.Printer, d *metasrvpb.Decision) {
 	}
 }
 
-// stateText says what the state of a decision means.
+// stateText returns a one-line explanation of d's state.
 func stateText(d *metasrvpb.Decision) string {
 	if d.AwaitsAcceptance {
 		return "the platform has got it, but has not accepted it yet"
@@ -224,7 +223,7 @@ func stateText(d *metasrvpb.Decision) string {
 	return stateTexts[d.State]
 }
 
-// stateTexts has the usual meaning of each state.
+// stateTexts maps each decision state to its explanation.
 var stateTexts = map[metasrvpb.DecisionState]string{
 	metasrvpb.DecisionState_DECISION_STATE_PROPOSED: "nothing happens until it is approved",
 	metasrvpb.DecisionState_DECISION_STATE_ADMITTED: "it begins as soon as the limits allow it",
@@ -235,7 +234,7 @@ var stateTexts = map[metasrvpb.DecisionState]string{
 	metasrvpb.DecisionState_DECISION_STATE_EXPIRED:  "it was not executed, because the cluster has changed since",
 }
 
-// endTimeText returns when a decision has ended, and how long that took.
+// endTimeText formats the end time of d, and its duration if known.
 func endTimeText(d *metasrvpb.Decision) string {
 	if d.StartedAtMs == 0 || d.EndedAtMs < d.StartedAtMs {
 		return output.Date(d.EndedAtMs)
@@ -243,8 +242,8 @@ func endTimeText(d *metasrvpb.Decision) string {
 	return output.Date(d.EndedAtMs) + ", after " + output.Duration(time.Duration(d.EndedAtMs-d.StartedAtMs)*time.Millisecond)
 }
 
-// decisionLoad shows how the datanodes were used before the decision, and what was expected and
-// measured afterwards.
+// decisionLoad prints the datanode utilisation before d, and the expected and measured utilisation
+// after d.
 func decisionLoad(w *output.Printer, d *metasrvpb.Decision) {
 	if d.Before == nil && d.Expected == nil && d.Measured == nil {
 		return

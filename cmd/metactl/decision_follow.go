@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// followerName is the name under which "decision follow" approves and reports.
+	// followerName is the reviewer and reporter name that "decision follow" records in decisions.
 	followerName = "metactl decision follow"
 	// ordinalLabel is the label with the position of a datanode in its StatefulSet.
 	ordinalLabel = "ordinal"
@@ -61,7 +61,8 @@ It follows approved advice, and all advice if the policy capacity is in mode aut
 	}
 }
 
-// adviceToFollow returns the open advice to add or remove a datanode that needs no manual approval.
+// adviceToFollow returns the pending add-datanode and remove-datanode decisions that need no manual
+// approval.
 func adviceToFollow(ctx context.Context, c *client.Client) (advice []*metasrvpb.Decision, err error) {
 	resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{})
 	if err != nil || resp.GetSettings().GetPause() != nil {
@@ -83,8 +84,8 @@ func adviceToFollow(ctx context.Context, c *client.Client) (advice []*metasrvpb.
 	return slices.DeleteFunc(advice, func(d *metasrvpb.Decision) bool { return d.Kind == metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE }), nil
 }
 
-// drainAdvised accepts the advice to remove a datanode, and starts its drain. It returns a message
-// about the outcome.
+// drainAdvised accepts the remove-datanode decision d, and starts draining the node. It returns a
+// status message.
 func drainAdvised(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
 	node, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: d.FromNodeId})
 	if err != nil {
@@ -110,8 +111,8 @@ func drainAdvised(ctx context.Context, c *client.Client, d *metasrvpb.Decision) 
 	return fmt.Sprintf("procedure %d drains node %d", started.GetProcedure().GetProcedureId(), d.FromNodeId), err
 }
 
-// undrainNext follows the advice to add a datanode: it undrains the datanode that the autoscaler
-// has restarted. It returns a message about the outcome.
+// undrainNext handles the add-datanode decision d by undraining the node that the autoscaler
+// restarted. It returns a status message.
 func undrainNext(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
 	for req := (&metasrvpb.ListNodesRequest{}); ; {
 		list, err := c.Cluster().ListNodes(ctx, req)

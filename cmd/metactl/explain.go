@@ -20,7 +20,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
-// advice says what an operator can do about an error, by the reason of the error.
+// advice maps an error's Reason to a hint for the operator.
 var advice = map[string]string{
 	metasrv.ErrCatalogNotFound.Reason: "List them with: metactl catalog list",
 	metasrv.ErrSchemaNotFound.Reason:  "List them with: metactl schema list",
@@ -38,14 +38,14 @@ var advice = map[string]string{
 	metasrv.ErrOutcomeUnknown.Reason:    "Check whether the change was made before you try again.",
 }
 
-// clusterErrors has the errors whose cause is the cluster rather than the request. For these
-// errors, the responses of the endpoints help.
+// clusterErrors lists the error reasons that indicate a cluster problem rather than a bad request.
+// For these errors, metactl also prints the status of each endpoint.
 var clusterErrors = []string{
 	metasrv.ErrNotLeader.Reason, metasrv.ErrNotReady.Reason, metasrv.ErrOutcomeUnknown.Reason,
 }
 
-// explain returns a message about an error for an operator. It says what went wrong, the state of
-// each endpoint, and what to do.
+// explain formats err for the operator, with a suggested fix. If the cluster may be at fault, it
+// probes the endpoints and includes their status.
 func (a *app) explain(ctx context.Context, err error) output.Text {
 	if left, ok := errors.AsType[*waitAbortedError](err); ok {
 		why := output.Text("interrupted")
@@ -119,25 +119,25 @@ func (a *app) explain(ctx context.Context, err error) output.Text {
 	return output.Textf("%v", err)
 }
 
-// These parts of an error text come from gRPC, and surround the message of a member or of the
-// network.
+// These patterns match the boilerplate that gRPC adds to error messages.
 var (
 	rpcMethod     = regexp.MustCompile(`/metasrv\.v1\.\w+/(\w+)`)
 	rpcCode       = regexp.MustCompile(`rpc error: code = \w+ desc = `)
 	rpcConnection = regexp.MustCompile(`connection error: desc = "(?:transport: )?(?:Error while dialing: )?([^"]*)"`)
 )
 
-// withoutCodes removes the parts of an error text that only a gRPC programmer understands.
+// withoutCodes strips gRPC boilerplate, such as "rpc error: code = …", from an error message.
 func withoutCodes(text string) string {
 	text = rpcMethod.ReplaceAllString(text, "$1")
 	return rpcConnection.ReplaceAllString(rpcCode.ReplaceAllString(text, ""), "$1")
 }
 
-// withoutSubject matches a message that lacks its subject, which is the name of the wrong field.
+// withoutSubject matches a validation message that starts with a verb ("must be …"), and so needs
+// the field name in front.
 var withoutSubject = regexp.MustCompile(`^(is|has|must|can|can't|needs) `)
 
-// errorText returns the text of a metasrv error. It omits the name of the wrong protocol field,
-// unless the message needs that name as its subject.
+// errorText formats e for the user. It prepends the name of the invalid field only if the message
+// starts with a verb.
 func errorText(e *metasrv.Error) string {
 	switch {
 	case e.Field == "" || e.Message == "":
@@ -148,13 +148,12 @@ func errorText(e *metasrv.Error) string {
 	return e.Message
 }
 
-// interrupted reports whether a command failed because the user or a program has ended it.
+// interrupted reports whether err results from the cancellation of ctx, such as by Ctrl-C.
 func interrupted(ctx context.Context, err error) bool {
 	return errors.Is(err, context.Canceled) && ctx.Err() != nil
 }
 
-// isFileError reports whether an error is about a file on this machine. For such an error, the
-// endpoints need not be asked.
+// isFileError reports whether err concerns a local file or a backup, rather than the cluster.
 func isFileError(err error) bool {
 	_, path := errors.AsType[*fs.PathError](err)
 	_, link := errors.AsType[*os.LinkError](err)
@@ -162,8 +161,8 @@ func isFileError(err error) bool {
 	return path || link || saved || errors.Is(err, snapshot.ErrDamaged) || errors.Is(err, snapshot.ErrVersion)
 }
 
-// textWithCause returns the text of a metasrv error. If the outcome is unknown, it adds the error
-// of the call that caused this.
+// textWithCause returns the message of domain. For ErrOutcomeUnknown, it appends the underlying
+// error err.
 func textWithCause(domain *metasrv.Error, err error) string {
 	if said := err.Error(); !strings.Contains(domain.Error(), said) && domain.Reason == metasrv.ErrOutcomeUnknown.Reason {
 		return domain.Error() + ": " + said
@@ -173,8 +172,8 @@ func textWithCause(domain *metasrv.Error, err error) string {
 
 const noLeader = "the cluster has no metasrv leader"
 
-// waitingMember returns the first response of a member that waits, for example for the other
-// initial members. It returns nil unless all members that respond are waiting.
+// waitingMember returns the first successful result if all responding members are still waiting to
+// bootstrap or join. Otherwise it returns nil.
 func waitingMember(results []probeResult) *probeResult {
 	var first *probeResult
 	for i, a := range results {
@@ -189,8 +188,8 @@ func waitingMember(results []probeResult) *probeResult {
 	return first
 }
 
-// missingLeaderText says what is known about the metasrv leader if the leader has not responded. A
-// member that was too slow to respond may be the leader.
+// missingLeaderText explains why results contain no response from a leader. It distinguishes an
+// unresponsive leader, probes that timed out, and a cluster without a leader.
 func missingLeaderText(results []probeResult) string {
 	if id := namedLeader(results); id != "" {
 		return "the metasrv leader " + id + " does not respond"
@@ -201,8 +200,8 @@ func missingLeaderText(results []probeResult) string {
 	return noLeader
 }
 
-// namedLeader returns the id of the metasrv leader in the response with the highest term. It
-// returns "" if that response names no leader.
+// namedLeader returns the leader id reported by the member with the highest term, or "" if that
+// member sees no leader.
 func namedLeader(results []probeResult) string {
 	id, term := "", uint64(0)
 	for _, a := range results {

@@ -26,7 +26,7 @@ Fails if two members of the same release differ, or if a member doesn't respond 
 	}
 }
 
-// hashResult has the hashes that one member has reported.
+// hashResult holds the state hashes that one member reported.
 type hashResult struct {
 	probeResult
 	hashes *metasrvpb.HashResponse
@@ -74,18 +74,18 @@ func (a *app) askHash(ctx context.Context, endpoint string) (*metasrvpb.HashResp
 	return metasrvpb.NewMaintenanceClient(conn).Hash(ctx, &metasrvpb.HashRequest{})
 }
 
-// hashComparison has the hashes of the members at one index.
+// hashComparison holds the members' state hashes at one log index.
 type hashComparison struct {
-	// index is 0 if no two members have an index in common.
+	// index is the compared log index, or 0 if no two members have a hash for the same index.
 	index uint64
-	// hashes has the hash of each member, in the order of the responses. It is nil for a member
-	// without a hash at the index.
+	// hashes holds one entry per member, in result order. An entry is nil if the member has no hash
+	// at index.
 	hashes []*uint64
 }
 
-// compareAt returns the hashes at the index that most members have. If there are several such
-// indexes, it takes the latest. A member that waits to be added has no state. A member that has
-// received a snapshot has only later states. Neither prevents the comparison of the other members.
+// compareAt collects the state hashes at the log index that the most members report, preferring the
+// latest on a tie. So a member that is still joining, or just installed a snapshot, doesn't block
+// the comparison of the rest.
 func compareAt(results []hashResult) hashComparison {
 	having := map[uint64]int{}
 	able := 0 // members with a state
@@ -115,7 +115,7 @@ func compareAt(results []hashResult) hashComparison {
 	return c
 }
 
-// states returns the hashes that a member has reported, by index.
+// states returns the member's state hashes, keyed by log index.
 func (a hashResult) states() map[uint64]uint64 {
 	states := map[uint64]uint64{}
 	for _, h := range append(a.hashes.GetEarlier(), a.hashes.GetPresent()) {

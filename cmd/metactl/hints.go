@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// verbSynonyms has the words that users of other tools try for a command, by the name of the
-// command.
+// verbSynonyms maps a subcommand name to its synonyms in other tools, for "did you mean"
+// suggestions.
 var verbSynonyms = map[string][]string{
 	"list":            {"all"},
 	"get":             {"show", "describe", "info"},
@@ -20,10 +20,10 @@ var verbSynonyms = map[string][]string{
 	"add":             {"create", "join"},
 }
 
-// hint is a command of etcdctl or pd-ctl, with the metactl command that does the same.
+// hint maps a command of etcdctl or pd-ctl to its metactl equivalent.
 type hint struct {
 	name, instead string
-	// byArgument has the metactl command for certain arguments.
+	// byArgument overrides the suggestion for specific arguments, as in "endpoint hashkv".
 	byArgument map[string]string
 }
 

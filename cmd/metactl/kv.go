@@ -12,8 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// kvRange has the flags that select keys. A command can name one key, a range from KEY to END, all
-// keys with a prefix, or all keys from KEY on.
+// kvRange holds the --prefix and --from-key flags, which extend a KEY argument to a key range.
 type kvRange struct {
 	prefix, fromKey bool
 }
@@ -134,7 +133,7 @@ func (a *app) kvPutCommand() *cobra.Command {
 	return cmd
 }
 
-// readInput reads all of standard input. At a terminal, it first says what to type.
+// readInput reads all of standard input. On a terminal, it prints a prompt first.
 func (a *app) readInput(what string) ([]byte, error) {
 	if a.interactive {
 		a.err.Printf("Type %s, and end it with Ctrl-D:\n", what)

@@ -108,7 +108,8 @@ func setTarget(c *metasrvpb.Compare, target, value string) error {
 	return nil
 }
 
-// unquote reads a word or a quoted string. It also returns the text after it.
+// unquote parses the word or quoted string at the start of s, and returns it with the remaining
+// text.
 func unquote(s string) (word, rest string, err error) {
 	s = strings.TrimSpace(s)
 	if quoted, err := strconv.QuotedPrefix(s); err == nil {

@@ -7,14 +7,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// labelsFlag is a flag of LABEL=VALUE pairs that refuses two values for a label. The map behind it
-// would keep only the last one.
+// labelsFlag is a LABEL=VALUE map flag that rejects conflicting values for one label. pflag's own
+// map flag would silently keep the last value.
 type labelsFlag struct {
 	pflag.Value
 	given map[string]string
 }
 
-// addLabelsFlag adds a flag that fills labels.
+// addLabelsFlag registers a LABEL=VALUE flag that stores its pairs in labels.
 func addLabelsFlag(flags *pflag.FlagSet, labels *map[string]string, name, usage string) {
 	flags.StringToStringVar(labels, name, nil, usage)
 	flag := flags.Lookup(name)

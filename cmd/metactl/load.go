@@ -30,7 +30,8 @@ outlives the metasrv leader.
 
 With --last or --resolution, only this part of the history is shown. With -o csv, the history is a table for other programs.`
 
-// loadCommand is the name of the commands that show a load. Only they support output.FormatCSV.
+// loadCommand is the name of the "node load", "region load" and "table load" subcommands, the only
+// commands with CSV output.
 const loadCommand = "load"
 
 // historyFlags select the time range and the resolution of the load history.
@@ -42,7 +43,7 @@ func (f *historyFlags) add(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// set copies the flags to a request.
+// set validates the flags, and copies them to req.
 func (f *historyFlags) set(req *metasrvpb.GetLoadRequest, now time.Time) error {
 	if f.last < 0 || f.resolution < 0 {
 		return usagef("--last and --resolution can't be negative")
@@ -134,8 +135,8 @@ func (a *app) showLoad(ctx context.Context, c *client.Client, req *metasrvpb.Get
 	})
 }
 
-// loadHistoryOf returns the load history in a response, with the lengths of the intervals. Members
-// of earlier releases return it in three lists.
+// loadHistoryOf returns the load history in resp as one list, with LengthMs set. It also converts
+// the Samples, Hours and Minutes lists that earlier releases send.
 func loadHistoryOf(resp *metasrvpb.GetLoadResponse) []*metasrvpb.LoadInterval {
 	if len(resp.Intervals) > 0 {
 		return resp.Intervals
@@ -185,8 +186,8 @@ type chart struct {
 	bars      int
 }
 
-// charts returns one chart for the selected range of the load history, or by default one for each
-// resolution.
+// charts groups history into charts: a single chart if the user chose a range or resolution,
+// otherwise one chart per resolution.
 func charts(history []*metasrvpb.LoadInterval, chosen bool) []chart {
 	if chosen && len(history) > 0 {
 		last := history[len(history)-1]
@@ -226,7 +227,8 @@ func loadCharts(w *output.Printer, resp *metasrvpb.GetLoadResponse, history []ch
 	g.Flush()
 }
 
-// row adds a row with the reads or the writes.
+// row adds a sparkline and summary statistics to g, for the rate (reads or writes) that value
+// selects.
 func (c chart) row(g *output.Grid, what string, value func(*metasrvpb.LoadRate) float64) {
 	lowest, highest, sum, peak := math.Inf(1), 0.0, 0.0, output.None
 	top := 0.0
@@ -241,8 +243,8 @@ func (c chart) row(g *output.Grid, what string, value func(*metasrvpb.LoadRate) 
 	g.Row(what+", "+c.title, sparkline(c.means(value)), rateText(lowest), rateText(sum/float64(len(c.intervals))), rateText(highest), peak)
 }
 
-// means returns the mean value in each step, up to the last interval. It is NaN in a step without
-// an interval. Steps before the first interval are left out.
+// means returns the mean load for each bar of the chart, or NaN for a bar without data. Leading
+// bars without data are dropped.
 func (c chart) means(value func(*metasrvpb.LoadRate) float64) []float64 {
 	sums, counts := make([]float64, c.bars), make([]float64, c.bars)
 	last := c.intervals[len(c.intervals)-1].GetStartMs() / c.step.Milliseconds()
@@ -262,7 +264,7 @@ func (c chart) means(value func(*metasrvpb.LoadRate) float64) []float64 {
 	return sums[first:]
 }
 
-// sparkline returns a bar for each value. The bars begin at 0. NaN is shown as a dot.
+// sparkline draws values as bars, scaled from 0 to the maximum. NaN is drawn as a dot.
 func sparkline(values []float64) string {
 	bars := []rune("▁▂▃▄▅▆▇█")
 	highest := 0.0
@@ -285,7 +287,8 @@ func sparkline(values []float64) string {
 	return string(line)
 }
 
-// loadForecasts shows the forecasts for three times, with their errors.
+// loadForecasts prints the current load, and the forecasts for 1, 6 and 24 hours ahead with their
+// error estimates.
 func loadForecasts(w *output.Printer, resp *metasrvpb.GetLoadResponse, ofTable bool) {
 	if resp.Present == nil {
 		w.Printf("\nThere is no forecast yet. The first one follows within 11 minutes.\n")

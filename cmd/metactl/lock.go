@@ -13,7 +13,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// defaultLockLimit is the default number of listed names.
+// defaultLockLimit is the default --limit of "lock list" and "election list".
 const defaultLockLimit = 1000
 
 func (a *app) lockCommand() *cobra.Command {

@@ -1,8 +1,7 @@
 // Command metactl lets an operator inspect and change a metasrv cluster.
 //
-// It exits with 0 if it did its work, with 1 if it failed, and with 2 if the command line was
-// wrong. Ctrl-C ends it with 130. "metactl status" exits with 3 if the cluster is degraded, and
-// with 4 if it is unavailable.
+// The exit code is 0 on success, 1 on failure, 2 for a usage error, and 130 after Ctrl-C. "metactl
+// status" exits with 3 if the cluster is degraded, and with 4 if it is unavailable.
 package main
 
 import (
@@ -26,7 +25,7 @@ func main() {
 		in: os.Stdin, out: os.Stdout, err: os.Stderr, interactive: isatty.IsTerminal(os.Stdin.Fd()), size: terminalSize,
 	})
 	a.environ = os.Environ()
-	// The OTEL_* variables configure the export of spans.
+	// Export traces if the OTEL_* environment variables configure an exporter.
 	spans := tracing.Open(ctx, tracing.Config{
 		Service: "metactl", Version: cli.Version(), Console: os.Stderr, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
@@ -41,7 +40,7 @@ func main() {
 	os.Exit(code)
 }
 
-// terminalSize returns the size of the output terminal, or false if the output is no terminal.
+// terminalSize returns the terminal size, or false if standard output is not a terminal.
 func terminalSize() (width, height int, terminal bool) {
 	width, height, err := term.GetSize(int(os.Stdout.Fd()))
 	return width, height, err == nil && width > 0 && height > 0

@@ -47,8 +47,8 @@ operators start go on. If maintenance mode is on already, the command changes th
 	return group("maintenance", "Maintenance mode, in which failover and repair are off", on, off, status)
 }
 
-// beginMaintenance begins maintenance mode. If that replaces the reason of an earlier call, it
-// shows that reason. Another person may still need the maintenance mode.
+// beginMaintenance turns maintenance mode on. If the mode was already on, it prints the overwritten
+// reason, because another operator may still depend on the mode.
 func (a *app) beginMaintenance(ctx context.Context, c *client.Client, reason string) error {
 	before, err := c.Cluster().GetConfig(ctx, &metasrvpb.GetConfigRequest{})
 	if err != nil {

@@ -26,8 +26,8 @@ func (a *app) memberCommand() *cobra.Command {
 	return cmd
 }
 
-// membersFromLeader returns the members of the cluster. If it can, it asks the metasrv leader,
-// because only the leader knows which members are silent.
+// membersFromLeader lists the members. It prefers the leader's response, because only the leader
+// tracks which members are unresponsive.
 func membersFromLeader(ctx context.Context, c *client.Client, h *metasrvpb.RequestHeader) (*metasrvpb.ListMembersResponse, error) {
 	resp, err := c.Cluster().ListMembers(ctx, &metasrvpb.ListMembersRequest{Header: h})
 	isElsewhere := slices.ContainsFunc(resp.GetMembers(), func(m *metasrvpb.Member) bool {
@@ -36,7 +36,8 @@ func membersFromLeader(ctx context.Context, c *client.Client, h *metasrvpb.Reque
 	if err != nil || !isElsewhere || h.GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_STALE {
 		return resp, err
 	}
-	// Listing nodes redirects the client to the metasrv leader, which then gets the next call too.
+	// Call a leader-only RPC, so that the client is redirected and sends the next ListMembers to
+	// the leader.
 	if _, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Limit: 1}); err != nil {
 		return resp, nil
 	}
@@ -68,7 +69,7 @@ func (a *app) listMembers(ctx context.Context, c *client.Client) error {
 	})
 }
 
-// memberState returns the role of a member, and how long it has been silent.
+// memberState formats the role of m and, if m is unresponsive, the time since its last response.
 func memberState(m *metasrvpb.Member) string {
 	if m.GetSilentMs() == 0 {
 		return memberRole(m)

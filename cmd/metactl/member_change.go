@@ -56,7 +56,8 @@ The id of a removed member can't be used again. Adding a member twice changes no
 	return cmd
 }
 
-// isVoter reports whether a member votes, according to the cluster.
+// isVoter reports whether the member with the given id is a voter. It returns false if the lookup
+// fails.
 func isVoter(ctx context.Context, c *client.Client, id string) bool {
 	resp, err := c.Cluster().ListMembers(ctx, &metasrvpb.ListMembersRequest{})
 	return err == nil && slices.ContainsFunc(resp.Members, func(m *metasrvpb.Member) bool { return m.GetId() == id && m.GetVoter() })
@@ -123,8 +124,8 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 	return cmd
 }
 
-// confirmRemoval asks the user to confirm the removal of a silent member. A script only gets the
-// warning.
+// confirmRemoval asks for confirmation before an unresponsive member is removed. Without a
+// terminal, it only prints a warning.
 func (a *app) confirmRemoval(ctx context.Context, id string) error {
 	var silent *metasrvpb.Member
 	err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -198,7 +199,7 @@ A working member with a higher --leader-priority takes the leadership back after
 	}
 }
 
-// memberCommandOf returns a command that calls f for one member.
+// memberCommandOf returns a command that calls f with its member id argument.
 func (a *app) memberCommandOf(use, short, long string, f func(context.Context, *client.Client, string) error) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Args: args(cobra.ExactArgs(1), "the id of a member"), Short: short, Long: long,

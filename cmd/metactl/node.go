@@ -94,8 +94,8 @@ func areGrouped(nodes []*metasrvpb.Node) bool {
 	return slices.ContainsFunc(nodes, func(n *metasrvpb.Node) bool { return n.GetInfo().GetGroup() != "" })
 }
 
-// nodeColumns returns the header of a table of nodes. It has a column for groups if a node has a
-// group.
+// nodeColumns returns the column headers of "node list". GROUP is included only if some node
+// belongs to a group.
 func nodeColumns(nodes []*metasrvpb.Node) []string {
 	columns := []string{"NODE", "ADDRESS", "ROLE"}
 	if areGrouped(nodes) {
@@ -145,8 +145,7 @@ func nodeRole(n *metasrvpb.Node) string {
 
 func nodeState(s metasrvpb.NodeState) string { return output.EnumName(s, "NODE_STATE_") }
 
-// nodeStates returns the state of a node according to its heartbeats, and whether the node is
-// drained.
+// nodeStates formats the liveness and drain status of n, such as "live, drained".
 func nodeStates(n *metasrvpb.Node) string {
 	s := nodeState(n.GetState())
 	if n.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED {
@@ -156,7 +155,7 @@ func nodeStates(n *metasrvpb.Node) string {
 }
 
 func lastBeat(n *metasrvpb.Node) string {
-	// If no heartbeat is known yet, there are no statistics either.
+	// An age of 0 without statistics means that no heartbeat has arrived yet.
 	if n.GetLastHeartbeatAgeMs() == 0 && n.GetStat() == nil {
 		return output.None
 	}
@@ -170,8 +169,7 @@ func cpuText(s *metasrvpb.NodeStat) string {
 	return fmt.Sprintf("%.0f%%", s.CpuUsage*100)
 }
 
-// bytesOf returns a size as text. It returns output.None for 0, which nodes send if they don't
-// report the size.
+// bytesOf formats a byte count. It returns output.None for 0, which means "not reported".
 func bytesOf(n uint64) string {
 	if n == 0 {
 		return output.None

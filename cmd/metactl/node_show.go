@@ -9,7 +9,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// nodeRows returns everything that is known about a node, as pairs of a title and a text.
+// nodeRows returns the label-value rows of "metactl node get".
 func nodeRows(n *metasrvpb.Node) [][2]string {
 	info, stat, capacity := n.GetInfo(), n.GetStat(), n.GetInfo().GetCapacity()
 	rows := [][2]string{
@@ -44,8 +44,8 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 	return rows
 }
 
-// reservedText says how much of the capacity is reserved. The node can't keep a reservation if its
-// capacity is 0, which means that it is unknown.
+// reservedText formats reserved throughput relative to capacity. If capacity is 0 (unknown), it
+// adds a warning that the reservation isn't guaranteed.
 func reservedText(reserved, capacity uint64, unit string) string {
 	text := withCapacity(output.Number(reserved)+" "+unit+"/s", capacity, "%d")
 	if reserved > 0 && capacity == 0 {
@@ -62,7 +62,7 @@ func storageText(n *metasrvpb.Node) string {
 	return s
 }
 
-// leaseText says whether other nodes can take over from the node, and when.
+// leaseText describes when n's leases expire, which is when its regions can fail over.
 func leaseText(n *metasrvpb.Node) string {
 	switch {
 	case n.GetLegacy():
@@ -77,7 +77,7 @@ func leaseText(n *metasrvpb.Node) string {
 	return "ended"
 }
 
-// groupText returns the group of the node, and the role that the node reports for itself.
+// groupText formats n's replication group and, if n reports being the writer, its followers.
 func groupText(n *metasrvpb.Node) string {
 	name := n.GetInfo().GetGroup()
 	if !n.GetIsLeader() {

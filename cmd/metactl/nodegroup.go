@@ -80,7 +80,7 @@ func addGroup(g *output.Grid, info *metasrvpb.GroupInfo) {
 	g.Row(s.GetName(), writer, groupState(info), output.Number(s.GetEpoch()), lease, groupNodes(s))
 }
 
-// groupState says in a few words whether a group can be written.
+// groupState returns the STATE column of "group list", such as "writing" or "no writer yet".
 func groupState(info *metasrvpb.GroupInfo) string {
 	switch {
 	case info.GetSuccessor() != nil:

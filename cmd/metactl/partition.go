@@ -23,7 +23,7 @@ func describeRule(rule *metasrvpb.PartitionRule) string {
 	return output.None
 }
 
-// regionCount returns the number of regions according to a rule.
+// regionCount returns the number of regions that the partition rule defines.
 func regionCount(rule *metasrvpb.PartitionRule) uint64 {
 	switch r := rule.GetRule().(type) {
 	case *metasrvpb.PartitionRule_Range:
@@ -34,8 +34,9 @@ func regionCount(rule *metasrvpb.PartitionRule) uint64 {
 	return 1
 }
 
-// describePartition says which rows a region has. It uses the rule of the table. Tables of the
-// GreptimeDB protocol have no rule, so it uses the region's own partition for them.
+// describePartition formats the row predicate of region under the table's partition rule. Tables
+// created through the GreptimeDB protocol have no rule, so it falls back to the region's own
+// bounds.
 func describePartition(rule *metasrvpb.PartitionRule, region *metasrvpb.Region) string {
 	switch r := rule.GetRule().(type) {
 	case *metasrvpb.PartitionRule_Range:

@@ -24,9 +24,10 @@ type probeResult struct {
 	id     string
 	status *metasrvpb.StatusResponse
 	err    error
-	// foreign is true if the response is from another cluster than most responses.
+	// foreign is true if the endpoint belongs to a different cluster than most endpoints.
 	foreign bool
-	// inRaft is true if another member reports that this member takes part in raft.
+	// inRaft is true if the member list shows this member as active in raft, even if the probe
+	// failed.
 	inRaft bool
 }
 
@@ -57,8 +58,8 @@ func (a *app) probe(ctx context.Context, endpoint string) (*metasrvpb.StatusResp
 	})
 }
 
-// memberAt returns the member that an endpoint leads to, or nil. One of the two addresses may have
-// a host name, and the other one its IP address.
+// memberAt returns the member whose gRPC address matches endpoint, or nil. It resolves host names,
+// so a name matches its IP address.
 func memberAt(ctx context.Context, endpoint string, members []*metasrvpb.Member) *metasrvpb.Member {
 	if i := slices.IndexFunc(members, func(m *metasrvpb.Member) bool { return m.GetGrpcAddr() == endpoint }); i >= 0 {
 		return members[i]
@@ -81,8 +82,8 @@ func memberAt(ctx context.Context, endpoint string, members []*metasrvpb.Member)
 	return nil
 }
 
-// resolve returns the IP addresses of an address, each with its port. It returns an empty list if
-// the host name is unknown.
+// resolve resolves a host:port address to its ip:port forms. It returns an empty list if the lookup
+// fails.
 func resolve(ctx context.Context, addr string) []string {
 	resolved := []string{}
 	host, port, _ := net.SplitHostPort(addr)
@@ -100,9 +101,9 @@ func btoi(b bool) int {
 	return 0
 }
 
-// dialAny returns nil as soon as one endpoint accepts a connection. Otherwise it returns the errors
-// of all endpoints. If ctx has ended before that, it returns the error of ctx, because the other
-// results are unknown. The client library would keep trying until the time is up.
+// dialAny returns nil as soon as any endpoint accepts a TCP connection. Otherwise it returns
+// ctx.Err() or an unreachableError. It lets commands fail fast, whereas the client library would
+// retry until the deadline.
 func dialAny(ctx context.Context, endpoints []string) error {
 	errs := make([]error, len(endpoints))
 	reached, cancel := context.WithCancel(ctx)
@@ -145,7 +146,7 @@ const (
 	msgRefused = "connection refused: nothing listens there"
 	msgTimeout = "no response in time"
 	msgNoGRPC  = "responds, but doesn't speak gRPC in plaintext: does it need TLS (--cacert), or is it the HTTP or the raft port?"
-	// msgWrongHost is for all errors of crypto/x509 about the names in a certificate.
+	// msgWrongHost is the message for all x509 host name verification errors.
 	msgWrongHost = "has a certificate for other addresses: create it again, with this address as --host"
 )
 
@@ -153,7 +154,8 @@ const (
 type failureKind int
 
 const (
-	// unreached means that nothing responds there, or that the call has not failed.
+	// unreached means that the endpoint is unreachable. As the zero value, it is also the kind of a
+	// nil error.
 	unreached failureKind = iota
 	// timedOut means that the call timed out. Nothing is known about the endpoint.
 	timedOut
@@ -163,8 +165,8 @@ const (
 	wrongProtocol
 )
 
-// isReachable reports whether a server responded at all. The reason is then a predicate, such as
-// "has no TLS".
+// isReachable reports whether a server responded at all. If so, the reason is phrased to follow the
+// endpoint, as in "HOST has no TLS".
 func (c failureKind) isReachable() bool { return c == refusing || c == wrongProtocol }
 
 // errorReason returns a short explanation of a connection error.
@@ -173,7 +175,7 @@ func errorReason(err error) string {
 	return reason
 }
 
-// failure returns a message with the endpoint, and why the call to it failed.
+// failure formats the probe error, prefixed with the endpoint.
 func (a probeResult) failure() string {
 	c, reason := classify(a.err)
 	if c.isReachable() {
@@ -188,15 +190,15 @@ func classify(err error) (failureKind, string) {
 	return c.kind, c.reason
 }
 
-// cause is why a call has failed.
+// cause is the classification and explanation of a failed call.
 type cause struct {
 	kind   failureKind
 	reason string
-	// refusal is valid only if the endpoint is reachable.
+	// refusal is why the server rejected the call. It is valid only if the endpoint is reachable.
 	refusal health.Refusal
 }
 
-// causeOf returns why a call has failed with err.
+// causeOf classifies err by its gRPC code and message.
 func causeOf(err error) cause {
 	if err == nil {
 		return cause{}
@@ -257,7 +259,7 @@ func (a probeResult) failureKind() failureKind {
 	return c
 }
 
-// inTime returns false if the call timed out.
+// inTime reports whether the probe finished before its timeout, even if it failed.
 func (a probeResult) inTime() bool { return a.failureKind() != timedOut }
 
 // describe returns the response of an endpoint in one line.

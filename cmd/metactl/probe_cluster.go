@@ -11,23 +11,24 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// clusterProbe has the status responses of all members. An address may lead to an unexpected
-// member, so each response is attributed by the member id in it.
+// clusterProbe holds the status responses of all members. Responses are matched to members by the
+// id that they contain, because an address may reach an unexpected member.
 type clusterProbe struct {
 	// results has one entry for each process that responded, and one for each member or endpoint
 	// that didn't. Successes come first, sorted by member.
 	results []probeResult
 	members []*metasrvpb.Member
-	// faults lists the members whose addresses lead to other members, and the members that run
-	// twice.
+	// faults lists the detected misconfigurations: addresses that reach the wrong member, and
+	// duplicate member processes.
 	faults []health.Problem
 }
 
 const (
-	// redialAfter is how long metactl waits for the advertised addresses before it dials an
-	// endpoint again.
+	// redialAfter is how long metactl waits for the members' advertised addresses to respond. After
+	// that, it retries endpoints that may be load balancers.
 	redialAfter = 300 * time.Millisecond
-	// redialsPerMember limits the connections to an endpoint that may be a load balancer.
+	// redialsPerMember limits the attempts, per member, to reach all members through a load
+	// balancer.
 	redialsPerMember = 6
 )
 
@@ -81,14 +82,16 @@ func (a *app) probeCluster(ctx context.Context) clusterProbe {
 	return mergeProbes(current, slices.Concat(given, behind), others)
 }
 
-// listOfLeader asks the metasrv leader for its member list, if the leader's address is in addrs. It
-// returns list if the leader doesn't respond, or names other members or addresses.
+// listOfLeader fetches the leader's version of the member list, if the leader's address is in
+// addrs. It falls back to list if the leader doesn't respond, or reports different members or
+// addresses.
 func (a *app) listOfLeader(ctx context.Context, list *metasrvpb.ListMembersResponse, addrs []string) *metasrvpb.ListMembersResponse {
 	for _, m := range list.GetMembers() {
 		if !m.GetLeader() || isFromLeader(list) || !slices.Contains(addrs, m.GetGrpcAddr()) {
 			continue
 		}
-		// The other probes use the addresses in list, so the leader's list must have the same ones.
+		// Accept the leader's list only if its addresses match list, because the running probes use
+		// those addresses.
 		own := a.membersOf(ctx, m.GetGrpcAddr())
 		if own.GetHeader().GetClusterId() == list.GetHeader().GetClusterId() && slices.EqualFunc(own.GetMembers(), list.GetMembers(),
 			func(x, y *metasrvpb.Member) bool { return x.GetId() == y.GetId() && x.GetGrpcAddr() == y.GetGrpcAddr() }) {
@@ -98,12 +101,13 @@ func (a *app) listOfLeader(ctx context.Context, list *metasrvpb.ListMembersRespo
 	return list
 }
 
-// isFrom reports whether member m of the listed cluster sent the response.
+// isFrom reports whether the probe succeeded and reached member m of the cluster that list
+// describes.
 func (a probeResult) isFrom(list *metasrvpb.ListMembersResponse, m *metasrvpb.Member) bool {
 	return a.err == nil && a.id == m.GetId() && !a.isForeign(list)
 }
 
-// isForeign reports whether a response is from another cluster than a list.
+// isForeign reports whether the response has a different cluster id than list.
 func (a probeResult) isForeign(list *metasrvpb.ListMembersResponse) bool {
 	own, listed := a.status.GetHeader().GetClusterId(), list.GetHeader().GetClusterId()
 	return own != 0 && listed != 0 && own != listed
@@ -116,13 +120,13 @@ func missingMembers(list *metasrvpb.ListMembersResponse, results []probeResult) 
 	})
 }
 
-// membersAt returns the members that advertise an address.
+// membersAt returns the members whose advertised gRPC address is addr.
 func membersAt(members []*metasrvpb.Member, addr string) []*metasrvpb.Member {
 	return slices.DeleteFunc(slices.Clone(members), func(m *metasrvpb.Member) bool { return m.GetGrpcAddr() != addr })
 }
 
-// redial asks again at each address that may be a load balancer, while members have not responded.
-// It returns the responses of further members.
+// redial repeatedly probes each endpoint that may be a load balancer, to reach the members missing
+// from results. It returns the responses of the newly reached members.
 func (a *app) redial(ctx context.Context, list *metasrvpb.ListMembersResponse, results []probeResult) (found []probeResult) {
 	for _, first := range results {
 		if first.err != nil || first.isForeign(list) || len(membersAt(list.GetMembers(), first.endpoint)) == 1 {
@@ -144,8 +148,8 @@ func (a *app) redial(ctx context.Context, list *metasrvpb.ListMembersResponse, r
 	return found
 }
 
-// mergeProbes merges the results from the given endpoints with the results from the members'
-// advertised addresses.
+// mergeProbes merges the probe results for --endpoints with the results for the members' advertised
+// addresses.
 func mergeProbes(list *metasrvpb.ListMembersResponse, given, others []probeResult) clusterProbe {
 	c := clusterProbe{members: list.GetMembers(), results: given}
 	all := slices.Concat(given, others)
@@ -171,7 +175,7 @@ func mergeProbes(list *metasrvpb.ListMembersResponse, given, others []probeResul
 	slices.SortStableFunc(c.results, func(a, b probeResult) int {
 		return cmp.Or(btoi(a.err != nil)-btoi(b.err != nil), btoi(a.foreign)-btoi(b.foreign), cmp.Compare(a.id, b.id))
 	})
-	// An address and its alias lead to the same process.
+	// Drop duplicate responses from a process that was reached under two addresses.
 	c.results = slices.CompactFunc(c.results, func(a, b probeResult) bool {
 		return a.err == nil && b.err == nil && a.id == b.id && a.id != "" && a.foreign == b.foreign && a.status.GetProcess() == b.status.GetProcess()
 	})
@@ -179,8 +183,8 @@ func mergeProbes(list *metasrvpb.ListMembersResponse, given, others []probeResul
 	return c
 }
 
-// isInRaft reports whether a list shows that a member takes part in raft now. Only the list of the
-// metasrv leader shows that for all members.
+// isInRaft reports whether list shows member id as active in raft. A follower's list can confirm
+// this only for the leader.
 func isInRaft(list *metasrvpb.ListMembersResponse, id string) bool {
 	return slices.ContainsFunc(list.GetMembers(), func(m *metasrvpb.Member) bool {
 		return m.GetId() == id && (m.GetLeader() || isFromLeader(list) && m.GetSilentMs() == 0)
@@ -191,8 +195,8 @@ func isFromLeader(list *metasrvpb.ListMembersResponse) bool {
 	return slices.ContainsFunc(list.GetMembers(), func(m *metasrvpb.Member) bool { return m.GetLeader() && m.GetId() == list.GetHeader().GetMember() })
 }
 
-// wrongAddressProblems returns the problems of members at whose addresses only others have
-// responded.
+// wrongAddressProblems returns a problem for each member whose advertised address is answered by a
+// different member.
 func wrongAddressProblems(list *metasrvpb.ListMembersResponse, results []probeResult) (faults []health.Problem) {
 	for _, m := range list.GetMembers() {
 		there := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return a.err != nil || a.endpoint != m.GetGrpcAddr() })
@@ -212,8 +216,8 @@ func wrongAddressProblems(list *metasrvpb.ListMembersResponse, results []probeRe
 	return faults
 }
 
-// duplicateMemberProblems returns the problems of members that have responded from two processes in
-// one incarnation of the cluster. results must be sorted.
+// duplicateMemberProblems returns a problem for each member id that two processes of the same
+// cluster incarnation use. results must be sorted by member id.
 func duplicateMemberProblems(results []probeResult) (faults []health.Problem) {
 	for i := 1; i < len(results); i++ {
 		a, b := results[i-1], results[i]
@@ -225,9 +229,9 @@ func duplicateMemberProblems(results []probeResult) (faults []health.Problem) {
 	return faults
 }
 
-// findMembers returns the members according to the cluster that most endpoints belong to, or nil.
-// It prefers the list of the metasrv leader. An endpoint that hangs takes half of the time, so the
-// rest is left for asking the members.
+// findMembers returns the member list of the cluster that most endpoints belong to, or nil. It
+// prefers the leader's list. It uses at most half of ctx's remaining time, to leave time for
+// probing the members.
 func (a *app) findMembers(ctx context.Context) (best *metasrvpb.ListMembersResponse) {
 	if end, limited := ctx.Deadline(); limited {
 		var cancel context.CancelFunc
@@ -241,7 +245,8 @@ func (a *app) findMembers(ctx context.Context) (best *metasrvpb.ListMembersRespo
 	}
 	wg.Wait()
 	lists = slices.DeleteFunc(lists, func(l *metasrvpb.ListMembersResponse) bool { return len(l.GetMembers()) == 0 })
-	// A cluster counts once for each endpoint that belongs to it, or that it lists as a member.
+	// Score each cluster: one point per endpoint that returned its cluster id, and one per endpoint
+	// in its member list.
 	weight := func(l *metasrvpb.ListMembersResponse) (n int) {
 		for _, other := range lists {
 			n += btoi(other.GetHeader().GetClusterId() == l.GetHeader().GetClusterId())
@@ -261,7 +266,7 @@ func (a *app) findMembers(ctx context.Context) (best *metasrvpb.ListMembersRespo
 	return best
 }
 
-// membersOf returns the members according to an endpoint, or nil if it doesn't respond.
+// membersOf fetches the member list from endpoint. It returns nil on error.
 func (a *app) membersOf(ctx context.Context, endpoint string) *metasrvpb.ListMembersResponse {
 	conn, err := a.connect(endpoint)
 	if err != nil {

@@ -252,7 +252,8 @@ type startFlags struct {
 	wait   bool
 }
 
-// startCommand adds these flags to cmd, and makes cmd start the procedure that request returns.
+// startCommand makes cmd start the procedure that request builds, and adds the --reason and --wait
+// flags.
 func (a *app) startCommand(cmd *cobra.Command, request func(args []string) (*metasrvpb.StartProcedureRequest, error)) *cobra.Command {
 	s := &startFlags{}
 	cmd.Flags().StringVar(&s.reason, "reason", "", "`TEXT` reason, which is shown with the procedure")
@@ -303,7 +304,7 @@ func (a *app) start(ctx context.Context, req *metasrvpb.StartProcedureRequest, w
 	return a.await(ctx, id, true)
 }
 
-// waitAbortedError means that metactl has stopped following a procedure, which goes on.
+// waitAbortedError means that metactl stopped waiting for a procedure that is still running.
 type waitAbortedError struct {
 	id  uint64
 	err error
@@ -315,8 +316,8 @@ func (e *waitAbortedError) Error() string {
 
 func (e *waitAbortedError) Unwrap() error { return e.err }
 
-// await follows a procedure until its end. a.timeout limits each check. started means that the
-// procedure is known to exist.
+// await waits for procedure id to finish, and returns an error unless it succeeded. a.timeout
+// applies to each poll. started is true if the procedure is known to exist.
 func (a *app) await(ctx context.Context, id uint64, started bool) error {
 	p, err := a.follow(ctx, id)
 	switch {
@@ -328,8 +329,8 @@ func (a *app) await(ctx context.Context, id uint64, started bool) error {
 	return endError(p)
 }
 
-// follow shows the progress of a procedure until the procedure has ended. It returns the last state
-// that it has seen.
+// follow polls procedure id and prints its progress until it finishes. It returns the last polled
+// state.
 func (a *app) follow(ctx context.Context, id uint64) (p *metasrvpb.Procedure, err error) {
 	said := ""
 	for {

@@ -28,7 +28,8 @@ func (a *app) quarantineCommand() *cobra.Command {
 	return group("quarantine", "A restored or recovered state, before somebody confirms it", show, a.endQuarantineCommand())
 }
 
-// extendTimeout lengthens the default timeout for a request that compares all waiting regions.
+// extendTimeout raises the timeout to one minute, unless --timeout is set. Quarantine requests can
+// be slow, because they examine every region that still lacks a leader.
 func (a *app) extendTimeout(cmd *cobra.Command) {
 	if !cmd.Flags().Changed("timeout") {
 		a.timeout = max(a.timeout, time.Minute)
@@ -84,7 +85,8 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 	return cmd
 }
 
-// stillWaiting returns a sentence about what a restore has left to do, or "".
+// stillWaiting summarizes the regions, groups and tables that a restore has not recovered yet, or
+// returns "".
 func stillWaiting(r *metasrvpb.RestoreReport) string {
 	var parts []string
 	if n := r.GetWaitingRegions(); n > 0 {
@@ -162,8 +164,8 @@ func showDataLossCommand(w *output.Printer, cluster uint64, r *metasrvpb.Restore
 	}
 }
 
-// showReporting prints which datanodes have reported their replicas. r is nil after a restore by an
-// earlier release.
+// showReporting prints how many datanodes have reported their replicas. r is nil if an earlier
+// release performed the restore.
 func showReporting(w *output.Printer, r *metasrvpb.RestoreReport) {
 	switch n := r.GetReportedNodes(); {
 	case r == nil:
@@ -174,7 +176,8 @@ func showReporting(w *output.Printer, r *metasrvpb.RestoreReport) {
 	}
 }
 
-// showSilent prints the datanodes that have not been heard: registered ones, and later ones.
+// showSilent prints the datanodes without a heartbeat since the restore, separating those in the
+// backup from those added after it.
 func showSilent(w *output.Printer, registered, later []uint64) {
 	if len(registered) > 0 {
 		w.Printf("\nNo heartbeat yet from datanodes %v. Their replicas are not in this list.\n", registered)
@@ -194,7 +197,7 @@ func quarantineState(w *output.Printer, resp *metasrvpb.QuarantineResponse) {
 		resp.Header.GetClusterId(), resp.Origin, output.Date(resp.SinceMs))
 }
 
-// showRestored prints what became of the tables.
+// showRestored prints the restore outcome of each table.
 func showRestored(w *output.Printer, r *metasrvpb.RestoreReport) {
 	if len(r.GetTables()) > 0 {
 		w.Printf("\n")
@@ -216,8 +219,8 @@ func showRestored(w *output.Printer, r *metasrvpb.RestoreReport) {
 	}
 }
 
-// restoredDetails describes which regions of a table were adopted, which are waiting, and what
-// would be lost.
+// restoredDetails returns the DETAILS column for a restored table: recovered replicas, leaderless
+// regions and potential data loss.
 func restoredDetails(t *metasrvpb.RestoredTable) string {
 	var parts []string
 	add := func(applies bool, format string, args ...any) {

@@ -12,7 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// regionHelp explains the columns of regions that need an explanation.
+// regionHelp is the help text for the LEADER EPOCH and CONF VERSION columns.
 const regionHelp = `LEADER EPOCH rises with each election of a region leader. Replicas refuse writes of a leader with a lower epoch.
 CONF VERSION rises with each change of the region's replicas, or of its in-sync set.`
 
@@ -37,7 +37,8 @@ func (a *app) regionCommand() *cobra.Command {
 			ofNode := cmd.Flags().Changed("node")
 			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				if ofNode {
-					// A mistyped id must not look like a node without regions.
+					// Check that the node exists, so that a mistyped id yields an error rather than
+					// an empty list.
 					_, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetNodeResponse, error) {
 						return c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{Header: a.readHeader(), NodeId: req.NodeId})
 					})
@@ -88,7 +89,8 @@ func (a *app) listRegions(ctx context.Context, c *client.Client, req *metasrvpb.
 	return err
 }
 
-// warnOfUnheard is true if a new metasrv leader may not know all problems yet.
+// warnOfUnheard warns that the problem list may be incomplete, if a new metasrv leader still lacks
+// heartbeats from some nodes.
 func (a *app) warnOfUnheard(ctx context.Context, c *client.Client) {
 	stats, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.StatsResponse, error) {
 		return c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.readHeader()})
@@ -118,7 +120,8 @@ func addProblems(g *output.Grid, page *metasrvpb.ListRegionsResponse) {
 	}
 }
 
-// regionState returns the state of a region's table, and whether the region is being handed over.
+// regionState returns the STATE column of r: the table state, plus "demoting" during a leader
+// transfer.
 func regionState(r *metasrvpb.RegionInfo) string {
 	text := output.EnumName(r.TableState, "TABLE_STATE_")
 	if r.Demoting {
@@ -127,7 +130,8 @@ func regionState(r *metasrvpb.RegionInfo) string {
 	return text
 }
 
-// replicas returns the leader of a region, or nil, and the other replicas as text.
+// replicas returns the leader replica of r (nil if there is none), and a formatted list of the
+// other replicas.
 func replicas(r *metasrvpb.RegionInfo) (leader *metasrvpb.Replica, others string) {
 	var texts []string
 	for _, rep := range r.Replicas {

@@ -16,7 +16,7 @@ import (
 
 const regionArgHelp = "the id of a region, as metactl region list shows it: 1024/0"
 
-// parseRegion parses the id of a region, such as table/number or one number.
+// parseRegion parses a region id, written as TABLE-ID/NUMBER or as one 64-bit integer.
 func parseRegion(s string) (uint64, error) {
 	table, number, two := strings.Cut(s, "/")
 	if !two {

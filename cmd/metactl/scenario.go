@@ -47,10 +47,11 @@ computes them. The scenario has the labels of the nodes and the placement rules,
 	})
 }
 
-// scenarioPage is the number of regions in a page.
+// scenarioPage is the page size of the list requests of "scenario record".
 const scenarioPage = 1000
 
-// recordScenario writes the scenario. It reads the regions and their loads in pages.
+// recordScenario writes the cluster's nodes, regions and load history to w as a simulation
+// scenario.
 func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer) error {
 	nodes, err := a.recordNodes(ctx, c)
 	if err != nil {
@@ -93,7 +94,7 @@ func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer)
 	return recorder.Finish(simulate.Recorded{Name: "recorded " + time.Now().UTC().Format(time.DateOnly), Nodes: nodes.Nodes(), Rules: rules.Rules()})
 }
 
-// recordNodes reads the datanodes.
+// recordNodes fetches the datanodes and their load history for a scenario.
 func (a *app) recordNodes(ctx context.Context, c *client.Client) (*simulate.RecordedNodes, error) {
 	listed, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListNodesResponse, error) {
 		return c.ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.readHeader(), Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
@@ -109,7 +110,8 @@ func (a *app) recordNodes(ctx context.Context, c *client.Client) (*simulate.Reco
 	})
 }
 
-// recordRules reads the placement rules. A cluster without a scheduler has none.
+// recordRules fetches the placement rules. It returns no rules if the cluster is too old to support
+// the Scheduler service.
 func (a *app) recordRules(ctx context.Context, c *client.Client) (*simulate.RecordedRules, error) {
 	resp, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetSchedulerResponse, error) {
 		return c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: a.readHeader()})
@@ -120,8 +122,8 @@ func (a *app) recordRules(ctx context.Context, c *client.Client) (*simulate.Reco
 	return simulate.RecordRules(resp.GetSettings().GetRules()), nil
 }
 
-// recordedRegion converts a region for the recorder, without its load. positions maps node ids to
-// their indexes in the scenario.
+// recordedRegion converts r to a RegionHistory without load data. positions maps node ids to their
+// indexes in the scenario.
 func recordedRegion(r *metasrvpb.RegionInfo, positions map[uint64]int) simulate.RegionHistory {
 	var history simulate.RegionHistory
 	history.Table = int(metasrv.RegionID(r.RegionId).Table())
@@ -141,7 +143,7 @@ func recordedRegion(r *metasrvpb.RegionInfo, positions map[uint64]int) simulate.
 	return history
 }
 
-// loadPages reads the loads of regions in the order of their ids.
+// loadPages iterates over the paginated ListLoads results in region id order.
 type loadPages struct {
 	fetch func(token string) (*metasrvpb.ListLoadsResponse, error)
 	rest  []*metasrvpb.RegionLoads
@@ -149,8 +151,8 @@ type loadPages struct {
 	begun bool
 }
 
-// get returns the load of a region, or nil if it isn't known. Each call must have a higher id than
-// the previous one.
+// get returns the load history of region, or nil if there is none. Call it with increasing region
+// ids.
 func (p *loadPages) get(region uint64) (*metasrvpb.RegionLoads, error) {
 	for {
 		for len(p.rest) > 0 && p.rest[0].RegionId < region {

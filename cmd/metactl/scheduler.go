@@ -15,7 +15,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// policyAims says what each policy is for.
+// policyAims holds a one-line description of each scheduler policy.
 var policyAims = map[metasrvpb.SchedulerPolicy]string{
 	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE:  "use all datanodes evenly",
 	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF:   "relieve datanodes that are nearly fully used",

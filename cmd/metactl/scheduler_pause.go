@@ -76,7 +76,7 @@ func (a *app) schedulerIncludeCommand() *cobra.Command {
 		})
 }
 
-// exclusionCommand returns a command that changes the excluded tables.
+// exclusionCommand returns the "scheduler exclude" or "scheduler include" command.
 func (a *app) exclusionCommand(verb, short, result string, set func(*metasrvpb.ConfigureSchedulerRequest, *metasrvpb.TableName)) *cobra.Command {
 	return &cobra.Command{
 		Use: verb + " TABLE", Args: args(cobra.ExactArgs(1), "the name of a table"), ValidArgsFunction: a.completeTables,

@@ -82,8 +82,8 @@ or a catalog. Policy "rules" moves replicas and region leaders to follow it.
 	return cmd
 }
 
-// warnOfUnknownNames warns of a table or a label that doesn't exist. It may be misspelt, but a rule
-// may also come before its table and its datanodes.
+// warnOfUnknownNames warns if rule references a table or label that doesn't exist. This is not an
+// error, because the table or the datanodes may be added later.
 func (a *app) warnOfUnknownNames(ctx context.Context, rule *metasrvpb.PlacementRule) {
 	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error { // the rule is set in any case
 		if rule.GetTableName().GetTableName() != "" {
@@ -103,7 +103,7 @@ func (a *app) warnOfUnknownNames(ctx context.Context, rule *metasrvpb.PlacementR
 	})
 }
 
-// unknownLabels returns the labels of a rule that none of some nodes has.
+// unknownLabels returns the labels that rule references but none of the given nodes has.
 func unknownLabels(rule *metasrvpb.PlacementRule, nodes []*metasrvpb.Node) []string {
 	unknown := map[string]bool{}
 	for _, labels := range []map[string]string{rule.Require, rule.Forbid} {
@@ -123,8 +123,8 @@ func unknownLabels(rule *metasrvpb.PlacementRule, nodes []*metasrvpb.Node) []str
 	return slices.Sorted(maps.Keys(unknown))
 }
 
-// scope returns the catalog, schema or table to which a rule applies. It returns nil for all
-// regions.
+// scope converts the --table, --schema or --catalog flag to the scope of a placement rule. nil
+// means all regions.
 func (a *app) scope(table, schema, catalog string) (*metasrvpb.TableName, error) {
 	switch {
 	case table != "":
@@ -139,7 +139,7 @@ func (a *app) scope(table, schema, catalog string) (*metasrvpb.TableName, error)
 	return nil, nil
 }
 
-// placementRules shows the placement rules.
+// placementRules prints the placement rules in s as a table.
 func placementRules(w *output.Printer, s *metasrvpb.SchedulerSettings) {
 	if len(s.GetRules()) == 0 {
 		w.Printf("there are no placement rules\n")

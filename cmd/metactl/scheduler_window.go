@@ -41,7 +41,7 @@ Times are in UTC. If the end is not after the begin, the window ends on the next
 	return group("window", "When metasrv may begin changes", add, clear)
 }
 
-// weekdays are the names of the days, as in TimeWindow.
+// weekdays lists the day names, indexed by the numbers in TimeWindow.Weekdays.
 var weekdays = []string{"sun", "mon", "tue", "wed", "thu", "fri", "sat"}
 
 // parseWindow reads a time window such as "22:00-06:00 mon-fri".
@@ -82,10 +82,10 @@ func parseWindow(s string) (*metasrvpb.TimeWindow, error) {
 	return window, nil
 }
 
-// endOfDay is another name for midnight at the end of a window.
+// endOfDay is accepted for midnight, but only as the end of a time window.
 const endOfDay = "24:00"
 
-// parseMinute returns the minutes from midnight to a time of the day.
+// parseMinute parses an HH:MM time as minutes since midnight.
 func parseMinute(s string) (uint32, error) {
 	if s == endOfDay {
 		return 0, nil
@@ -94,7 +94,7 @@ func parseMinute(s string) (uint32, error) {
 	return uint32(t.Hour()*60 + t.Minute()), err
 }
 
-// windowText returns a time window in the form of parseWindow, with the time zone.
+// windowText formats w, for example as "22:00-06:00 UTC sat,sun".
 func windowText(w *metasrvpb.TimeWindow) string {
 	s := fmt.Sprintf("%02d:%02d-%02d:%02d", w.BeginMinute/60, w.BeginMinute%60, w.EndMinute/60, w.EndMinute%60)
 	var days []string

@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 )
 
-// renderer returns the output streams and the output flags.
+// renderer returns an output.Renderer configured by --output and --stale.
 func (a *app) renderer() output.Renderer {
 	return output.Renderer{Out: a.out, Err: a.err, Format: a.format, Stale: a.stale}
 }
@@ -28,9 +28,8 @@ func showList[P output.Page](ctx context.Context, a *app, l output.List[P]) erro
 	return l.Show(ctx, a.renderer())
 }
 
-// pageLimit returns the largest number of entries for the page with a token. The first page is
-// small, so that it appears at once. The others are larger, because for each page the metasrv
-// leader must look at all nodes.
+// pageLimit returns the page size for the given page token. The first page is small, so that output
+// starts quickly. Later pages are larger, because the leader scans all nodes for each page.
 func pageLimit(token string) uint32 {
 	if token == "" {
 		return 1000

@@ -15,10 +15,11 @@ import (
 	"github.com/metasrv/metasrv/scheduler/simulate"
 )
 
-// policyNames are the policies that a simulation can compare. The first one is the cluster's own.
+// policyNames lists the policies that "metactl simulate" can compare. The first is the production
+// policy.
 var policyNames = []string{"balance", "count", "none"}
 
-// runScenario simulates a scenario with a policy.
+// runScenario simulates s under the named policy.
 func runScenario(s *simulate.Scenario, policy string) *simulate.Result {
 	switch policy {
 	case "balance":
@@ -53,7 +54,7 @@ It shows how evenly the nodes were used, and what that took. Without --policy it
 	flags.StringVar(&s.policy, "policy", "", "`NAME` policy to play: balance, count or none")
 	flags.StringVar(&s.decisions, "decisions", "", "`FILE` gets the decisions as JSON lines; with - the output has them and nothing else")
 	flags.StringVar(&s.plot, "plot", "", "`FILE` gets a plot of each node's utilisation, as SVG")
-	// It fails only if the flag doesn't exist.
+	// Ignore the error, which only occurs for an undefined flag.
 	_ = cmd.RegisterFlagCompletionFunc("policy", cobra.FixedCompletions(policyNames, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
@@ -96,7 +97,8 @@ func (a *app) simulate(file string, flags simulateFlags) error {
 	return a.showSimulationStats(scenario.Name, policies, results)
 }
 
-// simulationWarnings returns warnings about results that the table of stats doesn't show.
+// simulationWarnings returns the problems that the stats table doesn't show, such as skipped events
+// and violated rules.
 func simulationWarnings(s *simulate.Scenario, policy string, r *simulate.Result) (warnings []string) {
 	for _, e := range s.Events {
 		if e.At >= s.Duration {
@@ -115,7 +117,7 @@ func simulationWarnings(s *simulate.Scenario, policy string, r *simulate.Result)
 	return warnings
 }
 
-// readScenario reads a scenario from a file. Its errors name the file.
+// readScenario parses a scenario file. Errors include the file name.
 func readScenario(file string) (*simulate.Scenario, error) {
 	f, err := os.Open(file)
 	if err != nil {
@@ -129,7 +131,8 @@ func readScenario(file string) (*simulate.Scenario, error) {
 	return scenario, nil
 }
 
-// writeFile writes a file. It returns an error if the file is not complete.
+// writeFile creates the named file, and fills it by calling write. It also reports errors from
+// Close.
 func writeFile(name string, write func(io.Writer) error) error {
 	f, err := os.Create(name)
 	if err != nil {
@@ -169,7 +172,7 @@ func (a *app) showSimulationStats(scenario string, policies []string, results []
 
 func percentText(part float64) string { return fmt.Sprintf("%.0f %%", part*100) }
 
-// minutesText returns a number of minutes as text. Below 0 means never.
+// minutesText formats n as minutes, or as "never" if n is negative.
 func minutesText(n int) string {
 	if n < 0 {
 		return "never"

@@ -77,7 +77,7 @@ With - as FILE, the snapshot goes to the standard output, and is verified on its
 	return group("snapshot", "Backups of the cluster's state", save, inspect, verify, restore)
 }
 
-// saveSnapshot first writes to a temporary file, so that the file at path is always complete.
+// saveSnapshot downloads a snapshot to a temporary file, verifies it, and renames it to path.
 func (a *app) saveSnapshot(ctx context.Context, path string) (err error) {
 	next := path + ".part"
 	f, err := os.OpenFile(next, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
@@ -130,9 +130,8 @@ func (a *app) streamSnapshot(ctx context.Context) error {
 	return nil
 }
 
-// checkReplaceable returns an error if path exists and is no regular file. The snapshot replaces
-// the file at path. If that were /dev/stdout or /dev/null, it would be gone for every process on
-// the machine.
+// checkReplaceable returns an error if path exists and is not a regular file. Saving renames a file
+// over path, which would destroy a device such as /dev/null.
 func checkReplaceable(path string) error {
 	info, err := os.Stat(path)
 	switch {
@@ -146,8 +145,8 @@ func checkReplaceable(path string) error {
 	return nil
 }
 
-// confirmReplacement asks the user to confirm that a file is replaced. A script is not asked,
-// because it may save to the same file each night.
+// confirmReplacement asks for confirmation before overwriting path. Without a terminal it doesn't
+// ask, because scripts may reuse one file name.
 func (a *app) confirmReplacement(path string) error {
 	info, err := os.Stat(path)
 	if err != nil || !a.interactive {
@@ -172,7 +171,7 @@ func syncFolder(path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// receiveSnapshot writes the snapshot that the cluster sends. It gives up if nothing arrives for
+// receiveSnapshot streams a snapshot from the cluster to w. It fails if no data arrives for
 // a.timeout.
 func (a *app) receiveSnapshot(ctx context.Context, w io.Writer) error {
 	if err := dialAny(ctx, a.endpoints); err != nil {
@@ -213,7 +212,7 @@ func (a *app) receiveSnapshot(ctx context.Context, w io.Writer) error {
 	}
 }
 
-// recordKinds has the names of the kinds of records, by the prefix of their keys.
+// recordKinds maps key prefixes to their descriptions in "snapshot inspect".
 var recordKinds = []struct{ prefix, name string }{
 	{"kv/", "key-value pairs"}, {"catalog/", "catalogs"}, {"schema/", "schemas"}, {"table/", "tables"},
 	{"table_name/", "names of tables"}, {"table_pending/", "tables being created or dropped"}, {"route/", "routes"}, {"node/", "nodes"},
@@ -223,7 +222,7 @@ var recordKinds = []struct{ prefix, name string }{
 	{"seq/", "sequences"}, {"sys/member/", "members"}, {"sys/removed/", "removed members"}, {"sys/session/", "sessions"}, {"sys/", "system"},
 }
 
-// snapshotInfo describes a snapshot.
+// snapshotInfo is the output of "metactl snapshot inspect".
 type snapshotInfo struct {
 	File        string         `json:"file"`
 	Bytes       int64          `json:"bytes"`
@@ -238,7 +237,7 @@ type snapshotInfo struct {
 	Kinds       []snapshotKind `json:"kinds"`
 }
 
-// snapshotKind counts the records of one kind.
+// snapshotKind counts the keys and bytes under one key prefix.
 type snapshotKind struct {
 	Prefix string `json:"prefix"`
 	Name   string `json:"name,omitempty"`

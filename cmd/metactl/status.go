@@ -47,7 +47,7 @@ WCU is a write of up to 1 KB.`,
 	return cmd
 }
 
-// unhealthyError lists the faults in a status that was shown.
+// unhealthyError reports the cluster problems that "metactl status" or "metactl hash" found.
 type unhealthyError struct {
 	faults []string
 	// code is the exit code. 0 means exitFailed.
@@ -63,11 +63,12 @@ const statusInterval = time.Second
 type healthCheck struct {
 	healthStatus health.Status
 	results      []probeResult
-	// stats is nil if the totals are unknown.
+	// stats holds the cluster-wide totals, or nil if they could not be fetched.
 	stats *metasrvpb.StatsResponse
 }
 
-// status shows the status as soon as the cluster is healthy, or after wait.
+// status prints the cluster status. It first waits for the cluster to become healthy, for at most
+// the given duration.
 func (a *app) status(ctx context.Context, wait time.Duration) error {
 	found, err := a.awaitHealth(ctx, wait)
 	if err != nil {
@@ -85,8 +86,8 @@ func (a *app) status(ctx context.Context, wait time.Duration) error {
 	return &unhealthyError{faults: found.healthStatus.Problems, code: exitUnavailable}
 }
 
-// awaitHealth checks the cluster until it is healthy, or until wait has passed. It returns the
-// result of the last check, which may end up to a.timeout later.
+// awaitHealth polls the cluster until it is healthy or the wait duration has passed, and returns
+// the last result. The last poll may overrun by up to a.timeout.
 func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (healthCheck, error) {
 	end, said := time.Now().Add(wait), ""
 	for {
@@ -98,7 +99,8 @@ func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (healthCheck,
 		if found.healthStatus.State == health.Healthy || left <= 0 {
 			return found, err
 		}
-		// Only a new state is reported, because the times in the problems change with each check.
+		// Print a line only when the state or the problem count changes. The problem texts contain
+		// durations, so they differ on every poll.
 		state, first := "no member responds", ""
 		un, unreachable := errors.AsType[*unreachableError](err)
 		switch {
@@ -122,25 +124,27 @@ func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (healthCheck,
 	}
 }
 
-// checkCluster asks all members once, and evaluates the cluster. It returns an error if no member
-// responds.
+// checkCluster probes all members once, and computes the health status. It returns an error if no
+// member responds.
 func (a *app) checkCluster(ctx context.Context) (healthCheck, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	if err := dialAny(ctx, a.endpoints); err != nil {
 		return healthCheck{}, err
 	}
-	// A member that hangs must leave enough time for the responses of the others.
+	// Use only half the timeout for probing, so that a hung member leaves time for the Stats call
+	// below.
 	probe, cancelProbe := context.WithTimeout(ctx, a.timeout/2)
 	defer cancelProbe()
 	found := a.probeCluster(probe)
 	results, members := found.results, found.members
 	if !slices.ContainsFunc(results, probeResult.inTime) {
-		// The members may only need more time, so don't report an outage.
+		// All probes timed out. The members may just be slow, so report a timeout rather than an
+		// outage.
 		return healthCheck{}, fmt.Errorf("no member responded: %w", context.DeadlineExceeded)
 	}
 	if allFailed(results) {
-		// If no cluster was found, nothing is known about it, not even whether it has a leader.
+		// No member was reached, so the health is unknown: return an error rather than a status.
 		return healthCheck{}, &unreachableError{results}
 	}
 
@@ -151,7 +155,7 @@ func (a *app) checkCluster(ctx context.Context) (healthCheck, error) {
 	}
 	if cluster.Leader.GetLeaderReady() {
 		err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
-			// This ignores --stale: only the metasrv leader knows which datanodes are silent.
+			// Ignore --stale here, because only the metasrv leader tracks datanode liveness.
 			cluster.Stats, err = c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{})
 			return err
 		})

@@ -7,8 +7,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// clusterOf returns what the responses say about the cluster, without the totals. members are the
-// known members.
+// clusterOf builds the input of health.Evaluate from the probe results and the member list. It
+// leaves Stats unset.
 func clusterOf(results []probeResult, members []*metasrvpb.Member) health.Cluster {
 	var c health.Cluster
 	leader := leaderOf(results)
@@ -20,8 +20,8 @@ func clusterOf(results []probeResult, members []*metasrvpb.Member) health.Cluste
 	if claims := claimProblems(results); len(claims) > 0 {
 		c.Faults = append(c.Faults, claims...)
 	} else {
-		// The address of a member is the right endpoint, even if another cluster responds there:
-		// see wrongAddressProblems.
+		// Skip responses from another cluster at a member's advertised address, because
+		// wrongAddressProblems already reports them.
 		c.Faults = append(c.Faults, mixedClusterProblems(slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool {
 			return a.foreign && len(membersAt(members, a.endpoint)) > 0
 		}))...)
@@ -50,8 +50,8 @@ func clusterOf(results []probeResult, members []*metasrvpb.Member) health.Cluste
 	return c
 }
 
-// leaderOf returns the response of the metasrv leader. If an old leader has not noticed its
-// replacement yet, the highest term counts.
+// leaderOf returns the probe result of the metasrv leader, or nil. If several members claim
+// leadership, the highest term wins.
 func leaderOf(results []probeResult) *probeResult {
 	var leader *probeResult
 	for i, a := range results {
@@ -92,7 +92,7 @@ func unreachableProblems(results []probeResult, hasLeader bool) (faults []health
 	return faults
 }
 
-// noLeaderProblem says why no metasrv leader has responded.
+// noLeaderProblem diagnoses why results contain no metasrv leader.
 func noLeaderProblem(results []probeResult) health.Problem {
 	running := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return a.err != nil && !a.failureKind().isReachable() })
 	if namedLeader(results) == "" && 2*len(running) > len(results) && slices.ContainsFunc(results, func(a probeResult) bool { return health.OnlyTLSFails(a.status) }) {
@@ -107,8 +107,8 @@ func noLeaderProblem(results []probeResult) health.Problem {
 	return health.NoLeader()
 }
 
-// cutOffProblems returns problems for the members that respond, but know no metasrv leader although
-// there is one. The leader may dial them at a wrong address.
+// cutOffProblems returns a problem for each reachable member that sees no leader, although leader
+// exists. A likely cause is a wrong raft address for that member.
 func cutOffProblems(results []probeResult, leader *probeResult) (faults []health.Problem) {
 	cluster := leader.status.GetHeader().GetClusterId()
 	for _, a := range results {
@@ -121,8 +121,8 @@ func cutOffProblems(results []probeResult, leader *probeResult) (faults []health
 	return faults
 }
 
-// claimProblems returns problems for members that another cluster lists as its own. Their responses
-// are from another cluster than the rest, although the endpoints are correct.
+// claimProblems returns a problem for each process that another cluster claims as its member. This
+// explains differing cluster ids even though the endpoints are correct.
 func claimProblems(results []probeResult) (faults []health.Problem) {
 	for _, a := range results {
 		if claim := a.status.GetClaimedBy(); claim != "" {
@@ -151,7 +151,7 @@ func mixedClusterProblems(results []probeResult) []health.Problem {
 	return nil
 }
 
-// incarnation returns the incarnation of the cluster that has given the response.
+// incarnation returns the cluster incarnation in the response header.
 func (a probeResult) incarnation() health.Incarnation {
 	h := a.status.GetHeader()
 	return health.Incarnation{Endpoint: a.endpoint, ID: h.GetClusterIncarnation(), Generation: h.GetClusterGeneration()}

@@ -101,8 +101,8 @@ func (a *app) listTables(ctx context.Context, c *client.Client, req *metasrvpb.L
 	})
 }
 
-// tablesByName returns a page of tables, sorted by name. If the member can't sort by name, the page
-// has all tables.
+// tablesByName returns a page of tables, sorted by name. If the server doesn't support sorting, it
+// fetches all tables and sorts them locally.
 func tablesByName(ctx context.Context, c *client.Client, req *metasrvpb.ListTablesRequest) (*metasrvpb.ListTablesResponse, error) {
 	resp, err := c.Catalog().ListTables(ctx, req)
 	if err != nil {
@@ -215,8 +215,7 @@ func (a *app) routeTable(ctx context.Context, c *client.Client, name metasrv.Tab
 	})
 }
 
-// peerText returns the node at an index of a route's peers. An index beyond the peers means no
-// node.
+// peerText formats peers[index], or returns "none" if index is out of range.
 func peerText(peers []*metasrvpb.Peer, index uint64) string {
 	if index >= uint64(len(peers)) {
 		return "none"
@@ -273,7 +272,7 @@ func (a *app) confirmDrop(ctx context.Context, arg string) error {
 }
 
 func (a *app) dropTable(ctx context.Context, c *client.Client, name metasrv.TableName) error {
-	// This is a write, so it has no read level. The client library adds a request id.
+	// Send an empty header: writes have no read level, and the client library adds the request id.
 	resp, err := c.Router().Delete(ctx, &metasrvpb.DeleteRequest{
 		Header: &metasrvpb.RequestHeader{}, TableName: toProto(name),
 	})

@@ -10,15 +10,15 @@ import (
 	"github.com/metasrv/metasrv/cmd/internal/cli"
 )
 
-// tableNamed parses the name of the table that a command is about, and stores it in a.table.
+// tableNamed parses a table name argument. It saves the name in a.table, for "did you mean"
+// suggestions.
 func (a *app) tableNamed(arg string) (metasrv.TableName, error) {
 	name, err := parseTableName(arg)
 	a.table = name
 	return name, err
 }
 
-// closestTable returns the table that the user probably meant, if the table of the command doesn't
-// exist. It returns "" if there is no similar name.
+// closestTable returns the existing table whose name is most similar to a.table, or "".
 func (a *app) closestTable(ctx context.Context) string {
 	var names []string
 	err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
@@ -31,8 +31,8 @@ func (a *app) closestTable(ctx context.Context) string {
 	return closestTable(a.table, names)
 }
 
-// closestTable returns the most similar full name. The name may differ in its letter case or in its
-// schema, or it may be misspelt.
+// closestTable returns the entry of names that best matches name, or "". It tolerates different
+// case, a different schema, and typos.
 func closestTable(name metasrv.TableName, names []string) string {
 	full := name.String()
 	schema := strings.TrimSuffix(full, name.Table)

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// stallContext returns a context that ends if progress is not called for the time limit.
+// stallContext returns a context with an idle timeout of limit. Each call of progress resets the
+// timeout.
 func stallContext(ctx context.Context, limit time.Duration) (_ context.Context, progress func(), cancel func()) {
 	ctx, end := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(limit, func() { end(fmt.Errorf("no data arrived for %v: %w", limit, context.DeadlineExceeded)) })
@@ -16,7 +17,7 @@ func stallContext(ctx context.Context, limit time.Duration) (_ context.Context, 
 	}
 }
 
-// withTimeout calls f with a context that ends after limit.
+// withTimeout calls f with a context that times out after limit.
 func withTimeout[T any](ctx context.Context, limit time.Duration, f func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

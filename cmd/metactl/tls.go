@@ -11,21 +11,21 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// Environment variables with the files for encrypted connections.
+// Environment variables with the paths of the TLS files.
 const (
 	caVariable   = "METACTL_CACERT"
 	certVariable = "METACTL_CERT"
 	keyVariable  = "METACTL_KEY"
 )
 
-// tlsFlags adds the flags for encrypted connections. They have the names that they have in etcdctl.
+// tlsFlags registers the TLS flags, which are named as in etcdctl.
 func (a *app) tlsFlags(flags *pflag.FlagSet, getenv func(string) string) {
 	flags.StringVar(&a.tls.TrustedCA, "cacert", getenv(caVariable), "`FILE` CA of the members, which turns TLS on (environment: "+caVariable+")")
 	flags.StringVar(&a.tls.Cert, "cert", getenv(certVariable), "`FILE` your certificate, if the members ask for one (environment: "+certVariable+")")
 	flags.StringVar(&a.tls.Key, "key", getenv(keyVariable), "`FILE` private key of --cert (environment: "+keyVariable+")")
 }
 
-// openSecurity reads the files that the flags name.
+// openSecurity loads the TLS files, and builds the gRPC dial options and the HTTPS configuration.
 func (a *app) openSecurity() error {
 	if (a.tls.Cert == "") != (a.tls.Key == "") {
 		return usagef("--cert and --key are needed together")
@@ -45,14 +45,14 @@ func (a *app) openSecurity() error {
 	return nil
 }
 
-// connect returns a connection to exactly this address. A resolver or a proxy could lead to another
-// member.
+// connect dials endpoint directly. It bypasses gRPC resolvers and proxies, which could route to a
+// different member.
 func (a *app) connect(endpoint string) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+endpoint,
 		append(a.security[:len(a.security):len(a.security)], grpc.WithNoProxy(), grpc.WithDisableServiceConfig())...)
 }
 
-// config returns the configuration of clients of the cluster.
+// config returns the client configuration that the global flags describe.
 func (a *app) config() client.Config {
 	return client.Config{
 		Endpoints: a.endpoints, Logger: discardLogger, TLS: a.tls,
@@ -63,6 +63,5 @@ func (a *app) config() client.Config {
 // client returns a client of the cluster.
 func (a *app) client() (*client.Client, error) { return client.New(a.config()) }
 
-// discardLogger drops the log lines of the client library, because explain describes the problems
-// better.
+// discardLogger silences the client library, because metactl prints its own error explanations.
 var discardLogger = slog.New(slog.DiscardHandler)

@@ -72,7 +72,8 @@ ROLE is one of these:
 	return cmd
 }
 
-// createToken prints only the token to the output, so that it can be written to a file.
+// createToken creates a token. In text mode, only the secret goes to standard output, so that it
+// can be redirected to a file.
 func (a *app) createToken(ctx context.Context, c *client.Client, req *metasrvpb.CreateTokenRequest) error {
 	token := tokentext.New()
 	req.Hash = auth.Hash(token)

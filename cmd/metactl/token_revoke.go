@@ -43,8 +43,8 @@ On a terminal, the command asks before it revokes the last token of an admin.`,
 	return cmd
 }
 
-// confirmRevocation asks the user to confirm that no admin has a token any more. A script only gets
-// the warning.
+// confirmRevocation asks for confirmation before the last admin token is revoked. Without a
+// terminal, it only prints a warning.
 func (a *app) confirmRevocation(ctx context.Context, name string) error {
 	var last bool
 	err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -64,7 +64,7 @@ func (a *app) confirmRevocation(ctx context.Context, name string) error {
 	return a.confirm(name, "the token "+name+" was not revoked")
 }
 
-// isLastAdmin reports whether a token is the last valid token with the role admin.
+// isLastAdmin reports whether the named token is the only unexpired admin token.
 func isLastAdmin(tokens []*metasrvpb.Token, name string, now time.Time) bool {
 	admins := slices.DeleteFunc(slices.Clone(tokens), func(t *metasrvpb.Token) bool {
 		return t.GetRole() != auth.Admin || auth.Expired(t, now.UnixMilli())

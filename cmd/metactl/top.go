@@ -17,13 +17,14 @@ import (
 )
 
 const (
-	// minTopInterval limits the load that the command itself causes.
+	// minTopInterval is the shortest refresh interval of "metactl top". It limits the load on the
+	// cluster.
 	minTopInterval = 200 * time.Millisecond
-	// maxRanked is the highest number of regions that top fetches to rank them.
+	// maxRanked is the region count above which "metactl top" ranks only the regions of one node.
 	maxRanked = 20_000
 )
 
-// topOptions has the flags of top.
+// topOptions holds the flags of "metactl top".
 type topOptions struct {
 	sort     string
 	rows     int
@@ -58,7 +59,7 @@ with more than ` + fmt.Sprint(maxRanked) + ` regions, only the regions of one no
 	flags.DurationVar(&o.interval, "interval", o.interval, "`DURATION` time between refreshes, at least "+minTopInterval.String())
 	flags.BoolVar(&o.once, "once", false, "show the load once, and end")
 	flags.Uint64Var(&o.node, "node", 0, "`ID` only regions with a replica on this node")
-	// It fails only if the flag doesn't exist.
+	// Ignore the error, which only occurs for an undefined flag.
 	_ = cmd.RegisterFlagCompletionFunc("sort", cobra.FixedCompletions(topKeys, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
@@ -75,7 +76,7 @@ func (o topOptions) check() error {
 	return nil
 }
 
-// top shows one refresh after the other until ctx ends. That is the normal end of the command.
+// top runs "metactl top". It refreshes the display until ctx is cancelled, and then returns nil.
 func (a *app) top(ctx context.Context, o topOptions) error {
 	// If the first request fails, the command fails. Later failures are only shown, because they
 	// may be temporary.
@@ -129,16 +130,16 @@ func (a *app) refreshTop(ctx context.Context, c *client.Client, o topOptions) (*
 	return a.fetchTop(ctx, c, o)
 }
 
-// topLoad is the data of one refresh.
+// topLoad holds the cluster data for one refresh of "metactl top".
 type topLoad struct {
 	stats   *metasrvpb.StatsResponse
 	nodes   *metasrvpb.ListNodesResponse
 	regions *metasrvpb.ListRegionsResponse
 	// node limits the listed regions to one node. 0 means all regions.
 	node uint64
-	// stale is true if any member may have responded.
+	// stale is true if the data comes from --stale reads.
 	stale bool
-	// failure says why there is no newer data.
+	// failure is the error message of the last refresh, or "" if it succeeded.
 	failure string
 }
 
@@ -158,8 +159,8 @@ func (a *app) fetchTop(ctx context.Context, c *client.Client, o topOptions) (*to
 	return l, err
 }
 
-// showTop writes one refresh. The output is JSON, or text. On a terminal the text replaces the
-// previous refresh, and elsewhere it follows it.
+// showTop prints l as JSON or text. On a terminal it redraws the screen; otherwise it appends to
+// the output.
 func (a *app) showTop(l *topLoad, o topOptions) error {
 	if a.format == output.FormatJSON {
 		return a.topJSON(l, o)
@@ -178,7 +179,7 @@ func (a *app) showTop(l *topLoad, o topOptions) error {
 	return a.out.Raw(paint(frame, width, height))
 }
 
-// topJSON writes the ranked nodes and regions in their order.
+// topJSON prints the stats and the top-ranked nodes and regions as JSON.
 func (a *app) topJSON(l *topLoad, o topOptions) error {
 	nodes := rankNodes(l.nodes.GetNodes(), o.sort)
 	regions := rankRegions(l.regions.GetRegions(), l.periods(), o.sort)

@@ -11,11 +11,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// topKeys are the sort keys of top. The first one is the default. Regions don't have all of them,
-// and are sorted by load for the others.
+// topKeys lists the --sort keys of "metactl top"; the first is the default. For node-only keys such
+// as "cpu", regions are sorted by load.
 var topKeys = []string{"load", "reads", "writes", "size", "cpu", "memory", "disk", "leaders", "replicas", "id"}
 
-// rankNodes returns the nodes, sorted by a key. The highest value comes first.
+// rankNodes returns nodes in descending order of the given sort key.
 func rankNodes(nodes []*metasrvpb.Node, key string) []*metasrvpb.Node {
 	value := func(n *metasrvpb.Node) float64 {
 		switch key {
@@ -41,7 +41,7 @@ func rankNodes(nodes []*metasrvpb.Node, key string) []*metasrvpb.Node {
 	return ranked(nodes, value, func(n *metasrvpb.Node) uint64 { return n.GetPeer().GetId() })
 }
 
-// rankRegions returns the regions, sorted by a key. The highest value comes first.
+// rankRegions returns regions in descending order of the given sort key.
 func rankRegions(regions []*metasrvpb.RegionInfo, periods map[uint64]float64, key string) []*metasrvpb.RegionInfo {
 	value := func(r *metasrvpb.RegionInfo) float64 {
 		reads, writes := regionRates(r, periods)
@@ -67,8 +67,8 @@ func ranked[T any](list []T, value func(T) float64, id func(T) uint64) []T {
 	return list
 }
 
-// periods returns how many seconds the last report of each node covers. The counters of the node's
-// regions cover the same time.
+// periods maps each node id to the seconds that its last heartbeat covers. Dividing a region's
+// counters by this period yields rates.
 func (l *topLoad) periods() map[uint64]float64 {
 	periods := map[uint64]float64{}
 	for _, n := range l.nodes.GetNodes() {
@@ -89,7 +89,7 @@ func regionRates(r *metasrvpb.RegionInfo, periods map[uint64]float64) (reads, wr
 	return float64(leader.Stat.Rcus) / period, float64(leader.Stat.Wcus) / period
 }
 
-// frame returns the lines to show, at most height lines. A height of 0 means no limit.
+// frame renders l as at most height lines of text. A height of 0 means no limit.
 func (l *topLoad) frame(o topOptions, height int) []string {
 	lines := []string{l.summary()}
 	if l.stale && l.stats.GetUnknownNodes() > 0 {
@@ -102,8 +102,8 @@ func (l *topLoad) frame(o topOptions, height int) []string {
 	regions := rankRegions(l.regions.GetRegions(), l.periods(), o.sort)
 	nodeRows, regionRows := min(len(nodes), o.rows), min(len(regions), o.rows)
 	if height > 0 {
-		// Two blank lines and two headers also take rows. If the screen is too small, regions are
-		// omitted first, down to half of the rows.
+		// Reserve 4 lines for separators and table headers. On a small screen, shrink the region
+		// table first, down to half of the free rows.
 		freeRows := max(2, height-len(lines)-4)
 		nodeRows = min(nodeRows, max(freeRows-regionRows, freeRows-freeRows/2))
 		regionRows = min(regionRows, freeRows-nodeRows)
@@ -115,7 +115,7 @@ func (l *topLoad) frame(o topOptions, height int) []string {
 	return lines
 }
 
-// omittedLine returns the line between two tables, which says how many rows were omitted.
+// omittedLine returns a line such as "… and 3 more nodes", or "" if n is 0.
 func omittedLine(n int, noun string) string {
 	if n == 0 {
 		return ""
@@ -163,7 +163,7 @@ func (l *topLoad) regionLines(regions []*metasrvpb.RegionInfo) []string {
 
 func linesOf(s string) []string { return strings.Split(strings.TrimSuffix(s, "\n"), "\n") }
 
-// rateText returns a number per second as text, with about three digits.
+// rateText formats a rate compactly, such as "7.5", "120" or "1.2k".
 func rateText(perSecond float64) string {
 	const units = " kMG"
 	i := 0

@@ -16,8 +16,8 @@ const (
 	clearBelow  = "\x1b[J"
 )
 
-// beginScreen switches to the alternate screen, unless the output is no terminal or is JSON. end
-// restores the terminal.
+// beginScreen switches the terminal to the alternate screen, and returns a function that switches
+// back. It does nothing for JSON or redirected output.
 func (a *app) beginScreen() (end func(), err error) {
 	if _, _, terminal := a.screen(topOptions{}); !terminal || a.format == output.FormatJSON {
 		return func() {}, nil
@@ -28,8 +28,7 @@ func (a *app) beginScreen() (end func(), err error) {
 	return func() { _ = a.out.Raw(leaveScreen) }, nil
 }
 
-// screen returns the size of the terminal. terminal is false if there is no terminal, or if the
-// output is shown only once.
+// screen returns the terminal size. terminal is false with --once, or if the output is redirected.
 func (a *app) screen(o topOptions) (width, height int, terminal bool) {
 	if a.size == nil || o.once {
 		return 0, 0, false
@@ -37,8 +36,8 @@ func (a *app) screen(o topOptions) (width, height int, terminal bool) {
 	return a.size()
 }
 
-// paint returns the text that replaces the content of the screen with lines, without a flicker. It
-// cuts off each line at the width, and omits lines below the height.
+// paint returns the escape sequences and text that redraw the screen without flicker. It crops
+// lines to width and height.
 func paint(lines []string, width, height int) string {
 	var b strings.Builder
 	b.WriteString(home)

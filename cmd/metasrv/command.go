@@ -10,7 +10,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/internal/cli"
 )
 
-// usageError says that the command line is wrong.
+// usageError marks an invalid command line.
 type usageError struct{ error }
 
 func (e *usageError) Unwrap() error { return e.error }

@@ -60,11 +60,12 @@ It doesn't look at the folders, certificates and addresses that a file names.`,
 	}
 }
 
-// perMemberSettings has settings in which members differ. In a file that all members share, flags
-// or variables add them.
+// perMemberSettings lists the settings that differ between members. A shared configuration file may
+// omit them, because flags or environment variables can supply them.
 var perMemberSettings = map[string]bool{"member-id": true, "data-dir": true, "advertise-grpc-addr": true, "advertise-raft-addr": true}
 
-// checkConfig prints the faults of a configuration file. It returns an error if there are any.
+// checkConfig validates the configuration file at path, and prints its errors or warnings. It
+// returns an error if the file is invalid.
 func checkConfig(out io.Writer, path string) error {
 	faults, warnings, err := inspectConfig(path)
 	if err != nil {
@@ -86,9 +87,9 @@ func checkConfig(out io.Writer, path string) error {
 	return fmt.Errorf("%s has %d faults", path, len(faults))
 }
 
-// inspectConfig returns the faults of a configuration file, by line. Warnings concern settings that
-// a flag or a variable may add, that only a member without data reads, or that are likely mistakes.
-// err says that the file can't be read.
+// inspectConfig validates the configuration file at path, and returns its errors sorted by line.
+// Warnings cover missing per-member settings, invalid bootstrap settings, and suspicious values.
+// err is set only if the file can't be read.
 func inspectConfig(path string) (faults []error, warnings []string, err error) {
 	file, err := configfile.Read(path)
 	if _, faulty := errors.AsType[*configfile.Fault](err); err != nil && !faulty {
@@ -118,7 +119,8 @@ func inspectConfig(path string) (faults []error, warnings []string, err error) {
 		}
 	}
 	if why := unreachableForClients(&cfg); why != "" {
-		// If the file is for a single member, nothing else is expected to add the address.
+		// A file that sets member-id is specific to one member, so a missing grpc-addr is an error.
+		// In a shared file it is only a warning.
 		isSet := func(flag string) bool { return flags.Changed(flag) || os.Getenv(server.EnvName(flag)) != "" }
 		if flags.Changed("member-id") && !isSet("grpc-addr") && !isSet("advertise-grpc-addr") {
 			faults = append(faults, &configfile.Fault{Path: path, Message: "grpc-addr is missing: " + why})
@@ -131,7 +133,8 @@ func inspectConfig(path string) (faults []error, warnings []string, err error) {
 	return faults, warnings, nil
 }
 
-// lineOf returns the line of a fault. Faults that concern the whole file come last.
+// lineOf returns the line number of a configuration error. It returns math.MaxInt for errors
+// without a line, so that they sort last.
 func lineOf(err error) int {
 	if fault, ok := errors.AsType[*configfile.Fault](err); ok && fault.Line > 0 {
 		return fault.Line

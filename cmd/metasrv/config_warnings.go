@@ -14,10 +14,10 @@ import (
 )
 
 var (
-	// variablePattern matches what a shell or systemd would replace. ~ and ${NAME} are faults of
-	// the file.
+	// variablePattern matches $NAME and $(…), which a configuration file doesn't expand. The parser
+	// already rejects ~ and ${NAME}.
 	variablePattern = regexp.MustCompile(`\$[A-Za-z_]\w*|\$\([^)]*\)`)
-	// remoteFolder matches a folder as mount and scp name it, such as nas:/export or
+	// remoteFolder matches a remote path in mount or scp syntax, such as nas:/export or
 	// ann@nas:backups.
 	remoteFolder = regexp.MustCompile(`^[\w.@-]+:`)
 )

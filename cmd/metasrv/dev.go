@@ -18,11 +18,12 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// underNohup reports whether the process was started with nohup, which ignores SIGHUP. It is set
-// before main, because main ignores SIGHUP in any case.
+// underNohup is true if the process inherited an ignored SIGHUP, as under nohup. It must be
+// computed at package initialization, before the program itself ignores SIGHUP.
 var underNohup = signal.Ignored(syscall.SIGHUP)
 
-// devElectionTimeout makes a member lead almost at once, because it needn't wait for other members.
+// devElectionTimeout is the election timeout of "metasrv dev". It is short, so that the single
+// member becomes leader almost immediately.
 const devElectionTimeout = 50 * time.Millisecond
 
 // devConfig returns the configuration of "metasrv dev" without flags.
@@ -72,7 +73,7 @@ func runDev(cmd *cobra.Command, cfg server.Config) (err error) {
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(cfg.DataDir)) }()
 	}
-	// Closing the terminal stops the member, unless it was started with nohup.
+	// Stop on SIGHUP (terminal closed), unless the process runs under nohup.
 	ctx, caught := catchSignals(cmd.Context(), cmd.ErrOrStderr(), cfg.Logger)
 	defer caught.release()
 	ctx, stop := context.WithCancel(ctx)

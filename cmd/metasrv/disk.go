@@ -10,17 +10,16 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// registerDisk adds the flags for the disk, which the commands server and dev have.
+// registerDisk adds the --min-free-disk flag, which "metasrv server" and "metasrv dev" share.
 func registerDisk(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.Var((*byteSize)(&cfg.MinFreeDisk), "min-free-disk",
 		"`SIZE` free space that the disk of --data-dir needs, such as 256MiB or 0; with less, writes are refused, and reads go on")
 }
 
-// byteSize is a flag with a number of bytes.
+// byteSize is a flag value for a size in bytes, such as 256MiB.
 type byteSize uint64
 
-// units are the units of a size, the largest first. "M" alone is no unit, because programs differ
-// in what it means.
+// units lists the accepted size suffixes. A bare "M" is rejected, because it could mean MB or MiB.
 var units = []struct {
 	name  string
 	bytes uint64

@@ -27,7 +27,8 @@ certificate and no token.`,
 		Args:    noArgs,
 	}
 	cmd.Flags().StringVar(&dataDir, "data-dir", "", "`FOLDER` data folder of the member (required)")
-	// The configuration file isn't read: a fault in it doesn't make the running member unhealthy.
+	// Don't read the configuration file, so that an invalid file can't fail the health check of a
+	// running member.
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := fromEnvironment(cmd.Flags()); err != nil {
 			return err

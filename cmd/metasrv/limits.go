@@ -6,8 +6,8 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// registerLimits adds the flags that limit clients. They have the names of the equivalent flags of
-// etcd, Kubernetes and databases.
+// registerLimits adds the flags for per-client and global resource limits. Their names follow etcd,
+// Kubernetes and common databases.
 func registerLimits(flags *pflag.FlagSet, l *server.Limits) {
 	flags.IntVar(&l.Connections, "max-connections", l.Connections, "`N` connections of all clients; 0: no limit")
 	flags.IntVar(&l.ConnectionsPerClient, "max-connections-per-client", l.ConnectionsPerClient, "`N` connections from one IP address; 0: no limit")

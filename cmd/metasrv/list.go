@@ -2,10 +2,10 @@ package main
 
 import "strings"
 
-// commaList is the value of a flag with a list. On the command line, commas separate the items.
+// commaList is a flag value for a comma-separated list.
 type commaList []string
 
-// Set parses a list.
+// Set replaces the list with the comma-separated items of s.
 func (l *commaList) Set(s string) error {
 	*l = nil
 	if strings.TrimSpace(s) != "" {
@@ -38,7 +38,7 @@ func (l *commaList) GetSlice() []string { return *l }
 // nameList is a commaList whose flag may be repeated. It ignores spaces around the names.
 type nameList struct{ *commaList }
 
-// Set adds the names in a list.
+// Set appends the comma-separated names in s.
 func (l nameList) Set(s string) error {
 	for name := range strings.SplitSeq(s, ",") {
 		if name = strings.TrimSpace(name); name != "" {

@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// logFlags has the flags for the log level and the log format.
+// logFlags holds --log-level and --log-format.
 type logFlags struct {
 	level, format string
 	// minLevel is the lowest level that the logger logs. It can change while the logger is in use.
@@ -23,7 +23,7 @@ func (f *logFlags) register(flags *pflag.FlagSet, level string) {
 	flags.StringVar(&f.format, "log-format", "text", "`FORMAT` format of log lines: text or json")
 }
 
-// validate returns an error if there is no such level or format. It sets the lowest level.
+// validate checks --log-level and --log-format, and sets f.minLevel.
 func (f *logFlags) validate() error {
 	if err := f.minLevel.UnmarshalText([]byte(f.level)); err != nil {
 		return &server.ConfigError{Flag: "log-level", Message: fmt.Sprintf("is %q; it can be debug, info, warn or error", f.level)}
@@ -34,11 +34,12 @@ func (f *logFlags) validate() error {
 	return nil
 }
 
-// attach sets the logger of a member, which writes to w. It also sets what Maintenance.Debug shows
-// of the process. validate must have been called.
+// attach sets cfg.Logger to write to w. It also exposes recent log lines and the effective settings
+// to the Debug RPC. Call validate first.
 func (f *logFlags) attach(cfg *server.Config, w io.Writer, inUse *settings) {
 	last := diagnosis.NewLog(diagnosis.DefaultLogBytes)
-	// If nobody reads w any more, writing to it fails. The lines are remembered before that.
+	// Write to the in-memory buffer first, because MultiWriter stops at the first error and w may
+	// be a closed pipe.
 	cfg.Logger = f.logger(io.MultiWriter(last, w))
 	cfg.LogLines, cfg.Settings = last.Lines, inUse.text
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// The exit codes tell a wrong command line from a failed member. A supervisor needn't repeat a
-// wrong command line. It must not restart a member after exitEnded: the cluster goes on without the
-// member.
+// Exit codes. Restarting after exitUsage (invalid flags or configuration) is pointless. A
+// supervisor must not restart after exitEnded, which means that the member is permanently out of
+// the cluster.
 const (
 	exitFailed = 1
 	exitUsage  = 2
@@ -27,11 +27,12 @@ const (
 )
 
 func main() {
-	// Commands keep running if their terminal closes. A running member reads its configuration
-	// again on SIGHUP: see catchSignals.
+	// Ignore SIGHUP, so that commands survive a closed terminal. A running member later handles
+	// SIGHUP itself: see catchSignals.
 	signal.Ignore(syscall.SIGHUP)
 	ctx, stop := signal.NotifyContext(context.Background(), stopSignals()...)
-	// A second signal ends other commands at once.
+	// Restore the default handlers after the first signal, so that a second signal kills an offline
+	// command immediately.
 	context.AfterFunc(ctx, stop)
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }

@@ -16,8 +16,8 @@ import (
 // minElectionTimeout and maxElectionTimeout limit --election-timeout.
 const minElectionTimeout, maxElectionTimeout = 50 * time.Millisecond, 30 * time.Second
 
-// member has the settings of "metasrv server". Each flag is also a variable and a key in the
-// configuration file, without further code.
+// member holds the flags of "metasrv server". Each flag is automatically also an environment
+// variable and a configuration file key.
 type member struct {
 	cfg                    server.Config
 	logs                   logFlags
@@ -38,7 +38,7 @@ func flagsOfMember() (*member, *pflag.FlagSet) {
 	return m, flags
 }
 
-// register adds the flags.
+// register adds all flags of "metasrv server" to flags.
 func (m *member) register(flags *pflag.FlagSet) {
 	cfg := &m.cfg
 	registerMember(flags, cfg)
@@ -71,8 +71,8 @@ func (m *member) register(flags *pflag.FlagSet) {
 	cli.ReadableDurations(flags)
 }
 
-// config returns the configuration that the flags describe, without a logger. It returns a
-// ConfigError for each flag that can't be used, joined into one error.
+// config builds the server configuration from the flags, without a logger. The error joins one
+// ConfigError per invalid flag.
 func (m *member) config() (server.Config, error) {
 	cfg := m.cfg
 	initialMembers, err := server.ParseInitialCluster(m.initialCluster.String())
@@ -108,7 +108,8 @@ func registerMember(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.BoolVar(&cfg.Insecure, "insecure", false, "allow connections from other machines without certificates")
 }
 
-// registerIntervals adds the flags for intervals, which the commands server and dev have.
+// registerIntervals adds the heartbeat, lease and timeout flags that "metasrv server" and "metasrv
+// dev" share.
 func registerIntervals(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.DurationVar(&cfg.HeartbeatInterval, "heartbeat-interval", cfg.HeartbeatInterval, "`DURATION` time between two heartbeats of a node")
 	flags.DurationVar(&cfg.SuspectAfter, "suspect-after", cfg.SuspectAfter, "`DURATION` silence after which a datanode gets no new regions")

@@ -11,20 +11,20 @@ import (
 
 const (
 	memberIDFlag = "member-id"
-	// olderMemberIDFlag is the older name of memberIDFlag. Scripts still use it.
+	// olderMemberIDFlag is a hidden alias of --member-id, kept for existing scripts.
 	olderMemberIDFlag = "node-id"
 )
 
-// registerMemberID adds the flag for the name of the member. The help has only its current name.
+// registerMemberID adds --member-id and its hidden alias --node-id.
 func registerMemberID(flags *pflag.FlagSet, id *string, usage string) {
 	flags.StringVar(id, memberIDFlag, "", usage)
 	flags.String(olderMemberIDFlag, "", "older name of --"+memberIDFlag)
 	_ = flags.MarkHidden(olderMemberIDFlag) // it fails only if the flag doesn't exist
 }
 
-// resolveMemberID sets --member-id, which may be given by its older name, or in the environment.
-// The command line wins over the environment. If both names are given in one place, their values
-// must be the same.
+// resolveMemberID sets --member-id from the flag, its alias --node-id, or their environment
+// variables. The command line takes precedence. It is an error if one source sets the two names to
+// different values.
 func resolveMemberID(flags *pflag.FlagSet) error {
 	if flags.Lookup(olderMemberIDFlag) == nil {
 		return nil

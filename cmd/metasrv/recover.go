@@ -81,7 +81,8 @@ If a majority of the members can be started again, do that instead.
 		strings.Join(lost, ", "))
 }
 
-// confirmRecovery returns nil if the person gives the id of the cluster, in a flag or by typing it.
+// confirmRecovery requires the cluster id as confirmation. It prompts for the id unless a flag has
+// supplied it.
 func confirmRecovery(out io.Writer, in io.Reader, found raftfsm.Found, given string) error {
 	id := strconv.FormatUint(found.ClusterID, 10)
 	if given == "" {

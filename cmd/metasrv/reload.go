@@ -10,23 +10,23 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// reloader changes the settings of a running member.
+// reloader reloads the configuration of a running member on SIGHUP.
 type reloader struct {
 	sources *sources
 	server  *server.Server
 	logs    *logFlags
 	log     *slog.Logger
-	// used has the value of each flag that is in use.
+	// used maps each flag name to its currently effective value.
 	used map[string]string
-	// inUse has the same settings in readable form.
+	// inUse holds the effective settings as debug bundles show them.
 	inUse *settings
 }
 
 // reloadable reports whether a flag can change while a member runs.
 func reloadable(flag string) bool { return flag == "log-level" || server.Reloadable(flag) }
 
-// reload reads the configuration file and the certificates again. If one of them is faulty, all
-// settings stay as they are.
+// reload reloads the configuration file and the certificates. If either is invalid, it logs the
+// errors and keeps the current settings.
 func (r *reloader) reload() {
 	m, flags := flagsOfMember()
 	from, err := r.sources.reload(flags)
@@ -48,7 +48,7 @@ func (r *reloader) reload() {
 	}
 }
 
-// report logs which settings have changed, and which changes need a restart.
+// report records and logs the applied changes, and warns about changes that need a restart.
 func (r *reloader) report(flags *pflag.FlagSet, from *sources, cfg *server.Config) {
 	var changed, later []string
 	flags.VisitAll(func(f *pflag.Flag) {
@@ -69,7 +69,7 @@ func (r *reloader) report(flags *pflag.FlagSet, from *sources, cfg *server.Confi
 	}
 }
 
-// valuesOf returns the value of each flag.
+// valuesOf returns the current flag values, keyed by flag name.
 func valuesOf(flags *pflag.FlagSet) map[string]string {
 	values := map[string]string{}
 	flags.VisitAll(func(f *pflag.Flag) { values[f.Name] = f.Value.String() })

@@ -15,7 +15,7 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// registerOffline adds the flags that describe a member that doesn't run.
+// registerOffline adds the flags that the offline commands restore, rebuild and recover share.
 func registerOffline(cmd *cobra.Command, cfg *server.Config) {
 	flags := cmd.Flags()
 	flags.SortFlags = false
@@ -26,13 +26,15 @@ func registerOffline(cmd *cobra.Command, cfg *server.Config) {
 	registerPeerFiles(flags, &cfg.PeerTLS)
 }
 
-// registerLongestLease adds the flag for leases that are longer than the copied state says.
+// registerLongestLease adds --longest-lease, which is needed if the lease duration was raised after
+// the backup.
 func registerLongestLease(cmd *cobra.Command, cfg *server.Config) {
 	cmd.Flags().DurationVar(&cfg.LongestLease, "longest-lease", 0,
 		"`DURATION` longest lease that was set after the backup, if leases were made longer. Silent datanodes keep their regions for so long")
 }
 
-// printLongestLease prints how long silent datanodes keep their regions.
+// printLongestLease explains how long failover waits for old leases after a restore, or when
+// --longest-lease is needed.
 func printLongestLease(out io.Writer, lease time.Duration) {
 	if lease == 0 {
 		_, _ = fmt.Fprint(out, `
@@ -111,8 +113,8 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 	})
 }
 
-// withNewFolder completes a command that creates the data folder of a new incarnation. create gets
-// the command's argument.
+// withNewFolder adds the flags and the RunE that "restore" and "rebuild" share. create builds the
+// new data folder from the command's argument.
 func withNewFolder(cmd *cobra.Command, create func(out io.Writer, cfg *server.Config, arg string) (raftfsm.Found, error)) *cobra.Command {
 	cfg := server.Default()
 	var logStore string
@@ -139,7 +141,8 @@ func withNewFolder(cmd *cobra.Command, create func(out io.Writer, cfg *server.Co
 	return cmd
 }
 
-// printNextSteps prints the next steps for a member that begins a new incarnation of its cluster.
+// printNextSteps prints the commands that the operator must run after a restore, rebuild or
+// recovery.
 func printNextSteps(out io.Writer, cfg *server.Config, found raftfsm.Found, from *sources) {
 	for _, warning := range found.Warnings {
 		_, _ = fmt.Fprintf(out, "\nWarning: %s\n", cli.Plain(warning))

@@ -60,7 +60,8 @@ func newServerCommand() *cobra.Command {
 	return cmd
 }
 
-// openTraces lets a member send spans where the OTEL_* variables say. end sends the last ones.
+// openTraces enables trace export as configured by the OTEL_* environment variables. The returned
+// function flushes the remaining spans.
 func openTraces(cmd *cobra.Command, cfg *server.Config) (end func()) {
 	spans := tracing.Open(cmd.Context(), tracing.Config{
 		Service: "metasrv", Version: cfg.Version, Instance: cfg.NodeID, Console: cmd.OutOrStdout(), Logger: cfg.Logger,
@@ -72,8 +73,8 @@ func openTraces(cmd *cobra.Command, cfg *server.Config) (end func()) {
 	return spans.Close
 }
 
-// serve runs a member until it ends. Meanwhile, it manages the heap, and calls reload for SIGHUP.
-// It returns an abortedError if a signal has aborted the member.
+// serve blocks until s stops. Meanwhile, it tunes the garbage collector, and calls reload on
+// SIGHUP. It returns an abortedError if a signal such as SIGABRT caused the stop.
 func serve(ctx context.Context, s *server.Server, memory *heap.Heap, caught *signals, reload func()) error {
 	ctx, stop := context.WithCancel(ctx)
 	var tending sync.WaitGroup

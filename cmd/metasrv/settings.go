@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// settings has the settings that a process uses, for troubleshooting.
+// settings records the effective settings of the process and their sources, for debug bundles.
 type settings struct {
 	mu   sync.Mutex
 	used []usedSetting
@@ -21,13 +21,13 @@ type settings struct {
 
 type usedSetting struct {
 	name string
-	// line is the setting as a line of a configuration file. It has no secrets.
+	// line is the setting in configuration file syntax, with secrets redacted.
 	line string
-	// from says where the value comes from. It is empty for a default.
+	// from is the source of the value, such as "command line". It is empty for a default.
 	from string
 }
 
-// settingsOf returns the settings of a command. Settings without a value are missing.
+// settingsOf collects the effective settings from flags, omitting empty values.
 func settingsOf(flags *pflag.FlagSet, from *sources) *settings {
 	s := &settings{}
 	flags.VisitAll(func(f *pflag.Flag) {
@@ -42,7 +42,7 @@ func usedSettingOf(f *pflag.Flag, from *sources) usedSetting {
 	return usedSetting{name: f.Name, line: configfile.Line(f, withoutSecrets), from: from.origin(f)}
 }
 
-// change replaces a setting that was changed without a restart.
+// change records the new value of f after a configuration reload.
 func (s *settings) change(f *pflag.Flag, from *sources) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,7 +71,8 @@ func (s *settings) text() []byte {
 		redacted, &set, &defaults)
 }
 
-// origin says where the value of a flag comes from. It returns "" for a default.
+// origin returns the source of f's value: "command line", FILE:LINE or an environment variable. It
+// returns "" for a default.
 func (s *sources) origin(f *pflag.Flag) string {
 	if !f.Changed {
 		return ""
@@ -88,12 +89,12 @@ func (s *sources) origin(f *pflag.Flag) string {
 	return server.EnvName(f.Name)
 }
 
-// redacted stands for a part of a value that may have secrets.
+// redacted is the placeholder for the parts of a value that may contain secrets.
 const redacted = "HIDDEN"
 
-// withoutSecrets returns the value of a setting as others may see it. Settings name the files with
-// secrets. So only the URL of the platform can have a secret, such as a token in its path. The
-// location of backups can't have one.
+// withoutSecrets redacts everything but the scheme and host of a URL, because --platform-url may
+// embed a token. Other values, including s3:// locations, contain no secrets and are returned
+// unchanged.
 func withoutSecrets(value string) string {
 	if !strings.Contains(value, "://") || strings.HasPrefix(value, "s3://") {
 		return value

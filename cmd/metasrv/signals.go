@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// maxStackBytes limits the stacks of all goroutines in the log, in bytes.
+	// maxStackBytes limits the size of a goroutine dump in the log.
 	maxStackBytes = 1 << 20
-	// stackDumpTimeout is how long an aborted member may take to write the stacks.
+	// stackDumpTimeout limits the time for writing the goroutine dump after an abort signal.
 	stackDumpTimeout = 10 * time.Second
 )
 
@@ -36,24 +36,24 @@ const (
 // SIGKILL can't be caught, nor can the signals 32 to 34, which belong to the C library. A fault of
 // the process itself, such as an invalid address, still ends the process at once.
 type signals struct {
-	// hangups has an element if SIGHUP was received.
+	// hangups receives a value on SIGHUP. Signals that arrive in quick succession are coalesced.
 	hangups chan struct{}
 	caught  chan os.Signal
-	// aborts has the signals of abortSignals. They have their own channel, because a log that hangs
-	// may block the goroutine that reads caught.
+	// aborts receives the abortSignals. It is a separate channel, because a blocked log write may
+	// stall the goroutine that handles the other signals.
 	aborts chan os.Signal
-	// ended waits until both channels are read to their end.
+	// ended waits for both signal handler goroutines to exit.
 	ended func()
 }
 
-// abortedError says that the member was told to abort. The exit code then signals a failure, so
-// that a supervisor starts the member again.
+// abortedError reports that a signal such as SIGABRT stopped the member. It causes a non-zero exit
+// code, so that a supervisor restarts the member.
 type abortedError struct{ name string }
 
 func (e *abortedError) Error() string { return "stopped because of " + e.name }
 
-// stopSignals returns the signals that ask for an orderly stop. SIGPWR means that the power fails,
-// or that a container ends. It exists on Linux only.
+// stopSignals returns the signals that trigger a graceful shutdown. On Linux they include SIGPWR,
+// which announces a power failure or a container shutdown.
 func stopSignals() []os.Signal {
 	list := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if power := unix.SignalNum("SIGPWR"); power != 0 {
@@ -62,9 +62,9 @@ func stopSignals() []os.Signal {
 	return list
 }
 
-// abortSignals returns the signals that are sent to a process that seems broken. The watchdog of
-// systemd sends SIGABRT. SIGXCPU announces the end of the CPU time that the process may use. The
-// others are for faults, but kill can send them too.
+// abortSignals returns the signals that trigger a goroutine dump followed by a shutdown. systemd's
+// watchdog sends SIGABRT, and the kernel sends SIGXCPU at the CPU time limit. Fault signals such as
+// SIGSEGV are included because kill can send them.
 func abortSignals() []os.Signal {
 	list := []os.Signal{
 		syscall.SIGABRT, syscall.SIGXCPU, syscall.SIGSEGV, syscall.SIGBUS, syscall.SIGFPE, syscall.SIGILL, syscall.SIGTRAP, syscall.SIGSYS,
@@ -75,8 +75,8 @@ func abortSignals() []os.Signal {
 	return list
 }
 
-// ignoredSignals returns the signals that do nothing but write a line to the log. The signals from
-// 35 to 64 have no fixed meaning.
+// ignoredSignals returns the signals that are only logged, including the real-time signals 35 to
+// 64.
 func ignoredSignals() []os.Signal {
 	list := []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM, syscall.SIGVTALRM, syscall.SIGXFSZ, syscall.SIGIO}
 	const first, last = 35, 64
@@ -86,13 +86,13 @@ func ignoredSignals() []os.Signal {
 	return list
 }
 
-// catchSignals acts on signals until release is called. Stacks are written to w. The returned
-// context ends with parent, or when a signal aborts the member.
+// catchSignals handles signals until release is called. Goroutine dumps go to w. The returned
+// context is cancelled with parent, or by an abort signal.
 func catchSignals(parent context.Context, w io.Writer, log *slog.Logger) (context.Context, *signals) {
 	ctx, abort := context.WithCancelCause(parent)
 	s := &signals{hangups: make(chan struct{}, 1), caught: make(chan os.Signal, 8), aborts: make(chan os.Signal, 8)}
-	// By default, Go ends a process that writes to a broken pipe. That happens if the log collector
-	// exits. A terminal may also pause processes in the background that write to it.
+	// Ignore SIGPIPE, so that the member survives the exit of its log collector. Ignore SIGTTIN and
+	// SIGTTOU, so that a terminal can't suspend a background member.
 	signal.Ignore(syscall.SIGPIPE, syscall.SIGTTIN, syscall.SIGTTOU)
 	signal.Notify(s.caught, append(stopSignals(), syscall.SIGHUP, syscall.SIGQUIT)...)
 	signal.Notify(s.caught, ignoredSignals()...)
@@ -110,8 +110,8 @@ func catchSignals(parent context.Context, w io.Writer, log *slog.Logger) (contex
 	return ctx, s
 }
 
-// dumpAndStop writes the stacks of all goroutines, and then calls stop. An orderly stop needs the
-// log, too. So if the log hangs, the process ends after stackDumpTimeout.
+// dumpAndStop writes a goroutine dump, and then calls stop. If logging blocks for stackDumpTimeout,
+// it exits the process, because a graceful shutdown would block on the log too.
 func dumpAndStop(w io.Writer, log *slog.Logger, name string, stop context.CancelCauseFunc) {
 	stacks := allStacks()
 	hangs := time.AfterFunc(stackDumpTimeout, func() { os.Exit(exitFailed) }) //nolint:forbidigo // main would write to the log, too
@@ -145,8 +145,8 @@ func (s *signals) handle(w io.Writer, log *slog.Logger) {
 	}
 }
 
-// release ends the work of catchSignals. The member has ended in an orderly way, so the signals
-// can't change the exit code any more.
+// release stops the signal handlers after shutdown. Later signals are ignored, so that they can't
+// change the exit code.
 func (s *signals) release() {
 	signal.Ignore(append(stopSignals(), syscall.SIGHUP, syscall.SIGQUIT)...)
 	signal.Ignore(ignoredSignals()...)
@@ -158,7 +158,7 @@ func (s *signals) release() {
 	s.ended()
 }
 
-// signalName returns the name of a signal that people know, such as SIGABRT.
+// signalName returns the conventional name of sig, such as SIGABRT.
 func signalName(sig os.Signal) string {
 	if number, ok := sig.(syscall.Signal); ok && unix.SignalName(number) != "" {
 		return unix.SignalName(number)

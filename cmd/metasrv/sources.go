@@ -17,15 +17,16 @@ import (
 
 const configFlag = "config"
 
-// sources knows where the settings of a command come from. The command line wins over the
-// environment, and the environment wins over the configuration file.
+// sources tracks where each setting comes from. The order of precedence is command line,
+// environment, configuration file.
 type sources struct {
-	// commandLine has the flags of the command line.
+	// commandLine lists the flags that were set on the command line.
 	commandLine []commandLineFlag
 	// path is the configuration file, or "" if there is none.
 	path string
 	file *configfile.File
-	// overridden has the settings of the file that the command line or the environment has, too.
+	// overridden marks the flags set by the command line or the environment, which override the
+	// file.
 	overridden map[string]bool
 }
 
@@ -36,8 +37,8 @@ type commandLineFlag struct {
 	isList bool
 }
 
-// withSettings adds --config to a command, and sets what the command does. Before that, the flags
-// that are missing on the command line are set from METASRV_* variables and from the file.
+// withSettings adds --config to cmd, and installs run as its action. Before run is called, unset
+// flags are filled from METASRV_* variables and the configuration file.
 func withSettings(cmd *cobra.Command, run func(cmd *cobra.Command, args []string, from *sources) error) {
 	cmd.Flags().String(configFlag, "", "`FILE` configuration file. It can have all flags of \"metasrv server\": see \"metasrv config --help\"")
 	cli.ReadableDurations(cmd.Flags())
@@ -65,7 +66,8 @@ func commandLineFlags(flags *pflag.FlagSet) (typed []commandLineFlag) {
 	return typed
 }
 
-// reload reads the environment and the file again, and sets new flags. It returns new sources.
+// reload fills a fresh flag set from the saved command line, the environment and the re-read file.
+// It returns the updated sources.
 func (s *sources) reload(flags *pflag.FlagSet) (*sources, error) {
 	for _, t := range s.commandLine {
 		if f := flags.Lookup(t.name); f != nil {
@@ -78,8 +80,8 @@ func (s *sources) reload(flags *pflag.FlagSet) (*sources, error) {
 	return next, next.fill(flags)
 }
 
-// fill sets the flags that are missing on the command line. It returns an error for each wrong
-// setting, joined into one error.
+// fill fills the unset flags from the environment, and then from the configuration file. It joins
+// the errors of all invalid settings.
 func (s *sources) fill(flags *pflag.FlagSet) error {
 	errs := []error{fromEnvironment(flags)}
 	if f := flags.Lookup(configFlag); f != nil {
@@ -107,7 +109,8 @@ func (s *sources) fromFile(flag string) bool {
 	return found && !s.overridden[flag]
 }
 
-// locate adds the file and the line to errors in settings of the file, and in missing settings.
+// locate annotates each ConfigError in err with the configuration file and line, unless a flag or
+// variable set the value.
 func (s *sources) locate(err error) error {
 	if s.file == nil {
 		return err
@@ -123,7 +126,7 @@ func (s *sources) locate(err error) error {
 	return errors.Join(errs...)
 }
 
-// splitErrors returns the errors that errors.Join has joined.
+// splitErrors flattens an error built by errors.Join into its parts.
 func splitErrors(err error) []error {
 	joined, ok := err.(interface{ Unwrap() []error }) // a wrapped error has its own message
 	if !ok {
@@ -144,8 +147,8 @@ func splitErrors(err error) []error {
 	return all
 }
 
-// fromEnvironment sets the flags that are not set yet from METASRV_* variables. Empty variables
-// count as not set.
+// fromEnvironment fills the unset flags from METASRV_* environment variables, ignoring empty
+// variables.
 func fromEnvironment(flags *pflag.FlagSet) error {
 	errs := []error{resolveMemberID(flags)}
 	flags.VisitAll(func(f *pflag.Flag) {
@@ -163,8 +166,8 @@ func fromEnvironment(flags *pflag.FlagSet) error {
 	return errors.Join(errs...)
 }
 
-// warnOfVariables warns of METASRV_* variables that belong to no flag of any command. It suggests
-// only variables that this command reads.
+// warnOfVariables warns about METASRV_* variables that no command reads. Its suggestions are
+// limited to the variables of cmd.
 func warnOfVariables(cmd *cobra.Command) {
 	known := knownVariables(cmd.Root().Commands()...)
 	unknown := slices.DeleteFunc(os.Environ(), func(v string) bool {
@@ -176,8 +179,8 @@ func warnOfVariables(cmd *cobra.Command) {
 	}
 }
 
-// knownVariables returns the names of the variables that have a meaning. Each flag of the commands
-// has one. metactl reads METASRV_ENDPOINTS, and images name their release in METASRV_VERSION.
+// knownVariables returns the environment variable of each flag of commands. It adds
+// METASRV_ENDPOINTS, which metactl reads, and METASRV_VERSION, which container images set.
 func knownVariables(commands ...*cobra.Command) []string {
 	names := []string{server.EnvName("endpoints"), server.EnvName("version")}
 	for _, cmd := range commands {

@@ -10,11 +10,11 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// notifySystemd tells systemd that the member has started, that it is alive, and when it stops. It
-// returns when ctx ends. Without systemd, it does nothing.
+// notifySystemd sends readiness, watchdog and stopping notifications to systemd until ctx is done.
+// Without systemd, it does nothing.
 //
-// The member counts as started before it has found the other ones. Otherwise, systemd would wait
-// for the first member of a new cluster, while the operator wants to start the second one.
+// Readiness doesn't wait for a quorum. Otherwise "systemctl start" would block on the first member
+// of a new cluster, before the operator can start the second.
 func notifySystemd(ctx context.Context, s *server.Server, log *slog.Logger) {
 	if sent, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil || !sent {
 		if err != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// registerTLS adds the flags for encrypted connections. They have the names and the meaning that
-// they have in etcd, except --allow-plaintext and --peer-cert-allowed-uri.
+// registerTLS adds the TLS flags. They match etcd's flags, except for --allow-plaintext and
+// --peer-cert-allowed-uri.
 func registerTLS(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.StringVar(&cfg.TLS.Cert, "cert-file", "", "`FILE` certificate for the gRPC and the HTTP port, which turns TLS on (default plaintext)")
 	flags.StringVar(&cfg.TLS.Key, "key-file", "", "`FILE` private key of --cert-file")
@@ -24,7 +24,7 @@ func registerTLS(flags *pflag.FlagSet, cfg *server.Config) {
 		"also allow connections without TLS, while a running cluster is switched to TLS member by member")
 }
 
-// registerPeerFiles adds the flags for the certificates between members.
+// registerPeerFiles adds the flags for the peer TLS certificate, key and CA.
 func registerPeerFiles(flags *pflag.FlagSet, files *certs.Files) {
 	flags.StringVar(&files.Cert, "peer-cert-file", "", "`FILE` certificate for connections between members, which turns TLS on (default plaintext)")
 	flags.StringVar(&files.Key, "peer-key-file", "", "`FILE` private key of --peer-cert-file")

@@ -17,11 +17,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// connPool has the connections of a measurement. The client library would choose the member and
-// prepare retries for each call. connPool does that only after a failed call.
+// connPool holds a benchmark's raw gRPC connections to the members. To save client CPU, it skips
+// the client library's per-call routing and retries, and rediscovers members only after a failure.
 type connPool struct {
 	members func(context.Context) []Member
-	// security has the options that encrypt the connections, and that send the token.
+	// security holds the dial options for TLS and the auth token.
 	security     []grpc.DialOption
 	memberFilter string
 	conns        int
@@ -31,14 +31,14 @@ type connPool struct {
 	stop    context.CancelFunc
 	helpers sync.WaitGroup
 	current atomic.Pointer[connSet]
-	// searching is held during a search for the members.
+	// searching serializes member discovery.
 	searching sync.Mutex
 
-	// cancelStalledCalls compares started and completed to detect a member that hangs.
+	// started and completed count calls, so that cancelStalledCalls can detect a hung member.
 	started, completed atomic.Uint64
 }
 
-// connSet has the connections to the members that one search has found.
+// connSet is one generation of connections. Each member discovery replaces it.
 type connSet struct {
 	names []string
 	conns []*grpc.ClientConn
@@ -46,14 +46,14 @@ type connSet struct {
 	end   context.CancelFunc
 
 	mu sync.Mutex
-	// calls is the number of calls in progress. replaced means that no further call begins. idle is
-	// closed when the last call has ended after that.
+	// calls counts the calls in flight. Once replaced is set, no new call may start, and idle is
+	// closed when calls reaches 0.
 	calls    int
 	replaced bool
 	idle     chan struct{}
 }
 
-// enter counts a call. It returns false if the set was replaced.
+// enter registers a call in flight. It returns false if the set has been replaced.
 func (k *connSet) enter() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -82,7 +82,7 @@ func (k *connSet) replace() <-chan struct{} {
 	return k.idle
 }
 
-// The time between two searches, the time for one search, and the pause of a client after a refused
+// The retry interval and the timeout of member discovery, and a client's backoff after a rejected
 // request.
 const (
 	searchPause   = 20 * time.Millisecond
@@ -114,10 +114,10 @@ func (l *connPool) close() {
 	l.current.Load().close()
 }
 
-// names returns the members that get the requests.
+// names returns the ids of the members that the pool is connected to.
 func (l *connPool) names() []string { return l.current.Load().names }
 
-// call sends one request for a client.
+// call sends an encoded request on the connection assigned to the given client index.
 func (l *connPool) call(client int, method string, request []byte, resp *loadgen.Response) error {
 	k := l.enter()
 	err := loadgen.Call(k.ctx, k.conns[client%len(k.conns)], method, request, resp)
@@ -128,8 +128,8 @@ func (l *connPool) call(client int, method string, request []byte, resp *loadgen
 	return err
 }
 
-// conn returns a client's connection, for a call by generated code. The caller must pass the error
-// of each call to done.
+// conn returns the connection of the given client index, for use with a generated gRPC stub. The
+// caller must pass the RPC's error, or nil, to done.
 func (l *connPool) conn(client int) (conn *grpc.ClientConn, ctx context.Context, done func(error)) {
 	k := l.enter()
 	return k.conns[client%len(k.conns)], k.ctx, func(err error) {
@@ -140,7 +140,7 @@ func (l *connPool) conn(client int) (conn *grpc.ClientConn, ctx context.Context,
 	}
 }
 
-// enter begins a call.
+// enter returns the current connSet, and registers a call in flight on it.
 func (l *connPool) enter() *connSet {
 	for {
 		if k := l.current.Load(); k.enter() {
@@ -155,15 +155,15 @@ func (l *connPool) leave(k *connSet) {
 	k.leave()
 }
 
-// leaderChanged has the reasons of errors that a change of the metasrv leader causes.
+// leaderChanged lists the error reasons that indicate a leader change.
 var leaderChanged = []string{
 	metasrv.ErrNotLeader.Reason, metasrv.ErrNotReady.Reason, metasrv.ErrOutcomeUnknown.Reason,
 }
 
-// handleError searches the members again if the error says that they have changed. Otherwise it
-// delays the client.
+// handleError rediscovers the members after a leader change or a connection error. After other
+// errors, it backs off briefly.
 func (l *connPool) handleError(k *connSet, err error) {
-	// If followers are asked, too, a refusal doesn't mean that the members have changed.
+	// A leader change calls for rediscovery only if the benchmark targets just the leader.
 	changed := l.memberFilter == MembersLeader && slices.Contains(leaderChanged, client.Reason(err))
 	if !changed && !isConnectionError(err) {
 		loadgen.Sleep(l.ctx, refusedPause)
@@ -174,12 +174,12 @@ func (l *connPool) handleError(k *connSet, err error) {
 	if l.current.Load() != k {
 		return
 	}
-	// The search fails only when the measurement is over.
+	// Ignore the error: discovery keeps retrying until the benchmark stops.
 	_ = l.search(l.ctx)
 }
 
-// catchUp waits until all members that get requests have every write so far, because stale reads
-// must find the keys.
+// catchUp waits until all target members have applied the current revision, so that stale reads
+// find the prepared keys.
 func (l *connPool) catchUp(ctx context.Context, c *client.Client) error {
 	now, err := c.Store().Range(ctx, &metasrvpb.RangeRequest{Key: []byte{0}, KeysOnly: true})
 	if err != nil {
@@ -200,7 +200,7 @@ func isConnectionError(err error) bool {
 	return client.Reason(err) == "" && slices.Contains([]codes.Code{codes.Unavailable, codes.Canceled, codes.DeadlineExceeded}, status.Code(err))
 }
 
-// search asks the members until it has found the wanted ones, and connects to them.
+// search polls the cluster until it has a ready leader, and then connects to the target members.
 func (l *connPool) search(ctx context.Context) error {
 	for {
 		asking, cancel := context.WithTimeout(ctx, searchTimeout)
@@ -215,8 +215,7 @@ func (l *connPool) search(ctx context.Context) error {
 	}
 }
 
-// targets returns the members that should get the requests. It returns none if there is no metasrv
-// leader that is ready.
+// targets returns the members that l.memberFilter selects, or nil if no leader is ready.
 func (l *connPool) targets(members []Member) []Member {
 	if !slices.ContainsFunc(members, func(m Member) bool { return m.Leader && m.Ready }) {
 		return nil
@@ -250,9 +249,8 @@ func (l *connPool) connect(members []Member) error {
 	return nil
 }
 
-// retire closes replaced connections when their calls have ended. A former leader still serves
-// these calls, so closing earlier would add false failures. Calls that hang are cancelled after
-// l.timeout.
+// retire closes the replaced set k once its calls have finished, or after l.timeout. Closing
+// immediately would fail calls that the old leader can still answer.
 func (l *connPool) retire(k *connSet) {
 	timer := time.NewTimer(l.timeout)
 	defer timer.Stop()

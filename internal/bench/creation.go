@@ -10,8 +10,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// creation has the parts of a response to Create that a client needs. Its lists are reused for the
-// next response.
+// creation holds the fields of a Router.Create response that are needed to commit the table. Its
+// slices are reused between responses.
 type creation struct {
 	tableID, token uint64
 	peers          []uint64 // ids of nodes
@@ -27,12 +27,12 @@ var (
 	errMalformedCreation = errors.New("the response to a creation does not have the route of one table")
 )
 
-// fieldNumber returns the number of a field of a message.
+// fieldNumber returns the protobuf field number of the named field of m.
 func fieldNumber(m protoreflect.ProtoMessage, name protoreflect.Name) protowire.Number {
 	return m.ProtoReflect().Descriptor().Fields().ByName(name).Number()
 }
 
-// The numbers of the fields that are read and written here.
+// Protobuf field numbers for the hand-written encoding and decoding below.
 var (
 	responsePeers  = fieldNumber(&metasrvpb.RouteResponse{}, "peers")
 	responseRoutes = fieldNumber(&metasrvpb.RouteResponse{}, "table_routes")
@@ -57,8 +57,8 @@ var (
 	createdBy      = fieldNumber(&metasrvpb.CreatedReplica{}, "incarnation")
 )
 
-// forEachField calls read for each field of an encoded message. If the field is a number, value has
-// it. Otherwise bytes has its content.
+// forEachField calls read for each field of the encoded protobuf message b. It passes varint fields
+// in value, and length-delimited fields in bytes.
 func forEachField(b []byte, read func(number protowire.Number, value uint64, bytes []byte) error) error {
 	for len(b) > 0 {
 		number, kind, n := protowire.ConsumeTag(b)
@@ -87,9 +87,8 @@ func forEachField(b []byte, read func(number protowire.Number, value uint64, byt
 	return nil
 }
 
-// read reads a RouteResponse, but only the fields that a commit needs. The load shares its machine
-// with the servers. Decoding the whole response would take as much time as the servers need for a
-// table.
+// read decodes only the fields of a RouteResponse that a commit needs. Full decoding would cost as
+// much CPU as the servers spend per table, and they may share the machine.
 func (c *creation) read(response []byte) error {
 	*c = creation{peers: c.peers[:0], replicas: c.replicas[:0]}
 	err := forEachField(response, func(number protowire.Number, _ uint64, bytes []byte) error {
@@ -166,7 +165,7 @@ func (c *creation) readRegion(b []byte) error {
 	return nil
 }
 
-// readVarint reads one number field of a message.
+// readVarint decodes the given varint field of the encoded message b.
 func readVarint(b []byte, field protowire.Number, to *uint64) error {
 	return forEachField(b, func(number protowire.Number, value uint64, _ []byte) error {
 		if number == field {
@@ -176,8 +175,8 @@ func readVarint(b []byte, field protowire.Number, to *uint64) error {
 	})
 }
 
-// commit returns the encoded CommitTableRequest, which says that all replicas of the creation
-// exist. incarnation returns the incarnation of a node, or false if the node is not simulated.
+// commit returns an encoded CommitTableRequest that reports all replicas as created. The callback
+// looks up a node's incarnation, and returns false for a node that is not simulated.
 func (c *creation) commit(incarnation func(node uint64) (uint64, bool)) ([]byte, error) {
 	b := make([]byte, 0, 32+40*len(c.replicas))
 	b = protowire.AppendVarint(protowire.AppendTag(b, commitTable, protowire.VarintType), c.tableID)

@@ -1,9 +1,8 @@
-// Package bench measures how fast a cluster is. It is what "metactl bench" runs: metactl has the
-// flags and prints the report.
+// Package bench implements the benchmarks of "metactl bench". metactl parses the flags and prints
+// the report.
 //
-// Plan checks the options of a measurement, and Run puts the load on the cluster. Clients send
-// encoded requests to the members over connections of their own (package loadgen), because the
-// client library would take processor time from servers on the same machine. A measurement removes
-// what it has written, also after an interruption. It refuses a cluster that is in use, unless the
-// options allow it.
+// Plan validates a benchmark's options, and Run generates the load. Clients send pre-encoded
+// requests over raw connections (package loadgen), because the client library would take CPU from
+// servers on the same machine. A benchmark deletes its data afterwards, even if interrupted. It
+// refuses to run against a non-empty cluster unless Options.Yes is set.
 package bench

@@ -17,9 +17,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Heartbeat measures heartbeats: simulated datanodes renew the leases of their regions, with the
-// client library. It refuses a cluster with datanodes of its own. Options.Clients create the
-// tables.
+// Heartbeat benchmarks lease renewal by simulated datanodes that use the client library. It refuses
+// a cluster with real datanodes. Options.Clients applies only to the initial table creation.
 type Heartbeat struct {
 	// Nodes is the number of simulated datanodes.
 	Nodes int
@@ -28,7 +27,8 @@ type Heartbeat struct {
 	// Replicas is the number of replicas of a region, and RegionsPerTable the number of regions of
 	// a table.
 	Replicas, RegionsPerTable uint32
-	// Interval is the time between two heartbeats of a node. 0 means what metasrv asks for.
+	// Interval is the heartbeat interval of each node. 0 means the interval that the server
+	// requests.
 	Interval time.Duration
 	// Changed is the percentage of a node's replicas that are written between two heartbeats.
 	Changed float64
@@ -38,13 +38,13 @@ type Heartbeat struct {
 	nodes  []*heartbeatNode
 	stop   context.CancelFunc
 	work   *errgroup.Group
-	// lastResponse is when any node got its last response. ended means that the measurement is
-	// over.
+	// lastResponse is the time of the latest response to any node, in Unix nanoseconds. ended is
+	// set when the benchmark is over.
 	lastResponse atomic.Int64
 	ended        atomic.Bool
 }
 
-// gcPercent is how much the heap may grow, in percent, before a garbage collection.
+// gcPercent is the GOGC value during the heartbeat benchmark.
 const gcPercent = 300
 
 func (h *Heartbeat) plan(o *Options) (workload, error) {
@@ -81,7 +81,7 @@ func (h *Heartbeat) plan(o *Options) (workload, error) {
 	}, nil
 }
 
-// tableCount returns how many tables are needed to give each node its replicas.
+// tableCount returns the number of tables needed for ReplicasPerNode replicas on each node.
 func (h *Heartbeat) tableCount() uint64 {
 	perTable := uint64(h.RegionsPerTable) * uint64(h.Replicas)
 	return (uint64(h.Nodes)*uint64(h.ReplicasPerNode) + perTable - 1) / perTable
@@ -94,7 +94,7 @@ func (h *Heartbeat) run(ctx context.Context, at Cluster, c *client.Client, l *co
 		return nil, nil, err
 	}
 	h.tables.nodes.end()
-	// The data of the nodes is large and stays in memory, so garbage collections should be rare.
+	// Collect garbage less often, because the simulated nodes keep a large live heap.
 	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
 	if err := h.start(ctx, at); err != nil {
 		return nil, nil, err
@@ -109,11 +109,11 @@ func (h *Heartbeat) run(ctx context.Context, at Cluster, c *client.Client, l *co
 	return h.measure(ctx, at, c, o)
 }
 
-// creationRounds is how often failed tables are created again. Creations may fail because the
-// metasrv leader changes.
+// creationRounds is the maximum number of passes to create all tables. Retries are needed because a
+// leader change can fail some creations.
 const creationRounds = 5
 
-// create creates the tables.
+// create creates the benchmark's tables, and retries failures for up to creationRounds passes.
 func (h *Heartbeat) create(ctx context.Context, at Cluster, l *connPool, o *Options) error {
 	missing, named := h.tableCount(), uint64(0)
 	for range creationRounds {
@@ -135,7 +135,7 @@ func (h *Heartbeat) create(ctx context.Context, at Cluster, l *connPool, o *Opti
 	return fmt.Errorf("%d of %d tables were not created in %d attempts", missing, h.tableCount(), creationRounds)
 }
 
-// start starts the heartbeats of the nodes.
+// start creates the simulated nodes, and starts their heartbeat loops.
 func (h *Heartbeat) start(ctx context.Context, at Cluster) error {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	h.stop, h.work = stop, &errgroup.Group{}
@@ -202,7 +202,7 @@ func (h *Heartbeat) takeStats() heartbeatStats {
 	return sum
 }
 
-// checkPeriod is the time between two checks during a measurement.
+// checkPeriod is the sampling interval for the longest gap between heartbeat responses.
 const checkPeriod = 20 * time.Millisecond
 
 func (h *Heartbeat) measure(ctx context.Context, at Cluster, c *client.Client, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
@@ -222,7 +222,7 @@ func (h *Heartbeat) measure(ctx context.Context, at Cluster, c *client.Client, o
 	}
 	ended := time.Now()
 	sum, after := h.takeStats(), h.leaseStats()
-	// Read the metrics after an interruption, too.
+	// Detach from ctx, so that the metrics are fetched even after Ctrl-C.
 	asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), o.Timeout)
 	defer cancel()
 	used := memberUsages(asking, at.HTTPS, c)
@@ -233,7 +233,7 @@ func (h *Heartbeat) measure(ctx context.Context, at Cluster, c *client.Client, o
 	return res, append(stats, usageStats(usedBefore, used, ended.Sub(began), sum, h.ReplicasPerNode)...), nil
 }
 
-// stopNodes stops the nodes.
+// stopNodes stops the heartbeat loops, and waits for them to exit.
 func (h *Heartbeat) stopNodes() {
 	if h.stop != nil {
 		h.ended.Store(true)
@@ -242,8 +242,8 @@ func (h *Heartbeat) stopNodes() {
 	}
 }
 
-// clean drops the tables. The simulated nodes must confirm that, so clean starts them again without
-// replicas.
+// clean drops the tables. Datanodes must acknowledge each drop, so it first restarts the simulated
+// nodes without replicas.
 func (h *Heartbeat) clean(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
 	h.stopNodes()
 	if !o.Keep && h.stop != nil {

@@ -16,7 +16,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// busyBeats is the number of heartbeats after which the simulated writes move to other replicas.
+// busyBeats is the number of heartbeats after which a node shifts its simulated writes to a
+// different set of replicas.
 const busyBeats = 60
 
 // wcusPerHeartbeat is the number of write capacity units that a busy replica uses between two
@@ -33,12 +34,13 @@ type heartbeatNode struct {
 	keeper *client.RegionKeeper
 
 	mu sync.Mutex
-	// The list and its elements are replaced when they change. Only collect modifies the elements.
+	// replicas is copy-on-write, except that collect updates the counters in place.
 	replicas []*metasrvpb.RegionStat
-	// busy is the index of the first replica that is written. collected counts the reports.
+	// busy is the index of the first replica that receives simulated writes. collected counts the
+	// heartbeat reports.
 	busy, collected int
 	stats           heartbeatStats
-	// pending has the send times of the requests without a response.
+	// pending maps the sequence number of each unanswered heartbeat to its send time.
 	pending map[uint64]time.Time
 	// lastResponse is when the last response came.
 	lastResponse time.Time
@@ -71,7 +73,7 @@ func (f *heartbeatStats) add(o *heartbeatStats) {
 	f.instructions += o.instructions
 }
 
-// placedReplicas has the replicas that the creation of tables placed on a node.
+// placedReplicas collects the replicas assigned to one node during table creation.
 type placedReplicas struct {
 	mu       sync.Mutex
 	replicas []*metasrvpb.RegionStat
@@ -114,8 +116,8 @@ func (b *Heartbeat) newNode(at Cluster, id uint64, replicas []*metasrvpb.RegionS
 	return n, nil
 }
 
-// copyContiguous copies the replicas into one block of memory. The benchmark visits each of a
-// thousand nodes once a second, so scattered replicas would each cause a cache miss.
+// copyContiguous copies replicas into one contiguous array. This avoids a cache miss per replica
+// when the benchmark iterates over a thousand nodes each second.
 func copyContiguous(replicas []*metasrvpb.RegionStat) []*metasrvpb.RegionStat {
 	buffer, list := make([]metasrvpb.RegionStat, len(replicas)), make([]*metasrvpb.RegionStat, len(replicas))
 	for i, r := range replicas {
@@ -132,7 +134,7 @@ func (n *heartbeatNode) lead(r *metasrvpb.RegionStat) {
 	}
 }
 
-// collect reports the replicas, after it has simulated writes to some of them.
+// collect simulates writes to some replicas, and returns the node's heartbeat report.
 func (n *heartbeatNode) collect(context.Context) (client.HeartbeatReport, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -160,7 +162,7 @@ func (n *heartbeatNode) busyReplica(i int) *metasrvpb.RegionStat {
 	return n.replicas[(n.busy+i)%len(n.replicas)]
 }
 
-// execute executes an instruction of metasrv at once.
+// execute applies a server instruction to the simulated replicas immediately.
 func (n *heartbeatNode) execute(_ context.Context, instruction *metasrvpb.Instruction) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -224,7 +226,7 @@ func (n *heartbeatNode) drop(d *metasrvpb.DropRegion) {
 	}
 }
 
-// takeStats returns the stats since the last call.
+// takeStats returns the node's stats, and resets them.
 func (n *heartbeatNode) takeStats() heartbeatStats {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -236,7 +238,7 @@ func (n *heartbeatNode) takeStats() heartbeatStats {
 	return f
 }
 
-// intercept creates a stream that measures the node's heartbeats.
+// intercept is a gRPC stream interceptor that measures the node's heartbeats.
 func (n *heartbeatNode) intercept(
 	ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
@@ -251,7 +253,7 @@ func (n *heartbeatNode) intercept(
 	return &measuredStream{stream, n}, nil
 }
 
-// measuredStream is one stream of a node.
+// measuredStream wraps a heartbeat stream to record latencies and errors.
 type measuredStream struct {
 	grpc.ClientStream
 	node *heartbeatNode
@@ -307,7 +309,7 @@ func (n *heartbeatNode) recordResponse(resp *metasrvpb.HeartbeatResponse) {
 	n.bench.lastResponse.Store(now.UnixNano())
 }
 
-// failed counts the end of a stream, unless the measurement ended it.
+// failed counts a stream error, unless it results from cancellation or the end of the benchmark.
 func (n *heartbeatNode) failed(ctx context.Context, err error) {
 	if n.bench.ended.Load() || ctx.Err() != nil && context.Cause(ctx) == context.Canceled { //nolint:errorlint // the cause itself
 		return

@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// leaderStats returns how often members became the metasrv leader, and how many nodes they
-// counted as failed. The counts of a process that was killed are lost.
+// leaderStats returns the leader changes and the detected node failures between two metric samples.
+// Counts from a process that was killed in between are lost.
 func leaderStats(before, after map[string]memberUsage) []loadgen.Stat {
 	terms, failures := 0.0, 0.0
 	for id, is := range after {
@@ -25,7 +25,7 @@ func leaderStats(before, after map[string]memberUsage) []loadgen.Stat {
 	return []loadgen.Stat{{Name: "metasrv_leader_changes", Value: terms}, {Name: "nodes_taken_for_failed", Value: failures}}
 }
 
-// stats returns the statistics of the report other than the latency.
+// stats returns the lease and heartbeat counters for the benchmark report.
 func (h *Heartbeat) stats(f heartbeatStats, before, after client.KeeperStats, d time.Duration) []loadgen.Stat {
 	lost := after.Lapses - before.Lapses + uint64(after.Lapsed)
 	return []loadgen.Stat{

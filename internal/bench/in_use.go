@@ -9,8 +9,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// checkLoadAllowed returns an error if the cluster is in use, and the options don't allow load on
-// it.
+// checkLoadAllowed returns an error if the cluster contains nodes, tables or keys, unless o.Yes is
+// set.
 func checkLoadAllowed(ctx context.Context, c *client.Client, o *Options) error {
 	if o.Yes {
 		return nil
@@ -42,7 +42,7 @@ func checkLoadAllowed(ctx context.Context, c *client.Client, o *Options) error {
 		strings.Join(holds, ", "))
 }
 
-// plural returns a number with its noun.
+// plural formats a count and its noun, such as "2 tables".
 func plural(n uint64, noun string) string {
 	if n == 1 {
 		return "1 " + noun

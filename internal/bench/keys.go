@@ -11,9 +11,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// KeySpace says which keys a measurement of the store uses.
+// KeySpace defines the keys and the value size of a key-value benchmark.
 type KeySpace struct {
-	// Prefix is the beginning of all keys.
+	// Prefix is the common prefix of all keys.
 	Prefix string
 	// Keys is the number of different keys.
 	Keys uint64
@@ -39,7 +39,8 @@ func (k *KeySpace) settings() map[string]any {
 	return map[string]any{"keys": k.Keys, "value_size": k.ValueSize, "prefix": k.Prefix}
 }
 
-// describeWrites says what the measurement writes, and whether it deletes the keys afterwards.
+// describeWrites returns a notice of what the benchmark writes, and whether it cleans up
+// afterwards.
 func (k *KeySpace) describeWrites(o *Options) string {
 	end := "and deletes all keys under that prefix afterwards"
 	if o.Keep {
@@ -48,8 +49,7 @@ func (k *KeySpace) describeWrites(o *Options) string {
 	return fmt.Sprintf("Writes up to %d keys %q… with values of %d bytes, %s.", k.Keys, k.Prefix, k.ValueSize, end)
 }
 
-// checkOverwrite returns an error if there are keys under the prefix, and the user has not allowed
-// their removal.
+// checkOverwrite returns an error if keys already exist under the prefix, unless o.Yes is set.
 func (k *KeySpace) checkOverwrite(ctx context.Context, c *client.Client, o *Options) error {
 	if o.Yes {
 		return nil
@@ -89,11 +89,12 @@ func (k *KeySpace) writeAll(ctx context.Context, c *client.Client, o *Options) e
 	return g.Wait()
 }
 
-// deleteBatchSize is the number of keys that one command deletes. A command that deletes all keys
-// would delay others.
+// deleteBatchSize limits the keys per DeleteRange during cleanup, so that one large delete doesn't
+// stall other writes.
 const deleteBatchSize = 2000
 
-// clean deletes the keys. With --keep it only returns their prefix.
+// clean deletes the benchmark's keys, unless o.Keep is set. It returns a description of any data
+// left behind.
 func (k *KeySpace) clean(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
 	left := []string{fmt.Sprintf("keys under %q", k.Prefix)}
 	if o.Keep {
@@ -111,7 +112,7 @@ func (k *KeySpace) clean(ctx context.Context, c *client.Client, o *Options) ([]s
 	return nil, nil
 }
 
-// prefixEnd returns the end of the range that contains all keys with a prefix.
+// prefixEnd returns the exclusive range end for all keys with the given prefix.
 func prefixEnd(prefix []byte) []byte {
 	end := append([]byte(nil), prefix...)
 	for i := len(end) - 1; i >= 0; i-- {

@@ -21,8 +21,8 @@ type memberUsage struct {
 	// started is the start time of the process. It differs after a restart.
 	started, cpuSeconds float64
 	resident            uint64
-	// terms is the number of terms that the process has begun as the metasrv leader. failures is
-	// the number of nodes that it has counted as failed.
+	// terms counts the leader terms of the process. failures counts the node failures that it
+	// detected.
 	terms, failures float64
 }
 
@@ -30,16 +30,16 @@ type memberUsage struct {
 // measurement.
 const metricsTimeout = time.Second
 
-// memberUsages returns the resource use of each member that can be reached, by id. secured is nil
-// if the members use no TLS.
-func memberUsages(ctx context.Context, secured *tls.Config, c *client.Client) map[string]memberUsage {
+// memberUsages scrapes /metrics of each reachable member, and returns the results by member id. The
+// TLS configuration is nil for plain HTTP.
+func memberUsages(ctx context.Context, tlsConfig *tls.Config, c *client.Client) map[string]memberUsage {
 	uses := map[string]memberUsage{}
 	resp, err := c.Cluster().ListMembers(ctx, &metasrvpb.ListMembersRequest{})
 	if err != nil {
 		return uses
 	}
 	for _, m := range resp.GetMembers() {
-		if u, err := fetchUsage(ctx, secured, m.GetHttpAddr()); err == nil {
+		if u, err := fetchUsage(ctx, tlsConfig, m.GetHttpAddr()); err == nil {
 			u.id, u.leader = m.GetId(), m.GetLeader()
 			uses[u.id] = u
 		}
@@ -47,12 +47,12 @@ func memberUsages(ctx context.Context, secured *tls.Config, c *client.Client) ma
 	return uses
 }
 
-func fetchUsage(ctx context.Context, secured *tls.Config, addr string) (memberUsage, error) {
+func fetchUsage(ctx context.Context, tlsConfig *tls.Config, addr string) (memberUsage, error) {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()
 	switch {
 	case strings.Contains(addr, "://"):
-	case secured != nil:
+	case tlsConfig != nil:
 		addr = "https://" + addr
 	default:
 		addr = "http://" + addr
@@ -61,7 +61,7 @@ func fetchUsage(ctx context.Context, secured *tls.Config, addr string) (memberUs
 	if err != nil {
 		return memberUsage{}, err
 	}
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: secured}} // ignores the proxy settings of the environment
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: tlsConfig}} // ignores the proxy settings of the environment
 	resp, err := client.Do(req)
 	if err != nil {
 		return memberUsage{}, err
@@ -70,7 +70,7 @@ func fetchUsage(ctx context.Context, secured *tls.Config, addr string) (memberUs
 	return parseUsage(resp.Body)
 }
 
-// parseUsage reads the text format of Prometheus.
+// parseUsage extracts a memberUsage from metrics in the Prometheus text format.
 func parseUsage(r io.Reader) (memberUsage, error) {
 	u := memberUsage{}
 	lines := bufio.NewScanner(r)

@@ -16,8 +16,8 @@ import (
 // ids.
 const firstNode = 900_000_001
 
-// simulatedNodes are simulated datanodes. Their heartbeats report no replicas, and they confirm
-// that dropped replicas are gone.
+// simulatedNodes is a set of fake datanodes. They send heartbeats without replicas, and acknowledge
+// every instruction.
 type simulatedNodes struct {
 	tasks map[uint64]*client.HeartbeatTask
 	stop  context.CancelFunc
@@ -39,8 +39,8 @@ func nodeInfo(id uint64) *metasrvpb.NodeInfo {
 	}
 }
 
-// checkNoRealDatanodes returns an error if the cluster has real datanodes. Regions of the
-// measurement could be placed on them, but no data exists for these regions.
+// checkNoRealDatanodes returns an error if the cluster has real datanodes, because the benchmark's
+// fake regions could be placed on them.
 func checkNoRealDatanodes(ctx context.Context, c *client.Client) error {
 	resp, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
 	if err != nil {
@@ -55,7 +55,7 @@ func checkNoRealDatanodes(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-// startNodes registers simulated datanodes and keeps them alive until end is called.
+// startNodes registers count simulated datanodes, which send heartbeats until they are stopped.
 func startNodes(ctx context.Context, c *client.Client, count int) (*simulatedNodes, error) {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	b := &simulatedNodes{tasks: map[uint64]*client.HeartbeatTask{}, stop: stop, work: &errgroup.Group{}}
@@ -103,7 +103,7 @@ func (b *simulatedNodes) end() {
 	_ = b.work.Wait() // an error was reported when it happened
 }
 
-// names describes the registrations that end leaves behind.
+// names describes the node registrations that remain in the cluster after the benchmark.
 func (b *simulatedNodes) names() string {
 	ids := make([]uint64, 0, len(b.tasks))
 	for id := range b.tasks {

@@ -8,27 +8,29 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Options are the options that all measurements have.
+// Options holds the settings common to all benchmarks.
 type Options struct {
 	// Clients is the number of requests that are in progress at the same time.
 	Clients int
-	// Conns is the number of connections to a member. 0 means a number that fits Clients.
+	// Conns is the number of connections per member. 0 derives the number from Clients.
 	Conns int
-	// Duration is the measured time, and Warmup is the time of load before it. A measurement also
-	// ends after Count requests, unless Count is 0.
+	// Duration is the length of the measurement, which starts after Warmup. A non-zero Count also
+	// limits the number of requests.
 	Duration, Warmup time.Duration
 	Count            uint64
 	// Rate is the number of requests per second of all clients. 0 means as many as possible.
 	Rate float64
-	// Timeout limits the wait for a response. After that, the members are searched again.
+	// Timeout is the longest time without any response. After it, calls are cancelled and the
+	// members are rediscovered.
 	Timeout time.Duration
-	// Yes allows load on a cluster that is in use, and the removal of keys that were there before.
+	// Yes is the --yes flag. It permits benchmarking a non-empty cluster, and overwriting existing
+	// keys.
 	Yes bool
 	// Keep leaves the written data in the cluster.
 	Keep bool
-	// Members says which members get the requests. "" means MembersLeader.
+	// Members selects the members that receive the requests. "" means MembersLeader.
 	Members string
-	// ReadLevel is the level of the measured reads. It is empty if nothing is read.
+	// ReadLevel is Linearizable or Stale for read benchmarks, and empty otherwise.
 	ReadLevel string
 }
 
@@ -45,8 +47,8 @@ const (
 	Stale        = "stale"
 )
 
-// OptionError says that an option is wrong, or that the cluster must not be measured with these
-// options. The message names the flag of metactl.
+// OptionError reports an invalid option, or a cluster that is unsafe to benchmark. Its message
+// refers to metactl flags.
 type OptionError struct{ message string }
 
 func (e *OptionError) Error() string { return e.message }
@@ -55,7 +57,7 @@ func optionErrorf(format string, args ...any) error {
 	return &OptionError{fmt.Sprintf(format, args...)}
 }
 
-// complete checks the options, and sets those that have a default.
+// complete validates o, and fills in the defaults.
 func (o *Options) complete() error {
 	switch {
 	case o.Clients < 1:
@@ -82,7 +84,7 @@ func (o *Options) complete() error {
 	return nil
 }
 
-// readHeader returns the header of the reads that are measured.
+// readHeader returns a request header with the configured read level.
 func (o *Options) readHeader() *metasrvpb.RequestHeader {
 	if o.ReadLevel == Stale {
 		return &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE}
@@ -90,7 +92,7 @@ func (o *Options) readHeader() *metasrvpb.RequestHeader {
 	return &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE}
 }
 
-// settings returns the options for the report.
+// settings returns the options to include in the benchmark report.
 func (o *Options) settings() map[string]any {
 	s := map[string]any{"clients": o.Clients, "conns": o.Conns, "members": o.Members}
 	if o.Rate > 0 {

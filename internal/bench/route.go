@@ -22,8 +22,8 @@ const routeRequests = 4096
 
 // Route measures Router.Route with random tables of a schema. It writes nothing.
 type Route struct {
-	// Catalog and Schema name the schema of the tables. Name is the schema's name as the user typed
-	// it.
+	// Catalog and Schema identify the schema whose tables are looked up. Name is the unparsed
+	// --schema value, for messages.
 	Catalog, Schema, Name string
 	// TablesPerCall is the number of tables that one request asks for.
 	TablesPerCall int

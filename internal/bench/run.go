@@ -15,62 +15,63 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// Cluster has the access to the measured cluster, and the callbacks for output.
+// Cluster holds the connection settings for the cluster under test, and callbacks for output.
 type Cluster struct {
 	// Client configures the clients.
 	Client client.Config
-	// HTTPS encrypts the requests for metrics. It is nil if the members have no TLS.
+	// HTTPS is the TLS configuration for scraping /metrics, or nil for plain HTTP.
 	HTTPS *tls.Config
-	// Members returns the members that respond now.
+	// Members returns the currently reachable members.
 	Members func(context.Context) []Member
 	// Print shows a line of text.
 	Print func(line string)
-	// Progress returns a function that shows the progress of the load with the given name.
+	// Progress returns a progress callback for the named benchmark phase.
 	Progress func(name string) func(loadgen.Progress)
 }
 
-// Member is a member that responds.
+// Member describes a reachable cluster member.
 type Member struct {
 	ID, Endpoint string
 	// Leader means that the member is the metasrv leader. Ready means that it serves requests.
 	Leader, Ready bool
 }
 
-// Measurement is what a command measures: Write, Range, Watch, Route, CreateTable or Heartbeat.
+// Measurement is a kind of benchmark: Write, Range, Watch, Route, CreateTable or Heartbeat.
 type Measurement interface {
-	// plan checks the options of the measurement. The defaults of o are already set.
+	// plan validates the benchmark's options, and returns its workload. The defaults of o are
+	// already set.
 	plan(o *Options) (workload, error)
 }
 
-// workload describes the load of a measurement. Only operation or run is required.
+// workload defines the phases of a benchmark. It needs either the per-client operation or a custom
+// run function; the other fields are optional.
 type workload struct {
-	// writes says in one sentence what the measurement writes, and whether it is removed later.
+	// writes is a notice for the user about the data that the benchmark writes.
 	writes string
-	// prepare is called before the load.
+	// prepare sets up the cluster before the load starts.
 	prepare func(ctx context.Context, c *client.Client) error
 	// operation returns the operation that a client repeats.
 	operation func(l *connPool, client int) loadgen.Op
-	// run replaces operation if the load doesn't consist of operations of clients. It also returns
-	// other stats.
+	// run, if set, replaces the standard client loop. It can return additional stats.
 	run func(ctx context.Context, at Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error)
-	// clean removes the data that was written. It returns what is left.
+	// clean deletes the benchmark's data, and returns descriptions of anything left behind.
 	clean func(ctx context.Context, c *client.Client) (left []string, err error)
-	// items names the things that an operation handles, and perOperation is their number. items is
-	// empty if an operation handles one thing.
+	// items is the unit of a batch operation, such as "routes", and perOperation is the batch size.
+	// Both are unset for single-item operations.
 	items        string
 	perOperation int
 	settings     map[string]any
 }
 
-// Planned is a measurement with validated options.
+// Planned is a validated benchmark that is ready to run.
 type Planned struct {
 	name     string
 	options  Options
 	workload workload
 }
 
-// Plan checks the options of a measurement. It returns an OptionError if one of them is wrong. name
-// is the name of the measurement in the report.
+// Plan validates o for the benchmark m, and returns an OptionError if it is invalid. name labels
+// the report.
 func Plan(name string, m Measurement, o Options) (*Planned, error) {
 	p := &Planned{name: name, options: o}
 	err := p.options.complete()
@@ -83,14 +84,14 @@ func Plan(name string, m Measurement, o Options) (*Planned, error) {
 	return p, nil
 }
 
-// cleanTimeout limits the removal of the data that a measurement wrote.
+// cleanTimeout limits the cleanup after a benchmark.
 const cleanTimeout = 5 * time.Minute
 
-// discard drops the log lines of the client library. The report counts the errors.
+// discard silences the client library, because the report already counts its errors.
 var discard = slog.New(slog.DiscardHandler)
 
-// Run measures a cluster, and removes the written data. It returns an OptionError if the options
-// don't allow load on this cluster. If only the removal fails, it returns the report and the error.
+// Run runs the benchmark, and then deletes its data. It returns an OptionError if the options don't
+// permit load on this cluster. If only the cleanup fails, it returns both the report and the error.
 func (p *Planned) Run(ctx context.Context, at Cluster) (*loadgen.Report, error) {
 	o, w := &p.options, &p.workload
 	cfg := at.Client
@@ -125,7 +126,7 @@ func (p *Planned) Run(ctx context.Context, at Cluster) (*loadgen.Report, error) 
 	return report, cleanErr
 }
 
-// load prepares the cluster, and measures.
+// load runs the workload's setup phase, and then the measured phase.
 func (p *Planned) load(ctx context.Context, at Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error) {
 	o, w := &p.options, &p.workload
 	if w.prepare != nil {
@@ -146,7 +147,8 @@ func (p *Planned) load(ctx context.Context, at Cluster, c *client.Client, l *con
 	return result, nil, err
 }
 
-// cleanUp removes the written data, also after an interruption. It returns what is left.
+// cleanUp deletes the benchmark's data, even if ctx is cancelled. It returns descriptions of
+// anything left behind.
 func (w *workload) cleanUp(ctx context.Context, c *client.Client) ([]string, error) {
 	if w.clean == nil {
 		return nil, nil
@@ -160,7 +162,8 @@ func (w *workload) cleanUp(ctx context.Context, c *client.Client) ([]string, err
 	return left, nil
 }
 
-// reasonOf returns the name under which the report counts an error.
+// reasonOf returns the label under which the report counts err: its metasrv reason, gRPC code or
+// message.
 func reasonOf(err error) string {
 	if reason := client.Reason(err); reason != "" {
 		return reason

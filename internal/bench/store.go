@@ -17,7 +17,7 @@ type Write struct {
 	KeySpace
 	// Txn writes each key in a transaction, which also reads the key if it exists.
 	Txn bool
-	// Sequential writes the keys in turn.
+	// Sequential writes the keys in order rather than at random.
 	Sequential bool
 }
 
@@ -72,7 +72,7 @@ func (k *Write) operation(l *connPool, client int) loadgen.Op {
 // Range measures Store.Range of one random key.
 type Range struct {
 	KeySpace
-	// Fill writes the keys first. Otherwise they must exist.
+	// Fill populates the keys before the benchmark. If it is false, the keys must already exist.
 	Fill bool
 }
 
@@ -114,7 +114,7 @@ func (k *Range) operation(o *Options, l *connPool, client int) loadgen.Op {
 
 var errMissingKey = errors.New("the key does not exist")
 
-// templateOf returns the template of a request that contains a key.
+// templateOf encodes request as a template in which key can be substituted.
 func templateOf(request proto.Message, key []byte) (*loadgen.Template, error) {
 	b, err := proto.Marshal(request)
 	if err != nil {
@@ -123,7 +123,7 @@ func templateOf(request proto.Message, key []byte) (*loadgen.Template, error) {
 	return loadgen.NewTemplate(b, key)
 }
 
-// randomOf returns the random number generator of a client.
+// randomOf returns a new random number generator for the given client index.
 func randomOf(client int) *rand.Rand {
 	return rand.New(rand.NewPCG(rand.Uint64(), uint64(client)))
 }

@@ -17,15 +17,15 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// CreateTable measures the creation of tables: Router.Create and Catalog.CommitTable. It simulates
-// the datanodes, so it refuses a cluster with datanodes of its own.
+// CreateTable benchmarks table creation: Router.Create and Catalog.CommitTable. It simulates the
+// datanodes, so it refuses a cluster with real datanodes.
 type CreateTable struct {
 	// Nodes is the number of simulated datanodes.
 	Nodes int
 	// Regions is the number of regions of a table, and Replicas the number of replicas of a region.
 	Regions, Replicas uint32
 
-	// prefix is the beginning of all table names of this run.
+	// prefix is the table name prefix that is unique to this run.
 	prefix   string
 	names    loadgen.Keys
 	template *loadgen.Template
@@ -98,7 +98,7 @@ func (t *CreateTable) request(name string) *metasrvpb.CreateRequest {
 	}
 }
 
-// encode encodes the request once. Only the name differs from table to table.
+// encode builds the CreateRequest template, in which only the table name varies.
 func (t *CreateTable) encode() error {
 	t.names = loadgen.NewKeys(t.prefix, 0)
 	first := t.names.Append(nil, 0)
@@ -172,7 +172,8 @@ func (t *CreateTable) clean(ctx context.Context, c *client.Client, o *Options) (
 	}
 	_, err = c.Catalog().DropSchema(ctx, &metasrvpb.DropSchemaRequest{CatalogName: tableCatalog, SchemaName: TableSchema})
 	if err != nil {
-		// Tables may remain whose creation was interrupted. metasrv aborts them later.
+		// Tables whose creation was interrupted can block the drop until metasrv aborts them, so
+		// just report the leftover schema.
 		left = append(left, fmt.Sprintf("schema %s.%s", tableCatalog, TableSchema))
 	}
 	return left, nil

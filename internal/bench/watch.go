@@ -15,16 +15,16 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Watch measures how soon watches see the writes of clients. Each client writes a key of its own,
-// so KeySpace.Keys is ignored.
+// Watch benchmarks the latency from a write to its watch event. Each client writes its own key, so
+// KeySpace.Keys is ignored.
 type Watch struct {
 	KeySpace
-	// Watches is the number of watches of all keys.
+	// Watches is the number of watch streams, each covering all keys.
 	Watches int
 
 	timeout time.Duration
-	// seen has a channel for each client. It receives the revisions of the client's writes that a
-	// watch has seen.
+	// seen holds one channel per client, which receives the revision of each watch event for that
+	// client's key.
 	seen []chan uint64
 	stop context.CancelFunc
 	work *errgroup.Group
@@ -57,7 +57,7 @@ func (w *Watch) prepare(ctx context.Context, c *client.Client, o *Options) error
 		return err
 	}
 	for range o.Clients {
-		// A client waits for one write at a time. Older revisions in the channel are useless.
+		// A small buffer suffices, because each client waits for only one write at a time.
 		w.seen = append(w.seen, make(chan uint64, 16))
 	}
 	watching, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -89,8 +89,8 @@ func (w *Watch) end() {
 	}
 }
 
-// watch follows the changes until ctx ends, and switches to another member after an error. The
-// channel open receives the result of the first attempt.
+// watch runs one watch stream until ctx is done, and reconnects after errors. It sends the result
+// of the first attempt to the channel.
 func (w *Watch) watch(ctx context.Context, c *client.Client, index int, open chan<- error) {
 	next, opened := uint64(0), false
 	for ctx.Err() == nil {
@@ -135,7 +135,8 @@ func (w *Watch) follow(ctx context.Context, c *client.Client, index int, next *u
 	}
 }
 
-// notifyClient reports a write to its client, if the client waits for this watch.
+// notifyClient passes the revision of kv to the client that wrote it, if that client is assigned to
+// watch number index.
 func (w *Watch) notifyClient(index int, kv *metasrvpb.KeyValue) {
 	number, err := strconv.Atoi(strings.TrimPrefix(string(kv.GetKey()), w.Prefix))
 	if err != nil || number >= len(w.seen) || number%w.Watches != index {

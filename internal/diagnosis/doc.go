@@ -1,3 +1,3 @@
-// Package diagnosis collects debug information about this process: its last log lines, its
-// profiles, and facts about the machine. It includes no stored data.
+// Package diagnosis collects debug information about this process: recent log lines, profiles, and
+// system information. It includes no stored data.
 package diagnosis

@@ -6,20 +6,21 @@ import (
 	"sync"
 )
 
-// DefaultLogBytes is the memory that a Log of a member may use.
+// DefaultLogBytes is the default capacity of the in-memory log buffer.
 const DefaultLogBytes = 1 << 20
 
-// Log remembers the last lines that were written to it. A logger writes to it in addition to its
-// usual output. Each line costs a copy in memory. A process that logs little uses little memory.
+// Log is an io.Writer that keeps the most recent log lines in memory. Its buffers grow on demand,
+// up to a fixed limit.
 type Log struct {
 	mu sync.Mutex
-	// half is the size of each buffer. When recent is full, it replaces earlier.
+	// half is the capacity of each of the two buffers. When the newer buffer is full, the older one
+	// is discarded.
 	half            int
 	earlier, recent []byte
 }
 
-// NewLog returns a Log that uses at most the given number of bytes. It remembers at least half of
-// that.
+// NewLog returns a Log that uses at most maxBytes. Once full, it retains about half of maxBytes or
+// more.
 func NewLog(maxBytes int) *Log { return &Log{half: maxBytes / 2} }
 
 // Write stores one line, truncated to half of the Log's memory. It always succeeds.
@@ -42,7 +43,7 @@ func (l *Log) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Lines returns the remembered lines, the oldest first.
+// Lines returns the buffered lines, oldest first.
 func (l *Log) Lines() []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()

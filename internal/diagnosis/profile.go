@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// Stacks writes the stacks of all goroutines as text. Equal stacks are counted. The process is
-// stopped only for a moment, whatever the number of goroutines is.
+// Stacks writes a text dump of all goroutines, with identical stacks merged. The stop-the-world
+// pause is short, regardless of the number of goroutines.
 func Stacks(w io.Writer) error { return pprof.Lookup("goroutine").WriteTo(w, 1) }
 
-// Profile writes one of Go's profiles, such as heap, for "go tool pprof".
+// Profile writes the named runtime profile, such as "heap", in pprof format.
 func Profile(w io.Writer, name string) error {
 	p := pprof.Lookup(name)
 	if p == nil {
@@ -23,21 +23,21 @@ func Profile(w io.Writer, name string) error {
 	return p.WriteTo(w, 0)
 }
 
-// mutexProfileFraction is n if one of n contention events is recorded. Recording all events would
-// slow down the process.
+// mutexProfileFraction samples 1 in 10 mutex contention events. Recording all events would slow
+// down the process.
 const mutexProfileFraction = 10
 
-// Profiles has the profiles of a time span, for "go tool pprof".
+// Profiles holds the profiles recorded over one period, in pprof format.
 type Profiles struct {
-	// CPU says where the CPU time went.
+	// CPU is the CPU profile.
 	CPU []byte
-	// Mutex says where goroutines waited for locks.
+	// Mutex is the mutex contention profile.
 	Mutex []byte
 }
 
-// Watch profiles the process until the time has passed or ctx ends. It returns an error if another
-// CPU profile is running.
-func Watch(ctx context.Context, long time.Duration) (Profiles, error) {
+// Watch records CPU and mutex profiles for the given duration, or until ctx is done. It fails if
+// another CPU profile is running.
+func Watch(ctx context.Context, duration time.Duration) (Profiles, error) {
 	var cpu, mutex bytes.Buffer
 	if err := pprof.StartCPUProfile(&cpu); err != nil {
 		return Profiles{}, err
@@ -46,7 +46,7 @@ func Watch(ctx context.Context, long time.Duration) (Profiles, error) {
 	if before == 0 {
 		runtime.SetMutexProfileFraction(mutexProfileFraction)
 	}
-	timer := time.NewTimer(long)
+	timer := time.NewTimer(duration)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -58,5 +58,6 @@ func Watch(ctx context.Context, long time.Duration) (Profiles, error) {
 	return Profiles{CPU: cpu.Bytes(), Mutex: mutex.Bytes()}, err
 }
 
-// Blocks reports whether block profiling is on. Only a program that embeds a member turns it on.
+// Blocks reports whether the block profile contains samples. metasrv never enables that profile,
+// but a program that embeds the server may.
 func Blocks() bool { return pprof.Lookup("block").Count() > 0 }

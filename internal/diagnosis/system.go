@@ -12,12 +12,13 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// System has facts about a process, and about the machine that it runs on.
+// System describes this process and its host.
 type System struct {
 	Time     time.Time `json:"time"`
 	Hostname string    `json:"hostname"`
 	PID      int       `json:"pid"`
-	// Go is the version of Go that has built the program. Build identifies the source.
+	// Go is the Go toolchain version. Build holds the module version, VCS information and build
+	// flags.
 	Go    string            `json:"go"`
 	Build map[string]string `json:"build"`
 	OS    string            `json:"os"`
@@ -28,19 +29,19 @@ type System struct {
 	GoMaxProcs int `json:"gomaxprocs"`
 	Goroutines int `json:"goroutines"`
 
-	// MemoryBytes is the memory of the machine, and MemoryLimitBytes the limit of the cgroup. Each
-	// is 0 if it is unknown or if there is none. GoMemoryLimitBytes is 0 without a limit.
+	// MemoryBytes is the host's memory, MemoryLimitBytes the cgroup limit, and GoMemoryLimitBytes
+	// the GOMEMLIMIT. Each is 0 if unknown or unlimited.
 	MemoryBytes        uint64 `json:"memoryBytes"`
 	MemoryLimitBytes   uint64 `json:"memoryLimitBytes"`
 	GoMemoryLimitBytes uint64 `json:"goMemoryLimitBytes"`
 
-	// Environment has only the variables of Go's runtime, because other variables may contain
-	// secrets.
+	// Environment contains only Go runtime variables such as GOGC, because other variables may
+	// contain secrets.
 	Environment map[string]string `json:"environment"`
 	Disks       []Disk            `json:"disks"`
 }
 
-// Disk has the space on the file system of a folder.
+// Disk is the total and free space of the file system that contains Folder.
 type Disk struct {
 	Folder     string `json:"folder"`
 	TotalBytes uint64 `json:"totalBytes,omitempty"`
@@ -48,7 +49,7 @@ type Disk struct {
 	Error      string `json:"error,omitempty"`
 }
 
-// Look returns the facts about this process, and about the file systems of some folders.
+// Look collects information about this process, its host, and the disk space of the given folders.
 func Look(folders ...string) System {
 	s := System{
 		Time: time.Now().UTC(), PID: os.Getpid(), Go: runtime.Version(), Build: map[string]string{}, OS: runtime.GOOS, Arch: runtime.GOARCH,

@@ -1,10 +1,9 @@
-// Command fences shows that a test fails without each of the guards ("fences") that keep a region
-// to one writer. It removes one guard at a time from the source, and expects a certain test to
-// fail. With -random, it expects random schedules of faults to find the absence of other guards.
+// Command fences mutation-tests the safety checks ("fences") that guarantee a single writer per
+// region. It removes one check at a time, and expects a specific test to fail. With -random, it
+// removes other checks, and expects a random fault schedule to fail.
 //
-// The changed source is passed to the compiler by go test -overlay, and never replaces the file. So
-// no tag or environment variable can build a program without a guard, and apply code has no switch
-// for tests.
+// Mutated files reach the compiler only through go test -overlay. So no build tag or environment
+// variable can disable a check, and the state machine needs no test switches.
 package main
 
 import (
@@ -23,15 +22,17 @@ import (
 	"time"
 )
 
-// fence is a guard in the source, and the test that fails without it.
+// fence describes a safety check in the source code, and the test that must fail when the check is
+// removed.
 type fence struct {
 	name string
-	// module is the folder of the Go module. file is the source with the guard, and pkg the package
-	// of the test. Both are relative to module.
+	// module is the folder of the Go module. file contains the safety check, and pkg contains the
+	// test. Both paths are relative to module.
 	module, file, pkg, test string
-	// with is the text of the guard, which must be in the file exactly once. without replaces it.
+	// The source text of the safety check, which must occur in file exactly once, and the text that
+	// replaces it.
 	with, without string
-	// env has environment variables for the test.
+	// env lists extra environment variables for the test.
 	env []string
 }
 
@@ -134,8 +135,8 @@ func (f fence) runWithoutGuard(ctx context.Context, flags ...string) (output []b
 	return output, nil
 }
 
-// writeOverlay writes the source without the guard, and returns the path of the overlay file for
-// the compiler.
+// writeOverlay writes the mutated source file to dir, and returns the path to pass to go test
+// -overlay.
 func (f fence) writeOverlay(dir string) (overlay string, err error) {
 	path, err := filepath.Abs(filepath.Join(f.module, f.file))
 	if err != nil {

@@ -7,10 +7,12 @@ import (
 	"regexp"
 )
 
-// maxSchedules is how many random schedules may pass without one of the searched guards.
+// maxSchedules is the number of random fault schedules within which the removal of a safety check
+// must be detected.
 const maxSchedules = "2000"
 
-// searchedFences has the guards for -random. Without each of them, a random schedule must fail.
+// searchedFences lists the safety checks that -random removes. Each removal must make some random
+// fault schedule fail.
 var searchedFences = []fence{
 	{
 		name: "a restored region waits until its replicas are compared",
@@ -31,11 +33,12 @@ var searchedFences = []fence{
 	},
 }
 
-// failurePattern matches the first problem of a failed schedule with its seed, and the number of
-// schedules that have run.
+// failurePattern extracts the first failure message, its seed, and the schedule count from the
+// output of TestRegions.
 var failurePattern = regexp.MustCompile(`(?s)(seed (\d+): [^\n]*).* (\d+) schedules from seed`)
 
-// search removes each searched guard, and prints after how many schedules its absence was found.
+// search removes each check in searchedFences, and prints how many random schedules passed before
+// one failed.
 func search(ctx context.Context, out io.Writer) error {
 	for _, f := range searchedFences {
 		f.module, f.pkg, f.test = ".", "./server/regionsim", "TestRegions"

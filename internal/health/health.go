@@ -1,6 +1,6 @@
-// Package health evaluates the health of a whole cluster: its members, its datanodes and its
-// regions. It also has the text of each problem, with its fix. The callers collect what they know:
-// metactl from all members, and the metasrv leader from its own state.
+// Package health evaluates the health of a whole cluster: its members, datanodes and regions. It
+// also defines the message and the suggested fix of each problem. Callers supply the input: metactl
+// probes all members, and the metasrv leader uses its own state.
 package health
 
 import (
@@ -12,22 +12,24 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// State is the state of a cluster in one word.
+// State is the overall health of a cluster: healthy, degraded or unavailable.
 type State string
 
 const (
-	// Healthy means that there is nothing to do.
+	// Healthy means that no problem was found.
 	Healthy State = "healthy"
-	// Degraded means that the cluster takes writes, but something is broken or short of replicas.
+	// Degraded means that the cluster accepts writes, but has a problem such as a failed member or
+	// missing replicas.
 	Degraded State = "degraded"
-	// Unavailable means that no metasrv leader takes writes.
+	// Unavailable means that the cluster can't accept writes.
 	Unavailable State = "unavailable"
 )
 
 // Status is the health status of a cluster. Its JSON form is part of the API.
 type Status struct {
 	State State `json:"state"`
-	// MemberFailures is how many more voters may fail before there is no majority.
+	// MemberFailures is the number of further voter failures that the cluster tolerates without
+	// losing quorum.
 	MemberFailures int `json:"memberFailures"`
 	// DatanodeFailures is how many more datanodes may fail before a region has no complete replica.
 	// It is nil if there are no regions, or if the number is unknown.
@@ -38,26 +40,25 @@ type Status struct {
 	Notices []string `json:"notices,omitempty"`
 }
 
-// Cluster is what the caller knows about a cluster.
+// Cluster is the input of Evaluate: the observed state of a cluster.
 type Cluster struct {
-	// Leader is the status of the metasrv leader. It is nil if the caller doesn't have it.
+	// Leader is the status of the metasrv leader, or nil if no leader responded.
 	Leader *metasrvpb.StatusResponse
-	// Members are all members, with the metasrv leader.
+	// Members lists all members, including the leader.
 	Members []Member
-	// Faults are the problems that only the caller can know, such as members that don't respond to
-	// it.
+	// Faults are the problems that the caller detected itself, such as unreachable members.
 	Faults []Problem
-	// Stats has the totals of the cluster. It is nil if they are unknown.
+	// Stats holds the cluster-wide node and region counts, or nil if they are unavailable.
 	Stats *metasrvpb.StatsResponse
 }
 
-// Member is what the caller knows about a member.
+// Member is the observed state of one member.
 type Member struct {
 	ID string
-	// Voter and NonVoter say how the cluster lists the member. Both are false if it doesn't, or if
-	// the list is unknown.
+	// Voter and NonVoter give the member's role in the raft configuration. Both are false if the
+	// member isn't listed, or the configuration is unknown.
 	Voter, NonVoter bool
-	// Status is nil if the member has not responded. Cluster.Faults then says why.
+	// Status is nil if the member didn't respond. The cause is reported as a separate Problem.
 	Status *metasrvpb.StatusResponse
 }
 
@@ -82,7 +83,8 @@ func Evaluate(c Cluster) Status {
 	return v
 }
 
-// memberFailures returns how many more voters may fail before there is no majority.
+// memberFailures returns the number of further voter failures that the cluster tolerates without
+// losing quorum.
 func (c *Cluster) memberFailures() int {
 	voters, ready := 0, 0
 	for _, m := range c.Members {
@@ -97,8 +99,8 @@ func (c *Cluster) memberFailures() int {
 	return max(0, ready-(voters/2+1))
 }
 
-// unreadyProblems returns the problems of members that respond, but that clients should not use.
-// Non-voters count too, because operators rely on them.
+// unreadyProblems returns a problem for each member that is reachable but not ready to serve.
+// Non-voters are included, because operators rely on them too.
 func (c *Cluster) unreadyProblems() (problems []Problem) {
 	if c.Leader == nil {
 		return nil // no member is ready, and Faults says why
@@ -116,8 +118,8 @@ func (c *Cluster) unreadyProblems() (problems []Problem) {
 	return problems
 }
 
-// notices returns the notices of the metasrv leader, and one for each non-voter that is ready to
-// vote.
+// notices returns the leader's notices, plus a reminder for each non-voter that is ready for
+// promotion.
 func (c *Cluster) notices() []string {
 	if !c.Leader.GetLeaderReady() {
 		return c.Leader.GetNotices()
@@ -132,8 +134,8 @@ func (c *Cluster) notices() []string {
 	return notices
 }
 
-// writeRefusals returns why members refuse writes: they have different states, or full disks.
-// Several members may report the same full disk, but it is listed only once.
+// writeRefusals returns the problems that block writes: diverged states and full disks. A full disk
+// is listed once, even if several members report it.
 func (c *Cluster) writeRefusals() (problems []Problem) {
 	split, shortage := "", ""
 	for _, m := range c.Members {
@@ -156,12 +158,13 @@ func (c *Cluster) writeRefusals() (problems []Problem) {
 	return problems
 }
 
-// namesDisk reports whether a message mentions the full disk of a member.
+// namesDisk reports whether a disk-full message refers to the given member.
 func namesDisk(full, member string) bool {
 	return strings.Contains(full, "the disk of member "+member+" is full")
 }
 
-// leaderProblems returns the problems that only the metasrv leader knows.
+// leaderProblems returns the problems in the leader's status s, such as quarantine or paused
+// failover.
 func leaderProblems(s *metasrvpb.StatusResponse) (problems []Problem) {
 	switch {
 	case s == nil:

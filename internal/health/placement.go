@@ -9,10 +9,12 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// Correction says whether the scheduler policy "rules" will correct a violation.
+// Correction indicates whether the scheduler will fix a placement rule violation automatically, or
+// what prevents it.
 type Correction int
 
-// The values are the mode of the policy, or the reason why it can't act.
+// The first three values are the modes of the "rules" policy. The last two mean that the scheduler
+// is paused, or that the table is excluded from moves.
 const (
 	CorrectionAuto Correction = iota
 	CorrectionAdvised
@@ -36,9 +38,9 @@ func (c Correction) remedy() string {
 	}
 }
 
-// RuleViolated describes n regions that violate a placement rule. region is one of them. obstacle
-// says why it can't follow the rule, or is "". others has the numbers of regions that violate
-// further rules, by rule.
+// RuleViolated returns the problem of n regions that violate a placement rule. region is an
+// example, and obstacle explains why it can't comply, or is "". others maps further violated rules
+// to their region counts.
 func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle string, others map[string]uint64, c Correction) Problem {
 	text := fmt.Sprintf("the placement rule %q is violated by %s, such as %s", rule, plural(n, "region"), region)
 	remedy := c.remedy()
@@ -56,8 +58,9 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 	return Problem{text, remedy}
 }
 
-// NodesOverbooked describes a datanode on which tables reserve more than its capacity. more counts
-// further such datanodes. someExcluded is true if tables are excluded from moves.
+// NodesOverbooked returns the problem of a datanode whose reserved throughput exceeds its capacity.
+// more is the number of other overbooked datanodes. someExcluded is true if any table is excluded
+// from moves.
 func NodesOverbooked(node metasrv.NodeID, more int, c Correction, someExcluded bool) Problem {
 	text := fmt.Sprintf("tables reserve more throughput on node %d than it can serve", node)
 	if more > 0 {

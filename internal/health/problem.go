@@ -6,15 +6,17 @@ import (
 	"time"
 )
 
-// Problem is a fault of the cluster, and its fix. Each kind of problem has a constructor.
+// Problem is a description of a cluster fault, plus a suggested fix. Each kind of problem has its
+// own constructor.
 type Problem struct {
 	description string
-	// fix has the command that fixes the problem. If the problem resolves by itself or outside of
-	// metasrv, fix has the command that waits for that.
+	// fix is the advice for the operator. It includes a command that fixes the problem, or that
+	// waits for it to resolve.
 	fix string
 }
 
-// These commands are for the machine of a member that was installed from a package.
+// systemd commands that the suggested fixes quote. They assume that metasrv was installed from a
+// package.
 const (
 	startMember   = "systemctl start metasrv"
 	stopMember    = "systemctl stop metasrv"
@@ -22,8 +24,8 @@ const (
 	disableMember = "systemctl disable --now metasrv"
 )
 
-// These commands wait until the cluster is healthy. awaitLease waits as long as the longest allowed
-// lease.
+// Commands that wait for a healthy cluster, as quoted in suggested fixes. One hour is the maximum
+// lease duration.
 const (
 	awaitElection = "metactl status --wait 1m"
 	awaitCatchUp  = "metactl status --wait 10m"
@@ -48,8 +50,8 @@ func MemberSilent(id string, silent time.Duration) Problem {
 	}
 }
 
-// MemberUnreached describes a member that the caller could not ask. failure says why. hasLeader is
-// true if there is a metasrv leader. Without one, no member can be removed.
+// MemberUnreached describes a member whose status probe failed with the message failure. It
+// suggests removing the member only if hasLeader is true, because removal needs a leader.
 func MemberUnreached(id, failure string, hasLeader bool) Problem {
 	fix := fmt.Sprintf("Start member %s on its machine: %s. If it runs, look at the firewalls and proxies before that address", id, startMember)
 	if hasLeader {
@@ -58,13 +60,13 @@ func MemberUnreached(id, failure string, hasLeader bool) Problem {
 	return Problem{failure, fix}
 }
 
-// EndpointSilent describes an endpoint that doesn't respond, while no member is known.
+// EndpointSilent describes an unresponsive endpoint whose member id is unknown.
 func EndpointSilent(failure string) Problem {
 	return Problem{failure, "Start the member there: " + startMember + ". Or correct --endpoints or METACTL_ENDPOINTS"}
 }
 
-// EndpointUnknown describes an endpoint that doesn't respond, and that no member of the cluster
-// has. members are the endpoints at which members have responded.
+// EndpointUnknown describes an unresponsive endpoint that is not in the member list. members lists
+// the endpoints that did respond.
 func EndpointUnknown(failure string, members []string) Problem {
 	return Problem{
 		failure,
@@ -73,12 +75,12 @@ func EndpointUnknown(failure string, members []string) Problem {
 	}
 }
 
-// statusCommand returns the command that asks other endpoints for the status.
+// statusCommand returns a "metactl status" command line for the given endpoints.
 func statusCommand(endpoints ...string) string {
 	return "metactl status --endpoints " + strings.Join(endpoints, ",")
 }
 
-// MemberUnknown describes a member that has not told the cluster its address for clients.
+// MemberUnknown describes a member that has not published its client address yet.
 func MemberUnknown(id string) Problem {
 	return Problem{
 		fmt.Sprintf("member %s has not told the cluster its address yet", id),
@@ -87,35 +89,34 @@ func MemberUnknown(id string) Problem {
 	}
 }
 
-// MemberNotReady describes a member that responds, but that clients should not use. why says what
-// it lacks.
-func MemberNotReady(id, why string, voter bool) Problem {
+// MemberNotReady describes a member that is reachable but not ready to serve, for the given reason.
+func MemberNotReady(id, reason string, voter bool) Problem {
 	fix := "Wait until it is"
 	if voter {
 		fix = "Stop no other member, and wait until it is"
 	}
 	return Problem{
-		fmt.Sprintf("member %s is not ready: %s", id, why),
+		fmt.Sprintf("member %s is not ready: %s", id, reason),
 		fix + ": " + awaitCatchUp + ". If that lasts, look at its log and its metrics: metactl debug bundle",
 	}
 }
 
-// MemberWaits describes a member that runs, but has not joined the cluster. why says what it waits
-// for.
-func MemberWaits(id, why string) Problem {
-	description := fmt.Sprintf("member %s takes no part in the cluster: it waits for %s", id, why)
-	if namesCommand(why) {
+// MemberWaits describes a running member that has not joined the cluster. reason is what the member
+// is waiting for.
+func MemberWaits(id, reason string) Problem {
+	description := fmt.Sprintf("member %s takes no part in the cluster: it waits for %s", id, reason)
+	if namesCommand(reason) {
 		return Problem{description, "If it is not needed, stop it on its machine: " + disableMember}
 	}
 	return Problem{description, "To add it to this cluster, set its initial-cluster-state to existing, and start it again: " + restartMember}
 }
 
-// namesCommand reports whether a member waits for a command of the operator, which it names in why.
-// Otherwise it waits for the other initial members.
-func namesCommand(why string) bool { return strings.Contains(why, "Run: metactl ") }
+// namesCommand reports whether a member's wait reason asks the operator to run a metactl command.
+// If not, the member is waiting for the other initial members.
+func namesCommand(reason string) bool { return strings.Contains(reason, "Run: metactl ") }
 
-// NotPromoted describes a non-voter that is ready. It is a notice, because a cluster may keep
-// non-voters.
+// NotPromoted describes a non-voter that is ready for promotion. It is only a notice, because
+// permanent non-voters are allowed.
 func NotPromoted(id string) Problem {
 	return Problem{
 		fmt.Sprintf("member %s doesn't vote, so it can't stand in for a voter that fails", id),
@@ -123,8 +124,8 @@ func NotPromoted(id string) Problem {
 	}
 }
 
-// MemberWithoutLeader describes a member that responds, but knows no metasrv leader although there
-// is one. The leader may dial the member at a wrong address.
+// MemberWithoutLeader describes a reachable member that sees no leader, although the cluster has
+// one. A likely cause is a wrong raft address for the member.
 func MemberWithoutLeader(id, endpoint, raftAddr, leader string) Problem {
 	return Problem{
 		fmt.Sprintf("%s at %s doesn't hear the metasrv leader %s", id, endpoint, leader),
@@ -133,8 +134,8 @@ func MemberWithoutLeader(id, endpoint, raftAddr, leader string) Problem {
 	}
 }
 
-// MemberClaimed describes a member that another cluster lists as its own. claim is the member's
-// report, which says what to do.
+// MemberClaimed describes a process that another cluster lists as its member. claim is the
+// process's own message, which includes the fix.
 func MemberClaimed(claim string) Problem {
 	return Problem{claim, "To stop a member, run on its machine: " + stopMember}
 }
@@ -147,7 +148,8 @@ func ClustersMixed(one string, cluster uint64, other string, otherCluster uint64
 	}
 }
 
-// Incarnation is the incarnation of a cluster that responds at an endpoint.
+// Incarnation identifies the cluster incarnation found at an endpoint. Each restore or recovery
+// starts a new incarnation.
 type Incarnation struct {
 	Endpoint string
 	ID       uint64
@@ -183,14 +185,14 @@ func LeaderUnreached(description string) Problem {
 	return Problem{description, "Look at the network between this machine and the leader. If the leader is slow: metactl status --timeout 30s"}
 }
 
-// Waiting describes a member that waits before it can bootstrap or join its cluster, while no
-// metasrv leader is known. why says what it waits for.
-func Waiting(id, why string) Problem {
-	if namesCommand(why) { // the cluster that is to add it may well have a metasrv leader
-		return MemberWaits(id, why)
+// Waiting describes a member that can't bootstrap or join yet, while no leader is known. reason is
+// what the member is waiting for.
+func Waiting(id, reason string) Problem {
+	if namesCommand(reason) { // the cluster that is to add it may well have a metasrv leader
+		return MemberWaits(id, reason)
 	}
 	return Problem{
-		fmt.Sprintf("the cluster has no metasrv leader yet: %s waits for %s", id, why),
+		fmt.Sprintf("the cluster has no metasrv leader yet: %s waits for %s", id, reason),
 		fmt.Sprintf("Start the members of --initial-cluster that don't run, each on its machine: %s. "+
 			"Or correct what the member names. Then wait: %s", startMember, awaitElection),
 	}
@@ -201,7 +203,8 @@ func TakingOver(id string) Problem {
 	return Problem{id + " is taking over as metasrv leader", "That takes some seconds. Wait for it: " + awaitElection}
 }
 
-// Starting describes a member that can't evaluate the health, because its data folder is not open.
+// Starting describes a member that can't report the cluster's health, because it is starting or
+// stopping.
 func Starting() Problem {
 	return Problem{"the member is starting or stopping", "Ask another member, or wait: " + awaitCatchUp}
 }
@@ -214,13 +217,13 @@ func MembersUnread() Problem {
 	}
 }
 
-// TotalsUnread describes stats that the metasrv leader could not return.
+// TotalsUnread describes a failed Stats call to the metasrv leader.
 func TotalsUnread(err error) Problem {
 	return Problem{"the totals of the cluster could not be read: " + err.Error(), "Give it more time: metactl status --timeout 30s"}
 }
 
-// StatesDiffer describes members with different states, of which no majority agrees. cause names
-// them.
+// StatesDiffer describes diverged state machines, where no majority of members has the same state.
+// cause lists the members.
 func StatesDiffer(cause string) Problem {
 	return Problem{
 		"writes are refused: " + cause,
@@ -229,14 +232,14 @@ func StatesDiffer(cause string) Problem {
 	}
 }
 
-// DiskFull describes a member, or a majority, whose disk has no space. full names the members, and
-// the folder if it is known.
+// DiskFull describes a full disk on one member or on a majority. Its argument is the server's
+// message, which identifies the members.
 func DiskFull(full string) Problem {
 	return Problem{full, fmt.Sprintf("If no space can be made, move the data folder to a larger disk, on the member's machine: "+
 		"%s && mv DATA-DIR NEW-DIR. Then change data-dir in its configuration, and start it: %s", stopMember, startMember)}
 }
 
-// Quarantined describes a state that was restored or recovered.
+// Quarantined describes a restored or recovered cluster that awaits the operator's confirmation.
 func Quarantined(cluster uint64) Problem {
 	return Problem{
 		"the state was restored or recovered, and nobody has confirmed it, so no replica is dropped",
@@ -244,7 +247,8 @@ func Quarantined(cluster uint64) Problem {
 	}
 }
 
-// TablesOrphaned describes tables from after a backup that could not be adopted.
+// TablesOrphaned describes n tables that were created after the backup, and that the restore could
+// not rebuild from the datanodes.
 func TablesOrphaned(cluster, n uint64) Problem {
 	return Problem{
 		fmt.Sprintf("datanodes keep the replicas of %s that the restored state lacks", plural(n, "table")),
@@ -252,8 +256,8 @@ func TablesOrphaned(cluster, n uint64) Problem {
 	}
 }
 
-// TablesRenamed describes tables that were adopted under new names after a restore, because their
-// old names were in use.
+// TablesRenamed describes tables that a restore recovered under new names, because their original
+// names were taken.
 func TablesRenamed(names []string) Problem {
 	return Problem{
 		fmt.Sprintf("%s came back under another name after the restore, such as %s", plural(uint64(len(names)), "table"), names[0]),
@@ -261,13 +265,13 @@ func TablesRenamed(names []string) Problem {
 	}
 }
 
-// FailoverPaused describes a pause of failover. The reason says how to end it.
+// FailoverPaused describes paused region failover. reason already explains how to resume it.
 func FailoverPaused(reason string) Problem {
 	return Problem{fix: "regions of failed datanodes are not given to other datanodes: " + reason}
 }
 
-// LeaseWait describes regions that wait for the last lease of a datanode. wait names the datanode
-// and the time.
+// LeaseWait describes regions that can't fail over until a datanode's lease expires. Its argument
+// is a message with the datanode and the time.
 func LeaseWait(wait string) Problem {
 	return Problem{wait, "Start that datanode again, and it serves them at once. Otherwise wait: " + awaitLease}
 }
@@ -277,8 +281,8 @@ func GroupUnhealthy(description string) Problem {
 	return Problem{description, "Start its nodes, and look at their logs. Who writes, and who is in sync: metactl group list. Then wait for them: " + awaitCatchUp}
 }
 
-// BackupOld describes scheduled backups that fail. last is the time of the last good one, or zero
-// if none is known.
+// BackupOld describes overdue scheduled backups. last is the time of the last successful backup, or
+// zero if there is none.
 func BackupOld(store string, last time.Time) Problem {
 	description := "no good backup is known in " + store
 	if !last.IsZero() {
@@ -307,8 +311,8 @@ func CertificateEnds(member string, ports []string, end time.Time) Problem {
 	}
 }
 
-// CAEnds describes a trusted CA that expires soon. The text names no member, so it is the same from
-// all of them.
+// CAEnds describes a trusted CA that expires soon. The message omits the member id, so that all
+// members produce identical text.
 func CAEnds(ports []string, end time.Time) Problem {
 	return Problem{
 		fmt.Sprintf("the CA for the %s of the members ends at %s", listOfPorts(ports), formatTime(end)),

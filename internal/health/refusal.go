@@ -2,14 +2,13 @@ package health
 
 import "cmp"
 
-// Refusal is why an endpoint that responds gives the caller no status.
+// Refusal classifies why a reachable endpoint rejected a status request.
 type Refusal int
 
 const (
-	// NeedsCertificate means that the member accepts no connection without another certificate of
-	// the caller.
+	// NeedsCertificate means that the client certificate is missing or was rejected.
 	NeedsCertificate Refusal = iota
-	// NeedsToken means that the member doesn't know the caller, or that the caller lacks a role.
+	// NeedsToken means that the caller is unauthenticated, or lacks the required role.
 	NeedsToken
 	// NeedsCA means that the member uses TLS, and the caller doesn't have its CA.
 	NeedsCA
@@ -19,7 +18,7 @@ const (
 	CallerExpired
 	// MemberExpired means that the certificate of the member has expired.
 	MemberExpired
-	// OtherHosts means that the certificate of the member lacks the host of the endpoint.
+	// OtherHosts means that the member's certificate is not valid for the dialled host.
 	OtherHosts
 	// MemberLacksAuth means that the member runs without --auth, which the cluster requires.
 	MemberLacksAuth
@@ -27,8 +26,8 @@ const (
 	NotAMember
 )
 
-// CallerRefused describes an endpoint that is reachable, but refuses this caller. id is the member
-// at the endpoint, or empty if it is unknown. failure says why, and what the caller lacks.
+// CallerRefused describes a reachable endpoint that rejects this caller. id is the member at the
+// endpoint, or "" if unknown. failure is the error message.
 func CallerRefused(id, failure string, why Refusal) Problem {
 	renew := "metactl cert create-member " + cmp.Or(id, "ID") + " --renew"
 	fix := ""

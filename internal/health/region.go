@@ -7,7 +7,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// RegionsLost describes regions of which no datanode reports all rows.
+// RegionsLost describes n regions that have no complete replica on any datanode.
 func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK { // a full disk still has the rows
 		p := RegionsUnserved(n, r)
@@ -21,7 +21,7 @@ func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	return Problem{fmt.Sprintf("%s %s lost, because no datanode has all rows", plural(n, "region"), isOrAre(n)), fix}
 }
 
-// RegionsUnserved describes regions that can't be written until something is done for them.
+// RegionsUnserved describes n regions that can't accept writes and can't fail over.
 func RegionsUnserved(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	fix := remedy(r, n)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK {
@@ -36,9 +36,9 @@ func keepDiskAdvice(r *metasrvpb.RegionRemedy, regions uint64) string {
 		r.GetNodeId(), awaitRegions), r, regions)
 }
 
-// RegionsUnderReplicated describes regions with too few replicas that could take over. needed is
-// true if an unserved or lost region may wait for the remedy's node. That node must keep its disk,
-// and its drain would be refused or never end.
+// RegionsUnderReplicated describes n regions with too few in-sync replicas. needed is true if an
+// unavailable region may depend on the node in r. In that case the advice never suggests replacing
+// the node's disk, or a drain, which could not finish.
 func RegionsUnderReplicated(n uint64, r *metasrvpb.RegionRemedy, needed bool) Problem {
 	fix := remedy(r, n)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK && needed {
@@ -50,7 +50,8 @@ func RegionsUnderReplicated(n uint64, r *metasrvpb.RegionRemedy, needed bool) Pr
 	return Problem{fmt.Sprintf("%s %s short of complete replicas", plural(n, "region"), isOrAre(n)), fix}
 }
 
-// regionProblems returns the problems of regions.
+// regionProblems returns the problems for the lost, unwritable and under-replicated regions counted
+// in s.
 func regionProblems(s *metasrvpb.StatsResponse) (problems []Problem) {
 	lost, unserved, short := s.GetLostRegions(), s.GetUnservedRegions()-s.GetLostRegions(), s.GetShortRegions()
 	if lost > 0 {
@@ -67,18 +68,20 @@ func regionProblems(s *metasrvpb.StatsResponse) (problems []Problem) {
 	return problems
 }
 
-// mayNeed reports whether any of the regions may be waiting for a node. The remedy r names only one
-// node, so the regions that r doesn't help may be waiting for any node.
+// mayNeed reports whether any of the given number of regions may depend on node. It is
+// conservative: if r doesn't cover all the regions, the rest may depend on any node.
 func mayNeed(node, regions uint64, r *metasrvpb.RegionRemedy) bool {
 	return regions > 0 && (r.GetNodeId() == node || r.GetRegions() < regions)
 }
 
-// remedy returns the advice for a number of regions. r is the step that fixes most of them.
+// remedy returns the operator advice for the given number of regions. r is the action that fixes
+// the most regions.
 func remedy(r *metasrvpb.RegionRemedy, regions uint64) string {
 	return withOthers(stepText(r), r, regions)
 }
 
-// withOthers adds to the text of a step how to find the regions that the step doesn't help.
+// withOthers appends to text a hint for listing the remaining regions, if r fixes only some of
+// them.
 func withOthers(text string, r *metasrvpb.RegionRemedy, regions uint64) string {
 	const list = "metactl region list --problem"
 	switch {
@@ -90,10 +93,11 @@ func withOthers(text string, r *metasrvpb.RegionRemedy, regions uint64) string {
 	return text
 }
 
-// awaitRegions is appended to steps on datanodes, for which metactl has no command.
+// awaitRegions ends advice that requires manual work on a datanode, for which metactl has no
+// command.
 const awaitRegions = "Then wait for the regions: " + awaitCatchUp
 
-// stepText returns a step as advice for operators, or "" if it is not known.
+// stepText formats r's action as operator advice. It returns "" for an unknown action.
 func stepText(r *metasrvpb.RegionRemedy) string {
 	node, region := r.GetNodeId(), metasrv.RegionID(r.GetRegionId())
 	switch r.GetStep() {

@@ -10,7 +10,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// The kinds of the problems that members report in their status. They are also labels of metrics.
+// Problem kinds that members report in their status. They are also metric label values.
 const (
 	KindLostEntries    = "lost_entries"
 	KindCopiedMember   = "copied_member"
@@ -29,13 +29,12 @@ const (
 	KindAuthMissing    = "auth_missing"
 )
 
-// Of converts the problem to the message in a member's status. member is empty for a problem of the
-// cluster.
+// Of converts p to its protobuf form. member is empty for a cluster-wide problem.
 func (p Problem) Of(kind, member string) *metasrvpb.Problem {
 	return &metasrvpb.Problem{Kind: kind, Member: member, Text: p.String()}
 }
 
-// Reported returns the problems that the metasrv leader and the members report, each one once.
+// Reported returns the problems in the status responses of all members, without duplicates.
 func (c *Cluster) Reported() (problems []*metasrvpb.Problem) {
 	all := slices.Clone(c.Leader.GetProblems())
 	for _, m := range c.Members {
@@ -49,20 +48,21 @@ func (c *Cluster) Reported() (problems []*metasrvpb.Problem) {
 	return problems
 }
 
-// KeepsEntries reports whether the problems say that a member refuses the metasrv leader, to keep
-// committed entries. Such a member looks silent, but the usual advice would destroy the entries.
+// KeepsEntries reports whether member rejects the leader to protect committed entries that the
+// leader lacks. Such a member looks unresponsive, but the usual advice to replace it would lose
+// those entries.
 func KeepsEntries(problems []*metasrvpb.Problem, member string) bool {
 	return hasProblem(problems, KindLostEntries, member)
 }
 
-// Explains reports whether the problems say why a member seems to be silent, or knows no leader.
-// The usual advice would be wrong then.
+// Explains reports whether problems already contains the cause of member being unresponsive or
+// leaderless. If so, callers omit the generic advice, which would be wrong.
 func Explains(problems []*metasrvpb.Problem, member string) bool {
 	return KeepsEntries(problems, member) || hasProblem(problems, KindWrongAddress, member) || hasProblem(problems, KindSlowDisk, member) ||
 		hasProblem(problems, KindPeerTLS, member)
 }
 
-// IsAuthMissing reports whether the problems say that a member lacks a required --auth.
+// IsAuthMissing reports whether problems shows that member runs without the required --auth.
 func IsAuthMissing(problems []*metasrvpb.Problem, member string) bool {
 	return hasProblem(problems, KindAuthMissing, member)
 }
@@ -78,17 +78,17 @@ func EntriesLost(id string, conflict error) Problem {
 		"To give up the writes of %s, replace it: metactl member remove %s", id, id, id)}
 }
 
-// MemberCopied describes two processes that run on copies of one data folder. how says where they
-// run.
-func MemberCopied(id, how string) Problem {
+// MemberCopied describes two processes that run as one member, on copies of one data folder.
+// location describes where they run.
+func MemberCopied(id, location string) Problem {
 	return Problem{
-		fmt.Sprintf("member %s runs %s. The two processes have copies of one data folder, and accept different writes", id, how),
+		fmt.Sprintf("member %s runs %s. The two processes have copies of one data folder, and accept different writes", id, location),
 		"Save the state of each: metactl snapshot save FILE --endpoints HOST:PORT. Then stop the one that the nodes should not use, on its machine: " + disableMember,
 	}
 }
 
-// NodesMissMember describes a member whose client port some nodes don't reach, although they reach
-// other members.
+// NodesMissMember describes a member whose client port is unreachable from the given nodes,
+// although other members are reachable.
 func NodesMissMember(id, addr string, nodes []uint64) Problem {
 	return Problem{
 		fmt.Sprintf("%s, such as node %d, could reach other members, but not member %s at %s", plural(uint64(len(nodes)), "node"), nodes[0], id, addr),
@@ -106,8 +106,8 @@ func ClientsMissMember(id, addr string) Problem {
 	}
 }
 
-// ClientPortHangs describes a member that takes part in raft, but doesn't respond to the caller.
-// failure says how.
+// ClientPortHangs describes a member that is active in raft, but whose client port times out.
+// failure is the error message.
 func ClientPortHangs(id, failure string, leads bool) Problem {
 	fix := "Look at the firewalls and proxies before that address. Then check it: " + awaitElection
 	if leads {
@@ -116,8 +116,8 @@ func ClientPortHangs(id, failure string, leads bool) Problem {
 	return Problem{fmt.Sprintf("%s, although the other members hear member %s", failure, id), fix}
 }
 
-// OtherAtAddress describes an address of a member, at which another member responds. cluster is the
-// id of the other member's cluster, or 0 if it is the same cluster.
+// OtherAtAddress describes a wrong address: addr belongs to member id, but a different member
+// answers there. cluster is the responder's cluster id, or 0 for the same cluster.
 func OtherAtAddress(id, addr, other string, cluster uint64) Problem {
 	if cluster != 0 {
 		other += fmt.Sprintf(" of another cluster (%d)", cluster)
@@ -152,7 +152,7 @@ func DiskSlow(id string, write time.Duration) Problem {
 	}
 }
 
-// MembersOnLoopback describes members that all tell clients the same loopback address.
+// MembersOnLoopback describes members that all advertise the same loopback address to clients.
 func MembersOnLoopback(ids []string, addr string) Problem {
 	return Problem{
 		fmt.Sprintf("the members %s all tell clients the address %s, so clients can't follow redirects to them", strings.Join(ids, ", "), addr),
@@ -160,8 +160,8 @@ func MembersOnLoopback(ids []string, addr string) Problem {
 	}
 }
 
-// MembersMissing describes voters that a cluster lacks since an event, which is a restore or a
-// recovery. lost has their former ids.
+// MembersMissing describes voters that have not been replaced since a restore or recovery. event is
+// the kind of that operation, and lost lists the former voters' ids.
 func MembersMissing(missing int, lost []string, event string) Problem {
 	n := uint64(missing)
 	return Problem{
@@ -171,7 +171,7 @@ func MembersMissing(missing int, lost []string, event string) Problem {
 	}
 }
 
-// PromotionDue describes a non-voter that the metasrv leader is to promote.
+// PromotionDue describes a non-voter that will be promoted automatically once it has caught up.
 func PromotionDue(id string) Problem {
 	return Problem{
 		fmt.Sprintf("member %s doesn't vote yet, and is promoted as soon as it has caught up", id),
@@ -187,9 +187,9 @@ func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
 	}
 }
 
-// OtherAtNodeAddress describes a datanode at whose address another node responds. caller is the
-// node that noticed it, and refusal is the error that it got. more counts further datanodes with
-// this problem.
+// OtherAtNodeAddress describes a datanode whose address is answered by a different node. caller is
+// the node that detected this, and refusal is the error it received. more is the number of other
+// affected datanodes.
 func OtherAtNodeAddress(node metasrv.NodeID, addr string, down bool, caller metasrv.NodeID, refusal string, more int) Problem {
 	text := fmt.Sprintf("another node responds at %s, the address of datanode %d. So requests for that datanode fail. Node %d was told: %s", addr, node, caller, refusal)
 	if more > 0 {
@@ -202,8 +202,8 @@ func OtherAtNodeAddress(node metasrv.NodeID, addr string, down bool, caller meta
 		"Otherwise restart node %d with the address at which other nodes reach it. Then wait: %s", node, awaitElection)}
 }
 
-// RegionsInOneZone describes regions that would be lost with one zone. region is one of them. It
-// has a replica on the node from, and the node to is in another zone.
+// RegionsInOneZone describes n regions whose replicas are all in one zone. region is an example.
+// The two node ids are the source and the target of a suggested migration.
 func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to metasrv.NodeID, c Correction) Problem {
 	return Problem{
 		fmt.Sprintf("all replicas of %s are in one zone, although there are datanodes in others. For example, region %s is only in zone %s", plural(n, "region"), region, zone),
@@ -211,8 +211,8 @@ func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to m
 	}
 }
 
-// ReportsImplausible describes a node that keeps sending wrong stats. example is one of the stats.
-// more counts further nodes with this problem.
+// ReportsImplausible describes a node that keeps reporting implausible stats, such as example. more
+// is the number of other affected nodes.
 func ReportsImplausible(node metasrv.NodeID, example string, more int) Problem {
 	text := fmt.Sprintf("node %d keeps reporting implausible stats, such as %s", node, example)
 	if more > 0 {
@@ -222,8 +222,8 @@ func ReportsImplausible(node metasrv.NodeID, example string, more int) Problem {
 		"If they can't be corrected, move its replicas away: metactl node drain %d", node, node)}
 }
 
-// DropsWait describes dropped tables whose replicas are on datanodes that are down. node is one of
-// these datanodes.
+// DropsWait describes dropped tables whose cleanup is blocked by datanodes that are down, such as
+// node.
 func DropsWait(tables uint64, node metasrv.NodeID) Problem {
 	return Problem{
 		fmt.Sprintf("the removal of %s waits for datanodes that are down, such as node %d", plural(tables, "dropped table"), node),

@@ -7,8 +7,7 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// SchedulerPaused describes a pause of the scheduler. end is zero if the pause lasts until it is
-// ended.
+// SchedulerPaused describes a paused scheduler. end is zero for an indefinite pause.
 func SchedulerPaused(end time.Time, reason string) Problem {
 	text := "the scheduler is paused"
 	if !end.IsZero() {
@@ -20,7 +19,8 @@ func SchedulerPaused(end time.Time, reason string) Problem {
 	return Problem{text, "Failover and repairs go on. To end the pause: metactl scheduler resume"}
 }
 
-// PolicySetBack describes a policy that metasrv has switched from the mode auto to advise.
+// PolicySetBack describes a scheduler policy that metasrv has downgraded from mode "auto" to
+// "advise".
 func PolicySetBack(policy, reason string) Problem {
 	return Problem{
 		fmt.Sprintf("metasrv has set the policy %s back to advise: %s", policy, reason),
@@ -29,8 +29,7 @@ func PolicySetBack(policy, reason string) Problem {
 	}
 }
 
-// NodesFlap describes a datanode that has recently failed and recovered several times. more counts
-// further such datanodes.
+// NodesFlap describes a flapping datanode. more is the number of other flapping datanodes.
 func NodesFlap(node metasrv.NodeID, more int) Problem {
 	text := fmt.Sprintf("node %d has come back several times in a row, so no policy moves its regions or gives it region leaders", node)
 	if more > 0 {

@@ -9,7 +9,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// LacksAuth is the error text of a member that lacks a required --auth. metactl matches it.
+// LacksAuth is the error text of a member that runs without the required --auth. metactl recognizes
+// the error by this text.
 const LacksAuth = "serves no client, because it runs without --auth and the cluster requires authentication"
 
 // AuthMissing describes a member that serves no client, because it lacks --auth.
@@ -54,17 +55,19 @@ func TLSPreventsElection() Problem {
 	}
 }
 
-// hasTLSProblem reports whether the problems say that TLS between members fails.
+// hasTLSProblem reports whether problems includes a peer TLS failure.
 func hasTLSProblem(problems []*metasrvpb.Problem) bool {
 	return slices.ContainsFunc(problems, func(p *metasrvpb.Problem) bool { return p.GetKind() == KindPeerTLS })
 }
 
-// OnlyTLSFails reports whether a member has problems with TLS, and waits for no member to start.
+// OnlyTLSFails reports whether s shows a peer TLS failure, and the member is not also waiting for
+// an unresponsive peer.
 func OnlyTLSFails(s *metasrvpb.StatusResponse) bool {
 	return hasTLSProblem(s.GetProblems()) && !strings.Contains(s.GetWaitsFor(), "does not answer")
 }
 
-// NodesMayBeRefused describes connections that fail because of certificates while nodes are silent.
+// NodesMayBeRefused describes TLS handshake failures on a member, which may explain why some nodes
+// send no heartbeats.
 func NodesMayBeRefused(member, refusal string) Problem {
 	return Problem{
 		fmt.Sprintf("nodes are silent, and TLS connections to member %s fail, such as one %s", member, refusal),
@@ -90,7 +93,7 @@ func firstNames(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// The kinds of the credentials of callers. They are also labels of metrics.
+// Kinds of client credentials. They are also metric label values.
 const (
 	CredentialToken       = "token"
 	CredentialCertificate = "certificate"
@@ -103,19 +106,19 @@ func CredentialKinds() []string {
 	return []string{CredentialCA, CredentialCertificate, CredentialToken}
 }
 
-// Expiry describes the credential of a kind that expires first.
+// Expiry describes the earliest-expiring client credential of one kind.
 type Expiry struct {
 	Kind, Name string
 	At         time.Time
-	// Role, Node and TTL describe a token.
+	// TTL, Role and Node are set only for tokens.
 	TTL  time.Duration
 	Role string
 	Node uint64
-	// Others has the names of further credentials of the kind that expire soon.
+	// Others lists the names of other credentials of this kind that expire soon.
 	Others []string
 }
 
-// CredentialExpires describes credentials of callers that expire soon, or have expired.
+// CredentialExpires describes client credentials that expire soon or have expired.
 func CredentialExpires(e Expiry, now time.Time) Problem {
 	when, expired := " expires at "+formatTime(e.At), e.At.Before(now)
 	if expired {

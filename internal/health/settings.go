@@ -48,10 +48,10 @@ func Settings() []Setting {
 	}
 }
 
-// MemberSettings has the security settings of members, by their ids.
+// MemberSettings maps member ids to their security settings.
 type MemberSettings map[string]*metasrvpb.SecuritySettings
 
-// byValue returns the sorted ids of the members with each value of a setting.
+// byValue groups the member ids by their value for setting s. Each group is sorted.
 func (all MemberSettings) byValue(s Setting) map[string][]string {
 	ids := map[string][]string{}
 	for _, id := range slices.Sorted(maps.Keys(all)) {
@@ -65,7 +65,8 @@ func (all MemberSettings) Differences() []Setting {
 	return slices.DeleteFunc(Settings(), func(s Setting) bool { return len(all.byValue(s)) < 2 })
 }
 
-// Notices returns the notices about differences, and about raft ports that admit other workloads.
+// Notices warns about settings that differ between members, and about raft ports that accept any
+// certificate of their CA.
 func (all MemberSettings) Notices() (notices []string) {
 	if len(all.Differences()) > 0 {
 		notices = append(notices, SettingsDiffer(all).String())
@@ -95,8 +96,8 @@ func SettingsDiffer(all MemberSettings) Problem {
 	return Problem{"the security settings of the members differ: " + strings.Join(differences, "; "), fix}
 }
 
-// AnyCertificateIsMember describes members that can't tell other members from the other owners of a
-// certificate of their CA.
+// AnyCertificateIsMember describes members whose raft port accepts any certificate signed by their
+// CA as a peer.
 func AnyCertificateIsMember(ids []string) Problem {
 	return Problem{
 		fmt.Sprintf("the raft port of %s accepts any certificate of its CA as a member, so other workloads of that CA can read and change everything", strings.Join(ids, ", ")),

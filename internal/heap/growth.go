@@ -2,22 +2,21 @@ package heap
 
 import "runtime/debug"
 
-// By default, Go collects garbage when the heap has doubled. With a small state, that happens
-// several times a second under load, and takes a tenth of the CPU time. So a small heap is
-// collected when it reaches collectAt bytes or has grown by maxGrowth percent, whichever comes
-// first.
+// GOGC tuning. With Go's default of 100, a small heap is collected several times a second under
+// load, which costs 10% of the CPU. So a small heap may grow to collectAt bytes, but by at most
+// maxGrowth percent.
 //
-// A large heap may grow by minGrowth percent. That is less than Go's 100. Otherwise the garbage
-// after a burst of writes would be as large as the state.
+// A large heap uses minGrowth, which is below the default. Otherwise the garbage from a write burst
+// could grow as large as the state itself.
 const (
 	collectAt = 320 << 20
 	minGrowth = 75
 	maxGrowth = 400
-	// growthStep is the smallest change of the growth that is applied, in percent.
+	// growthStep is the hysteresis for GOGC: smaller changes are not applied.
 	growthStep = 10
 )
 
-// growthOf returns by how many percent a heap with this number of live bytes may grow.
+// growthOf returns the GOGC value for the given live heap size in bytes.
 func growthOf(live uint64) int {
 	if live == 0 || live >= collectAt {
 		return minGrowth
@@ -25,8 +24,7 @@ func growthOf(live uint64) int {
 	return int(min(max((collectAt-live)*100/live, minGrowth), maxGrowth))
 }
 
-// setGCPercent sets how far a heap with this number of live bytes may grow before garbage is
-// collected.
+// setGCPercent adjusts GOGC to the given live heap size in bytes.
 func (h *Heap) setGCPercent(live uint64) {
 	if next := growthOf(live); next < h.growth-growthStep || next > h.growth+growthStep {
 		h.growth = next

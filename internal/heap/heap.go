@@ -1,8 +1,8 @@
-// Package heap tunes Go's heap for a process with hundreds of megabytes of state, which changes in
-// bursts. It sets how far the heap grows before garbage is collected, and the size of its pages.
+// Package heap tunes the Go runtime for a process with hundreds of megabytes of state and bursty
+// writes. It adjusts GOGC and the memory limit, and requests transparent huge pages.
 //
-// After a burst, the heap keeps its memory, except for what Go's runtime returns by itself. If all
-// free memory is returned, the next burst reaches only three quarters of the writes a second.
+// It doesn't force free memory back to the OS after a burst, because that would cut the write
+// throughput of the next burst by a quarter.
 package heap
 
 import (
@@ -14,21 +14,22 @@ import (
 	"time"
 )
 
-// period is the interval at which the heap is checked.
+// period is the interval between heap tuning passes.
 const period = time.Second
 
-// Heap tunes Go's heap. A process has only one.
+// Heap adjusts the garbage collector and the huge pages of the Go heap. Create only one per
+// process.
 type Heap struct {
 	pages pages
-	// growth is by how many percent the heap may grow before garbage is collected.
+	// growth is the current GOGC value.
 	growth int
 	// limit is the initial memory limit in bytes, or 0. currentLimit is the limit after
 	// adjustLimit.
 	limit, currentLimit int64
 }
 
-// Prepare sets the memory limit of the process for Go's heap. It also requests huge pages for the
-// memory that is allocated from now on, if the system has them.
+// Prepare derives Go's memory limit from the cgroup limit, and returns a Heap. It also requests
+// huge pages for future allocations, if the system supports them.
 func Prepare(logger *slog.Logger) *Heap {
 	found := setMemoryLimit(logger)
 	h := &Heap{growth: minGrowth, limit: found, currentLimit: found}
@@ -36,8 +37,8 @@ func Prepare(logger *slog.Logger) *Heap {
 	return h
 }
 
-// Tune tunes the heap until ctx ends. If the operator has set GOGC, Tune doesn't change when
-// garbage is collected.
+// Tune periodically adjusts the heap settings until ctx is done. It leaves GOGC alone if the
+// environment sets it.
 func (h *Heap) Tune(ctx context.Context) {
 	paced := os.Getenv("GOGC") == ""
 	if paced {
@@ -62,8 +63,8 @@ func (h *Heap) Tune(ctx context.Context) {
 	}
 }
 
-// sizes returns how many bytes were live at the last collection, and how many the heap holds.
-// counted is the memory in bytes that Go compares with its memory limit.
+// sizes returns three byte counts: the live heap after the last GC, the memory that the heap
+// retains, and the memory that counts toward Go's limit.
 func sizes() (live, held, counted uint64) {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"},

@@ -10,10 +10,10 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// setMemoryLimit sets Go's memory limit to nine tenths of the cgroup's limit, unless the operator
-// has set GOMEMLIMIT. Near its limit, Go collects garbage more often. Without the limit, the heap
-// would grow until the kernel kills the process. The last tenth is for memory that Go doesn't
-// count, such as mapped files. limit returns the limit in bytes, or 0 if it has set none.
+// setMemoryLimit sets Go's memory limit to 90% of the cgroup limit, unless GOMEMLIMIT is set. The
+// limit makes Go collect garbage before the kernel would kill the process. The other 10% is for
+// memory that Go doesn't track, such as mapped files. It returns the limit in bytes, or 0 if it set
+// none.
 func setMemoryLimit(logger *slog.Logger) int64 {
 	if os.Getenv("GOMEMLIMIT") != "" {
 		return 0
@@ -29,7 +29,7 @@ func setMemoryLimit(logger *slog.Logger) int64 {
 	return 0
 }
 
-// limitStep is the smallest change of Go's memory limit that is applied, in bytes.
+// limitStep is the hysteresis for Go's memory limit, in bytes: smaller changes are not applied.
 const limitStep = 4 << 20
 
 // adjustLimit lowers Go's memory limit by the resident memory that Go doesn't count. Partly used
@@ -47,7 +47,7 @@ func (h *Heap) adjustLimit(counted uint64) {
 	}
 }
 
-// anonymousBytes returns the resident memory that files don't back, or 0 if it is unknown. See
+// anonymousBytes returns the anonymous resident memory of the process, or 0 if it is unknown. See
 // proc_pid_statm(5).
 func anonymousBytes() int64 {
 	text, err := os.ReadFile("/proc/self/statm")

@@ -23,24 +23,24 @@ import (
 // using it. Later allocations come from these addresses.
 const (
 	hugePage = 2 << 20
-	// extendBytes is the number of bytes for which huge pages are requested at once. They use
-	// addresses, but no memory.
+	// extendBytes is the size of each address range that is marked for huge pages. A range uses no
+	// physical memory until it is touched.
 	extendBytes = 1 << 30
 )
 
-// pages has the parts of the heap for which huge pages were requested. The runtime never releases
-// addresses, so these parts stay in the heap.
+// pages tracks the heap address ranges marked with MADV_HUGEPAGE. The Go runtime never unmaps heap
+// addresses, so the ranges stay valid.
 type pages struct {
 	parts []addressRange
-	// covered is the total size of the parts.
+	// covered is the total size of the marked ranges, in bytes.
 	covered uint64
 }
 
 type addressRange struct{ from, size uintptr }
 
-// extend requests huge pages for the next growth of a heap that holds this number of bytes. Memory
-// in other pages stays where it is. extend does nothing if the operator has switched off huge pages
-// (GODEBUG=disablethp=1), or has limited the address space of the process.
+// extend marks more address space for huge pages, given the current heap size in bytes. Existing
+// allocations are unaffected. It does nothing with GODEBUG=disablethp=1, or if the address space
+// limit is too low.
 func (p *pages) extend(held uint64) {
 	size := extendBytes
 	for p.covered+uint64(size) < held+held/2 {
@@ -49,7 +49,7 @@ func (p *pages) extend(held uint64) {
 	if strings.Contains(os.Getenv("GODEBUG"), "disablethp=1") || !addressable(size+extendBytes) {
 		return
 	}
-	// The block is freed before it could affect the memory limit or the garbage collector.
+	// Suspend the memory limit and the GC, so that the large temporary block triggers neither.
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	var block strings.Builder // the only type whose memory isn't cleared, and so stays unused
@@ -65,14 +65,15 @@ func (p *pages) extend(held uint64) {
 	debug.FreeOSMemory()
 }
 
-// addressable reports whether the process can map n more bytes. Go ends a process that can't.
+// addressable reports whether the process can map n more bytes. The check is needed because a
+// failed Go allocation is fatal.
 func addressable(n int) bool {
 	probe, err := unix.Mmap(-1, 0, n, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	return err == nil && unix.Munmap(probe) == nil
 }
 
-// needsExtension reports whether a heap that holds this number of bytes will soon exceed the parts
-// with huge pages.
+// needsExtension reports whether the given heap size exceeds three quarters of the ranges marked
+// for huge pages.
 func (p *pages) needsExtension(held uint64) bool {
 	return p.covered > 0 && held > p.covered-p.covered/4
 }

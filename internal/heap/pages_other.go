@@ -2,8 +2,8 @@
 
 package heap
 
-// pages does nothing on other systems. It also does nothing under the race detector, which needs
-// memory for each allocated address, used or not.
+// pages is a no-op outside Linux. It is also a no-op under the race detector, which needs shadow
+// memory even for untouched allocations.
 type pages struct{}
 
 func (*pages) extend(uint64)              {}

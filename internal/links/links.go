@@ -1,8 +1,8 @@
-// Package links provides TCP proxies between processes on one machine. With them, tests can delay
-// or break the messages from one process to another. The package looks up in /proc which process
-// has dialled, so it works only on Linux.
+// Package links provides fault-injecting TCP proxies between local processes. Tests use them to
+// delay traffic or reset connections between two processes. A proxy identifies the dialling process
+// through /proc, so the package works only on Linux.
 //
-// It knows nothing about the processes and their messages.
+// The proxies don't interpret the traffic.
 package links
 
 import (
@@ -11,12 +11,12 @@ import (
 	"time"
 )
 
-// Links has the proxies of a test. Processes have names that the test chooses. Close ends all
-// proxies.
+// Links manages the TCP proxies of one test. It identifies processes by names that the test
+// chooses.
 type Links struct {
-	// pids has the process ids by name.
+	// pids maps process names to process ids.
 	pids sync.Map
-	// targets has a target for the address of each proxy.
+	// targets maps each proxy's listen address to its target.
 	targets sync.Map
 
 	mu      sync.Mutex
@@ -27,7 +27,7 @@ type Links struct {
 	ports   []net.Listener
 }
 
-// link is one direction between two processes.
+// link is one direction of the traffic between two processes.
 type link struct{ from, to string }
 
 // target is the process to which a proxy connects, and its address.
@@ -36,8 +36,8 @@ type target struct{ name, addr string }
 // New returns Links without proxies.
 func New() *Links { return &Links{held: map[link]chan struct{}{}, conns: map[net.Conn]link{}} }
 
-// Listen starts a proxy for an address of a process, and returns the address of the proxy. The
-// process may start to listen later.
+// Listen starts a proxy that forwards to the named process at addr, and returns the proxy's
+// address. The process need not be listening yet.
 func (l *Links) Listen(name, addr string) (via string, err error) {
 	port, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -51,12 +51,12 @@ func (l *Links) Listen(name, addr string) (via string, err error) {
 	return port.Addr().String(), nil
 }
 
-// Route makes the proxy at via lead to another process, like a changed DNS record: connections that
-// exist stay as they are. With an empty addr, the proxy closes new connections.
+// Route points an existing proxy at a different process. As with a DNS change, open connections are
+// unaffected. With an empty addr, the proxy closes new connections.
 func (l *Links) Route(via, name, addr string) { l.targets.Store(via, target{name, addr}) }
 
-// Started sets the process id for a name. The proxies refuse connections from processes without a
-// name.
+// Started registers the pid of the named process. The proxies reject connections from unregistered
+// processes.
 func (l *Links) Started(name string, pid int) { l.pids.Store(name, pid) }
 
 // Close breaks all connections, and waits for the goroutines of the proxies.
@@ -87,7 +87,7 @@ func (l *Links) Hold(from, to string) {
 	}
 }
 
-// Release sends what was delayed, and ends the delay.
+// Release undoes Hold, and delivers the delayed data.
 func (l *Links) Release(from, to string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,7 +98,7 @@ func (l *Links) Release(from, to string) {
 	}
 }
 
-// Reset breaks the connections of a process. Delayed data is lost.
+// Reset closes all connections to and from the named process. Delayed data is lost.
 func (l *Links) Reset(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -124,7 +124,7 @@ func (l *Links) accept(port net.Listener) {
 	}
 }
 
-// serve connects an accepted connection to the process.
+// serve proxies conn to the process at addr.
 func (l *Links) serve(conn net.Conn, to, addr string) {
 	defer conn.Close()
 	from := ""
@@ -152,7 +152,7 @@ func (l *Links) serve(conn net.Conn, to, addr string) {
 	both.Wait()
 }
 
-// copy forwards data, and stops while the link is held.
+// copy forwards data in one direction, pausing while Hold is in effect for that direction.
 func (l *Links) copy(to, from net.Conn, way link) {
 	defer func() { _, _ = to.Close(), from.Close() }()
 	buffer := make([]byte, 64<<10)
@@ -170,7 +170,7 @@ func (l *Links) copy(to, from net.Conn, way link) {
 	}
 }
 
-// awaitRelease waits until a link is not held.
+// awaitRelease blocks while Hold is in effect for the given direction.
 func (l *Links) awaitRelease(way link) {
 	for {
 		l.mu.Lock()

@@ -9,9 +9,8 @@ import (
 	"strings"
 )
 
-// owner returns the name of the process that has dialled an accepted connection. All processes
-// dial from 127.0.0.1, so the address alone doesn't identify the process. The name is empty if no
-// process with a name has the socket.
+// owner returns the name of the registered process that dialled conn, or "". It looks up the socket
+// in /proc, because all processes dial from 127.0.0.1.
 func (l *Links) owner(conn net.Conn) string {
 	inode := socketOf(conn.RemoteAddr(), conn.LocalAddr())
 	if inode == "" {
@@ -31,8 +30,8 @@ func (l *Links) owner(conn net.Conn) string {
 	return owner
 }
 
-// socketOf returns the inode of the socket with two addresses, from the kernel's list. Sockets with
-// different remote addresses may have the same local address.
+// socketOf looks up a socket's inode in /proc/net/tcp. It matches both addresses, because several
+// sockets can share a local address.
 func socketOf(local, remote net.Addr) string {
 	listed := func(addr net.Addr) string { return fmt.Sprintf("0100007F:%04X", addr.(*net.TCPAddr).Port) }
 	from, to := listed(local), listed(remote)

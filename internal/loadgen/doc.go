@@ -1,7 +1,6 @@
-// Package loadgen runs an operation from many clients at once, and measures it. metactl bench and
-// the comparison in bench/ use it.
+// Package loadgen runs an operation from many concurrent clients, and measures throughput and
+// latency. metactl bench and the etcd comparison in bench/ use it.
 //
-// It has the clients' loop, histograms and reports. It also keeps the load cheap, because servers
-// run on the same machine: requests are encoded before the run, and responses aren't decoded. It
-// doesn't know what the operations do.
+// It minimizes its own CPU use, because the servers may share the machine: requests are encoded
+// before the run, and responses aren't decoded. Callers define the operations.
 package loadgen

@@ -63,25 +63,25 @@ func (h *Histogram) Mean() time.Duration {
 	return h.sum / time.Duration(h.count)
 }
 
-// Quantile returns a quantile, such as 0.99. The result is at most 1/128 too high.
+// Quantile returns the duration at quantile q, such as 0.99. It overestimates by at most 1/128.
 func (h *Histogram) Quantile(q float64) time.Duration {
 	if h.count == 0 {
 		return 0
 	}
-	// The library rounds the rank to the nearest integer. The nearest-rank method rounds up.
+	// Round the rank up, as the nearest-rank method requires. hdrhistogram would round it to the
+	// nearest integer.
 	rank := math.Ceil(q * float64(h.count))
 	return min(time.Duration(h.buckets.ValueAtPercentile(100*rank/float64(h.count))), h.max)
 }
 
 // Bar is one row of a histogram for display.
 type Bar struct {
-	// UpTo is the longest duration in the row. It is a power of two, in microseconds.
+	// UpTo is the inclusive upper bound of the row. It is a power of two in microseconds.
 	UpTo  time.Duration
 	Count uint64
 }
 
-// Bars returns the counts by powers of two of a microsecond, from the first row with a count to the
-// last.
+// Bars regroups the counts into power-of-two rows, from the first non-empty row to the last.
 func (h *Histogram) Bars() []Bar {
 	if h.count == 0 {
 		return nil

@@ -11,16 +11,16 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// Template is an encoded request with a part of fixed length, such as a key, that differs between
-// calls.
+// Template is an encoded request with a fixed-length placeholder, such as a key, that is replaced
+// for each call.
 type Template struct {
 	encoded []byte
 	len     int
-	// at has the positions of the part.
+	// at lists the byte offsets of the placeholder.
 	at []int
 }
 
-// NewTemplate returns a template from an encoded request that contains part.
+// NewTemplate returns a Template in which each occurrence of part in encoded is a placeholder.
 func NewTemplate(encoded, part []byte) (*Template, error) {
 	t := &Template{encoded: encoded, len: len(part)}
 	for at := 0; ; {
@@ -37,7 +37,8 @@ func NewTemplate(encoded, part []byte) (*Template, error) {
 	return t, nil
 }
 
-// With returns a new request with another part, which must have the same length.
+// With returns a copy of the request with the placeholder replaced by part. It panics if their
+// lengths differ.
 func (t *Template) With(part []byte) []byte {
 	if len(part) != t.len {
 		panic(fmt.Sprintf("%q has another length than %d", part, t.len))
@@ -49,18 +50,18 @@ func (t *Template) With(part []byte) []byte {
 	return b
 }
 
-// Keys returns keys that consist of a prefix and a number. All have the same length.
+// Keys generates fixed-length keys: a prefix followed by a zero-padded number.
 type Keys struct {
 	prefix string
 	digits int
 }
 
-// NewKeys returns the keys for the numbers below count.
+// NewKeys returns a generator with enough digits for count keys.
 func NewKeys(prefix string, count uint64) Keys {
 	return Keys{prefix: prefix, digits: max(8, len(fmt.Sprint(count)))}
 }
 
-// Append appends the key for a number.
+// Append appends key number n to b.
 func (k Keys) Append(b []byte, n uint64) []byte {
 	b = append(b, k.prefix...)
 	end := len(b) + k.digits
@@ -73,8 +74,8 @@ func (k Keys) Append(b []byte, n uint64) []byte {
 	return b
 }
 
-// Response is the response to a Call: its size, and its encoded form if Keep is set. The next Call
-// uses the same memory.
+// Response receives the result of Call: its size and, if Keep is set, its encoded bytes. The next
+// Call overwrites Bytes.
 type Response struct {
 	Keep  bool
 	Size  int
@@ -118,8 +119,8 @@ func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	return nil
 }
 
-// RandomValue returns bytes that can't be compressed. They contain no letters and digits, so no key
-// is found in them.
+// RandomValue returns size random bytes. All are non-ASCII, so that NewTemplate can't mistake part
+// of a value for a key.
 func RandomValue(size int) []byte {
 	value := make([]byte, size)
 	for i := range value {
@@ -128,6 +129,6 @@ func RandomValue(size int) []byte {
 	return value
 }
 
-// DefaultConns returns the number of connections that some clients share. It is low, because a few
-// packets with many requests are cheaper than many packets.
+// DefaultConns returns the default number of connections for the given client count. It is low,
+// because sharing a connection batches requests into fewer packets.
 func DefaultConns(clients int) int { return min(max(clients/32, 1), 8) }

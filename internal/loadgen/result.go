@@ -13,11 +13,11 @@ import (
 	"time"
 )
 
-// Result has the measurements of a run, without its warm-up.
+// Result holds the measurements of a run, excluding the warm-up.
 type Result struct {
-	// Began and Ended are the limits of the measured time.
+	// Began and Ended delimit the measurement period.
 	Began, Ended time.Time
-	// Latency has the durations of successful operations.
+	// Latency is the latency histogram of the successful operations.
 	Latency Histogram
 	// Errors counts failed operations by reason.
 	Errors map[string]uint64
@@ -53,7 +53,7 @@ func (r *Result) PerSecond() float64 {
 	return 0
 }
 
-// Report is a result for people and programs. Latencies are in milliseconds.
+// Report is a summary of a Result, printable as text or JSON. Latencies are in milliseconds.
 type Report struct {
 	Name     string         `json:"name"`
 	Settings map[string]any `json:"settings"`
@@ -63,15 +63,15 @@ type Report struct {
 	Seconds    float64   `json:"seconds"`
 	Operations uint64    `json:"operations"`
 	PerSecond  float64   `json:"per_second"`
-	// Items names the things that one operation handles, such as regions. It is empty if each
-	// operation handles only one thing.
+	// Items is the unit of a batch operation, such as "regions". It is empty for single-item
+	// operations.
 	Items          string  `json:"items,omitempty"`
 	ItemsPerSecond float64 `json:"items_per_second,omitempty"`
 
 	LatencyMS      Latencies         `json:"latency_ms"`
 	LongestPauseMS float64           `json:"longest_pause_ms"`
 	Errors         map[string]uint64 `json:"errors"`
-	// Stats has other measurements.
+	// Stats holds additional benchmark-specific values.
 	Stats []Stat `json:"figures,omitempty"`
 	// LeftBehind lists what the run has created and not removed.
 	LeftBehind []string `json:"left_behind"`
@@ -96,7 +96,7 @@ type Latencies struct {
 	Max  float64 `json:"max"`
 }
 
-// Report returns the report of a run whose operations each handled perOperation items.
+// Report summarizes r. For batch operations, items is the unit and perOperation is the batch size.
 func (r *Result) Report(name string, settings map[string]any, items string, perOperation int) *Report {
 	l := &r.Latency
 	rep := &Report{
@@ -130,7 +130,7 @@ func (r *Report) WriteJSON(w io.Writer) error {
 
 const barWidth = 40
 
-// Text returns the report for people.
+// Text formats the report in human-readable form.
 func (r *Report) Text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %.0f/s", r.Name, r.PerSecond)

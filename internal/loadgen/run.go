@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Op is one operation of one client. n counts the operations of all clients from 0, including the
-// warm-up. An error is counted, and the client continues unless ctx has ended.
+// Op performs one operation. n is its sequence number across all clients, starting at 0 in the
+// warm-up. Errors are counted, and don't stop the client.
 type Op func(ctx context.Context, n uint64) error
 
 // Config sets the load and its duration. Duration or Count is required. The run ends when the first
@@ -19,17 +19,16 @@ type Op func(ctx context.Context, n uint64) error
 type Config struct {
 	// Clients is the number of operations that run at the same time, at least 1.
 	Clients int
-	// Duration is the length of the measured time.
+	// Duration is the length of the measurement, excluding the warm-up.
 	Duration time.Duration
 	// Count is the number of operations to start, including the warm-up.
 	Count uint64
-	// Warmup is the time before the measurement, in which operations already run.
+	// Warmup is how long operations run before the measurement starts.
 	Warmup time.Duration
-	// Rate is the number of operations that all clients together start in a second. 0 means as many
-	// as possible. With a rate, the latency counts from the time at which an operation was due. So
-	// if a server stalls, the operations that wait also have a high latency.
+	// Rate is the total number of operations started per second, or 0 for no limit. With a rate,
+	// latency is measured from each operation's scheduled start, to avoid coordinated omission.
 	Rate float64
-	// Reason returns the kind of an error, by which the report counts errors.
+	// Reason maps an error to the label under which the report counts it.
 	Reason func(error) string
 	// Progress is called about once a second. It may be nil.
 	Progress func(Progress)
@@ -45,20 +44,21 @@ type Progress struct {
 	SinceLastSuccess time.Duration // how long ago an operation succeeded
 }
 
-// gcPercent lets the heap of the load grow to some hundred MB before garbage is collected.
+// gcPercent is the GOGC value during a run. It lets the load generator's heap grow to a few hundred
+// MB.
 const gcPercent = 1000
 
 // progressPeriod is the time between two calls of Progress.
 const progressPeriod = time.Second
 
-// Run runs the load, and returns the measurements. operation returns the operation of a client,
-// which only one goroutine calls. If ctx ends early, Run returns the measurements until then, and
+// Run generates load, and returns the measurements. It calls operation once per client, and uses
+// each returned Op from a single goroutine. If ctx is cancelled, Run returns the partial result and
 // no error.
 func Run(ctx context.Context, cfg Config, operation func(client int) Op) (*Result, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	// The load has a small heap, so Go would collect garbage very often.
+	// Raise GOGC, because the load generator's small heap would otherwise be collected very often.
 	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
 	r := &run{Config: cfg, began: time.Now()}
 	r.measureFrom = r.began.Add(cfg.Warmup)
@@ -93,7 +93,7 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// run is one call of Run.
+// run holds the state shared by the clients of one Run call.
 type run struct {
 	Config
 	began, measureFrom, end time.Time
@@ -104,12 +104,12 @@ type run struct {
 	lastSuccess atomic.Int64
 }
 
-// client has the measurements of one client. Clients share only two counters.
+// client holds the measurements of one client goroutine, kept separate to avoid contention.
 type client struct {
 	latency Histogram
 	errors  map[string]uint64
-	// longestPause is the longest gap between a success of any client and the next success, if this
-	// client had that next success.
+	// longestPause is the longest period without any success, across all clients, that a success of
+	// this client ended.
 	longestPause time.Duration
 	lastEnd      time.Time
 
@@ -142,7 +142,8 @@ func (c *client) loop(ctx context.Context, r *run, op Op) {
 	}
 }
 
-// record counts an operation if it began and ended during the measured time.
+// record adds an operation's outcome to c. The results exclude warm-up operations, and successes
+// that finish after the run's end.
 func (c *client) record(r *run, start, end time.Time, err error) {
 	c.done.Add(1)
 	if err != nil {
@@ -175,7 +176,7 @@ func (c *Config) reason(err error) string {
 	return c.Reason(err)
 }
 
-// reportProgress calls Progress until ctx ends.
+// reportProgress calls Progress periodically until ctx is done.
 func (r *run) reportProgress(ctx context.Context) {
 	if r.Progress == nil {
 		return
@@ -201,7 +202,7 @@ func (r *run) reportProgress(ctx context.Context) {
 	}
 }
 
-// Sleep waits for d. It returns false if ctx ends first.
+// Sleep waits for d. It returns false if ctx is done first.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return ctx.Err() == nil

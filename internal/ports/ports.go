@@ -14,16 +14,16 @@ import (
 // can't assign the port of a stopped process to another socket.
 const firstPort, portCount = 12000, 20000
 
-// reserved has a UDP socket with the number of each TCP port that Free has returned. The socket
-// doesn't hinder a TCP listener, but other calls of Free see it, also in other processes. This list
-// keeps the garbage collector from closing the sockets.
+// reserved holds one UDP socket per port that Free has returned. Each socket acts as a
+// cross-process lock on the port number, without blocking TCP listeners. The slice keeps the
+// sockets from being garbage collected.
 var reserved struct {
 	sync.Mutex
 	sockets []net.PacketConn
 }
 
-// Free returns n free TCP addresses on loopback. While this process runs, no other call of Free
-// returns them. So tests that run in parallel can't take the port of a process that is away.
+// Free returns n free loopback TCP addresses, and reserves them until this process exits. So a
+// parallel test can't take the port of a server that is temporarily stopped.
 func Free(n int) ([]string, error) {
 	addrs := make([]string, 0, n)
 	for tries := 0; len(addrs) < n; tries++ {
@@ -39,7 +39,8 @@ func Free(n int) ([]string, error) {
 
 func addr(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
-// reserve reserves a port until this process ends. It fails if the port is reserved or in use.
+// reserve reserves port until this process exits. It fails if the port is already reserved or in
+// use.
 func reserve(port int) error {
 	socket, err := net.ListenPacket("udp", addr(port))
 	if err != nil {
@@ -54,9 +55,8 @@ func reserve(port int) error {
 	return nil
 }
 
-// probe returns an error if a TCP port has a listener. It binds the port, but doesn't listen. A
-// process that is forked meanwhile has a copy of the socket until its exec, and a listening copy
-// would keep the port in use.
+// probe returns an error if the TCP port is in use. It binds without listening, because a
+// concurrently forked child would inherit a listener and block the port until exec.
 func probe(port int) error {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()

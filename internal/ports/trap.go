@@ -2,16 +2,16 @@ package ports
 
 import "net"
 
-// Trap is a port to which no process should connect, such as the port of a proxy that must not be
-// used. It closes each connection.
+// Trap is a listener that counts and closes unexpected connections. Tests use it to verify that an
+// address, such as a proxy, is never dialled.
 type Trap struct {
-	// Addr is the address of the port.
+	// Addr is the listen address.
 	Addr     string
 	listener net.Listener
 	caught   chan int
 }
 
-// SetTrap opens a trap on a free port of loopback.
+// SetTrap starts a Trap on a free loopback port.
 func SetTrap() (*Trap, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -31,7 +31,7 @@ func SetTrap() (*Trap, error) {
 	return t, nil
 }
 
-// Close closes the port, and returns how many connections it has had.
+// Close stops the listener, and returns the number of connections that it accepted.
 func (t *Trap) Close() int {
 	_ = t.listener.Close()
 	return <-t.caught

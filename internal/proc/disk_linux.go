@@ -9,9 +9,9 @@ import (
 // CanFillDisk reports whether this system supports FillDisk.
 const CanFillDisk = true
 
-// FillDisk makes every write of the process to a file fail, as on a full disk, or lets them succeed
-// again. The process can still read, rename and delete files. The kernel limits the size of files
-// to 0 bytes for this process only. That needs no root privileges and no separate file system.
+// FillDisk turns the simulation of a full disk on or off for the process. File writes fail, but
+// reads, renames and deletes still work. It sets RLIMIT_FSIZE to 0, which needs neither root nor a
+// separate file system.
 func (p *Process) FillDisk(full bool) error {
 	var limit unix.Rlimit
 	if err := unix.Prlimit(p.PID(), unix.RLIMIT_FSIZE, nil, &limit); err != nil {

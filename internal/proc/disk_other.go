@@ -7,5 +7,5 @@ import "errors"
 // CanFillDisk reports whether this system supports FillDisk.
 const CanFillDisk = false
 
-// FillDisk returns errors.ErrUnsupported, because this system can't limit another process.
+// FillDisk returns errors.ErrUnsupported, because this system lacks prlimit.
 func (p *Process) FillDisk(bool) error { return errors.ErrUnsupported }

@@ -5,9 +5,8 @@ import (
 	"syscall"
 )
 
-// KillWithParent makes the kernel kill the process when the program that started it is killed. It
-// also puts the process into a process group of its own. So Ctrl-C at the terminal reaches only the
-// program, which then stops the processes in order.
+// KillWithParent configures cmd to be killed when its parent dies. It also gives cmd its own
+// process group, so that Ctrl-C reaches only the parent, which stops its children in order.
 func KillWithParent(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

@@ -4,6 +4,5 @@ package proc
 
 import "os/exec"
 
-// KillWithParent does nothing, because this system lacks the feature. If the program that started
-// the processes is killed, they keep running.
+// KillWithParent is a no-op outside Linux, so children outlive a killed parent.
 func KillWithParent(*exec.Cmd) {}

@@ -34,7 +34,7 @@ type Process struct {
 	killed, stopped atomic.Bool
 }
 
-// Exit describes a process that has ended by itself.
+// Exit describes a process that exited without a call of Kill or Stop.
 type Exit struct {
 	Name  string
 	State *os.ProcessState
@@ -42,7 +42,7 @@ type Exit struct {
 	Output string
 }
 
-// tailLines is the number of lines of output in an error.
+// tailLines is the number of trailing log lines that error messages include.
 const tailLines = 8
 
 // panicLine matches the line that begins the stack traces of a Go program.
@@ -64,17 +64,18 @@ func tail(output string) string {
 	return last
 }
 
-// Config says how to start a process.
+// Config holds the options for Start.
 type Config struct {
 	// The output is appended to the file Name.log in the folder Dir.
 	Dir, Name string
-	// Pipe sends the output through this program, so that FillDisk doesn't affect the log.
+	// Pipe makes the parent write the log file, so that a simulated full disk in the child doesn't
+	// affect logging.
 	Pipe bool
 	// Start, if set, is called in place of the command's Start method.
 	Start func() error
 }
 
-// Start starts a command. On Linux, the process is killed when this program ends.
+// Start starts cmd. On Linux, the child is killed when this program exits.
 func Start(cmd *exec.Cmd, cfg Config) (*Process, error) {
 	p := &Process{Name: cfg.Name, Log: filepath.Join(cfg.Dir, cfg.Name+".log"), StopTimeout: 15 * time.Second, cmd: cmd, done: make(chan struct{})}
 	file, err := os.OpenFile(p.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -95,7 +96,8 @@ func Start(cmd *exec.Cmd, cfg Config) (*Process, error) {
 	}
 	started := make(chan error)
 	go func() {
-		// Linux kills the child when the thread that started it ends (golang/go#27505).
+		// Keep this OS thread alive until the child exits, because Pdeathsig fires when the
+		// starting thread exits (golang/go#27505).
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		started <- cfg.Start()
@@ -112,16 +114,16 @@ func Start(cmd *exec.Cmd, cfg Config) (*Process, error) {
 // PID returns the id of the process.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Done returns a channel that is closed when the process has ended.
+// Done returns a channel that is closed when the process exits.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// State waits until the process has ended, and returns its exit status.
+// State waits for the process to exit, and returns its exit status.
 func (p *Process) State() *os.ProcessState {
 	<-p.done
 	return p.cmd.ProcessState
 }
 
-// Running returns an error if the process has ended. The error has the last lines of its log.
+// Running returns an error with the last log lines if the process has exited, and nil otherwise.
 func (p *Process) Running() error {
 	if p.Exited() {
 		return p.exit()
@@ -129,8 +131,8 @@ func (p *Process) Running() error {
 	return nil
 }
 
-// Wait waits until the process has ended. It returns nil if Kill or Stop has ended the process. A
-// process that ends just before Kill has ended by itself.
+// Wait waits for the process to exit. It returns nil if Kill or Stop caused the exit. A crash just
+// before Kill still returns an Exit.
 func (p *Process) Wait() *Exit {
 	<-p.done
 	if p.stopped.Load() || p.killed.Load() && p.endedBy(syscall.SIGKILL) {
@@ -143,7 +145,7 @@ func (p *Process) exit() *Exit {
 	return &Exit{Name: p.Name, State: p.cmd.ProcessState, Output: p.Output()}
 }
 
-// endedBy reports whether a signal has ended the process.
+// endedBy reports whether the given signal terminated the process.
 func (p *Process) endedBy(signal syscall.Signal) bool {
 	status, _ := p.cmd.ProcessState.Sys().(syscall.WaitStatus)
 	return status.Signaled() && status.Signal() == signal
@@ -174,7 +176,7 @@ func (p *Process) Kill() {
 	<-p.done
 }
 
-// Exited reports whether the process has ended.
+// Exited reports whether the process has exited.
 func (p *Process) Exited() bool {
 	select {
 	case <-p.done:
@@ -190,7 +192,7 @@ func (p *Process) Pause() { _ = p.cmd.Process.Signal(syscall.SIGSTOP) }
 // Resume continues a paused process.
 func (p *Process) Resume() { _ = p.cmd.Process.Signal(syscall.SIGCONT) }
 
-// Stop sends SIGTERM. It kills the process if it doesn't end within StopTimeout.
+// Stop sends SIGTERM, and kills the process if it doesn't exit within StopTimeout.
 func (p *Process) Stop() error {
 	if p.Exited() {
 		return nil
@@ -199,7 +201,8 @@ func (p *Process) Stop() error {
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
 	select {
 	case <-p.done:
-		// If the process was still starting, it may have ended by the signal itself.
+		// Accept termination by SIGTERM, because a starting process may not have installed its
+		// handler yet.
 		if p.err != nil && !p.endedBy(syscall.SIGTERM) {
 			return fmt.Errorf("%s, asked to stop, ended with %w; its last lines:\n%s", p.Name, p.err, p.Tail())
 		}

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// clockTick is the unit of CPU times in /proc (USER_HZ). It is 100 a second on every architecture
-// that Go supports.
+// clockTick is the unit of CPU times in /proc. USER_HZ is 100 on every architecture that Go
+// supports.
 const clockTick = 10 * time.Millisecond
 
 // CPUTime returns the user and system CPU time of a process. It returns false without /proc.
@@ -19,7 +19,7 @@ func CPUTime(pid int) (time.Duration, bool) {
 	if err != nil {
 		return 0, false
 	}
-	// The program's name, in parentheses, may contain spaces.
+	// Split only after the parenthesized program name, because the name may contain spaces.
 	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 	const utime, stime = 11, 12
 	if len(fields) <= stime {
@@ -32,7 +32,8 @@ func CPUTime(pid int) (time.Duration, bool) {
 
 // Memory is the memory use of a process, in bytes.
 type Memory struct {
-	// Anonymous is the part of Resident that files don't back. Peak is the maximum of Resident.
+	// Resident is the resident set size (RSS), Anonymous its part that is not file-backed, and Peak
+	// its maximum.
 	Resident, Anonymous, Peak int64
 }
 

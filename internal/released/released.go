@@ -1,7 +1,8 @@
-// Package released has the protocol of each released version, for tests. A member stops at a
-// command with a field that it doesn't know. So tests compare commands with these descriptors.
+// Package released embeds the protobuf descriptors of each released version, for compatibility
+// tests. A member stops if a raft command contains an unknown field, so tests check commands
+// against these descriptors.
 //
-// "make released" writes the descriptors from the released commits.
+// "make released" regenerates the descriptors from the released commits.
 package released
 
 import (
@@ -23,7 +24,7 @@ var descriptors embed.FS
 // Release is a released build of metasrv.
 type Release struct {
 	Commit string
-	// Version is the highest command version that the build knows.
+	// Version is the highest raft command version that the release supports.
 	Version uint32
 
 	files *protoregistry.Files
@@ -50,8 +51,8 @@ func load(commit string, version uint32) Release {
 	return Release{Commit: commit, Version: version, files: files}
 }
 
-// Lacks returns the name of a message, field or enum value in m that the release doesn't know. It
-// returns "" if the release knows all of m.
+// Lacks returns the name of the first message, field or enum value in m that the release doesn't
+// define, or "".
 func (r Release) Lacks(m proto.Message) (name protoreflect.FullName) {
 	_ = protorange.Range(m.ProtoReflect(), func(path protopath.Values) error {
 		for _, d := range descriptorsOf(path) {
@@ -65,7 +66,8 @@ func (r Release) Lacks(m proto.Message) (name protoreflect.FullName) {
 	return name
 }
 
-// descriptorsOf returns the descriptors that the last value of a path needs.
+// descriptorsOf returns the message, field and enum value descriptors that the last element of path
+// uses.
 func descriptorsOf(path protopath.Values) []protoreflect.Descriptor {
 	last := path.Index(-1)
 	if last.Step.Kind() == protopath.RootStep {

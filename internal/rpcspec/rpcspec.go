@@ -1,9 +1,8 @@
-// Package rpcspec says how each RPC is handled: which members serve it, which roles may call it,
-// and how it is audited, retried and limited.
+// Package rpcspec describes how each RPC is handled: which members serve it, which roles may call
+// it, and how it is audited, retried and limited.
 //
-// The source is the option "spec" of the method in its .proto file, which
-// proto/metasrv/v1/method_spec.proto documents. This package reads the options once. The server,
-// package auth and the client enforce them.
+// It reads this once from each method's "spec" option, which proto/metasrv/v1/method_spec.proto
+// documents. The server, package auth and the client enforce the specs.
 package rpcspec
 
 import (
@@ -19,7 +18,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Spec is the declaration of an RPC or an HTTP path. The zero Spec allows no caller.
+// Spec holds the routing, authorization, audit and retry policy of an RPC or HTTP path. The zero
+// Spec denies all callers.
 type Spec struct {
 	// Native is true for the RPCs of metasrv.v1.
 	Native bool
@@ -38,11 +38,12 @@ type Spec struct {
 	// NoClientSpan is true if the client creates no trace span for a call.
 	NoClientSpan bool
 
-	// Err says why the option of a native RPC is invalid. Members deny all calls of such an RPC.
+	// Err is set if the RPC's "spec" option is invalid. Members deny all calls of such an RPC.
 	Err error
 }
 
-// IsWrite reports whether the RPC is unary, and followers redirect it before its handler runs.
+// IsWrite reports whether the RPC is a unary leader-only call, which followers redirect without
+// running its handler.
 func (s *Spec) IsWrite() bool { return s.ServedBy == metasrvpb.MethodSpec_SERVED_BY_LEADER }
 
 // IsHeartbeat reports whether the RPC is the heartbeat stream.
@@ -54,7 +55,8 @@ func (s *Spec) IsLeaderRead() bool { return s.ServedBy == metasrvpb.MethodSpec_S
 // IsExempt reports whether no admission limit applies to the RPC.
 func (s *Spec) IsExempt() bool { return s.Limits == metasrvpb.MethodSpec_LIMITS_EXEMPT }
 
-// IsDiagnostic reports whether the RPC is also served on connections over the limit.
+// IsDiagnostic reports whether the RPC is served even on connections that exceed the connection
+// limit.
 func (s *Spec) IsDiagnostic() bool { return s.Limits == metasrvpb.MethodSpec_LIMITS_DIAGNOSTIC }
 
 // IsBlocking reports whether a request may wait for minutes.
@@ -76,7 +78,8 @@ var unknown Spec
 
 var specs = sync.OnceValue(func() map[string]*Spec {
 	all := externalSpecs()
-	// Decoding an option locks the registry, so it must not happen during the iteration.
+	// Collect the services first: decoding an option locks the registry, which is already locked
+	// during iteration.
 	var services []protoreflect.ServiceDescriptor
 	protoregistry.GlobalFiles.RangeFilesByPackage("metasrv.v1", func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
@@ -97,7 +100,7 @@ var specs = sync.OnceValue(func() map[string]*Spec {
 // externalSpecs returns the specs of the methods that metasrv's .proto files don't declare.
 func externalSpecs() map[string]*Spec {
 	const denied = metasrvpb.MethodSpec_AUDIT_DENIED
-	// Supervisors and load balancers have no token.
+	// Health checks are public, because supervisors and load balancers have no token.
 	health := &Spec{Public: true, Audit: denied, Limits: metasrvpb.MethodSpec_LIMITS_EXEMPT}
 	read := &Spec{Roles: metasrvpb.MethodSpec_ROLES_READERS, Audit: denied}
 	return map[string]*Spec{
@@ -116,7 +119,7 @@ func externalSpecs() map[string]*Spec {
 	}
 }
 
-// newSpec converts the option of a method. o is nil if the option is missing.
+// newSpec builds the Spec of m from its "spec" option o, which may be nil.
 func newSpec(m protoreflect.MethodDescriptor, o *metasrvpb.MethodSpec) *Spec {
 	stream := m.IsStreamingClient() || m.IsStreamingServer()
 	object, err := parseTemplate(o.GetAuditObject(), m.Input())
@@ -132,7 +135,8 @@ func newSpec(m protoreflect.MethodDescriptor, o *metasrvpb.MethodSpec) *Spec {
 	return &Spec{
 		Native: true, ServedBy: o.GetServedBy(), Roles: o.GetRoles(), Audit: o.GetAudit(), Retry: o.GetRetry(),
 		Limits: o.GetLimits(), AuditObject: object,
-		// A span is exported when it ends, and streams last for days.
+		// Create no spans for streams: a span is exported only when it ends, and streams can last
+		// for days.
 		ServerSpan: !stream && !o.GetNoServerSpan(), NoClientSpan: o.GetNoClientSpan(),
 	}
 }

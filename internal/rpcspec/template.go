@@ -10,14 +10,15 @@ import (
 // Template is a parsed MethodSpec.audit_object.
 type Template []Part
 
-// Part is a piece of a Template. Without Field, it stands for Text. Without Text, it stands for the
-// value of Field in the request. With both, it stands for Text if Field is set.
+// Part is one element of a Template. Text alone is a literal. Field alone expands to that request
+// field's value. With both, Text is emitted only if the field is set.
 type Part struct {
 	Text  string
 	Field protoreflect.FieldDescriptor
 }
 
-// parseTemplate parses a template that names fields of request.
+// parseTemplate parses text, whose {field} and {field?text} placeholders refer to fields of
+// request.
 func parseTemplate(text string, request protoreflect.MessageDescriptor) (Template, error) {
 	var t Template
 	for {
@@ -37,7 +38,8 @@ func parseTemplate(text string, request protoreflect.MessageDescriptor) (Templat
 		case field == nil:
 			return nil, fmt.Errorf("audit_object: %s has no field %q", request.Name(), name)
 		case !conditional && !field.IsList() && field.Message() != nil && field.Message().Name() != "TableName":
-			// A later field of the message could bring a secret into the audit log.
+			// Reject whole messages, because a field added to them later could leak a secret into
+			// the audit log.
 			return nil, fmt.Errorf("audit_object: the field %q is a message or a map", name)
 		}
 		t, text = append(t, Part{Text: ifSet, Field: field}), rest

@@ -12,7 +12,8 @@ import (
 	"testing"
 )
 
-// First returns the base seed. A test with many schedules numbers them from there.
+// First returns the base seed: $FIRST, or 1. A test with many random runs uses consecutive seeds
+// from this value.
 func First(t testing.TB) uint64 {
 	t.Helper()
 	if first, ok := lookup(t, "FIRST"); ok {
@@ -21,14 +22,15 @@ func First(t testing.TB) uint64 {
 	return 1
 }
 
-// Replay returns the seed of the schedule to replay, and reports whether SEED is set.
+// Replay returns the value of $SEED, which selects one random run to replay, and reports whether it
+// is set.
 func Replay(t testing.TB) (uint64, bool) {
 	t.Helper()
 	return lookup(t, "SEED")
 }
 
-// One returns the seed for a test with one schedule: SEED if it is set, and the base seed
-// otherwise. It logs how to replay the schedule.
+// One returns the seed for a test with a single random run: $SEED if set, otherwise the base seed.
+// It logs how to replay the run.
 func One(t testing.TB) uint64 {
 	t.Helper()
 	seed, ok := Replay(t)
@@ -39,8 +41,8 @@ func One(t testing.TB) uint64 {
 	return seed
 }
 
-// lookup returns the value of a variable, and reports whether it is set. It refuses 0, because
-// rapid and the chaos run draw a new seed for 0.
+// lookup parses the named environment variable as a seed, and reports whether it is set. It rejects
+// 0, which means "pick a random seed" to rapid and the chaos test.
 func lookup(t testing.TB, name string) (uint64, bool) {
 	t.Helper()
 	text := os.Getenv(name)

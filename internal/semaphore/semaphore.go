@@ -14,18 +14,18 @@ import (
 // ErrBusy means that the queue is full, or that the wait has timed out.
 var ErrBusy = errors.New("the semaphore is busy")
 
-// Limits bound a semaphore.
+// Limits configures the capacity, queue length and wait timeout of a Semaphore.
 type Limits struct {
 	// Capacity is the total weight that callers may hold.
 	Capacity int64
-	// MaxWaiting is the length of the queue. 0 means no limit.
+	// MaxWaiting is the maximum queue length. 0 means no limit.
 	MaxWaiting int64
-	// Timeout limits each wait. With a timeout, a caller also waits at most half of the time until
-	// its deadline, so that the other half is left for its work. 0 means no limit.
+	// Timeout limits each wait; 0 means no limit. If set, a wait is also capped at half of the
+	// context's remaining time, to leave time for the work.
 	Timeout time.Duration
 }
 
-// Semaphore serves its callers in the order of their arrival.
+// Semaphore is a weighted FIFO semaphore with a bounded queue and a bounded wait.
 type Semaphore struct {
 	limits   Limits
 	weighted *semaphore.Weighted
@@ -37,8 +37,8 @@ func New(limits Limits) *Semaphore {
 	return &Semaphore{limits: limits, weighted: semaphore.NewWeighted(limits.Capacity)}
 }
 
-// Acquire waits for a weight, which must not exceed the capacity. It returns ErrBusy if a limit is
-// reached, and the cause of ctx if ctx ends during the wait.
+// Acquire blocks until it has acquired weight, which must not exceed the capacity. It returns
+// ErrBusy if the queue is full or the wait times out, and context.Cause(ctx) if ctx is done.
 func (s *Semaphore) Acquire(ctx context.Context, weight int64) error {
 	if s.weighted.TryAcquire(weight) {
 		return nil
@@ -50,7 +50,7 @@ func (s *Semaphore) Acquire(ctx context.Context, weight int64) error {
 	return s.Wait(ctx, weight)
 }
 
-// Wait is like Acquire, but the caller doesn't count towards the length of the queue.
+// Wait is like Acquire, but is exempt from MaxWaiting.
 func (s *Semaphore) Wait(ctx context.Context, weight int64) error {
 	if s.weighted.TryAcquire(weight) {
 		return nil
@@ -69,10 +69,10 @@ func (s *Semaphore) Wait(ctx context.Context, weight int64) error {
 	return nil
 }
 
-// TryAcquire acquires a weight if that needs no wait, and reports whether it has.
+// TryAcquire acquires weight without blocking, and reports whether it succeeded.
 func (s *Semaphore) TryAcquire(weight int64) bool { return s.weighted.TryAcquire(weight) }
 
-// Release returns an acquired weight, or a part of it.
+// Release releases weight, which may be just part of what was acquired.
 func (s *Semaphore) Release(weight int64) { s.weighted.Release(weight) }
 
 // Limits returns the limits of the semaphore.

@@ -11,8 +11,8 @@ type Poller struct {
 	Timeout time.Duration
 	// Interval is the pause between two checks.
 	Interval time.Duration
-	// MaxInterval, if set, lets the pause grow with the duration of a check. Then a costly check,
-	// such as one that starts a process, leaves the processors to the programs under test.
+	// MaxInterval, if set, lengthens the pause after slow checks, up to this limit. This keeps
+	// expensive checks from starving the programs under test of CPU.
 	MaxInterval time.Duration
 }
 

@@ -1,4 +1,4 @@
-// Package tracing sends the spans of a process to a collector, as the OTEL_* variables of
-// OpenTelemetry say. It is for commands: it also sets how OpenTelemetry reports errors in the whole
-// process. Libraries create spans, and don't know where they go.
+// Package tracing exports a process's spans as configured by the OTEL_* environment variables. Only
+// main packages should use it, because it sets OpenTelemetry's global error handler. Libraries just
+// create spans.
 package tracing

@@ -17,10 +17,9 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// newExporter returns the exporter that the environment names. The exporters read the other
-// variables themselves, such as OTEL_EXPORTER_OTLP_ENDPOINT. The package autoexport of
-// OpenTelemetry chooses in the same way, but brings the exporters of metrics and logs into each
-// program.
+// newExporter returns the exporter that OTEL_TRACES_EXPORTER selects. The exporter reads its other
+// variables itself. OpenTelemetry's autoexport package does the same, but would also link the
+// metric and log exporters.
 func newExporter(ctx context.Context, console io.Writer) (sdktrace.SpanExporter, error) {
 	switch name := cmp.Or(os.Getenv("OTEL_TRACES_EXPORTER"), "otlp"); name {
 	case "otlp":
@@ -69,7 +68,7 @@ func (r *loggingExporter) ExportSpans(ctx context.Context, spans []sdktrace.Read
 	return nil
 }
 
-// collectorPath finds the path in the address of a collector, which may have a token.
+// collectorPath matches a collector URL with a path, which may contain a token.
 var collectorPath = regexp.MustCompile(`(https?://[^/\s"]+)/[^\s"]*`)
 
 // redact returns the text of an error without the collector's URL path and response body.

@@ -22,12 +22,12 @@ const closeTimeout = time.Second
 // errorPeriod is the shortest time between two log messages of the same kind.
 const errorPeriod = 10 * time.Minute
 
-// Config describes the process.
+// Config identifies the process in exported spans, and sets where output goes.
 type Config struct {
 	// Service is the default name of the service. Instance distinguishes the processes of a
 	// service.
 	Service, Version, Instance string
-	// Console gets the spans for OTEL_TRACES_EXPORTER=console.
+	// Console receives the spans if OTEL_TRACES_EXPORTER=console.
 	Console io.Writer
 	Logger  *slog.Logger
 }
@@ -38,8 +38,9 @@ type Provider struct {
 	log *slog.Logger
 }
 
-// Open returns nil if the environment asks for no spans. It does not wait for the collector. If the
-// environment is wrong, Open logs that and returns nil, because a process needs no spans to work.
+// Open returns a Provider configured from the environment, or nil if tracing is disabled. It
+// doesn't wait for the collector. Invalid settings are logged and also yield nil, because tracing
+// is optional.
 func Open(ctx context.Context, c Config) *Provider {
 	if !enabled() {
 		return nil
@@ -75,7 +76,8 @@ func (p *Provider) Close() {
 	}
 }
 
-// enabled reports whether the environment asks for spans. An endpoint is enough.
+// enabled reports whether the environment enables tracing, by setting an exporter or an OTLP
+// endpoint.
 func enabled() bool {
 	if strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true") {
 		return false

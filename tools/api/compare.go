@@ -11,18 +11,20 @@ import (
 
 // api is the exported API of one version of the repository.
 type api struct {
-	// merged has the declarations of all packages, under qualified names. apidiff follows aliases
-	// only within a package, so merging lets it compare the fields and methods of moved types.
+	// merged contains the declarations of all packages, under qualified names. apidiff follows
+	// aliases only within one package, so merging lets it compare types that moved between
+	// packages.
 	merged *types.Package
-	// grpcTypes has the qualified names of the types that protoc-gen-go-grpc generates.
+	// grpcTypes is the set of qualified type names that protoc-gen-go-grpc generates.
 	grpcTypes map[string]bool
 }
 
-// exportPrefix begins each qualified name, because apidiff compares only capitalized names.
+// exportPrefix is prepended to each qualified name, because apidiff compares only capitalized
+// names.
 const exportPrefix = "X·"
 
-// add merges a package into the API. The types of a package that isn't public are compared only
-// where a public package refers to them. Afterwards, the package can't be imported.
+// add merges pkg into a. Types of a non-public package are compared only where a public package
+// references them. add modifies pkg's objects, so pkg can't be imported afterwards.
 func (a *api) add(files *token.FileSet, pkg *types.Package, public bool) {
 	for _, name := range pkg.Scope().Names() {
 		object := pkg.Scope().Lookup(name)
@@ -30,7 +32,8 @@ func (a *api) add(files *token.FileSet, pkg *types.Package, public bool) {
 		switch o := object.(type) {
 		case *types.TypeName:
 			a.grpcTypes[qualified] = strings.HasSuffix(files.Position(o.Pos()).Filename, "_grpc.pb.go")
-			// The type points to this object, so overwriting the object moves the type.
+			// Overwrite the TypeName in place, so that the named type, which points to it, moves
+			// into the merged package.
 			*o = *types.NewTypeName(o.Pos(), a.merged, exportPrefix+qualified, o.Type())
 		case *types.Const:
 			object = types.NewConst(o.Pos(), a.merged, exportPrefix+qualified, o.Type(), o.Val())

@@ -30,7 +30,8 @@ type loader struct {
 	// The keys of the maps are import paths.
 	listed  map[string]listedPackage
 	checked map[string]*types.Package
-	// public has the packages of the repository. It is true for those that others can import.
+	// public has an entry for each package of the repository. The value is false for main and
+	// internal packages.
 	public map[string]bool
 }
 
@@ -83,7 +84,7 @@ func (l *loader) list(dir string) error {
 	return nil
 }
 
-// check type-checks a package once, after its imports.
+// check type-checks the package at path and its imports, and caches the results.
 func (l *loader) check(path string) (*types.Package, error) {
 	if pkg := l.checked[path]; pkg != nil {
 		return pkg, nil

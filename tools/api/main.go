@@ -18,7 +18,7 @@ import (
 	"strings"
 )
 
-// modules has the folders of the modules that other programs import.
+// modules lists the folders of the modules with a public API.
 var modules = []string{".", "examples/tsdb"}
 
 //go:embed exceptions.txt

@@ -18,12 +18,12 @@ import (
 const (
 	// metasrv is the path of the main module.
 	metasrv = "github.com/metasrv/metasrv"
-	// example is the folder of the example's module.
+	// example is the folder of the example database's module.
 	example = "examples/tsdb"
 )
 
-// commitExample makes a commit on top of another one, and returns its id. There, the module of the
-// example requires a version of metasrv, which is that other commit. No branch is changed.
+// commitExample creates a child commit of parent, in which the example module requires the given
+// metasrv version. It returns the commit id, and changes no branch.
 func (r repository) commitExample(ctx context.Context, parent, version string) (string, error) {
 	tmp, err := os.MkdirTemp("", "metasrv-release-")
 	if err != nil {
@@ -54,8 +54,8 @@ func (r repository) commitExample(ctx context.Context, parent, version string) (
 	return r.git(ctx, "commit-tree", "-p", parent, "-m", "Require metasrv "+version+" in the example", tree)
 }
 
-// requireRelease changes the go.mod and the go.sum of the example in a checkout. They require a
-// version of metasrv, in place of the folder above.
+// requireRelease edits the example's go.mod and go.sum in a checkout. It drops the replace
+// directive, and requires the given metasrv version.
 func requireRelease(files, version string) error {
 	mod, sum := filepath.Join(files, example, "go.mod"), filepath.Join(files, example, "go.sum")
 	text, err := os.ReadFile(mod)
@@ -92,7 +92,7 @@ func requireRelease(files, version string) error {
 	return os.WriteFile(sum, addHashes(string(text), hashes), 0o600)
 }
 
-// hashesOf returns the lines of go.sum for the metasrv of a checkout.
+// hashesOf computes the go.sum lines for the checked-out metasrv module at the given version.
 func hashesOf(files, version string) ([]string, error) {
 	packed := files + ".zip"
 	if err := pack(metasrv, version, files, packed); err != nil {
@@ -106,14 +106,14 @@ func hashesOf(files, version string) ([]string, error) {
 	return []string{metasrv + " " + version + " " + ofZip, metasrv + " " + version + "/go.mod " + ofMod}, err
 }
 
-// addHashes adds lines to a go.sum, which is sorted by module.
+// addHashes inserts metasrv's hashes into the go.sum content sum, keeping it sorted.
 func addHashes(sum string, hashes []string) []byte {
 	lines := strings.SplitAfter(sum, "\n")
 	at := slices.IndexFunc(lines, func(line string) bool { return line == "" || line > metasrv })
 	return []byte(strings.Join(slices.Insert(lines, at, strings.Join(hashes, "\n")+"\n"), ""))
 }
 
-// pack writes the module in a folder to a file, in the form in which Go's proxies serve it.
+// pack writes the module in folder as a zip file in the format of the Go module proxy.
 func pack(path, version, folder, to string) error {
 	f, err := os.Create(to)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 // repository is a git repository.
 type repository struct {
 	dir string
-	// env has further variables for git.
+	// env lists extra environment variables for git.
 	env []string
 }
 
@@ -29,8 +29,8 @@ func (r repository) git(ctx context.Context, args ...string) (string, error) {
 	return strings.TrimSuffix(string(out), "\n"), nil
 }
 
-// checkout writes the files of a commit to a new folder. It returns the repository with an index of
-// its own, which has these files.
+// checkout extracts commit into a new folder. It returns a copy of r that uses a separate git index
+// for these files.
 func (r repository) checkout(ctx context.Context, commit, folder string) (repository, error) {
 	r.env = append(slices.Clip(r.env), "GIT_INDEX_FILE="+folder+".index")
 	if _, err := r.git(ctx, "read-tree", commit); err != nil {

@@ -3,9 +3,9 @@
 //
 //	make release VERSION=v0.1.0
 //
-// In the source, the example uses the metasrv of the same checkout, by a replace directive. go
-// install refuses such modules. So the tag of the example names a commit beside the branch, whose
-// go.mod requires the release of metasrv. Nothing is pushed.
+// The example's go.mod has a replace directive for metasrv, which go install rejects. So the
+// example's tag points to an extra commit, on no branch, whose go.mod requires the released
+// version. Nothing is pushed.
 package main
 
 import (
@@ -30,7 +30,7 @@ func main() {
 	}
 }
 
-// run tags the present commit of the repository around the working directory.
+// run creates the release tags for HEAD of the current repository.
 func run(ctx context.Context, args []string, out io.Writer) error {
 	if len(args) != 1 || semver.Canonical(args[0]) != args[0] || semver.Major(args[0]) > "v1" {
 		return errors.New("name the version, such as v0.1.0")

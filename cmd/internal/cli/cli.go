@@ -1,5 +1,5 @@
-// Package cli has the code that the commands of metasrv share: help, versions, hints for wrong
-// flags and variables, and text for terminals.
+// Package cli contains command-line code shared by metasrv and metactl: help, version output, hints
+// for mistyped flags and environment variables, and terminal text formatting.
 package cli
 
 import (
@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Setup adds to a root command the help, a --version flag, and commands for the version, completion
-// and the manual. noArgs checks the arguments of the version command. Call Setup when the output
-// and the other commands are set.
+// Setup adds the usage text, --version, and the version, completion and man commands to root.
+// noArgs validates the arguments of the version command. Call Setup after setting root's output and
+// adding the other subcommands.
 func Setup(root *cobra.Command, noArgs cobra.PositionalArgs) {
 	root.SetUsageFunc(func(cmd *cobra.Command) error {
 		_, err := io.WriteString(cmd.OutOrStderr(), usage(cmd))
@@ -63,15 +63,16 @@ func describeBuild(version, commit, day string) string {
 	return version + " (" + strings.Join(source, ", ") + ")"
 }
 
-// builtFrom and builtOn are the commit of the source and its date. make build sets them, because go
-// build can be told to leave them out.
+// builtFrom and builtOn are the commit hash and commit date of the build. "make build" sets them,
+// because Go's own VCS stamping may be disabled.
 var builtFrom, builtOn string
 
 // pseudoVersion matches the version that Go gives to a commit without a tag, such as
 // v0.1.1-0.20261221093000-0123456789ab.
 var pseudoVersion = regexp.MustCompile(`[-.](\d{4})(\d\d)(\d\d)\d{6}-([0-9a-f]{12})$`)
 
-// source returns the commit of the source and its date, such as 2026-12-21. Both may be unknown.
+// source returns the commit hash and commit date (such as 2026-12-21) of this build. Either is ""
+// if unknown.
 func source() (commit, day string) {
 	commit, day = builtFrom, builtOn
 	info, ok := debug.ReadBuildInfo()
@@ -97,9 +98,8 @@ func sourceOf(info *debug.BuildInfo) (commit, day string) {
 	return commit, day
 }
 
-// usage returns the usage of a command. It has the content of cobra's own template, but prints
-// flags with flagLines. It omits the line with the bare name of a command that only has
-// subcommands.
+// usage returns the usage text of cmd. Unlike cobra's default template, it formats flags with
+// flagLines, and shows only the "[command]" form for a command with subcommands.
 func usage(cmd *cobra.Command) string {
 	var b strings.Builder
 	if cmd.HasAvailableSubCommands() {
@@ -133,9 +133,9 @@ func usage(cmd *cobra.Command) string {
 	return b.String()
 }
 
-// describeFlag returns the name of the value that a flag takes, or "", and the description with the
-// default. If a description begins with a quoted value, such as "`FOLDER` where the data is", the
-// value is only in the name.
+// describeFlag returns f's value placeholder ("" if there is none), and its description including
+// the default. A leading placeholder, as in "`FOLDER` where the data is", is stripped from the
+// description.
 func describeFlag(f *pflag.Flag) (value, text string) {
 	value, text = pflag.UnquoteUsage(f)
 	if strings.HasPrefix(f.Usage, "`") {
@@ -147,8 +147,8 @@ func describeFlag(f *pflag.Flag) (value, text string) {
 	return value, text
 }
 
-// flagLines returns the flags with their values and descriptions in columns. pflag's own function
-// counts bytes instead of characters. It also shows a value after each flag that takes none.
+// flagLines formats flags and their descriptions in aligned columns. pflag's formatter is
+// unsuitable: it aligns by bytes, and prints a value after flags that take none.
 func flagLines(flags *pflag.FlagSet) string {
 	type entry struct{ flag, usage string }
 	var entries []entry

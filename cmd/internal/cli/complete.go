@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// addCompletion adds the command that prints completion scripts. Arguments are completed with the
-// names of files only where a command takes files.
+// addCompletion adds the command that prints shell completion scripts. It disables file name
+// completion for commands without file arguments.
 func addCompletion(root *cobra.Command) {
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
@@ -19,7 +19,8 @@ func addCompletion(root *cobra.Command) {
 		cmd.Short = "Print a script with which a shell completes commands"
 		cmd.Long = fmt.Sprintf(`Prints a script with which a shell completes the commands and flags of %s. The help of each shell says how to load it.`, root.Name())
 		cmd.Example = fmt.Sprintf("  source <(%s completion bash)", root.Name())
-		// A shell loads the script when it starts, so this command must work without a cluster.
+		// Skip the root's setup hook: shells run this command at startup, so it must work without a
+		// cluster.
 		cmd.PersistentPreRunE = func(*cobra.Command, []string) error { return nil }
 		for _, shell := range cmd.Commands() {
 			shell.Short = "Print the script for " + shell.Name()

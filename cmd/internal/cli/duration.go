@@ -9,10 +9,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// durationPart is a part of a duration, such as "10 s" or "5min".
+// durationPart matches one number and unit of a duration, such as "10 s" or "5min".
 var durationPart = regexp.MustCompile(`^\s*(\d+(?:\.\d+)?)\s*([a-z]+)`)
 
-// goUnits maps units that people write to the units of time.ParseDuration. It has no days.
+// goUnits maps common spellings of time units to the units of time.ParseDuration. Days are handled
+// separately.
 var goUnits = map[string]string{
 	"ms": "ms", "millisecond": "ms",
 	"s": "s", "sec": "s", "second": "s",
@@ -20,7 +21,8 @@ var goUnits = map[string]string{
 	"h": "h", "hr": "h", "hour": "h",
 }
 
-// ReadableDurations lets the flags for durations also accept "10 s", "5min", "2 hours" and "7d".
+// ReadableDurations makes all duration flags also accept forms such as "10 s", "5min", "2 hours"
+// and "7d".
 func ReadableDurations(flags *pflag.FlagSet) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if _, done := f.Value.(duration); !done && f.Value.Type() == "duration" {
@@ -29,13 +31,13 @@ func ReadableDurations(flags *pflag.FlagSet) {
 	})
 }
 
-// duration is the value of a flag for a duration.
+// duration wraps a duration flag to accept spelled-out units and days.
 type duration struct{ pflag.Value }
 
 // Set parses a duration.
 func (d duration) Set(s string) error { return d.Value.Set(goDuration(s)) }
 
-// goDuration returns a duration in the form that time.ParseDuration accepts. It returns other texts
+// goDuration converts s to the syntax of time.ParseDuration. It returns unrecognized input
 // unchanged.
 func goDuration(s string) string {
 	var b strings.Builder

@@ -7,17 +7,17 @@ import (
 	"strings"
 )
 
-// kubernetesServiceVariable matches the variables that Kubernetes sets in each container for each
-// Service of its namespace. A Service called metasrv causes METASRV_SERVICE_HOST and
+// kubernetesServiceVariable matches the service discovery variables that Kubernetes injects into
+// containers. Examples for a Service named metasrv are METASRV_SERVICE_HOST and
 // METASRV_PORT_3002_TCP.
 var kubernetesServiceVariable = regexp.MustCompile(
 	`^\w+(_SERVICE_HOST|_SERVICE_PORT(_\w+)?|_PORT_\d+_(TCP|UDP|SCTP)_(PROTO|PORT|ADDR))=|^\w+_PORT(_\d+_(TCP|UDP|SCTP))?=\w+://`)
 
-// UnknownVariable is an environment variable that has the prefix of a program, but that the program
-// doesn't read.
+// UnknownVariable is an unrecognized environment variable with the program's prefix, such as
+// METASRV_.
 type UnknownVariable struct {
 	Name string
-	// Suggestion is the variable that the person probably meant, or "" if there is no similar one.
+	// Suggestion is the most similar known variable, or "" if none is similar.
 	Suggestion string
 }
 
@@ -29,8 +29,8 @@ func (v UnknownVariable) String() string {
 	return fmt.Sprintf("%s has no effect; did you mean %s?", v.Name, v.Suggestion)
 }
 
-// UnknownVariables returns the variables that begin with the prefix of a program, but that the
-// program doesn't know. environ is a list of NAME=value. Empty variables count as not set.
+// UnknownVariables returns the variables in environ that start with prefix and are not in known.
+// environ has the format of os.Environ. Empty variables are ignored.
 func UnknownVariables(environ []string, prefix string, known []string) []UnknownVariable {
 	var names []string
 	for _, name := range known {

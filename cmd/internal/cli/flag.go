@@ -9,9 +9,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// FlagError adds a hint to the error for an unknown flag. The person may have meant a similar flag,
-// or a flag of another program or command. An argument that begins with "-", such as a negative
-// number, also looks like a flag.
+// FlagError adds a hint to an unknown-flag error. The hint suggests a similar or equivalent flag,
+// or explains how to pass an argument that starts with "-".
 func FlagError(cmd *cobra.Command, err error) error {
 	var unknown *pflag.NotExistError
 	if !errors.As(err, &unknown) {

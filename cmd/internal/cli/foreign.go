@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// foreignFlags maps flags of etcd, etcdctl and pd-ctl to the flags with the same purpose here.
+// foreignFlags maps flags of etcd, etcdctl and pd-ctl to their equivalents in metasrv and metactl.
 var foreignFlags = map[string][]string{
 	"name":                        {"member-id"},
 	"listen-client-urls":          {"grpc-addr"},
@@ -34,7 +34,8 @@ var foreignFlags = map[string][]string{
 	"key-file":                    {"key"},
 }
 
-// foreignNotes has notes for flags of these programs that have no equivalent here.
+// foreignNotes holds hints for the etcd and etcdctl flags that have no equivalent in metasrv or
+// metactl.
 var foreignNotes = map[string]string{
 	"lease":                 `keys have no lease; for locks and elections, see "metactl lock --help"`,
 	"rev":                   "only the latest state can be read",
@@ -51,8 +52,8 @@ var foreignNotes = map[string]string{
 	"auto-compaction-retention": "old revisions are removed automatically",
 }
 
-// foreignFlagHint returns a hint for a flag of another program or command. It returns "" if the
-// flag is unknown.
+// foreignFlagHint returns a hint if the typed flag belongs to another program, such as etcdctl, or
+// to a subcommand. Otherwise it returns "".
 func foreignFlagHint(cmd *cobra.Command, typed string) string {
 	for _, name := range foreignFlags[typed] {
 		if f := cmd.Flags().Lookup(name); f != nil {
@@ -72,10 +73,10 @@ func foreignFlagHint(cmd *cobra.Command, typed string) string {
 	return ""
 }
 
-// maxHintCommands is the largest number of commands in a hint. More would not help.
+// maxHintCommands is the maximum number of commands that an unknown-flag hint lists.
 const maxHintCommands = 3
 
-// commandsWithFlag returns the subcommands of cmd that have a flag. It returns none if there are
+// commandsWithFlag returns the subcommands of cmd that define the given flag, or nil if there are
 // more than maxHintCommands.
 func commandsWithFlag(cmd *cobra.Command, flag string) []string {
 	if owners := allCommandsWithFlag(cmd, flag); len(owners) <= maxHintCommands {
@@ -94,7 +95,7 @@ func allCommandsWithFlag(cmd *cobra.Command, flag string) (owners []string) {
 	return owners
 }
 
-// typedFlag returns the name of a flag as it was typed. For -wait, that is only the w.
+// typedFlag returns the name of the unknown flag as the user typed it, without leading dashes.
 func typedFlag(unknown *pflag.NotExistError) string {
 	return cmp.Or(unknown.GetSpecifiedShortnames(), unknown.GetSpecifiedName())
 }

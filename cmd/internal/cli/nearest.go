@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// SuggestFlag returns the flag that a person probably meant by a name in a file, or "" if there is
-// none. The name may be a variable, such as METASRV_DATA_DIR, or a flag of etcd.
+// SuggestFlag returns the entry of flags that best matches a mistyped configuration key, or "". It
+// also recognizes etcd flags, and variable names such as METASRV_DATA_DIR.
 func SuggestFlag(typed string, flags []string) string {
 	typed = strings.ReplaceAll(strings.ToLower(strings.TrimLeft(typed, "-")), "_", "-")
 	for _, name := range append([]string{typed}, foreignFlags[typed]...) {
@@ -20,9 +20,9 @@ func SuggestFlag(typed string, flags []string) string {
 	return Nearest(typed, flags)
 }
 
-// Nearest returns the name that is most similar to a misspelt one, or "" if none is similar. Two
-// letters may be wrong, or a third of a long name. A name is also similar if one of the two is the
-// beginning of the other.
+// Nearest returns the entry of names most similar to misspelt, or "" if none is similar. A name is
+// similar within an edit distance of 2, or a third of its length. It is also similar if either
+// string is a prefix of the other.
 func Nearest(misspelt string, names []string) string {
 	best, fewest := "", 0
 	misspelt = strings.ToLower(misspelt)

@@ -9,10 +9,9 @@ import (
 	"golang.org/x/text/width"
 )
 
-// Plain returns text in a form that a terminal shows on one line. Some characters act on a terminal
-// instead of being shown: line breaks, escape sequences, and marks that change the direction of
-// writing. Text with such characters is returned in quotes, with these characters escaped as in Go.
-// All other text is returned unchanged, in any language.
+// Plain makes text safe to print on one terminal line. Text with control characters (line breaks,
+// escape sequences, bidirectional marks) is quoted and escaped as in Go. All other text, including
+// non-ASCII text, is returned unchanged.
 func Plain(text string) string {
 	if isPlain(text) {
 		return text
@@ -44,8 +43,8 @@ func isPlain(text string) bool {
 	return true
 }
 
-// isControl reports whether a character acts on a terminal instead of being shown. The two joiners
-// don't count, because they are part of words and of emoji.
+// isControl reports whether r is a control or formatting character. The zero-width joiner and
+// non-joiner are exempt, because words and emoji contain them.
 func isControl(r rune) bool {
 	if r == '\u200c' || r == '\u200d' {
 		return false
@@ -76,7 +75,7 @@ func runeWidth(r rune) int {
 	return 1
 }
 
-// Cut returns the beginning of a text that fits into a number of columns.
+// Cut truncates text to the given number of terminal columns.
 func Cut(text string, columns int) string {
 	for i, r := range text {
 		if columns -= runeWidth(r); columns < 0 {

@@ -10,11 +10,10 @@ import (
 	"github.com/metasrv/metasrv/cmd/internal/cli"
 )
 
-// Apply sets the flags that the file names, except those that were set before. It returns a Fault
-// for each setting that is wrong. known has all flags that the file may name, and flags can have
-// only some of them.
+// Apply copies the file's settings into flags, skipping flags that are already set. It returns a
+// Fault for each invalid setting. known contains all valid keys; flags may be a subset of known.
 //
-// Apply tries each value on known. So it also finds a wrong value that another source overrides.
+// Apply validates each value by setting it on known, so overridden values are checked too.
 func (f *File) Apply(flags, known *pflag.FlagSet) error {
 	var errs []error
 	for _, s := range f.Settings {
@@ -56,7 +55,7 @@ func unknownSetting(name string, known *pflag.FlagSet) error {
 	return fmt.Errorf("there is no setting %s", name)
 }
 
-// set sets the flag of the setting.
+// set assigns the setting's value to the flag with the same name.
 func (s Setting) set(flags *pflag.FlagSet) error {
 	flag := flags.Lookup(s.Name)
 	if err := SetValues(flag, s.Values, s.IsList); err != nil {
@@ -65,7 +64,7 @@ func (s Setting) set(flags *pflag.FlagSet) error {
 	return nil
 }
 
-// SetValues sets a flag to a value, or to the values of a list.
+// SetValues assigns values to flag: all of them if isList is true, otherwise only the first.
 func SetValues(flag *pflag.Flag, values []string, isList bool) error {
 	list, takesList := flag.Value.(pflag.SliceValue)
 	var err error

@@ -1,5 +1,5 @@
-// Package configfile reads configuration files in TOML whose keys are the flags of a command. It
-// also writes a file with all flags, their meaning and their defaults.
+// Package configfile reads TOML configuration files whose keys are the flag names of a command. It
+// also generates a template with the description and default of each flag.
 //
-// It doesn't know what the flags do, and which source of a setting wins.
+// The caller defines the flags and the precedence of configuration sources.
 package configfile

@@ -11,27 +11,29 @@ import (
 	"github.com/pelletier/go-toml/v2"
 )
 
-// File is a configuration file that was read.
+// File is a parsed configuration file.
 type File struct {
 	Path     string
 	Settings []Setting
 }
 
-// Setting is a key of a file with its value.
+// Setting is one key-value pair of a configuration file.
 type Setting struct {
 	Name string
 	Line int
-	// Section is the section that the setting is in, or empty. No file should have sections.
+	// Section is the enclosing TOML section, or "". Sections are invalid, so it only serves error
+	// messages.
 	Section string
-	// Values has the value as on a command line. A list has any number of them.
+	// Values holds the value in command-line syntax: one element for a scalar, any number for a
+	// list.
 	Values []string
 	IsList bool
 }
 
-// Fault is a mistake in a file. The message says how to correct it.
+// Fault is an error in a configuration file. Its message explains how to fix the error.
 type Fault struct {
 	Path string
-	// Line is 0 if the fault concerns the whole file.
+	// Line is the line number, or 0 if the error applies to the whole file.
 	Line    int
 	Message string
 	// Err is the underlying error. It may be nil.
@@ -47,8 +49,8 @@ func (f *Fault) Error() string {
 
 func (f *Fault) Unwrap() error { return f.Err }
 
-// Read reads a file. The faults are joined into one error. The file then has the settings that
-// could be read.
+// Read parses the configuration file at path, and joins all errors into one. Even on error, the
+// returned File contains the settings that could be parsed.
 func Read(path string) (*File, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -57,7 +59,7 @@ func Read(path string) (*File, error) {
 	return parse(path, content)
 }
 
-// Get returns the setting with a name. f may be nil.
+// Get returns the setting with the given name. f may be nil.
 func (f *File) Get(name string) (Setting, bool) {
 	if f != nil {
 		for _, s := range f.Settings {
@@ -98,8 +100,8 @@ func parse(path string, content []byte) (*File, error) {
 	return f, errors.Join(errs...)
 }
 
-// keyPositions returns the position of each key. The library reports positions for keys that it
-// can't store, and nothing can be stored in an empty struct.
+// keyPositions returns the position of each key in text. The TOML library only reports the
+// positions of unknown keys, so this function decodes into an empty struct.
 func keyPositions(text []byte) []toml.DecodeError {
 	var nothing struct{}
 	err := toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(&nothing)
@@ -113,7 +115,7 @@ func (f *File) fault(line int, err error) error {
 	return &Fault{Path: f.Path, Line: line, Message: err.Error(), Err: err}
 }
 
-// read sets the values of a setting.
+// read fills s.Values and s.IsList from a decoded TOML value.
 func (s *Setting) read(value any) error {
 	list, isList := value.([]any)
 	if !isList {
@@ -130,7 +132,7 @@ func (s *Setting) read(value any) error {
 	return nil
 }
 
-// plainValue returns a value as on a command line.
+// plainValue converts a decoded TOML scalar to command-line syntax.
 func plainValue(v any) (string, error) {
 	switch v := v.(type) {
 	case string:

@@ -12,27 +12,25 @@ import (
 	"github.com/pelletier/go-toml/v2"
 )
 
-// maxFaults is the largest number of faults in the syntax that are reported. A file with more is
-// probably in another format.
+// maxFaults limits the number of reported syntax errors. A file with more errors is probably not
+// TOML.
 const maxFaults = 20
 
-// assignment is a line with a value. People leave out the quotes, or copy other quotes from a web
-// page. They also write a colon instead of the equals sign.
+// assignment loosely matches a "name = value" line. It tolerates common mistakes: missing or
+// typographic quotes, and ":" for "=".
 var assignment = regexp.MustCompile(`^\s*(?:--)?([\w-]+)\s*[=:]\s*(.*?)\s*$`)
 
 // groupedNumber matches a number with thousands separators.
 var groupedNumber = regexp.MustCompile(`^\d{1,3}(,\d{3})+$`)
 
-// quotedWithSuffix is a text in quotes with something after it, such as a comment of another
-// language.
+// quotedWithSuffix matches a quoted string followed by extra text, such as a non-TOML comment.
 var quotedWithSuffix = regexp.MustCompile(`^("[^"]*"|'[^']*')\s*[^\s"'].*$`)
 
-// section is the header of a section.
+// section matches a TOML section header.
 var section = regexp.MustCompile(`^\s*(\[\[?[\w.\- ]+\]\]?)\s*(?:#.*)?$`)
 
-// fixSyntax returns the text without the faults in its syntax, and an error for each of them. So
-// the rest of a file can be checked, too. A value without quotes gets them, and other wrong lines
-// become empty.
+// fixSyntax reports each syntax error in text, and returns a repaired copy so that validation can
+// continue. It adds missing quotes, and blanks the lines that it can't repair.
 func (f *File) fixSyntax(text []byte) (fixed []byte, errs []error) {
 	lines := bytes.Split(text, []byte("\n"))
 	for i, line := range lines {
@@ -51,8 +49,8 @@ func (f *File) fixSyntax(text []byte) (fixed []byte, errs []error) {
 		number = min(number, len(lines))
 		line := string(lines[number-1])
 		message := strings.TrimPrefix(wrong.Error(), "toml: ")
-		// Only the error for a duplicate line has a key. Any other error in a valid line began on
-		// an earlier line, and the rest can't be read.
+		// An error on a line that is valid by itself means an unclosed quote or bracket above, so
+		// parsing can't continue. The exception is a duplicate key, the only error that sets Key.
 		unclosed := len(wrong.Key()) == 0 && isValid(line)
 		corrected := ""
 		if unclosed {
@@ -70,7 +68,7 @@ func (f *File) fixSyntax(text []byte) (fixed []byte, errs []error) {
 	}
 }
 
-// sectionAt returns the name of the section that a line is in, or "".
+// sectionAt returns the name of the TOML section that contains the given line, or "".
 func sectionAt(text []byte, line int) (name string) {
 	for number, l := range bytes.Split(text, []byte("\n")) {
 		if number+1 >= line {
@@ -83,7 +81,7 @@ func sectionAt(text []byte, line int) (name string) {
 	return name
 }
 
-// lineOfKey returns the number of the line that sets a key, or 0.
+// lineOfKey returns the number of the first line that sets key, or 0 if there is none.
 func lineOfKey(lines [][]byte, key toml.Key) int {
 	for i, line := range lines {
 		if found := assignment.FindSubmatch(line); found != nil && len(key) == 1 && string(found[1]) == key[0] {
@@ -95,8 +93,8 @@ func lineOfKey(lines [][]byte, key toml.Key) int {
 
 func isValid(line string) bool { return toml.Unmarshal([]byte(line), new(map[string]any)) == nil }
 
-// suggestLine returns a wrong line as it was probably meant, and how to correct it. It returns ""
-// if it doesn't know. The hint never has the value, because that could be a secret.
+// suggestLine guesses the corrected form of an invalid line, and returns a hint for the user.
+// Either result may be "". The hint omits the value, which could be a secret.
 func suggestLine(line string) (corrected, hint string) {
 	if isValid(line) {
 		return "", ""

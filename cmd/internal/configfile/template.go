@@ -8,11 +8,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// columns is the width of comments in a file.
+// columns is the line width of comments in the generated template.
 const columns = 100
 
-// Template returns a file with all flags as comments, each with its meaning and its default. note
-// returns a sentence to add to a flag, or "".
+// Template returns a configuration file that lists all flags, commented out, with their
+// descriptions and defaults. note returns an extra sentence for a flag's description, or "".
 func Template(heading string, flags *pflag.FlagSet, note func(flag string) string) string {
 	var b strings.Builder
 	comment(&b, heading)
@@ -52,8 +52,8 @@ func defaultValue(f *pflag.Flag, placeholder string) string {
 	return literal(f, text)
 }
 
-// Line returns the current value of a flag as a line of a configuration file. change can replace
-// parts of a text.
+// Line formats the current value of f as a configuration file line. Each value is first passed
+// through change, for example to redact secrets.
 func Line(f *pflag.Flag, change func(text string) string) string {
 	if l, isList := f.Value.(pflag.SliceValue); isList {
 		var items []string
@@ -73,7 +73,7 @@ func list(items []string) string {
 	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
-// literal returns a value of a flag in TOML. Numbers have no quotes.
+// literal formats text as a TOML literal of f's type. Numbers and booleans are not quoted.
 func literal(f *pflag.Flag, text string) string {
 	switch kind := f.Value.Type(); {
 	case kind == "bool", strings.HasPrefix(kind, "int"), strings.HasPrefix(kind, "uint"), strings.HasPrefix(kind, "float"):
@@ -84,7 +84,7 @@ func literal(f *pflag.Flag, text string) string {
 	return strconv.Quote(text)
 }
 
-// shortDuration removes the units that are 0, as in 10m0s.
+// shortDuration strips trailing zero units, so that "10m0s" becomes "10m".
 func shortDuration(text string) string {
 	if strings.HasSuffix(text, "m0s") {
 		text = strings.TrimSuffix(text, "0s")
@@ -95,7 +95,7 @@ func shortDuration(text string) string {
 	return text
 }
 
-// comment writes a text as a comment. It wraps paragraphs.
+// comment writes text to b as a word-wrapped TOML comment.
 func comment(b *strings.Builder, text string) {
 	for paragraph := range strings.SplitSeq(text, "\n") {
 		line := "#"

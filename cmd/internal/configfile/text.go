@@ -14,8 +14,8 @@ var (
 	errUTF16      = errors.New("seems to be in UTF-16 without a byte order mark; save it in UTF-8")
 )
 
-// plainText returns the content of a file as UTF-8 without a byte order mark. Editors on Windows
-// also save UTF-16, which they mark. Each line ends with a line feed only.
+// plainText normalizes content to UTF-8 with LF line endings and no byte order mark (BOM). It also
+// accepts UTF-16 with a BOM, which Windows editors write.
 func plainText(content []byte) ([]byte, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), content)
 	if err != nil {

@@ -1,7 +1,8 @@
 // Package e2e tests metasrv as processes, with the real binary, real sockets, real files and kill
 // -9.
 //
-// Most tests wait for timers and disks, and run in parallel. A test runs alone if it sets the
-// environment, has short leases, or takes all processors. Tests with links run alone, too: a proxy
-// reads the list of all sockets for each connection, and other tests make that list long.
+// Most tests wait for timers and disks, so they run in parallel. A test runs serially if it sets
+// environment variables, uses short leases, or needs all CPUs. Tests that use the proxies of
+// package links also run serially. A proxy scans all sockets of the machine per connection, which
+// parallel tests would slow down.
 package e2e

@@ -1,6 +1,6 @@
-// Package sim tests the members of a cluster in one process and in simulated time. It runs
-// thousands of short schedules of faults, each from a seed. SEED=n repeats one schedule.
+// Package sim tests a whole cluster in one process and in simulated time. It runs thousands of
+// short random fault schedules, each derived from a seed. SEED=n replays one schedule.
 //
-// A schedule draws the machines, their disks and the kinds of faults. In some schedules an operator
-// also changes the members.
+// The seed determines the simulated machines, their disks and the kinds of faults. Some schedules
+// also include membership changes.
 package sim

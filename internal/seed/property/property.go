@@ -1,5 +1,5 @@
-// Package property runs property tests from the base seed. It is apart from package seed, so that
-// only property tests link rapid.
+// Package property runs rapid property tests with a deterministic seed. It is separate from package
+// seed, so that only property tests link rapid.
 package property
 
 import (
@@ -16,8 +16,8 @@ import (
 // seedFlagOnce guards the flag -rapid.seed, which all tests of a process share.
 var seedFlagOnce sync.Once
 
-// Check is like rapid.Check, but begins with the seed of seed.One. The flag -rapid.seed takes
-// precedence, because rapid names that flag when a test fails.
+// Check is like rapid.Check, but takes its seed from seed.One. The -rapid.seed flag takes
+// precedence, because rapid's failure messages suggest that flag.
 func Check(t *testing.T, property func(*rapid.T)) {
 	t.Helper()
 	first := seed.One(t)

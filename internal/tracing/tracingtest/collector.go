@@ -1,4 +1,5 @@
-// Package tracingtest has a collector for tests, which receives the spans of real processes.
+// Package tracingtest provides an OTLP collector for tests, which receives the spans of child
+// processes.
 package tracingtest
 
 import (
@@ -29,21 +30,21 @@ type Collector struct {
 	collectorpb.UnimplementedTraceServiceServer
 	t  *testing.T
 	mu sync.Mutex
-	// spans has the received spans, by their ids.
+	// spans maps span ids to the received spans.
 	spans map[string]*Span
-	// text has everything that was received.
+	// text accumulates all received export requests in protobuf text format.
 	text strings.Builder
 }
 
 // Span is a received span with the process that has sent it.
 type Span struct {
 	*tracepb.Span
-	// Process has the name of the service, and its instance if there is one.
+	// Process is the sender's service name, followed by its instance id if set.
 	Process string
 }
 
-// Start starts a collector for a protocol, grpc or http/protobuf. The processes that the test
-// starts from now on send it their spans.
+// Start starts a collector for the given protocol, "grpc" or "http/protobuf". It sets the OTEL_*
+// variables, so that child processes started later export to it.
 func Start(t *testing.T, protocol string) *Collector {
 	t.Helper()
 	c := &Collector{t: t, spans: map[string]*Span{}}
@@ -116,18 +117,18 @@ func attribute(all []*commonpb.KeyValue, key string) string {
 	return ""
 }
 
-// Text returns all that was received, as text.
+// Text returns all received export requests in protobuf text format.
 func (c *Collector) Text() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.text.String()
 }
 
-// Await sends a request, and waits until one trace has all the given paths. A path lists the spans
-// from the root of the trace down to one span. Each element has the process and the name of a span,
-// such as "metasrv m1: raft.propose". root reports whether a span is the root.
+// Await calls send, and waits until a single trace contains all the given paths. A path is a chain
+// of spans from the root downwards, each written like "metasrv m1: raft.propose". root identifies
+// the root span.
 //
-// Await sends the request again after some time, because spans may be lost on a busy machine.
+// Await calls send again every 5 seconds, because spans may be lost on a busy machine.
 func (c *Collector) Await(send func(), root func(*Span) bool, paths ...[]string) {
 	c.t.Helper()
 	send()
@@ -148,7 +149,7 @@ func (c *Collector) Await(send func(), root func(*Span) bool, paths ...[]string)
 	}
 }
 
-// hasPaths reports whether one trace has all paths.
+// hasPaths reports whether a single trace contains all the given span paths.
 func (c *Collector) hasPaths(root func(*Span) bool, paths [][]string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,10 +1,10 @@
-// Purity is a vet tool that checks apply code for causes of different states on different members.
-// It finds what no ready-made linter finds: the order of goroutines, channels and maps, and the
-// rounding of floats. .golangci.yml checks imports and calls of package time.
+// Purity is a vet tool that finds nondeterminism in the code that applies raft commands. It reports
+// what standard linters miss: goroutines, channels, map iteration and floating-point arithmetic.
+// .golangci.yml checks imports and calls of package time.
 //
 //	go vet -vettool=bin/purity ./...
 //
-// If a line has the same effect on every member all the same, a comment above it gives the reason:
+// To exempt a line that is in fact deterministic, put a comment with the reason above it:
 //
 //	//purity:allow every option is held to the same rule, and the error names none
 package main
@@ -22,10 +22,11 @@ import (
 )
 
 var (
-	// Every file of these packages is apply code, or is called by apply code. The same list is in
-	// .golangci.yml.
+	// purePackages matches the packages in which every file must be deterministic. .golangci.yml
+	// has the same list.
 	purePackages = regexp.MustCompile(`^github\.com/metasrv/metasrv/(catalog|router|kv|lock|config|auth|raftfsm/machine|scheduler/decision)(/|$)`)
-	// In these packages, only files whose names begin with one of pureFiles are apply code.
+	// mixedPackages matches the packages in which only the files that match pureFiles must be
+	// deterministic.
 	mixedPackages = regexp.MustCompile(`^github\.com/metasrv/metasrv/(heartbeat|procedure|audit)(/|$)`)
 	pureFiles     = regexp.MustCompile(`^(apply|applier|record|keys|kind)`)
 )
@@ -51,7 +52,7 @@ func run(pass *analysis.Pass) (any, error) {
 	return nil, nil
 }
 
-// excusedLines returns the lines after a purity:allow comment with a reason.
+// excusedLines returns the numbers of the lines that a "purity:allow REASON" comment exempts.
 func excusedLines(fset *token.FileSet, file *ast.File) map[int]bool {
 	lines := map[int]bool{}
 	for _, group := range file.Comments {
@@ -74,7 +75,7 @@ func isPure(pkg, file string) bool {
 	return mixedPackages.MatchString(pkg) && pureFiles.MatchString(file)
 }
 
-// impure returns why a node may lead to different states on different members, or "".
+// impure returns why the AST node n may be nondeterministic, or "".
 func impure(info *types.Info, n ast.Node) string {
 	switch n := n.(type) {
 	case *ast.GoStmt:

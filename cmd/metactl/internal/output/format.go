@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Ago returns how long ago something was, as text.
+// Ago formats d as an age, such as "5m03s ago".
 func Ago(d time.Duration) string { return Duration(d) + " ago" }
 
 // Duration returns a duration as text, in at most two units.
@@ -26,7 +26,7 @@ func Duration(d time.Duration) string {
 	return fmt.Sprintf("%dd%02dh", d/day, int((d % day).Hours()))
 }
 
-// Size returns a number of bytes as text, in the largest binary unit.
+// Size formats a byte count with a binary unit, such as "1.5 MiB".
 func Size(bytes uint64) string {
 	const units = "KMGTPE"
 	if bytes < 1024 {
@@ -39,7 +39,7 @@ func Size(bytes uint64) string {
 	return fmt.Sprintf("%.1f %ciB", f, units[i])
 }
 
-// Date returns a wall-clock time of the API as text, in UTC.
+// Date formats a Unix time in milliseconds as a UTC timestamp. It returns None for 0.
 func Date(ms int64) string {
 	if ms == 0 {
 		return None
@@ -57,7 +57,7 @@ func EnumPhrase(enum fmt.Stringer, prefix string) string {
 	return strings.ReplaceAll(EnumName(enum, prefix), "_", " ")
 }
 
-// Plural returns a number with its noun.
+// Plural formats a count and its noun, such as "1 key" or "2 keys".
 func Plural(n uint64, noun string) string {
 	if n == 1 {
 		return "1 " + noun

@@ -10,15 +10,15 @@ import (
 // columnGap is the space between two columns.
 const columnGap = 2
 
-// Grid is a text table with aligned columns. Rows of a later Flush keep the earlier column widths
-// if they fit.
+// Grid is a text table with aligned columns. Column widths carry over from one Flush to the next,
+// and only grow.
 type Grid struct {
 	to     *Printer
 	rows   [][]string
 	widths []int
 }
 
-// NewGrid returns a table. Without columns it has no header.
+// NewGrid returns a Grid with the given column headers. Without columns, it has no header row.
 func NewGrid(to *Printer, columns ...string) *Grid {
 	g := &Grid{to: to}
 	if len(columns) > 0 {
@@ -27,7 +27,7 @@ func NewGrid(to *Printer, columns ...string) *Grid {
 	return g
 }
 
-// Row adds a row. It converts the cells to plain text.
+// Row adds a row, and escapes control characters in its cells.
 func (g *Grid) Row(cells ...string) {
 	row := make([]string, len(cells))
 	for i, c := range cells {

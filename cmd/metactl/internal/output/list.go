@@ -9,34 +9,34 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Page is a response with a part of a list.
+// Page is one response of a paginated list RPC.
 type Page interface {
 	proto.Message
 	GetHeader() *metasrvpb.ResponseHeader
 	GetNextPageToken() string
 }
 
-// List describes a list and how it is shown to people.
+// List defines how to fetch a paginated list, and how to print it as a table.
 type List[P Page] struct {
 	// Fetch returns the page for a token. The token of the first page is "".
 	Fetch func(ctx context.Context, token string) (P, error)
-	// Columns returns the header of a table for the entries of a page.
+	// Columns returns the column headers for page.
 	Columns func(page P) []string
-	// Rows adds the entries of a page to a table.
+	// Rows adds the entries of page to g.
 	Rows func(g *Grid, page P)
 	// Empty, if set, is shown if there are no entries.
 	Empty string
-	// Header, if not nil, writes the text before the table, for the first page. With Header, a
-	// table without entries is omitted.
+	// Header, if not nil, prints text above the table. Setting it also suppresses an empty table.
 	Header func(w *Printer, first P)
-	// Footer, if not nil, writes the text after the table, for the last page.
+	// Footer, if not nil, prints text below the table.
 	Footer func(w *Printer, last P)
 }
 
 // pageWriter writes the pages of a list in one output format.
 type pageWriter[P Page] interface {
 	write(page P) error
-	// end writes the text after the list. It gets the last page, and the header for the whole list.
+	// end finishes the output after the last page. header is the merged response header of all
+	// pages.
 	end(last P, header *metasrvpb.ResponseHeader) error
 }
 
@@ -74,8 +74,8 @@ func (e *IncompleteError) Error() string { return "the list is not complete: " +
 
 func (e *IncompleteError) Unwrap() error { return e.Err }
 
-// olderHeader returns the header of the last page, with the greatest age of all pages. If the age
-// of a page is unknown, the result has no age.
+// olderHeader merges two response headers. The result is last, with the larger AgeMs of the two, or
+// with no AgeMs if either lacks it.
 func olderHeader(before, last *metasrvpb.ResponseHeader) *metasrvpb.ResponseHeader {
 	if before == nil || last == nil {
 		return last
@@ -89,8 +89,7 @@ func olderHeader(before, last *metasrvpb.ResponseHeader) *metasrvpb.ResponseHead
 	return last
 }
 
-// tablePages writes pages as a table. A page with other columns than the previous page begins a new
-// table.
+// tablePages writes pages as a text table. It starts a new table whenever the columns change.
 type tablePages[P Page] struct {
 	List[P]
 	r       Renderer

@@ -12,22 +12,22 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// jsonPages writes pages as one JSON document, as if one response had the whole list. If a page
-// fails, the document has no end, so that no program takes it for complete.
+// jsonPages streams all pages as a single JSON response. If a page fails, the JSON stays
+// unterminated, so that scripts can't mistake it for the complete list.
 type jsonPages[P Page] struct {
 	to *Printer
-	// headerLast means that the header is written after the entries. That is needed for several
-	// pages, because the header contains the greatest age of all pages.
+	// headerLast moves the response header after the entries. A multi-page stale read needs this,
+	// because its maximum staleness is only known at the end.
 	headerLast bool
 
 	buf bytes.Buffer
-	// entries is the field that contains the list. It is nil before the first page.
+	// entries is the repeated field that holds the list items. It is nil before the first page.
 	entries protoreflect.FieldDescriptor
 	written bool // whether an entry was written
 	encoded []byte
 }
 
-// headerName is the field of every response that describes the member that responded.
+// headerName is the JSON name of the ResponseHeader field.
 const headerName = "header"
 
 // jsonField is a field of a JSON object.
@@ -72,8 +72,8 @@ func (j *jsonPages[P]) begin(first P) error {
 	return nil
 }
 
-// otherFields returns the fields before and after the list, as a response without pages would have
-// them. It also sets entries.
+// otherFields returns the JSON fields that precede and follow the repeated field of page, with the
+// page token cleared. It also sets j.entries.
 func (j *jsonPages[P]) otherFields(page P) (before, after []jsonField, err error) {
 	from, all := page.ProtoReflect(), page.ProtoReflect().Descriptor().Fields()
 	rest := from.New()
@@ -108,7 +108,7 @@ func (j *jsonPages[P]) otherFields(page P) (before, after []jsonField, err error
 
 func (j *jsonPages[P]) name(s string) { j.buf.WriteString("\n  " + strconv.Quote(s) + ": ") }
 
-// field writes a field, and then the text in after.
+// field writes f, followed by the given separator.
 func (j *jsonPages[P]) field(f jsonField, after string) error {
 	j.name(f.name)
 	return j.value(f.value, "  ", after)
@@ -163,7 +163,7 @@ func (j *jsonPages[P]) end(last P, header *metasrvpb.ResponseHeader) error {
 	return j.flush()
 }
 
-// flush writes the collected text.
+// flush writes and resets the buffer.
 func (j *jsonPages[P]) flush() error {
 	defer j.buf.Reset()
 	return j.to.Raw(j.buf.String())

@@ -28,7 +28,8 @@ const None = "-"
 type Renderer struct {
 	Out, Err *Printer
 	Format   string
-	// Stale is true if the responses come from stale reads, so that their age is shown.
+	// Stale is true for --stale reads. The Renderer then also prints the staleness of each
+	// response.
 	Stale bool
 }
 
@@ -59,14 +60,14 @@ func Staleness(h *metasrvpb.ResponseHeader) string {
 	return fmt.Sprintf("%s responded. Its state may lack changes of the last %s", h.GetMember(), age)
 }
 
-// ToJSON returns the JSON format that protobuf defines. 64-bit integers are strings, and enums are
-// names. Fields with default values are included, so that a program always finds the same keys.
+// ToJSON encodes m in the protobuf JSON mapping: 64-bit integers are strings, and enums are names.
+// Fields with default values are included, so that scripts always see the same keys.
 func ToJSON(m proto.Message) (json.RawMessage, error) {
 	return protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(m)
 }
 
-// WriteJSON writes v with indentation. The white space of protojson can't be used, because it
-// differs between builds on purpose.
+// WriteJSON writes v as indented JSON. It indents with encoding/json, because protojson
+// deliberately varies its white space between builds.
 func WriteJSON(to *Printer, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {

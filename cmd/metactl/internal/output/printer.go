@@ -9,12 +9,11 @@ import (
 	"github.com/metasrv/metasrv/cmd/internal/cli"
 )
 
-// Printer writes text for people. All such output goes through it. The formats are fixed texts of
-// metactl. The arguments and the table cells may come from anybody, so Printer converts them to
-// plain text, see cli.Plain.
+// Printer writes all human-readable output. Format strings are trusted. Arguments and table cells
+// are untrusted, so their control characters are escaped with cli.Plain.
 type Printer struct {
 	w io.Writer
-	// Terminal means that the output goes to a terminal, where no program reads it.
+	// Terminal is true if the output is a terminal rather than a pipe or file.
 	Terminal bool
 	// err is the error of the first failed write. Nothing is written after it.
 	err error
@@ -32,8 +31,8 @@ func (p *Printer) Err() error { return p.err }
 // Printf writes formatted text, with the control characters in args escaped.
 func (p *Printer) Printf(format string, args ...any) { _ = p.Raw(string(Textf(format, args...))) }
 
-// Raw writes s unchanged, such as JSON or control sequences. After a failed write it always
-// returns that error.
+// Raw writes s without escaping, for JSON or terminal control sequences. After a failed write, it
+// always returns that write's error.
 func (p *Printer) Raw(s string) error {
 	if p.err == nil {
 		_, p.err = io.WriteString(p.w, s)
@@ -41,7 +40,8 @@ func (p *Printer) Raw(s string) error {
 	return p.err
 }
 
-// Key writes stored bytes and a line break. Control characters are escaped only on a terminal.
+// Key prints a key of the key-value store, followed by a newline. Control characters are escaped
+// only on a terminal.
 func (p *Printer) Key(b []byte) { p.printStored(b, Textf("%s", b)) }
 
 // Value is like Key, but keeps the line breaks in b.
@@ -58,7 +58,7 @@ func (p *Printer) printStored(b []byte, plain Text) {
 // written unchanged.
 type Text string
 
-// Textf is like fmt.Sprintf, but converts the arguments to plain text.
+// Textf is like fmt.Sprintf, but escapes control characters in args.
 func Textf(format string, args ...any) Text {
 	for i, arg := range args {
 		switch arg.(type) {
@@ -70,14 +70,14 @@ func Textf(format string, args ...any) Text {
 	return Text(fmt.Sprintf(format, args...))
 }
 
-// plainArg formats a value and converts the result to plain text.
+// plainArg is a fmt.Formatter that escapes control characters in the formatted value.
 type plainArg struct{ value any }
 
 func (a plainArg) Format(f fmt.State, verb rune) {
 	_, _ = io.WriteString(f, cli.Plain(fmt.Sprintf(fmt.FormatString(f, verb), a.value)))
 }
 
-// Lines converts each line of a text to plain text.
+// Lines escapes the control characters in s, except for newlines.
 func Lines(s string) Text {
 	all := strings.Split(s, "\n")
 	for i, line := range all {
@@ -86,7 +86,7 @@ func Lines(s string) Text {
 	return Text(strings.Join(all, "\n"))
 }
 
-// Buffered writes the whole output of f in one call, and returns the error of that call.
+// Buffered collects the output of f, writes it all at once, and returns the write error.
 func (p *Printer) Buffered(f func(w *Printer)) error {
 	var buf bytes.Buffer
 	f(&Printer{w: &buf, Terminal: p.Terminal})

@@ -11,33 +11,35 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Report is the result of checking a history.
+// Report is the result of a linearizability check.
 type Report struct {
-	// Illegal lists the parts of the history that aren't linearizable.
+	// Illegal lists the history partitions that are not linearizable.
 	Illegal []string
-	// Undecided lists the parts whose check has reached the limit of steps.
+	// Undecided lists the partitions whose check hit the step limit.
 	Undecided []string
 	// Problems lists violated guarantees for revisions and ids.
 	Problems []string
-	// Pages lists the files that show the illegal parts.
+	// Pages lists the debug files written on failure: HTML visualizations of non-linearizable
+	// partitions, and the operation log.
 	Pages []string
 	// Ops is the number of operations. Unknown is the number of operations with an unknown outcome.
 	Ops, Unknown int
-	// Parts is the number of parts, which includes the undecided and the illegal parts.
+	// Parts is the total number of checked partitions.
 	Parts int
 }
 
-// Add adds the counts and the undecided parts of another report.
+// Add merges the counts and the undecided partitions of other into r.
 func (r *Report) Add(other *Report) {
 	r.Ops, r.Unknown, r.Parts = r.Ops+other.Ops, r.Unknown+other.Unknown, r.Parts+other.Parts
 	r.Undecided = append(r.Undecided, other.Undecided...)
 }
 
-// maxUndecidedPercent is the largest share of undecided parts in a run that passes.
+// maxUndecidedPercent is the maximum percentage of partitions that may hit the step limit in a
+// passing run.
 const maxUndecidedPercent = 10
 
-// Inconclusive returns an error if the report has no parts, or too many undecided parts. Such a run
-// doesn't show that its histories are right. Call it on the sum of the reports of a run.
+// Inconclusive returns an error if no partition was checked, or too many hit the step limit. Call
+// it on the merged report of a whole test run.
 func (r *Report) Inconclusive() error {
 	switch {
 	case r.Parts == 0:
@@ -48,13 +50,14 @@ func (r *Report) Inconclusive() error {
 	return nil
 }
 
-// Failed reports whether the history is wrong. Undecided parts count in Inconclusive.
+// Failed reports whether the check found a violation. Undecided partitions don't count as
+// violations.
 func (r *Report) Failed() bool { return len(r.Illegal)+len(r.Problems) > 0 }
 
-// maxProblems is how many problems String lists, because one fault causes many.
+// maxProblems limits the problems that String lists, because a single bug can cause many.
 const maxProblems = 8
 
-// String says what is wrong, and which files show it.
+// String summarizes the report, including the violations and the paths of the debug files.
 func (r *Report) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d operations, %d of unknown outcome; %d parts, %d undecided", r.Ops, r.Unknown, r.Parts, len(r.Undecided))
@@ -77,15 +80,15 @@ func (r *Report) String() string {
 	return b.String()
 }
 
-// maxSteps is how many steps of the model the check of one part may take. That is some seconds of
-// a processor. A limit in real time would make the result depend on the load of the machine.
+// maxSteps limits the model steps for checking one partition, which amounts to a few CPU seconds. A
+// wall-clock timeout would make the result depend on machine load.
 const maxSteps = 20_000_000
 
-// Check checks a history. Pages that show illegal parts are written to the folder dir, which is
-// created if necessary. If dir is empty, none are written.
+// Check verifies that the history ops is linearizable. On failure, it writes HTML visualizations of
+// the non-linearizable partitions to dir, creating dir if needed. An empty dir disables this.
 func Check(ops []Op, dir string) (*Report, error) { return checkWithin(ops, maxSteps, dir) }
 
-// checkWithin is like Check, with a limit of steps for each part.
+// checkWithin is like Check, with a custom step limit per partition.
 func checkWithin(ops []Op, limit int, dir string) (*Report, error) {
 	r := &Report{Ops: len(ops)}
 	for _, op := range ops {
@@ -176,7 +179,8 @@ func (r *Report) check(name string, model porcupine.Model, ops []Op, limit int, 
 	return nil
 }
 
-// checkPart checks one part. The result is Unknown if the search needs more than limit steps.
+// checkPart checks one partition of a history. It returns Unknown if the search exceeds limit
+// steps.
 func checkPart(model porcupine.Model, part []porcupine.Operation, limit int) porcupine.CheckResult {
 	steps, step := 0, model.Step
 	model.Step = func(state, in, out any) (bool, any) {

@@ -1,4 +1,4 @@
-// Package linear checks what clients of a cluster saw. It collects their operations and checks two
-// things: whether they are linearizable (with porcupine), and whether the revisions in the
-// responses keep their promises. It doesn't know the cluster, or how the operations were made.
+// Package linear records the operations of test clients, and checks the resulting history. It
+// checks linearizability with porcupine, and the ordering guarantees of revisions. It is
+// independent of the cluster and the workload.
 package linear

@@ -8,17 +8,14 @@ import (
 // Op is one operation of a client, with its response.
 type Op struct {
 	Client int
-	// Call and Return are the order of the calls and returns of all operations. If one operation
-	// returned before another was called, it comes first.
+	// Call and Return are the logical timestamps of the invocation and the response.
 	Call, Return int64
-	// In is a KVCall, TableCall, IDCall or Expiry. Out is the corresponding response. It is nil if
-	// the outcome is unknown: the operation may have been executed, may still be executed, or
-	// never.
+	// In is a KVCall, TableCall, IDCall or Expiry, and Out is its response. Out is nil if the
+	// outcome is unknown, so the operation may take effect at any later time or never.
 	In, Out any
 	// Revision is the revision in the response, or 0 if it has none.
 	Revision uint64
-	// Stale says that the response may be old. MinRevision is the lowest revision that the response
-	// may have.
+	// Stale marks a stale read. MinRevision is the lowest revision that the request allowed.
 	Stale       bool
 	MinRevision uint64
 	// Member identifies the process that responded. It changes with each start of a member.
@@ -35,7 +32,7 @@ type History struct {
 	ops   []Op
 }
 
-// Pending is an operation without a response.
+// Pending is an operation that has been invoked but has not returned yet.
 type Pending struct {
 	h  *History
 	op Op
@@ -49,7 +46,7 @@ func (h *History) Begin(client int, in any) *Pending {
 	return &Pending{h: h, op: Op{Client: client, Call: h.clock, In: in}}
 }
 
-// End records the response. If meta is not nil, it sets further fields of the operation.
+// End records the response. If meta is not nil, End calls it to fill in further fields of the Op.
 func (p *Pending) End(out any, meta func(*Op)) {
 	p.h.mu.Lock()
 	defer p.h.mu.Unlock()
@@ -69,8 +66,8 @@ func (p *Pending) Unknown() {
 	p.h.ops = append(p.h.ops, p.op)
 }
 
-// Ops returns the operations in the order in which they ended. It leaves out operations for which
-// neither End nor Unknown was called, such as failed reads and refused changes.
+// Ops returns the operations in completion order. It omits operations for which neither End nor
+// Unknown was called, such as failed reads and rejected writes.
 func (h *History) Ops() []Op {
 	h.mu.Lock()
 	defer h.mu.Unlock()

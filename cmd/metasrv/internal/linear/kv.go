@@ -7,31 +7,32 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Slots is the number of keys in a group.
+// Slots is the number of keys in a key group. Each KV operation touches only one group, and a slot
+// is a key's index in the group.
 const Slots = 3
 
-// KVState has the values of a group's keys, or "" for a missing key. Written values are never
-// empty.
+// KVState holds the values of one key group. "" means a missing key, because the workload never
+// writes empty values.
 type KVState [Slots]string
 
-// All is the slot of an action on every key of the group.
+// All is the Slot value that selects every key of a key group.
 const All = -1
 
-// Action is one step of an operation on a group. An Action without Put, Delete and Move reads.
+// Action is one step of a KVCall. It is a read unless Put, Delete or Move is set.
 type Action struct {
-	// Put writes Value. Delete removes the key. Move gives the value of Slot to the key To, and
-	// removes Slot.
+	// Put writes Value to the key at Slot. Delete removes that key. Move renames it to the key at
+	// To.
 	Put, Delete, Move bool
 	Slot, To          int
 	Value             string
-	// Blind says that the response doesn't have the previous values.
+	// Blind is true for a write whose response omits the previous values.
 	Blind bool
 }
 
 // Compare is a condition on a key, or on all keys of a group (All).
 //
 //   - With a Value, the key must exist with this value. With Not, it must exist with another value.
-//     For All, at least one key must exist, and the condition must hold forevery existing key.
+//     For All, at least one key must exist, and the condition must hold for every existing key.
 //   - Without a Value, the key must be missing. With Not, it must exist. For All, every key must be
 //     missing. With Not, at least one must exist.
 type Compare struct {
@@ -54,7 +55,7 @@ func (c Compare) holds(s KVState) bool {
 	return there && all
 }
 
-// covers reports whether the slot of an operation includes a key.
+// covers reports whether slot, which may be All, selects the given key index.
 func covers(slot, key int) bool { return slot == All || slot == key }
 
 // KVCall is an operation on one group of keys. It executes Then if all comparisons hold, and
@@ -64,13 +65,13 @@ type KVCall struct {
 	Compare []Compare
 	Then    []Action
 	Else    []Action
-	// Name is the name of the request that makes the operation.
+	// Name is the request type that sends the operation, such as "put" or "txn".
 	Name string
 }
 
-// KVResponse is the response to a KVCall. Else says which branch was executed. Found has, for each
-// action, the previous values of its slots. A move returns the value that it moves. If there is
-// none, it returns the value of To.
+// KVResponse is the response to a KVCall. Else is true if the else branch ran. Found holds, per
+// action, the previous values of the affected keys. For a move, that is the source value, or the
+// destination value if the source is missing.
 type KVResponse struct {
 	Else  bool
 	Found []KVState
@@ -94,7 +95,7 @@ func (c *KVCall) executedBranch(a *KVResponse) []Action {
 	return c.Then
 }
 
-// run returns the state after the operation, and the response.
+// run applies c to the model state s, and returns the new state and the expected response.
 func (c *KVCall) run(s KVState) (KVState, KVResponse) {
 	var response KVResponse
 	for _, cmp := range c.Compare {
@@ -108,7 +109,7 @@ func (c *KVCall) run(s KVState) (KVState, KVResponse) {
 	return s, response
 }
 
-// run returns the state after the action, and the values that the action returns.
+// run applies the action to s, and returns the new state and the values that the action read.
 func (a Action) run(s KVState) (after, found KVState) {
 	after = s
 	if a.Move {
@@ -136,8 +137,8 @@ func (a Action) run(s KVState) (after, found KVState) {
 	return after, found
 }
 
-// Known returns the values that a client knows after a response. before has the values that it knew
-// earlier.
+// Known updates a client's view of the key group, before, with the reads and writes that response
+// confirms.
 func (c *KVCall) Known(before KVState, response KVResponse) KVState {
 	for i, a := range c.executedBranch(&response) {
 		for slot, value := range response.Found[i] {
@@ -162,8 +163,7 @@ func (a *KVResponse) equal(b *KVResponse) bool {
 	return true
 }
 
-// changed reports whether an operation with a response has changed anything, as far as the response
-// says.
+// changed reports whether response shows that c modified the store.
 func changed(c *KVCall, response *KVResponse) bool {
 	for i, a := range c.executedBranch(response) {
 		switch found := response.Found[i]; {
@@ -174,7 +174,7 @@ func changed(c *KVCall, response *KVResponse) bool {
 	return false
 }
 
-// kvModel is the sequential model of the store. Groups are independent of each other.
+// kvModel is the porcupine model of the key-value store. Histories are partitioned by key group.
 var kvModel = porcupine.Model{
 	Partition: partitionBy(func(in any) string { return in.(KVCall).Group }),
 	Init:      func() any { return KVState{} },
@@ -260,7 +260,7 @@ func describeResponse(out any) string {
 	return fmt.Sprintf("%s%v", branch, a.Found)
 }
 
-// partitionBy returns a function that splits a history by a name in its operations.
+// partitionBy returns a porcupine partition function that groups operations by name(input).
 func partitionBy(name func(in any) string) func([]porcupine.Operation) [][]porcupine.Operation {
 	return func(history []porcupine.Operation) [][]porcupine.Operation {
 		var parts [][]porcupine.Operation

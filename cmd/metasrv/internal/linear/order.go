@@ -6,14 +6,14 @@ import (
 	"slices"
 )
 
-// IDCall requests a new number of a sequence. The numbers rise, and each is used once. Clients
-// outside the history may get some of them.
+// IDCall allocates the next id of a sequence. Ids must be unique and increasing. Gaps are allowed,
+// because unrecorded clients may also allocate ids.
 type IDCall struct{ Sequence string }
 
-// IDResponse is the number that a client got.
+// IDResponse holds the id that an IDCall allocated.
 type IDResponse struct{ ID uint64 }
 
-// checkIDs returns the problems with the numbers of all sequences.
+// checkIDs reports the ids that were allocated twice or out of order.
 func checkIDs(ops []Op) (problems []string) {
 	sequences := map[string][]Op{}
 	for _, op := range ops {
@@ -40,8 +40,9 @@ func checkIDs(ops []Op) (problems []string) {
 	return problems
 }
 
-// checkOrder compares each operation with an earlier one. Of the operations that returned before it
-// was called, it takes the one with the highest rank. It returns the problems that compare reports.
+// checkOrder checks real-time ordering. For each operation, it calls compare with the
+// highest-ranked operation that completed before it started. It returns the non-empty results of
+// compare.
 func checkOrder(ops []Op, compare func(before, after *Op) string, rank func(*Op) uint64) (problems []string) {
 	byCall, byReturn := slices.Clone(ops), slices.Clone(ops)
 	slices.SortFunc(byCall, func(a, b Op) int { return int(a.Call - b.Call) })
@@ -65,9 +66,9 @@ func checkOrder(ops []Op, compare func(before, after *Op) string, rank func(*Op)
 	return problems
 }
 
-// checkRevisions returns the problems with the revisions in responses. The revisions of
-// linearizable operations must rise with time, and so must the revisions from one member. Responses
-// must respect min_revision. No two changes may have the same revision.
+// checkRevisions returns the violations of the revision guarantees. Revisions must not decrease
+// across linearizable operations, or across the reads of one member. Responses must respect
+// min_revision. No two writes may share a revision.
 func checkRevisions(ops []Op) (problems []string) {
 	var linearizable []Op
 	members := map[string][]Op{}
@@ -114,7 +115,7 @@ func checkRevisions(ops []Op) (problems []string) {
 	return problems
 }
 
-// madeRevision reports whether an operation certainly made a revision of its own.
+// madeRevision reports whether op is a KV write that definitely created a new revision.
 func madeRevision(op *Op) bool {
 	call, ok := op.In.(KVCall)
 	if !ok {
@@ -134,9 +135,9 @@ func describe(op *Op) string {
 	return fmt.Sprintf("%v → %v", op.In, op.Out)
 }
 
-// byRevision returns the operations on the store with their revisions as times, including stale
-// reads. A read at a revision must return the result of all changes up to it, on any member. A
-// change with an unknown outcome comes after the revisions that were known when it was called.
+// byRevision returns the KV operations, including stale reads, with timestamps derived from their
+// revisions. Checking this history verifies that a read at revision R reflects exactly the writes
+// up to R. A write with an unknown outcome is ordered after all revisions observed before its call.
 func byRevision(ops []Op) []Op {
 	var known []Op
 	for _, op := range ops {

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// Expiry records that a session had expired. Its response has no content.
+// Expiry records that a client found its session expired. It has an empty response.
 type Expiry struct {
 	Session uint64
-	// Idle is the time since the client certainly last used the session. TTL is how long the
-	// cluster keeps an unused session.
+	// Idle is the time since the last confirmed use of the session. TTL is the session's idle
+	// timeout.
 	Idle, TTL time.Duration
 }
 
-// timeTolerance is the tolerance for the cluster's times, because it counts in milliseconds.
+// timeTolerance allows for rounding, because the cluster measures time in milliseconds.
 const timeTolerance = 5 * time.Millisecond
 
 // checkExpiries returns the sessions that expired too early.

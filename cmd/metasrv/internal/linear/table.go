@@ -6,23 +6,24 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// TableOp is the kind of an operation on a table's name.
+// TableOp is the kind of a table operation.
 type TableOp string
 
 // The operations on tables.
 const (
 	// CreateTable reserves the name. The response has the table's id.
 	CreateTable TableOp = "create"
-	// CommitTable makes the table with an id public. AbortTable ends its creation.
+	// CommitTable completes the creation of the table with the given id. AbortTable cancels the
+	// creation.
 	CommitTable TableOp = "commit"
 	AbortTable  TableOp = "abort"
-	// DropTable drops the public table with the name. The response has its id.
+	// DropTable drops a committed table by name, and returns its id.
 	DropTable TableOp = "drop"
-	// GetTable reads the public table with the name.
+	// GetTable looks up a committed table by name.
 	GetTable TableOp = "get"
 )
 
-// TableCall is an operation on a table's name.
+// TableCall is the input of a table operation.
 type TableCall struct {
 	Op   TableOp
 	Name string
@@ -30,9 +31,8 @@ type TableCall struct {
 	ID uint64
 }
 
-// TableResponse is the response to a TableCall. Refused has these reasons: a table with the name
-// exists (create), the creation has ended (commit, abort), or no public table has the name (drop,
-// get).
+// TableResponse is the response to a TableCall. Refused means that the name is taken (create), the
+// creation is not pending (commit, abort), or the table is missing (drop, get).
 type TableResponse struct {
 	Refused bool
 	ID      uint64
@@ -52,8 +52,8 @@ const (
 	tablePublic   tablePhase = "public"
 )
 
-// tableModel is the sequential model of a table's name. Only AbortTable ends creations, because
-// their deadlines are later than the end of the history.
+// tableModel is the porcupine model of the table life cycle, partitioned by table name. It doesn't
+// model creation timeouts, because they are longer than a test run.
 var tableModel = porcupine.Model{
 	Partition:         partitionBy(func(in any) string { return in.(TableCall).Name }),
 	Init:              func() any { return tableState{phase: tableAbsent} },

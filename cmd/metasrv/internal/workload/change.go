@@ -2,7 +2,7 @@ package workload
 
 import "github.com/metasrv/metasrv/cmd/metasrv/internal/linear"
 
-// Names of requests to the store.
+// Request types of the KV workload, as stored in KVCall.Name.
 const (
 	get           = "get"
 	rangeOfKeys   = "range"
@@ -16,7 +16,7 @@ const (
 	txn           = "txn"
 )
 
-// randomRead returns a random read.
+// randomRead returns a random read-only operation on the given key group.
 func (w *worker) randomRead(group string) linear.KVCall {
 	switch n := w.percent(); {
 	case n < 40:
@@ -29,7 +29,7 @@ func (w *worker) randomRead(group string) linear.KVCall {
 	return linear.KVCall{Name: get, Group: group, Then: []linear.Action{{Slot: w.slot()}}}
 }
 
-// randomWrite returns a random operation that may change a group.
+// randomWrite returns a random write operation on the given key group.
 func (w *worker) randomWrite(group string) linear.KVCall {
 	slot, blind := w.slot(), w.chance(50)
 	call := linear.KVCall{Group: group}
@@ -74,7 +74,8 @@ func (w *worker) randomActions(action func(slot int) linear.Action) []linear.Act
 	return actions
 }
 
-// comparisons returns up to two comparisons, which often hold.
+// comparisons returns up to two random transaction conditions. They use the last seen values, so
+// that they often succeed.
 func (w *worker) comparisons(group string) []linear.Compare {
 	var all []linear.Compare
 	for range w.random.IntN(3) {
@@ -93,8 +94,8 @@ func (w *worker) comparisons(group string) []linear.Compare {
 	return all
 }
 
-// writes returns the actions of a transaction. It writes some keys, each at most once, and may read
-// before and after that.
+// writes returns a random transaction branch. The branch writes each key at most once, and may
+// include reads before and after the writes.
 func (w *worker) writes() []linear.Action {
 	list := w.randomActions(func(slot int) linear.Action {
 		if w.chance(30) {

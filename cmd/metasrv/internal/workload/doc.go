@@ -1,4 +1,4 @@
-// Package workload has the clients of a cluster under test. They make all kinds of operations,
-// through the client library and with requests of their own, to the metasrv leader and to other
-// members. They record what they see for package linear.
+// Package workload runs random client operations against a cluster under test, and records them for
+// package linear. It uses both the client library and raw gRPC requests, to the leader and to
+// followers.
 package workload

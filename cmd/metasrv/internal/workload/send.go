@@ -15,13 +15,12 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// key returns the key of a slot. bounds returns the range of a whole group.
+// key returns the store key for the given slot of a key group.
 func key(group string, slot int) []byte { return []byte(group + "/" + strconv.Itoa(slot)) }
 
 func bounds(group string) (from, to []byte) { return []byte(group + "/"), []byte(group + "0") }
 
-// send makes an operation on the store with a single request. It returns the response and its
-// revision.
+// send executes call as a single RPC on conn. It returns the response and its revision.
 func send(ctx context.Context, conn grpc.ClientConnInterface, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVResponse, uint64, error) {
 	store, first := metasrvpb.NewStoreClient(conn), call.Then[0]
 	from, to := rangeOf(call.Group, first.Slot)
@@ -90,8 +89,8 @@ func rangeOf(group string, slot int) (from, to []byte) {
 	return key(group, slot), nil
 }
 
-// resultWithPairs returns the response of an operation that executed Then and found pairs. Each
-// action gets the pairs of its own keys.
+// resultWithPairs builds the model response for call's Then branch. It assigns each returned pair
+// to the action that covers its key.
 func resultWithPairs(call *linear.KVCall, pairs ...*metasrvpb.KeyValue) linear.KVResponse {
 	var result linear.KVResponse
 	for _, a := range call.Then {
@@ -106,7 +105,7 @@ func resultWithPairs(call *linear.KVCall, pairs ...*metasrvpb.KeyValue) linear.K
 	return result
 }
 
-// valuesOf returns the values of a group's keys.
+// valuesOf converts the pairs of the given key group to a KVState.
 func valuesOf(group string, pairs []*metasrvpb.KeyValue) linear.KVState {
 	var s linear.KVState
 	for _, pair := range pairs {
@@ -139,7 +138,7 @@ func isRefused(err error) bool {
 	return !errors.Is(err, errUnknown)
 }
 
-// libraryError returns errUnknown or errRefused for an error of the client library.
+// libraryError maps an error of the client library to errUnknown or errRefused.
 func libraryError(err error) error {
 	switch {
 	case err == nil:

@@ -11,10 +11,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// creationTimeoutMs is longer than any history, so only workers abort creations.
+// creationTimeoutMs exceeds any test run, so that the server never aborts a table creation by
+// itself.
 const creationTimeoutMs = 24 * 60 * 60 * 1000
 
-// tableOperation makes a random operation on a table's name.
+// tableOperation performs a random create, commit, abort, drop or get of a table.
 func (w *worker) tableOperation(ctx context.Context) {
 	name := w.Tables[w.random.IntN(len(w.Tables))]
 	switch {
@@ -50,7 +51,7 @@ func (w *worker) create(ctx context.Context, name string) {
 	w.creations = append(w.creations, creation{name, commit})
 }
 
-// endCreation commits or aborts a creation.
+// endCreation commits the pending table c, or aborts it with a probability of 20%.
 func (w *worker) endCreation(ctx context.Context, c creation) {
 	id := c.commit.GetTableId()
 	if w.chance(20) {
@@ -72,7 +73,7 @@ func (w *worker) drop(ctx context.Context, name string) {
 	w.endTable(p, result.GetTableRoutes(), err, metasrv.ErrTableNotFound)
 }
 
-// get reads a table from the metasrv leader, or from any member. A failed read isn't recorded.
+// get looks up the named table on a random member. A failed read isn't recorded.
 func (w *worker) get(ctx context.Context, name string) {
 	request := &metasrvpb.GetTableRequest{TableName: clienttest.TableName(name)}
 	p := w.History.Begin(w.id, linear.TableCall{Op: linear.GetTable, Name: name})
@@ -93,8 +94,9 @@ func (w *worker) endTable(p *linear.Pending, routes []*metasrvpb.TableRoute, err
 	return w.recordOutcome(p, id, err, refusals...)
 }
 
-// recordOutcome records the outcome of a call of the client library. refusals are the errors that
-// the model expects. After any other refusal, nothing has changed.
+// recordOutcome records the result of a table operation, and reports whether it succeeded. refusals
+// lists the errors that the model expects. Other definite failures have no effect, so they aren't
+// recorded.
 func (w *worker) recordOutcome(p *linear.Pending, id uint64, err error, refusals ...error) (done bool) {
 	switch {
 	case err == nil:
@@ -112,7 +114,7 @@ func (w *worker) recordOutcome(p *linear.Pending, id uint64, err error, refusals
 	return false
 }
 
-// creation is a reserved table.
+// creation is a table that has been created but not committed yet.
 type creation struct {
 	name   string
 	commit *metasrvpb.CommitTableRequest

@@ -7,7 +7,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// sendTxn makes an operation with a transaction. It returns the response and its revision.
+// sendTxn executes call as a Txn RPC. It returns the response and its revision.
 func sendTxn(ctx context.Context, store metasrvpb.StoreClient, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVResponse, uint64, error) {
 	request := &metasrvpb.TxnRequest{Header: header, Success: txnOps(call.Group, call.Then), Failure: txnOps(call.Group, call.Else)}
 	for _, c := range call.Compare {

@@ -9,10 +9,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Verify reads everything again after all faults have ended. The metasrv leader must have each
-// acknowledged change, and so must every other member that has reached its revision. Verify records
-// the reads in the history, which is checked later. It returns an error if the cluster doesn't
-// respond.
+// Verify reads all data once more after fault injection has stopped, from the leader and from each
+// member. It records the reads in the history, so that the later check detects lost writes. It
+// returns an error if the cluster doesn't respond.
 func Verify(ctx context.Context, cfg *Config) error {
 	w := cfg.worker(cfg.Workers + cfg.TableWorkers)
 	for _, group := range cfg.Groups {
@@ -45,7 +44,7 @@ func Verify(ctx context.Context, cfg *Config) error {
 	return nil
 }
 
-// retry calls try until it succeeds or ctx ends.
+// retry calls try until it succeeds or ctx is done.
 func (w *worker) retry(ctx context.Context, try func(context.Context) error) error {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, w.Timeout)

@@ -15,11 +15,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Member is a member of the cluster, as clients reach it.
+// Member is a direct client connection to one cluster member.
 type Member struct {
 	ID   string
 	Conn grpc.ClientConnInterface
-	// ProcessName returns the name of the member's current process.
+	// ProcessName identifies the member's current process. The result changes with each restart.
 	ProcessName func() string
 }
 
@@ -27,28 +27,27 @@ type Member struct {
 type Config struct {
 	Seed    uint64
 	History *linear.History
-	// Client finds the metasrv leader and repeats requests.
+	// Client is the client library, which follows the leader and retries requests.
 	Client  *client.Client
 	Members []Member
-	// Workers is the number of workers. Each makes one operation after the other, with pauses of up
-	// to Pause. An operation ends after Timeout, and a single request to a member after
-	// AttemptTimeout.
+	// Workers is the number of concurrent KV clients. Each sleeps up to Pause between operations.
+	// Timeout limits a whole operation, and AttemptTimeout a single RPC.
 	Workers                 int
 	Pause                   time.Duration
 	Timeout, AttemptTimeout time.Duration
-	// Groups has the groups of keys. They must be unused before the history.
+	// Groups lists the key prefixes to operate on. No key under them may exist at the start.
 	Groups []string
-	// Tables has the names of tables. TableWorkers is the number of workers that use them. Both are
-	// empty if there are no datanodes.
+	// Tables lists the table names to operate on, and TableWorkers is the number of clients that do
+	// so. Both are zero without datanodes.
 	Tables       []string
 	TableWorkers int
 	// SessionTTL is how long the cluster keeps an unused session.
 	SessionTTL time.Duration
-	// Incarnation returns the incarnation of a datanode.
+	// Incarnation returns the current registration number of the given datanode.
 	Incarnation func(node uint64) uint64
 }
 
-// Run runs the workers until ctx ends. It returns when the last operation has ended.
+// Run runs the workers until ctx is done, and then waits for the operations in flight.
 func Run(ctx context.Context, cfg *Config) {
 	var workers sync.WaitGroup
 	for i := range cfg.Workers {
@@ -62,22 +61,23 @@ func Run(ctx context.Context, cfg *Config) {
 	workers.Wait()
 }
 
-// worker is one client. It makes one operation at a time.
+// worker is one simulated client. It runs one operation at a time.
 type worker struct {
 	*Config
 	id     int
 	random *rand.Rand
-	// values is the number of written values. Each value is written once.
+	// values counts the generated values, to make each one unique.
 	values int
-	// maxRevision is the highest revision in a response. known has the values that the worker last
-	// saw.
+	// maxRevision is the highest revision that the worker has seen. The map below caches the last
+	// seen values of each key group.
 	maxRevision uint64
 	known       map[string]linear.KVState
-	// session and sequence identify the requests that the worker repeats itself.
+	// session and sequence form the request id with which the server deduplicates the worker's own
+	// retries.
 	session, sequence uint64
 	// sessionUsedAt is a lower bound for the time of the session's last successful use.
 	sessionUsedAt time.Time
-	// creations has the tables that the worker has created and not committed yet.
+	// creations lists the tables that the worker has created but not committed yet.
 	creations []creation
 }
 
@@ -90,7 +90,7 @@ func (c *Config) worker(id int) *worker {
 
 func (w *worker) run(ctx context.Context, operation func(context.Context)) {
 	for ctx.Err() == nil {
-		// The last operation continues until it gets a response or times out.
+		// Detach from ctx, so that stopping the workload lets the operation in flight finish.
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.Timeout)
 		operation(bounded)
 		cancel()
@@ -108,13 +108,13 @@ func (w *worker) value() string {
 
 func (w *worker) member() Member { return w.Members[w.random.IntN(len(w.Members))] }
 
-// chance returns true with a probability in percent.
+// chance returns true with the given probability in percent.
 func (w *worker) chance(percent int) bool { return w.percent() < percent }
 
 // percent returns a random number below 100.
 func (w *worker) percent() int { return w.random.IntN(100) }
 
-// storeOperation makes a random operation on a group of keys, or opens a session.
+// storeOperation performs a random read or write on a key group, or opens a session.
 func (w *worker) storeOperation(ctx context.Context) {
 	group := w.Groups[w.random.IntN(len(w.Groups))]
 	switch {
@@ -155,14 +155,14 @@ func (w *worker) read(ctx context.Context, group string) {
 	}
 }
 
-// sendRead makes a read. A failed read isn't recorded.
-func (w *worker) sendRead(ctx context.Context, call linear.KVCall, conn grpc.ClientConnInterface, life func() string, header *metasrvpb.RequestHeader) {
+// sendRead executes the read on conn, and records it in the history if it succeeds.
+func (w *worker) sendRead(ctx context.Context, call linear.KVCall, conn grpc.ClientConnInterface, processName func() string, header *metasrvpb.RequestHeader) {
 	if conn != grpc.ClientConnInterface(w.Client) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, w.AttemptTimeout)
 		defer cancel()
 	}
-	before := processNameOf(life)
+	before := processNameOf(processName)
 	p := w.History.Begin(w.id, call)
 	result, revision, err := send(ctx, conn, &call, header)
 	if err != nil {
@@ -175,28 +175,28 @@ func (w *worker) sendRead(ctx context.Context, call linear.KVCall, conn grpc.Cli
 		op.Revision, op.MinRevision = revision, header.GetMinRevision()
 		op.Stale = header.GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_STALE ||
 			header.GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_UNSPECIFIED && header.GetMinRevision() > 0
-		if before == processNameOf(life) {
+		if before == processNameOf(processName) {
 			op.Member = before
 		}
 	})
 	w.remember(&call, &result, revision)
 }
 
-func processNameOf(life func() string) string {
-	if life == nil {
+func processNameOf(processName func() string) string {
+	if processName == nil {
 		return ""
 	}
-	return life()
+	return processName()
 }
 
-// remember keeps the values and the revision of a response for later operations.
+// remember updates the worker's cached values and maxRevision from result.
 func (w *worker) remember(call *linear.KVCall, result *linear.KVResponse, revision uint64) {
 	w.maxRevision = max(w.maxRevision, revision)
 	w.known[call.Group] = call.Known(w.known[call.Group], *result)
 }
 
-// write makes a change in one of three ways: through the client library, with one request without
-// an id, or with repeated requests under one id to any member.
+// write executes call in one of three random ways. It uses the client library, a single RPC without
+// a request id, or retries with one request id on random members.
 func (w *worker) write(ctx context.Context, call linear.KVCall) {
 	var result linear.KVResponse
 	var revision uint64
@@ -222,15 +222,14 @@ func (w *worker) write(ctx context.Context, call linear.KVCall) {
 	}
 }
 
-// sendWithRetries sends the same request, under the same id, to one member after the other until
-// the response is known.
+// sendWithRetries sends call to random members under one request id, until it succeeds, the session
+// expires, or ctx is done.
 func (w *worker) sendWithRetries(ctx context.Context, call *linear.KVCall) (linear.KVResponse, uint64, error) {
 	w.sequence++
 	header := &metasrvpb.RequestHeader{RequestId: &metasrvpb.RequestId{Session: w.session, Sequence: w.sequence, Acknowledged: w.sequence - 1}}
 	unknown, began := false, time.Now()
 	for {
-		// The time for each attempt is short. So slow requests are still running when they are
-		// repeated.
+		// Use a short timeout, so that retries overlap with slow earlier attempts.
 		attempt, cancel := context.WithTimeout(ctx, w.AttemptTimeout)
 		result, revision, err := send(attempt, w.member().Conn, call, header)
 		cancel()
