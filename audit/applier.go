@@ -37,7 +37,8 @@ func NewApplier() state.Applier {
 	return state.NewApplier(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, record).Since(Since))
 }
 
-// record adds the calls that the state doesn't have yet.
+// record stores the audited calls in cmd. It skips calls that an earlier attempt has already
+// stored.
 func record(tx state.Tx, cmd *storagepb.RecordCalls) (*storagepb.RecordCallsResult, error) {
 	if n := len(cmd.Member); n == 0 || n > metasrv.MaxNameLength {
 		return nil, metasrv.InvalidArgument("member", "has %d bytes, but must have 1 to %d", n, metasrv.MaxNameLength)
@@ -71,7 +72,8 @@ func record(tx state.Tx, cmd *storagepb.RecordCalls) (*storagepb.RecordCallsResu
 	return &storagepb.RecordCallsResult{}, nil
 }
 
-// add stores a call. If the same refusal is known, add replaces it and adds its count.
+// add stores c, and evicts the oldest call if the class is full. Identical denied calls are merged
+// into one record with the sum of their counts.
 func add(tx state.Tx, c *metasrvpb.AuditedCall) error {
 	s := classStores[ClassOf(c)]
 	c.Id = state.Next(tx, sequenceKey, firstSequence)
@@ -103,7 +105,7 @@ func oldest(tx state.Tx, s classStore) string {
 		if p := decodePosition(value); found == "" || p.ID < lowest.ID {
 			found, lowest = key, p
 		}
-		if s != classStores[Refused] { // sorted by id
+		if s != classStores[Refused] { // keys are sorted by id, so the first is the oldest
 			break
 		}
 	}

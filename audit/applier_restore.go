@@ -2,7 +2,7 @@ package audit
 
 import "github.com/metasrv/metasrv/raftfsm/state"
 
-// RestoreHook raises the next id of audited calls, so that no id is used again.
+// RestoreHook advances the id sequence of audited calls after a restore, so that no id is reused.
 func RestoreHook(tx state.Tx) error {
 	if tx.ClusterVersion() >= Since {
 		state.IDs.Raise(tx, sequenceKey, firstSequence)

@@ -1,3 +1,3 @@
-// Package audit keeps the last audited calls in the replicated state: who has called what, and with
-// which outcome. Package audit/trail collects the calls on each member.
+// Package audit stores the most recent audited calls in the replicated state, each with its caller,
+// method and outcome. Package audit/trail collects the calls on each member.
 package audit

@@ -13,8 +13,8 @@ const (
 	firstSequence = 1
 )
 
-// Class is a class of calls. Each class has its own limits. So many calls by nodes or by unknown
-// callers can't displace the calls of people.
+// Class is a category of audited calls with its own retention limit. Separate limits keep a flood
+// of node calls or denied calls from evicting the calls of operators.
 type Class int
 
 // The classes of calls: by admins and operators, by nodes, and denied calls.
@@ -51,8 +51,8 @@ var classStores = [Classes]classStore{
 	Refused:  {"audit/refused/", "audit/refused0", "seq/audit-refused", KeptRefused},
 }
 
-// key returns the key of a call. Equal refusals have the same key, so that they can be merged. The
-// key has the address of the connection, but not the address in a forwarded request.
+// key returns the state key of c. Identical denied calls share a key, so that they are merged. That
+// key includes the connection's address, but not the client address reported by a forwarder.
 func (s classStore) key(c *metasrvpb.AuditedCall) string {
 	if s == classStores[Refused] {
 		sender, _, _ := strings.Cut(c.Address, " ")

@@ -14,9 +14,9 @@ import (
 // OK is the outcome of a call without an error.
 const OK = "OK"
 
-// Filter selects calls. Zero values select all.
+// Filter selects audited calls. A field with the zero value matches every call.
 type Filter struct {
-	// SinceMs is a wall time in milliseconds.
+	// SinceMs is the earliest call time to match, in Unix milliseconds.
 	SinceMs int64
 	// Who is the name or the address of the caller.
 	Who string
@@ -40,15 +40,15 @@ type Position struct {
 	ID     uint64
 }
 
-// PositionOf returns the position of a call.
+// PositionOf returns the list cursor that points at c.
 func PositionOf(c *metasrvpb.AuditedCall) Position { return Position{c.TimeMs, c.Id} }
 
 func (p Position) compare(q Position) int {
 	return cmp.Or(cmp.Compare(p.TimeMs, q.TimeMs), cmp.Compare(p.ID, q.ID))
 }
 
-// Latest returns the selected calls before a position, the latest first. The zero position means
-// all calls. The iteration stops after an error.
+// Latest iterates over the calls that match f and are older than before, newest first. A zero
+// before starts at the newest call. The iteration stops after an error.
 func Latest(v state.View, f Filter, before Position) iter.Seq2[*metasrvpb.AuditedCall, error] {
 	type stored struct {
 		Position
@@ -77,7 +77,7 @@ func Latest(v state.View, f Filter, before Position) iter.Seq2[*metasrvpb.Audite
 	}
 }
 
-// decodePosition returns the position of an encoded call.
+// decodePosition extracts the time and id from an encoded AuditedCall, without decoding the rest.
 func decodePosition(value []byte) Position {
 	id, _ := state.Field(value, 1)
 	ms, _ := state.Field(value, 2)

@@ -20,14 +20,15 @@ import (
 )
 
 const (
-	// bucketScheme is the beginning of locations in an S3-compatible store.
+	// bucketScheme is the URL prefix of an S3-compatible backup location.
 	bucketScheme = "s3://"
-	// maxAttempts is how often a request is sent before it fails.
+	// maxAttempts is the maximum number of attempts per S3 request.
 	maxAttempts = 3
 
-	// removalTimeout limits each request that discards a failed backup.
+	// removalTimeout is the timeout for deleting a failed backup, and for marking it as failed.
 	removalTimeout = 10 * time.Second
-	// failedSuffix follows the name of a failed backup in the name of its marker object.
+	// failedSuffix is appended to a backup's name to form the marker object that flags the backup
+	// as failed.
 	failedSuffix = ".failed"
 	// maxBuffered is the size of the largest upload that may be held in memory as a whole.
 	maxBuffered = 16 << 20
@@ -43,9 +44,9 @@ type bucket struct {
 	prefix string
 }
 
-// openBucket returns the store at a location such as s3://bucket/prefix. Its endpoint, region and
-// credentials come from the environment variables and files that the tools of AWS read. It never
-// asks the metadata service of a cloud.
+// openBucket returns the store at a location such as s3://bucket/prefix. The endpoint, region and
+// credentials come from the standard AWS environment variables and files. It never queries the
+// instance metadata service.
 func openBucket(location string, o Options) (*bucket, error) {
 	name, prefix, _ := strings.Cut(strings.TrimPrefix(location, bucketScheme), "/")
 	if name == "" {
@@ -74,9 +75,8 @@ func openBucket(location string, o Options) (*bucket, error) {
 
 func (b *bucket) String() string { return bucketScheme + path.Join(b.bucket, b.prefix) }
 
-// Save verifies the state, uploads it under its name, and reads it again. S3 shows an object only
-// when its upload is complete. There is no temporary object, because a versioned bucket would keep
-// it.
+// Save verifies the snapshot, uploads it, and reads it back to check it. It uses no temporary
+// object: S3 uploads are atomic, and a versioned bucket would retain the extra copy.
 func (b *bucket) Save(ctx context.Context, name Name, s snapshot.Snapshot, progress func()) (Info, error) {
 	if err := b.checkConfig(); err != nil {
 		return Info{}, err
@@ -95,7 +95,7 @@ func (b *bucket) Save(ctx context.Context, name Name, s snapshot.Snapshot, progr
 	return info, nil
 }
 
-// stream calls read with the encoded snapshot, and returns the error of read.
+// stream pipes the encoded snapshot into read, and returns read's error.
 func stream(ctx context.Context, s snapshot.Snapshot, progress func(), read func(io.Reader) error) error {
 	r, w := io.Pipe()
 	written := make(chan struct{})
@@ -104,7 +104,7 @@ func stream(ctx context.Context, s snapshot.Snapshot, progress func(), read func
 		_ = w.CloseWithError(s.Write(interruptibleWriter{ctx, w, progress})) // never fails
 	}()
 	err := read(r)
-	_ = r.Close() // never fails, and ends the writer
+	_ = r.Close() // never fails, and unblocks the writer
 	<-written
 	return err
 }
@@ -112,7 +112,8 @@ func stream(ctx context.Context, s snapshot.Snapshot, progress func(), read func
 // put uploads an object with a checksum in each request, as Object Lock requires. The client
 // buffers one part at a time, so it can retry a request.
 func (b *bucket) put(ctx context.Context, file string, r io.Reader, size int64) error {
-	// The client sends no parts to Google Cloud Storage, and would buffer the whole object.
+	// Skip the checksum for large uploads to Google Cloud Storage. The client uses no multipart
+	// upload there, so it would buffer the whole object.
 	checksum := size <= maxBuffered || !s3utils.IsGoogleEndpoint(*b.client.EndpointURL())
 	_, err := b.client.PutObject(ctx, b.bucket, b.prefix+file, r, size,
 		minio.PutObjectOptions{ContentType: "application/octet-stream", SendContentMd5: checksum})
@@ -124,12 +125,12 @@ func (b *bucket) check(ctx context.Context, name Name, progress func()) (Info, e
 	if err != nil {
 		return Info{}, err
 	}
-	defer func() { _ = object.Close() }() // it was only read
+	defer func() { _ = object.Close() }() // read-only, so the error doesn't matter
 	return checkSaved(interruptibleReader{ctx, object, progress}, name)
 }
 
-// discard removes a backup that did not pass its check, even if ctx has ended. If the store
-// refuses, discard writes a marker object that hides the backup from List.
+// discard deletes a backup that failed verification, even if ctx is done. If the deletion fails, it
+// writes a marker object that hides the backup from List.
 func (b *bucket) discard(ctx context.Context, name Name) error {
 	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), removalTimeout)
 	defer cancel()
@@ -146,9 +147,9 @@ func (b *bucket) discard(ctx context.Context, name Name) error {
 	return fmt.Errorf("%s can't be removed, and is marked as failed: %w", name, refusal)
 }
 
-// removeLeftovers aborts the incomplete uploads of the cluster that began before next. It also
-// removes this writer's temporary object that an earlier release may have left. Errors are ignored,
-// because a backup doesn't need the permissions for these requests.
+// removeLeftovers aborts this cluster's incomplete uploads that are older than next. It also
+// deletes the temporary object that an older release may have left. Errors are ignored, because the
+// permissions for this cleanup are optional.
 func (b *bucket) removeLeftovers(ctx context.Context, next Name) {
 	part := next.tempName(b.Writer)
 	for upload := range b.client.ListIncompleteUploads(ctx, b.bucket, b.prefix+namePrefix, true) {
@@ -157,7 +158,8 @@ func (b *bucket) removeLeftovers(ctx context.Context, next Name) {
 			_ = minio.Core{Client: b.client}.AbortMultipartUpload(ctx, b.bucket, upload.Key, upload.UploadID)
 		}
 	}
-	// A versioned bucket adds a delete marker even if the object doesn't exist.
+	// Delete the object only if it exists, because a versioned bucket would add a delete marker
+	// either way.
 	if _, err := b.client.StatObject(ctx, b.bucket, b.prefix+part, minio.StatObjectOptions{}); err == nil {
 		_ = b.remove(ctx, part)
 	}
@@ -168,7 +170,7 @@ func (b *bucket) List(ctx context.Context) ([]File, error) {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the listing after an error
+	defer cancel() // stops the listing on an early return
 	var files []File
 	failed := map[Name]bool{}
 	for object := range b.client.ListObjects(ctx, b.bucket, minio.ListObjectsOptions{Prefix: b.prefix + namePrefix}) {
@@ -183,7 +185,8 @@ func (b *bucket) List(ctx context.Context) ([]File, error) {
 			files = append(files, File{name, object.Size})
 		}
 	}
-	// If ctx ends between two pages, the client reports no error.
+	// Check ctx, because the client silently truncates the listing if ctx is cancelled between two
+	// pages.
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
@@ -208,8 +211,8 @@ func (b *bucket) open(ctx context.Context, file string) (io.ReadCloser, error) {
 	return object, nil
 }
 
-// Remove removes a backup. The store reports no error for an object that is gone. A versioned
-// bucket only gets a delete marker: its lifecycle rules decide how long the version stays.
+// Remove deletes a backup. A missing object is not an error. In a versioned bucket it only adds a
+// delete marker, and the lifecycle rules decide when the data is removed.
 func (b *bucket) Remove(ctx context.Context, name Name) error {
 	if err := b.checkConfig(); err != nil {
 		return err

@@ -4,5 +4,5 @@
 //   - Verify reads a whole backup, with the checks of a restore.
 //   - Schedule has the metasrv leader save backups regularly, and removes old ones.
 //
-// The package knows the format of snapshots, but no member and no cluster.
+// The package depends on the snapshot format, but not on members or raft.
 package backup

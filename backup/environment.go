@@ -33,8 +33,8 @@ func endpointFromEnv() (endpoint, error) {
 	return endpoint{u, variable}, nil
 }
 
-// check returns an error if the URL has a part that the client would drop. The path may be the name
-// of the bucket, because requests go to that bucket anyway.
+// check rejects a URL with user info, a query, a fragment or a path, which the S3 client would
+// silently ignore. A path equal to bucket is harmless, and is allowed.
 func (e endpoint) check(bucket string) error {
 	switch path := strings.Trim(e.url.Path, "/"); {
 	case e.url.User != nil:
@@ -48,8 +48,9 @@ func (e endpoint) check(bucket string) error {
 	return nil
 }
 
-// checkConfig returns an error if the endpoint or the credentials are wrong. Each operation checks
-// this and Open doesn't, so these mistakes don't prevent the start of a member.
+// checkConfig validates the endpoint and checks that credentials are set. It runs before each
+// operation, not when the store is opened, so a misconfigured bucket doesn't keep a member from
+// starting.
 func (b *bucket) checkConfig() error {
 	if err := b.endpoint.check(b.bucket); err != nil {
 		return err
@@ -69,8 +70,8 @@ func (b *bucket) checkConfig() error {
 		"AWS_PROFILE is not set, and the default profile can't be used: %w", b, profileError("default"))
 }
 
-// profileError returns why a profile gives no credentials. The credential chain discards this
-// error.
+// profileError returns the reason why the given AWS profile yields no credentials. It reloads the
+// profile, because the client's credential chain discards the error.
 func profileError(profile string) error {
 	keys := cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), "~/.aws/credentials")
 	config := cmp.Or(os.Getenv("AWS_CONFIG_FILE"), "~/.aws/config")
@@ -83,7 +84,8 @@ func profileError(profile string) error {
 	case err.Error() == fmt.Sprintf("section %q does not exist", profile):
 		return fmt.Errorf("the profile is in neither %s nor %s; its heading must be [%s] in the first file, or [profile %[3]s] in the second", keys, config, profile)
 	}
-	// A syntax error goes on to quote the line, which may have the secret key.
+	// Truncate the message, because a syntax error quotes the offending line, which may contain the
+	// secret key.
 	reason := err.Error()
 	if i := strings.IndexAny(reason, `:"`); i > 0 {
 		reason = reason[:i]

@@ -22,8 +22,8 @@ type folder struct {
 
 func (f *folder) String() string { return f.dir }
 
-// Save writes to a temporary file of this writer, and renames it in the end. So an interrupted
-// backup leaves at most one file, which the next one replaces.
+// Save writes and verifies a temporary file, and then renames it. Each writer reuses one temporary
+// name, so interrupted backups don't accumulate.
 func (f *folder) Save(ctx context.Context, name Name, s snapshot.Snapshot, progress func()) (info Info, err error) {
 	part := filepath.Join(f.dir, name.tempName(f.Writer))
 	if err := os.Remove(part); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -35,7 +35,7 @@ func (f *folder) Save(ctx context.Context, name Name, s snapshot.Snapshot, progr
 	defer func() {
 		if err != nil {
 			err = f.explain(err)
-			_ = os.Remove(part) // the next backup tries again
+			_ = os.Remove(part) // if this fails, the next backup removes the file
 		}
 	}()
 	if err := write(ctx, part, s, progress); err != nil {
@@ -47,7 +47,7 @@ func (f *folder) Save(ctx context.Context, name Name, s snapshot.Snapshot, progr
 	if err := os.Rename(part, filepath.Join(f.dir, name.String())); err != nil {
 		return info, err
 	}
-	// Some network drives can't sync folders.
+	// Ignore "not supported" errors, because some network file systems can't sync directories.
 	if err := disk.SyncDir(f.dir); err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
 		return info, err
 	}
@@ -70,18 +70,18 @@ func (f *folder) hasSpace(needed int64) error {
 	return nil
 }
 
-// dataDiskFactor multiplies MinFree for a backup on the same disk as the data folder. At MinFree,
-// the member refuses writes.
+// dataDiskFactor multiplies MinFree if backups share a disk with the data folder. The margin keeps
+// a backup from filling the disk to the point where the member refuses writes.
 const dataDiskFactor = 4
 
-// onDataDisk reports whether the folder is on the disk of the data folder.
+// onDataDisk reports whether the backup folder and the member's data folder are on the same disk.
 func (f *folder) onDataDisk() bool {
 	same, err := disk.Same(f.dir, f.DataDir)
 	return err == nil && same
 }
 
-// syncStep is the number of bytes after which a file is synced. One large sync would delay other
-// files on the same disk.
+// syncStep is the number of bytes written between fsyncs. A single large fsync would stall other
+// writes to the same disk.
 const syncStep = 8 << 20
 
 func write(ctx context.Context, path string, s snapshot.Snapshot, progress func()) error {
@@ -113,7 +113,7 @@ func (f *folder) check(ctx context.Context, path string, name Name, progress fun
 	if err != nil {
 		return Info{}, err
 	}
-	defer func() { _ = file.Close() }() // it was only read
+	defer func() { _ = file.Close() }() // read-only, so the error doesn't matter
 	disk.DropCache(file)
 	return checkSaved(interruptibleReader{ctx, file, progress}, name)
 }

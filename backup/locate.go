@@ -28,10 +28,11 @@ func Open(location string, o Options) (Store, error) {
 	return &folder{dir: location, Options: o}, nil
 }
 
-// IsRemote reports whether a location is not on this machine.
+// IsRemote reports whether location is an s3:// URL.
 func IsRemote(location string) bool { return strings.HasPrefix(location, bucketScheme) }
 
-// OpenFile opens a backup by its path, whatever its name is.
+// OpenFile opens the backup at a local path or an s3:// URL. The file need not follow the naming
+// scheme of Name.
 func OpenFile(ctx context.Context, file string) (io.ReadCloser, error) {
 	if !IsRemote(file) {
 		return os.Open(file)
@@ -43,8 +44,8 @@ func OpenFile(ctx context.Context, file string) (io.ReadCloser, error) {
 	return store.open(ctx, path.Base(file))
 }
 
-// IsStore reports whether a location is a store, and not a backup. It returns an error if a
-// location on this machine doesn't exist.
+// IsStore reports whether location is a folder or bucket prefix, as opposed to a single backup
+// file. It returns an error if a local path doesn't exist.
 func IsStore(location string) (bool, error) {
 	if IsRemote(location) {
 		return !strings.HasSuffix(location, nameSuffix), nil
@@ -61,8 +62,8 @@ func Path(s Store, name Name) string {
 	return filepath.Join(s.String(), name.String())
 }
 
-// Choose returns the path of the backup to restore. That is source, or the latest backup in source
-// if source is a store. It returns an error if the latest backup may have the wrong state.
+// Choose returns the path of the backup to restore: source itself if it is a file, or else the
+// newest backup in source. It fails if the choice is ambiguous, such as between two clusters.
 func Choose(ctx context.Context, source string) (string, error) {
 	if isStore, err := IsStore(source); err != nil || !isStore {
 		return source, err
@@ -84,11 +85,12 @@ func Choose(ctx context.Context, source string) (string, error) {
 	return Path(store, files[len(files)-1].Name), nil
 }
 
-// checkChoice returns an error if the latest backup may not have the latest state, or if that state
-// may be of another cluster. files must be sorted, and not empty.
+// checkChoice returns an error if the newest file is not clearly the right backup to restore. It
+// detects mixed clusters, histories that diverged after a restore, and clock skew. files must be
+// sorted and not empty.
 func checkChoice(files []File) error {
 	latest := files[len(files)-1].Name
-	began := false // whether the incarnation of latest had begun
+	began := false // true once a backup of latest's incarnation was seen
 	for _, f := range files {
 		own := f.sameCluster(latest)
 		began = began || own
@@ -104,8 +106,8 @@ func checkChoice(files []File) error {
 	return nil
 }
 
-// Snapshots returns the paths of the snapshots in a folder that don't have the names of backups,
-// and are not being written. It returns none for a bucket, and skips files that it can't read.
+// Snapshots returns the paths of the snapshot files in location, excluding scheduled backups,
+// temporary files and unreadable files. It returns nil for a bucket.
 func Snapshots(location string) (paths []string) {
 	entries, _ := os.ReadDir(location) // Store.List reports the error
 	for _, e := range entries {
@@ -125,6 +127,6 @@ func isSnapshot(file string) bool {
 	if err != nil {
 		return false
 	}
-	defer func() { _ = f.Close() }() // it was only read
+	defer func() { _ = f.Close() }() // read-only, so the error doesn't matter
 	return snapshot.Begins(f)
 }

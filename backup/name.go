@@ -18,10 +18,9 @@ const (
 // the id and the incarnation of the cluster.
 type Name struct {
 	ClusterID uint64
-	// Incarnation is the incarnation of the cluster. It is 0 until the cluster is restored or
-	// recovered.
+	// Incarnation changes with each restore or recovery of the cluster. It is 0 before the first.
 	Incarnation uint64
-	// Time is when the backup was begun, in whole seconds of UTC.
+	// Time is the start time of the backup in UTC, truncated to seconds.
 	Time     time.Time
 	Revision uint64
 }
@@ -45,7 +44,8 @@ func (n Name) tempName(writer string) string {
 	return fmt.Sprintf("%s%d%s-%s.part", namePrefix, n.ClusterID, n.incarnation(), writer)
 }
 
-// ParseName returns the backup that a file name stands for. It returns false for other files.
+// ParseName parses the file name of a backup. It returns false if file is not in the format of
+// Name.String.
 func ParseName(file string) (Name, bool) {
 	parts := strings.Split(strings.TrimSuffix(strings.TrimPrefix(file, namePrefix), nameSuffix), "-")
 	if len(parts) < 3 || len(parts) > 4 {

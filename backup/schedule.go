@@ -14,44 +14,45 @@ import (
 )
 
 const (
-	// stallTimeout is how long a transfer may make no progress. The duration of a whole backup has
-	// no limit, because it depends on the size of the state.
+	// stallTimeout aborts a backup that makes no progress for this long. There is no overall
+	// timeout, because the duration depends on the size of the state.
 	stallTimeout = 15 * time.Minute
-	// retentionTimeout limits the removal of old backups. It is shorter than stallTimeout, so
-	// slow removals don't fail a backup.
+	// retentionTimeout is the timeout for deleting old backups. It is shorter than stallTimeout, so
+	// slow deletions don't make the backup count as stalled.
 	retentionTimeout = 10 * time.Minute
-	// retryAfter is the time between two attempts while backups fail.
+	// retryAfter is the delay before a failed backup is retried.
 	retryAfter = 5 * time.Minute
-	// overdueAfter is how long the first attempt of a schedule may run before old backups are
-	// reported.
+	// overdueAfter is the grace period after Run starts. During it, backups are reported as overdue
+	// only if an attempt has failed.
 	overdueAfter = 15 * time.Minute
 )
 
-// Schedule saves a backup after each interval, while this member is the metasrv leader. The backups
-// in the store say when the next one is due. So another metasrv leader goes on with the schedule.
+// Schedule saves backups periodically while this member is the metasrv leader. The next due time is
+// derived from the newest backup in the store, so the schedule survives leader changes.
 type Schedule struct {
-	// Store gets the backups. If it is nil, the schedule does nothing.
+	// Store is the destination of the backups. If it is nil, the schedule does nothing.
 	Store    Store
 	Interval time.Duration
-	// Retain is the number of backups that are kept. Backups of other clusters are never removed,
-	// nor are those from before the cluster was restored or recovered.
+	// Retain is the number of backups to keep. Backups of other clusters, and backups from before a
+	// restore or recovery, are never deleted.
 	Retain int
-	// State returns the current state.
+	// State returns a snapshot of the current replicated state.
 	State func(context.Context) (snapshot.Snapshot, error)
 	Log   *slog.Logger
 
-	// slot allows one backup at a time. It stays taken while the store hangs.
+	// slot is a semaphore that allows one backup at a time. A hung call to the store keeps holding
+	// it.
 	slot chan struct{}
 	// sameDisk is set if the last backup was on the disk of the data folder. slot guards it.
 	sameDisk bool
 	running  sync.WaitGroup
 
-	// lastSuccess is in seconds since 1970.
+	// lastSuccess is the Unix time of the last successful backup. failures counts failed attempts.
 	lastSuccess, failures atomic.Int64
-	// began is when Run was called, in seconds since 1970, or 0 if it has returned.
+	// began is the Unix time at which Run started, or 0 if Run is not running.
 	began atomic.Int64
-	// failed is set when an attempt fails. listed is set when the store has listed its backups. Run
-	// clears both at its start.
+	// failed is set once a backup attempt has failed, and listed once Store.List has succeeded. Run
+	// resets both when it starts.
 	failed, listed atomic.Bool
 }
 
@@ -60,7 +61,8 @@ func NewSchedule() *Schedule {
 	return &Schedule{slot: make(chan struct{}, 1)}
 }
 
-// Run saves backups until ctx ends. It then returns at once, even if the store hangs.
+// Run saves backups until ctx is done. It returns promptly on cancellation, even if a call to the
+// store hangs.
 func (s *Schedule) Run(ctx context.Context) {
 	s.failed.Store(false)
 	s.listed.Store(false)
@@ -87,9 +89,9 @@ func (s *Schedule) Run(ctx context.Context) {
 	}
 }
 
-// Overdue reports whether the last good backup is older than two intervals. It also returns the
-// time of the backup, or zero if the time is unknown. Overdue reports false for overdueAfter after
-// the start of Run, unless an attempt has failed.
+// Overdue reports whether the last successful backup is more than two intervals old. last is that
+// backup's time, or zero if unknown. During the first 15 minutes of Run, it reports false unless an
+// attempt has failed.
 func (s *Schedule) Overdue(now time.Time) (last time.Time, overdue bool) {
 	began := s.began.Load()
 	if s.Store == nil || began == 0 || !s.failed.Load() && now.Sub(time.Unix(began, 0)) < overdueAfter {
@@ -105,8 +107,8 @@ func (s *Schedule) Overdue(now time.Time) (last time.Time, overdue bool) {
 	return last, overdue
 }
 
-// Wait waits until the last backup has ended, but not longer than limit. The context of Run must
-// have ended.
+// Wait waits up to limit for a backup in progress to finish. Run's context must already be
+// cancelled.
 func (s *Schedule) Wait(limit time.Duration) {
 	ended := make(chan struct{})
 	go func() {
@@ -119,8 +121,8 @@ func (s *Schedule) Wait(limit time.Duration) {
 	}
 }
 
-// runOnce saves a backup if one is due, and returns the time until the next one. A call to a store
-// may hang forever, so it gets a goroutine of its own.
+// runOnce saves a backup if one is due, and returns the time until the next backup. The work runs
+// in a separate goroutine, because a call to the store may hang forever.
 func (s *Schedule) runOnce(ctx context.Context) (wait time.Duration, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	silent := time.AfterFunc(stallTimeout, func() {
@@ -148,14 +150,15 @@ func (s *Schedule) runOnce(ctx context.Context) (wait time.Duration, err error) 
 	case <-ctx.Done():
 	}
 	select {
-	case <-ended: // cancel is called after the end, too
+	case <-ended: // prefer the result: finishing also cancels ctx
 		return next, failed
 	default:
 		return 0, context.Cause(ctx)
 	}
 }
 
-// saveIfDue saves a backup if one is due. It calls progress after each piece of data of the backup.
+// saveIfDue saves a backup if one is due, and returns the time until the next backup. It calls
+// progress after each chunk is written or read.
 func (s *Schedule) saveIfDue(ctx context.Context, progress func()) (wait time.Duration, err error) {
 	now, err := s.State(ctx)
 	if err != nil {
@@ -173,7 +176,7 @@ func (s *Schedule) saveIfDue(ctx context.Context, progress func()) (wait time.Du
 	if wait := time.Until(latest.Add(s.Interval)); wait > 0 {
 		return wait, nil
 	}
-	// Listing may have taken long.
+	// Take a fresh snapshot, because listing the store may have been slow.
 	if now, err = s.State(ctx); err != nil {
 		return 0, err
 	}
@@ -191,9 +194,8 @@ func (s *Schedule) saveIfDue(ctx context.Context, progress func()) (wait time.Du
 	return time.Until(name.Time.Add(s.Interval)), nil
 }
 
-// reportSameDisk warns if the folder of the backups is on the disk of the data folder. That is also
-// the case if the folder belongs to a volume that isn't mounted. It warns once, until the folder is
-// on another disk.
+// reportSameDisk warns if the backup folder shares a disk with the data folder, for example because
+// the backup volume isn't mounted. It doesn't repeat the warning while the condition lasts.
 func (s *Schedule) reportSameDisk() {
 	f, isFolder := s.Store.(*folder)
 	same := isFolder && f.onDataDisk()
@@ -204,7 +206,7 @@ func (s *Schedule) reportSameDisk() {
 	s.sameDisk = same
 }
 
-// nameOf returns the name for a backup of a state. The time in the name is the current time.
+// nameOf returns the Name for a backup of the given state, stamped with the current time.
 func nameOf(state *storagepb.ImageMeta) Name {
 	return Name{
 		ClusterID: state.ClusterId, Incarnation: state.ClusterIncarnation,
@@ -212,8 +214,7 @@ func nameOf(state *storagepb.ImageMeta) Name {
 	}
 }
 
-// removeOld removes the oldest backups of the cluster. It keeps the one that was saved just now,
-// whatever the times of the others are.
+// removeOld deletes this cluster's backups that exceed s.Retain. It never deletes saved.
 func (s *Schedule) removeOld(ctx context.Context, saved Name) error {
 	ctx, cancel := context.WithTimeout(ctx, retentionTimeout)
 	defer cancel()
@@ -233,15 +234,14 @@ func (s *Schedule) removeOld(ctx context.Context, saved Name) error {
 	return nil
 }
 
-// ofCluster returns the backups of the same incarnation of the same cluster as name, in the same
+// ofCluster returns the files with the same cluster id and incarnation as name, preserving their
 // order.
 func ofCluster(files []File, name Name) []File {
 	return slices.DeleteFunc(slices.Clone(files), func(f File) bool { return !f.sameCluster(name) })
 }
 
-// beyondRetention returns the backups to remove, so that the latest ones remain. It never returns
-// saved. If the clock of a member was ahead, some backups are later than saved. It returns these
-// first.
+// beyondRetention returns the backups to delete so that the newest retain backups remain. It never
+// returns saved. Backups dated after saved result from clock skew, and are deleted first.
 func beyondRetention(files []File, saved Name, retain int) []File {
 	var past, future, old []File
 	for _, f := range files {
@@ -260,8 +260,8 @@ func beyondRetention(files []File, saved Name, retain int) []File {
 	return old
 }
 
-// latestBefore returns the time of the latest backup up to now, or zero. If the clock of a member
-// was ahead, there are later backups. They would delay the next backup.
+// latestBefore returns the time of the newest backup not dated after now, or zero. Future-dated
+// backups result from clock skew, and must not postpone the next backup.
 func latestBefore(files []File, now time.Time) (latest time.Time) {
 	for _, f := range files {
 		if !f.Time.After(now) {

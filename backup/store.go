@@ -9,14 +9,14 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
-// Store keeps backups. Several members may use one store at the same time.
+// Store is a folder or bucket that holds backups. Several members may use one store concurrently.
 type Store interface {
-	// Save writes a backup and reads it again. The store keeps it only if Verify accepts it.
-	// progress is called after each piece of data that was written or read. It may be nil.
+	// Save writes a backup, reads it back, and keeps it only if Verify accepts it. progress, if not
+	// nil, is called after each chunk is written or read.
 	Save(ctx context.Context, name Name, s snapshot.Snapshot, progress func()) (Info, error)
-	// List returns all backups, the oldest first. Other files don't count.
+	// List returns all backups, oldest first. It ignores files that are not named like backups.
 	List(ctx context.Context) ([]File, error)
-	// Open opens a backup.
+	// Open opens the named backup for reading.
 	Open(ctx context.Context, name Name) (io.ReadCloser, error)
 	// Remove removes a backup. It is not an error if the backup is gone already.
 	Remove(ctx context.Context, name Name) error
@@ -32,12 +32,13 @@ type File struct {
 
 // Options configures a store.
 type Options struct {
-	// Writer is the name of the member that saves backups. Only one process may use it.
+	// Writer is the name of the member that saves backups. It is part of temporary file names, so
+	// it must be unique per process.
 	Writer string
 	// MinFree is the free space in bytes that a backup must leave in a folder.
 	MinFree uint64
-	// DataDir is the data folder of the member. Backups on the same disk are reported, and must
-	// leave more space.
+	// DataDir is the member's data folder. A backup to the same disk logs a warning, and must leave
+	// more free space.
 	DataDir string
 }
 
@@ -46,7 +47,7 @@ func sorted(files []File) []File {
 	return files
 }
 
-// checkSaved returns an error if a saved backup is incomplete, or isn't the one that was written.
+// checkSaved verifies the backup read from r, and checks that its cluster and revision match name.
 func checkSaved(r io.Reader, name Name) (Info, error) {
 	info, err := Verify(r)
 	if err != nil {
@@ -58,7 +59,7 @@ func checkSaved(r io.Reader, name Name) (Info, error) {
 	return info, nil
 }
 
-// interruptibleWriter ends a long write when ctx ends.
+// interruptibleWriter is an io.Writer that fails once ctx is done.
 type interruptibleWriter struct {
 	ctx context.Context
 	w   io.Writer
@@ -77,7 +78,7 @@ func (i interruptibleWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// interruptibleReader ends a long read when ctx ends.
+// interruptibleReader is an io.Reader that fails once ctx is done.
 type interruptibleReader struct {
 	ctx context.Context
 	r   io.Reader

@@ -23,9 +23,8 @@ type Info struct {
 	Bytes int64
 }
 
-// Verify reads a whole backup, and makes the checks of a restore: the checksum, the hash of the
-// state, and whether this build knows the versions. It needs little memory, however large the state
-// is.
+// Verify reads a whole backup and validates it as a restore would: checksum, state hash and version
+// compatibility. It streams the data, so it needs little memory.
 func Verify(r io.Reader) (Info, error) {
 	counted := &countingReader{r: r}
 	var meta *storagepb.ImageMeta

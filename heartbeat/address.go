@@ -16,8 +16,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// addressBook knows which datanode runs at each address, and which addresses lead to the wrong
-// node.
+// addressBook tracks which datanode is connected under each advertised address, and which addresses
+// were reported to reach the wrong node.
 type addressBook struct {
 	cfg      *termConfig
 	nodes    *nodeTable
@@ -29,7 +29,7 @@ type addressBook struct {
 	wrong   wrongAddresses
 }
 
-// checkAddr returns ErrInvalidArgument if other machines can't dial the address of a datanode.
+// checkAddr returns ErrInvalidArgument unless addr is a host:port that other machines can dial.
 func checkAddr(node metasrv.NodeID, addr string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -48,10 +48,10 @@ func checkAddr(node metasrv.NodeID, addr string) error {
 	return nil
 }
 
-// awaitAddress waits until no other datanode runs at the address of a registration. It returns
-// ErrInvalidArgument if one does, because requests for one of the two would reach the other. A
-// datanode may take the address of one that has ended. Nodes of the GreptimeDB protocol are exempt,
-// because they may be frontends.
+// awaitAddress checks that no other datanode uses the address in cmd, because requests could
+// otherwise reach the wrong node. If one is connected, it waits to see whether that node is alive,
+// and if so returns ErrInvalidArgument. GreptimeDB-protocol nodes are exempt, because they may be
+// frontends.
 func (a *addressBook) awaitAddress(ctx context.Context, arrived time.Time, cmd *storagepb.RegisterNode) error {
 	peer := cmd.GetPeer()
 	found, _ := a.streams.Load(peer.GetAddr())
@@ -67,13 +67,13 @@ func (a *addressBook) awaitAddress(ctx context.Context, arrived time.Time, cmd *
 	return err
 }
 
-// hold records that the datanode of a stream runs at an address.
+// hold records that the datanode on stream s uses addr.
 func (a *addressBook) hold(addr string, s *stream) { a.streams.Store(addr, s) }
 
-// release reverses hold, unless another stream has taken the address since.
+// release frees addr, unless another stream has claimed it in the meantime.
 func (a *addressBook) release(addr string, s *stream) { a.streams.CompareAndDelete(addr, s) }
 
-// holdAddress records that the session's datanode runs at its registered address.
+// holdAddress marks the datanode's registered address as in use by this session.
 func (s *Session) holdAddress() {
 	s.releaseAddress()
 	if s.isCompared() {
@@ -92,7 +92,7 @@ func (a *addressBook) Unannounced(v state.View) ([]*storagepb.NodeRecord, error)
 
 // SharedAddress implements [Tracker.SharedAddress].
 func (a *addressBook) SharedAddress(v state.View, now time.Time) (addr string, nodes []metasrv.NodeID) {
-	records, _ := a.records.all(v) // a damaged record fails each list of nodes
+	records, _ := a.records.all(v) // ignore the error: listing the nodes reports it
 	first := make(map[string]metasrv.NodeID, len(records))
 	for _, record := range records {
 		id, addr := metasrv.NodeID(record.GetPeer().GetId()), record.GetPeer().GetAddr()

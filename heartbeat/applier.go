@@ -40,8 +40,8 @@ func NewApplier() state.Applier {
 	)
 }
 
-// minVersionFor returns the lowest command version that knows all fields set in info, or 0 for the
-// first version.
+// minVersionFor returns the lowest command version that supports all fields set in info, or 0 if
+// every version does.
 func minVersionFor(info *metasrvpb.NodeInfo) uint32 {
 	switch {
 	case info.GetCapacity().GetCcusPerSecond() != 0:
@@ -52,8 +52,9 @@ func minVersionFor(info *metasrvpb.NodeInfo) uint32 {
 	return 0
 }
 
-// infoForVersion returns the part of info that may be recorded at a cluster version, because
-// members of older builds stop at unknown fields. The rest is recorded after the version has risen.
+// infoForVersion returns info without the fields that the given cluster version doesn't support,
+// because older members halt on unknown fields. The omitted fields are registered after the cluster
+// version is raised.
 func infoForVersion(info *metasrvpb.NodeInfo, version uint32) *metasrvpb.NodeInfo {
 	if minVersionFor(info) <= version {
 		return info
@@ -68,9 +69,8 @@ func infoForVersion(info *metasrvpb.NodeInfo, version uint32) *metasrvpb.NodeInf
 	return info
 }
 
-// registerNode registers a process as a node. It returns ErrStaleIncarnation if another process has
-// registered since, and ErrNodeRemoved if the node was removed. ErrInvalidArgument names the field
-// at fault.
+// registerNode applies the REGISTER_NODE command. It returns ErrStaleIncarnation if a newer process
+// has registered under the id, ErrNodeRemoved if the node was removed, or ErrInvalidArgument.
 func registerNode(tx state.Tx, cmd *storagepb.RegisterNode) (*storagepb.RegisterNodeResult, error) {
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	if err := checkRemoved(tx, id); err != nil {
@@ -97,12 +97,12 @@ func registerNode(tx state.Tx, cmd *storagepb.RegisterNode) (*storagepb.Register
 	return &storagepb.RegisterNodeResult{Node: next}, nil
 }
 
-// register returns the new record of a node, given its current record or nil. If nothing changes,
-// it returns the current record itself. If fresh is true, the caller must assign a new incarnation.
+// register computes a node's record after the registration cmd. record is the current record or
+// nil, and is returned as is if nothing changes. If fresh is true, the caller must assign a new
+// incarnation.
 //
-// A process without an incarnation is recognized by its nonce. So it can repeat a registration
-// whose response was lost. This works only for the process that registered last. Once another
-// process has registered, the repeated registration counts as a new process.
+// A process that has no incarnation yet is identified by its nonce, so it can retry after a lost
+// response. If another process has registered in between, the retry counts as a new process.
 func register(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, version uint32) (next *storagepb.NodeRecord, fresh bool, err error) {
 	if err := validateRegistration(record, cmd); err != nil {
 		return nil, false, err
@@ -142,8 +142,8 @@ func register(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, version
 	return next, false, nil
 }
 
-// checkNoIncarnation returns ErrStaleIncarnation for a command that names an incarnation, and nil
-// for a command that names none. recorded is the incarnation in the node's record, or 0.
+// checkNoIncarnation returns ErrStaleIncarnation unless cmd.Incarnation is 0. recorded is the
+// node's stored incarnation or 0, and only affects the error message.
 func checkNoIncarnation(cmd *storagepb.RegisterNode, recorded uint64) error {
 	switch {
 	case cmd.Incarnation == 0:
@@ -160,8 +160,8 @@ func checkNoIncarnation(cmd *storagepb.RegisterNode, recorded uint64) error {
 		cmd.Incarnation, cmd.Peer.Id, recorded)
 }
 
-// validateRegistration returns ErrInvalidArgument for an invalid registration. The error names the
-// field of the heartbeat.
+// validateRegistration returns ErrInvalidArgument if cmd is invalid. The error uses the field names
+// of HeartbeatRequest.
 func validateRegistration(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) error {
 	peer := cmd.GetPeer()
 	switch {
@@ -185,8 +185,8 @@ func validateRegistration(record *storagepb.NodeRecord, cmd *storagepb.RegisterN
 		return metasrv.InvalidArgument("node.role", "role %d of node %d is unknown", role, peer.Id)
 	}
 	if record != nil && RoleOf(record) != role {
-		// Routes name nodes by id. A frontend that took a datanode's id would take over its
-		// regions.
+		// Reject role changes. Routes reference nodes by id, so a frontend with a datanode's id
+		// would take over its regions.
 		return metasrv.InvalidArgument("node.role", "node %d is registered as a %s; a %s needs an id of its own",
 			peer.Id, roleName(RoleOf(record)), roleName(role))
 	}

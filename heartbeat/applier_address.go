@@ -11,13 +11,13 @@ import (
 // AddressesSince is the command version that introduced NodeRecord.address_state.
 const AddressesSince = 4
 
-// addressState returns the state of a node's address after a registration. before is the node's
-// previous record, or nil.
+// addressState returns the AddressState for a node's new record, which tracks whether its regions
+// have been told its address. before is the previous record, or nil.
 func addressState(v state.View, before, next *storagepb.NodeRecord) storagepb.AddressState {
 	switch {
 	case v.ClusterVersion() < AddressesSince || !keepsLeases(next):
 		return before.GetAddressState()
-	case before == nil && state.RestoredAt(v) == 0: // after a restore, regions may name a node that the backup lacks
+	case before == nil && state.RestoredAt(v) == 0: // after a restore, even a new node may already host regions
 		return storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
 	case before.GetPeer().GetAddr() != next.GetPeer().GetAddr():
 		return storagepb.AddressState_ADDRESS_STATE_CHANGED
@@ -25,13 +25,14 @@ func addressState(v state.View, before, next *storagepb.NodeRecord) storagepb.Ad
 	return before.GetAddressState()
 }
 
-// IsUnannounced reports whether the regions of a node may have another address for it than its
-// record.
+// IsUnannounced reports whether the node's current address may not have been propagated to the
+// other replicas of its regions yet.
 func IsUnannounced(record *storagepb.NodeRecord) bool {
 	return keepsLeases(record) && record.GetAddressState() != storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
 }
 
-// confirmAddresses records that addresses were announced.
+// confirmAddresses marks the node addresses in cmd as propagated to their regions. It skips nodes
+// whose incarnation or address has changed in the meantime.
 func confirmAddresses(tx state.Tx, cmd *storagepb.ConfirmAddresses) (*emptypb.Empty, error) {
 	for _, a := range cmd.Addresses {
 		id := metasrv.NodeID(a.GetPeer().GetId())

@@ -7,8 +7,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// setNodeState sets whether a node gets replicas. It returns ErrNodeNotFound if the node is not
-// registered.
+// setNodeState applies the SET_NODE_STATE command, which sets a node's drain state. It returns
+// ErrNodeNotFound if the node is not registered.
 func setNodeState(tx state.Tx, cmd *storagepb.SetNodeState) (*storagepb.RegisterNodeResult, error) {
 	id := metasrv.NodeID(cmd.NodeId)
 	if _, err := SetDrain(tx, id, cmd.Drain); err != nil {
@@ -18,8 +18,8 @@ func setNodeState(tx state.Tx, cmd *storagepb.SetNodeState) (*storagepb.Register
 	return &storagepb.RegisterNodeResult{Node: record}, err
 }
 
-// SetDrain sets whether a node gets replicas, as part of another command. It returns the previous
-// value, or ErrNodeNotFound if the node is not registered.
+// SetDrain sets the node's drain state within tx, and returns the previous state. It returns
+// ErrNodeNotFound if the node is not registered.
 func SetDrain(tx state.Tx, id metasrv.NodeID, drain metasrvpb.NodeDrain) (before metasrvpb.NodeDrain, err error) {
 	record, err := Node(tx, id)
 	if err != nil {
@@ -32,8 +32,8 @@ func SetDrain(tx state.Tx, id metasrv.NodeID, drain metasrvpb.NodeDrain) (before
 	return before, nil
 }
 
-// Remove deletes the registration of a node, as part of another command, and reserves its id
-// forever. It returns ErrNodeNotFound if the node is not registered.
+// Remove deletes the node's registration within tx, and leaves a tombstone so that its id is never
+// reused. It returns ErrNodeNotFound if the node is not registered.
 func Remove(tx state.Tx, id metasrv.NodeID) error {
 	record, err := Node(tx, id)
 	if err != nil {
@@ -49,14 +49,14 @@ func Remove(tx state.Tx, id metasrv.NodeID) error {
 	return nil
 }
 
-// Removed reports whether a node was removed.
+// Removed reports whether the node was permanently removed from the cluster.
 func Removed(v state.View, id metasrv.NodeID) bool {
 	_, removed := v.Get(removedKey(id))
 	return removed
 }
 
-// checkRemoved returns ErrNodeRemoved for the id of a removed node. Ids are not used again, because
-// routes and logs may still name the removed node.
+// checkRemoved returns ErrNodeRemoved if id belongs to a removed node. Such ids are never reused,
+// because routes and logs may still reference them.
 func checkRemoved(v state.View, id metasrv.NodeID) error {
 	if !Removed(v, id) {
 		return nil

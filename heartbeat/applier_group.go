@@ -8,14 +8,14 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// changeGroup makes one change to a group. It returns ErrGroupNotFound, or ErrGroupChanged if the
-// change was planned for another version (rule 19). If the node can't be the writer or be in sync,
-// it returns ErrNodeNotInGroup, ErrNodeNotFound, ErrStaleIncarnation, ErrNodeKeepsNoLease or
-// ErrNodeNotInSync.
+// changeGroup applies the CHANGE_GROUP command: an election, a handover or a new in-sync set. It
+// returns ErrGroupNotFound, or ErrGroupChanged if cmd.Version is stale (docs/correctness.md, rule
+// 19). For an ineligible node it returns ErrNodeNotInGroup, ErrNodeNotFound, ErrStaleIncarnation,
+// ErrNodeKeepsNoLease or ErrNodeNotInSync.
 func changeGroup(tx state.Tx, cmd *storagepb.ChangeGroup) (*storagepb.ChangeGroupResult, error) {
 	g, err := Group(tx, cmd.Name)
 	if err != nil {
-		if _, refusal := err.(*metasrv.Error); refusal { //nolint:errorlint // made here
+		if _, refusal := err.(*metasrv.Error); refusal { //nolint:errorlint // Group returns it unwrapped
 			return nil, err
 		}
 		return nil, metasrv.ErrInternal.With("%v", err)
@@ -44,9 +44,9 @@ func changeGroup(tx state.Tx, cmd *storagepb.ChangeGroup) (*storagepb.ChangeGrou
 	return &storagepb.ChangeGroupResult{Group: g}, nil
 }
 
-// electWriter makes a node the writer, in a new epoch. The writer must have every acknowledged
-// write, so it must be in the committed in-sync set. The first election accepts any member, because
-// nothing was acknowledged before it. An unclean election does, too.
+// electWriter makes a node the group's writer in a new epoch. The node must be in the committed
+// in-sync set, so that it has every acknowledged write. The exceptions are unclean elections and
+// the first election, before which nothing was acknowledged.
 func electWriter(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.ElectWriter) error {
 	member, err := electable(tx, g, cmd.NodeId, cmd.Incarnation)
 	if err != nil {
@@ -73,9 +73,9 @@ func electWriter(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.ElectWrit
 	return nil
 }
 
-// electable returns a member that is able to be the writer. It doesn't check whether the member is
-// in sync. The member must write only under leases, so that another writer can replace it (rule
-// 28).
+// electable returns the member record of node, or an error if the node is not eligible as writer.
+// It doesn't check the in-sync set. A writer must honor leases, so that it can be replaced safely
+// (docs/correctness.md, rule 28).
 func electable(tx state.Tx, g *storagepb.GroupRecord, node, incarnation uint64) (*storagepb.GroupMemberRecord, error) {
 	member := memberOf(g, node)
 	if member == nil {
@@ -95,7 +95,8 @@ func electable(tx state.Tx, g *storagepb.GroupRecord, node, incarnation uint64) 
 	return member, nil
 }
 
-// handOver names the successor of the writer. From then on the writer gets no lease.
+// handOver starts a writer handover by recording the successor. The current writer's lease is not
+// renewed afterwards.
 func handOver(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.HandOverGroup) (changed bool, err error) {
 	member, err := electable(tx, g, cmd.NodeId, 0)
 	switch {
@@ -110,8 +111,8 @@ func handOver(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.HandOverGrou
 	return true, nil
 }
 
-// setGroupInSync replaces the in-sync set by the one that the writer asks for. The writer is about
-// to write, so the earlier storages of members will lack writes.
+// setGroupInSync replaces the group's in-sync set at the writer's request. It also clears
+// CompleteStorageGeneration, because the members' detached disks will miss the writes that follow.
 func setGroupInSync(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.SetGroupInSync) (changed bool, err error) {
 	writer := metasrv.NodeID(g.WriterNodeId)
 	current, ok := Registration(tx, writer)

@@ -6,13 +6,13 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// RestoreHook raises the incarnations of nodes, and the epochs and versions of groups. They must
-// exceed all numbers that were assigned after the state was copied, because nodes ignore lower
-// numbers than they already know.
+// RestoreHook advances node incarnations, group epochs and group versions after a restore. They
+// must exceed all values issued since the backup, because nodes ignore values lower than ones they
+// have seen.
 //
-// A group may have had other writers since the backup. So no member is in sync until the logs have
-// been compared. Until then, the storage that a member had in the backup is recorded as having all
-// its writes.
+// It also marks all group members as out of sync until their logs are compared, because the writer
+// may have changed since the backup. CompleteStorageGeneration remembers which storage held each
+// member's writes at backup time.
 func RestoreHook(tx state.Tx) error {
 	state.IDs.Raise(tx, incarnationKey, firstIncarnation)
 	for g, err := range Groups(tx) {

@@ -7,18 +7,19 @@ import (
 )
 
 const (
-	// storagesSince is the command version that introduced earlier storages in node records.
+	// storagesSince is the command version that introduced NodeRecord.earlier_storages.
 	storagesSince = 3
-	// maxEarlierStorages limits the earlier storages in a record. The storage that the node left
-	// first is forgotten first.
+	// maxEarlierStorages is the number of previous data folders that a node record remembers. The
+	// least recently used one is evicted first.
 	maxEarlierStorages = 16
-	// maxStorageUUID is the longest storage name that is kept for an earlier storage, in bytes. A
-	// UUID has 36.
+	// maxStorageUUID is the maximum length in bytes of a UUID kept in NodeRecord.earlier_storages.
+	// A standard UUID has 36 bytes.
 	maxStorageUUID = 128
 )
 
-// recordStorage sets the storage in the next record of a node, given the current record. A
-// registration without a storage changes nothing, because an older build may run on the same disk.
+// recordStorage sets the storage generation and history in next, based on the current record. A
+// registration without a storage UUID keeps both, because it may come from an older build on the
+// same disk.
 func recordStorage(next, record *storagepb.NodeRecord, version uint32) {
 	next.StorageGeneration, next.EarlierStorages = record.StorageGeneration, record.EarlierStorages
 	known, named := storageOf(record), next.GetInfo().GetStorageUuid()
@@ -33,9 +34,9 @@ func recordStorage(next, record *storagepb.NodeRecord, version uint32) {
 	}
 }
 
-// replaceStorage returns the storage generation and the earlier storages of a node that changes
-// from the storage UUID known to the UUID named. A storage that the node had before gets its
-// earlier generation. Any other storage gets a new generation.
+// replaceStorage returns the storage generation and history of a node that switches from oldUUID to
+// newUUID. A storage found in the history gets its old generation back. Any other storage gets a
+// new generation.
 func replaceStorage(record *storagepb.NodeRecord, known, named string) (generation uint64, earlier []*storagepb.StorageRecord) {
 	generation = record.StorageGeneration
 	found := false
@@ -50,14 +51,14 @@ func replaceStorage(record *storagepb.NodeRecord, known, named string) (generati
 		generation++
 	}
 	if len(known) > maxStorageUUID {
-		known = "" // the generation must be kept, or another storage would get it
+		known = "" // drop the UUID, but keep the entry so that its generation is not reused
 	}
 	earlier = slices.DeleteFunc(slices.Clone(record.EarlierStorages), func(s *storagepb.StorageRecord) bool { return s.Generation == generation })
 	earlier = append(earlier, &storagepb.StorageRecord{Uuid: known, Generation: record.StorageGeneration})
 	return generation, earlier[max(0, len(earlier)-maxEarlierStorages):]
 }
 
-// storageOf returns the last storage that a node named, or "" if it never named one.
+// storageOf returns the last storage UUID that the node reported, or "" if it never reported one.
 func storageOf(record *storagepb.NodeRecord) string {
 	if uuid := record.GetInfo().GetStorageUuid(); uuid != "" {
 		return uuid
@@ -65,8 +66,8 @@ func storageOf(record *storagepb.NodeRecord) string {
 	return record.GetLastStorageUuid()
 }
 
-// EarlierStorages returns the names of the earlier storages with which a node can come back. The
-// latest is last.
+// EarlierStorages returns the UUIDs of the node's previous data folders that metasrv would still
+// recognize, oldest first.
 func EarlierStorages(record *storagepb.NodeRecord) []string {
 	var names []string
 	for _, s := range record.GetEarlierStorages() {
@@ -77,8 +78,8 @@ func EarlierStorages(record *storagepb.NodeRecord) []string {
 	return names
 }
 
-// EarlierStorage returns the name of the earlier storage with a generation, or "" if the node can't
-// come back with it.
+// EarlierStorage returns the UUID of the node's previous data folder with the given generation, or
+// "" if it is not recorded.
 func EarlierStorage(record *storagepb.NodeRecord, generation uint64) string {
 	for _, s := range record.GetEarlierStorages() {
 		if s.Generation == generation {

@@ -7,34 +7,35 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// beat has the parts of a request that matter for leases and groups.
+// beat summarizes a heartbeat request with the fields needed for lease and group decisions.
 type beat struct {
 	arrived  time.Time
 	sequence uint64
-	// complete is true if the tracker knows all replicas that the node had when it sent the
-	// request.
+	// complete is true if, after this request, the tracker has the node's complete replica list.
 	complete bool
-	// digestMatches is true if the node's digest equals the digest of the tracker's reports.
+	// digestMatches is true if the replica digest sent by the node equals the digest computed by
+	// the tracker.
 	digestMatches bool
-	// hasDigest is true if the request has a digest, which is in nodeDigest.
+	// hasDigest is true if the request carries a replica digest. nodeDigest is its value.
 	hasDigest  bool
 	nodeDigest uint64
-	// digestOnly is true if the request has only a digest, and that this metasrv leader has no list
-	// of the node's replicas.
+	// digestOnly is true if the request carries a digest but no replicas, and the tracker has no
+	// replica list for the node yet.
 	digestOnly bool
-	// digest is the digest of the tracker's reports.
+	// digest is computed from the replica reports that the tracker has stored for the node.
 	digest uint64
 	// duplicate is true if a request with this sequence number, or a higher one, has arrived
 	// before.
 	duplicate bool
 	// group is the node's report about its group.
 	group GroupReport
-	// implausible describes a dropped value that should be logged, or is "".
+	// implausible describes a stat that was discarded as implausible, or is "" if there is nothing
+	// to log.
 	implausible string
 }
 
-// leaseKind says under which leases a node writes. A heartbeat without a report gets no lease, so
-// it counts as silence for all kinds but noLease.
+// leaseKind is the type of lease that a node needs in order to write. For nodes that need a lease,
+// a heartbeat without a report counts as missed, because it can't renew the lease.
 type leaseKind int
 
 const (
@@ -43,14 +44,13 @@ const (
 	groupLease
 )
 
-// hasReport reports whether a heartbeat says more than that its node is alive.
+// hasReport reports whether req carries any node state, as opposed to being a bare keepalive.
 func hasReport(req *metasrvpb.HeartbeatRequest) bool {
 	return req.Group != nil || req.Digest != nil || req.NodeStat != nil || req.GetFullReport() || req.GetIsLeader()
 }
 
-// observe records a heartbeat that arrived on a stream at now. The tracker keeps the request's
-// NodeStat. observe returns ErrStreamReplaced or ErrStaleIncarnation if the stream is not the
-// node's current one.
+// observe records the heartbeat req, which arrived on s at now. It retains req.NodeStat. It returns
+// ErrStreamReplaced or ErrStaleIncarnation if s is not the node's current stream.
 func (rs *reportStore) observe(now time.Time, s *stream, lease leaseKind, req *metasrvpb.HeartbeatRequest) (beat, error) {
 	rs.counters.Beats.Add(1)
 	rs.counters.Lines.Add(uint64(len(req.GetRegionStats())))
@@ -78,7 +78,7 @@ func (rs *reportStore) observe(now time.Time, s *stream, lease leaseKind, req *m
 		ns.load.computeWeight = computeWeightOf(req.GetNode().GetCapacity())
 		ns.load.filter.capacity = req.GetNode().GetCapacity()
 	}
-	// The GreptimeDB protocol has only full lists.
+	// GreptimeDB-protocol nodes always send full reports.
 	full := req.GetFullReport() || s.legacy
 	b.digestOnly = b.hasDigest && b.nodeDigest != 0 && !full && len(ns.reports)+len(req.GetRegionStats()) == 0
 	if !b.digestOnly || req.GetNodeStat() != nil {
@@ -102,8 +102,8 @@ func (rs *reportStore) observe(now time.Time, s *stream, lease leaseKind, req *m
 	return b, nil
 }
 
-// recordStats records the statistics in a heartbeat, without the implausible ones. It returns a
-// description of one implausible value, or "".
+// recordStats stores the node and replica stats of req, and discards implausible values. It returns
+// a description of one discarded value, or "".
 func (ns *nodeState) recordStats(cfg Config, now time.Time, req *metasrvpb.HeartbeatRequest, full bool) (wrong string) {
 	var elapsed time.Duration
 	if !ns.load.lastReport.IsZero() {

@@ -47,14 +47,15 @@ func (c *recordCache) get(v state.View, id metasrv.NodeID) (*storagepb.NodeRecor
 	return c.decode(key, value)
 }
 
-// drop removes the record of a key from the cache.
+// drop evicts key from the cache.
 func (c *recordCache) drop(key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.entries, key)
 }
 
-// decode returns the record for a key and its stored value. c.mu is held.
+// decode returns the NodeRecord encoded in value, from the cache if value is unchanged. c.mu is
+// held.
 func (c *recordCache) decode(key string, value []byte) (*storagepb.NodeRecord, error) {
 	if cached, ok := c.entries[key]; ok && bytes.Equal(cached.value, value) {
 		return cached.record, nil

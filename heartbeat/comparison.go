@@ -8,42 +8,42 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// comparison is the result of comparing a node's reports with the state. The node's mutex guards
-// it.
+// comparison tracks how a node's reported replicas differ from the replicated state. The node's
+// mutex guards it.
 //
-// A table is compared again only after the node's report of it has changed, or its record in the
-// state. Reports show the first kind of change, and the Dispatcher the second.
+// Only dirty tables are compared. A heartbeat marks a table dirty when its report changes, and the
+// Dispatcher does so when its stored record changes.
 type comparison struct {
-	// digest is the digest of reports.
+	// digest is the sum of the hashes of the node's reported replicas: see package digest.
 	digest uint64
-	// compareAll is true if all tables of the node must be compared, not only the dirty ones. If
-	// expected is set, the whole report is first compared with it.
+	// compareAll is true if all of the node's tables must be compared, not only the dirty ones. If
+	// expected is not nil, a digest comparison is tried first.
 	compareAll bool
 	expected   *expectation
-	// placed lists the tables of which the node should report replicas. It is set only while
+	// placed lists the tables that have replicas assigned to this node. It is set only while
 	// compareAll is true.
 	placed []metasrv.TableID
 	// digestOnly is true if the node has sent the expected digest, but no list of replicas yet.
 	digestOnly bool
-	// dirty has the tables that must be compared individually.
+	// dirty is the set of tables whose reports must be compared with the replicated state again.
 	dirty map[metasrv.TableID]struct{}
-	// recheck lists tables that were compared and must be compared again with the next heartbeat.
+	// recheck lists the tables to compare again on the next heartbeat, even if they don't change.
 	recheck []metasrv.TableID
-	// differences has the differences that the last comparison found, by table.
+	// differences maps each table to the mismatch that its last comparison found.
 	differences map[metasrv.TableID]*difference
-	// watermarks has the ends of the replicas' logs, as earlier processes of the node reported
-	// them.
+	// watermarks holds each replica's log position from before the node restarted, to detect a
+	// rolled-back disk.
 	watermarks map[metasrv.ReplicaID]succession.Watermark
-	// lastPromotion is when the node last began to lead a region that it was told to lead.
+	// lastPromotion is when the node last completed a promotion to region leader.
 	lastPromotion time.Time
 }
 
-// maxCompareTime limits how long the comparison of one node holds a slot, so that other nodes don't
-// starve.
+// maxCompareTime is the time slice for comparing one node's tables. The comparison then yields its
+// worker slot, so that other nodes don't starve.
 const maxCompareTime = 10 * time.Millisecond
 
-// compareTables compares the marked tables for at most maxCompareTime. Tables that it doesn't reach
-// stay marked.
+// compareTables compares the node's dirty tables with the replicated state, for at most
+// maxCompareTime. The remaining tables stay dirty.
 func (ns *nodeState) compareTables(rules Rules, view state.View, by Reporter, arrived time.Time, out *decision) error {
 	if ns.compareAll {
 		if !ns.matchExpectation(rules, by, out) {
@@ -67,27 +67,28 @@ func (ns *nodeState) compareTables(rules Rules, view state.View, by Reporter, ar
 		ns.recordComparison(table, replicas, &agreement, arrived, out)
 		delete(ns.dirty, table)
 	}
-	ns.dirty = nil // a map never shrinks
+	ns.dirty = nil // free the memory, because maps never shrink
 	ns.markRechecks()
 	out.newInstructions = out.newInstructions[:min(len(out.newInstructions), maxInstructions)]
 	return nil
 }
 
-// markTable marks a table to be compared before the next lease. ns.mu is held.
+// markTable marks table as dirty, so that it is compared before the next lease is granted. ns.mu is
+// held.
 func (ns *nodeState) markTable(table metasrv.TableID) {
 	ns.addDirty(table)
 	ns.wake()
 }
 
-// markAll marks all tables to be compared one by one, because the node's record changed. h.mu is
-// held.
+// markAll schedules a table-by-table comparison of all the node's replicas, after its record has
+// changed. ns.mu is held.
 func (ns *nodeState) markAll() {
 	ns.compareAll, ns.expected, ns.group.changed = true, nil, true
 	ns.wake()
 }
 
-// expect marks all tables to be compared, first as a whole with e. If e is nil, the state places no
-// replicas on the node. ns.mu is held.
+// expect schedules a comparison of all the node's tables, starting with a digest check against e. e
+// is nil if no replicas are assigned to the node. ns.mu is held.
 func (ns *nodeState) expect(e *expectation) {
 	ns.compareAll, ns.expected, ns.placed, ns.group.changed = true, e, nil, true
 	if e != nil {
@@ -106,7 +107,7 @@ func (ns *nodeState) addDirty(tables ...metasrv.TableID) {
 	}
 }
 
-// wake tells the node's stream that there is something to compare.
+// wake notifies the node's stream, without blocking, that a comparison is pending.
 func (ns *nodeState) wake() {
 	if ns.stream == nil {
 		return
@@ -117,13 +118,13 @@ func (ns *nodeState) wake() {
 	}
 }
 
-// markRechecks marks the tables in recheck to be compared. ns.mu is held.
+// markRechecks moves the tables in ns.recheck to the dirty set. ns.mu is held.
 func (ns *nodeState) markRechecks() {
 	ns.addDirty(ns.recheck...)
 	ns.recheck = nil
 }
 
-// dirtyAll marks every table that the node reports or should report. ns.mu is held.
+// dirtyAll marks as dirty every table that the node reports or should report. ns.mu is held.
 func (ns *nodeState) dirtyAll() {
 	ns.addDirty(ns.placed...)
 	for _, r := range ns.reports {

@@ -6,27 +6,27 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// Config says how often nodes send heartbeats, how long their leases last, and when a silent node
-// counts as suspect or down.
+// Config holds the heartbeat interval, the lease duration and the liveness timeouts.
 type Config struct {
 	// Interval is the time between two heartbeats of a node. Default 1 s.
 	Interval time.Duration
-	// SuspectAfter is the silence after which a node gets no new replicas. Default 3 s.
+	// SuspectAfter is the time without heartbeats after which a node is suspect and gets no new
+	// replicas. Default 3 s.
 	SuspectAfter time.Duration
-	// SuspectPhi is the phi value from which a node is suspected before SuspectAfter. It measures
-	// how unlikely a silence is, by the node's own history. The default 8 stands for a probability
-	// of 1 in 10^8. 0 turns this off.
+	// SuspectPhi is the threshold of the phi accrual failure detector, which can mark a node as
+	// suspect before SuspectAfter. The default 8 corresponds to a delay with a probability of 1 in
+	// 10^8. 0 disables the detector.
 	SuspectPhi float64
-	// DownAfter is the silence after which a node counts as down. Default 10 s.
+	// DownAfter is the time without heartbeats after which a node is down. Default 10 s.
 	DownAfter time.Duration
-	// Grace is the time for which a new metasrv leader treats nodes that it hasn't heard as
-	// UNKNOWN, because they may not have found it yet. It must be at least DownAfter. Default 10 s.
+	// Grace is how long a new metasrv leader waits for a node's first heartbeat before it marks the
+	// node as down. Until then the node is UNKNOWN. It must be at least DownAfter. Default 10 s.
 	Grace time.Duration
-	// Lease is how long a node may serve its regions after a request. The node counts from the time
-	// at which it sent the request. Default 3 s.
+	// Lease is how long a node may serve its regions after a heartbeat, measured from when the node
+	// sent it. Default 3 s.
 	Lease time.Duration
-	// Longest is the length of the longest lease that may still run, if Lease was longer before. 0
-	// means Lease.
+	// Longest is the duration of the longest lease that may still be valid after Lease was reduced.
+	// 0 means Lease.
 	Longest time.Duration
 }
 
@@ -38,8 +38,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// Validate returns ErrInvalidArgument, with the name of the field at fault, for an invalid
-// configuration.
+// Validate returns an ErrInvalidArgument that names the first invalid field, or nil.
 func (c Config) Validate() error {
 	switch {
 	case c.Interval < time.Millisecond:

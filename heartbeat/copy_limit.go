@@ -12,7 +12,7 @@ type copyLimitStore struct {
 	limits atomic.Pointer[copyLimits] // nil before LimitCopies
 }
 
-// copyLimits has the arguments of LimitCopies. It is never modified.
+// copyLimits is an immutable set of per-node bandwidth limits, with a default for unlisted nodes.
 type copyLimits struct {
 	byNode map[metasrv.NodeID]uint64
 	others uint64

@@ -20,41 +20,41 @@ type reconciler struct {
 	fullReports fullReportLimiter
 }
 
-// maxInstructions is the highest number of instructions in one response. Later responses have the
-// rest.
+// maxInstructions is the maximum number of instructions per heartbeat response. The rest are sent
+// in later responses.
 const maxInstructions = 1024
 
-// decision is the content of a response to a heartbeat.
+// decision holds the lease and the instructions to send in a heartbeat response.
 type decision struct {
-	// granted is true if the node gets a lease, of the length lease. It covers all regions that the
-	// node reports as led, except ungranted.
+	// granted is true if the node gets a lease, and lease is its duration. It covers all regions
+	// that the node reports leading, except those in ungranted.
 	granted   bool
 	lease     time.Duration
 	ungranted []*metasrvpb.ReplicaRef
 	// digestOnly is true if the lease is based on the digest alone, because the node has not listed
 	// its replicas yet. wantsFullReport asks the node for that list.
 	digestOnly, wantsFullReport bool
-	// payload has the instructions that are not done yet, up to maxInstructions. newInstructions
-	// has the instructions that are new in this decision.
+	// payload holds the encoded pending instructions, up to maxInstructions. newInstructions holds
+	// only the ones that this decision added.
 	payload, newInstructions [][]byte
 	// changed is true if this response differs from the previous one.
 	changed bool
-	// gone lists the dropped replicas whose removal must be confirmed.
+	// gone lists the replicas that the node has finished dropping. Their removal must still be
+	// committed through raft.
 	gone []*storagepb.DroppedReplica
-	// unfinished is true if the time was too short to compare all tables.
+	// unfinished is true if the time slice expired before all tables were compared.
 	unfinished bool
 }
 
-// decide compares the tables that have changed on either side, and grants a lease. It holds the
-// node's mutex all the time.
+// decide compares the node's dirty tables with the replicated state, and grants a lease. It holds
+// the node's mutex throughout.
 //
-// The dispatcher must have reached a barrier that began after the request arrived. It may have
-// marked more tables since. So decide reads the member's own state, which has all changes that are
-// marked.
+// The dispatcher must have caught up to a read barrier that began after the request arrived. It may
+// have marked more tables since, so decide uses the member's current state if that is newer than
+// barrierView.
 //
-// For the first call, before has only the length of the lease. If maxCompareTime isn't enough,
-// decide grants nothing and sets unfinished. The caller then passes the returned decision to the
-// next call, which also compares the tables that were marked in between.
+// On the first call, only before.lease is set. If maxCompareTime expires, decide grants nothing and
+// sets unfinished. The caller must then call it again, with the result as before.
 func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrierView state.View, b beat, before decision) (decision, error) {
 	ns := s.node
 	ns.mu.Lock()
@@ -109,8 +109,8 @@ func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrie
 	return out, nil
 }
 
-// pendingInstructions returns at most maxInstructions of the instructions that are not done. If
-// there are more, the choice varies, because Go iterates over maps in random order.
+// pendingInstructions returns the node's outstanding instructions. If there are more than
+// maxInstructions, it returns a random subset.
 func (ns *nodeState) pendingInstructions() [][]byte {
 	var payload [][]byte
 	for _, d := range ns.differences {

@@ -10,9 +10,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// difference is what differs between a node's report of one table and the state.
+// difference describes how a node's reported replicas of one table deviate from the replicated
+// state.
 type difference struct {
-	// payload has the encoded instructions that remove the difference.
+	// payload holds the encoded instructions that bring the node in line with the replicated state.
 	payload [][]byte
 	// refused lists the replicas that are reported as region leaders, but get no lease.
 	refused []*metasrvpb.ReplicaRef
@@ -20,23 +21,23 @@ type difference struct {
 	absent []absence
 	// demoting lists the regions that the node leads and is handing over.
 	demoting []metasrv.RegionID
-	// kept is true if the node has replicas that the state may lack only because of a restore.
+	// kept is true if the node has unknown replicas that are not dropped, because they may be newer
+	// than the restored backup.
 	kept bool
 }
 
-// absence is an Absence with the time at which it began.
+// absence is a missing or non-leading replica, with the times at which it was noticed.
 type absence struct {
 	Absence
-	// since is when the node's current process first sent a heartbeat without the replica, or zero.
-	// first is the same time for any process of the node.
+	// since is when the node's current process first reported without the replica, or zero. first
+	// is like since, but is not reset when the node restarts.
 	since, first time.Time
-	// leaseEnd is the end of the last lease granted before the replica went missing. Later leases
-	// don't cover the replica, because a lease covers only the regions that its request reports as
-	// led.
+	// leaseEnd is the expiry of the last lease granted before the replica went missing. Later
+	// leases don't cover the replica, because a lease covers only reported region leaders.
 	leaseEnd time.Time
 }
 
-// noteLease records the end of the last lease that was granted before the absences began.
+// noteLease sets leaseEnd on all of d's absent replicas. d may be nil.
 func (d *difference) noteLease(end time.Time) {
 	if d == nil {
 		return
@@ -46,7 +47,8 @@ func (d *difference) noteLease(end time.Time) {
 	}
 }
 
-// inheritTimes copies the times at which absences began from the previous difference.
+// inheritTimes carries over the timestamps of replicas that were already absent in the previous
+// comparison.
 func (d *difference) inheritTimes(was *difference) {
 	if d == nil || was == nil {
 		return
@@ -77,8 +79,8 @@ func (d *difference) equal(o *difference) bool {
 		})
 }
 
-// recordComparison records the result of comparing one table, and adds what is new to out. ns.mu is
-// held.
+// recordComparison stores the result of comparing one table, and appends new instructions and
+// finished drops to out. ns.mu is held.
 func (ns *nodeState) recordComparison(table metasrv.TableID, replicas reports, a *Agreement, arrived time.Time, out *decision) {
 	was, now := ns.differences[table], differenceOf(replicas, a, arrived)
 	now.noteLease(ns.grants.end())
@@ -99,19 +101,18 @@ func (ns *nodeState) recordComparison(table metasrv.TableID, replicas reports, a
 	}
 	out.gone = append(out.gone, a.Gone...)
 	if len(a.Gone) > 0 || a.Waits {
-		// Compare the table again until the confirmation is applied, or the wait is over.
+		// Recheck the table on each heartbeat until the drops are committed and a.Waits is false.
 		ns.recheck = append(ns.recheck, table)
 	}
 }
 
-// differenceOf returns the difference in one table, or nil if there is none. It also sets agreed in
-// the reports of the leaders that match the state.
+// differenceOf converts a to a difference, or returns nil if the table matches the replicated
+// state. It also sets the agreed flag on the reports of matching leaders.
 //
-// A region leader with an outdated configuration keeps its lease if its process has agreed with the
-// state before, in this epoch. Such a process knows all growth of the in-sync set that it has asked
-// for, and waits for the new replicas. All other changes of the configuration make the set smaller.
-// A new process may not know what its predecessor asked for. So it gets no lease before it knows
-// the current set.
+// A region leader with an outdated configuration keeps its lease if the same process matched
+// earlier in this epoch. This is safe because the in-sync set grows only at that process's request,
+// so it already waits for every in-sync replica. A restarted process may not know about earlier
+// requests, so it gets no lease until it reports the current configuration.
 func differenceOf(replicas reports, a *Agreement, arrived time.Time) *difference {
 	d := &difference{demoting: a.Demoting, kept: a.Kept}
 	for i, standing := range a.Standings {

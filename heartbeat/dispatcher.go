@@ -14,8 +14,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Dispatcher marks, for each node, the tables that have changed in the state, so that the node's
-// reports are compared again. It reads the change feed. At the start, and after it has missed
+// Dispatcher follows the change feed, and marks each changed table as dirty on the nodes that host
+// it. The nodes' reports of dirty tables are then compared again. At startup, and after missing
 // changes, it marks all tables.
 type Dispatcher struct {
 	cfg     *termConfig
@@ -26,20 +26,21 @@ type Dispatcher struct {
 	feed    state.Feed
 
 	mu sync.Mutex
-	// revision is the revision up to which all changes are marked. It is changed only with mu held.
+	// revision is the last revision processed. It is written only with mu held.
 	revision atomic.Uint64
 	begun    bool
-	// bases has the states from which expectations were computed, the oldest first.
+	// bases holds the state views from which expected digests were computed, oldest first.
 	bases []*baseView
 }
 
-// NewDispatcher returns the dispatcher of a tracker. It is idle until Run or the first heartbeat.
+// NewDispatcher returns a Dispatcher for t. It is idle until Run is called or the first heartbeat
+// arrives.
 func NewDispatcher(t *Tracker, rules Rules, viewer state.Viewer, feed state.Feed) *Dispatcher {
 	return &Dispatcher{cfg: &t.cfg, nodes: &t.nodes, records: &t.records, rules: rules, viewer: viewer, feed: feed}
 }
 
-// Run follows the changes of the state until ctx ends, and then returns nil. While it runs, nodes
-// are told about changes at once.
+// Run follows the change feed until ctx is done, and then returns nil. While it runs, changes are
+// pushed to nodes without waiting for their next heartbeat.
 func (d *Dispatcher) Run(ctx context.Context) error {
 	if err := d.begin(); err != nil {
 		return err
@@ -88,8 +89,8 @@ func (d *Dispatcher) catchUp(ctx context.Context, v state.View) error {
 	return nil
 }
 
-// processRevisions marks the tables that the revisions have changed. err is the error from reading
-// them. d.mu is held.
+// processRevisions marks the tables changed by revisions as dirty. err is the error from Feed.Read.
+// d.mu is held.
 func (d *Dispatcher) processRevisions(revisions []state.Revision, err error) error {
 	if errors.Is(err, metasrv.ErrCompacted) {
 		return d.markEverything()
@@ -111,7 +112,7 @@ func (d *Dispatcher) processRevisions(revisions []state.Revision, err error) err
 	return nil
 }
 
-// mark marks the nodes and tables that the changes of one revision concern.
+// mark flags the nodes, groups and tables affected by one revision's changes as dirty.
 func (d *Dispatcher) mark(current func() state.View, changes []state.Change) error {
 	for i := range changes {
 		if strings.HasPrefix(changes[i].Key, GroupPrefix) {
@@ -136,7 +137,7 @@ func (d *Dispatcher) mark(current func() state.View, changes []state.Change) err
 	})
 }
 
-// markGroup marks a changed group at each node that is or was a member.
+// markGroup notifies all current and former members of the group that c modifies.
 func (d *Dispatcher) markGroup(c *state.Change) error {
 	for _, value := range [][]byte{c.Prev, c.Value} {
 		g, err := decodeGroup(c.Key, value)
@@ -150,7 +151,8 @@ func (d *Dispatcher) markGroup(c *state.Change) error {
 	return nil
 }
 
-// markEverything marks all tables at all nodes. d.mu is held.
+// markEverything recomputes the expected digests, and schedules a full comparison for every node.
+// d.mu is held.
 func (d *Dispatcher) markEverything() error {
 	view := d.viewer.View()
 	expected, base, err := d.expectations(d.rules, view)
@@ -167,7 +169,7 @@ func (d *Dispatcher) markEverything() error {
 	return nil
 }
 
-// expect marks all tables at all known nodes, with what the state expects of each.
+// expect sets each known node's expected digest, and schedules a full comparison of its tables.
 func (d *Dispatcher) expect(expected map[metasrv.NodeID]*expectation) {
 	for node, ns := range d.nodes.all {
 		ns.mu.Lock()

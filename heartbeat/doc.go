@@ -1,15 +1,16 @@
-// Package heartbeat owns the nodes: their registrations, their latest reports and their leases.
+// Package heartbeat manages node registrations, the nodes' latest reports, and leases.
 //
-// Registrations are part of the replicated state. The command REGISTER_NODE registers a process and
-// gives it an incarnation. Node, Nodes and Incarnation read the records. A heartbeat proposes a
-// command only if the node itself has changed.
+// Registrations are part of the replicated state. The REGISTER_NODE command registers a process and
+// assigns it an incarnation. Node, Nodes and Incarnation read the records. A heartbeat proposes
+// that command only if the registration has changed.
 //
-// The latest reports are in the memory of the metasrv leader, for one term. Tracker holds the last
-// report of each node, and derives from the node's silence whether it is live. Session handles the
-// heartbeats of one stream. It registers the node, passes the report to the Tracker, and responds
-// with a lease and with instructions. The instructions follow from the replicated state. The
-// Dispatcher finds the tables that have changed there.
+// Reports are kept in the metasrv leader's memory, for one term. Tracker holds each node's last
+// report, and derives liveness from heartbeat arrivals. Session handles one heartbeat stream: it
+// registers the node, passes reports to the Tracker, and responds with a lease and instructions.
+// Instructions are derived from the replicated state, which the Dispatcher watches for changed
+// tables.
 //
-// The package knows no transport and starts no goroutines. Rules, which the router implements, say
-// which replicas a node should have, and in which role. The scheduler chooses the nodes.
+// The package is independent of the transport and starts no goroutines. The Rules interface,
+// implemented by the router, defines which replicas a node should have, and in which role. The
+// scheduler chooses the nodes.
 package heartbeat

@@ -9,42 +9,42 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Placement is a replica that the state places on a node.
+// Placement is the assignment of a replica to a node in the replicated state.
 type Placement struct {
 	Table metasrv.TableID
 	Node  metasrv.NodeID
-	// Exact is true if a report of the replica with this Sum agrees with the state in every way. If
-	// it is false, the table must be compared individually. Sum is defined by package digest.
+	// Exact is true if matching the digest of Report proves that the replica is up to date.
+	// Otherwise the table must be compared individually.
 	Exact  bool
 	Report RegionReport
-	// StorageGeneration is the storage generation on which the replica was created. The replica is
-	// lost while the node has another one.
+	// StorageGeneration identifies the data folder in which the replica was created. The replica
+	// counts as lost while the node runs on a different folder.
 	StorageGeneration uint64
 	// OutOfSync is true if the replica is not in the committed in-sync set.
 	OutOfSync bool
 }
 
-// expectation is the report that the state expects from a node, as a digest. If the node's digest
-// is the same, its tables needn't be compared one by one. So a new metasrv leader can check a
-// million replicas in one pass over the state.
+// expectation is the replica digest that a node should report, computed from the replicated state.
+// If the node's digest matches, the per-table comparison is skipped. This lets a new metasrv leader
+// check a million replicas in one pass.
 type expectation struct {
 	base *baseView
-	// sum is the digest over all replicas except those in inexact tables. count is the number of
-	// these replicas.
+	// sum and count are the digest and the number of the node's replicas, excluding the tables
+	// listed in inexact.
 	sum     uint64
 	count   int
 	tables  []metasrv.TableID // ascending
 	inexact []metasrv.TableID // ascending
-	// table is the table that is being added. The next three fields are its digest, its number of
-	// replicas, and whether it is inexact.
+	// table is the table that add is currently accumulating. tableSum, tableCount and tableInexact
+	// are its running totals.
 	table        metasrv.TableID
 	tableSum     uint64
 	tableCount   int
 	tableInexact bool
 }
 
-// baseView is the state from which expectations were computed. It is released after a while,
-// because it keeps old values in memory.
+// baseView holds the state view from which expected digests were computed. The view is released
+// after a deadline, because it pins old values in memory.
 type baseView struct {
 	mu    sync.Mutex
 	view  state.View
@@ -57,7 +57,7 @@ func (b *baseView) get() state.View {
 	return b.view
 }
 
-// expire releases the state if it is old enough, and reports whether it is released.
+// expire releases the view if its deadline has passed, and reports whether the view is released.
 func (b *baseView) expire(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -67,7 +67,7 @@ func (b *baseView) expire(now time.Time) bool {
 	return b.view == nil
 }
 
-// add adds a replica. The replicas of one table must be added one after the other.
+// add includes p in the expected digest. All replicas of a table must be added consecutively.
 func (e *expectation) add(p Placement, exact bool) {
 	if p.Table != e.table {
 		e.finishTable()
@@ -79,7 +79,8 @@ func (e *expectation) add(p Placement, exact bool) {
 	e.tableInexact = e.tableInexact || !exact
 }
 
-// finishTable finishes the table that is being added.
+// finishTable adds the current table's totals to the digest, or lists the table as inexact, and
+// resets the totals.
 func (e *expectation) finishTable() {
 	switch {
 	case e.tableInexact:
@@ -91,8 +92,8 @@ func (e *expectation) finishTable() {
 	e.table, e.tableSum, e.tableCount, e.tableInexact = 0, 0, 0, false
 }
 
-// digestWithout returns the expected digest without some tables, which may have changed since. It
-// returns false if the state from which it was computed is released.
+// digestWithout returns the expected digest, excluding the dirty tables. It returns false if the
+// base view was released or can't be read.
 func (e *expectation) digestWithout(rules Rules, node metasrv.NodeID, dirty map[metasrv.TableID]struct{}) (uint64, bool) {
 	sum := e.sum
 	for table := range dirty {
@@ -115,13 +116,14 @@ func (e *expectation) digestWithout(rules Rules, node metasrv.NodeID, dirty map[
 	return sum, true
 }
 
-// expectations returns the expectation for each node on which the state places replicas.
+// expectations computes the expected digest of each node that has replicas assigned in view.
 func (d *Dispatcher) expectations(rules Rules, view state.View) (map[metasrv.NodeID]*expectation, *baseView, error) {
 	records, err := d.records.all(view)
 	if err != nil {
 		return nil, nil, err
 	}
-	// Nodes without leases get only DropRegion, and their digests aren't compared.
+	// Skip nodes that don't use leases: their digests aren't compared, and they only receive
+	// DropRegion.
 	generations := make(map[metasrv.NodeID]uint64, len(records))
 	for _, r := range records {
 		if keepsLeases(r) {
@@ -138,7 +140,7 @@ func (d *Dispatcher) expectations(rules Rules, view state.View) (map[metasrv.Nod
 		}
 		generation, keeps := generations[p.Node]
 		if !keeps && p.Exact {
-			return // nodes without leases aren't told what they should have
+			return // nodes without leases get no instructions to open replicas
 		}
 		e.add(p, p.Exact && keeps && p.StorageGeneration == generation)
 	})
@@ -148,8 +150,8 @@ func (d *Dispatcher) expectations(rules Rules, view state.View) (map[metasrv.Nod
 	return all, b, err
 }
 
-// matchExpectation compares the node's whole report with the expectation, except for the dirty
-// tables. It reports whether they agree. ns.mu is held.
+// matchExpectation reports whether the digest of the node's reports equals the expected digest,
+// ignoring dirty tables. On a match, it records all other tables as up to date. ns.mu is held.
 func (ns *nodeState) matchExpectation(rules Rules, by Reporter, out *decision) bool {
 	if ns.expected == nil || !by.KeepsLeases || len(ns.watermarks) > 0 {
 		return false
@@ -178,8 +180,8 @@ func (ns *nodeState) matchExpectation(rules Rules, by Reporter, out *decision) b
 	return true
 }
 
-// matchesDigest reports whether a node that has sent only its digest has exactly the replicas that
-// the state expects. ns.mu is held.
+// matchesDigest reports whether b is a digest-only heartbeat that matches the expected digest, with
+// no dirty tables or withheld leases. ns.mu is held.
 func (ns *nodeState) matchesDigest(by Reporter, b beat) bool {
 	return b.digestOnly && by.KeepsLeases && ns.compareAll && ns.expected != nil && len(ns.reports) == 0 &&
 		len(ns.dirty) == 0 && len(ns.withheld) == 0 && ns.expected.sum == b.nodeDigest
@@ -194,8 +196,8 @@ type fullReportLimiter struct {
 	next time.Time // the earliest time for the next request
 }
 
-// allow reports whether a node with this number of replicas may be asked for a full report now.
-// Full reports of all nodes at once would keep a new metasrv leader from responding.
+// allow reports whether a node with the given number of replicas may be asked for a full report
+// now. The limit keeps simultaneous full reports from overloading a new metasrv leader.
 func (l *fullReportLimiter) allow(now time.Time, replicas int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

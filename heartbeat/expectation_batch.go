@@ -7,25 +7,25 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// After a node has registered again, its tables are compared one by one, which reads the route of
-// each table. If many nodes register at once, for example after a restart of all nodes, one pass
-// over the state costs less.
+// Thresholds for computing expected digests in a batch. A node that re-registers is normally
+// compared table by table. If many nodes restart at once, a single scan of the state is cheaper.
 
 const (
-	// minBatchNodes is the number of waiting nodes from which one pass is used.
+	// minBatchNodes is the minimum number of nodes awaiting a full comparison that triggers a
+	// batch.
 	minBatchNodes = 16
 	// minBatchReplicas is the number of replicas that a node needs to count towards minBatchNodes.
 	minBatchReplicas = 64
 )
 
-// needsExpectation reports whether all tables of a node must be compared, without an expectation,
-// and the node has many replicas. ns.mu is held.
+// needsExpectation reports whether the node awaits a full comparison, has no expected digest, and
+// has at least minBatchReplicas replicas. ns.mu is held.
 func (ns *nodeState) needsExpectation() bool {
 	return ns.compareAll && ns.expected == nil && len(ns.reports) >= minBatchReplicas
 }
 
-// batchExpectations computes all missing expectations in one pass, if the stream's node and many
-// others lack one. It must be called after catchUp.
+// batchExpectations computes the missing expected digests in one scan of the state, if shouldBatch
+// is true for the stream's node. It must be called after catchUp.
 func (d *Dispatcher) batchExpectations(ctx context.Context, s *stream, slots *Slots) error {
 	if !d.shouldBatch(s.node) {
 		return nil
@@ -36,11 +36,11 @@ func (d *Dispatcher) batchExpectations(ctx context.Context, s *stream, slots *Sl
 	defer slots.Release()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.shouldBatch(s.node) { // the pass for another node has included this one
+	if !d.shouldBatch(s.node) { // a concurrent batch has already covered this node
 		return nil
 	}
-	// The view has all changes that were marked before, so their marks can be removed. Later
-	// changes may be missing in the view, and stay marked.
+	// Clear the dirty sets before taking the view, so that the view includes every change whose
+	// mark was cleared.
 	marked := d.takeMarked()
 	view := d.viewer.View()
 	expected, base, err := d.expectations(d.rules, view)
@@ -53,7 +53,8 @@ func (d *Dispatcher) batchExpectations(ctx context.Context, s *stream, slots *Sl
 	return err
 }
 
-// shouldBatch reports whether a node needs an expectation, and enough other nodes need one too.
+// shouldBatch reports whether at least minBatchNodes nodes, including node, need an expected
+// digest.
 func (d *Dispatcher) shouldBatch(node *nodeState) bool {
 	node.mu.Lock()
 	unexpected := node.needsExpectation()
@@ -75,7 +76,7 @@ func (d *Dispatcher) shouldBatch(node *nodeState) bool {
 	return false
 }
 
-// markedNodes has the nodes that need expectations, with the table marks that were taken from them.
+// markedNodes maps each node in a batch to its saved set of dirty tables.
 type markedNodes map[*nodeState]markedNode
 
 type markedNode struct {
@@ -83,7 +84,7 @@ type markedNode struct {
 	dirty map[metasrv.TableID]struct{}
 }
 
-// takeMarked removes and returns the table marks of the nodes that need expectations.
+// takeMarked clears and returns the dirty tables of each node that needs an expected digest.
 func (d *Dispatcher) takeMarked() markedNodes {
 	taken := markedNodes{}
 	for id, ns := range d.nodes.all {
@@ -110,12 +111,12 @@ func (ns *nodeState) finishBatch(expected map[metasrv.NodeID]*expectation, b *ba
 	}
 	e := expected[was.id]
 	if e == nil {
-		e = &expectation{base: b} // the state places no replicas on it
+		e = &expectation{base: b} // no replicas are assigned to the node
 	}
 	ns.expect(e)
 }
 
-// expire releases the states from which expectations were computed some time ago. d.mu is held.
+// expire releases the base views whose deadline has passed. d.mu is held.
 func (d *Dispatcher) expire(now time.Time) {
 	kept := d.bases[:0]
 	for _, b := range d.bases {

@@ -8,8 +8,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// failureDetector decides from heartbeat arrivals and lease ends whether a node is live, suspect,
-// down or failed.
+// failureDetector classifies nodes as live, suspect, down or failed, based on heartbeat arrivals
+// and lease expiry.
 type failureDetector struct {
 	cfg    *termConfig
 	pauses *pauseDetector
@@ -21,16 +21,17 @@ type arrivalTimes struct {
 	connected time.Time // when the last stream was opened
 	received  bool      // whether a heartbeat has arrived in this term
 	lastBeat  time.Time
-	// lastValidBeat is the arrival of the last heartbeat that could get a lease. Heartbeats without
-	// a valid report don't count, so a node whose reports fail is treated as silent.
+	// lastValidBeat is the arrival time of the last heartbeat with a valid report. Liveness uses
+	// this time, so a node that can't produce reports is treated as silent.
 	lastValidBeat time.Time
-	// history has the arrivals of periodic heartbeats. lastPeriodic is the last of them.
+	// history holds the intervals between periodic heartbeats. lastPeriodic is the arrival time of
+	// the latest one.
 	history      phi.History
 	lastPeriodic time.Time
 }
 
-// graceBeats is the number of heartbeat intervals after a leader change or a pause in which no node
-// is declared failed. Each node must have had time to connect, or to be heard again.
+// graceBeats is the grace period, in heartbeat intervals, after a leader change or a pause of this
+// process. No node is declared failed during it, so that nodes have time to reconnect.
 const graceBeats = 3
 
 // Failed implements [Tracker.Failed].
@@ -62,14 +63,15 @@ func (f *failureDetector) HasFailed(node metasrv.NodeID, now time.Time) bool {
 	return !now.Before(f.failsAt(ns, f.pauses.lastResume()))
 }
 
-// failsAt returns the time at which a node fails if it stays silent. since is the end of this
-// process's last pause. ns.mu is held.
+// failsAt returns when the node will be declared failed if no more heartbeats arrive. since is the
+// end of this process's last pause. ns.mu is held.
 func (f *failureDetector) failsAt(ns *nodeState, since time.Time) time.Time {
 	at := since.Add(graceBeats * f.cfg.initial.Interval)
 	if end := ns.grants.end(); end.After(at) {
 		at = end
 	}
-	// A node may be heard without getting a lease, while its reports and the state still differ.
+	// Also wait one lease period after the last valid heartbeat, because that heartbeat may not
+	// have been granted a lease.
 	if silent := ns.arrivals.lastValidBeat.Add(HeldFor(f.cfg.lease())); ns.arrivals.received && silent.After(at) {
 		at = silent
 	}
@@ -84,9 +86,9 @@ func (f *failureDetector) Silence(s NodeStatus, now time.Time) time.Duration {
 	return f.pauses.elapsed(now.Add(-s.Unreported), now)
 }
 
-// Doubtful returns how long a node must be silent to count as possibly failing. It is one heartbeat
-// interval shorter than the silence of a failed node. So if several nodes fall silent together, all
-// of them are doubtful when the first one fails.
+// Doubtful returns the time without heartbeats after which a node counts as possibly failing. It is
+// one interval less than the failure timeout. So when the first node of a correlated outage fails,
+// the others are already counted.
 func (c Config) Doubtful() time.Duration { return HeldFor(c.Lease) - c.Interval }
 
 // isConnectedAndLive reports whether the current process of a node has an open stream and is live.
@@ -110,8 +112,8 @@ func (f *failureDetector) isSilent(ns *nodeState, now time.Time) bool {
 	return f.pauses.elapsed(last, now) >= f.cfg.initial.SuspectAfter
 }
 
-// silenceOf returns how long a node has been silent in this term. It returns 0 while the node has a
-// stream.
+// silenceOf returns the time since the node's last heartbeat, or since the term began. It returns 0
+// while the node has an open stream.
 func (f *failureDetector) silenceOf(id metasrv.NodeID, now time.Time) time.Duration {
 	ns := f.nodes.get(id)
 	if ns == nil {
@@ -128,8 +130,8 @@ func (f *failureDetector) silenceOf(id metasrv.NodeID, now time.Time) time.Durat
 	return f.pauses.elapsed(ns.arrivals.lastBeat, now)
 }
 
-// stateOf returns the state of a node by its silence. For a node that wasn't heard, the silence
-// counts from the beginning of the term.
+// stateOf maps the time since a node's last heartbeat to its liveness state. If heard is false,
+// silence is measured from the start of the term.
 func (f *failureDetector) stateOf(heard bool, silence time.Duration) metasrvpb.NodeState {
 	switch {
 	case !heard && silence < f.cfg.initial.Grace:
@@ -142,9 +144,9 @@ func (f *failureDetector) stateOf(heard bool, silence time.Duration) metasrvpb.N
 	return metasrvpb.NodeState_NODE_STATE_LIVE
 }
 
-// isFinal reports whether a node is live, and has reported after the last write that an earlier
-// metasrv leader can have allowed. A report is collected before it arrives, so one interval is
-// added. ns.mu is held.
+// isFinal reports whether the node is live and has reported after all leases from previous metasrv
+// leaders expired. It adds one interval, because a report is collected before it arrives. ns.mu is
+// held.
 func (f *failureDetector) isFinal(ns *nodeState, now time.Time) bool {
 	return ns.arrivals.lastValidBeat.After(ns.inventory.inheritedLeaseEnd.Add(f.cfg.initial.Interval)) && now.Before(f.failsAt(ns, f.pauses.lastResume()))
 }

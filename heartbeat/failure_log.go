@@ -18,8 +18,8 @@ type failureLog struct {
 type nodeFailures struct {
 	backoff   backoff
 	unreached time.Time // when a caller last reported that it could not reach the node
-	// electionBackoffs has the replicas that failed to lead, and the times until which they are not
-	// elected.
+	// electionBackoffs holds the replicas that recently failed to become leader, and are
+	// temporarily excluded from elections.
 	electionBackoffs map[metasrv.ReplicaID]electionBackoff
 	refusals         refusals
 }
@@ -31,9 +31,8 @@ const (
 	maxBackoff = time.Hour
 )
 
-// backoff records that a live node failed at an instruction, such as leading a region or creating
-// a replica. Its disk may be full, read-only or broken. The record outlives the node's process, and
-// ends with the term.
+// backoff tracks how long the scheduler avoids a live node that failed an instruction, for example
+// because of a full disk. It survives a node restart, but not a change of the metasrv leader.
 type backoff struct {
 	reason string
 	until  time.Time
@@ -42,7 +41,7 @@ type backoff struct {
 	creationFailedAt time.Time
 }
 
-// reasonAt returns why the node is avoided at now, or "" if it isn't.
+// reasonAt returns the reason for the backoff, or "" if it has expired by now.
 func (b *backoff) reasonAt(now time.Time) string {
 	if now.Before(b.until) {
 		return b.reason
@@ -50,8 +49,8 @@ func (b *backoff) reasonAt(now time.Time) string {
 	return ""
 }
 
-// recordFailure records a failure, and reports whether it starts a new backoff period. Failures
-// while the node is already avoided don't count.
+// recordFailure starts a new backoff period and returns true. If a period is already running, it
+// ignores the failure and returns false.
 func (b *backoff) recordFailure(why string, now time.Time) (began bool) {
 	if now.Before(b.until) {
 		return false
@@ -62,8 +61,8 @@ func (b *backoff) recordFailure(why string, now time.Time) (began bool) {
 	return true
 }
 
-// failures returns how many earlier failures count at now, without the failure for which the node
-// is avoided. It returns 0 if the node hasn't failed for longer than maxBackoff.
+// failures returns the number of past failures, excluding the one that started a running backoff
+// period. The count resets to 0 once the last period has been over for maxBackoff.
 func (b *backoff) failures(now time.Time) int {
 	switch {
 	case now.Before(b.until):
@@ -86,8 +85,8 @@ func (l *failureLog) NoteFailure(node metasrv.NodeID, why string, now time.Time)
 	return ns.failures.backoff.until, began
 }
 
-// creationPause is how long a node gets no new replica after it failed to create one, even if no
-// other node can take the replica. A restart ends the pause, because the disk may be repaired.
+// creationPause is how long a node gets no new replicas, even as a last resort, after failing to
+// create one. A node restart clears the pause, because the disk may have been repaired.
 const creationPause = time.Minute
 
 // NoteFailedCreation implements [Tracker.NoteFailedCreation].
@@ -112,17 +111,18 @@ func (l *failureLog) NoteUnreached(node metasrv.NodeID, now time.Time) {
 	ns.failures.unreached = now
 }
 
-// electionBackoffTime is how long a replica is not elected again after it failed to lead.
+// electionBackoffTime is how long a replica is excluded from elections after it failed to become
+// leader.
 const electionBackoffTime = time.Minute
 
-// electionBackoff is the time until which a replica is not elected, and the end of its log when it
-// failed to lead.
+// electionBackoff excludes a replica from elections until a deadline, or until its log grows beyond
+// the recorded position.
 type electionBackoff struct {
 	until time.Time
 	end   succession.Log
 }
 
-// logPosition returns the end of a replica's log, as the node last reported it. ns.mu is held.
+// logPosition returns the last reported log position of the given replica. ns.mu is held.
 func (ns *nodeState) logPosition(replica metasrv.ReplicaID) succession.Log {
 	for _, r := range ns.reports {
 		if r.Replica == replica {

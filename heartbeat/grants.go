@@ -2,39 +2,35 @@ package heartbeat
 
 import "time"
 
-// grants has the leases that the processes of a node may hold, as far as this metasrv leader knows.
-// The node's mutex guards it.
+// grants tracks the leases that a node may still hold. The node's mutex guards it.
 //
-// A node holds one lease at a time. Each lease that it takes replaces the previous one, even if the
-// new lease is shorter. Each request of the node names the earlier request for which it got its
-// current lease (HeartbeatRequest.lease_sequence). Until the node names a lease there, the leases
-// before it count, too.
+// A node holds one lease at a time, and each lease that it receives replaces the previous one, even
+// if it is shorter. The node acknowledges its current lease in HeartbeatRequest.lease_sequence.
+// Until a lease is acknowledged, the older leases must be assumed valid too.
 type grants struct {
-	// leases has the leases for the node's current storage, at least one. Their sequence numbers
-	// ascend, and their ends descend: a lease is dropped when a later request gets a lease that
-	// outlasts it.
+	// leases holds the leases granted to the node on its current storage, and is never empty. It is
+	// sorted by ascending sequence number and descending expiry, because add drops leases that a
+	// newer lease outlasts.
 	leases []grant
-	// storage is the generation of the node's current storage. known is true if a process of the
-	// node has connected in this term. otherStorageEnd is the end of the last lease that a process
-	// on other storage may hold. That process may still run, and the current one doesn't know its
-	// leases.
+	// storage is the node's current storage generation, and is valid once known is true.
+	// otherStorageEnd is the latest expiry of a lease granted to a process on a different storage.
+	// That process may still be running, so the current process can't replace its lease.
 	storage         uint64
 	known           bool
 	otherStorageEnd time.Time
 }
 
-// grant is a lease for one request of the node's current stream. A sequence of 0 stands for all
-// requests before that stream.
+// grant is the lease granted for one heartbeat of the current stream. Sequence 0 represents leases
+// from earlier streams.
 type grant struct {
 	sequence uint64
 	until    time.Time
 }
 
-// grantsUntil returns the grants of a node whose leases are unknown, but have ended at the given
-// time.
+// grantsUntil returns the grants of a node that is assumed to hold a lease until end.
 func grantsUntil(end time.Time) grants { return grants{leases: []grant{{until: end}}} }
 
-// end returns the end of the last lease.
+// end returns the time by which all of the node's leases have expired.
 func (g *grants) end() time.Time {
 	if end := g.leases[0].until; end.After(g.otherStorageEnd) {
 		return end
@@ -42,7 +38,7 @@ func (g *grants) end() time.Time {
 	return g.otherStorageEnd
 }
 
-// add records a lease for a request of the current stream.
+// add records a lease that was granted for the heartbeat with the given sequence number.
 func (g *grants) add(sequence uint64, until time.Time) {
 	n := len(g.leases)
 	sequence = max(sequence, g.leases[n-1].sequence) // the request may have arrived twice
@@ -52,8 +48,8 @@ func (g *grants) add(sequence uint64, until time.Time) {
 	g.leases = append(g.leases[:n], grant{sequence, until})
 }
 
-// dropBefore removes the leases with a sequence number below by, because the node has replaced
-// them.
+// dropBefore removes the leases older than the given sequence number, because the node has replaced
+// them. It keeps at least one lease.
 func (g *grants) dropBefore(by uint64) {
 	for len(g.leases) > 1 && g.leases[0].sequence < by {
 		g.leases = g.leases[1:]
@@ -66,9 +62,8 @@ func (g *grants) startStream() {
 	g.leases[0].sequence = 0
 }
 
-// setStorage records the storage generation of the node's current process. others is true if the
-// node has had other storage before. The generation may fall, because a node can come back with
-// earlier storage.
+// setStorage records the node's current storage generation, which decreases if the node returns to
+// an earlier disk. hadOtherStorage is true if the node has ever used a different storage.
 func (g *grants) setStorage(generation uint64, others bool) {
 	if g.known && generation != g.storage || !g.known && others {
 		g.otherStorageEnd = g.end()

@@ -11,26 +11,28 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Elections elects the writers of groups in one term. It is not safe for concurrent use.
+// Elections elects the writer of each datanode group, during one raft term. It is not safe for
+// concurrent use.
 type Elections struct {
 	tracker  *Tracker
 	proposer state.Proposer
 	log      *slog.Logger
 	groups   map[string]*election
 	paused   string
-	// Quarantined is true if nobody has confirmed a restored state. Hold then elects writers only
-	// for the groups that wait after the restore.
+	// Quarantined is true while a restored state awaits an operator's confirmation. Hold then only
+	// handles groups that are marked as Restored.
 	Quarantined bool
-	// afterPlan is called between planning and withholding, if it is set. Tests use it.
+	// afterPlan is a test hook that runs after an election is planned, before the writer's lease is
+	// withheld.
 	afterPlan func()
 }
 
-// election is the state of one group between two calls of Hold.
+// election is the per-group state that persists between calls of Elections.Hold.
 type election struct {
 	since   time.Time
 	problem string
-	// withheld lists the writers that get no lease until the outcome of a proposal is known.
-	// version is the version of the group for which the proposal was made.
+	// withheld lists the writers whose leases are blocked until the proposed election has a known
+	// outcome. version is the group version on which the proposal was based.
 	withheld []metasrv.NodeID
 	version  uint64
 	// awaitsWriter is true if an elected writer has not begun to write yet.
@@ -42,9 +44,9 @@ func NewElections(t *Tracker, proposer state.Proposer, log *slog.Logger) *Electi
 	return &Elections{tracker: t, proposer: proposer, log: log, groups: make(map[string]*election)}
 }
 
-// Hold checks all groups and elects writers where they are needed. view must be the current state
-// of this member. Failed elections are tried again at the next call. An error means that the state
-// can't be read. If paused isn't empty, no failed writer is replaced, and paused is the reason.
+// Hold elects a writer for every group that needs one. view must be this member's current state. A
+// non-empty paused disables failover, and gives the reason. Failed elections are retried on the
+// next call, so an error only means that the state can't be read.
 func (e *Elections) Hold(ctx context.Context, view state.View, paused string) error {
 	e.paused = paused
 	for g, err := range Groups(view) {
@@ -66,7 +68,7 @@ func (e *Elections) step(ctx context.Context, view state.View, g *storagepb.Grou
 		e.groups[g.Name] = kept
 	}
 	if g.Version > kept.version {
-		e.release(kept) // the proposal for the earlier version was executed, or can't be any more
+		e.release(kept) // the pending proposal was applied, or is obsolete
 	}
 	plan, err := e.plan(view, g, kept)
 	if err != nil {
@@ -82,8 +84,8 @@ func (e *Elections) step(ctx context.Context, view state.View, g *storagepb.Grou
 		return e.shrinkInSync(ctx, view, g, kept)
 	}
 	if g.WriterNodeId != 0 {
-		// Withhold the lease first, and then look at its end (rule 17). A heartbeat may have got a
-		// lease since the first plan.
+		// Block lease renewal and then plan again, because a heartbeat may have renewed the
+		// writer's lease since the first plan (docs/correctness.md, rule 17).
 		if e.afterPlan != nil {
 			e.afterPlan()
 		}
@@ -121,7 +123,7 @@ func (e *Elections) elect(ctx context.Context, g *storagepb.GroupRecord, kept *e
 	case err == nil:
 		e.log.Info("writer of group elected", "group", g.Name, "node_id", uint64(plan.Elect), "epoch", g.Epoch+1, "reason", plan.Reason)
 	case ctx.Err() != nil, errors.Is(err, metasrv.ErrGroupChanged), errors.Is(err, metasrv.ErrStaleIncarnation):
-		// The next call plans again.
+		// Nothing to log: the next call of Hold plans the election again.
 	default:
 		e.log.Warn("the writer of a group could not be elected yet", "group", g.Name, "node_id", uint64(plan.Elect), "error", err)
 	}
@@ -134,8 +136,8 @@ func (p GroupPlan) Command(g *storagepb.GroupRecord) *storagepb.ChangeGroup {
 	}}}
 }
 
-// shrinkInSync takes failed nodes out of the in-sync set, once an elected writer has begun to
-// write. Until then they stay, because the writer may never begin.
+// shrinkInSync removes failed nodes from the in-sync set once the newly elected writer is active.
+// Until then they stay electable, in case the new writer never starts.
 func (e *Elections) shrinkInSync(ctx context.Context, view state.View, g *storagepb.GroupRecord, kept *election) error {
 	if !kept.awaitsWriter {
 		return nil
@@ -159,7 +161,7 @@ func (e *Elections) shrinkInSync(ctx context.Context, view state.View, g *storag
 	if leaves {
 		err = e.propose(ctx, &storagepb.ChangeGroup{Name: g.Name, Version: g.Version, Change: &storagepb.ChangeGroup_SetInSync{SetInSync: set}})
 	}
-	kept.awaitsWriter = errors.Is(err, metasrv.ErrGroupChanged) // after other errors, the writer asks by itself
+	kept.awaitsWriter = errors.Is(err, metasrv.ErrGroupChanged) // otherwise leave the retry to the writer
 	return nil
 }
 

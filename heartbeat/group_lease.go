@@ -16,21 +16,22 @@ type GroupReport struct {
 	// Leads is true if the node reports itself as the writer. Nodes of the GreptimeDB protocol do
 	// so without an election.
 	Leads bool
-	// Epoch and Version are the latest that the node knows, or 0 if it hasn't reported any.
+	// Epoch and Version are the latest group epoch and version that the node has seen, or 0 if it
+	// hasn't reported any.
 	Epoch, Version uint64
-	// LogEpoch and LogSequence are the end of the node's log.
+	// LogEpoch and LogSequence are the position of the last entry in the node's log.
 	LogEpoch, LogSequence uint64
 	// Followers are the followers that a writer reports. They are shared and must not be modified.
 	Followers []*metasrvpb.ReplicaStat
 }
 
-// Log returns the end of the node's log.
+// Log returns the position of the last entry in the node's log.
 func (r GroupReport) Log() succession.Log {
 	return succession.Log{Epoch: r.LogEpoch, Sequence: r.LogSequence}
 }
 
-// progress returns the report for a watermark. A node that has once reported a log reports none
-// only if it is empty.
+// progress converts r for comparison with a succession.Watermark. A zero log position is taken to
+// mean that the node has no rows.
 func (r GroupReport) progress() succession.Progress {
 	return succession.Progress{Epoch: r.Epoch, Leads: r.Leads, Log: r.Log(), HasRows: r.Log() != succession.Log{}}
 }
@@ -40,26 +41,27 @@ type groupState struct {
 	GroupReport
 	// reported is true if the current process has sent a report.
 	reported bool
-	// agreedEpoch is the last epoch in which this process has known the current version of the
-	// group.
+	// agreedEpoch is the last epoch in which the node's current process reported an up-to-date
+	// group version.
 	agreedEpoch uint64
-	// withheld counts the calls of WithholdWriter without a ReleaseWriter.
+	// withheld counts the WithholdWriter calls not yet matched by ReleaseWriter.
 	withheld int
-	// proposed counts the in-sync changes that are being proposed. unknown counts the changes whose
-	// outcome stayed unknown, and resolved counts how many of these can't be applied any more.
+	// proposed counts in-flight proposals to change the in-sync set. unknown counts proposals that
+	// returned without a known outcome. resolved counts the unknown proposals that can't be applied
+	// any more.
 	proposed, unknown, resolved int
 	// changed is true if the group has changed since the node was last told about it.
 	changed bool
-	// watermark is the end of the log under an earlier process of the node, or nil. setBack is true
-	// if the current process has less.
+	// watermark is the node's log position before it restarted, or nil. setBack is true if the log
+	// has been rolled back behind that position.
 	watermark *succession.Watermark
 	setBack   bool
-	// notWritingSince is when the node was first instructed to write and didn't. It is zero while
-	// the node follows its instructions.
+	// notWritingSince is when the elected writer was first seen not acting as writer. It is zero if
+	// the node is writing, or is not the writer.
 	notWritingSince time.Time
 }
 
-// record records the group's part of a request.
+// record stores and returns the group report in req.
 func (g *groupState) record(req *metasrvpb.HeartbeatRequest) GroupReport {
 	if !hasReport(req) {
 		return GroupReport{}
@@ -76,8 +78,8 @@ func (g *groupState) record(req *metasrvpb.HeartbeatRequest) GroupReport {
 	return g.GroupReport
 }
 
-// forget removes the report of the node's previous process. Withheld leases and running proposals
-// stay.
+// forget clears the report after the node has restarted, and saves its log position as a watermark.
+// The counters of withheld leases and proposals are kept.
 func (g *groupState) forget() {
 	if g.Log() != (succession.Log{}) {
 		g.watermark = cmp.Or(g.watermark, &succession.Watermark{})
@@ -86,12 +88,12 @@ func (g *groupState) forget() {
 	g.GroupReport, g.reported, g.agreedEpoch = GroupReport{}, false, 0
 }
 
-// compare compares the node's report with the record of its group.
+// compare updates the watermark and notWritingSince from the group's stored record.
 func (g *groupState) compare(record *storagepb.GroupRecord, node uint64, now time.Time) {
 	m := memberOf(record, node)
 	mayReturn := m != nil && m.CompleteStorageGeneration != nil || record.WriterNodeId == node && record.WriterStorageGeneration != nil
 	if !m.GetInSync() && !mayReturn {
-		g.watermark, g.setBack = nil, false // it gets in sync only when the writer has sent it all writes
+		g.watermark, g.setBack = nil, false // an out-of-sync node must catch up from the writer anyway
 	}
 	switch {
 	case !isWriter(record, node) || g.Leads && g.Epoch == record.Epoch:
@@ -125,21 +127,22 @@ func (ns *nodeState) markGroup() {
 	ns.wake()
 }
 
-// groupChanged reports whether a node's group has changed since the node was told about it.
+// groupChanged reports whether the node's group has changed since its status was last sent to the
+// node.
 func (s *stream) groupChanged() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	return s.node.group.changed
 }
 
-// hasPendingChange reports whether a change of the in-sync set may still be executed although its
-// outcome is unknown.
+// hasPendingChange reports whether a proposed change of the in-sync set is in flight or has an
+// unknown outcome.
 func (g *groupState) hasPendingChange() bool { return g.proposed > 0 || g.unknown > g.resolved }
 
-// beginChange records that a change of the in-sync set is about to be proposed. After the proposal,
-// the caller must call end, and say whether the outcome is known. A known outcome also settles all
-// earlier changes, because they can't be executed after it. beginChange returns ErrStreamReplaced
-// or ErrStaleIncarnation if a later stream has taken over.
+// beginChange marks a change of the in-sync set as in flight. After proposing it, the caller must
+// call end with whether the outcome is known. A known outcome also resolves all earlier proposals,
+// because they can't be applied after it. beginChange returns ErrStreamReplaced or
+// ErrStaleIncarnation if s is not the node's current stream.
 func (s *stream) beginChange() (end func(known bool), err error) {
 	ns := s.node
 	ns.mu.Lock()
@@ -161,25 +164,26 @@ func (s *stream) beginChange() (end func(known bool), err error) {
 	}, nil
 }
 
-// noteUnknownOutcome records that a change of a writer's group has an unknown outcome. The node
-// gets no lease until a later change has an outcome.
+// noteUnknownOutcome records that a proposed change to writer's group may or may not have been
+// applied. The writer gets no lease until a later proposal completes.
 func (m *leaseManager) noteUnknownOutcome(writer metasrv.NodeID) {
 	m.nodes.update(writer, func(ns *nodeState) { ns.group.unknown++ })
 }
 
-// hasPendingChange reports whether the outcome of a change that the node asked for is unknown.
+// hasPendingChange reports whether a proposed change of the group's in-sync set is in flight or has
+// an unknown outcome.
 func (s *stream) hasPendingChange() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	return s.node.group.hasPendingChange()
 }
 
-// decideGroup returns the group status to send to a node, with a lease if the node is the writer.
+// decideGroup returns the group status to send to the node, with a lease if the node is the writer.
+// It returns nil if the node is in no group, or must not act on the status yet.
 //
-// It holds the node's mutex all the time. So a concurrent WithholdWriter either comes first, and
-// there is no lease, or it sees the end of the lease (rule 17). behind must be the state of a
-// barrier that began after the request arrived. The member's own state is used if it is newer. The
-// status is nil if the node is in no group, or must not act on it yet.
+// It holds the node's mutex throughout, so a concurrent WithholdWriter either prevents the lease or
+// sees its expiry (docs/correctness.md, rule 17). barrierView must come from a read barrier that
+// began after the request arrived. The member's current state is used if it is newer.
 func (rc *reconciler) decideGroup(s *stream, viewer state.Viewer, barrierView state.View, b beat, lease time.Duration) (*metasrvpb.GroupStatus, error) {
 	ns := s.node
 	ns.mu.Lock()
@@ -208,11 +212,11 @@ func (rc *reconciler) decideGroup(s *stream, viewer state.Viewer, barrierView st
 	}
 	ns.group.changed = false
 	if g.Restored {
-		return nil, nil // the node would take the new epoch, and stop reporting its own
+		return nil, nil // a status would overwrite the epoch that the node must report
 	}
 	ns.group.compare(g, uint64(s.id), b.arrived)
 	if ns.group.setBack && isWriter(g, uint64(s.id)) {
-		return nil, nil // as the writer, it would make its followers discard the writes that it lacks
+		return nil, nil // a rolled-back writer would make its followers discard writes
 	}
 	status := groupStatus(view, g)
 	if ns.grantsWriter(record, g, b) {
@@ -223,11 +227,11 @@ func (rc *reconciler) decideGroup(s *stream, viewer state.Viewer, barrierView st
 	return status, nil
 }
 
-// grantsWriter reports whether a request gets the lease of a writer. ns.mu is held.
+// grantsWriter reports whether heartbeat b qualifies for the group's writer lease. ns.mu is held.
 //
-// The process must have reported the group's current version at least once in this epoch. After
-// that, the in-sync set grows only at its own request, so it knows every member of the set. A new
-// process may not know what its predecessor requested.
+// The process must have reported the current group version at least once in this epoch. After that,
+// the in-sync set grows only at its own request, so it knows every member of the set. A restarted
+// process may not know about earlier requests.
 func (ns *nodeState) grantsWriter(record *storagepb.NodeRecord, g *storagepb.GroupRecord, b beat) bool {
 	if !canWrite(record) || !isWriter(g, record.Peer.Id) || ns.group.withheld > 0 || !b.group.Leads || b.group.Epoch != g.Epoch {
 		return false
@@ -241,12 +245,12 @@ func (ns *nodeState) grantsWriter(record *storagepb.NodeRecord, g *storagepb.Gro
 	return ns.group.agreedEpoch == g.Epoch
 }
 
-// isWriter reports whether a node is the group's writer, and may write.
+// isWriter reports whether node is the elected writer of g, is in sync, and is not handing over.
 func isWriter(g *storagepb.GroupRecord, node uint64) bool {
 	return g.WriterNodeId == node && g.SuccessorNodeId == 0 && memberOf(g, node).GetInSync()
 }
 
-// groupStatus returns the status of a group for its nodes, without a lease.
+// groupStatus converts g to the GroupStatus that is sent to its nodes, leaving the lease unset.
 func groupStatus(v state.View, g *storagepb.GroupRecord) *metasrvpb.GroupStatus {
 	peer := func(id uint64) *metasrvpb.Peer {
 		return &metasrvpb.Peer{Id: id, Addr: Address(Value(v, metasrv.NodeID(id)))}

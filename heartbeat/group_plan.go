@@ -12,7 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// GroupMember is what the metasrv leader knows about a node of a group.
+// GroupMember is the metasrv leader's view of one node in a datanode group.
 type GroupMember struct {
 	ID     metasrv.NodeID
 	InSync bool
@@ -20,7 +20,7 @@ type GroupMember struct {
 	// Silence.
 	Registered  bool
 	Incarnation metasrv.Incarnation
-	// CanWrite is true if the node writes only under leases, so it can be elected.
+	// CanWrite is true if the node honors leases, which makes it eligible as writer.
 	CanWrite bool
 	State    metasrvpb.NodeState
 	// Draining is true if the node is being drained. It is elected only if no other member can be.
@@ -28,17 +28,17 @@ type GroupMember struct {
 	// Silence is the time since the node's last heartbeat with a report: see Tracker.Silence.
 	Silence time.Duration
 	Report  GroupReport
-	// Unreporting is true if the node's heartbeats have no report.
+	// Unreporting is true if the node sends heartbeats, but they contain no valid report.
 	Unreporting bool
-	// SetBack is true if the node's log is shorter than under its earlier process.
+	// SetBack is true if the node's log is shorter than it was before the node restarted.
 	SetBack bool
-	// Unable is true if the node is the writer, but has not begun to write for too long. Avoided is
-	// true if the node has recently failed in this way.
+	// Unable is true if the node is the elected writer, but didn't start writing in time. Avoided
+	// is true if the node is in backoff after a recent failure.
 	Unable, Avoided bool
-	// Final is true if the node is live, and no lease of an earlier metasrv leader still lets it
-	// write.
+	// Final is true if the node is live and has reported after all leases from previous metasrv
+	// leaders expired.
 	Final bool
-	// Storage names the storage with which the node would be in sync again, if there is one.
+	// Storage is the UUID of a previous data folder that would bring the node back in sync, or "".
 	Storage string
 }
 
@@ -49,12 +49,12 @@ func (m GroupMember) live() bool {
 // knowsWriter reports whether the node has seen an elected writer of its group.
 func (m GroupMember) knowsWriter() bool { return m.Report.Epoch > 0 || m.Report.LogEpoch > 0 }
 
-// GroupPlan says which writer a group needs, if any.
+// GroupPlan is the decision whether to elect a new writer for a group, and which node.
 type GroupPlan struct {
 	// Elect is the node to make the writer, or 0.
 	Elect       metasrv.NodeID
 	Incarnation metasrv.Incarnation
-	// Failed is true if the current writer leaves the in-sync set with the election.
+	// Failed is true if the election also removes the current writer from the in-sync set.
 	Failed bool
 	// Unclean is true if the elected node is not in sync. Unable is true if the current writer is
 	// live, but doesn't write.
@@ -63,34 +63,33 @@ type GroupPlan struct {
 	Reason string
 	// Problem explains to operators why nobody can be elected although the group needs a writer.
 	Problem string
-	// Waits explains to operators why another writer is needed. It is set while the lease of the
-	// current writer lasts.
+	// Waits explains to operators why the writer must be replaced. It is set while the election
+	// waits for the writer's lease to expire.
 	Waits string
 }
 
 // GroupView is a group as the metasrv leader sees it at one moment.
 type GroupView struct {
 	Group *storagepb.GroupRecord
-	// Members has the members of the record, in the same order.
+	// Members holds the status of each entry of Group.Members, in the same order.
 	Members []GroupMember
-	// Leased is true if the last lease of the writer may not have ended.
+	// Leased is true if the writer may still hold a valid lease.
 	Leased bool
-	// Known is how long this metasrv leader has known the group, without its own pauses. A new
-	// metasrv leader first waits for the nodes' reports.
+	// Known is the time since this metasrv leader first saw the group, or since its last process
+	// pause. The first election uses it to give nodes time to report.
 	Known time.Duration
-	// Paused explains to operators why a failed writer must not be replaced now. It is empty if it
-	// may be.
+	// Paused is the reason why writer failover is disabled, or "" if it is enabled.
 	Paused string
-	// WriterStorage names the storage with which the writer would be in sync again, if there is
-	// one.
+	// WriterStorage is the UUID of a previous data folder that would bring the writer back in sync,
+	// or "".
 	WriterStorage string
-	// Due is true if all running nodes have reported: see Tracker.ReportsDue. AcceptLoss lets a
-	// restored group go on without its silent nodes. Quarantined is true if nobody has confirmed
-	// the restored state.
+	// Due is true once all running nodes have had time to report: see Tracker.ReportsDue.
+	// AcceptLoss allows an election after a restore without waiting for silent nodes. Quarantined
+	// is true until an operator confirms the restored state.
 	Due, AcceptLoss, Quarantined bool
 }
 
-// Plan decides who must be elected the writer of the group.
+// Plan decides whether the group needs a new writer, and which node to elect.
 func (v GroupView) Plan(c Config) GroupPlan {
 	g := v.Group
 	p := groupPlanner{Config: c, group: g, members: v.Members, leased: v.Leased, paused: v.Paused}
@@ -98,7 +97,7 @@ func (v GroupView) Plan(c Config) GroupPlan {
 	case g.Restored && (g.Epoch > 0 || slices.ContainsFunc(v.Members, GroupMember.knowsWriter)):
 		return p.restored(v.Due, v.AcceptLoss)
 	case g.Restored && (v.Quarantined || !v.Due):
-		return GroupPlan{} // it seems new, but a node with writes may still report
+		return GroupPlan{} // the group looks new, but a node with data may yet report
 	case g.Epoch == 0:
 		return p.firstElection(v.Known)
 	case g.SuccessorNodeId != 0:
@@ -115,7 +114,7 @@ type groupPlanner struct {
 	paused  string
 }
 
-// member returns a member, or the zero value if the node has left the group.
+// member returns the member with the given node id, or the zero value if there is none.
 func (p groupPlanner) member(id uint64) GroupMember {
 	if i := slices.IndexFunc(p.members, func(m GroupMember) bool { return uint64(m.ID) == id }); i >= 0 {
 		return p.members[i]
@@ -123,9 +122,9 @@ func (p groupPlanner) member(id uint64) GroupMember {
 	return GroupMember{}
 }
 
-// firstElection elects the first writer of a group. Nobody knows yet which nodes are in sync. A
-// node that reports itself as the writer has been the writer since before the group used metasrv,
-// so it is preferred. Otherwise all nodes first get time to report, and then the longest log wins.
+// firstElection plans the election of a group that has no writer or in-sync set yet. It prefers a
+// node that already acts as the writer, from before the group used metasrv. Otherwise it gives all
+// nodes time to report, and picks the longest log.
 func (p groupPlanner) firstElection(known time.Duration) GroupPlan {
 	chosen, ok := p.choose(func(m GroupMember) bool { return true })
 	switch {
@@ -137,17 +136,18 @@ func (p groupPlanner) firstElection(known time.Duration) GroupPlan {
 	return GroupPlan{Elect: chosen.ID, Incarnation: chosen.Incarnation, Reason: "the group had no writer"}
 }
 
-// firstElectionBeats is the number of heartbeat intervals in which all nodes should have reported
-// to a new metasrv leader.
+// firstElectionBeats is the number of heartbeat intervals that a new metasrv leader waits for a
+// group's nodes to report.
 const firstElectionBeats = 3
 
-// handOver finishes a handover. The successor takes over when the writer has stopped, or when its
-// lease has ended. If the successor can't take over, the writer continues in a new epoch.
+// handOver plans the election that completes a handover. The successor is elected once the writer
+// has stopped or its lease has expired. If the successor is unavailable, the writer is re-elected
+// in a new epoch.
 func (p groupPlanner) handOver() GroupPlan {
 	writer, successor := p.member(p.group.WriterNodeId), p.member(p.group.SuccessorNodeId)
 	if !successor.live() || !successor.InSync || successor.ID == writer.ID {
 		if successor.InSync && successor.Registered && successor.CanWrite && !p.silent(successor) && successor.ID != writer.ID {
-			return GroupPlan{} // a new metasrv leader has not heard it yet
+			return GroupPlan{} // wait for the successor's next heartbeat
 		}
 		if writer.live() && writer.InSync {
 			return GroupPlan{
@@ -172,7 +172,8 @@ func (p groupPlanner) stopped(writer GroupMember) bool {
 	return writer.Registered && !r.Leads && r.Epoch == p.group.Epoch && r.Version >= p.group.Version
 }
 
-// replace elects another writer if the current one has failed and its lease has ended (rule 17).
+// replace plans a failover if the writer has failed and its lease has expired (docs/correctness.md,
+// rule 17).
 func (p groupPlanner) replace() GroupPlan {
 	writer := p.member(p.group.WriterNodeId)
 	why := ""
@@ -205,7 +206,8 @@ func (p groupPlanner) replace() GroupPlan {
 	}
 	next := succession.Next(p.members, p.replica, false)
 	unable := p.replica(writer).Condition == succession.Unable
-	// Without Avoided, two nodes that can't write would replace each other forever.
+	// If the writer is live but can't write, skip candidates in backoff. Otherwise two broken nodes
+	// would replace each other forever.
 	chosen, ok := p.choose(func(m GroupMember) bool { return hasMember(next.Candidates, m.ID) && (!unable || !m.Avoided) })
 	if !ok {
 		return GroupPlan{Problem: p.noCandidateMessage(why) + p.storageAdvice()}
@@ -213,7 +215,8 @@ func (p groupPlanner) replace() GroupPlan {
 	return GroupPlan{Elect: chosen.ID, Incarnation: chosen.Incarnation, Failed: hasMember(next.Failed, writer.ID), Unable: unable, Reason: why}
 }
 
-// replica returns a member in the terms of the rules that groups share with regions.
+// replica converts m to a succession.Replica, so that groups use the same election rules as
+// regions.
 func (p groupPlanner) replica(m GroupMember) succession.Replica {
 	r := succession.Replica{Leads: uint64(m.ID) == p.group.WriterNodeId, InSync: m.InSync}
 	switch {
@@ -237,7 +240,8 @@ func hasMember(members []GroupMember, id metasrv.NodeID) bool {
 	return slices.ContainsFunc(members, func(m GroupMember) bool { return m.ID == id })
 }
 
-// storageAdvice returns the advice to bring back a storage with all writes, or "" if there is none.
+// storageAdvice returns a hint to restart a node on a previous data folder that has all writes, or
+// "" if there is no such folder.
 func (p groupPlanner) storageAdvice() string {
 	for _, m := range p.members {
 		if m.Storage != "" {
@@ -247,10 +251,10 @@ func (p groupPlanner) storageAdvice() string {
 	return ""
 }
 
-// restored elects the node with the newest log after a restore. Any node of the group may have been
-// the writer since the backup, so all of them must have reported. A node with an empty log may have
-// its writes on a disk that is not mounted, unless it runs on its storage of the backup. If the
-// backup lacks the group, only its last writer can say which nodes it has.
+// restored plans the first election after a restore, which picks the newest log. All members must
+// have reported, because any of them may have been the writer since the backup. An empty log on a
+// different storage doesn't count as a report, because the real disk may be unmounted. If the group
+// is newer than the backup, its last writer must report, because only that node knows all members.
 func (p groupPlanner) restored(due, acceptLoss bool) GroupPlan {
 	var heard []GroupMember
 	var silent []metasrv.NodeID
@@ -268,7 +272,7 @@ func (p groupPlanner) restored(due, acceptLoss bool) GroupPlan {
 		default:
 			heard = append(heard, m)
 		}
-		for _, f := range m.Report.Followers { // it may have joined after the backup
+		for _, f := range m.Report.Followers { // a follower may have joined after the backup
 			if id := metasrv.NodeID(f.GetPeer().GetId()); !hasMember(p.members, id) {
 				silent = append(silent, id)
 			}
@@ -293,15 +297,15 @@ func (p groupPlanner) restored(due, acceptLoss bool) GroupPlan {
 	return GroupPlan{Elect: newest.ID, Incarnation: newest.Incarnation, Unclean: true, Reason: "it has the newest log after the restore"}
 }
 
-// silent reports whether a node has been silent for longer than a lease. After a change of the
-// metasrv leader, the node also gets time to connect.
+// silent reports whether m has sent no report for longer than a lease. The timeout is at least
+// firstElectionBeats intervals, so that nodes can find a new metasrv leader.
 func (p groupPlanner) silent(m GroupMember) bool {
 	return m.Silence > max(HeldFor(p.Lease), firstElectionBeats*p.Interval)
 }
 
-// choose returns the best live member that satisfies may, and whether there is one. The longest log
-// wins, then the lowest id. Nodes that are being drained come last. In the first election, a node
-// that reports itself as the writer comes first.
+// choose returns the best live member that passes the filter, or false if there is none. It prefers
+// nodes that are not draining, then the longest log, then the lowest id. In the first election, a
+// node that already acts as the writer comes first.
 func (p groupPlanner) choose(may func(GroupMember) bool) (GroupMember, bool) {
 	var candidates []GroupMember
 	for _, m := range p.members {
@@ -332,7 +336,7 @@ func compareBools(a, b bool) int {
 	return -1
 }
 
-// noCandidateMessage returns the message that no member can be elected.
+// noCandidateMessage appends to why the explanation that no member is electable.
 func (p groupPlanner) noCandidateMessage(why string) string {
 	if p.group.Epoch == 0 {
 		return why + ", and none of its nodes is live and keeps leases"

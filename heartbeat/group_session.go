@@ -15,11 +15,11 @@ import (
 // inGroup reports whether the node is in a group.
 func (s *Session) inGroup() bool { return s.isCompared() && s.record.GetInfo().GetGroup() != "" }
 
-// groupResponse returns the group's part of the response to a heartbeat. If proposeChanges is true,
-// it first proposes the in-sync set that the heartbeat requests.
+// groupResponse returns the GroupStatus for a heartbeat response. If proposeChanges is true, it
+// first proposes the in-sync set that the heartbeat requests.
 //
-// It returns nil if there was no decision in time, or if the outcome of a change that the writer
-// asked for is unknown. The node then keeps what it knows, and the next heartbeat asks again.
+// It returns nil on a timeout, or while an in-sync change has an unknown outcome. The node then
+// keeps its previous status, and the next heartbeat retries.
 func (s *Session) groupResponse(ctx context.Context, b beat, proposeChanges bool) (*metasrvpb.GroupStatus, error) {
 	if !s.inGroup() || b.duplicate {
 		return nil, nil
@@ -58,11 +58,11 @@ func (s *Session) decideGroup(ctx context.Context, b beat, proposeChanges bool) 
 	return status, err
 }
 
-// changeGroupInSync proposes the in-sync set that the writer reports, if it differs from the
-// state's. The proposal names the version that the node knows.
+// changeGroupInSync proposes the in-sync set that the writer reports, if it differs from the stored
+// set. The proposal is conditional on the group version that the node reported.
 //
-// After a proposal with an unknown outcome, it proposes again, even if nothing differs. Once a
-// later proposal has an outcome, the earlier one can't be executed any more.
+// If an earlier proposal has an unknown outcome, it proposes even an unchanged set. Once the new
+// proposal completes, the earlier one can't be applied any more.
 func (s *Session) changeGroupInSync(ctx context.Context, b beat) error {
 	g, err := Group(s.cfg.Viewer.View(), s.record.GetInfo().GetGroup())
 	if err != nil {
@@ -95,7 +95,8 @@ func (s *Session) changeGroupInSync(ctx context.Context, b beat) error {
 	return nil
 }
 
-// isDefiniteRefusal reports whether an error is the outcome of a CHANGE_GROUP command in the log.
+// isDefiniteRefusal reports whether err means that the state machine rejected a CHANGE_GROUP
+// command, as opposed to an unknown outcome.
 func isDefiniteRefusal(err error) bool {
 	for _, refusal := range []error{
 		metasrv.ErrGroupChanged, metasrv.ErrGroupNotFound, metasrv.ErrNodeNotInGroup, metasrv.ErrNodeNotFound,
@@ -127,9 +128,9 @@ func inSyncOf(g *storagepb.GroupRecord, writer uint64, r GroupReport) (wanted []
 	return wanted, differs
 }
 
-// withholdGroupLease prepares the registration of a group member with other storage. It withholds
-// the writer's lease until release is called with the outcome. If the lease has already ended, it
-// records that in cmd.
+// withholdGroupLease blocks the group writer's lease while a member registers with a different
+// storage. The caller must call release with the registration's error. If the lease has already
+// expired, it sets cmd.UnleasedGroupVersion.
 func (s *Session) withholdGroupLease(cmd *storagepb.RegisterNode) (release func(error)) {
 	view := s.cfg.Viewer.View()
 	g, err := Group(view, cmd.GetInfo().GetGroup())
@@ -159,7 +160,8 @@ func (s *Session) warnOfUnelectedWriter(b beat, status *metasrvpb.GroupStatus) {
 		"group", status.GetName(), "claimed_epoch", b.group.Epoch, "epoch", status.GetEpoch(), "writer_node_id", status.GetWriter().GetId())
 }
 
-// pushGroup tells the node about its group if the group has changed.
+// pushGroup returns an unsolicited response with the new group status, or nil if the group is
+// unchanged.
 func (s *Session) pushGroup(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {
 	if !s.stream.groupChanged() {
 		return nil, nil

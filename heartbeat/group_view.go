@@ -42,7 +42,7 @@ func (r *statusReader) GroupView(v state.View, g *storagepb.GroupRecord, now tim
 	return view, nil
 }
 
-// evaluate sets SetBack, Unable and Final of a member.
+// fillConditions sets m.SetBack, m.Unable and m.Final from the node's in-memory state.
 func (r *statusReader) fillConditions(m *GroupMember, now time.Time) {
 	timeout := r.failures.InstructionTimeout(m.ID, succession.LeadLeases*r.cfg.lease(), now)
 	r.nodes.update(m.ID, func(ns *nodeState) {

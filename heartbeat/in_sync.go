@@ -9,10 +9,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// changeInSync proposes the changes of in-sync sets that region leaders on the node ask for, and
-// returns their outcomes. If there is no outcome, the node asks again. A change names the
-// leader_epoch and conf_version for which it was planned, so it is executed only once. It also
-// names the node's incarnation, so it fails if another process has registered.
+// changeInSync proposes the in-sync set changes requested by the node's region leaders, and returns
+// the results. The node retries changes that get no result. Each change is conditional on
+// leader_epoch and conf_version, so it applies at most once. It also fails if the node's
+// incarnation has changed.
 func (s *Session) changeInSync(ctx context.Context, changes []*metasrvpb.InSyncChange) ([]*metasrvpb.InSyncResult, error) {
 	if len(changes) == 0 || !s.keepsLeases() {
 		return nil, nil

@@ -15,32 +15,33 @@ type inventoryCollector struct {
 	liveness *failureDetector
 }
 
-// maxDescribeRequests is the highest number of tables that one response asks a node to describe.
+// maxDescribeRequests is the maximum number of DescribeTable requests per heartbeat response.
 const maxDescribeRequests = 256
 
-// inventory is what the current process of a node has reported about its tables, to rebuild routes
-// after a restore. The node's mutex guards it.
+// inventory holds the table descriptions from a node's current process, which are used to rebuild
+// routes after a restore. The node's mutex guards it.
 type inventory struct {
-	// inheritedLeaseEnd is the end of the last lease of an earlier metasrv leader that the node may
-	// hold.
+	// inheritedLeaseEnd is the latest expiry of any lease that the node may hold from a previous
+	// metasrv leader.
 	inheritedLeaseEnd time.Time
-	// listedAt is the arrival of the first full list of the node's replicas that was compared with
-	// the state, or zero.
+	// listedAt is the arrival time of the node's first complete replica list. It is zero until that
+	// list has been compared.
 	listedAt  time.Time
 	describes bool
-	// asked has the tables that the node should describe, and whether their definitions are needed.
+	// asked holds the tables with a pending DescribeTable request. The value is true if the table
+	// definition is needed too.
 	asked     map[metasrv.TableID]bool
 	described map[metasrv.TableID]description
 }
 
-// description is a node's description of a table, and the number of replicas that the node had
-// opened when it sent the description.
+// description is a TableDescription received from a node. replicas is the table's open replica
+// count at that time, and is used to detect a stale description.
 type description struct {
 	table    *metasrvpb.TableDescription
 	replicas int
 }
 
-// countOpened returns the number of replicas that the node has opened. Only these have an epoch.
+// countOpened returns the number of open replicas, which are the ones with a non-zero leader epoch.
 func countOpened(replicas reports) (n int) {
 	for _, line := range replicas {
 		if line.LeaderEpoch != 0 {
@@ -50,8 +51,8 @@ func countOpened(replicas reports) (n int) {
 	return n
 }
 
-// descriptionOf returns the description of a table, or nil if the node has opened or dropped
-// replicas since. ns.mu is held.
+// descriptionOf returns the node's description of table, or nil if there is none or the number of
+// open replicas has changed. ns.mu is held.
 func (ns *nodeState) descriptionOf(table metasrv.TableID) *metasrvpb.TableDescription {
 	if d, ok := ns.inventory.described[table]; ok && d.replicas == countOpened(ns.reports.table(table)) {
 		return d.table
@@ -59,8 +60,8 @@ func (ns *nodeState) descriptionOf(table metasrv.TableID) *metasrvpb.TableDescri
 	return nil
 }
 
-// record stores the requested descriptions in a heartbeat, and ignores all others. replicas must
-// already include the heartbeat.
+// record stores the table descriptions in req, and ignores any that weren't requested. replicas
+// must already be updated from req.
 func (s *inventory) record(req *metasrvpb.HeartbeatRequest, replicas reports) {
 	s.describes = s.describes || req.GetDescribes()
 	for _, d := range req.GetDescriptions() {
@@ -76,7 +77,8 @@ func (s *inventory) record(req *metasrvpb.HeartbeatRequest, replicas reports) {
 	}
 }
 
-// describeRequests returns the tables that the node of a stream should describe next.
+// describeRequests returns the pending DescribeTable requests for the stream's node, up to
+// maxDescribeRequests.
 func (s *stream) describeRequests() (list []*metasrvpb.DescribeTable) {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
@@ -88,16 +90,17 @@ func (s *stream) describeRequests() (list []*metasrvpb.DescribeTable) {
 	return list
 }
 
-// Inventory is the list of a node's tables.
+// Inventory lists the tables for which a node reports replicas.
 type Inventory struct {
-	// Incarnation is the process that has sent the list.
+	// Incarnation identifies the node process that sent the replica list.
 	Incarnation metasrv.Incarnation
-	// Since is when the process has first listed its replicas to this metasrv leader.
+	// Since is when this metasrv leader first received the process's complete replica list.
 	Since time.Time
-	// Final is true if the node is live, and that no earlier lease lets it change its replicas.
+	// Final is true if the node is live and has reported after all leases from previous metasrv
+	// leaders expired.
 	Final bool
-	// Tables has the tables of which the node reports replicas. Kept has those among them with
-	// replicas that the state may lack only because of a restore.
+	// Tables lists the tables for which the node reports replicas. Kept is the subset with unknown
+	// replicas that may be newer than the restored backup.
 	Tables, Kept []metasrv.TableID
 }
 
@@ -118,7 +121,8 @@ func (c *inventoryCollector) Inventory(node metasrv.NodeID, now time.Time) (Inve
 	return found, !ns.inventory.listedAt.IsZero()
 }
 
-// keptTables returns the tables whose last comparison has set Agreement.Kept. ns.mu is held.
+// keptTables returns the tables with unknown replicas that are preserved after a restore: see
+// Agreement.Kept. ns.mu is held.
 func (ns *nodeState) keptTables() (tables []metasrv.TableID) {
 	for table, d := range ns.differences {
 		if d.kept {
@@ -130,7 +134,8 @@ func (ns *nodeState) keptTables() (tables []metasrv.TableID) {
 
 // Listing summarizes the list of a node's replicas.
 type Listing struct {
-	// Empty is true if the list has no replicas. Kept is true if Inventory.Kept has a table.
+	// Empty is true if the node reports no replicas. Kept is true if it has unknown replicas that
+	// may be newer than the restored backup.
 	Empty, Kept bool
 }
 
@@ -150,8 +155,8 @@ func (c *inventoryCollector) Listings() map[metasrv.NodeID]Listing {
 // TableReport is what a node has reported about one table.
 type TableReport struct {
 	Replicas []RegionReport
-	// Description is shared and must not be modified. It is nil until the node has responded
-	// AskDescription. Describes is true if the node will respond.
+	// Description is nil until the node has answered Tracker.AskDescription. It is shared and must
+	// not be modified. Describes is true if the node supports such requests.
 	Description *metasrvpb.TableDescription
 	Describes   bool
 }

@@ -8,8 +8,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// leaseManager withholds leases before elections, and reports when leases end. The reconciler
-// grants them.
+// leaseManager blocks lease renewal during elections, and reports when leases expire. Leases are
+// granted by the reconciler.
 type leaseManager struct {
 	cfg      *termConfig
 	nodes    *nodeTable
@@ -24,7 +24,8 @@ const leaseMargin = 20
 // from the arrival of the request.
 func HeldFor(lease time.Duration) time.Duration { return lease + lease/leaseMargin }
 
-// longestHeldFor returns HeldFor of the longest lease that may still be valid.
+// longestHeldFor returns the duration of the longest lease that may still be valid, plus the margin
+// for clock drift.
 func (c Config) longestHeldFor() time.Duration { return HeldFor(max(c.Lease, c.Longest)) }
 
 // Withhold implements [Tracker.Withhold].
@@ -43,9 +44,9 @@ func (m *leaseManager) Withhold(node metasrv.NodeID, region metasrv.RegionID) ti
 	return w.until
 }
 
-// leasedUntil returns the end of the last lease that may cover a region. If the node's current
-// process lacks the region, leases that were granted after its first report don't cover the region.
-// So the region needn't wait until the leases of the node's other regions end. ns.mu is held.
+// leasedUntil returns the expiry of the node's last lease that may cover region. Leases granted
+// after the replica went missing don't cover it, so its failover needn't wait for them. ns.mu is
+// held.
 func (ns *nodeState) leasedUntil(region metasrv.RegionID) time.Time {
 	end := ns.grants.end()
 	if d := ns.differences[region.Table()]; d != nil && len(ns.reports.region(region)) == 0 {
@@ -58,11 +59,11 @@ func (ns *nodeState) leasedUntil(region metasrv.RegionID) time.Time {
 	return end
 }
 
-// withheldRegion is a region that gets no lease.
+// withheldRegion tracks a region whose lease renewal is blocked while its leader is replaced.
 type withheldRegion struct {
-	// refs counts the calls of Withhold without a Release.
+	// refs counts the Withhold calls not yet matched by Release.
 	refs int
-	// until is the end of the last lease that covers the region.
+	// until is the expiry of the last lease that covers the region.
 	until time.Time
 }
 
@@ -88,7 +89,8 @@ func (m *leaseManager) Release(node metasrv.NodeID, region metasrv.RegionID) {
 	if w.refs <= 0 {
 		delete(ns.withheld, region)
 	}
-	// The barrier of a heartbeat in progress may have begun before the outcome was committed.
+	// Force a new comparison, because an in-flight heartbeat may have passed its read barrier
+	// before the election was committed.
 	ns.markTable(region.Table())
 }
 
@@ -130,8 +132,8 @@ func (m *leaseManager) OnlyCurrentLeases() bool {
 	return !last.After(time.Now().Add(HeldFor(m.cfg.lease())))
 }
 
-// setStorage records the storage of the process that opened the stream s. It does nothing if the
-// node has a newer stream, which may belong to a process on other storage.
+// setStorage records the storage generation of the process that opened s. It does nothing if s has
+// been replaced, because the newer process may use a different storage.
 func (ns *nodeState) setStorage(s *stream, record *storagepb.NodeRecord) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -140,8 +142,8 @@ func (ns *nodeState) setStorage(s *stream, record *storagepb.NodeRecord) {
 	}
 }
 
-// replaceLease records which lease a node holds. by is the sequence number of the request that
-// obtained the lease, or 0 for none. ns.mu is held.
+// replaceLease discards the leases older than the one that the node has acknowledged. sequence
+// identifies the heartbeat that obtained this lease, or is 0 if there is none. ns.mu is held.
 func (ns *nodeState) replaceLease(by uint64) {
 	if by == 0 {
 		return
@@ -159,10 +161,11 @@ func (ns *nodeState) replaceLease(by uint64) {
 	}
 }
 
-// grant records a lease for a request, and returns the region leaders that it doesn't cover.
+// grant records a lease for heartbeat b, and returns the reported region leaders that are excluded
+// from it.
 //
-// h.mu must be held from before the comparison until grant returns. So a concurrent Withhold either
-// comes first, and the lease leaves the region out, or it sees the end of the lease.
+// ns.mu must be held from before the comparison until grant returns. This ensures that a concurrent
+// Withhold either excludes its region from the lease, or sees the lease's expiry.
 func (rc *reconciler) grant(ns *nodeState, b beat, lease time.Duration) []*metasrvpb.ReplicaRef {
 	var ungranted []*metasrvpb.ReplicaRef
 	for _, d := range ns.differences {
@@ -182,7 +185,7 @@ func (rc *reconciler) grant(ns *nodeState, b beat, lease time.Duration) []*metas
 	return ungranted
 }
 
-// recordLease records a lease for a request. ns.mu is held.
+// recordLease records a lease that starts at the arrival of heartbeat b. ns.mu is held.
 func (ns *nodeState) recordLease(b beat, lease time.Duration) {
 	ns.grants.add(b.sequence, b.arrived.Add(HeldFor(lease)))
 }

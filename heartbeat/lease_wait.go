@@ -9,13 +9,13 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// LeaseWait is a lease whose end metasrv waits for before it gives regions to other nodes.
+// LeaseWait describes a lease that must expire before metasrv can reassign a node's regions.
 type LeaseWait struct {
 	Node metasrv.NodeID
-	// Until is the latest end of the lease, by this member's monotonic clock.
+	// Until is when the lease expires at the latest, on this member's monotonic clock.
 	Until time.Time
-	// Silent is true if the node is silent. Otherwise the node is heard, and some of its regions
-	// are being taken away.
+	// Silent is true if the node has stopped sending heartbeats. If false, the node is live, and
+	// only some of its region leaders are being replaced.
 	Silent bool
 }
 

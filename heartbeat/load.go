@@ -26,8 +26,8 @@ type nodeLoad struct {
 	reads         float64 // rate of read units with the compute units included
 	computeWeight computeWeight
 	served        servedUnits // since the last call of TakeNodeUnits
-	// samples has the replicas in the last call of SampleRegions, sorted. sampled is the time of
-	// the node's last report before it.
+	// samples holds the sorted per-replica counters as of the last SampleRegions call. sampled is
+	// the time of the report that they came from.
 	samples []sample
 	sampled time.Time
 	filter  statsFilter
@@ -39,7 +39,7 @@ type Units struct {
 	RCUs, WCUs uint32
 }
 
-// plus returns the sum of two counts.
+// plus returns u + v, saturating at the maximum.
 func (u Units) plus(v Units) Units {
 	return Units{addCapped(u.RCUs, v.RCUs), addCapped(u.WCUs, v.WCUs)}
 }
@@ -48,7 +48,7 @@ func addCapped(a, b uint32) uint32 {
 	return uint32(min(uint64(a)+uint64(b), math.MaxUint32))
 }
 
-// computeWeight is the weight of a compute unit in the read load of a node.
+// computeWeight is the factor that converts a node's compute units to read units.
 type computeWeight float64
 
 // computeWeightOf returns a node's read capacity divided by its compute capacity, or 1 if one of
@@ -66,14 +66,14 @@ func ccusOf(c *metasrvpb.Capacity) uint64 {
 	return cmp.Or(c.GetCcusPerSecond(), 1000*uint64(c.GetCpuCores()))
 }
 
-// readLoad returns the read load in read units. Each read takes CPU time too, so the larger part
-// counts, and not the sum.
+// readLoad returns the larger of rcus and the weighted ccus, in read units. The two are not summed,
+// because reads also consume CPU and would count twice.
 func (w computeWeight) readLoad(rcus, ccus uint64) uint64 {
 	return max(rcus, uint64(min(float64(w)*float64(ccus), math.MaxUint32)))
 }
 
-// ReadLoad returns the read load of a node with a capacity, from its rates of read units and of
-// compute units. The result is in read units per second, like NodeStatus.ReadLoad.
+// ReadLoad combines the read and compute unit rates of a node with capacity c into one load. The
+// result is in read units per second, like NodeStatus.ReadLoad.
 func ReadLoad(c *metasrvpb.Capacity, rcus, ccus float64) float64 {
 	return max(rcus, float64(computeWeightOf(c))*ccus)
 }
@@ -89,7 +89,7 @@ type RegionUnits struct {
 type NodeUnits struct {
 	Node       metasrv.NodeID
 	RCUs, WCUs uint64
-	// Peak has the highest rates of a report interval.
+	// Peak holds the highest rates seen in any single report interval.
 	Peak Rates
 }
 
@@ -100,7 +100,7 @@ type servedUnits struct {
 	peak       Rates
 }
 
-// add adds a report with the rates of its interval.
+// add accumulates the units of one report, and updates the peak rates.
 func (s *servedUnits) add(rcus, wcus uint64, rates Rates) {
 	s.reports++
 	s.rcus += rcus

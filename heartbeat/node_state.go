@@ -7,19 +7,20 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// nodeState is what the metasrv leader knows about one node in this term. One mutex guards all of
-// it, so that comparing a report and granting a lease are one atomic step.
+// nodeState is the metasrv leader's in-memory state for one node in this term. One mutex guards all
+// of it, so that comparing a report and granting a lease are one atomic step.
 type nodeState struct {
 	mu sync.Mutex
 
 	// dropped is true after the node was removed from the nodeTable. No stream may connect then.
 	dropped     bool
 	incarnation metasrv.Incarnation
-	frontend    bool    // it serves no region
+	frontend    bool    // true for frontends, which serve no regions
 	stream      *stream // the last one opened, nil if it was closed
 
 	reports reports
-	// reportCursor is the index of the last report that Region returned.
+	// reportCursor is the index in reports of the last Tracker.Region lookup. It speeds up
+	// sequential lookups.
 	reportCursor int
 	anomalies    Anomalies
 
@@ -29,19 +30,19 @@ type nodeState struct {
 	group     groupState
 	inventory inventory
 	grants    grants
-	// withheld has the regions that get no lease.
+	// withheld holds the regions whose lease renewal is blocked.
 	withheld map[metasrv.RegionID]withheldRegion
 
 	comparison
 }
 
-// forgetReports removes the reports of the node's previous process, and marks their tables to be
-// compared. ns.mu is held.
+// forgetReports discards the replica reports after the node has restarted, and marks their tables
+// as dirty. ns.mu is held.
 func (ns *nodeState) forgetReports() {
 	for _, r := range ns.reports {
 		ns.addDirty(r.Region.Table())
 	}
-	ns.resetAbsences() // they count from the first heartbeat of the new process
+	ns.resetAbsences() // give the new process time to open its replicas
 	ns.saveWatermarks()
 	ns.inventory = inventory{inheritedLeaseEnd: ns.inventory.inheritedLeaseEnd}
 	ns.failures.backoff.creationFailedAt = time.Time{}
@@ -57,8 +58,8 @@ func (ns *nodeState) resetAbsences() {
 	}
 }
 
-// checkStream returns nil if a stream is the current one of its node, and otherwise
-// ErrStreamReplaced or ErrStaleIncarnation. ns.mu is held.
+// checkStream returns ErrStreamReplaced or ErrStaleIncarnation unless s is the node's current
+// stream. ns.mu is held.
 func (ns *nodeState) checkStream(s *stream) error {
 	switch {
 	case s.incarnation < ns.incarnation:
@@ -74,7 +75,7 @@ func errStale(id metasrv.NodeID, incarnation, current metasrv.Incarnation) error
 		incarnation, id, current)
 }
 
-// setFrontend records whether a node is a frontend. Failed leaves frontends out.
+// setFrontend records whether the node is a frontend, which Tracker.Failed never reports.
 func (ns *nodeState) setFrontend(is bool) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()

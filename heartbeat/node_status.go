@@ -25,7 +25,7 @@ type Rates struct {
 	RCUs, WCUs, CCUs float64
 }
 
-// NodeStatus is a registered node with what the metasrv leader knows about it.
+// NodeStatus combines a node's registration with its liveness and latest stats.
 type NodeStatus struct {
 	ID metasrv.NodeID
 	// Record is shared and must not be modified.
@@ -36,8 +36,8 @@ type NodeStatus struct {
 	Heard bool
 	// Age is the time since the last heartbeat.
 	Age time.Duration
-	// Unreported is the time since the last heartbeat that could get a lease. It is longer than Age
-	// if the node's reports fail.
+	// Unreported is the time since the last heartbeat with a valid report. It exceeds Age if the
+	// node sends heartbeats but can't produce reports.
 	Unreported time.Duration
 	// Stat is the last report, or nil if there is none. It is shared and must not be modified.
 	Stat *metasrvpb.NodeStat
@@ -52,16 +52,17 @@ type NodeStatus struct {
 	Anomalies Anomalies
 	// Group is the node's report about its group.
 	Group GroupReport
-	// Unreached is the last time at which a caller could not reach the node. It is zero if that was
-	// more than 10 minutes ago.
+	// Unreached is when a client last reported that it could not reach the node. It is zero if that
+	// was more than 10 minutes ago.
 	Unreached time.Time
-	// Unable says why the node is avoided, or is "" if it isn't. See Tracker.NoteFailure.
+	// Unable is the reason why the scheduler is backing off from the node, or "". See
+	// Tracker.NoteFailure.
 	Unable string
-	// Implausible names the latest wrong value of a node that keeps sending wrong reports.
-	// Otherwise it is "".
+	// Implausible describes the last discarded stat if the node persistently reports implausible
+	// values. Otherwise it is "".
 	Implausible string
-	// Retry is true if the node hasn't failed to create a replica within the last minute. If the
-	// node is avoided, it may get a replica that no other node can take.
+	// Retry is true if the node may get a replica as a last resort, even during a backoff. It is
+	// false for one minute after a failed replica creation.
 	Retry bool
 }
 

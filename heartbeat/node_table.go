@@ -57,8 +57,8 @@ func (t *nodeTable) newNode() *nodeState {
 	return &nodeState{grants: grantsUntil(t.cfg.PredecessorsEnd()), inventory: inventory{inheritedLeaseEnd: t.cfg.PredecessorsEnd()}}
 }
 
-// connect makes a new stream the current one of its node. It returns ErrStaleIncarnation if a later
-// process of the node has connected.
+// connect creates a stream for the node, replacing any previous stream. It returns
+// ErrStaleIncarnation if a newer incarnation has connected.
 func (t *nodeTable) connect(id metasrv.NodeID, incarnation metasrv.Incarnation, legacy bool) (*stream, error) {
 	ns := t.lock(id)
 	defer ns.mu.Unlock()
@@ -72,7 +72,7 @@ func (t *nodeTable) connect(id metasrv.NodeID, incarnation metasrv.Incarnation, 
 		close(ns.stream.replaced)
 	}
 	if incarnation > ns.incarnation {
-		// Reports of another process say nothing about this one.
+		// The node has restarted, so discard the reports of its previous process.
 		ns.incarnation = incarnation
 		ns.load.lastReport, ns.load.periodEnd, ns.load.period = time.Time{}, 0, 0
 		ns.load.stat, ns.load.rates = nil, Rates{}
@@ -126,7 +126,8 @@ func (t *nodeTable) bar(id metasrv.NodeID) { t.barred.Store(id, true) }
 
 func (t *nodeTable) unbar(id metasrv.NodeID) { t.barred.Delete(id) }
 
-// remove removes the given nodes, unless they are connected. The table is locked while ids runs.
+// remove deletes the given nodes, unless they are connected. It holds t.mu while it iterates over
+// ids.
 func (t *nodeTable) remove(ids iter.Seq[metasrv.NodeID]) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -12,14 +12,13 @@ const (
 	pauseThreshold = time.Second
 )
 
-// pauseDetector detects pauses of this process. After a pause all nodes seem silent, because nobody
-// has read their heartbeats.
+// pauseDetector detects when this process was stalled or suspended. No heartbeats are read during a
+// pause, so all nodes would otherwise appear to have failed.
 type pauseDetector struct {
 	mu sync.Mutex
-	// lastTick is the last call of Tick. It is zero if Tick was never called, and then there are no
-	// pauses.
+	// lastTick is the time of the last Tick call. While it is zero, pause detection is off.
 	lastTick time.Time
-	// resumed is the start of the tracker, or the end of the last pause.
+	// resumed is when the last pause ended, or when the tracker started if there was no pause.
 	resumed time.Time
 }
 
@@ -31,15 +30,17 @@ func (p *pauseDetector) Tick() {
 	p.lastTick = time.Now()
 }
 
-// detectPause records the end of a pause. p.mu is held.
+// detectPause sets p.resumed to the current time if the last tick is more than pauseThreshold ago.
+// p.mu is held.
 func (p *pauseDetector) detectPause() {
 	if now := time.Now(); !p.lastTick.IsZero() && now.Sub(p.lastTick) > pauseThreshold {
 		p.lastTick, p.resumed = now, now
 	}
 }
 
-// lastResume returns when the last pause ended, or when the tracker started. Silence before that
-// time is not a node's fault. The first call after a pause detects the pause.
+// lastResume returns when this process last resumed from a pause, or when the tracker started.
+// Heartbeats missed before then don't count against a node. It also detects a pause that Tick
+// hasn't seen yet.
 func (p *pauseDetector) lastResume() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -6,8 +6,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxPeriod is the longest report interval that is accepted. A longer one comes from a clock that
-// was set, or from a start time that is missing.
+// maxPeriod is the longest accepted report interval. Longer intervals indicate a clock jump or a
+// missing start time.
 const maxPeriod = 24 * time.Hour
 
 // Anomalies counts irregular heartbeats. The counters only rise.
@@ -21,8 +21,8 @@ type Anomalies struct {
 	PeriodGaps uint64
 	// PeriodOverlaps counts report intervals that began before the end of the previous one.
 	PeriodOverlaps uint64
-	// BadPeriods counts report intervals that can't be true: empty, inverted, or much longer than
-	// the time since the last report. The time between the arrivals is used instead.
+	// BadPeriods counts invalid report intervals: empty, negative, or much longer than the time
+	// since the last report. The time between arrivals is used in their place.
 	BadPeriods uint64
 }
 
@@ -34,22 +34,22 @@ func (a *Anomalies) add(b Anomalies) {
 	a.BadPeriods += b.BadPeriods
 }
 
-// period returns the length of the time that a heartbeat's counters cover, and its end. The length
-// is 0 if it is unknown. lastEnd is the end of the previous interval, by the node's clock in ms, or
-// 0. elapsed is the time since the previous report arrived, by the metasrv leader's clock, or 0.
+// period returns the length and end of the interval that a heartbeat's counters cover. The length
+// is 0 if unknown. lastEnd is the end of the previous interval in ms on the node's clock, or 0.
+// elapsed is the local time since the previous report arrived, or 0.
 //
-// The length is taken from the node's interval, even if intervals overlap. A node that doesn't know
-// whether its counters arrived sends them again, with a longer interval. So the rate stays right.
+// The reported interval is used even if it overlaps the previous one. A node resends unacknowledged
+// counters with a longer interval, so the rate stays correct.
 //
-// The node's clock may be set at any time. So an interval that is much longer than elapsed is not
-// accepted. Very short intervals count as a quarter of the heartbeat interval. Otherwise a single
-// write within 1 ms would look like 1,000 writes a second.
+// An interval much longer than elapsed is rejected, because the node's clock may have jumped. Very
+// short intervals are rounded up to a quarter of the heartbeat interval. Otherwise one write within
+// 1 ms would look like 1,000 writes a second.
 func (c Config) period(iv *metasrvpb.TimeInterval, lastEnd uint64, elapsed time.Duration, a *Anomalies) (length time.Duration, end uint64) {
 	start, end := iv.GetStartTimestampMillis(), iv.GetEndTimestampMillis()
 	length = elapsed
 	switch {
 	case start == 0 && end == 0:
-		// The node doesn't report its interval.
+		// The node reported no interval, so use elapsed.
 	case end <= start || end-start > uint64(maxPeriod.Milliseconds()):
 		a.BadPeriods++
 		end = 0
@@ -75,7 +75,7 @@ func (c Config) period(iv *metasrvpb.TimeInterval, lastEnd uint64, elapsed time.
 	return max(length, c.Interval/4), end
 }
 
-// perSecond returns the rate of a count over a time, or 0 if the time is unknown.
+// perSecond returns count divided by length in seconds, or 0 if length is not positive.
 func perSecond(count uint64, length time.Duration) float64 {
 	if length <= 0 {
 		return 0

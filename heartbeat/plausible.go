@@ -12,21 +12,21 @@ import (
 )
 
 const (
-	// maxBytes and maxRows are more than any node or replica has, and maxQueries is more than any
-	// node executes at once.
+	// maxBytes, maxRows and maxQueries are sanity limits for reported sizes, row counts and
+	// concurrent queries.
 	maxBytes, maxRows, maxQueries = 1 << 54, 1 << 56, 1 << 24
 	// overshoot is the factor by which the reported CPU or disk usage may exceed the capacity.
 	// Measurements are inexact, and a disk may have grown.
 	overshoot = 2
 
-	// A node is listed as faulty after manyDrops wrong reports, each within dropMemory of the
-	// previous one.
+	// A node is listed as faulty after manyDrops implausible reports, with at most dropMemory
+	// between consecutive ones.
 	manyDrops, dropMemory = 10, 10 * time.Minute
-	// dropLogPeriod is the minimum time between two log lines about the wrong reports of a node.
+	// dropLogPeriod is the minimum time between log lines about one node's implausible reports.
 	dropLogPeriod = time.Minute
 )
 
-// unitKind gives access to the counters of one kind of capacity unit.
+// unitKind holds the accessors for one type of capacity unit counter: RCUs, WCUs or CCUs.
 type unitKind struct {
 	name     string
 	node     func(*metasrvpb.NodeStat) *uint64
@@ -34,36 +34,36 @@ type unitKind struct {
 	previous func(RegionReport) uint32
 }
 
-// unitKinds has the order of unitCounts.
+// unitKinds lists the types of capacity units, in the index order of unitCounts.
 var unitKinds = [...]unitKind{
 	{"RCUs", func(s *metasrvpb.NodeStat) *uint64 { return &s.Rcus }, func(s *metasrvpb.RegionStat) *uint64 { return &s.Rcus }, func(r RegionReport) uint32 { return r.RCUs }},
 	{"WCUs", func(s *metasrvpb.NodeStat) *uint64 { return &s.Wcus }, func(s *metasrvpb.RegionStat) *uint64 { return &s.Wcus }, func(r RegionReport) uint32 { return r.WCUs }},
 	{"CCUs", func(s *metasrvpb.NodeStat) *uint64 { return &s.Ccus }, func(s *metasrvpb.RegionStat) *uint64 { return &s.Ccus }, func(r RegionReport) uint32 { return r.CCUs }},
 }
 
-// unitCounts has numbers of RCUs, WCUs and CCUs.
+// unitCounts holds the RCU, WCU and CCU counts, in this order.
 type unitCounts [len(unitKinds)]uint64
 
-// statsFilter removes implausible stats from the heartbeats of one node, before anything reads
-// them. It changes nothing on which liveness, leases or the list of replicas depend.
+// statsFilter replaces implausible stats in one node's heartbeats before they are stored. It never
+// touches fields that affect liveness, leases or the replica list.
 type statsFilter struct {
 	capacity *metasrvpb.Capacity
 	rates    [len(unitKinds)]rateFilter
 	// period is the time that the previous report covered.
 	period time.Duration
-	// wrongCPUs counts the latest reports in a row that had a wrong CPU usage.
+	// wrongCPUs counts consecutive reports with an out-of-range CPU usage.
 	wrongCPUs int
 
-	// drops counts the reports with wrong stats since the last gap of dropMemory. The latest one
-	// arrived at droppedAt, and example describes one of its wrong values.
+	// drops counts implausible reports, and restarts after dropMemory without any. droppedAt is the
+	// time of the latest one, and example describes one of its values.
 	drops     int
 	droppedAt time.Time
 	example   string
 	loggedAt  time.Time
 }
 
-// clean replaces the implausible stats in a request by the previous ones, which are in stat and
-// known. It returns a description of one wrong value, or "" if there is none.
+// clean replaces implausible stats in req with the previous values from stat and known. It returns
+// a description of one replaced value, or "".
 func (c *statsFilter) clean(req *metasrvpb.HeartbeatRequest, period time.Duration, stat *metasrvpb.NodeStat, known reports, now time.Time) string {
 	sums, wrong := cleanReplicas(req.GetRegionStats(), known)
 	wrong = cmp.Or(c.cleanCounters(req, sums, period, known, now), c.cleanGauges(req.GetNodeStat(), stat), wrong)
@@ -78,8 +78,8 @@ func (c *statsFilter) clean(req *metasrvpb.HeartbeatRequest, period time.Duratio
 	return wrong
 }
 
-// cleanReplicas replaces wrong gauges of replicas. It returns the sums of their counters, which
-// saturate at 2^64-1.
+// cleanReplicas replaces implausible sizes, row counts and query counts in stats with their
+// previous values. It returns the saturating sums of the replicas' capacity units.
 func cleanReplicas(stats []*metasrvpb.RegionStat, known reports) (sums unitCounts, wrong string) {
 	add := func(sum, n uint64) uint64 { return sum + min(n, math.MaxUint64-sum) }
 	for _, s := range stats {
@@ -98,8 +98,8 @@ func cleanReplicas(stats []*metasrvpb.RegionStat, known reports) (sums unitCount
 	return sums, wrong
 }
 
-// cleanCounters limits the counters of each kind whose rate isn't accepted to their previous rates.
-// With 0 in their place, the node would look idle and attract load.
+// cleanCounters caps implausible capacity unit counters at their previous rates. It doesn't zero
+// them, because the node would then look idle and attract load.
 func (c *statsFilter) cleanCounters(req *metasrvpb.HeartbeatRequest, sums unitCounts, period time.Duration, known reports, now time.Time) (wrong string) {
 	stat := req.GetNodeStat()
 	if stat == nil && len(req.GetRegionStats()) == 0 {
@@ -126,7 +126,8 @@ func (c *statsFilter) cleanCounters(req *metasrvpb.HeartbeatRequest, sums unitCo
 	return wrong
 }
 
-// cleanGauges replaces the wrong gauges of a node. Both arguments may be nil.
+// cleanGauges replaces implausible gauges in stat with the values in before. Both arguments may be
+// nil.
 func (c *statsFilter) cleanGauges(stat, before *metasrvpb.NodeStat) (wrong string) {
 	if stat == nil {
 		return ""
@@ -162,15 +163,15 @@ func (c *statsFilter) cleanGauges(stat, before *metasrvpb.NodeStat) (wrong strin
 	wrong = fmt.Sprintf("a CPU usage of %g, which must be from 0 to 1", stat.CpuUsage)
 	stat.CpuUsage = before.GetCpuUsage()
 	if c.wrongCPUs++; c.wrongCPUs >= confirmations {
-		stat.CpuUsage = 0 // unknown: an old usage doesn't belong to the current load
+		stat.CpuUsage = 0 // report it as unknown, because the last valid value is stale
 	}
 	return wrong
 }
 
-// isWithin reports whether a gauge is from 0 to a limit. It returns false for NaN.
+// isWithin reports whether 0 <= value <= limit. It returns false for NaN.
 func isWithin(value, limit float64) bool { return value >= 0 && value <= limit }
 
-// replaceAbove replaces a value that exceeds a limit, and reports whether it did.
+// replaceAbove overwrites *value with the fallback if it exceeds limit, and reports whether it did.
 func replaceAbove[T uint32 | uint64](value *T, limit, by T) bool {
 	if *value <= limit {
 		return false
@@ -184,7 +185,8 @@ func (r reports) previous(stat *metasrvpb.RegionStat) RegionReport {
 	return r.get(metasrv.RegionID(stat.GetRegionId()), metasrv.ReplicaID(stat.GetReplicaId()))
 }
 
-// mayLog reports whether a log line about a wrong report is due, and records that it is written.
+// mayLog rate-limits warnings about implausible reports. It returns true at most once per
+// dropLogPeriod.
 func (c *statsFilter) mayLog(now time.Time) bool {
 	if now.Sub(c.loggedAt) < dropLogPeriod {
 		return false
@@ -193,7 +195,8 @@ func (c *statsFilter) mayLog(now time.Time) bool {
 	return true
 }
 
-// persistentFault returns the latest wrong value of a node that keeps sending wrong reports, or "".
+// persistentFault describes the last implausible value if the node keeps sending such values.
+// Otherwise it returns "".
 func (c *statsFilter) persistentFault(now time.Time) string {
 	if c.drops < manyDrops || now.Sub(c.droppedAt) > dropMemory {
 		return ""

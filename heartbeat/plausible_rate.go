@@ -7,38 +7,38 @@ import (
 )
 
 const (
-	// maxCount and maxRate are more capacity units than any node serves in a report and in a
-	// second. A counter of 32 bits that has wrapped is above maxCount.
+	// maxCount and maxRate are sanity limits for the capacity units per report and per second.
+	// maxCount also catches wraparound of a 32-bit counter.
 	maxCount, maxRate = 1 << 30, 1e8
-	// A rate is a jump if it exceeds jumpFactor times the node's recent peak, and freeCapacities
-	// times the node's capacity. Without a capacity, the second limit is freeRate.
+	// A rate counts as a spike if it exceeds both jumpFactor times the recent peak and
+	// freeCapacities times the node's capacity. If the capacity is unknown, freeRate replaces the
+	// second threshold.
 	jumpFactor, freeCapacities, freeRate = 5, 2, 1000
-	// peakHalfLife is how fast the recent peak decays.
+	// peakHalfLife is the half-life of the exponential decay of rateFilter.peak.
 	peakHalfLife = time.Hour
-	// confirmations is the number of jumps after which a higher rate is accepted.
+	// confirmations is the number of consistent spikes after which a higher rate is accepted as
+	// real.
 	confirmations = 3
-	// burstGap is the longest time between bursts that confirm each other.
+	// burstGap is the maximum time between two spikes that count as a recurring burst.
 	burstGap = 15 * time.Minute
-	// A burst is at most burstCapacities times the capacity. If there is no capacity, it is at most
-	// burstJumps times the smallest jump.
+	// A recurring burst is accepted up to burstCapacities times the node's capacity. If the
+	// capacity is unknown, the limit is burstJumps times the spike threshold.
 	burstCapacities, burstJumps = 10, 100
 	// maxCapacities is the highest accepted rate, as a multiple of the node's declared capacity.
 	maxCapacities = 100
 )
 
-// rateFilter decides which rates of one kind of capacity unit are accepted from a node. A wrong
-// counter and the beginning of a real load look alike. So a jump is accepted when it lasts, or when
-// it recurs as a burst.
+// rateFilter rejects outliers in one of a node's capacity unit rates. A faulty counter looks like
+// the start of real load, so a spike is accepted only if it persists or recurs.
 type rateFilter struct {
-	// peak is the highest accepted rate, decayed until the time at. latest is the last accepted
-	// rate.
+	// peak is the highest accepted rate, with exponential decay. latest is the last accepted rate.
 	peak, latest float64
 	at           time.Time
-	// accepted counts the accepted rates, up to 2.
+	// accepted is the number of accepted reports. It saturates at 2.
 	accepted uint8
-	// recent has a bit for each of the last eight reports, which is set for an unconfirmed jump.
+	// recent is a bitmap of the last eight reports. A set bit marks an unconfirmed spike.
 	recent uint8
-	// jumps has the latest unconfirmed jumps, the newest first.
+	// jumps holds the latest unconfirmed spikes, newest first.
 	jumps [confirmations]jump
 }
 
@@ -47,8 +47,8 @@ type jump struct {
 	at   time.Time
 }
 
-// admit reports whether a count of units in a period is accepted. capacity is in units per second,
-// or 0 if it is unknown.
+// admit reports whether count units within period are plausible, and updates the filter. capacity
+// is in units per second, or 0 if unknown.
 func (f *rateFilter) admit(count uint64, period time.Duration, capacity float64, now time.Time) bool {
 	rate := perSecond(count, period)
 	f.recent <<= 1
@@ -64,7 +64,8 @@ func (f *rateFilter) admit(count uint64, period time.Duration, capacity float64,
 	if capacity > 0 {
 		limit, burst = max(jumpFactor*f.peak, freeCapacities*capacity), burstCapacities*capacity
 	}
-	// The first report has nothing to be compared with. It is not added to the served units.
+	// Skip the spike check for the first report, because there is no baseline yet. That report
+	// doesn't count towards the served units.
 	first := f.accepted == 0 && (capacity == 0 || rate <= burst)
 	if rate > limit && !first && !f.confirms(jump{rate, now}, burst) {
 		return false
@@ -76,8 +77,8 @@ func (f *rateFilter) admit(count uint64, period time.Duration, capacity float64,
 	return true
 }
 
-// confirms records a jump, and reports whether earlier jumps confirm it. burst is the highest rate
-// that is accepted for a short burst.
+// confirms records the spike j, and reports whether enough similar spikes preceded it to accept it.
+// burst is the highest rate accepted for spikes that recur but don't persist.
 func (f *rateFilter) confirms(j jump, burst float64) bool {
 	f.recent |= 1
 	copy(f.jumps[1:], f.jumps[:])

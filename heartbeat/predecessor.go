@@ -8,25 +8,24 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// A new process replaces the registered process of its node only when that process is gone.
-// Otherwise a copied command line or data folder would end a healthy node. A process that was
-// killed can start again at once, because the stream of the killed process has ended. If the
-// connection didn't break, the stream falls silent.
+// Timing of a takeover, in which a new process registers under an existing node id. The new process
+// waits until the old one is gone, so that a duplicated id or data folder can't evict a healthy
+// node. The old process is gone as soon as its stream closes, or after it misses heartbeats.
 
 const (
 	// missedBeats is the number of heartbeats that the registered process must miss to count as
 	// gone.
 	missedBeats = 2
-	// pollsPerInterval is how often a new process checks the registered process, per heartbeat
-	// interval.
+	// pollsPerInterval is how many times per heartbeat interval a takeover checks whether the old
+	// process is gone.
 	pollsPerInterval = 20
-	// lastBeatShare divides the heartbeat interval. The registered process counts as running if its
-	// stream stays open for that long after a heartbeat. The last heartbeat of a killed process may
-	// be handled after the first one of the new process.
+	// lastBeatShare sets how long the old process's stream must stay open after a heartbeat to
+	// prove it alive: Interval/lastBeatShare. The wait is needed because a killed process's last
+	// heartbeat may be handled after the new process's first.
 	lastBeatShare = 4
 )
 
-// processState says whether the registered process of a node is still running.
+// processState is the result of checking whether a node's registered process is still running.
 type processState int
 
 const (
@@ -35,8 +34,8 @@ const (
 	processGone
 )
 
-// processState returns whether the registered process of a node is still running, as seen by a new
-// process. arrived is when the new process connected.
+// processState determines whether the given incarnation of the node is still running. arrived is
+// when the competing process connected. Only later activity counts as a sign of life.
 func (f *failureDetector) processState(id metasrv.NodeID, incarnation metasrv.Incarnation, arrived, now time.Time) processState {
 	missed := missedBeats * f.cfg.initial.Interval
 	ns := f.nodes.get(id)
@@ -74,12 +73,12 @@ func (ns *nodeState) setConnectTime(now time.Time) {
 	ns.arrivals.connected = now
 }
 
-// awaitTakeover waits until this session's process may replace the process in the node's record. It
-// returns ErrNodeIDTaken if the registered process sends heartbeats. New processes call it one
-// after the other, so the second one finds the first one registered.
+// awaitTakeover waits until the node's previously registered process is gone. It returns
+// ErrNodeIDTaken if that process still sends heartbeats. Calls are serialized, so a second new
+// process sees the first one as registered.
 //
-// A process with other storage makes the node's replicas unavailable. So such a process waits
-// as long as the registered process counts as live, even after two missed heartbeats.
+// If otherStorage is true, the takeover would make the node's replicas unavailable. The wait then
+// continues while the old process counts as live, even after two missed heartbeats.
 func (s *Session) awaitTakeover(ctx context.Context, arrived time.Time, record *storagepb.NodeRecord, otherStorage bool) error {
 	id, incarnation := metasrv.NodeID(record.GetPeer().GetId()), metasrv.Incarnation(record.GetIncarnation())
 	runs, err := s.cfg.Tracker.liveness.isRunning(ctx, id, incarnation, arrived, otherStorage)
@@ -89,8 +88,9 @@ func (s *Session) awaitTakeover(ctx context.Context, arrived time.Time, record *
 	return err
 }
 
-// isRunning waits until it is known whether a process still ran after the time arrived. If
-// waitWhileLive is true, missed heartbeats are not enough: the node must also stop being LIVE.
+// isRunning blocks until it can report whether the given incarnation was still running after
+// arrived. If waitWhileLive is true, a connected process counts as gone only once it leaves the
+// LIVE state.
 func (f *failureDetector) isRunning(ctx context.Context, id metasrv.NodeID, incarnation metasrv.Incarnation, arrived time.Time, waitWhileLive bool) (bool, error) {
 	var seenAt time.Time // when the process was first seen running
 	for {
@@ -116,7 +116,7 @@ func (f *failureDetector) isRunning(ctx context.Context, id metasrv.NodeID, inca
 	}
 }
 
-// errTaken returns the error for a new process whose node has a running process.
+// errTaken returns the ErrNodeIDTaken for a process whose node id is in use by a running process.
 func errTaken(record *storagepb.NodeRecord, otherStorage bool) error {
 	storage := ""
 	if otherStorage {
@@ -127,14 +127,14 @@ func errTaken(record *storagepb.NodeRecord, otherStorage bool) error {
 		record.GetPeer().GetId(), record.GetPeer().GetAddr(), storage)
 }
 
-// takeoverLock returns the channel that serializes the new processes of a node.
+// takeoverLock returns the lock that serializes new processes registering under id.
 func (r *registrar) takeoverLock(id metasrv.NodeID) chan struct{} {
 	lock, _ := r.takeoverLocks.LoadOrStore(id, make(chan struct{}, 1))
 	return lock.(chan struct{})
 }
 
-// lockTakeover waits until no other session is replacing the process of a node. unlockTakeover lets
-// the next session continue.
+// lockTakeover acquires the node's takeover lock, so that only one session at a time can replace
+// the registered process.
 func (s *Session) lockTakeover(ctx context.Context, id metasrv.NodeID) error {
 	lock := s.cfg.Tracker.registrar.takeoverLock(id)
 	select {
@@ -146,7 +146,7 @@ func (s *Session) lockTakeover(ctx context.Context, id metasrv.NodeID) error {
 	}
 }
 
-// unlockTakeover lets the next new process continue, because this one was registered or refused.
+// unlockTakeover releases the takeover lock, if this session holds it.
 func (s *Session) unlockTakeover() {
 	if s.takeoverLock != nil {
 		<-s.takeoverLock

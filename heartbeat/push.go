@@ -15,21 +15,21 @@ func (s *Session) Wake() <-chan struct{} {
 	return s.stream.wake
 }
 
-// Repeat responds to the last request again, without a lease or instructions. The response only
-// brings a new header. It returns nil if the node may not expect a second response.
+// Repeat returns an extra response to the last heartbeat, without a lease or instructions, to carry
+// an updated header. It returns nil if the node may not support extra responses.
 func (s *Session) Repeat() *metasrvpb.HeartbeatResponse {
 	if s.stream == nil || s.stream.legacy || s.last.sequence == 0 {
 		return nil
 	}
 	resp := s.newResponse(s.last)
-	resp.FullReportWanted = false // the first response has decided that
+	resp.FullReportWanted = false // the first response has requested it if needed
 	return resp
 }
 
-// Push responds to the last request again if the state has changed since. So the node learns of new
-// instructions, and gets a lease for more regions, before its next heartbeat. The new lease ends no
-// later than the first one, because it counts from the same request. Push returns nil if there is
-// nothing new. It returns the same errors as HandleBeat.
+// Push returns an extra response to the last heartbeat if the replicated state has changed, or nil
+// otherwise. This delivers new instructions and region leases before the next heartbeat. The lease
+// is not extended, because it is measured from the same request. Push returns the same errors as
+// HandleBeat.
 func (s *Session) Push(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {
 	if s.inGroup() {
 		return s.pushGroup(ctx)
@@ -38,7 +38,7 @@ func (s *Session) Push(ctx context.Context) (*metasrvpb.HeartbeatResponse, error
 		return nil, nil
 	}
 	if s.last.digestOnly && s.stream.hasDirtyTables() {
-		// The comparison needs the list of replicas, so ask for it.
+		// Request a full report, because dirty tables can't be compared by digest alone.
 		return s.newResponse(s.last), nil
 	}
 	if !s.last.digestMatches {

@@ -8,14 +8,14 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Limits for the registrations of nodes. A cluster of 1,000 datanodes and 1,000 frontends has 2,000
-// nodes with a few hundred bytes each. Processes that choose a new id at each start leave
-// registrations behind until these are forgotten.
+// Limits on the number and total size of node registrations. A record typically takes a few hundred
+// bytes. The limits guard against processes that pick a new id at each start, and leave stale
+// registrations behind.
 const (
 	MaxNodes     = 20_000
 	MaxNodeBytes = 64 << 20
-	// freeGrowthBytes is how much an existing record may always grow, so that a registered node can
-	// come back.
+	// freeGrowthBytes is how much an existing node record may grow without a quota check, so that a
+	// known node can always re-register.
 	freeGrowthBytes = 1 << 10
 	// recountInterval is how long the count of the records is cached.
 	recountInterval = time.Second
@@ -29,7 +29,8 @@ type registrationQuota struct {
 	nodes, bytes int
 }
 
-// count counts the records again if the last count is too old. r.mu is held.
+// count refreshes the number and total size of node records, at most once per recountInterval. r.mu
+// is held.
 func (r *registrationQuota) count(v state.View, now time.Time) {
 	if !r.counted.IsZero() && now.Sub(r.counted) < recountInterval {
 		return

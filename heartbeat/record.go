@@ -61,7 +61,7 @@ func Nodes(v state.View) ([]*storagepb.NodeRecord, error) {
 	return records, nil
 }
 
-// EachNode is like Nodes, but it decodes one record at a time. It ends after an error.
+// EachNode is like Nodes, but decodes one record at a time. The iteration stops after an error.
 func EachNode(v state.View) iter.Seq2[*storagepb.NodeRecord, error] {
 	return func(yield func(*storagepb.NodeRecord, error) bool) {
 		for key, value := range v.Ascend(NodePrefix, nodeEnd) {
@@ -72,8 +72,8 @@ func EachNode(v state.View) iter.Seq2[*storagepb.NodeRecord, error] {
 	}
 }
 
-// Changed returns the records of a node before and after a change of the state, or nil where there
-// is no record. ok is false if the change isn't about a node.
+// Changed decodes the old and new node records in c. A record that doesn't exist is nil. ok is
+// false if c's key is not a node key.
 func Changed(c *state.Change) (before, after *storagepb.NodeRecord, ok bool, err error) {
 	if !strings.HasPrefix(c.Key, NodePrefix) {
 		return nil, nil, false, nil
@@ -89,8 +89,8 @@ func Changed(c *state.Change) (before, after *storagepb.NodeRecord, ok bool, err
 	return before, after, true, err
 }
 
-// Registration returns the facts from a node's registration, and whether the node is registered. It
-// decodes only these facts, because the creation of a table needs them for each replica.
+// Registration returns a summary of the node's record, or false if the node is not registered. It
+// decodes only the needed fields, because table creation calls it for every replica.
 func Registration(v state.View, id metasrv.NodeID) (metasrv.Registration, bool) {
 	value, ok := v.Get(nodeKey(id))
 	if !ok {
@@ -108,8 +108,8 @@ func withWriter(v state.View, id metasrv.NodeID, r metasrv.Registration) metasrv
 	return r
 }
 
-// RegistrationIn returns the facts from an encoded record. GroupWriter isn't set, because it is in
-// the group's record.
+// RegistrationIn extracts a Registration from an encoded NodeRecord. It leaves GroupWriter unset,
+// because the writer is stored in the group's record.
 func RegistrationIn(value []byte) metasrv.Registration {
 	var r metasrv.Registration
 	_ = state.EachField(value, func(number protowire.Number, n uint64, bytes []byte) error {
@@ -131,7 +131,7 @@ func RegistrationIn(value []byte) metasrv.Registration {
 	return r
 }
 
-// RoleOf returns the role of a node. A node that never named its role is a datanode.
+// RoleOf returns the node's role, which defaults to datanode.
 func RoleOf(record *storagepb.NodeRecord) metasrvpb.NodeRole {
 	if role := record.GetInfo().GetRole(); role != metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED {
 		return role

@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// maxGroupName is the longest name of a group, in bytes.
+// maxGroupName is the maximum length of a group name, in bytes.
 const maxGroupName = 128
 
 // completeStorageSince is the command version that introduced
@@ -28,7 +28,7 @@ func Group(v state.View, name string) (*storagepb.GroupRecord, error) {
 	return decodeGroup(groupKey(name), value)
 }
 
-// Groups returns the records of all groups, sorted by name. It ends after an error.
+// Groups iterates over all group records, sorted by name. The iteration stops after an error.
 func Groups(v state.View) iter.Seq2[*storagepb.GroupRecord, error] {
 	return func(yield func(*storagepb.GroupRecord, error) bool) {
 		for key, value := range v.Ascend(GroupPrefix, groupEnd) {
@@ -40,7 +40,7 @@ func Groups(v state.View) iter.Seq2[*storagepb.GroupRecord, error] {
 	}
 }
 
-// AnyGroup reports whether there is a group.
+// AnyGroup reports whether at least one datanode group exists.
 func AnyGroup(v state.View) bool {
 	for range v.Ascend(GroupPrefix, groupEnd) {
 		return true
@@ -58,7 +58,7 @@ func decodeGroup(key string, value []byte) (*storagepb.GroupRecord, error) {
 
 func putGroup(tx state.Tx, g *storagepb.GroupRecord) { tx.Put(groupKey(g.Name), state.Encode(g)) }
 
-// memberOf returns a member of a group, or nil if the node is not in the group.
+// memberOf returns the member record of node in g, or nil if there is none.
 func memberOf(g *storagepb.GroupRecord, node uint64) *storagepb.GroupMemberRecord {
 	if i := slices.IndexFunc(g.GetMembers(), func(m *storagepb.GroupMemberRecord) bool { return m.NodeId == node }); i >= 0 {
 		return g.Members[i]
@@ -66,7 +66,8 @@ func memberOf(g *storagepb.GroupRecord, node uint64) *storagepb.GroupMemberRecor
 	return nil
 }
 
-// validateGroup returns ErrInvalidArgument if the node can't be in the group that it names.
+// validateGroup returns ErrInvalidArgument if info has an invalid group name, or puts a frontend in
+// a group.
 func validateGroup(info *metasrvpb.NodeInfo) error {
 	name := info.GetGroup()
 	switch {
@@ -85,8 +86,8 @@ func validateGroup(info *metasrvpb.NodeInfo) error {
 	return nil
 }
 
-// moveGroups updates the groups after a registration. record is the node's previous record, or nil.
-// unleased is RegisterNode.unleased_group_version.
+// moveGroups updates the node's group membership to match its new record, next. record is the
+// previous record, or nil. unleased is RegisterNode.unleased_group_version.
 func moveGroups(tx state.Tx, record, next *storagepb.NodeRecord, unleased uint64) error {
 	was, now := record.GetInfo().GetGroup(), next.GetInfo().GetGroup()
 	if was != "" && was != now {
@@ -100,10 +101,11 @@ func moveGroups(tx state.Tx, record, next *storagepb.NodeRecord, unleased uint64
 	return joinGroup(tx, now, next, unleased)
 }
 
-// joinGroup adds a node to a group. If the node is already a member, it records the member's
-// storage.
+// joinGroup adds node to the named group, creating the group if necessary. For an existing member,
+// it records a change of storage.
 func joinGroup(tx state.Tx, name string, node *storagepb.NodeRecord, unleased uint64) error {
-	// A restore may have lost the group. Its nodes then have writes, and know higher versions.
+	// After a restore, a seemingly new group may just be missing from the backup. So mark it as
+	// restored, and start above any version that its nodes have seen.
 	g := &storagepb.GroupRecord{Name: name, Version: state.Versions.Floor(tx), Restored: state.RestoredAt(tx) != 0 && canWrite(node)}
 	if value, ok := tx.Get(groupKey(name)); ok {
 		var err error
@@ -126,10 +128,10 @@ func joinGroup(tx state.Tx, name string, node *storagepb.NodeRecord, unleased ui
 	return nil
 }
 
-// replaceMemberStorage records that a member has other storage. The member isn't in sync there
-// (rule 21). It is in sync again when it comes back with its earlier storage, if no write can have
-// been acknowledged since. That holds for the writer itself, and for any member while no writer has
-// a lease. unleased is true if no writer has a lease now.
+// replaceMemberStorage records that m has switched to a different storage, which takes it out of
+// the in-sync set (docs/correctness.md, rule 21). It rejoins the set if it returns to its old
+// storage before any write can have been acknowledged. This applies to the writer itself, and to
+// other members if unleased is true, meaning that no writer holds a lease.
 func replaceMemberStorage(g *storagepb.GroupRecord, m *storagepb.GroupMemberRecord, generation uint64, version uint32, unleased bool) {
 	before, wasInSync := m.StorageGeneration, m.InSync
 	m.StorageGeneration, m.InSync = generation, false
@@ -147,14 +149,14 @@ func replaceMemberStorage(g *storagepb.GroupRecord, m *storagepb.GroupMemberReco
 	}
 }
 
-// awaitsStorage reports whether a member of a group may come back with a storage that has all
+// awaitsStorage reports whether some member of g has a detached data folder that still holds all
 // acknowledged writes.
 func awaitsStorage(g *storagepb.GroupRecord) bool {
 	return slices.ContainsFunc(g.Members, func(m *storagepb.GroupMemberRecord) bool { return m.CompleteStorageGeneration != nil })
 }
 
-// leaveGroup removes a node from a group. After the first election, the record stays even without
-// members, because epochs must not start again.
+// leaveGroup removes node from the named group. An empty group is deleted only if it never had a
+// writer, because epochs must not be reused.
 func leaveGroup(tx state.Tx, name string, node uint64) error {
 	value, ok := tx.Get(groupKey(name))
 	if !ok {
@@ -173,8 +175,8 @@ func leaveGroup(tx state.Tx, name string, node uint64) error {
 		g.WriterStorageGeneration = nil
 	}
 	if g.SuccessorNodeId == node {
-		// Without a successor, the handover must end. The metasrv leader does that by electing the
-		// writer again.
+		// The successor has left, so cancel the handover by making the writer its own successor.
+		// The metasrv leader then re-elects the writer.
 		g.SuccessorNodeId = g.WriterNodeId
 	}
 	g.Version++

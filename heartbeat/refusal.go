@@ -32,10 +32,11 @@ func (l *failureLog) SettledRefusal(node metasrv.NodeID, region metasrv.RegionID
 const (
 	// maxRefusals is the number of failed instructions that are remembered for one node.
 	maxRefusals = 1024
-	// maxRefusalBytes is the length to which the error of a failed instruction is cut.
+	// maxRefusalBytes is the length at which the error message of a failed instruction is
+	// truncated.
 	maxRefusalBytes = 200
-	// minPersistentRefusals is how often a node must fail at an instruction before the failure
-	// counts as lasting. metasrv repeats the instruction with each response.
+	// minPersistentRefusals is the number of failed attempts after which an instruction's failure
+	// counts as persistent. Instructions are retried with every heartbeat.
 	minPersistentRefusals = 2
 )
 
@@ -46,13 +47,13 @@ type refusal struct {
 	region metasrv.RegionID
 	why    string
 	times  int
-	// epoch and conf are the epoch and configuration that the node reported for the replica. If
-	// they change, the node has executed the instruction.
+	// epoch and conf are the replica's reported leader epoch and conf version at the time of the
+	// failure. A later change means that the instruction has succeeded.
 	epoch, conf uint64
 }
 
-// persistentRefusal returns why a node can't execute its instruction for a replica, or "" if the
-// next attempt may succeed. ns.mu is held.
+// persistentRefusal returns the error of an instruction that has failed repeatedly for the given
+// replica, or "". ns.mu is held.
 func (ns *nodeState) persistentRefusal(region metasrv.RegionID, replica metasrv.ReplicaID) string {
 	found := ns.failures.refusals[replica]
 	report := ns.reports.get(region, replica)
@@ -62,7 +63,7 @@ func (ns *nodeState) persistentRefusal(region metasrv.RegionID, replica metasrv.
 	return found.why
 }
 
-// noteReplies records the instructions that failed on a node.
+// noteReplies records the errors in a node's instruction replies.
 func (s *stream) noteReplies(replies []*metasrvpb.InstructionReply) {
 	if len(replies) == 0 {
 		return
@@ -97,7 +98,8 @@ func truncateRefusal(text string) string {
 	return strings.ToValidUTF8(text[:maxRefusalBytes], "") + "…"
 }
 
-// forgetRefusals removes the failures for a table that now agrees with the state. ns.mu is held.
+// forgetRefusals clears the failed instructions of table, once its replicas match the replicated
+// state. ns.mu is held.
 func (ns *nodeState) forgetRefusals(table metasrv.TableID) {
 	for id, r := range ns.failures.refusals {
 		if r.region.Table() == table {

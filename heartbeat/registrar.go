@@ -10,27 +10,28 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// registrar admits the registrations of nodes, and removes nodes that have been silent for long.
+// registrar enforces the registration quota, serializes takeovers of a node id, and
+// garbage-collects long-silent nodes.
 type registrar struct {
 	nodes    *nodeTable
 	records  *recordCache
 	liveness *failureDetector
 
 	quota registrationQuota
-	// takeoverLocks has a channel for each node, used as a lock. The new process that holds it may
-	// replace the node's previous process. See Session.lockTakeover.
+	// takeoverLocks maps each node id to a channel that serves as a lock. A session must hold it to
+	// replace the node's registered process.
 	takeoverLocks sync.Map
 }
 
 const (
-	// ForgetSince is the command version from which registrations can be forgotten.
+	// ForgetSince is the command version that introduced FORGET_NODES.
 	ForgetSince = 3
 	// maxForgotten limits the nodes in one ForgetNodes command.
 	maxForgotten = 1000
 )
 
-// forgetNodes removes registrations. Nothing else refers to them. No route names such a node, and a
-// later node with the same id gets a higher incarnation.
+// forgetNodes deletes the registrations of the silent nodes in cmd. Their ids are safe to reuse: no
+// route references them, and a new registration gets a higher incarnation.
 func forgetNodes(tx state.Tx, cmd *storagepb.ForgetNodes) (*storagepb.ForgetNodesResult, error) {
 	result := &storagepb.ForgetNodesResult{}
 	for _, n := range cmd.Nodes {
@@ -47,8 +48,8 @@ func forgetNodes(tx state.Tx, cmd *storagepb.ForgetNodes) (*storagepb.ForgetNode
 	return result, nil
 }
 
-// isForgettable reports whether a registration may be removed automatically. Only operators remove
-// members of groups and drained nodes.
+// isForgettable reports whether record may be garbage-collected. Group members and drained nodes
+// can only be removed by an operator.
 func isForgettable(record *storagepb.NodeRecord) bool {
 	return record.GetInfo().GetGroup() == "" && record.Drain == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
 }
@@ -79,8 +80,8 @@ func (r *registrar) Bar(nodes []*storagepb.SilentNode, now time.Time, silence ti
 	for _, n := range nodes {
 		id := metasrv.NodeID(n.NodeId)
 		r.nodes.bar(id)
-		// A connecting node checks barred while it holds its mutex. So either the node is refused,
-		// or silenceOf sees its stream.
+		// Recheck after blocking the node. connect checks the block under the node's mutex, so a
+		// concurrent connection is either rejected or seen here.
 		if r.liveness.silenceOf(id, now) < silence {
 			r.nodes.unbar(id)
 			continue

@@ -5,21 +5,21 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Registrations caches decoded registrations. The commands that create tables use it, because each
-// of them asks for many nodes. It is not safe for concurrent use.
+// Registrations caches decoded node registrations, to speed up the many lookups during table
+// creation. It is not safe for concurrent use.
 type Registrations struct {
 	known map[metasrv.NodeID]*cachedRegistration
 }
 
-// cachedRegistration is a cached registration. Stored records are never modified, so a record at
-// the same address has the same content.
+// cachedRegistration pairs an encoded node record with its decoded form. Stored records are
+// immutable, so a pointer comparison validates the entry.
 type cachedRegistration struct {
 	key     string
 	record  []byte
 	decoded metasrv.Registration
 }
 
-// Of returns the same as the function Registration.
+// Of is a cached version of [Registration].
 func (r *Registrations) Of(v state.View, id metasrv.NodeID) (metasrv.Registration, bool) {
 	k := r.known[id]
 	if k == nil {

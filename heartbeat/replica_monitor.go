@@ -15,12 +15,12 @@ type replicaMonitor struct {
 	liveness *failureDetector
 }
 
-// NodeAbsence is a replica that a node lacks.
+// NodeAbsence describes a replica that is missing from its node, and for how long.
 type NodeAbsence struct {
 	Node metasrv.NodeID
 	Absence
-	// Since is the arrival of the first heartbeat without the replica. For is how long the node has
-	// sent such heartbeats. Pauses of this process don't count.
+	// Since is the arrival time of the first heartbeat without the replica. For is how long the
+	// replica has been missing, excluding pauses of this process.
 	Since time.Time
 	For   time.Duration
 }
@@ -65,13 +65,13 @@ func (m *replicaMonitor) HandedOver() []metasrv.RegionID {
 	return found
 }
 
-// restartDiscount divides the time for which earlier processes of a node lacked a replica. This
-// time counts less, because each process needs time to open its replicas. It must count, because a
-// node that restarts again and again would never open them.
+// restartDiscount is the divisor for the time that a replica has been missing across node restarts.
+// The discount gives each restart time to open replicas, while a crash-looping node still times out
+// eventually.
 const restartDiscount = 10
 
-// absentFor returns how long a node has lacked a replica, as of its last heartbeat. Pauses of this
-// process don't count.
+// absentFor returns how long the replica has been missing as of lastBeat, excluding pauses of this
+// process.
 func (m *replicaMonitor) absentFor(a absence, lastBeat time.Time) time.Duration {
 	if a.since.IsZero() {
 		return 0
@@ -79,18 +79,16 @@ func (m *replicaMonitor) absentFor(a absence, lastBeat time.Time) time.Duration 
 	return max(m.pauses.elapsed(a.since, lastBeat), m.pauses.elapsed(a.first, lastBeat)/restartDiscount)
 }
 
-// UnledRegion is a region without a leader, although its leader's node sends heartbeats and has the
-// replica.
+// UnledRegion is a region whose elected leader has not started leading, although its node is live
+// and has the replica.
 type UnledRegion struct {
 	Node    metasrv.NodeID
 	Region  metasrv.RegionID
 	Replica metasrv.ReplicaID
-	// For is how long the node has failed to lead the region. The time starts again whenever the
-	// node begins to lead another region, because a node that is told to lead thousands of regions
-	// needs time.
+	// For is how long the promotion has been pending. It resets whenever the node completes another
+	// promotion, so that a node with a large backlog doesn't time out.
 	For time.Duration
-	// Refusal is the error with which the node failed at the instruction, or "" if it has not
-	// reported one.
+	// Refusal is the error message if the promotion has failed repeatedly, or "".
 	Refusal string
 }
 
@@ -118,8 +116,8 @@ func (m *replicaMonitor) Unled() []UnledRegion {
 	return found
 }
 
-// notePromotions records when a node last began to lead a region that it was told to lead. h.mu is
-// held.
+// notePromotions updates ns.lastPromotion if a replica with a pending promotion has become leader.
+// ns.mu is held.
 func (ns *nodeState) notePromotions(was *difference, replicas reports, standings []Standing, arrived time.Time) {
 	if was == nil {
 		return

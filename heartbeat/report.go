@@ -11,15 +11,15 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// RegionReport is the latest report of a node about one replica. It takes 96 bytes, without the
-// table's name and attrs, because a metasrv leader keeps a million reports.
+// RegionReport is a node's latest report about one replica. It omits the table name and attrs to
+// fit in 96 bytes, because the metasrv leader may hold a million reports.
 type RegionReport struct {
 	Region      metasrv.RegionID
 	Replica     metasrv.ReplicaID
 	LeaderEpoch uint64
 	ConfVersion uint64
-	// LogEpoch and LogSequence are the end of the replica's log, or 0 if the node doesn't report
-	// it.
+	// LogEpoch and LogSequence are the position of the last entry in the replica's log, or 0 if not
+	// reported.
 	LogEpoch, LogSequence uint64
 	// Size is the approximate size in bytes. Rows is the approximate number of rows.
 	Size, Rows uint64
@@ -34,21 +34,22 @@ type RegionReport struct {
 	Peers uint16
 	// Demoted is true if the replica led its region and has been told to stop.
 	Demoted bool
-	// agreed is true if the node's current process has agreed with the state about the replica, in
-	// its current role and epoch, in this term.
+	// agreed is true if this leader's report has matched the replicated state at least once in its
+	// current epoch. It resets when the node restarts or the metasrv leader changes.
 	agreed bool
 	// served has the capacity units since the last call of TakeRegionUnits.
 	served Units
 }
 
-// Stat returns the report in the form of the public protocol.
+// Stat converts r to a RegionStat message.
 func (r RegionReport) Stat() *metasrvpb.RegionStat {
 	stat := &metasrvpb.RegionStat{}
 	r.SetStat(stat)
 	return stat
 }
 
-// SetStat sets the fields of stat that Stat returns. It always sets the same fields.
+// SetStat is like Stat, but fills an existing message. It always overwrites the same fields, so
+// stat can be reused.
 func (r RegionReport) SetStat(stat *metasrvpb.RegionStat) {
 	stat.RegionId = uint64(r.Region)
 	stat.Rcus = uint64(r.RCUs)
@@ -69,7 +70,7 @@ func (r RegionReport) Leads() bool {
 	return r.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER && !r.Demoted
 }
 
-// sum returns the number that the replica adds to the digest of its node.
+// sum returns the replica's hash, which is its contribution to the node's digest.
 func (r RegionReport) sum() uint64 {
 	return digest.Replica{
 		RegionID: uint64(r.Region), ReplicaID: uint64(r.Replica), LeaderEpoch: r.LeaderEpoch, ConfVersion: r.ConfVersion,
@@ -109,14 +110,14 @@ func reportOf(s *metasrvpb.RegionStat) RegionReport {
 // reports has the latest reports of one node, sorted by region and replica.
 type reports []RegionReport
 
-// delta is how a heartbeat has changed the reports of its node.
+// delta accumulates the changes that one heartbeat makes to a node's replica reports.
 type delta struct {
-	// computeWeight is the weight of the node's compute units.
+	// computeWeight converts the node's compute units to read units.
 	computeWeight computeWeight
-	// digest is the change of the digest.
+	// digest is the amount to add to the node's replica digest.
 	digest uint64
-	// tables lists the tables with a replica that was added or removed, or has changed in a fact on
-	// which a lease depends. Some tables may be in the list twice.
+	// tables lists the tables in which a replica was added, was removed, or changed its role, epoch
+	// or conf version. It may contain duplicates.
 	tables []metasrv.TableID
 }
 
@@ -130,7 +131,8 @@ func (d *delta) removed(r RegionReport) {
 	d.touch(r.Region)
 }
 
-// changed records a new report of a known replica, and returns the report to keep.
+// changed records the update of an existing replica's report. It returns the new report, with the
+// served and agreed fields carried over.
 func (d *delta) changed(was, now RegionReport) RegionReport {
 	if !was.agreesWith(now) {
 		d.removed(was)
@@ -149,11 +151,11 @@ func (d *delta) touch(region metasrv.RegionID) {
 	}
 }
 
-// reportsPool is a pool of lists for sorting reports.
+// reportsPool holds scratch slices for sorting full reports.
 var reportsPool = sync.Pool{New: func() any { return new(reports) }}
 
-// replace applies a full list of replicas. It changes the reports in place, because there may be
-// many heartbeats a second with a thousand replicas each.
+// replace overwrites r with the full report stats. It reuses r's memory, because many heartbeats
+// with a thousand replicas each may arrive per second.
 func (r reports) replace(stats []*metasrvpb.RegionStat, w computeWeight) (reports, delta) {
 	list := reportsPool.Get().(*reports)
 	defer reportsPool.Put(list)
@@ -186,7 +188,8 @@ func (r reports) replace(stats []*metasrvpb.RegionStat, w computeWeight) (report
 	return append(r[:0], next...), d
 }
 
-// update applies the replicas that have changed or are gone.
+// update applies an incremental report: stats holds new and changed replicas, and removed holds
+// deleted ones.
 func (r reports) update(stats []*metasrvpb.RegionStat, removed []*metasrvpb.ReplicaRef, w computeWeight) (reports, delta) {
 	d := delta{computeWeight: w}
 	known := len(r)
@@ -210,7 +213,7 @@ func (r reports) update(stats []*metasrvpb.RegionStat, removed []*metasrvpb.Repl
 	return r, d
 }
 
-// mergeNew sorts the new reports, which start at index known, into the others.
+// mergeNew merges the appended reports r[known:] into the sorted prefix, and adds them to d.
 func (r reports) mergeNew(known int, d *delta) reports {
 	fresh := r[known:].sorted()
 	for _, report := range fresh {
@@ -219,7 +222,7 @@ func (r reports) mergeNew(known int, d *delta) reports {
 	return r[:known+len(fresh)].sorted()
 }
 
-// sorted sorts the reports. If several name the same replica, it keeps the first.
+// sorted sorts r in place and removes duplicates, keeping the first report of each replica.
 func (r reports) sorted() reports {
 	if !slices.IsSortedFunc(r, RegionReport.compare) {
 		slices.SortStableFunc(r, RegionReport.compare)
@@ -245,8 +248,8 @@ func (r reports) region(id metasrv.RegionID) reports {
 	return r[from:to]
 }
 
-// find returns the index of the report of a replica, or -1. Nodes of the GreptimeDB protocol don't
-// know replica ids, so their report of the region counts for the replica.
+// find returns the index of the given replica's report, or -1. It falls back to replica id 0,
+// because GreptimeDB-protocol nodes don't report replica ids.
 func (r reports) find(region metasrv.RegionID, replica metasrv.ReplicaID) int {
 	for _, id := range []metasrv.ReplicaID{replica, 0} {
 		if i, ok := r.search(region, id); ok {
@@ -264,8 +267,8 @@ func (r reports) get(region metasrv.RegionID, replica metasrv.ReplicaID) RegionR
 	return RegionReport{}
 }
 
-// PeerHash returns a replica's part of RegionReport.Peers, which is never 0. A list of the replicas
-// would take more memory than the rest of a report.
+// PeerHash returns the non-zero 16-bit hash of a replica id. RegionReport.Peers stores the sum of
+// these hashes, because a list of ids would take too much memory.
 func PeerHash(replica metasrv.ReplicaID) uint16 {
 	const golden = 0x9e3779b97f4a7c15
 	h := uint64(replica) * golden

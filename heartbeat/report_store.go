@@ -20,7 +20,8 @@ func (rs *reportStore) Region(node metasrv.NodeID, region metasrv.RegionID, repl
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	// Lists ask for the replicas of a node in order, so try the next report first.
+	// Try the report after the previous hit first, because list RPCs look up a node's replicas in
+	// order.
 	if next := ns.reportCursor + 1; next < len(ns.reports) && ns.reports[next].Region == region && ns.reports[next].Replica == replica {
 		ns.reportCursor = next
 		return ns.reports[next], true

@@ -36,28 +36,27 @@ func (s *Session) respond(ctx context.Context, b beat, req *metasrvpb.HeartbeatR
 	return resp, nil
 }
 
-// reconcile compares the node's report with the state, grants a lease, and confirms which replicas
-// the node has dropped. If the decision must wait for a later heartbeat, ok is false.
+// reconcile compares the node's report with the replicated state, grants a lease, and confirms
+// finished drops. ok is false if the decision is deferred to a later heartbeat.
 //
-// The barrier begins after the report has arrived. LEASES.md explains what that means for leases.
-// Dropping replicas (rule 25) is safe for these reasons:
+// The read barrier begins after the report has arrived. LEASES.md explains why this makes leases
+// safe. Dropping replicas (docs/correctness.md, rule 25) is safe for these reasons:
 //
-//   - A node gets a replica only after the command that placed it there was committed. The
-//     barrier's state has all these commands. So a replica that is unknown there was removed.
-//   - The report may be older than the state. While a table is CREATING, metasrv neither drops nor
-//     confirms its replicas. If the table was given up since, an old report may confirm a replica
-//     that is just being created. The table's records are then removed. The next report shows a
-//     replica without a record, and the node is told to drop it. The same happens if a frontend
-//     creates a replica late.
-//   - An old report may show a replica that is already gone, so the node is told twice to drop it.
-//     That does no harm, because the instruction names the replica id, which is never used again.
-//   - Instructions are repeated without another barrier, until the report or the table's record
-//     changes. A dropped replica stays dropped. Other instructions name an epoch and a
-//     configuration, and the node refuses them if its own are newer.
-//   - A confirmation names this term and the incarnation that sent the report. So a metasrv leader
-//     that has lost its leadership can't confirm anything.
+//   - A node creates a replica only after its assignment is committed, and the barrier's view has
+//     all committed assignments. So a reported replica that the view lacks was removed.
+//   - Replicas of a CREATING table are neither dropped nor confirmed. After an abort, a stale
+//     report may confirm the drop of a replica that is still being created. The next report then
+//     shows a replica without a record, and the node is told to drop it. The same happens if a
+//     frontend creates a replica late.
+//   - A stale report may cause a second DropRegion for the same replica. This is harmless, because
+//     replica ids are never reused.
+//   - Instructions are resent without a new barrier, until the report or the table's record
+//     changes. Drops are permanent, so they never become wrong. Other instructions carry an epoch
+//     and a conf version, and the node rejects outdated ones.
+//   - A confirmation carries the raft term and the node's incarnation, so a deposed metasrv leader
+//     can't confirm anything.
 func (s *Session) reconcile(ctx context.Context, b beat) (d decision, ok bool, err error) {
-	// A node that waits longer than a heartbeat interval for its response would suspect that its
+	// Give up after one heartbeat interval, because the node would otherwise suspect that its
 	// stream is broken.
 	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errDecisionTimeout)
 	defer cancel()
@@ -72,14 +71,14 @@ func (s *Session) reconcile(ctx context.Context, b beat) (d decision, ok bool, e
 	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), errDecisionTimeout), endsStream(err):
 		return decision{}, false, err
 	}
-	// The next heartbeat leads to the same decision.
+	// Only log the error, because the next heartbeat repeats the comparison.
 	s.log.Warn("replicas will be compared again at the next heartbeat", "error", err, "granted", d.granted)
 	return d, ok, nil
 }
 
 var errDecisionTimeout = errors.New("no decision before the next heartbeat is due")
 
-// endsStream reports whether the stream must end after an error.
+// endsStream reports whether err is fatal to the heartbeat stream.
 func endsStream(err error) bool {
 	for _, final := range []error{metasrv.ErrNotLeader, metasrv.ErrStaleTerm, metasrv.ErrStaleIncarnation, metasrv.ErrStreamReplaced} {
 		if errors.Is(err, final) {
@@ -115,7 +114,7 @@ func (s *Session) decide(ctx context.Context, b beat) (decision, error) {
 	}
 }
 
-// confirmDropped proposes to record that replicas are gone.
+// confirmDropped proposes a CONFIRM_DROPPED command for the replicas that the node has deleted.
 func (s *Session) confirmDropped(ctx context.Context, gone []*storagepb.DroppedReplica) error {
 	if len(gone) == 0 {
 		return nil
@@ -156,7 +155,8 @@ func (s *Session) addDecision(resp *metasrvpb.HeartbeatResponse, d decision) {
 	resp.Ungranted = d.ungranted
 }
 
-// isCompared reports whether the node's reports are compared with the state.
+// isCompared reports whether the node's replicas are reconciled with the replicated state. This
+// holds for connected datanodes, except GreptimeDB-protocol nodes.
 func (s *Session) isCompared() bool {
 	return s.stream != nil && !s.stream.legacy && RoleOf(s.record) == metasrvpb.NodeRole_NODE_ROLE_DATANODE
 }
@@ -173,20 +173,20 @@ func (s *Session) leaseKind() leaseKind {
 	return noLease
 }
 
-// keepsLeases reports whether a node has leases for single regions. The nodes of a group don't: the
-// group's writer gets one lease for the whole node.
+// keepsLeases reports whether the node uses per-region leases. Group members don't, because a
+// group's writer holds one lease for the whole node.
 func keepsLeases(record *storagepb.NodeRecord) bool {
 	return usesLeases(record) && record.GetInfo().GetGroup() == ""
 }
 
-// canWrite reports whether a node can be the writer of its group.
+// canWrite reports whether the node is eligible to be its group's writer.
 func canWrite(record *storagepb.NodeRecord) bool {
 	return usesLeases(record) && record.GetInfo().GetGroup() != "" && !record.GetLegacy()
 }
 
-// usesLeases reports whether a node writes only under leases. Such a node must name its storage.
-// Only one process at a time can use a storage, so a new process needn't wait for the leases of the
-// previous one.
+// usesLeases reports whether the node honors leases and reports a storage UUID. The UUID lets a
+// restarted process skip waiting for its old leases, because only one process at a time can use a
+// storage.
 func usesLeases(record *storagepb.NodeRecord) bool {
 	return record.GetInfo().GetKeepsLeases() && record.GetInfo().GetStorageUuid() != ""
 }

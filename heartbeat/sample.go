@@ -16,7 +16,7 @@ type RegionRates struct {
 	Reported bool
 }
 
-// sample is what a replica had served when its region was last sampled.
+// sample is a replica's capacity unit count as of the last SampleRegions call.
 type sample struct {
 	region  metasrv.RegionID
 	replica metasrv.ReplicaID
@@ -25,7 +25,7 @@ type sample struct {
 
 func (s sample) is(r *RegionReport) bool { return s.region == r.Region && s.replica == r.Replica }
 
-// minus returns the units that were counted after an earlier count. The counts may have wrapped.
+// minus returns u - before, with uint32 wraparound.
 func (u Units) minus(before Units) Units { return Units{u.RCUs - before.RCUs, u.WCUs - before.WCUs} }
 
 // SampleRegions implements [Tracker.SampleRegions].
@@ -38,8 +38,9 @@ func (m *loadMeter) SampleRegions(regions []metasrv.RegionID) []RegionRates {
 	return rates
 }
 
-// sample adds what the node's replicas have served since the last call. The time is counted from
-// report to report, because each report has the units since the previous one.
+// sample adds this node's load for each of regions to the same index in rates, covering the time
+// since the last call. That time is measured between report arrivals, because the counters advance
+// only with reports.
 func (ns *nodeState) sample(regions []metasrv.RegionID, rates []RegionRates) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -70,17 +71,18 @@ func (ns *nodeState) sample(regions []metasrv.RegionID, rates []RegionRates) {
 	}
 }
 
-// add adds what a replica has served in a time.
+// add merges one replica's units, served over the given duration, into r. It sums reads, and takes
+// the maximum of writes.
 func (r *RegionRates) add(u Units, in time.Duration) {
 	if max(u.RCUs, u.WCUs) > math.MaxInt32 {
-		return // the replica has come back, and counts from 0 again
+		return // negative difference: the replica's counters were reset
 	}
 	r.Reported = true
 	r.RCUs += perSecond(uint64(u.RCUs), in)
 	r.WCUs = max(r.WCUs, perSecond(uint64(u.WCUs), in))
 }
 
-// seekSample returns the samples that sort at or after a replica.
+// seekSample returns the suffix of samples that starts at or after the given region and replica.
 func seekSample(samples []sample, region metasrv.RegionID, replica metasrv.ReplicaID) []sample {
 	for i, s := range samples {
 		if cmp.Or(cmp.Compare(s.region, region), cmp.Compare(s.replica, replica)) >= 0 {

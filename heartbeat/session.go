@@ -15,19 +15,20 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// SessionConfig has what the sessions of one term share.
+// SessionConfig holds the dependencies of a Session.
 type SessionConfig struct {
 	Tracker  *Tracker
 	Proposer state.Proposer
 	Viewer   state.Viewer
 	Barrier  state.Barrier
-	// Dispatcher is the dispatcher of the Tracker.
+	// Dispatcher must have been created for the same Tracker.
 	Dispatcher *Dispatcher
 	Logger     *slog.Logger
-	// Turns limits the concurrent work on heartbeats. All sessions of the member share it.
+	// Turns is the semaphore that limits concurrent heartbeat processing. All sessions of the
+	// member share it.
 	Turns *Slots
-	// Newer reports whether a newer request of the stream has arrived. If it is nil, there never is
-	// one.
+	// Newer reports whether a newer heartbeat is already queued on the stream. A nil function
+	// counts as false.
 	Newer func() bool
 }
 
@@ -36,34 +37,35 @@ type Session struct {
 	cfg SessionConfig
 	log *slog.Logger
 
-	// These fields have the node's latest information about itself. reportedInfo is nil if the node
-	// speaks only the GreptimeDB protocol. info is the part of reportedInfo that is recorded.
+	// peer and reportedInfo are the node's latest address and NodeInfo. reportedInfo is nil for
+	// GreptimeDB-protocol nodes. info is the subset of reportedInfo that the cluster version can
+	// store.
 	peer         *metasrvpb.Peer
 	reportedInfo *metasrvpb.NodeInfo
 	info         *metasrvpb.NodeInfo
 
-	// record and value are the node's record after its registration by this stream, decoded and
-	// encoded. They are nil before.
+	// record is the node record that this stream registered, and value is its encoding. Both are
+	// nil until registration.
 	record *storagepb.NodeRecord
 	value  []byte
 	stream *stream
-	// addr is the address that the stream has in Tracker.addresses, or "".
+	// addr is the address that this session has claimed in Tracker.addresses, or "".
 	addr string
 	// lostIncarnation is the incarnation that the process had before its registration was forgotten
 	// or lost in a restore, or 0.
 	lostIncarnation uint64
-	// takeoverLock is held while this session may replace the process of its node. See
+	// takeoverLock is the node's takeover lock while this session holds it, and nil otherwise. See
 	// lockTakeover.
 	takeoverLock chan struct{}
 
 	// last is the latest heartbeat. respondedAt is the time at which the latest response was ready.
 	last        beat
 	respondedAt time.Time
-	// warnedEpoch is 1 + the epoch of the node's group for which warnOfUnelectedWriter has logged a
-	// warning, or 0.
+	// warnedEpoch limits warnOfUnelectedWriter to one warning per group epoch. It is the last such
+	// epoch plus 1, or 0.
 	warnedEpoch uint64
-	// failures is the number of failed instructions since logReplies has logged a line, at the time
-	// failuresLogged.
+	// failures counts the failed instructions since the last warning about them, which was logged
+	// at failuresLogged.
 	failures       int
 	failuresLogged time.Time
 }
@@ -78,7 +80,7 @@ func NewSession(cfg SessionConfig) *Session {
 // counts as arrived when HandleBeat is called. The session keeps the request, so the caller must
 // not use it afterwards.
 //
-// The stream must end after any error:
+// The caller must close the stream after any error:
 //
 //   - ErrInvalidArgument: the heartbeat names no node, or another node than before, or the address
 //     of another running datanode.
@@ -117,7 +119,7 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	return s.respond(ctx, b, req)
 }
 
-// observe passes a heartbeat to the tracker, while it holds a slot.
+// observe acquires a worker slot and records req in the tracker.
 func (s *Session) observe(ctx context.Context, arrived time.Time, req *metasrvpb.HeartbeatRequest) (beat, error) {
 	if err := s.cfg.Turns.Acquire(ctx); err != nil {
 		return beat{}, err
@@ -126,13 +128,11 @@ func (s *Session) observe(ctx context.Context, arrived time.Time, req *metasrvpb
 	return s.cfg.Tracker.reports.observe(arrived, s.stream, s.leaseKind(), req)
 }
 
-// superseded reports whether a request may stay without a response, because a newer request has
-// arrived. The response to the newer one serves both, and its lease lasts longer. So after a pause
-// of the process, the backlog isn't compared one by one.
+// superseded reports whether the response to req can be skipped, because a newer heartbeat is
+// already queued. The newer response covers both, so a backlog drains quickly after a pause.
 //
-// An interval after the last response, the next request is served. Otherwise a slow member would
-// never respond. Requests for changes of in-sync sets, and requests of group members, always get a
-// response.
+// At least one heartbeat per interval is answered, so that a slow member still responds. Heartbeats
+// with in-sync changes, and heartbeats of group members, are always answered.
 func (s *Session) superseded(arrived time.Time, req *metasrvpb.HeartbeatRequest) bool {
 	return s.cfg.Newer != nil && req.GetSequence() > 0 && len(req.GetInSyncChanges()) == 0 && !s.inGroup() &&
 		arrived.Sub(s.respondedAt) < s.cfg.Tracker.cfg.initial.Interval && s.cfg.Newer()
@@ -159,8 +159,8 @@ func (s *Session) Close() {
 	}
 }
 
-// register makes sure that the node's record has the information in the heartbeat, and that this
-// stream is the node's current one. It proposes a command only if the record differs.
+// register updates the node's record from req, and makes this stream the node's current stream. It
+// proposes a command only if the record changes.
 func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvpb.HeartbeatRequest) error {
 	cmd, err := s.registration(arrived, req)
 	if err != nil {
@@ -211,13 +211,13 @@ func (s *Session) registration(arrived time.Time, req *metasrvpb.HeartbeatReques
 	case s.stream.legacy:
 		cmd.Incarnation = 0
 	case cmd.Incarnation == 0, cmd.Incarnation == s.lostIncarnation:
-		// The request was sent before the response to the first heartbeat arrived.
+		// The node sent this request before it learned its incarnation, so fill it in.
 		cmd.Incarnation = s.record.Incarnation
 	}
 	return cmd, nil
 }
 
-// sameAsRecorded reports whether a command would leave the session's record unchanged.
+// sameAsRecorded reports whether cmd would leave s.record unchanged.
 func (s *Session) sameAsRecorded(cmd *storagepb.RegisterNode) bool {
 	if cmd.Peer.GetAddr() != s.peer.GetAddr() || cmd.Legacy != s.record.Legacy {
 		return false
@@ -225,9 +225,9 @@ func (s *Session) sameAsRecorded(cmd *storagepb.RegisterNode) bool {
 	return cmd.Legacy || cmd.Incarnation == s.record.Incarnation && (cmd.Info == s.info || proto.Equal(cmd.Info, s.info))
 }
 
-// propose registers the node as the command says, and returns the new record. value is the node's
-// record in the local state, which may be old. An old record does no harm, because incarnations
-// only rise: what is outdated there is outdated forever.
+// propose validates and commits the registration cmd, and returns the node's new record. value is
+// the encoded record from the local state. It may safely be stale, because incarnations only
+// increase, so a superseded one stays superseded.
 func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, cmd *storagepb.RegisterNode) (*storagepb.NodeRecord, error) {
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	var record *storagepb.NodeRecord
@@ -236,8 +236,8 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 			return nil, err
 		}
 		if s.stream == nil && cmd.GetInfo().GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND {
-			// The frontend was silent until it was forgotten. It may register again, because it
-			// serves no regions.
+			// Register a frontend whose record was garbage-collected as a new process. This is
+			// safe, because it serves no regions.
 			s.lostIncarnation, cmd.Incarnation = cmd.Incarnation, 0
 		}
 	} else {
@@ -245,8 +245,8 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 		if record, err = decodeNode(nodeKey(id), value); err != nil {
 			return nil, err
 		}
-		// Another process has taken the id. This one must not become a new process while its stream
-		// is open.
+		// Fail if another process has taken over the node id, because an open stream must not take
+		// it back.
 		if s.stream != nil && record.Incarnation > s.record.Incarnation {
 			return nil, errStale(id, s.stream.incarnation, metasrv.Incarnation(record.Incarnation))
 		}
@@ -271,7 +271,8 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 		}
 	}
 	storageChanged := fresh && hasOtherStorage(record, cmd)
-	// A session that is already connected doesn't wait in awaitTakeover, so it is refused here.
+	// Reject a storage change on an open stream here, because such a session skips awaitTakeover
+	// below.
 	if storageChanged && s.stream != nil && s.cfg.Tracker.liveness.isConnectedAndLive(id, arrived) {
 		return nil, errTaken(record, storageChanged)
 	}
@@ -280,7 +281,7 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 			if err := s.lockTakeover(ctx, id); err != nil {
 				return nil, err
 			}
-			value, _ = s.cfg.Viewer.View().Get(nodeKey(id)) // another new process may have been faster
+			value, _ = s.cfg.Viewer.View().Get(nodeKey(id)) // reread: another process may have registered meanwhile
 			return s.propose(ctx, arrived, value, cmd)
 		}
 		if err := s.awaitTakeover(ctx, arrived, record, storageChanged); err != nil {
@@ -293,7 +294,7 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 	return s.commit(ctx, record, cmd, storageChanged)
 }
 
-// commit executes a registration, and returns the new record. record is the current one, or nil.
+// commit proposes cmd, and returns the node's new record. record is the current record, or nil.
 func (s *Session) commit(ctx context.Context, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, storageChanged bool) (_ *storagepb.NodeRecord, err error) {
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	if storageChanged {
@@ -302,8 +303,9 @@ func (s *Session) commit(ctx context.Context, record *storagepb.NodeRecord, cmd 
 	}
 	proposal := state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, Payload: cmd}
 	if record != nil {
-		// With a planned term, the command is applied even while client writes are refused.
-		// Failover continues then, so a node that could not register again would lose its regions.
+		// Set PlannedTerm, so that the command is accepted even while client writes are refused.
+		// Failover keeps running in that mode, so a node unable to re-register would lose its
+		// regions.
 		proposal.PlannedTerm = s.cfg.Tracker.term
 	}
 	out, err := s.cfg.Proposer.Propose(ctx, proposal)
@@ -320,8 +322,9 @@ func (s *Session) commit(ctx context.Context, record *storagepb.NodeRecord, cmd 
 	return result.GetNode(), nil
 }
 
-// lostInRestore reports whether a process got its incarnation after the backup of a restored state.
-// It then registers like a new process. If it repeats that, its nonce is already recorded.
+// lostInRestore reports whether cmd's incarnation was issued after the backup from which the
+// cluster was restored. Such a process must register as a new one. A retry of that registration is
+// recognized by its nonce.
 func lostInRestore(v state.View, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) bool {
 	if cmd.Incarnation == 0 || cmd.Incarnation == record.GetIncarnation() || state.RestoredAt(v) == 0 {
 		return false
@@ -330,14 +333,14 @@ func lostInRestore(v state.View, record *storagepb.NodeRecord, cmd *storagepb.Re
 	return cmd.Incarnation > record.GetIncarnation() || nonce != 0 && nonce == record.GetInfo().GetRegistrationNonce()
 }
 
-// hasOtherStorage reports whether a process has other storage than its node had last. A process
-// that doesn't name its storage counts as having other storage.
+// hasOtherStorage reports whether cmd's storage UUID differs from the node's last known UUID. A
+// missing UUID in cmd counts as different.
 func hasOtherStorage(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) bool {
 	known := storageOf(record)
 	return known != "" && known != cmd.GetInfo().GetStorageUuid()
 }
 
-// warnOfOtherStorage logs that a node came back without the replicas that it had last.
+// warnOfOtherStorage logs that the node has registered with a different data folder.
 func (s *Session) warnOfOtherStorage(id metasrv.NodeID, before, now *storagepb.NodeRecord) {
 	message := "node registered with other storage, so its earlier replicas are missing"
 	if slices.Contains(EarlierStorages(before), now.GetInfo().GetStorageUuid()) {
@@ -367,8 +370,8 @@ func (s *Session) connect(id metasrv.NodeID, record *storagepb.NodeRecord) error
 	return nil
 }
 
-// failureLogPeriod is the minimum time between two log lines about failed instructions. The node
-// repeats a failed instruction with each heartbeat, and may have failures of thousands of replicas.
+// failureLogPeriod rate-limits log lines about failed instructions. Thousands of instructions may
+// fail again on every heartbeat.
 const failureLogPeriod = 10 * time.Second
 
 // logReplies logs failed instructions. A line has the number of failures since the previous line,

@@ -5,22 +5,21 @@ import (
 	"runtime"
 )
 
-// Slots is a semaphore that limits the number of goroutines that work on heartbeats at the same
-// time. After a pause of the process, or a change of the metasrv leader, thousands of them are
-// ready to run. Raft's own goroutines would then run so late that the member loses its leadership.
-// Goroutines get slots in FIFO order.
+// Slots is a FIFO semaphore that limits how many goroutines process heartbeats concurrently. After
+// a process pause or a leader change, thousands become runnable at once. Without a limit they would
+// starve raft's goroutines, and cost the member its leadership.
 //
-// While it holds a slot, a goroutine must not wait for anything except locks that are held only for
-// computing. A nil Slots sets no limit.
+// A goroutine that holds a slot must not block, except on mutexes that guard pure computation. A
+// nil Slots imposes no limit.
 type Slots struct{ taken chan struct{} }
 
-// NewSlots returns Slots for n goroutines, and at least one.
+// NewSlots returns a semaphore with max(1, n) slots.
 func NewSlots(n int) *Slots { return &Slots{taken: make(chan struct{}, max(1, n))} }
 
 // DefaultSlots returns the number of processors minus one, and at least one.
 func DefaultSlots() int { return max(1, runtime.GOMAXPROCS(0)-1) }
 
-// Acquire waits for a free slot. It returns the cause if ctx ends first.
+// Acquire waits for a free slot. If ctx is done first, it returns context.Cause(ctx).
 func (s *Slots) Acquire(ctx context.Context) error {
 	if s == nil {
 		return nil

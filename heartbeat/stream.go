@@ -4,7 +4,7 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// stream identifies one open stream.
+// stream is the tracker's handle for one open heartbeat stream.
 type stream struct {
 	id          metasrv.NodeID
 	incarnation metasrv.Incarnation
@@ -15,7 +15,7 @@ type stream struct {
 	wake        chan struct{} // signaled when there is something to compare
 }
 
-// disconnect removes a stream that ended.
+// disconnect detaches s from its node, unless a newer stream has replaced it.
 func (s *stream) disconnect() {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
@@ -24,8 +24,8 @@ func (s *stream) disconnect() {
 	}
 }
 
-// checkSequence checks a sequence number, and reports whether it has arrived before. The GreptimeDB
-// protocol has no sequence numbers, which is 0 here.
+// checkSequence reports whether sequence is a duplicate, and counts gaps and duplicates in a. It
+// ignores 0, because the GreptimeDB protocol has no sequence numbers.
 func (s *stream) checkSequence(sequence uint64, a *Anomalies) (repeated bool) {
 	switch {
 	case sequence == 0:
@@ -39,21 +39,21 @@ func (s *stream) checkSequence(sequence uint64, a *Anomalies) (repeated bool) {
 	return false
 }
 
-// mustCompare reports whether any table must be compared.
+// mustCompare reports whether the node has dirty tables or needs a full comparison.
 func (s *stream) mustCompare() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	return s.node.compareAll || len(s.node.dirty) > 0
 }
 
-// hasDirtyTables reports whether single tables are marked to be compared.
+// hasDirtyTables reports whether any individual table of the node is marked dirty.
 func (s *stream) hasDirtyTables() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	return len(s.node.dirty) > 0
 }
 
-// needsReconcile reports whether any table must be compared, or still differs.
+// needsReconcile reports whether the node has a pending comparison or an unresolved difference.
 func (s *stream) needsReconcile() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()

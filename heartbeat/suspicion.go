@@ -2,9 +2,9 @@ package heartbeat
 
 import "time"
 
-// recordArrival records a periodic heartbeat in the node's history. Other heartbeats are left out,
-// because nodes send them whenever they have something to report. An interval in which this process
-// was paused is also left out. ns.mu is held.
+// recordArrival feeds a periodic heartbeat to the node's phi detector. It skips extra heartbeats
+// that follow within half an interval, and intervals in which this process was paused. ns.mu is
+// held.
 func (f *failureDetector) recordArrival(ns *nodeState, now time.Time) {
 	if now.Sub(ns.arrivals.lastPeriodic) < f.cfg.initial.Interval/2 {
 		return
@@ -17,9 +17,8 @@ func (f *failureDetector) recordArrival(ns *nodeState, now time.Time) {
 	ns.arrivals.lastPeriodic = now
 }
 
-// suspects reports whether a node is silent for longer than its history makes likely. Suspicion
-// only affects where new replicas and region leaders go. Whether a node has failed depends on its
-// leases alone. ns.mu is held.
+// suspects reports whether the node's phi value has reached SuspectPhi. Suspicion only affects the
+// placement of new replicas and region leaders, and never triggers failover. ns.mu is held.
 func (f *failureDetector) suspects(ns *nodeState, now time.Time) bool {
 	silence := f.pauses.elapsed(ns.arrivals.lastBeat, now)
 	if f.cfg.initial.SuspectPhi == 0 || silence < f.cfg.initial.Interval+f.cfg.initial.Interval/2 {

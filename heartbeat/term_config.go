@@ -8,7 +8,7 @@ import (
 // termConfig is the configuration during one term. Only the lease lengths can change.
 type termConfig struct {
 
-	// initial is the configuration at started, the beginning of the term.
+	// initial is the configuration at the start of the term.
 	initial Config
 	started time.Time
 	current atomic.Pointer[Config]
@@ -24,14 +24,13 @@ func (c *termConfig) SetLease(lease, longest time.Duration) {
 	c.current.Store(&cfg)
 }
 
-// lease returns the length of a new lease. The caller must read it before its barrier begins. The
-// barrier confirms that there was no later metasrv leader at that time. So every successor knows
-// this length when it takes over.
+// lease returns the duration for new leases. Call it before starting the read barrier. The barrier
+// then proves that this member was still leader, so any later leader knows to wait for this
+// duration.
 func (c *termConfig) lease() time.Duration { return c.current.Load().Lease }
 
-// capLease limits a lease length that was read before the barrier to the current length. If
-// SetLease has made leases shorter since, the lease becomes shorter, too. That is safe, because a
-// successor that waits for the longer lease also waits for the shorter one. ns.mu is held.
+// capLease returns the smaller of lease and the current lease duration, in case SetLease has
+// reduced it during the read barrier. Shortening a lease is always safe. The node's mutex is held.
 func (c *termConfig) capLease(lease time.Duration) time.Duration { return min(lease, c.lease()) }
 
 // PredecessorsEnd implements [Tracker.PredecessorsEnd].

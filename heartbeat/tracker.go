@@ -8,11 +8,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Tracker has the latest reports of all nodes, as the metasrv leader of one term received them. It
-// is empty at the start of each term, and safe for concurrent use. Its methods take the time from
-// the caller, who must use a monotonic clock.
+// Tracker holds the latest reports and the leases of all nodes, on the metasrv leader. Each term
+// starts with an empty Tracker. It is safe for concurrent use. Times passed to its methods must
+// come from a monotonic clock.
 //
-// Tracker is a facade: each method calls the component that implements it.
+// Tracker is a facade: each method delegates to one component.
 type Tracker struct {
 	term uint64
 
@@ -35,8 +35,8 @@ type Tracker struct {
 	copyLimits  copyLimitStore
 }
 
-// NewTracker returns an empty tracker for a term in which this member leads since now. The lengths
-// of leases in cfg must come from a state that has everything committed before the term.
+// NewTracker returns an empty Tracker for a leadership term that began at now. The lease durations
+// in cfg must reflect all commands committed before the term.
 func NewTracker(cfg Config, term uint64, now time.Time) (*Tracker, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -59,39 +59,40 @@ func NewTracker(cfg Config, term uint64, now time.Time) (*Tracker, error) {
 	return t, nil
 }
 
-// CountIn sets the counters, which outlast the tracker's term. It must be called before any other
-// method.
+// CountIn makes the tracker record its metrics in c, so that they accumulate across terms. It must
+// be called before any other method.
 func (t *Tracker) CountIn(c *Counters) { t.reports.counters, t.reconciler.counters = c, c }
 
-// Term returns the term of the tracker.
+// Term returns the raft term for which the tracker was created.
 func (t *Tracker) Term() uint64 { return t.term }
 
 // Config returns the current configuration.
 func (t *Tracker) Config() Config { return t.cfg.Config() }
 
-// SetLease changes the length of new leases. longest is the length of the longest lease that may
-// still run, or 0 if that is lease. After SetLease has returned, every new lease has at most the
-// new length. SetLease doesn't change how long the tracker waits for the leases of earlier metasrv
-// leaders.
+// SetLease sets the duration of new leases. No lease granted after it returns is longer. longest is
+// the duration of the longest lease that may still be valid, or 0 to mean lease. The wait for
+// leases of previous metasrv leaders is not affected.
 func (t *Tracker) SetLease(lease, longest time.Duration) { t.cfg.SetLease(lease, longest) }
 
-// PredecessorsEnd returns the end of the last lease that earlier metasrv leaders may have granted.
+// PredecessorsEnd returns the time by which all leases granted by previous metasrv leaders have
+// expired.
 func (t *Tracker) PredecessorsEnd() time.Time { return t.cfg.PredecessorsEnd() }
 
-// ReportsDue returns the time by which each running node has reported to this metasrv leader, and
-// has stopped writing under earlier leases of the current length.
+// ReportsDue returns the time by which every running node should have reported to this metasrv
+// leader. By then, leases from previous leaders have also expired, unless they were longer than
+// Config.Lease.
 func (t *Tracker) ReportsDue() time.Time { return t.cfg.ReportsDue() }
 
 // Tick signals that this process is not paused. After the first call, it must be called every
 // TickInterval.
 func (t *Tracker) Tick() { t.pauses.Tick() }
 
-// Failed returns the datanodes that have failed at now. Such a node has been silent for longer than
-// a lease, and all its leases have ended, including those of earlier metasrv leaders. next is the
-// earliest time at which another node fails if it stays silent, or the zero time.
+// Failed returns the datanodes that have been silent for longer than a lease, and whose leases have
+// all expired. This includes leases from previous metasrv leaders. next is the earliest time at
+// which another node could fail, or zero.
 //
-// Failed includes only datanodes that have replicas or were heard in this term. It also includes
-// nodes that keep no leases.
+// It considers the datanodes that have replicas or have sent a heartbeat in this term, even if they
+// don't use leases.
 func (t *Tracker) Failed(now time.Time) (failed []metasrv.NodeID, next time.Time) {
 	return t.liveness.Failed(now)
 }
@@ -101,58 +102,55 @@ func (t *Tracker) HasFailed(node metasrv.NodeID, now time.Time) bool {
 	return t.liveness.HasFailed(node, now)
 }
 
-// Silence returns how long a node has been silent, or has sent heartbeats without a report. The
-// status must have been taken at now. If the node wasn't heard, its silence began with the term.
-// Pauses of this process don't count.
+// Silence returns the time since the node's last valid report, or since the start of the term if it
+// has sent no heartbeat. Pauses of this process don't count. s must have been read at now.
 func (t *Tracker) Silence(s NodeStatus, now time.Time) time.Duration {
 	return t.liveness.Silence(s, now)
 }
 
-// Withhold keeps a region of a node out of all new leases until Release is called. It returns when
-// the last lease ends that may cover the region, by this member's monotonic clock. Before that
-// time, no other replica may be elected. Each call needs a Release of its own.
+// Withhold excludes region from the node's future leases, until a matching call of Release. It
+// returns when the region's last lease expires, on this member's monotonic clock. No other replica
+// may be elected before then.
 //
-// To take a leadership away, call Withhold, wait until the returned time, and propose the election.
-// Call Release when the outcome is applied on this member, or when it is certain that there is
-// none.
+// To replace a region leader, call Withhold, wait until the returned time, and propose the
+// election. Call Release once the election is applied on this member, or has definitely failed.
 func (t *Tracker) Withhold(node metasrv.NodeID, region metasrv.RegionID) time.Time {
 	return t.leases.Withhold(node, region)
 }
 
-// WithheldUntil returns the end of the last lease that covers a withheld region. That may be
-// earlier than Withhold said, because the node may have replaced its lease by a shorter one.
+// WithheldUntil returns when the last lease of a withheld region expires. This can be earlier than
+// the time returned by Withhold, if the node has since acknowledged a shorter lease.
 func (t *Tracker) WithheldUntil(node metasrv.NodeID, region metasrv.RegionID) time.Time {
 	return t.leases.WithheldUntil(node, region)
 }
 
-// Release reverses one Withhold. Before it is called, the outcome of the election must be applied
-// on this member. The region is compared with that state before the next lease.
+// Release undoes one Withhold call. The election's result must already be applied on this member,
+// because the next lease is decided from the local state.
 func (t *Tracker) Release(node metasrv.NodeID, region metasrv.RegionID) {
 	t.leases.Release(node, region)
 }
 
-// Withheld returns the number of withheld regions.
+// Withheld returns the number of regions whose leases are blocked by Withhold.
 func (t *Tracker) Withheld() int { return t.leases.Withheld() }
 
-// WithholdWriter keeps a node from getting the lease of a writer until ReleaseWriter is called. It
-// returns the end of the last lease that the node may have. Withhold does the same for a region.
+// WithholdWriter is like Withhold for a group's writer: it blocks the node's lease until
+// ReleaseWriter is called. It returns when the node's last lease expires.
 func (t *Tracker) WithholdWriter(node metasrv.NodeID) time.Time { return t.leases.WithholdWriter(node) }
 
-// ReleaseWriter reverses one WithholdWriter. Before it is called, the outcome of the election must
-// be applied on this member, because leases depend on the member's current state.
+// ReleaseWriter undoes one WithholdWriter call. The election's result must already be applied on
+// this member, because the next lease is decided from the local state.
 func (t *Tracker) ReleaseWriter(node metasrv.NodeID) { t.leases.ReleaseWriter(node) }
 
-// LeaseEnd returns the end of a node's last lease, whichever regions the lease covers, by this
-// member's monotonic clock. It includes leases of earlier metasrv leaders, until the node reports
-// that it has replaced them.
+// LeaseEnd returns when all of the node's leases have expired, on this member's monotonic clock.
+// Leases from previous metasrv leaders count until the node acknowledges a newer lease.
 func (t *Tracker) LeaseEnd(node metasrv.NodeID) time.Time { return t.leases.LeaseEnd(node) }
 
-// OnlyCurrentLeases reports whether no node can hold a longer lease than the leases that are
-// granted now. Then a later metasrv leader needn't wait for a longer lease.
+// OnlyCurrentLeases reports whether all outstanding leases expire within the current lease
+// duration. If so, a future metasrv leader needn't wait for an older, longer duration.
 func (t *Tracker) OnlyCurrentLeases() bool { return t.leases.OnlyCurrentLeases() }
 
-// WaitFor returns the lease for whose end a region of a node waits, and whether there is one. A
-// region waits if its node is silent, or if the region is being taken away from the node.
+// WaitFor returns the lease that must expire before region can get a new leader. It returns false
+// unless the node is silent or the region is withheld, and the lease is still valid.
 func (t *Tracker) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now time.Time) (LeaseWait, bool) {
 	return t.leases.WaitFor(node, region, now)
 }
@@ -163,12 +161,12 @@ func (t *Tracker) MayWait(node metasrv.NodeID, now time.Time) (withheld []metasr
 	return t.leases.MayWait(node, now)
 }
 
-// LongWaits returns the leases for which metasrv waits, at most one for each node, sorted by node.
-// It includes all leases of silent nodes. For regions that are being taken from live nodes, it
-// includes only waits of more than DownAfter.
+// LongWaits returns the unexpired leases that delay a leader change, at most one per node, sorted
+// by node. Silent nodes are always included. Live nodes are included only if a withheld region must
+// wait longer than DownAfter.
 func (t *Tracker) LongWaits(now time.Time) []LeaseWait { return t.leases.LongWaits(now) }
 
-// Region returns the latest report of a node about a replica, and whether there is one.
+// Region returns the node's latest report of the given replica, or false if there is none.
 func (t *Tracker) Region(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) (RegionReport, bool) {
 	return t.reports.Region(node, region, replica)
 }
@@ -179,56 +177,56 @@ func (t *Tracker) AppendRegions(dst []RegionReport, node metasrv.NodeID) []Regio
 	return t.reports.AppendRegions(dst, node)
 }
 
-// Has reports whether the current process of a node has confirmed in this term that it has a
-// replica. The process does so by a report of the replica, or by the expected digest.
+// Has reports whether the node's current process has confirmed the given replica in this term,
+// either by reporting it or by a matching digest.
 func (t *Tracker) Has(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) bool {
 	return t.reports.Has(node, region, replica)
 }
 
-// Anomalies returns the sums over all nodes.
+// Anomalies returns the counts of irregular heartbeats, summed over all nodes.
 func (t *Tracker) Anomalies() Anomalies { return t.reports.Anomalies() }
 
-// Absent returns the replicas that their nodes lack, although the replicas lead or are in sync in
-// the state. A replica on other storage, or one that was set back, is included at once. Any other
-// is included when the node has lacked it for a lease, although it was told to open it. Nodes that
-// have not sent a heartbeat in this term are left out.
+// Absent returns the leaders and in-sync replicas that are missing from their nodes. Lost and
+// rolled-back replicas are included immediately, and others after one lease duration. Nodes that
+// have sent no heartbeat in this term are skipped.
 func (t *Tracker) Absent() []NodeAbsence { return t.replicas.Absent() }
 
-// Unopened is like Absent, but it doesn't wait for a lease if the replica has been missing since
-// the first report of the node's process.
+// Unopened is like Absent, but also includes, without delay, replicas that the node has not opened
+// since its first report.
 func (t *Tracker) Unopened() []NodeAbsence { return t.replicas.Unopened() }
 
-// Unled returns the regions that nodes are told to lead, but don't lead. Failed nodes are left out,
-// because they get no instructions.
+// Unled returns the regions whose elected leaders have not started leading. It skips failed nodes,
+// because they receive no instructions.
 func (t *Tracker) Unled() []UnledRegion { return t.replicas.Unled() }
 
-// HandedOver returns the regions that nodes report as led while they are being handed over.
+// HandedOver returns the regions with a leadership handover in progress, whose old leader replica
+// is still reported by its node.
 func (t *Tracker) HandedOver() []metasrv.RegionID { return t.replicas.HandedOver() }
 
-// TakeNodeUnits returns what each datanode has served since the last call. Datanodes without a
-// report since then are left out. So is the first report of each process, because it may cover time
-// before the last call.
+// TakeNodeUnits returns and resets the capacity units that each datanode has served since the last
+// call. It skips datanodes without a new report. A process's first report is not counted, because
+// it may cover an earlier period.
 func (t *Tracker) TakeNodeUnits() []NodeUnits { return t.load.TakeNodeUnits() }
 
-// TakeRegionUnits appends to dst what each replica of a node has served since the last call for the
-// node, sorted by region. The first report of each replica is left out. If the node has sent no
-// report since the given time, it appends nothing.
+// TakeRegionUnits appends the capacity units served by each of the node's replicas to dst, sorted
+// by region, and resets the counters. A replica's first report is not counted. It appends nothing
+// if the node has not reported after since.
 func (t *Tracker) TakeRegionUnits(dst []RegionUnits, node metasrv.NodeID, since time.Time) []RegionUnits {
 	return t.load.TakeRegionUnits(dst, node, since)
 }
 
-// SampleRegions returns the load of each of the regions since the last call. regions must be
-// sorted. A region has no rates until its second consecutive call. SampleRegions and
-// TakeRegionUnits don't affect each other.
+// SampleRegions returns the load of each of regions since the last call. regions must be sorted. A
+// region has rates only if it was also in the previous call. SampleRegions and TakeRegionUnits
+// don't affect each other.
 //
-// The read rate of a region is the sum over its replicas, and the write rate is their maximum.
+// A region's read rate is the sum over its replicas, and its write rate is their maximum.
 func (t *Tracker) SampleRegions(regions []metasrv.RegionID) []RegionRates {
 	return t.load.SampleRegions(regions)
 }
 
-// NoteFailure records that a node failed at an instruction, and why. Other nodes are preferred
-// for some time, and then the node gets another chance. NoteFailure returns the end of that time,
-// and whether the time began now.
+// NoteFailure records that an instruction failed on node, and starts a backoff period in which the
+// scheduler prefers other nodes. It returns the end of the period, and whether this call started
+// it.
 func (t *Tracker) NoteFailure(node metasrv.NodeID, why string, now time.Time) (until time.Time, began bool) {
 	return t.failures.NoteFailure(node, why, now)
 }
@@ -245,31 +243,30 @@ func (t *Tracker) NoteUnreached(node metasrv.NodeID, now time.Time) {
 	t.failures.NoteUnreached(node, now)
 }
 
-// NoteUnfit records that a replica was elected, but its node could not lead with it.
+// NoteUnfit records that an elected replica failed to start leading. See Unfit.
 func (t *Tracker) NoteUnfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) {
 	t.failures.NoteUnfit(node, replica, now)
 }
 
-// Unfit reports whether a replica failed to lead within the last minute, and has received no rows
-// since. A replica fails to lead if its disk was set back. When another region leader has sent the
-// missing rows, the replica can lead again.
+// Unfit reports whether the replica failed to start leading within the last minute, and has
+// received no rows since. New rows clear the flag, because they can repair a replica whose disk was
+// rolled back.
 func (t *Tracker) Unfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) bool {
 	return t.failures.Unfit(node, replica, now)
 }
 
-// InstructionTimeout returns how long a node may take for an instruction. The base is doubled for
-// each recent failure except the current one, because the node may need more time than others.
+// InstructionTimeout returns how long node may take to execute an instruction. It doubles base for
+// each recent failure except the current one, in case the node is merely slow.
 func (t *Tracker) InstructionTimeout(node metasrv.NodeID, base time.Duration, now time.Time) time.Duration {
 	return t.failures.InstructionTimeout(node, base, now)
 }
 
-// Refusal returns the error with which a node last failed at an instruction for a replica, or "" if
-// there is none.
+// Refusal returns the error message of the node's last failed instruction for replica, or "".
 func (t *Tracker) Refusal(node metasrv.NodeID, replica metasrv.ReplicaID) string {
 	return t.failures.Refusal(node, replica)
 }
 
-// SettledRefusal returns the same as Refusal, but only after the node has failed more than once.
+// SettledRefusal is like Refusal, but returns "" until the instruction has failed at least twice.
 func (t *Tracker) SettledRefusal(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) string {
 	return t.failures.SettledRefusal(node, region, replica)
 }
@@ -280,12 +277,12 @@ func (t *Tracker) Inventory(node metasrv.NodeID, now time.Time) (Inventory, bool
 	return t.inventories.Inventory(node, now)
 }
 
-// Listings returns the nodes that have listed their replicas. It omits nodes that say that their
-// list is incomplete.
+// Listings returns a summary for each node that has sent its replica list. It omits nodes that flag
+// their list as incomplete.
 func (t *Tracker) Listings() map[metasrv.NodeID]Listing { return t.inventories.Listings() }
 
-// Table returns what a process of a node has reported about a table. It returns false if the node
-// has restarted since.
+// Table returns the node's replica reports and description for table. It returns false if process
+// is not the node's current incarnation.
 func (t *Tracker) Table(node metasrv.NodeID, process metasrv.Incarnation, table metasrv.TableID) (TableReport, bool) {
 	return t.inventories.Table(node, process, table)
 }
@@ -297,17 +294,18 @@ func (t *Tracker) AskDescription(node metasrv.NodeID, table metasrv.TableID, def
 	t.inventories.AskDescription(node, table, definition)
 }
 
-// KeepDescriptions drops the descriptions of all tables for which needed returns false.
+// KeepDescriptions keeps the table descriptions for which needed returns true, and discards the
+// rest.
 func (t *Tracker) KeepDescriptions(needed func(metasrv.TableID) bool) {
 	t.inventories.KeepDescriptions(needed)
 }
 
-// Nodes returns the status at now of all nodes that are registered in the view, sorted by id.
+// Nodes returns the status of all nodes registered in v, sorted by id.
 func (t *Tracker) Nodes(v state.View, now time.Time) ([]NodeStatus, error) {
 	return t.status.Nodes(v, now)
 }
 
-// Node returns the status at now of one registered node, or ErrNodeNotFound.
+// Node returns the status of the node with the given id, or ErrNodeNotFound.
 func (t *Tracker) Node(v state.View, id metasrv.NodeID, now time.Time) (NodeStatus, error) {
 	return t.status.Node(v, id, now)
 }
@@ -318,20 +316,21 @@ func (t *Tracker) GroupView(v state.View, g *storagepb.GroupRecord, now time.Tim
 	return t.status.GroupView(v, g, now)
 }
 
-// Unannounced returns the records for which IsUnannounced is true. They must not be modified.
+// Unannounced returns the records of nodes whose addresses may not have been propagated to their
+// regions yet. The records must not be modified.
 func (t *Tracker) Unannounced(v state.View) ([]*storagepb.NodeRecord, error) {
 	return t.addresses.Unannounced(v)
 }
 
-// SharedAddress returns an address that several live datanodes advertise, and two of them. It
-// returns "" if there is none. Such nodes are refused if they register one after the other: see
-// awaitAddress.
+// SharedAddress returns an address that several live datanodes advertise, and two of these nodes.
+// It returns "" if there is none. Registration rejects duplicate addresses, but concurrent
+// registrations can slip through.
 func (t *Tracker) SharedAddress(v state.View, now time.Time) (addr string, nodes []metasrv.NodeID) {
 	return t.addresses.SharedAddress(v, now)
 }
 
-// WrongAddresses returns the datanodes at whose addresses other nodes have responded lately, sorted
-// by id.
+// WrongAddresses returns the datanodes whose addresses were recently reported to reach a different
+// node, sorted by id.
 func (t *Tracker) WrongAddresses(v state.View, now time.Time) (reports []WrongAddress) {
 	return t.addresses.WrongAddresses(v, now)
 }
@@ -339,16 +338,16 @@ func (t *Tracker) WrongAddresses(v state.View, now time.Time) (reports []WrongAd
 // IsCrowded reports whether the registrations have reached half of MaxNodes or MaxNodeBytes.
 func (t *Tracker) IsCrowded(v state.View, now time.Time) bool { return t.registrar.IsCrowded(v, now) }
 
-// Forgettable returns nodes that have been silent in this term for at least the given time. It
-// returns at most as many as one command can forget. leaveOut must return true for nodes that have
-// replicas or will get some.
+// Forgettable returns the nodes to garbage-collect because they have been silent for at least
+// silence in this term. The result fits into one ForgetNodes command. leaveOut must return true for
+// nodes that have replicas or are about to get some.
 func (t *Tracker) Forgettable(v state.View, now time.Time, silence time.Duration, leaveOut func(metasrv.NodeID) bool) ([]*storagepb.SilentNode, error) {
 	return t.registrar.Forgettable(v, now, silence, leaveOut)
 }
 
-// Bar keeps nodes from connecting until Admit is called. It returns the nodes that are still
-// silent, and doesn't bar the others. Otherwise a node could connect while it is being forgotten,
-// get replicas, and then lose its registration.
+// Bar blocks the nodes that are still silent from connecting until Admit is called, and returns
+// them. This keeps a node from reconnecting and getting replicas while its registration is being
+// deleted.
 func (t *Tracker) Bar(nodes []*storagepb.SilentNode, now time.Time, silence time.Duration) []*storagepb.SilentNode {
 	return t.registrar.Bar(nodes, now, silence)
 }
@@ -357,12 +356,12 @@ func (t *Tracker) Bar(nodes []*storagepb.SilentNode, now time.Time, silence time
 // on this member before Admit is called.
 func (t *Tracker) Admit(nodes []*storagepb.SilentNode) { t.registrar.Admit(nodes) }
 
-// Forget removes the tracker's data about nodes whose registrations are gone.
+// Forget discards the in-memory state of the given nodes, except those still registered in v.
 func (t *Tracker) Forget(v state.View, nodes []*storagepb.SilentNode) { t.registrar.Forget(v, nodes) }
 
-// LimitCopies sets how many bytes per second each node may send to fill new replicas. others is the
-// limit of the nodes that are not in byNode. 0 means no limit. The call replaces all earlier
-// limits, and each node gets its limit with the next response. The caller keeps byNode.
+// LimitCopies sets how many bytes per second each node may send to fill new replicas. others
+// applies to nodes not in byNode, and 0 means unlimited. The limits replace all earlier ones, and
+// are sent with the next heartbeat response. byNode is copied.
 func (t *Tracker) LimitCopies(byNode map[metasrv.NodeID]uint64, others uint64) {
 	t.copyLimits.LimitCopies(byNode, others)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Log returns the end of the replica's log.
+// Log returns the position of the last entry in the replica's log.
 func (r RegionReport) Log() succession.Log {
 	return succession.Log{Epoch: r.LogEpoch, Sequence: r.LogSequence}
 }
@@ -18,8 +18,8 @@ func (r RegionReport) progress() succession.Progress {
 	return succession.Progress{Epoch: r.LeaderEpoch, Leads: r.Leads(), Log: r.Log(), HasRows: r.Rows > 0}
 }
 
-// saveWatermarks records the ends of the replicas' logs, to compare the next process of the node
-// with them (rule 21). ns.mu is held.
+// saveWatermarks records each replica's log position, to detect a disk rollback after the node
+// restarts (docs/correctness.md, rule 21). ns.mu is held.
 func (ns *nodeState) saveWatermarks() {
 	for _, r := range ns.reports {
 		if r.Log() == (succession.Log{}) {
@@ -34,9 +34,9 @@ func (ns *nodeState) saveWatermarks() {
 	}
 }
 
-// checkWatermarks finds the in-sync replicas of one table whose logs are shorter than under an
-// earlier process of the node. They are neither promoted nor leased, and failover takes them out of
-// the in-sync set. ns.mu is held.
+// checkWatermarks flags the table's in-sync replicas whose logs are shorter than before the node
+// restarted. They get no promotion or lease, and failover removes them from the in-sync set. ns.mu
+// is held.
 func (ns *nodeState) checkWatermarks(rules Rules, view state.View, table metasrv.TableID, replicas reports, a *Agreement) error {
 	var shorter map[metasrv.ReplicaID]succession.Watermark
 	for _, line := range replicas {
@@ -55,7 +55,7 @@ func (ns *nodeState) checkWatermarks(rules Rules, view state.View, table metasrv
 	if shorter == nil {
 		return nil
 	}
-	// Any other replica gets in sync only when its leader has sent it all writes.
+	// Flag only in-sync replicas. An out-of-sync replica must catch up from its leader anyway.
 	return rules.PlacementsOf(view, table, func(p Placement) {
 		if w, is := shorter[p.Report.Replica]; is && !p.OutOfSync {
 			ns.watermarks[p.Report.Replica] = w
@@ -64,7 +64,8 @@ func (ns *nodeState) checkWatermarks(rules Rules, view state.View, table metasrv
 	})
 }
 
-// setBack keeps a reported replica from leading, and lists it as absent.
+// setBack marks a replica as rolled back: it denies the lease, cancels any promotion, and lists the
+// replica as absent.
 func (a *Agreement) setBack(replicas reports, region metasrv.RegionID, replica metasrv.ReplicaID) {
 	if i, _ := replicas.search(region, replica); replicas[i].Leads() {
 		a.Standings[i] = Refused

@@ -14,19 +14,20 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// metasrv never dials a datanode. So only the nodes can find out that the address of a datanode
-// leads to another node, and they report that in their heartbeats.
+// Limits for wrong-address reports. metasrv never dials datanodes, so it relies on nodes to report
+// when a datanode's address reaches a different node.
 
 const (
-	// A report about a live datanode expires after liveReportTTL. A datanode that is down gets
-	// fewer requests, so downReportTTL is longer.
+	// liveReportTTL and downReportTTL are the lifetimes of a wrong-address report about a live and
+	// a down datanode. The second is longer, because a down node gets fewer requests that would
+	// renew the report.
 	liveReportTTL, downReportTTL = 30 * time.Second, 10 * time.Minute
-	// maxWrongAddresses limits the reports that count in one heartbeat, and maxWrongText the
-	// characters of a refusal.
+	// maxWrongAddresses limits the wrong-address reports accepted per heartbeat. maxWrongText
+	// limits the length of their error messages, in characters.
 	maxWrongAddresses, maxWrongText = 16, 200
 )
 
-// WrongAddress is true if requests for a datanode reach another node.
+// WrongAddress is a report that requests sent to a datanode's address reach a different node.
 type WrongAddress struct {
 	Node metasrv.NodeID
 	Addr string
@@ -39,13 +40,13 @@ type WrongAddress struct {
 	at time.Time
 }
 
-// wrongAddresses has the latest report about each registered datanode.
+// wrongAddresses holds the latest WrongAddress report for each datanode.
 type wrongAddresses struct {
 	mu     sync.Mutex
 	byNode map[metasrv.NodeID]WrongAddress
 }
 
-// noteWrongAddresses records the reports in a heartbeat of the node caller.
+// noteWrongAddresses stores the wrong-address reports from one of caller's heartbeats.
 func (a *addressBook) noteWrongAddresses(v state.View, now time.Time, caller metasrv.NodeID, reports []*metasrvpb.WrongAddress) {
 	w := &a.wrong
 	w.mu.Lock()
@@ -61,9 +62,9 @@ func (a *addressBook) noteWrongAddresses(v state.View, now time.Time, caller met
 	}
 }
 
-// isCurrent reports whether a report is about the current address and stream of its datanode. A
-// report may be two intervals old when it arrives. So it can't be trusted just after the datanode
-// has connected.
+// isCurrent reports whether report applies to the datanode's current address and stream. It rejects
+// reports received within two intervals of the datanode connecting, because they may predate the
+// connection.
 func (a *addressBook) isCurrent(v state.View, report WrongAddress) bool {
 	if record, err := a.records.get(v, report.Node); err != nil || record.GetPeer().GetAddr() != report.Addr {
 		return false
@@ -98,7 +99,8 @@ func (a *addressBook) WrongAddresses(v state.View, now time.Time) (reports []Wro
 	return reports
 }
 
-// printable returns the beginning of a node's text, without control characters.
+// printable truncates text to maxWrongText characters, and replaces unprintable characters with
+// spaces.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {

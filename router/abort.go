@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Abort is a creation that must be aborted.
+// Abort identifies a table creation that must be aborted, and gives the reason.
 type Abort struct {
 	Table  metasrv.TableID
 	Name   metasrv.TableName
@@ -21,21 +21,21 @@ type Abort struct {
 	Reason string
 }
 
-// Command returns the command that aborts the creation. It has the creation token, so it can't
-// abort another creation.
+// Command returns the AbortTable command for a. The creation token in it ensures that no other
+// creation is aborted.
 func (a Abort) Command() *storagepb.AbortTable {
 	return &storagepb.AbortTable{TableId: uint64(a.Table), CreationToken: a.Token, Reason: a.Reason}
 }
 
-// Creations finds the table creations that must be aborted. It caches the deadline and the nodes of
-// each creation, so PlanAborts reads only new ones. Use a Creations for one term only, because it
-// must never see an older state.
+// Creations finds the table creations that must be aborted. It caches each creation's deadline and
+// nodes, so PlanAborts decodes only new creations. Use a new Creations in each term, because the
+// cache assumes that views never go backwards.
 type Creations struct {
 	known      map[metasrv.TableID]pendingTable
 	unfinished Unfinished
 }
 
-// pendingTable has the facts that decide whether to abort a table.
+// pendingTable caches the data needed to decide whether to abort one table creation.
 type pendingTable struct {
 	// ended is true if the table has left the state CREATING. It never returns to that state.
 	ended    bool
@@ -45,14 +45,16 @@ type pendingTable struct {
 	bytes int
 }
 
-// Unfinished is the number of unfinished creations, and their approximate size in the state in
-// bytes.
+// Unfinished holds the number of table creations in progress, and the approximate size of their
+// records in bytes.
 type Unfinished struct{ Tables, Bytes int }
 
-// Unfinished returns the numbers from the last call of PlanAborts.
+// Unfinished returns the number and size of table creations in progress, as of the last PlanAborts
+// call.
 func (c *Creations) Unfinished() Unfinished { return c.unfinished }
 
-// plannedNode is a node on which a creation needs replicas, and the first of its regions there.
+// plannedNode is a node chosen to host replicas of a new table. region is one of its regions, for
+// the abort message.
 type plannedNode struct {
 	incarnation
 	region metasrv.RegionID
@@ -67,9 +69,9 @@ type incarnation struct {
 // to operators.
 type Gone func(metasrv.NodeID, metasrv.Incarnation) (bool, string)
 
-// PlanAborts returns the creations that must be aborted. Either their deadline has passed, or they
-// can't be committed because a planned node is gone. A creation from a backup waits until the
-// datanodes show that it was never committed.
+// PlanAborts returns the table creations to abort, because their deadline has passed or one of
+// their nodes is gone. It skips creations restored from a backup until datanode reports prove that
+// they were never committed.
 func (c *Creations) PlanAborts(v state.View, now state.LeaderTime, gone Gone) ([]Abort, error) {
 	var aborts []Abort
 	var unfinished Unfinished

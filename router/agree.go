@@ -12,12 +12,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Agree compares what a node reports of one table with the state. It returns which replicas may
-// lead, and the instructions that bring the node to the state. It drops the same replicas as
-// ReplicasToDrop does for a full report. address returns the address of a node.
+// Agree compares a node's reported replicas of table with the replicated state. It returns which
+// replicas may lead, and the instructions that fix any differences. Its drop instructions match
+// ReplicasToDrop for a full report. address resolves a node id to its address.
 //
-// Only regions of PUBLIC tables can be led. If the table is CREATING, Agree does not ask the node
-// for missing replicas, because the frontend creates them.
+// Only regions of PUBLIC tables may have leaders. Missing replicas of a CREATING table are ignored,
+// because the frontend creates them.
 func Agree(
 	v state.View, by heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport, address func(metasrv.NodeID) string,
 ) (heartbeat.Agreement, error) {
@@ -28,8 +28,8 @@ func Agree(
 	current := tableState(v, table)
 	public := current == metasrvpb.TableState_TABLE_STATE_PUBLIC
 	var retired []Record
-	// Only these cases decode records. Tables in state CREATING are not decoded, because many are
-	// created at the same time, and each is compared for several nodes.
+	// Decode records only where needed. Skipping CREATING tables matters, because many are created
+	// at once, and each is compared for several nodes.
 	switch {
 	case isRetired(current):
 		record, err := tableIfAny(v, table)
@@ -52,7 +52,7 @@ func Agree(
 	}
 	c.refuseAll()
 	if isUnverified(v, table) {
-		c.Waits = true // any instruction would overwrite the epochs of the replicas
+		c.Waits = true // send no instructions: they would overwrite the reported epochs
 	} else if public {
 		for _, region := range c.record.Route.Regions {
 			if err := c.compareRegion(region); err != nil {
@@ -63,8 +63,8 @@ func Agree(
 	return c.Agreement, nil
 }
 
-// tableIfAny returns a table in any state with its route. It returns an empty Record if the table
-// does not exist.
+// tableIfAny returns the table and its route regardless of the table's lifecycle state, or an empty
+// Record if it doesn't exist.
 func tableIfAny(v state.View, id metasrv.TableID) (Record, error) {
 	table, err := catalog.GetTable(v, id)
 	if isNotFound(err) {
@@ -76,7 +76,7 @@ func tableIfAny(v state.View, id metasrv.TableID) (Record, error) {
 	return withRoute(v, table)
 }
 
-// comparison compares a node's report of one table with the state.
+// comparison holds the inputs and the accumulated result of one Agree call.
 type comparison struct {
 	view     state.View
 	reporter heartbeat.Reporter
@@ -109,8 +109,8 @@ func (c *comparison) dropUnwanted(v state.View, retired []Record) error {
 	return nil
 }
 
-// refuseAll refuses all leaders in the report. Later checks accept the leaders that agree with the
-// state.
+// refuseAll marks every reported leader as Refused. compareLeader later overrides this for
+// legitimate leaders.
 func (c *comparison) refuseAll() {
 	for i, r := range c.report {
 		if r.Leads() {
@@ -121,10 +121,11 @@ func (c *comparison) refuseAll() {
 
 func (c *comparison) instruct(i *metasrvpb.Instruction) { c.Instructions = append(c.Instructions, i) }
 
-// compareRegion compares one region of a PUBLIC table.
+// compareRegion checks the node's replica of region against its report, and adds any needed
+// instructions. The table must be PUBLIC.
 func (c *comparison) compareRegion(region *storagepb.RegionRecord) error {
 	if Waits(region) {
-		return nil // any instruction would overwrite the epoch of the replica
+		return nil // send no instruction: it would overwrite the reported epoch
 	}
 	for _, replica := range region.Replicas {
 		if replica.NodeId != uint64(c.reporter.Node) {
@@ -132,7 +133,7 @@ func (c *comparison) compareRegion(region *storagepb.RegionRecord) error {
 		}
 		if replica.StorageGeneration != c.reporter.StorageGeneration {
 			c.recordAbsent(region, replica, true)
-			continue // a lost replica can only leave the region
+			continue // no instruction can fix a lost replica
 		}
 		at := slices.IndexFunc(c.report, func(r heartbeat.RegionReport) bool {
 			return uint64(r.Region) == region.RegionId && uint64(r.Replica) == replica.ReplicaId
@@ -163,8 +164,8 @@ func (c *comparison) recordAbsent(region *storagepb.RegionRecord, replica *stora
 	}
 }
 
-// openMissing tells the node to open a replica that it does not report. A learner may not exist
-// yet, so it is added instead. This is harmless if the learner exists.
+// openMissing instructs the node to open a replica that it doesn't report. A learner may not exist
+// yet, so it gets AddLearner, which is idempotent.
 func (c *comparison) openMissing(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) error {
 	if !replica.Learner {
 		c.instruct(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_OpenRegion{
@@ -195,8 +196,9 @@ func (c *comparison) demote(region *storagepb.RegionRecord, r heartbeat.RegionRe
 	}})
 }
 
-// compareLeader compares the replica that leads its region. The node can know a newer configuration
-// than the state only if the state has lost writes.
+// compareLeader checks the report of the region's elected leader, and sends PromoteRegion on a
+// mismatch. A reported configuration can be newer than the stored one only if metasrv has lost
+// writes.
 func (c *comparison) compareLeader(region *storagepb.RegionRecord, at int) {
 	r := c.report[at]
 	if r.Leads() && r.LeaderEpoch == region.LeaderEpoch {
@@ -216,7 +218,8 @@ func (c *comparison) compareLeader(region *storagepb.RegionRecord, at int) {
 	}})
 }
 
-// compareFollower compares a replica that does not lead its region.
+// compareFollower sends CatchUpRegion if a follower or learner reports the wrong role, epoch or
+// conf version.
 func (c *comparison) compareFollower(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, r heartbeat.RegionReport) {
 	role := metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER
 	if replica.Learner {
@@ -244,10 +247,9 @@ func (c *comparison) config(region *storagepb.RegionRecord) *metasrvpb.RegionCon
 	return config
 }
 
-// Concerned calls f for each table whose record or route was changed in one revision. nodes has the
-// nodes that have or had replicas of the table, and f must not keep it. current returns a state at
-// or after the changes. It is called only if necessary, because each new view makes later writes
-// copy pages.
+// Concerned calls f for each table whose record or route is in changes, with the nodes that have or
+// had its replicas. f must not retain nodes. current returns a view that includes the changes. It
+// is called lazily, because each view makes later writes copy pages.
 func Concerned(current func() state.View, changes []state.Change, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
 	routed := make(map[metasrv.TableID]struct{})
 	for i := range changes {
@@ -271,7 +273,7 @@ func Concerned(current func() state.View, changes []state.Change, f func(table m
 			return err
 		}
 		if _, done := routed[id]; done || !isTable {
-			continue // most changes of a table come with a change of its route
+			continue // already reported with its route, or not a table record
 		}
 		nodes, err := nodesIn(routeValue(current(), id))
 		if err != nil {
@@ -282,8 +284,8 @@ func Concerned(current func() state.View, changes []state.Change, f func(table m
 	return nil
 }
 
-// Placed calls f for each table in any state, with the nodes that have replicas of it. f must not
-// keep nodes.
+// Placed calls f for every table, including tables being created or dropped, with the nodes that
+// host its replicas. f must not retain nodes.
 func Placed(v state.View, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
 	for key, value := range v.Ascend(RoutePrefix, RouteStop) {
 		id, err := tableOf(key, RoutePrefix)

@@ -10,9 +10,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// matchesState is the fast path of Agree. It reports whether a node that keeps leases reports
-// exactly the replicas that the state has for a PUBLIC table. If so, it returns the lease status of
-// each. It decodes no records, because a new metasrv leader compares all tables within a second.
+// matchesState is the fast path of Agree, for PUBLIC tables on nodes that use leases. If report
+// matches the route exactly, it returns each replica's lease status and true. It avoids decoding
+// records, because a new metasrv leader must compare all tables within a second.
 func matchesState(v state.View, by heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport) ([]heartbeat.Standing, bool) {
 	if !by.KeepsLeases || tableState(v, table) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 		return nil, false
@@ -40,8 +40,8 @@ func matchesState(v state.View, by heartbeat.Reporter, table metasrv.TableID, re
 	return statuses, it.err == nil && matched == len(report)
 }
 
-// findReported returns the index of a replica in a report that is sorted by region id. It tries the
-// index hint first, because most routes have the same order.
+// findReported returns the index of the replica in report, which is sorted by region id. It tries
+// report[hint] first, because routes usually list regions in the same order.
 func findReported(report []heartbeat.RegionReport, hint int, region metasrv.RegionID, replica metasrv.ReplicaID) (int, bool) {
 	if hint < len(report) && report[hint].Replica == replica {
 		return hint, true
@@ -53,7 +53,7 @@ func findReported(report []heartbeat.RegionReport, hint int, region metasrv.Regi
 // matchReplica returns the lease status of a reported replica, and whether the report matches the
 // state.
 func matchReplica(region *storedRegion, replica storedReplica, r *heartbeat.RegionReport) (heartbeat.Standing, bool) {
-	if region.leader == 0 { // the region waits after a restore, so its replicas stay as they are
+	if region.leader == 0 { // leaderless after a restore, so accept any report
 		if r.Leads() {
 			return heartbeat.Refused, true
 		}

@@ -12,11 +12,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Registered returns the current registration of a node, and whether it has one. It reads only the
-// view.
+// Registered looks up a node's registration, and returns false if there is none. It must depend
+// only on v.
 type Registered func(v state.View, id metasrv.NodeID) (metasrv.Registration, bool)
 
-// cached returns a function that looks up each node only once in the view.
+// cached returns a memoized version of r that is bound to v.
 func (r Registered) cached(v state.View) func(metasrv.NodeID) (metasrv.Registration, bool) {
 	type entry struct {
 		id           metasrv.NodeID
@@ -40,17 +40,17 @@ func (r Registered) cached(v state.View) func(metasrv.NodeID) (metasrv.Registrat
 	}
 }
 
-// maxCachedNodes limits the list, because it is searched linearly.
+// maxCachedNodes limits the number of memoized registrations, because they are searched linearly.
 const maxCachedNodes = 64
 
-// applier has what the router's commands need in addition to the state.
+// applier executes the router's commands.
 type applier struct {
 	registered Registered
-	// route is the memory of an earlier route, which the next command reuses.
+	// route is a scratch record that is reused across commands to avoid allocations.
 	route *storagepb.RouteRecord
 }
 
-// maxReusedRegions is the largest number of regions of a route whose memory is reused.
+// maxReusedRegions is the region count above which the scratch route is discarded, not reused.
 const maxReusedRegions = 1024
 
 // scratchRoute returns a reused route that is valid only during the current command. It may have
@@ -92,12 +92,12 @@ func NewApplier(registered Registered) state.Applier {
 	)
 }
 
-// ChangesSince is the command version that introduced changes of regions, and CreateTable.replicas
-// and unclean_failover. A command that needs a newer version than the cluster has is refused before
-// it is written to the log.
+// ChangesSince is the command version that introduced CHANGE_REGIONS, CreateTable.replicas and
+// CreateTable.unclean_failover. Below this cluster version, such commands are rejected before they
+// reach the raft log.
 const ChangesSince = 2
 
-// changesVersion returns the command version that changes of regions need.
+// changesVersion returns the minimum command version that cmd requires.
 func changesVersion(cmd *storagepb.ChangeRegions) uint32 {
 	if slices.ContainsFunc(cmd.GetChanges(), func(c *storagepb.RegionChange) bool { return c.GetAnnounceAddresses() != nil }) {
 		return heartbeat.AddressesSince
@@ -105,7 +105,7 @@ func changesVersion(cmd *storagepb.ChangeRegions) uint32 {
 	return ChangesSince
 }
 
-// creationVersion returns the command version that a creation needs.
+// creationVersion returns the minimum command version that cmd requires, or 0 if any version works.
 func creationVersion(cmd *storagepb.CreateTable) uint32 {
 	if cmd.GetReplicas() > 0 || cmd.GetUncleanFailover() {
 		return ChangesSince
@@ -113,8 +113,8 @@ func creationVersion(cmd *storagepb.CreateTable) uint32 {
 	return 0
 }
 
-// tableByToken returns the table that was created with a token, in any state. It returns
-// ErrCreationEnded if the table does not exist, or if it was created with another token.
+// tableByToken returns the table with the given id, regardless of its lifecycle state. It returns
+// ErrCreationEnded if the table doesn't exist or its creation token differs.
 func tableByToken(v state.View, id metasrv.TableID, token uint64) (*storagepb.TableRecord, error) {
 	table, err := catalog.GetTable(v, id)
 	switch {

@@ -26,14 +26,14 @@ type generation struct {
 	bytes  int
 }
 
-// namedTable is the cached table of a name.
+// namedTable is a cache entry that maps a table name to its id.
 type namedTable struct {
 	value   []byte
 	id      metasrv.TableID
 	checked validRevision
 }
 
-// encodedPeer is a cached node in the form that responses use.
+// encodedPeer is a cache entry that holds a node's encoded Peer message.
 type encodedPeer struct {
 	value   []byte
 	bytes   []byte
@@ -56,12 +56,11 @@ type validRevision struct{ revision atomic.Uint64 }
 func (c *validRevision) at(v state.View) bool { return c.revision.Load() == v.Revision()+1 }
 func (c *validRevision) set(v state.View)     { c.revision.Store(v.Revision() + 1) }
 
-// sameSlice reports whether two stored values are the same memory. Stored values are never
-// modified, so the same memory has the same content.
+// sameSlice reports whether a and b have the same address and length. Stored values are immutable,
+// so this implies equal content.
 func sameSlice(a, b []byte) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
 
-// route returns the cached route of a table. It returns nil if there is none, or if it differs from
-// the view.
+// route returns the table's cached route, or nil if it is missing or doesn't match v.
 func (c *cache) route(v state.View, id metasrv.TableID) *encodedRoute {
 	c.mu.RLock()
 	r, young := c.young.routes[id], true
@@ -100,7 +99,8 @@ func (c *cache) putRoute(v state.View, id metasrv.TableID, r *encodedRoute) {
 // because they belong to the state.
 func (r *encodedRoute) size() int { return routeOverhead + len(r.bytes) + 8*len(r.nodes) }
 
-// id returns the id of the table with a name. It returns false if the cache does not know it.
+// id returns the cached table id for name. It returns false if the entry is missing or doesn't
+// match v.
 func (c *cache) id(v state.View, name metasrv.TableName) (metasrv.TableID, bool) {
 	c.mu.RLock()
 	n, young := c.young.names[name], true

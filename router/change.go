@@ -13,15 +13,14 @@ import (
 // MaxRegionChanges is the maximum number of changes in one command.
 const MaxRegionChanges = 1000
 
-// Changer returns the function that executes changes of regions as a part of another command.
+// Changer returns a function that applies ChangeRegions within another command's transaction.
 func Changer(registered Registered) func(state.Tx, *storagepb.ChangeRegions) (*storagepb.ChangeRegionsResult, error) {
 	return (&applier{registered: registered}).changeRegions
 }
 
-// changeRegions executes the changes in order, each independently of the others. A later change
-// sees the effects of earlier ones. The regions in the result have their state after the whole
-// command. If there are more than MaxRegionChanges changes, changeRegions returns
-// ErrInvalidArgument.
+// changeRegions applies the changes in order. A refused change doesn't stop the others, and each
+// change sees the effects of earlier ones. The result shows each region as of the end of the
+// command. More than MaxRegionChanges changes return ErrInvalidArgument.
 func (a *applier) changeRegions(tx state.Tx, cmd *storagepb.ChangeRegions) (*storagepb.ChangeRegionsResult, error) {
 	if len(cmd.Changes) > MaxRegionChanges {
 		return nil, metasrv.InvalidArgument("changes", "has %d entries, but one command can have at most %d", len(cmd.Changes), MaxRegionChanges)
@@ -47,23 +46,24 @@ func (a *applier) changeRegions(tx state.Tx, cmd *storagepb.ChangeRegions) (*sto
 	return result, nil
 }
 
-// changer executes the changes of one command. It reads each table only once, because a command may
-// change all regions of a table.
+// changer applies one ChangeRegions command. It caches routes, because one command may change all
+// regions of a table.
 type changer struct {
 	tx         state.Tx
 	registered func(metasrv.NodeID) (metasrv.Registration, bool)
 	tables     map[metasrv.TableID]*changedRoute
-	order      []*changedRoute // the tables in a fixed order, which a map does not have
+	order      []*changedRoute // the values of tables, in deterministic order
 }
 
-// changedRoute is the route of a table. route is nil if the table is not PUBLIC.
+// changedRoute is a cached route with a flag for whether it must be written back. route is nil if
+// the table is not PUBLIC.
 type changedRoute struct {
 	route   *storagepb.RouteRecord
 	changed bool
 }
 
-// regionChange is one change in progress. It modifies the region only after all checks have
-// succeeded.
+// regionChange is the context for applying one change to a region. Its methods modify the region
+// only after all checks have passed.
 type regionChange struct {
 	*changer
 	route  *storagepb.RouteRecord
@@ -100,14 +100,14 @@ func (c *changer) change(cmd *storagepb.RegionChange, result *storagepb.RegionCh
 	return nil
 }
 
-// apply executes the change. It returns false if the region already was as requested.
+// apply dispatches cmd by its type. changed is false if cmd is a no-op.
 func (r regionChange) apply(cmd *storagepb.RegionChange) (changed bool, err error) {
 	switch change := cmd.Change.(type) {
 	case *storagepb.RegionChange_Elect:
 		return true, r.elect(change.Elect)
 	case *storagepb.RegionChange_BeginDemotion:
 		if err := r.checkLeader(); err != nil {
-			return false, err // the leader would neither stop nor be replaced
+			return false, err // a leader without leases can't be demoted
 		}
 		changed = !r.region.Demoting
 		r.region.Demoting = true
@@ -148,7 +148,7 @@ func tableState(v state.View, id metasrv.TableID) metasrvpb.TableState {
 
 func (r regionChange) id() metasrv.RegionID { return metasrv.RegionID(r.region.RegionId) }
 
-// replica returns a replica of the region, or ErrReplicaNotFound.
+// replica returns the region's replica with the given id, or ErrReplicaNotFound.
 func (r regionChange) replica(id uint64) (*storagepb.ReplicaRecord, error) {
 	if found := replicaOf(r.region, id); found != nil {
 		return found, nil
@@ -156,7 +156,7 @@ func (r regionChange) replica(id uint64) (*storagepb.ReplicaRecord, error) {
 	return nil, metasrv.ErrReplicaNotFound.With("region %s has no replica %d", r.id(), id)
 }
 
-// replicaOf returns the replica of a region with the given id, nil if there is none.
+// replicaOf returns the replica with the given id in region, or nil.
 func replicaOf(region *storagepb.RegionRecord, id uint64) *storagepb.ReplicaRecord {
 	for _, have := range region.Replicas {
 		if have.ReplicaId == id {
@@ -166,15 +166,15 @@ func replicaOf(region *storagepb.RegionRecord, id uint64) *storagepb.ReplicaReco
 	return nil
 }
 
-// lost reports whether a replica was on other storage than its node has now.
+// lost reports whether replica was created in a different data folder than its node currently uses.
 func (r regionChange) lost(replica *storagepb.ReplicaRecord) bool {
 	current, ok := r.registered(metasrv.NodeID(replica.NodeId))
 	return isLost(replica, current, ok)
 }
 
-// isLost reports whether a replica was on other storage than its node has now. current is the
-// node's registration. A replica is not lost if its node is not registered, or if its node belongs
-// to a group, which manages its replicas itself.
+// isLost reports whether replica was created in a different data folder than its node currently
+// uses. current is the node's registration. It returns false for unregistered nodes, and for group
+// members, which manage their own replicas.
 func isLost(replica *storagepb.ReplicaRecord, current metasrv.Registration, registered bool) bool {
 	return registered && current.Group == "" && replica.StorageGeneration != current.StorageGeneration
 }

@@ -7,13 +7,13 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// lostStaySince is the cluster version from which lost replicas stay in sync after an election.
+// lostStaySince is the first cluster version in which a clean election keeps replicas on detached
+// storage in the in-sync set.
 const lostStaySince = 4
 
-// elect makes a replica the region leader in the next epoch. The replica must have every
-// acknowledged row, so it must be in the committed in-sync set. There is one exception: a table
-// with unclean_failover may elect another replica if no replica of the set is left. Failed
-// replicas leave the set.
+// elect makes a replica the region leader in the next epoch, and removes failed replicas from the
+// in-sync set. The replica must be in sync, so that it has every acknowledged row. A table with
+// unclean_failover may elect an out-of-sync replica if no in-sync replica is left.
 func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	elected, err := r.replica(cmd.ReplicaId)
 	if err != nil {
@@ -28,8 +28,9 @@ func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	if err := r.checkHandover(elected); err != nil {
 		return err
 	}
-	// A lost replica may be back before the elected one leads. After an unclean election, the two
-	// would have different rows.
+	// Keep lost replicas in the in-sync set, because their disks may return before the new leader
+	// starts. An unclean election must remove them, because their rows would differ from the new
+	// leader's.
 	lostLeave := r.tx.ClusterVersion() < lostStaySince || !elected.InSync
 	for _, replica := range r.region.Replicas {
 		if slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId) || lostLeave && r.lost(replica) {
@@ -88,8 +89,8 @@ func (r regionChange) isOnGroupWriter(replica *storagepb.ReplicaRecord) bool {
 	return ok && current.GroupWriter
 }
 
-// checkHandover checks that the current region leader will stop, and that the next one can be
-// replaced later. A node that is not registered counts as stopped.
+// checkHandover checks that the old and the new leader's nodes can both be fenced by leases. An old
+// leader on an unregistered node counts as stopped.
 func (r regionChange) checkHandover(elected *storagepb.ReplicaRecord) error {
 	if elected.ReplicaId == r.region.LeaderReplicaId {
 		return nil
@@ -106,9 +107,9 @@ func (r regionChange) checkHandover(elected *storagepb.ReplicaRecord) error {
 	return r.checkLeader()
 }
 
-// checkGroup checks the next leader of a region that is led by a group of nodes. Its node must be
-// the writer of the same group. This node became the writer earlier, when no other node of the
-// group could write any more.
+// checkGroup checks the election of a replica on a group member. The node must be the writer of the
+// old leader's group. This is safe, because the writer election has already fenced the other
+// members.
 func (r regionChange) checkGroup(elected *storagepb.ReplicaRecord, next metasrv.Registration) error {
 	if !next.GroupWriter {
 		return metasrv.ErrNotGroupWriter.With("node %d is not the writer of group %q, and only the writer leads the regions of a group. Region %s keeps its leader",

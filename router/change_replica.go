@@ -24,7 +24,7 @@ func (r regionChange) addReplica(cmd *storagepb.AddReplica) error {
 		return metasrv.InvalidArgument("add_replica", "region %s has %d replicas, which is the maximum", r.id(), len(r.region.Replicas))
 	}
 	if err := r.checkLeader(); err != nil {
-		return err // it could not send its rows to the learner
+		return err // a leader without leases can't fill the learner
 	}
 	for _, replica := range r.region.Replicas {
 		if replica.NodeId == cmd.NodeId {
@@ -43,9 +43,8 @@ func (r regionChange) addReplica(cmd *storagepb.AddReplica) error {
 	return nil
 }
 
-// removeReplica removes a replica from the region. The node is told to drop the replica because the
-// route does not have it any more. The last replica that may have all rows can't be removed. If the
-// region leader is lost, this is a follower.
+// removeReplica removes a replica from the route, which makes the heartbeat tell its node to drop
+// it. It refuses to remove the leader, or the last replica that has all acknowledged rows.
 func (r regionChange) removeReplica(cmd *storagepb.RemoveReplica) error {
 	replica, err := r.replica(cmd.ReplicaId)
 	if err != nil {
@@ -62,24 +61,23 @@ func (r regionChange) removeReplica(cmd *storagepb.RemoveReplica) error {
 	return nil
 }
 
-// hasAllRows reports whether a replica has every acknowledged row, as far as the state knows. It
-// must be in sync, and its node must be registered with the storage that the replica is on.
+// hasAllRows reports whether replica should have every acknowledged row: it is in sync, and its
+// node is registered with the same storage.
 func (r regionChange) hasAllRows(replica *storagepb.ReplicaRecord) bool {
 	current, ok := r.registered(metasrv.NodeID(replica.NodeId))
 	return replica.InSync && ok && !isLost(replica, current, ok)
 }
 
-// pinReplicaCount stores the current number of replicas as the wanted number, if the route has
-// none. Call it before adding or removing a replica.
+// pinReplicaCount sets the route's replication factor to the region's current replica count, if it
+// is unset. Call it before adding or removing a replica.
 func (r regionChange) pinReplicaCount() {
 	if r.route.Replicas == 0 {
 		r.route.Replicas = uint32(len(r.region.Replicas))
 	}
 }
 
-// SetReplicas sets the wanted number of replicas for each region of a PUBLIC table, as a part of
-// another command. It returns the previous number. It returns ErrTableNotFound if no PUBLIC table
-// has the id.
+// SetReplicas sets a table's replication factor within tx, and returns the previous value. It
+// returns ErrTableNotFound unless the table is PUBLIC.
 func SetReplicas(tx state.Tx, id metasrv.TableID, replicas uint32) (before uint32, err error) {
 	record, err := Get(tx, id)
 	if err != nil {
@@ -96,8 +94,8 @@ func SetReplicas(tx state.Tx, id metasrv.TableID, replicas uint32) (before uint3
 	return before, nil
 }
 
-// Wanted returns the wanted number of replicas for each region of a route. If no number was set,
-// this is the largest number of replicas that a region has.
+// Wanted returns the route's replication factor. If none is set, it returns the highest replica
+// count of any region.
 func Wanted(route *storagepb.RouteRecord) uint32 {
 	if route.Replicas != 0 {
 		return route.Replicas

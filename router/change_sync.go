@@ -7,9 +7,9 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// setInSync replaces the in-sync set. Only the region leader knows when a replica has every row, so
-// only the leader may add a replica. From its request until it knows the result, the leader waits
-// for that replica's acknowledgement of each write.
+// setInSync replaces the region's in-sync set. Only the region leader may add replicas, because
+// only it knows when they have caught up. While its request is pending, the leader already waits
+// for the new replicas to acknowledge each write.
 func (r regionChange) setInSync(cmd *storagepb.SetInSync) (changed bool, err error) {
 	leader, err := r.replica(r.region.LeaderReplicaId)
 	if err != nil {
@@ -33,7 +33,8 @@ func (r regionChange) setInSync(cmd *storagepb.SetInSync) (changed bool, err err
 	return changed, nil
 }
 
-// checkSender checks that the process that sent the request is the one that leads the region.
+// checkSender checks that cmd comes from the current incarnation of the region leader's node. It
+// skips the check if cmd.Incarnation is 0.
 func (r regionChange) checkSender(leader *storagepb.ReplicaRecord, cmd *storagepb.SetInSync) error {
 	if cmd.Incarnation == 0 {
 		return nil

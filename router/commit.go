@@ -49,9 +49,8 @@ func (a *applier) commitTable(tx state.Tx, cmd *storagepb.CommitTable) (proto.Me
 	return &storedResult{table: table, route: putRoute(tx, route)}, nil
 }
 
-// checkCreated returns ErrReplicaNotCreated unless the planned incarnation of each node has created
-// all of its replicas and is still registered. A process that registered later may have lost the
-// replicas of the earlier process.
+// checkCreated returns ErrReplicaNotCreated unless created lists every planned replica, and no node
+// has restarted since the plan. A restarted node may have lost its new replicas.
 func (a *applier) checkCreated(v state.View, route *storagepb.RouteRecord, created []*storagepb.CommittedReplica) error {
 	confirmed := newConfirmations(created)
 	registered := a.registered.cached(v)
@@ -67,11 +66,12 @@ func (a *applier) checkCreated(v state.View, route *storagepb.RouteRecord, creat
 	return nil
 }
 
-// confirmations finds created replicas in a list by their ids. It returns each of them only once.
+// confirmations looks up the replicas listed in a CommitTable command by id. Each entry can be
+// consumed only once.
 type confirmations struct {
 	list []*storagepb.CommittedReplica
-	// next is the number of entries that were taken in the order of the list. byID has the
-	// remaining entries after the first request out of order.
+	// next is the cursor into list while lookups arrive in order. After the first out-of-order
+	// lookup, byID indexes the remaining entries.
 	next int
 	byID map[uint64]*storagepb.CommittedReplica
 }
@@ -94,8 +94,8 @@ func (c *confirmations) index() {
 	}
 }
 
-// take returns the entry for a replica, nil if there is none. Routes and commits list replicas in
-// the order of their ids, so this is usually the next entry.
+// take consumes and returns the entry with the given replica id, or nil. It tries the next entry
+// first, because routes and commits usually list replicas in the same order.
 func (c *confirmations) take(id uint64) *storagepb.CommittedReplica {
 	if c.byID == nil {
 		if c.next < len(c.list) && c.list[c.next].ReplicaId == id {
@@ -109,7 +109,7 @@ func (c *confirmations) take(id uint64) *storagepb.CommittedReplica {
 	return r
 }
 
-// firstUnused returns the index of the first entry that was not taken, -1 if all were taken.
+// firstUnused returns the index of the first unconsumed entry, or -1.
 func (c *confirmations) firstUnused() int {
 	for i := c.next; i < len(c.list); i++ {
 		if c.byID == nil || c.byID[c.list[i].ReplicaId] != nil {

@@ -15,8 +15,7 @@ import (
 )
 
 // createTable reserves a table, its regions and its replicas. It returns ErrStaleIncarnation if a
-// planned node has registered again or was removed since the table was planned. The caller must
-// then plan the table again.
+// chosen node has restarted, was removed or is draining. The caller must then choose nodes again.
 func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Message, error) {
 	if err := checkPlan(cmd); err != nil {
 		return nil, err
@@ -50,8 +49,8 @@ func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Me
 	return &storedResult{table: table, route: putRoute(tx, route)}, nil
 }
 
-// checkPlan refuses plans that would cause errors in later commands. PlanRegions has already
-// checked the request, so this only protects the state from a faulty planner.
+// checkPlan validates the regions and replicas in cmd. PlanRegions has already validated the
+// request, so this only guards the state against planner bugs.
 func checkPlan(cmd *storagepb.CreateTable) error {
 	if n := ruleLen(cmd.PartitionRule); n != 0 && n != len(cmd.Regions) {
 		return metasrv.InvalidArgument("regions", "has %d entries, but the table has %d partitions", len(cmd.Regions), n)
@@ -92,8 +91,8 @@ func ruleLen(rule *metasrvpb.PartitionRule) int {
 // drained.
 const drainedSince = 3
 
-// checkPlannedNodes checks that the planned nodes can get replicas. It reports whether the storage
-// of one of them was ever replaced.
+// checkPlannedNodes checks that the nodes in cmd can still accept replicas. storageReplaced is true
+// if any of them has a non-zero storage generation.
 func checkPlannedNodes(
 	registered func(metasrv.NodeID) (metasrv.Registration, bool), version uint32, cmd *storagepb.CreateTable,
 ) (storageReplaced bool, err error) {
@@ -118,9 +117,9 @@ func checkPlannedNodes(
 	return storageReplaced, nil
 }
 
-// fillInitialRoute overwrites route with the first route of a table, and assigns new replica ids.
-// The first replica of each region is its leader. Every field is set, because route is reused
-// memory whose old content differs between members.
+// fillInitialRoute overwrites route with a new table's route, and assigns replica ids. The first
+// replica of each region becomes its leader. It sets every field, because leftovers in the reused
+// record would make members diverge.
 func fillInitialRoute(tx state.Tx, route *storagepb.RouteRecord, table metasrv.TableID, planned []*storagepb.PlannedRegion) {
 	count := 0
 	for _, p := range planned {

@@ -21,7 +21,7 @@ type decodedTable struct {
 	record       Record
 }
 
-// Get returns the same as Outline. The record is shared and must not be modified.
+// Get is a cached version of [Outline]. The record is shared and must not be modified.
 func (d *Decoded) Get(v state.View, id metasrv.TableID) (Record, error) {
 	table, route := catalog.TableValue(v, id), routeValue(v, id)
 	if kept, ok := d.tables[id]; ok && sameSlice(kept.table, table) && sameSlice(kept.route, route) {
@@ -39,7 +39,7 @@ func (d *Decoded) Get(v state.View, id metasrv.TableID) (Record, error) {
 	return record, nil
 }
 
-// Keep removes the tables for which wanted returns false.
+// Keep retains the cached tables for which wanted returns true, and evicts the rest.
 func (d *Decoded) Keep(wanted func(metasrv.TableID) bool) {
 	maps.DeleteFunc(d.tables, func(id metasrv.TableID, _ decodedTable) bool { return !wanted(id) })
 }

@@ -1,9 +1,9 @@
-// Package router owns the regions of tables: the nodes of their replicas, their leaders, and the
-// routes that clients use. It creates and drops tables. The same commands change the state of the
-// table in package catalog.
+// Package router manages the regions of tables: replica locations, region leaders, and the routes
+// that clients use. Its commands create and drop tables, and also update the table's lifecycle
+// state in package catalog.
 //
-// The package does not choose nodes, because its commands name them. It sends nothing to datanodes.
-// PlanAborts, Agree and ReplicasToDrop return what must be done, and the metasrv leader does it.
+// The package neither chooses nodes nor contacts datanodes. PlanAborts, Agree and ReplicasToDrop
+// return actions, which the metasrv leader executes.
 //
-// DESIGN.md in this directory describes the states of a table and the commands that change them.
+// DESIGN.md in this directory describes the table lifecycle and its commands.
 package router

@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// dropTable removes the route of a PUBLIC table and frees its name. Replicas on nodes that were
-// removed count as dropped.
+// dropTable moves a PUBLIC table to DROPPING and frees its name. Replicas on removed nodes are
+// marked as dropped immediately.
 func (a *applier) dropTable(tx state.Tx, cmd *storagepb.DropTable) (*storagepb.TableResult, error) {
 	record, err := Find(tx, catalog.NameOf(cmd.Name))
 	if err != nil {
@@ -20,7 +20,7 @@ func (a *applier) dropTable(tx state.Tx, cmd *storagepb.DropTable) (*storagepb.T
 	return result(record), a.confirmRemoved(tx, metasrv.TableID(record.Table.Id))
 }
 
-// confirmRemoved marks the replicas of a retired table as dropped if their nodes were removed.
+// confirmRemoved marks an aborted or dropped table's replicas on unregistered nodes as dropped.
 func (a *applier) confirmRemoved(tx state.Tx, id metasrv.TableID) error {
 	registered := a.registered.cached(tx)
 	return confirmAll(tx, id, func(node uint64) bool {
@@ -29,10 +29,10 @@ func (a *applier) confirmRemoved(tx state.Tx, id metasrv.TableID) error {
 	})
 }
 
-// confirmDropped marks replicas of retired tables as dropped. It removes a table when all of its
-// replicas are dropped. It ignores replicas that are unknown, on another node, or still wanted,
-// because the state may have changed since the report. It returns ErrNodeNotFound or
-// ErrStaleIncarnation if the report is not from the node's current process.
+// confirmDropped records that a node has deleted replicas of aborted or dropped tables. A table's
+// records are removed with its last replica. It ignores replicas that are unknown, on another node
+// or still in use, because the report may be stale. It returns ErrNodeNotFound or
+// ErrStaleIncarnation unless cmd comes from the node's current incarnation.
 func (a *applier) confirmDropped(tx state.Tx, cmd *storagepb.ConfirmDropped) (*storagepb.TableResult, error) {
 	current, ok := a.registered(tx, metasrv.NodeID(cmd.NodeId))
 	if !ok {
@@ -41,7 +41,7 @@ func (a *applier) confirmDropped(tx state.Tx, cmd *storagepb.ConfirmDropped) (*s
 	if uint64(current.Incarnation) != cmd.Incarnation {
 		return nil, metasrv.ErrStaleIncarnation.With("node %d has incarnation %d, not %d", cmd.NodeId, current.Incarnation, cmd.Incarnation)
 	}
-	var tables []metasrv.TableID // in the order of the command, because a map has no order
+	var tables []metasrv.TableID // the keys of gone, in deterministic order
 	gone := make(map[metasrv.TableID]map[replicaKey]bool)
 	for _, r := range cmd.Replicas {
 		id := metasrv.RegionID(r.RegionId).Table()
@@ -69,8 +69,8 @@ func replicaKeyOf(region *storagepb.RegionRecord, replica *storagepb.ReplicaReco
 	return replicaKey{metasrv.RegionID(region.RegionId), metasrv.ReplicaID(replica.ReplicaId)}
 }
 
-// markDropped marks the given replicas of a node as dropped in the route of a retired table. It
-// removes the table if no other replicas are left.
+// markDropped marks node's replicas in gone as dropped, if their table is ABORTING or DROPPING. It
+// removes the table once all replicas are dropped.
 func markDropped(tx state.Tx, id metasrv.TableID, node uint64, gone map[replicaKey]bool) error {
 	table, err := catalog.GetTable(tx, id)
 	if isNotFound(err) {
@@ -103,7 +103,8 @@ func markDropped(tx state.Tx, id metasrv.TableID, node uint64, gone map[replicaK
 	return nil
 }
 
-// isRetired reports whether a table only waits until its replicas are dropped.
+// isRetired reports whether s is ABORTING or DROPPING, in which a table only awaits the deletion of
+// its replicas.
 func isRetired(s metasrvpb.TableState) bool {
 	return s == metasrvpb.TableState_TABLE_STATE_ABORTING || s == metasrvpb.TableState_TABLE_STATE_DROPPING
 }

@@ -14,8 +14,8 @@ import (
 // NoLeader is the leader_peer_index of a region without a leader.
 const NoLeader = math.MaxUint64
 
-// Builder converts routes to the messages of the API, for one response. Each node is listed once in
-// Peers, and the regions refer to it by its index there.
+// Builder converts stored routes to API messages for one response. Each node is listed once in
+// Peers, and regions reference it by index.
 type Builder struct {
 	address func(metasrv.NodeID) string
 	index   map[uint64]uint64
@@ -31,15 +31,15 @@ func NewBuilder(address func(metasrv.NodeID) string) *Builder {
 // Peers returns the nodes of all routes that were added so far.
 func (b *Builder) Peers() []*metasrvpb.Peer { return b.peers }
 
-// Add returns the route of a table and adds its nodes to Peers. The result shares parts of the
-// record.
+// Add converts r to a TableRoute, and adds its nodes to Peers. The result shares memory with r.
 func (b *Builder) Add(r Record) *metasrvpb.TableRoute {
 	route := &metasrvpb.TableRoute{
 		Table:        catalog.ToTable(r.Table),
 		RouteVersion: r.Route.RouteVersion,
 		RegionRoutes: make([]*metasrvpb.RegionRoute, 0, len(r.Route.Regions)),
 	}
-	// If this build refuses the rule, the partitions are left out. The table has the rule itself.
+	// If this build can't parse the partition rule, omit the per-region bounds. Clients still get
+	// the rule as part of the table.
 	rule, err := partition.New(r.Table.PartitionRule, r.Table.Schema)
 	if err != nil {
 		rule = nil
@@ -50,7 +50,7 @@ func (b *Builder) Add(r Record) *metasrvpb.TableRoute {
 	return route
 }
 
-// Event converts a change to the message of the API and adds its nodes to Peers.
+// Event converts c to a RouteEvent, and adds its nodes to Peers.
 func (b *Builder) Event(c Change) *metasrvpb.RouteEvent {
 	e := &metasrvpb.RouteEvent{Revision: c.Revision}
 	if c.Updated != nil {
@@ -61,8 +61,7 @@ func (b *Builder) Event(c Change) *metasrvpb.RouteEvent {
 	return e
 }
 
-// AddCreation returns the same route as Add, with the token and the deadline for committing or
-// aborting the creation.
+// AddCreation is like Add, but also sets the creation token and the time left to commit the table.
 func (b *Builder) AddCreation(r Record, now state.LeaderTime) *metasrvpb.TableRoute {
 	route := b.Add(r)
 	route.CreationToken = r.Table.CreationToken
@@ -72,7 +71,7 @@ func (b *Builder) AddCreation(r Record, now state.LeaderTime) *metasrvpb.TableRo
 	return route
 }
 
-// region returns the route of a region. public is true if the table is PUBLIC.
+// region converts r to a RegionRoute. public is true if the table is PUBLIC.
 func (b *Builder) region(r *storagepb.RegionRecord, rule *partition.Partitioner, public bool) *metasrvpb.RegionRoute {
 	route := &metasrvpb.RegionRoute{
 		Region: &metasrvpb.Region{
@@ -103,8 +102,8 @@ func (b *Builder) region(r *storagepb.RegionRecord, rule *partition.Partitioner,
 	return route
 }
 
-// isRouted reports whether the route of a region has a replica. Replicas that may lack rows are
-// left out. In a table that is not PUBLIC, no replica is in sync yet.
+// isRouted reports whether replica appears in the routes sent to clients. Learners never do.
+// Followers must be in sync, unless the table is not PUBLIC and so has no in-sync set yet.
 func isRouted(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, public bool) bool {
 	return !replica.Learner && (!public || replica.InSync || replica.ReplicaId == region.LeaderReplicaId)
 }

@@ -22,7 +22,7 @@ const (
 	firstFieldAfterPeers = followerPeersField + 1
 )
 
-// NodeRecords gives an Encoder access to the records of package heartbeat.
+// NodeRecords holds the functions with which an Encoder looks up node addresses.
 type NodeRecords struct {
 	// Value returns the stored record of a node, nil if the node is not registered.
 	Value func(v state.View, id metasrv.NodeID) []byte
@@ -30,18 +30,18 @@ type NodeRecords struct {
 	Address func(value []byte) string
 }
 
-// Encoder encodes the responses of Router.Route. The bytes are the same as with a Builder. An
-// Encoder encodes each version of a table's route once, caches it, and assembles responses from the
-// cached routes. It is safe for concurrent use.
+// Encoder encodes Router.Route responses, producing the same bytes as marshaling a Builder's
+// output. It caches each table's encoded route, and assembles responses from the cache. It is safe
+// for concurrent use.
 //
-// A cached route is valid if the view has the same stored records from which the route was made.
-// Stored records are never modified, so comparing their addresses is enough.
+// A cached route is valid while its table and route records are unchanged. Stored records are
+// immutable, so a pointer comparison is enough.
 type Encoder struct {
 	nodes NodeRecords
 	cache cache
 }
 
-// NewEncoder returns an Encoder whose cache uses at most about the given number of bytes.
+// NewEncoder returns an Encoder with a cache of approximately the given size in bytes.
 func NewEncoder(nodes NodeRecords, bytes int) *Encoder {
 	return &Encoder{nodes: nodes, cache: cache{limit: bytes}}
 }
@@ -55,15 +55,15 @@ type encodedRoute struct {
 	checked      validRevision
 }
 
-// Encode returns the fields peers and table_routes of a RouteResponse. It has the PUBLIC tables
-// that were requested by name, then those requested by id. Each list adds a table only once. If a
-// table is missing, Encode returns the error of Find or Get for the first missing table.
+// Encode returns the encoded peers and table_routes fields of a RouteResponse. It includes the
+// PUBLIC tables in names, followed by those in ids, and skips duplicates within each list. For the
+// first missing table, it returns the error of Find or Get.
 func (e *Encoder) Encode(v state.View, names []*metasrvpb.TableName, ids []uint64) ([]byte, error) {
 	return e.EncodeWithin(context.Background(), v, names, ids, func(int) error { return nil })
 }
 
-// EncodeWithin is like Encode with a limited size. It calls reserve with the new size before the
-// response grows, and stops if reserve returns an error. It also stops when ctx ends.
+// EncodeWithin is like Encode, but calls reserve with the new size before the response grows. It
+// stops if reserve returns an error or ctx is done.
 func (e *Encoder) EncodeWithin(
 	ctx context.Context, v state.View, names []*metasrvpb.TableName, ids []uint64, reserve func(size int) error,
 ) ([]byte, error) {
@@ -132,7 +132,7 @@ func (e *Encoder) get(v state.View, w *routeWriter, id metasrv.TableID) (*encode
 	return r, nil
 }
 
-// peer returns the encoded field peers of a RouteResponse for one node.
+// peer returns the node's encoded entry for RouteResponse.peers.
 func (e *Encoder) peer(v state.View, id metasrv.NodeID) []byte {
 	if p := e.cache.peer(v, id, e.nodes.Value); p != nil {
 		return p

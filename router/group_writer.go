@@ -7,8 +7,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// WriterChanges returns the elections that make the writer of a group lead the group's regions in a
-// table. A region is led by the replica on the writer, if it has such a replica.
+// WriterChanges returns the elections that move the leadership of table's regions to their group's
+// current writer. It skips regions without a replica on the writer.
 func WriterChanges(v state.View, registered Registered, table metasrv.TableID) ([]*storagepb.RegionChange, error) {
 	if tableState(v, table) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 		return nil, nil
@@ -32,8 +32,8 @@ func WriterChanges(v state.View, registered Registered, table metasrv.TableID) (
 	return changes, nil
 }
 
-// writerReplica returns the replica on the writer of the group that leads the region. It returns
-// nil if no group leads the region, or if the writer has no replica.
+// writerReplica returns the replica hosted by the writer of the region leader's group. It returns
+// nil if the leader's node is in no group, or the writer has no replica.
 func writerReplica(region *storagepb.RegionRecord, node func(metasrv.NodeID) (metasrv.Registration, bool)) *storagepb.ReplicaRecord {
 	group := ""
 	for _, r := range region.Replicas {

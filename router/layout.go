@@ -5,7 +5,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Layout says on which nodes a region has its replicas.
+// Layout lists the nodes that host a region's replicas.
 type Layout struct {
 	Region metasrv.RegionID
 	// Nodes has the node of each replica. If the region has a leader, its node is the first.
@@ -14,21 +14,21 @@ type Layout struct {
 	Storages []uint64
 	// Led is true if the region has a leader.
 	Led bool
-	// Settled is true if the region has a leader, that all replicas are in sync, and that the
-	// leadership isn't being handed over.
+	// Settled is true if the region has a leader, all replicas are in sync, and no handover is in
+	// progress.
 	Settled bool
 }
 
-// Wanted returns how many replicas each region should have, or 0 if the route doesn't specify it.
+// Wanted returns the route's replication factor, or 0 if it is unset.
 func (r StoredRoute) Wanted() int {
 	n, _ := state.Field(r.Value, wantedField)
 	return int(n)
 }
 
-// Layouts calls f for each region of the route, in partition order. f must not keep the slices.
-// Layouts doesn't decode the route, because the scheduler reads a million regions.
+// Layouts calls f for each region of the route, in partition order. f must not retain the slices.
+// It scans the encoded route directly, because the scheduler may read a million regions.
 func (r StoredRoute) Layouts(f func(Layout)) error {
-	const usual = 3 // replicas of a region
+	const usual = 3 // typical number of replicas per region
 	l := Layout{Nodes: make([]metasrv.NodeID, 0, usual), Storages: make([]uint64, 0, usual)}
 	it := regionIterator{rest: r.Value}
 	for it.next() {

@@ -10,9 +10,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// OnNode calls f for each region of a PUBLIC table that has a replica on a node. It stops if f
-// returns false. creating reports whether a table in the state CREATING has a replica there, among
-// the tables that were read. OnNode decodes only the routes with replicas on the node.
+// OnNode calls f for each region of a PUBLIC table with a replica on node, until f returns false.
+// creating is true if it also came across a CREATING table with a replica on node. It decodes only
+// the matching routes.
 func OnNode(v state.View, node metasrv.NodeID, f func(*storagepb.RouteRecord, *storagepb.RegionRecord) bool) (creating bool, err error) {
 	var tables []metasrv.TableID
 	if err := Placed(v, func(table metasrv.TableID, nodes []metasrv.NodeID) {
@@ -45,8 +45,8 @@ func OnNode(v state.View, node metasrv.NodeID, f func(*storagepb.RouteRecord, *s
 	return creating, nil
 }
 
-// NodeRemoved marks the replicas of a removed node as dropped in all retired tables. It is a part
-// of the command that removes the node, because no report will ever confirm these replicas.
+// NodeRemoved marks node's replicas of aborted and dropped tables as dropped. The command that
+// removes the node calls it, because the node will never confirm these drops itself.
 func NodeRemoved(tx state.Tx, node metasrv.NodeID) error {
 	var tables []metasrv.TableID
 	for table, err := range catalog.Pending(tx) {
@@ -65,7 +65,8 @@ func NodeRemoved(tx state.Tx, node metasrv.NodeID) error {
 	return nil
 }
 
-// confirmAll marks the replicas of a retired table as dropped if on returns true for their node.
+// confirmAll marks an aborted or dropped table's replicas as dropped on all nodes that match the
+// predicate.
 func confirmAll(tx state.Tx, id metasrv.TableID, on func(node uint64) bool) error {
 	route, err := Route(tx, id)
 	if err != nil {

@@ -9,9 +9,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Placements calls f for each replica that is not dropped, of all tables in any state. The tables
-// are in the order of their ids. Placements decodes no records, because a new metasrv leader must
-// read all replicas before it responds to the first heartbeat.
+// Placements calls f for every replica that is not marked as dropped, in table id order. It
+// includes tables being created or dropped. It avoids decoding records, because a new metasrv
+// leader must finish this scan before it answers heartbeats.
 func Placements(v state.View, f func(heartbeat.Placement)) error {
 	for key, value := range v.Ascend(RoutePrefix, RouteStop) {
 		table, err := tableOf(key, RoutePrefix)

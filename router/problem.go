@@ -11,30 +11,29 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Lost reports whether a replica was on other storage than its node has now. current is the node's
-// registration, if it is registered. A lost replica can't serve its region, whatever the node
-// reports. It is usable again when the node comes back with the old storage.
+// Lost reports whether replica was created in a different data folder than its node currently uses.
+// current is the node's registration, and is valid if registered is true. A lost replica can't
+// serve until the node returns to the old folder.
 func Lost(replica *storagepb.ReplicaRecord, current metasrv.Registration, registered bool) bool {
 	return isLost(replica, current, registered)
 }
 
-// Reasons why a region whose leader can't serve it gets no new leader. They are used in metrics.
+// Reasons why a region's failover is blocked. They are used in metrics.
 const (
-	// StandstillUnleased: the leader's node keeps no leases, so it may still serve the region,
-	// whatever metasrv decides.
+	// StandstillUnleased means that the leader's node doesn't use leases, so it can't be fenced.
 	StandstillUnleased = "node_keeps_no_leases"
-	// StandstillGroup: the leader's node was the writer of its group, and the group has no new
-	// writer yet.
+	// StandstillGroup means that the leader's node was its group's writer, and no new writer is
+	// elected yet.
 	StandstillGroup = "group_has_no_writer"
-	// StandstillSilent: the node of an in-sync replica is silent, or has not opened the replica
-	// yet. Failover waits for it.
+	// StandstillSilent means that failover waits for an in-sync replica whose node is silent or
+	// hasn't opened it yet.
 	StandstillSilent = "in_sync_replica_silent"
-	// StandstillLost: each in-sync replica is lost or absent, or its node was removed.
+	// StandstillLost means that every in-sync replica is lost, missing, or on a removed node.
 	StandstillLost = "in_sync_replicas_lost"
 )
 
-// Standstill returns the reason why no replica can replace a region leader that can't serve the
-// region.
+// Standstill returns the reason why region's failover is blocked, as one of the Standstill
+// constants.
 func Standstill(region *storagepb.RegionRecord, condition func(*storagepb.ReplicaRecord) Condition) string {
 	why := StandstillLost
 	for _, r := range region.GetReplicas() {
@@ -50,25 +49,24 @@ func Standstill(region *storagepb.RegionRecord, condition func(*storagepb.Replic
 	return why
 }
 
-// Health describes the problems of regions. Its functions supply what heartbeats show about
-// replicas.
+// Health describes region problems for operators. Its callbacks supply the replica status known
+// from heartbeats.
 type Health struct {
-	// Condition returns the condition of a replica.
+	// Condition returns a replica's current availability.
 	Condition func(*storagepb.ReplicaRecord) Condition
-	// Succession returns the replicas that can lead a region next. If it is nil, Succeed is used
-	// with Condition.
+	// Succession returns the candidates for a region's next leader. If it is nil, they are computed
+	// from Condition by Succeed.
 	Succession func(*storagepb.RouteRecord, *storagepb.RegionRecord) Succession
-	// Storage returns the name of the storage on which a lost replica is. It returns "" if the node
-	// can't come back with that storage.
+	// Storage returns the UUID of the data folder that holds a lost replica, or "" if it is not
+	// recorded.
 	Storage func(*storagepb.ReplicaRecord) string
-	// Paused is the reason why no region gets a new leader currently. It is "" if failover is not
-	// paused.
+	// Paused is the reason why failover is paused, or "".
 	Paused string
-	// Refusal returns the node's reason for not executing an instruction about a replica. It
-	// returns "" if there is none. Refusal may be nil.
+	// Refusal returns the error message of a replica's last failed instruction, or "". The function
+	// may be nil.
 	Refusal func(*storagepb.ReplicaRecord) string
-	// Unreporting reports whether a node sends only heartbeats without a report of its replicas.
-	// Such a node counts as failed. Unreporting may be nil.
+	// Unreporting reports whether a node's heartbeats lack replica reports, which makes the node
+	// count as failed. The function may be nil.
 	Unreporting func(node uint64) bool
 	// Silence returns how long a failed node has been silent, or has sent no report. It may be nil.
 	Silence func(node uint64) time.Duration
@@ -86,7 +84,8 @@ func (h Health) silence(node uint64) string {
 	return fmt.Sprintf("node %d has sent %s for %s", node, sends, h.Silence(node).Round(time.Second))
 }
 
-// refusal returns the result of Refusal in parentheses, or "" if there is none.
+// refusal formats the error of r's last failed instruction in parentheses. It returns "" if there
+// is none.
 func (h Health) refusal(r *storagepb.ReplicaRecord) string {
 	if h.Refusal == nil {
 		return ""
@@ -129,8 +128,8 @@ func (h Health) Problem(r Record, region *storagepb.RegionRecord) string {
 	return strings.Join(p.messages, "; ")
 }
 
-// isHealthy reports whether a region has a leader and the wanted number of replicas, all in sync
-// and reachable. It is the fast path for lists, which may have a million regions.
+// isHealthy reports whether region has a leader and enough replicas, all in sync and reachable. It
+// is the fast path for listing up to a million regions.
 func (h Health) isHealthy(route *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 	if region.Demoting || len(region.Replicas) < int(route.GetReplicas()) {
 		return false
@@ -224,7 +223,8 @@ func (p *problemList) describeNextWriter() string {
 	return "the next writer of the group will lead it; see: metactl group list"
 }
 
-// describeSuccessor describes the next leader of the region, or what must happen first.
+// describeSuccessor returns a message that announces an imminent failover, or explains what blocks
+// it.
 func (p *problemList) describeSuccessor() string {
 	var s Succession
 	if p.Succession != nil {
@@ -241,7 +241,7 @@ func (p *problemList) describeSuccessor() string {
 	return p.recoveryAdvice()
 }
 
-// recoveryAdvice describes what must happen before any replica can lead the region.
+// recoveryAdvice tells the operator how to recover a region that has no electable replica.
 func (p *problemList) recoveryAdvice() string {
 	var nodes, opening, disks, failing, lacking []string
 	leader := replicaOf(p.region, p.region.LeaderReplicaId)

@@ -11,7 +11,7 @@ import (
 // FindRegion returns the region of a route with the given id, or nil. route may be nil.
 func FindRegion(route *storagepb.RouteRecord, id metasrv.RegionID) *storagepb.RegionRecord {
 	regions := route.GetRegions()
-	// Fast path for tables that have the region numbers of their creation.
+	// Fast path: a region's number usually equals its index in the route.
 	if hint := uint(id.Number()); hint < uint(len(regions)) && regions[hint].RegionId == uint64(id) {
 		return regions[hint]
 	}
@@ -41,7 +41,7 @@ func RegionsByID(route *storagepb.RouteRecord) []*storagepb.RegionRecord {
 // A RegionIndex is immutable. The zero value has no regions.
 type RegionIndex struct {
 	count int
-	// sparse is nil if the numbers are 0 to count-1 in this order. That case allocates nothing.
+	// sparse is nil if every region's number equals its position, which avoids allocations.
 	sparse *sparseIndex
 }
 
@@ -55,7 +55,8 @@ type sparseIndex struct {
 // SequentialIndex returns the index of a new table, whose regions have the numbers 0 to count-1.
 func SequentialIndex(count int) RegionIndex { return RegionIndex{count: count} }
 
-// NewRegionIndex returns the index of regions with the given numbers. It keeps the slice.
+// NewRegionIndex returns the index for the given region numbers, which are in route order. It
+// retains the slice.
 func NewRegionIndex(numbers []uint32) RegionIndex {
 	positions := make([]uint32, len(numbers))
 	for i := range positions {
@@ -68,7 +69,7 @@ func NewRegionIndex(numbers []uint32) RegionIndex {
 	return RegionIndex{count: len(numbers), sparse: &sparseIndex{numbers, positions}}
 }
 
-// Index returns the index of the route's regions.
+// Index returns the mapping between the route's region numbers and their positions.
 func (r StoredRoute) Index() RegionIndex {
 	var numbers []uint32 // nil while they are sequential
 	count := 0
@@ -94,7 +95,8 @@ func (x RegionIndex) Len() int { return x.count }
 // IsSequential reports whether the number of each region equals its position.
 func (x RegionIndex) IsSequential() bool { return x.sparse == nil }
 
-// Position returns the position of the region with a number, and whether the region exists.
+// Position returns the position in the route of the region with the given number, or false if there
+// is none.
 func (x RegionIndex) Position(number uint32) (int, bool) {
 	if x.sparse == nil {
 		return int(number), number < uint32(x.count)

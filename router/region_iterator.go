@@ -81,7 +81,7 @@ func (it *regionIterator) next() bool {
 	return ok && it.decode(record)
 }
 
-// seek reads the region with an id, and reports whether the unread part of the route has it.
+// seek advances to the region with the given id, and reports whether it was found.
 func (it *regionIterator) seek(id metasrv.RegionID) bool {
 	for record, ok := it.nextRecord(); ok; record, ok = it.nextRecord() {
 		if regionIDIn(record) == id {
@@ -102,7 +102,8 @@ func (it *regionIterator) nextRecord() (record []byte, ok bool) {
 	return record, ok
 }
 
-// decode makes an encoded RegionRecord the current region. It returns false after an error.
+// decode parses an encoded RegionRecord into the iterator's current region. It returns false on
+// error.
 func (it *regionIterator) decode(record []byte) bool {
 	var region varintFields
 	for it.replicaCount = 0; len(record) > 0; it.replicaCount++ {
@@ -111,7 +112,7 @@ func (it *regionIterator) decode(record []byte) bool {
 			break
 		}
 		if it.replicaCount == MaxReplicas {
-			it.err = errCorruptRoute // no command stores more
+			it.err = errCorruptRoute // no valid region exceeds MaxReplicas
 			break
 		}
 		var f varintFields
@@ -130,9 +131,9 @@ func (it *regionIterator) decode(record []byte) bool {
 // varintFields has the varint fields of a message, by field number.
 type varintFields [regionDemotingField + 1]uint64
 
-// scan reads an encoded message up to the next nested message with the field number stop, or to its
-// end if stop is 0. It stores the varint fields on the way in varints. It returns the nested
-// message and the bytes after it. ok is false at the end of b, and after an error.
+// scan parses the protobuf fields in b until it finds a nested message with field number stop, or
+// to the end if stop is 0. It stores each varint field in varints. It returns the nested message
+// and the remaining bytes. ok is false at the end of b, and on error.
 func (it *regionIterator) scan(b []byte, stop byte, varints *varintFields) (nested, rest []byte, ok bool) {
 	for len(b) > 0 {
 		var size int

@@ -9,10 +9,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// MissingRegion returns ErrRegionNotFound for an id that no region of a PUBLIC table has. The
-// message suggests valid ids.
+// MissingRegion returns an ErrRegionNotFound for id, with a message that suggests valid region ids.
 func MissingRegion(v state.View, id metasrv.RegionID) error {
-	if id.Table() == 0 { // 1024 instead of 1024/0
+	if id.Table() == 0 { // probably a table id, such as 1024 for 1024/0
 		record, err := Get(v, metasrv.TableID(id))
 		if err != nil {
 			return metasrv.ErrRegionNotFound.With("no region has the id %d. The id of a region has its table and a number, such as %s",

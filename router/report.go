@@ -12,18 +12,18 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// ReplicasToDrop compares a full report of a node with the state. The state must be at least as new
-// as the report, so read it behind a barrier. ReplicasToDrop returns an instruction for each
-// reported replica that the node must drop. It also returns the replicas of retired tables that the
-// node does not have any more, for a ConfirmDropped command.
+// ReplicasToDrop returns a DropRegion instruction for each obsolete replica in a node's full
+// report. It also returns the replicas of aborted or dropped tables that the node has already
+// deleted, for a ConfirmDropped command. v must come from a read barrier that began after the
+// report arrived.
 //
-// A replica must be dropped if its table is ABORTING, DROPPING or gone, or if its table does not
-// have the replica any more. It is kept if this cluster has not assigned the id of the replica or
-// its table yet, because then it may belong to another cluster. It is also kept if the state has it
-// on another node, because the disk may have been moved. After a restore, replicas of waiting
-// regions and of lost tables are kept: see Orphans.
+// A replica is obsolete if its table is ABORTING, DROPPING or gone, or if the route doesn't list
+// it. It is kept if this cluster never assigned its replica id or table id, because it may belong
+// to another cluster. It is also kept if the route has it on another node, because the disk may
+// have been moved. After a restore, replicas of unreconciled regions and of lost tables are kept:
+// see Orphans.
 //
-// The function reads all tables that are not PUBLIC once, and each reported table once.
+// The function reads each non-PUBLIC table and each reported table once.
 func ReplicasToDrop(v state.View, node metasrv.NodeID, report []heartbeat.RegionReport) (drop []*metasrvpb.DropRegion, confirmed []*storagepb.DroppedReplica, err error) {
 	retired, err := retiredTables(v)
 	if err != nil {
@@ -42,11 +42,12 @@ func ReplicasToDrop(v state.View, node metasrv.NodeID, report []heartbeat.Region
 	return drop, confirmedDrops(retired, node, report), nil
 }
 
-// UnknownReplicas returns the replicas in a full report of a node that the state doesn't have. That
-// includes replicas to drop, and replicas that are kept after a restore.
+// UnknownReplicas returns the replicas in a node's full report that the replicated state doesn't
+// list. They are either about to be dropped, or preserved after a restore.
 type UnknownReplicas func(metasrv.NodeID, []heartbeat.RegionReport) ([]*metasrvpb.UnknownReplica, error)
 
-// UnknownIn returns UnknownReplicas for a state. It reads each table once for all nodes.
+// UnknownIn returns an UnknownReplicas function that checks reports against v. The function caches
+// table lookups across nodes.
 func UnknownIn(v state.View) (UnknownReplicas, error) {
 	retired, err := retiredTables(v)
 	return newDropChecker(v, retired).unknown, err
@@ -95,8 +96,8 @@ func retiredTables(v state.View) ([]Record, error) {
 	return retired, nil
 }
 
-// confirmedDrops returns the replicas of retired tables that a node still has according to the
-// state, but does not report.
+// confirmedDrops returns the node's replicas of the retired tables that are missing from report,
+// but not yet marked as dropped.
 func confirmedDrops(retired []Record, node metasrv.NodeID, report []heartbeat.RegionReport) []*storagepb.DroppedReplica {
 	if len(retired) == 0 {
 		return nil
@@ -127,9 +128,10 @@ type dropChecker struct {
 	nextTable   metasrv.TableID
 	nextReplica metasrv.ReplicaID
 	retired     map[metasrv.TableID]*storagepb.TableRecord
-	// wanted has the sorted replica ids of existing tables, and nil for tables that are gone.
+	// wanted caches the sorted replica ids of each table's route. The entry is nil if the table
+	// doesn't exist.
 	wanted map[metasrv.TableID][]uint64
-	// orphans has the results of Orphans.
+	// orphans caches the predicate returned by Orphans for each table.
 	orphans map[metasrv.TableID]func(metasrv.ReplicaID) bool
 }
 
@@ -148,8 +150,8 @@ func newDropChecker(v state.View, retired []Record) *dropChecker {
 	return c
 }
 
-// dropReason returns the reason for dropping a replica, or "" if the replica must stay. kept is
-// true if the state lacks the replica, but a restore may be the cause.
+// dropReason returns why the reported replica must be dropped, or "" if it must stay. kept is true
+// if the replica is unknown, but is preserved because it may be newer than a restored backup.
 func (c *dropChecker) dropReason(r heartbeat.RegionReport) (reason string, kept bool, err error) {
 	id := r.Region.Table()
 	if id < metasrv.FirstTableID {
@@ -176,7 +178,7 @@ func (c *dropChecker) dropReason(r heartbeat.RegionReport) (reason string, kept 
 	return reason, false, nil
 }
 
-// unwantedReason returns why the state lacks a replica, or "" if the state has it.
+// unwantedReason returns why the reported replica is obsolete, or "" if it is still in use.
 func (c *dropChecker) unwantedReason(r heartbeat.RegionReport) (string, error) {
 	id := r.Region.Table()
 	if table := c.retired[id]; table != nil {

@@ -9,12 +9,12 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// response collects the routes of one response. The routes share its list of peers.
+// response collects the routes for one RouteResponse, and the peer list that they share.
 type response struct {
 	routes []*encodedRoute
 	nodes  peerIndex
-	// seenTables has the tables of the current list in the request, to skip duplicates. It is nil
-	// if the list has only one table.
+	// seenTables deduplicates the request's current list of table names or ids. It is nil if that
+	// list has only one entry.
 	seenTables map[metasrv.TableID]struct{}
 	// bytes is the approximate size of the routes. reserve returns an error if the size is too
 	// large.
@@ -23,14 +23,15 @@ type response struct {
 }
 
 const (
-	// maxPreallocatedTables limits the memory that is reserved for the tables in a request, before
-	// they are known to exist.
+	// maxPreallocatedTables caps the capacity that is preallocated for a request's tables, because
+	// they may not exist.
 	maxPreallocatedTables = 1024
 	// ctxCheckInterval is the number of tables between two checks of the context.
 	ctxCheckInterval = 256
 )
 
-// beginList begins a list of the request with the given number of tables.
+// beginList resets the duplicate detection for the request's next list of table names or ids.
+// tables is the length of that list.
 func (resp *response) beginList(tables int) {
 	resp.routes = slices.Grow(resp.routes, min(tables, maxPreallocatedTables))
 	resp.seenTables = nil
@@ -39,8 +40,8 @@ func (resp *response) beginList(tables int) {
 	}
 }
 
-// addOnce adds the route for entry i of the current list, unless an earlier entry named the same
-// table.
+// addOnce adds r to the response, unless the current request list has already added the same table.
+// i is the index in that list.
 func (resp *response) addOnce(ctx context.Context, i int, r *encodedRoute) error {
 	if i%ctxCheckInterval == ctxCheckInterval-1 && ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -69,17 +70,18 @@ func (resp *response) add(r *encodedRoute) {
 // size returns the approximate size of the response in bytes.
 func (resp *response) size() int { return resp.bytes + 48*len(resp.nodes.ids) }
 
-// responseSize returns the approximate size of the route in a response, where the indexes of nodes
-// may be longer.
+// responseSize estimates the size of r within a response, with headroom for renumbered peer
+// indexes.
 func (r *encodedRoute) responseSize() int { return len(r.bytes) + len(r.bytes)/8 + 16 }
 
-// appendRoute appends the field table_routes for one table.
+// appendRoute appends r to b as an entry of RouteResponse.table_routes.
 func (resp *response) appendRoute(b []byte, r *encodedRoute) []byte {
 	b = protowire.AppendTag(b, tableRoutesField, protowire.BytesType)
 	if resp.hasSameIndexes(r) {
 		return protowire.AppendBytes(b, r.bytes)
 	}
-	// The new indexes may have other lengths, so the total length is known only at the end.
+	// Reserve space for the length prefix and fill it in afterwards, because renumbering the peer
+	// indexes can change the size.
 	const maxLengthBytes = 5
 	start := len(b)
 	b = append(b, make([]byte, maxLengthBytes)...)
@@ -91,8 +93,8 @@ func (resp *response) appendRoute(b []byte, r *encodedRoute) []byte {
 	return b[:start+n+length]
 }
 
-// hasSameIndexes reports whether the nodes of a route have the same indexes in the response as in
-// the route.
+// hasSameIndexes reports whether r's peer indexes match the response's peer list, so that r can be
+// copied verbatim.
 func (resp *response) hasSameIndexes(r *encodedRoute) bool {
 	for i, id := range r.nodes {
 		if resp.nodes.index(id) != uint64(i) {
@@ -102,8 +104,8 @@ func (resp *response) hasSameIndexes(r *encodedRoute) bool {
 	return true
 }
 
-// appendRegions appends a TableRoute with the indexes of the response. It ignores decoding errors,
-// because encodeRoute has written all bytes that it reads.
+// appendRegions appends r's TableRoute to b, with peer indexes renumbered for this response. It
+// skips error checks, because routeWriter produced the input.
 func (resp *response) appendRegions(b []byte, r *encodedRoute) []byte {
 	for rest := r.bytes; len(rest) > 0; {
 		number, kind, n := protowire.ConsumeTag(rest)
@@ -120,9 +122,9 @@ func (resp *response) appendRegions(b []byte, r *encodedRoute) []byte {
 	return b
 }
 
-// appendRegion appends a RegionRoute and its length.
+// appendRegion appends a length-prefixed RegionRoute to b, with its peer indexes renumbered.
 func (resp *response) appendRegion(b []byte, r *encodedRoute, region []byte) []byte {
-	// The parts before and after the fields with indexes are copied unchanged.
+	// Locate the peer index fields. The bytes before and after them are copied unchanged.
 	_, _, n := protowire.ConsumeTag(region)
 	head := n + protowire.ConsumeFieldValue(1, protowire.BytesType, region[n:])
 	tail, leader, followers := head, uint64(0), []byte(nil)

@@ -18,8 +18,8 @@ import (
 // RestoreSince is the command version that introduced RESTORE_TABLES.
 const RestoreSince = 4
 
-// restoreTables changes tables of a restored state as the reports of datanodes say. It returns
-// ErrInvalidArgument if a change could damage the state.
+// restoreTables applies the RESTORE_TABLES command, which reconciles restored tables with the
+// datanodes' reports. It returns ErrInvalidArgument for a change that could corrupt the state.
 func (a *applier) restoreTables(tx state.Tx, cmd *storagepb.RestoreTables) (*storagepb.RestoreTablesResult, error) {
 	if cmd.MaxTableId >= math.MaxUint32 {
 		return nil, metasrv.InvalidArgument("max_table_id", "is %d, so no table could be created any more", cmd.MaxTableId)
@@ -41,12 +41,13 @@ func (a *applier) restoreTables(tx state.Tx, cmd *storagepb.RestoreTables) (*sto
 	return result, nil
 }
 
-// tableRestore is the change of one table.
+// tableRestore is the context for applying one RestoreTable action.
 type tableRestore struct {
 	tx  state.Tx
 	id  metasrv.TableID
 	cmd *storagepb.RestoreTable
-	// Record is empty if the state lacks the table. waiting is the result of WaitingRoute.
+	// Record is the table and its route, or empty if the table doesn't exist. waiting holds the
+	// backup's version of the regions that are not yet reconciled.
 	Record
 	waiting *storagepb.RouteRecord
 	outcome *storagepb.RestoredTable
@@ -90,7 +91,8 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 	return true, nil
 }
 
-// checkRestored returns ErrInvalidArgument for regions that would cause errors in later commands.
+// checkRestored returns ErrInvalidArgument if a region belongs to another table, or has an invalid
+// leader or replica list.
 func checkRestored(table metasrv.TableID, regions []*storagepb.RegionRecord) error {
 	for _, region := range regions {
 		id := metasrv.RegionID(region.RegionId)
@@ -110,7 +112,8 @@ func checkRestored(table metasrv.TableID, regions []*storagepb.RegionRecord) err
 	return nil
 }
 
-// elect gives waiting regions their leaders and replicas, in an epoch that no datanode knows yet.
+// elect assigns the command's leaders and replicas to regions that are leaderless after a restore.
+// Each new epoch is higher than any that datanodes have seen.
 func (r *tableRestore) elect() (changed bool) {
 	elected := make(map[uint64]*storagepb.RegionRecord, len(r.cmd.Regions))
 	for _, region := range r.cmd.Regions {
@@ -140,8 +143,8 @@ func (r *tableRestore) elect() (changed bool) {
 	return true
 }
 
-// countDifferences records how a region differs from the backup. It also reserves the ids of its
-// replicas.
+// countDifferences updates the restore statistics if region differs from backup. It also advances
+// the id sequence past any new replica ids.
 func (r *tableRestore) countDifferences(backup, region *storagepb.RegionRecord) {
 	differs := backup.LeaderReplicaId != region.LeaderReplicaId || len(backup.Replicas) != len(region.Replicas)
 	for _, replica := range region.Replicas {
@@ -156,7 +159,8 @@ func (r *tableRestore) countDifferences(backup, region *storagepb.RegionRecord) 
 	}
 }
 
-// adopt adds a table from the definition in the command, or from the records that were set aside.
+// adopt adds a table that datanodes report but the restored state lacks. It uses the records saved
+// by setAside, or else the definition in the command.
 func (r *tableRestore) adopt() (changed bool, err error) {
 	table, route := r.outcome.DroppedTable, r.outcome.DroppedRoute
 	waiting := &storagepb.RouteRecord{TableId: uint64(r.id)}
@@ -193,10 +197,11 @@ func (r *tableRestore) adopt() (changed bool, err error) {
 	return true, nil
 }
 
-// storeWaiting stores the route of a table that becomes PUBLIC. backup has all its regions.
+// storeWaiting stores the route of a table that becomes PUBLIC, and marks it for reconciliation
+// with datanode reports. backup must list all its regions.
 func (r *tableRestore) storeWaiting(route, backup *storagepb.RouteRecord) {
 	for _, region := range slices.Concat(route.Regions, backup.Regions) {
-		if leader := replicaOf(region, region.LeaderReplicaId); !leader.GetInSync() { // as a commit does
+		if leader := replicaOf(region, region.LeaderReplicaId); !leader.GetInSync() { // initialize the in-sync set, like commitTable
 			for _, replica := range region.Replicas {
 				replica.InSync = true
 			}
@@ -206,7 +211,8 @@ func (r *tableRestore) storeWaiting(route, backup *storagepb.RouteRecord) {
 	putRoute(r.tx, route)
 }
 
-// suspend removes the leaders of an unverified table's regions until their replicas are compared.
+// suspend clears the region leaders of a table listed by UnverifiedRoute, until its replicas are
+// reconciled with datanode reports.
 func (r *tableRestore) suspend() (changed bool, err error) {
 	backup, err := UnverifiedRoute(r.tx, r.id)
 	if backup == nil {
@@ -219,8 +225,8 @@ func (r *tableRestore) suspend() (changed bool, err error) {
 	return true, nil
 }
 
-// routeOfDefinition returns the route of a table that the command defines. The command lists the
-// regions in partition order.
+// routeOfDefinition builds the route for the table definition in r.cmd, whose regions must be in
+// partition order.
 func (r *tableRestore) routeOfDefinition() (*storagepb.RouteRecord, error) {
 	count, err := RegionsIn(r.cmd.Definition)
 	if err != nil {
@@ -242,8 +248,8 @@ func (r *tableRestore) routeOfDefinition() (*storagepb.RouteRecord, error) {
 	return route, nil
 }
 
-// RegionsIn checks the definition of a table, and returns the number of its regions. It returns
-// ErrInvalidArgument if no table could be created with the definition.
+// RegionsIn validates a table definition, and returns its number of regions. It returns
+// ErrInvalidArgument if the definition is invalid.
 func RegionsIn(definition *metasrvpb.Table) (int, error) {
 	if id := definition.GetId(); id < uint64(metasrv.FirstTableID) || id >= math.MaxUint32 {
 		return 0, metasrv.InvalidArgument("id", "%d is not the id of a table", id)
@@ -254,7 +260,8 @@ func RegionsIn(definition *metasrvpb.Table) (int, error) {
 	return len(regions), err
 }
 
-// setAside removes a table and frees its name. Its records stay, in case a datanode reports it.
+// setAside removes the table and frees its name. It saves a copy of the records, in case a datanode
+// reports the table later.
 func (r *tableRestore) setAside() {
 	r.Route.Regions = r.waiting.Regions
 	r.outcome.DroppedTable, r.outcome.DroppedRoute = proto.CloneOf(r.Table), r.Route
@@ -265,7 +272,7 @@ func (r *tableRestore) setAside() {
 	deleteBackupRoute(r.tx, r.id)
 }
 
-// publish completes a creation whose commit the backup lacks.
+// publish makes a CREATING table PUBLIC, because it was committed after the backup was taken.
 func (r *tableRestore) publish() error {
 	r.Route.RouteVersion++
 	r.storeWaiting(r.Route, r.waiting)

@@ -14,12 +14,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// RestoreHook prepares the routes of a restored or recovered state. It must run before the restore
-// hook of package catalog.
+// RestoreHook prepares the routes after a restore or recovery. It must run before the restore hook
+// of package catalog.
 //
-// It raises the sequence of replica ids, and the epochs and versions of all regions, because
-// datanodes refuse lower numbers than they know. Regions may have had other leaders and replicas
-// since the state was copied. So they have no leader until their replicas have been compared.
+// It advances the replica id sequence and all region epochs and versions, because datanodes reject
+// values lower than ones they have seen. It also clears region leaders until the datanodes' reports
+// are compared, because leaders and replicas may have changed since the backup.
 func RestoreHook(tx state.Tx) error {
 	state.IDs.Raise(tx, sequenceKey, firstReplicaID)
 	gaps, err := gapsOf(tx)
@@ -51,11 +51,11 @@ func RestoreHook(tx state.Tx) error {
 	return nil
 }
 
-// suspendRoute saves the regions of a route as the backup has them, for a later comparison with the
-// reports of the datanodes. A table in state CREATING may have been committed after the backup.
+// suspendRoute saves the backup's version of route, for later comparison with datanode reports.
+// This includes CREATING tables, because they may have been committed after the backup.
 func suspendRoute(tx state.Tx, route *storagepb.RouteRecord, current metasrvpb.TableState, registered registrations) error {
 	id := metasrv.TableID(route.TableId)
-	earlier, err := WaitingRoute(tx, id) // of an earlier restore
+	earlier, err := WaitingRoute(tx, id) // left by an unfinished earlier restore
 	if earlier == nil && err == nil {
 		earlier, err = UnverifiedRoute(tx, id)
 	}
@@ -74,16 +74,17 @@ func suspendRoute(tx state.Tx, route *storagepb.RouteRecord, current metasrvpb.T
 	return nil
 }
 
-// registrations returns the registration of a node, and whether it has one.
+// registrations looks up a node's registration, and returns false if there is none.
 type registrations = func(metasrv.NodeID) (metasrv.Registration, bool)
 
-// awaitReports makes a PUBLIC table wait for the reports of its datanodes, or marks it as
-// unverified. backup has all its regions. The caller stores route.
+// awaitReports clears a PUBLIC table's region leaders until datanodes report, if they may have
+// moved since the backup. Otherwise it only marks the table as unverified. backup must list all
+// regions. The caller stores route.
 func awaitReports(tx state.Tx, route, backup *storagepb.RouteRecord, registered registrations) {
 	backup.Regions = slices.DeleteFunc(backup.Regions, func(region *storagepb.RegionRecord) bool {
 		leader := replicaOf(region, region.LeaderReplicaId)
 		current, ok := registered(metasrv.NodeID(leader.GetNodeId()))
-		return ok && current.Group != "" && !isLost(leader, current, ok) // the group waits as a whole
+		return ok && current.Group != "" && !isLost(leader, current, ok) // the group's writer election handles this region
 	})
 	deleteBackupRoute(tx, metasrv.TableID(route.TableId))
 	mayHaveMoved := func(region *storagepb.RegionRecord) bool {
@@ -100,8 +101,8 @@ func awaitReports(tx state.Tx, route, backup *storagepb.RouteRecord, registered 
 	}
 }
 
-// clearLeaders removes the leader of each region in backup, and marks the regions as waiting. The
-// caller stores route.
+// clearLeaders clears the leader in route of each region listed in backup, and saves backup for
+// reconciliation. The caller stores route.
 func clearLeaders(tx state.Tx, route, backup *storagepb.RouteRecord) {
 	for _, region := range backup.Regions {
 		clearLeader(FindRegion(route, metasrv.RegionID(region.RegionId)))
@@ -109,7 +110,7 @@ func clearLeaders(tx state.Tx, route, backup *storagepb.RouteRecord) {
 	putWaiting(tx, backup)
 }
 
-// clearLeader leaves a region without a leader and without an in-sync set.
+// clearLeader unsets region's leader and empties its in-sync set.
 func clearLeader(region *storagepb.RegionRecord) {
 	region.LeaderReplicaId, region.Demoting = 0, false
 	for _, replica := range region.Replicas {

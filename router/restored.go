@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Keys of the records of restores. The id of a table or a node follows the prefixes.
+// State keys for restore bookkeeping. Each prefix is followed by a table id or a node id.
 const (
 	gapsKey          = "restore/gaps"
 	waitingPrefix    = "restore/waiting/"
@@ -24,19 +24,21 @@ const (
 	restoredStop     = "restore/table0"
 )
 
-// Waits reports whether a region has no leader, because its replicas have not been compared since a
-// restore. Its datanodes get no instructions for it, and nothing but RESTORE_TABLES changes it.
+// Waits reports whether region is leaderless after a restore, pending reconciliation with datanode
+// reports. Such a region gets no instructions, and only RESTORE_TABLES can change it.
 func Waits(region *storagepb.RegionRecord) bool { return region.GetLeaderReplicaId() == 0 }
 
-// ErrWaits returns the error for a change of a region that has no leader after a restore.
+// ErrWaits returns the error for an attempt to change a region that is still leaderless after a
+// restore.
 func ErrWaits(region metasrv.RegionID) error {
 	return metasrv.ErrReplicaNotInSync.With("region %s waits until its replicas are compared after the restore; see: metactl quarantine show", region)
 }
 
-// AnyWaiting reports whether a table has regions whose replicas must be compared.
+// AnyWaiting reports whether any table has regions that await reconciliation after a restore.
 func AnyWaiting(v state.View) bool { return anyKey(v, waitingPrefix, waitingStop) }
 
-// AnyUnverified reports whether a table is unverified: see UnverifiedRoute.
+// AnyUnverified reports whether any table still uses a restored route that datanodes have not
+// confirmed. See UnverifiedRoute.
 func AnyUnverified(v state.View) bool { return anyKey(v, unverifiedPrefix, unverifiedStop) }
 
 func anyKey(v state.View, prefix, stop string) bool {
@@ -46,13 +48,14 @@ func anyKey(v state.View, prefix, stop string) bool {
 	return false
 }
 
-// IsWaiting reports whether a table has regions whose replicas must be compared.
+// IsWaiting reports whether the given table has regions that await reconciliation after a restore.
 func IsWaiting(v state.View, id metasrv.TableID) bool {
 	_, is := v.Get(waitingKey(id))
 	return is
 }
 
-// PendingTables returns the ids of the tables that wait or are unverified.
+// PendingTables iterates over the ids of the tables that still need reconciliation or verification
+// after a restore.
 func PendingTables(v state.View) iter.Seq2[metasrv.TableID, error] {
 	return func(yield func(metasrv.TableID, error) bool) {
 		for _, keys := range [][2]string{{waitingPrefix, waitingStop}, {unverifiedPrefix, unverifiedStop}} {
@@ -65,15 +68,16 @@ func PendingTables(v state.View) iter.Seq2[metasrv.TableID, error] {
 	}
 }
 
-// WaitingRoute returns the regions of a table whose replicas must be compared, as the backup has
-// them. Regions that the backup lacks have only their ids. It returns nil if there are none.
+// WaitingRoute returns the backup's version of the table's regions that await reconciliation, or
+// nil if there are none. Regions that are newer than the backup have only their ids set.
 func WaitingRoute(v state.View, id metasrv.TableID) (*storagepb.RouteRecord, error) {
 	return routeAt(v, waitingKey(id))
 }
 
-// UnverifiedRoute returns the regions of an unverified table as the backup has them, or nil. The
-// datanodes of such a table kept no leases at the time of the backup. So it keeps its route, unless
-// they have begun to keep leases since. Datanodes with leases get no instructions for it.
+// UnverifiedRoute returns the backup's route of an unverified table, or nil for other tables. A
+// restored table is unverified if its datanodes used no leases at backup time. Its route stays in
+// effect unless they have started using leases since. Datanodes that use leases get no instructions
+// for it.
 func UnverifiedRoute(v state.View, id metasrv.TableID) (*storagepb.RouteRecord, error) {
 	return routeAt(v, unverifiedKey(id))
 }
@@ -91,7 +95,7 @@ func isUnverified(v state.View, id metasrv.TableID) bool {
 	return is
 }
 
-// deleteBackupRoute deletes the regions that were recorded for a comparison of a table.
+// deleteBackupRoute deletes the copy of the table's route that a restore saved for reconciliation.
 func deleteBackupRoute(tx state.Tx, id metasrv.TableID) {
 	tx.Delete(waitingKey(id))
 	tx.Delete(unverifiedKey(id))
@@ -110,8 +114,8 @@ func putWaiting(tx state.Tx, route *storagepb.RouteRecord) {
 	tx.Put(key, state.Encode(route))
 }
 
-// Restored returns what restores have changed in a table. The record is empty if they have changed
-// nothing. Its counts cover only the latest restore.
+// Restored returns the record of the changes that restores have made to a table, or an empty
+// record. Its counters cover only the latest restore.
 func Restored(v state.View, id metasrv.TableID) (*storagepb.RestoredTable, error) {
 	record := &storagepb.RestoredTable{TableId: uint64(id)}
 	if _, err := readRecord(v, state.IDKey(restoredPrefix, uint64(id)), record); err != nil {
@@ -149,11 +153,12 @@ func gapsOf(v state.View) (*storagepb.RestoreGaps, error) {
 	return gaps, err
 }
 
-// Orphans returns a function that reports whether a replica belongs to a table that a restore has
-// lost. That table was created after a backup, or was set aside. The replica may be the last copy
-// of its rows, so it is kept until the table is adopted or an operator gives it up.
+// Orphans returns a predicate for the table's replicas that a restore has orphaned, because the
+// table is newer than the backup or was set aside. An orphan may hold the last copy of its rows, so
+// it is kept until the table is adopted or an operator discards it.
 //
-// Table ids may have grown faster than a restore assumes, so the replica id is checked too.
+// The predicate also checks the replica id, because table ids may have advanced beyond the range
+// that the restore skipped.
 func Orphans(v state.View, id metasrv.TableID) (func(metasrv.ReplicaID) bool, error) {
 	gaps, err := gapsOf(v)
 	if err != nil {
@@ -170,7 +175,8 @@ func Orphans(v state.View, id metasrv.TableID) (func(metasrv.ReplicaID) bool, er
 	}, nil
 }
 
-// readRecord decodes the value of a key into record, and reports whether that has succeeded.
+// readRecord decodes the value at key into record. It returns false if the key is missing or
+// decoding fails.
 func readRecord(v state.View, key string, record proto.Message) (bool, error) {
 	value, ok := v.Get(key)
 	if !ok {

@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// RestoredNode returns the record that a restore has stored for a datanode. It returns nil for a
-// node that the backup lacks, until the node has listed its replicas.
+// RestoredNode returns a datanode's restore status. For a node that is newer than the backup, it
+// returns nil until the node has listed its replicas.
 func RestoredNode(v state.View, id metasrv.NodeID) (*storagepb.RestoredNode, error) {
 	record := &storagepb.RestoredNode{}
 	if found, err := readRecord(v, state.IDKey(nodePrefix, uint64(id)), record); !found {
@@ -18,8 +18,8 @@ func RestoredNode(v state.View, id metasrv.NodeID) (*storagepb.RestoredNode, err
 	return record, nil
 }
 
-// MayHaveOrphans reports whether a datanode may have replicas that a restored state lacks. That
-// holds from each restore until the node has listed its replicas, and the state has all of them.
+// MayHaveOrphans reports whether a datanode may hold replicas that the restored state doesn't know.
+// It is true after a restore, until the node has listed its replicas and all of them are known.
 func MayHaveOrphans(v state.View, id metasrv.NodeID) bool {
 	record, _ := RestoredNode(v, id) // a corrupt record counts as missing
 	return state.RestoredAt(v) != 0 && (record == nil || record.MayHaveOrphans)
@@ -29,14 +29,15 @@ func putRestoredNode(tx state.Tx, record *storagepb.RestoredNode) {
 	tx.Put(state.IDKey(nodePrefix, record.NodeId), state.Encode(record))
 }
 
-// recordRestoredNodes records the datanodes of a backup. It must run before the routes are
-// suspended.
+// recordRestoredNodes stores a RestoredNode record for each datanode in the backup. It must run
+// before suspendRoute.
 func recordRestoredNodes(tx state.Tx) error {
 	nodes, err := heartbeat.Nodes(tx)
 	if err != nil {
 		return err
 	}
-	// If an earlier restore is unfinished, some regions still come from its older backup.
+	// If an earlier restore is unfinished, take its node records into account too, because some
+	// routes still come from that older backup.
 	older := AnyWaiting(tx) || AnyUnverified(tx)
 	for _, node := range nodes {
 		if heartbeat.RoleOf(node) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
@@ -53,7 +54,7 @@ func recordRestoredNodes(tx state.Tx) error {
 	return nil
 }
 
-// recordOrphans records whether some datanodes have replicas that the state lacks.
+// recordOrphans sets the MayHaveOrphans flag in the RestoredNode record of each given node.
 func recordOrphans(tx state.Tx, nodes []uint64, have bool) error {
 	for _, id := range nodes {
 		earlier, err := RestoredNode(tx, metasrv.NodeID(id))

@@ -13,8 +13,8 @@ func result(r Record) *storagepb.TableResult {
 	return &storagepb.TableResult{Table: r.Table, Route: r.Route}
 }
 
-// storedResult is a TableResult with the encoded route that the command has stored. Only the
-// metasrv leader needs the decoded route, and only for some commands.
+// storedResult is a TableResult whose route is decoded lazily. Only the metasrv leader needs the
+// decoded route, and only for some commands.
 type storedResult struct {
 	table *storagepb.TableRecord
 	route []byte
@@ -23,8 +23,8 @@ type storedResult struct {
 // TableOnly is a TableResult for callers that don't need the route. The route may be missing.
 type TableOnly struct{ storagepb.TableResult }
 
-// ShareWith copies the result to other. state.Result.Decode calls it first. It reuses the memory of
-// other's route.
+// ShareWith copies the result into other, reusing the memory of other's route. It is the fast path
+// of state.Result.Decode, and returns false for unsupported message types.
 func (r *storedResult) ShareWith(other proto.Message) bool {
 	switch to := other.(type) {
 	case *TableOnly:

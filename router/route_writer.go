@@ -15,7 +15,7 @@ import (
 	"github.com/metasrv/metasrv/router/partition"
 )
 
-// More field numbers of routes in responses.
+// Protobuf field numbers that routeWriter writes, in addition to those in encoder.go.
 const (
 	tableField           = 1  // of TableRoute
 	routeVersionField    = 20 // of TableRoute
@@ -32,12 +32,13 @@ const (
 	partitionNumberField = 20 // of Region
 )
 
-// routeWriter writes the same bytes as a Builder, without building messages. It writes nested
-// messages, each with its length in front.
+// routeWriter encodes a TableRoute directly in protobuf wire format. The bytes equal a Builder's
+// marshaled output, but need no intermediate messages.
 type routeWriter struct {
 	b     []byte
 	nodes peerIndex
-	// compat is the result of greptimeRule for the table.
+	// compat is the table's partition rule if the GreptimeDB protocol can express it, and nil
+	// otherwise.
 	compat *partition.Partitioner
 	// public is true if the table is PUBLIC.
 	public bool
@@ -45,8 +46,8 @@ type routeWriter struct {
 	record storagepb.RouteRecord
 }
 
-// encode encodes the stored route of a PUBLIC table as if it were the only one in a response. The
-// next call overwrites the writer's content.
+// encode encodes a PUBLIC table's route, with peer indexes local to that route. It reuses w's
+// buffers, and returns a copy.
 func (w *routeWriter) encode(table []byte, route StoredRoute) (*encodedRoute, error) {
 	if err := route.Decode(&w.record); err != nil {
 		return nil, err
@@ -89,7 +90,7 @@ func greptimeRule(table *storagepb.TableRecord) *partition.Partitioner {
 	return rule
 }
 
-// indexNodes gives each node of a route its index, in the order of a Builder.
+// indexNodes assigns a peer index to each node in route, in the same order as a Builder.
 func (w *routeWriter) indexNodes(route *storagepb.RouteRecord) {
 	for _, region := range route.Regions {
 		for _, replica := range region.Replicas {
@@ -112,7 +113,8 @@ func (w *routeWriter) message(field protowire.Number, m proto.Message) {
 	w.close(start)
 }
 
-// open begins a nested message of unknown length. close ends it and writes the length.
+// open starts a length-prefixed field, and returns the offset of its content. endField fills in the
+// length.
 func (w *routeWriter) open(field protowire.Number) (start int) {
 	w.b = append(protowire.AppendTag(w.b, field, protowire.BytesType), 0)
 	return len(w.b)
@@ -162,7 +164,7 @@ func (w *routeWriter) peers(r *storagepb.RegionRecord) {
 	})
 }
 
-// followers writes one number for each replica in the route except the leader.
+// followers writes a packed field that holds number(replica) for each follower visible to clients.
 func (w *routeWriter) followers(field protowire.Number, r *storagepb.RegionRecord, number func(*storagepb.ReplicaRecord) uint64) {
 	before := len(w.b)
 	start := w.open(field)

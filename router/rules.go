@@ -28,9 +28,9 @@ func (Rules) Concerns(current func() state.View, changes []state.Change, f func(
 	return Concerned(current, changes, f)
 }
 
-// Agree implements heartbeat.Rules. It drops no replica during a quarantine, because the node may
-// have data that the restored state lacks. Ending a quarantine creates no revision, so the table is
-// compared again with each heartbeat.
+// Agree implements heartbeat.Rules. During a quarantine it suppresses DropRegion, because the node
+// may have data that the restored state lacks. It then requests a recheck on every heartbeat,
+// because the end of a quarantine doesn't appear in the change feed.
 func (Rules) Agree(
 	v state.View, by heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport,
 ) (heartbeat.Agreement, error) {

@@ -9,15 +9,16 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// StoredRoute is an encoded route of a table. Lists read many routes and decode only a few of them.
+// StoredRoute is a table's route in encoded form. It lets list RPCs filter many routes without
+// decoding them.
 type StoredRoute struct {
 	Table metasrv.TableID
-	// Value is the stored record.
+	// Value is the encoded RouteRecord.
 	Value []byte
 }
 
-// StoredAfter returns the routes of all tables in any state whose ids are greater than id, in the
-// order of their ids. It ends after an error.
+// StoredAfter iterates over the encoded routes of all tables with an id greater than id, PUBLIC or
+// not, in id order. The iteration stops after an error.
 func StoredAfter(v state.View, id metasrv.TableID) iter.Seq2[StoredRoute, error] {
 	return func(yield func(StoredRoute, error) bool) {
 		for key, value := range v.Ascend(routeKey(id+1), RouteStop) {
@@ -29,12 +30,13 @@ func StoredAfter(v state.View, id metasrv.TableID) iter.Seq2[StoredRoute, error]
 	}
 }
 
-// Stored returns the route of a table in any state. Its Value is nil if there is no such table.
+// Stored returns the encoded route of the given table, PUBLIC or not. Its Value is nil if the table
+// doesn't exist.
 func Stored(v state.View, id metasrv.TableID) StoredRoute {
 	return StoredRoute{Table: id, Value: routeValue(v, id)}
 }
 
-// Names reports whether the route has a replica on a node, even a dropped one.
+// Names reports whether the route has a replica on node, including replicas marked as dropped.
 func (r StoredRoute) Names(node metasrv.NodeID) bool {
 	it := regionIterator{rest: r.Value}
 	for it.next() {
@@ -57,8 +59,8 @@ func (r StoredRoute) Regions() int {
 	return count
 }
 
-// ReplicasIn calls f for each replica in a stored route that is not dropped. f gets the node of the
-// replica, and whether the replica leads its region. ReplicasIn doesn't decode the route.
+// ReplicasIn calls f with the node id and leader flag of each replica in an encoded route. It skips
+// dropped replicas, and doesn't decode the route.
 func ReplicasIn(route []byte, f func(node uint64, leads bool)) error {
 	it := regionIterator{rest: route}
 	for it.next() {
@@ -91,7 +93,7 @@ func routeError(table metasrv.TableID, err error) error {
 	return fmt.Errorf("%s: %w", routeKey(table), err)
 }
 
-// Decode decodes the route into a record and reuses the memory of its old content.
+// Decode decodes r into route, reusing route's memory.
 func (r StoredRoute) Decode(route *storagepb.RouteRecord) error {
 	return routeError(r.Table, state.DecodeAgain(r.Value, route))
 }

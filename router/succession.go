@@ -5,7 +5,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// Condition says whether a replica can serve its region currently.
+// Condition describes whether a replica can currently serve its region.
 type Condition = succession.Condition
 
 // Conditions of replicas. Package succession describes them.
@@ -25,16 +25,16 @@ const (
 	GroupSilent    = succession.GroupSilent
 )
 
-// Succession has the replicas that can replace a region leader, as in succession.Result. Failed has
-// replica ids.
+// Succession lists the candidates to replace a region leader. It is like succession.Result, except
+// that Failed holds replica ids.
 type Succession struct {
 	Candidates []*storagepb.ReplicaRecord
 	Failed     []uint64
 	Unclean    bool
 }
 
-// Succeed returns the replicas that can replace a region leader that can't serve, by
-// succession.Next. condition returns the condition of each replica.
+// Succeed returns the candidates to replace region's failed leader, using succession.Next.
+// condition supplies each replica's availability.
 func Succeed(route *storagepb.RouteRecord, region *storagepb.RegionRecord, condition func(*storagepb.ReplicaRecord) Condition) Succession {
 	next := succession.Next(region.GetReplicas(), func(r *storagepb.ReplicaRecord) succession.Replica {
 		return succession.Replica{

@@ -16,12 +16,13 @@ import (
 const (
 	MaxRegions  = partition.MaxPartitions
 	MaxReplicas = 15
-	// MaxPartitionBytes is the maximum total size of the opaque partitions in a request.
+	// MaxPartitionBytes is the maximum total size of the GreptimeDB-protocol partitions in a
+	// CreateRequest.
 	MaxPartitionBytes = 1 << 20
 	// MaxReasonLength is the maximum length of the reason for an abort, in bytes.
 	MaxReasonLength = 1024
-	// MaxCreationTimeoutMs is one hour. A frontend that has failed must not reserve a name for
-	// longer.
+	// MaxCreationTimeoutMs limits how long an uncommitted table can reserve its name, in case the
+	// frontend crashes. It is one hour.
 	MaxCreationTimeoutMs = 60 * 60 * 1000
 )
 
@@ -102,8 +103,8 @@ func opaqueRegions(partitions []*metasrvpb.Partition) ([]*storagepb.PlannedRegio
 	return regions, nil
 }
 
-// ValidateCommit returns ErrInvalidArgument with the name of the field if a commit can't succeed in
-// any state.
+// ValidateCommit performs the stateless checks of req. It returns an ErrInvalidArgument that names
+// the invalid field.
 func ValidateCommit(req *metasrvpb.CommitTableRequest) error {
 	if req.TableId == 0 {
 		return metasrv.InvalidArgument("table_id", "is 0")
@@ -123,7 +124,7 @@ func ValidateCommit(req *metasrvpb.CommitTableRequest) error {
 // firstDuplicate returns the index of the first replica whose id occurred before, -1 if there is
 // none.
 func firstDuplicate(list []*metasrvpb.CreatedReplica) int {
-	inOrder := true // the order of a route
+	inOrder := true // fast path: ascending ids have no duplicates
 	for i := 1; i < len(list) && inOrder; i++ {
 		inOrder = list[i-1].GetReplicaId() < list[i].GetReplicaId()
 	}
@@ -140,8 +141,8 @@ func firstDuplicate(list []*metasrvpb.CreatedReplica) int {
 	return -1
 }
 
-// ValidateAbort returns ErrInvalidArgument with the name of the field if an abort can't succeed in
-// any state.
+// ValidateAbort performs the stateless checks of req. It returns an ErrInvalidArgument that names
+// the invalid field.
 func ValidateAbort(req *metasrvpb.AbortTableRequest) error {
 	if req.TableId == 0 {
 		return metasrv.InvalidArgument("table_id", "is 0")
@@ -152,7 +153,7 @@ func ValidateAbort(req *metasrvpb.AbortTableRequest) error {
 	return nil
 }
 
-// prefixField adds the name of the parent message to the field of an error.
+// prefixField prepends prefix to the field path in err, if err has one.
 func prefixField(prefix string, err error) error {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	if !ok || e.Field == "" {

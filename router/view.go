@@ -80,7 +80,7 @@ func noRoute(table *storagepb.TableRecord) error {
 	return fmt.Errorf("table %q (id %d) has no route", catalog.Name(table), table.Id)
 }
 
-// Route returns the route of a table in any state, or ErrTableNotFound.
+// Route returns the route of the given table, PUBLIC or not, or ErrTableNotFound.
 func Route(v state.View, id metasrv.TableID) (*storagepb.RouteRecord, error) {
 	key := routeKey(id)
 	value, ok := v.Get(key)
@@ -104,8 +104,8 @@ func PublicRoute(v state.View, id metasrv.TableID) []byte {
 	return routeValue(v, id)
 }
 
-// Routes returns the routes of all tables in any state, in the order of their ids. It ends after an
-// error.
+// Routes iterates over the routes of all tables, PUBLIC or not, in id order. The iteration stops
+// after an error.
 func Routes(v state.View) iter.Seq2[*storagepb.RouteRecord, error] { return routesFrom(v, RoutePrefix) }
 
 func routesFrom(v state.View, from string) iter.Seq2[*storagepb.RouteRecord, error] {
@@ -119,8 +119,8 @@ func routesFrom(v state.View, from string) iter.Seq2[*storagepb.RouteRecord, err
 	}
 }
 
-// Tables returns all tables in any state with their routes, in the order of their ids. It ends
-// after an error.
+// Tables iterates over all tables with their routes, PUBLIC or not, in id order. The iteration
+// stops after an error.
 func Tables(v state.View) iter.Seq2[Record, error] { return TablesAfter(v, 0) }
 
 // TablesAfter is like Tables for the tables whose ids are greater than id.
@@ -146,7 +146,7 @@ func decodeRoute(key string, value []byte) (*storagepb.RouteRecord, error) {
 	return route, nil
 }
 
-// putRoute stores a route and returns its stored value.
+// putRoute stores route, and returns its encoding.
 func putRoute(tx state.Tx, route *storagepb.RouteRecord) []byte {
 	value := state.Encode(route)
 	tx.Put(routeKey(metasrv.TableID(route.TableId)), value)

@@ -16,18 +16,18 @@ type Change struct {
 	Revision uint64
 	// Updated is the public table with its new route.
 	Updated *Record
-	// Removed is the last state of a table that is not routed any more.
+	// Removed is the last record of a table that has left the PUBLIC state.
 	Removed *storagepb.TableRecord
 }
 
-// Changes returns the changes of routes in one revision, with at most one change for each table.
-// Updated changes are for tables that became PUBLIC, and for PUBLIC tables that changed. Removed
-// changes are for tables that were PUBLIC before.
+// Changes returns the route changes in revision, at most one per table. Updated is set for a table
+// that became PUBLIC or changed while PUBLIC. Removed is set for a table that left the PUBLIC
+// state.
 //
-// v must be at or after the revision. If a revision changed only the record or only the route of a
-// table, the other part comes from v. It may then be newer than the revision, and a later revision
-// reports the same change again. If v does not have the other part any more, Changes omits the
-// change, because a later revision reports the removal.
+// v must be at least as new as revision. If the revision changed only the table record or only the
+// route, the other record is read from v. That record may be newer, in which case a later revision
+// repeats the change. If it is already deleted, the change is omitted, because a later revision
+// reports the removal.
 func Changes(v state.View, revision state.Revision) ([]Change, error) {
 	var order []metasrv.TableID
 	changes := make(map[metasrv.TableID]*tableChange)
@@ -68,8 +68,8 @@ type tableChange struct {
 	table, route *state.Change
 }
 
-// ChangedTable returns the id of the table whose record or route is stored under a key. It returns
-// 0 for other keys.
+// ChangedTable parses the table id from the key of a table record or a route. isTable is true for a
+// table record. It returns 0 for other keys.
 func ChangedTable(key string) (id metasrv.TableID, isTable bool, err error) {
 	switch {
 	case strings.HasPrefix(key, catalog.TablePrefix):
@@ -82,7 +82,8 @@ func ChangedTable(key string) (id metasrv.TableID, isTable bool, err error) {
 	return 0, false, nil
 }
 
-// change returns the change of the route. It returns false if clients need not see the change.
+// change converts c to the Change sent to watchers. It returns false if the change is not visible
+// to clients.
 func (c *tableChange) change(v state.View, id metasrv.TableID) (Change, bool, error) {
 	before, after, err := c.tables(v, id)
 	if err != nil {

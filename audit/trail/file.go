@@ -9,25 +9,25 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// FileConfig describes the file of an audit log.
+// FileConfig configures the path and the rotation of an audit log file.
 type FileConfig struct {
 	Path string
-	// MaxMiB is the size at which the file is renamed and a new one begins.
+	// MaxMiB is the size at which the file is rotated.
 	MaxMiB int
-	// MaxFiles is the number of renamed files that are kept. 0 keeps all.
+	// MaxFiles is the number of rotated files to keep. 0 keeps all.
 	MaxFiles int
 }
 
-// file is an audit log in a file.
+// file is a Log that writes JSON lines to a rotating file.
 type file struct {
 	cfg    FileConfig
 	writer *timberjack.Logger
 	// info is the result of Stat after the last write.
 	info os.FileInfo
-	// created is set if the logger has created the file. It then writes at its own position, which
-	// is wrong if another program empties the file. So Write opens the file again, for appending.
+	// created is set if writer has created the file, and so has it open without O_APPEND. Write
+	// then reopens the file, because an external truncation would leave writer at a wrong offset.
 	created bool
-	// torn is set if the file may end with a part of a line.
+	// torn is set if the file may end with an incomplete line.
 	torn bool
 }
 
@@ -62,8 +62,8 @@ func (f *file) open() {
 
 // Write writes each call as one line.
 func (f *file) Write(calls []*metasrvpb.AuditedCall) (int, error) {
-	// Another program may have moved, removed or emptied the file. Lines in a file that was moved
-	// would be lost.
+	// Reopen the file if another program has moved, removed or truncated it, so that no lines are
+	// lost.
 	now, err := os.Stat(f.cfg.Path)
 	changed := err != nil || !os.SameFile(now, f.info) || now.Size() < f.info.Size()
 	if changed || f.created {

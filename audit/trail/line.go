@@ -34,7 +34,7 @@ func truncate(text string, maxBytes int) string {
 	return strings.ToValidUTF8(text[:maxBytes-len("…")], "") + "…"
 }
 
-// line is a call in the audit log.
+// line is the JSON form of one audited call in the audit log.
 type line struct {
 	Time      string `json:"time"`
 	Member    string `json:"member"`
@@ -67,7 +67,7 @@ func lineOf(c *metasrvpb.AuditedCall) line {
 	return l
 }
 
-// formatTime returns a wall time in UTC, in the format of RFC 3339.
+// formatTime formats Unix milliseconds as RFC 3339, in UTC.
 func formatTime(ms int64) string {
 	return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z07:00")
 }

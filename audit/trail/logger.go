@@ -8,10 +8,10 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// loggerLog is an audit log in the log of the member.
+// loggerLog is a Log that writes audited calls to a slog handler.
 type loggerLog struct{ handler slog.Handler }
 
-// ToLogger returns an audit log that writes to the log of the member, at any log level.
+// ToLogger returns an audit log that writes to l, regardless of l's log level.
 func ToLogger(l *slog.Logger) Log { return loggerLog{l.Handler()} }
 
 func (l loggerLog) Write(calls []*metasrvpb.AuditedCall) (int, error) {

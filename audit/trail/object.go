@@ -17,9 +17,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// ObjectOf returns the object of an audit record, such as "table 7". Requests can hold secrets, so
-// only the fields appear that this function or the RPC's option audit_object names. req is the
-// request of method, or nil if none was received.
+// ObjectOf describes the target of a request for its audit record, such as "table 7". Requests can
+// contain secrets, so it uses only fields listed here or in the RPC's audit_object option. req is
+// nil if no request was received.
 func ObjectOf(method string, req any) string {
 	switch r := req.(type) {
 	case *metasrvpb.CreateTokenRequest:
@@ -131,7 +131,8 @@ func procedureObject(r *metasrvpb.StartProcedureRequest) string {
 	return ""
 }
 
-// schedulerObject returns the new settings as text. They have no secrets.
+// schedulerObject describes the settings change in r. Scheduler settings contain no secrets, so
+// they are printed in full.
 func schedulerObject(r *metasrvpb.ConfigureSchedulerRequest) string {
 	switch c := r.GetChange().(type) {
 	case *metasrvpb.ConfigureSchedulerRequest_Policy:
@@ -156,8 +157,8 @@ func schedulerObject(r *metasrvpb.ConfigureSchedulerRequest) string {
 	return ""
 }
 
-// messageText returns the text of a message with single spaces. The text format of protobuf
-// sometimes has two.
+// messageText formats m as protobuf text, and collapses the double spaces that protobuf inserts at
+// random.
 func messageText(m proto.Message) string { return strings.Join(strings.Fields(fmt.Sprint(m)), " ") }
 
 func tableText(t *metasrvpb.TableName) string {
@@ -184,7 +185,7 @@ func enumText(value, prefix string) string {
 	return strings.ToLower(strings.TrimPrefix(value, prefix))
 }
 
-// keyText quotes a key, which may have any bytes.
+// keyText returns key as a quoted string, truncated to 100 bytes.
 func keyText(key []byte) string {
 	const maxBytes = 100
 	if len(key) > maxBytes {
@@ -193,7 +194,7 @@ func keyText(key []byte) string {
 	return strconv.Quote(string(key))
 }
 
-// ReasonOf returns the reason that a request carries, or "".
+// ReasonOf returns the justification that the caller gave in req, or "" if there is none.
 func ReasonOf(req any) string {
 	switch r := req.(type) {
 	case *metasrvpb.ConfigureRequest:

@@ -12,34 +12,35 @@ import (
 )
 
 const (
-	// maxQueued is the maximum number of calls in an outbox. Above it, the oldest are lost.
+	// maxQueued is the capacity of an outbox. A full outbox drops its oldest call.
 	maxQueued = 10_000
-	// maxBatch is the maximum number of calls that are delivered together. They fit into one
+	// maxBatch is the maximum number of calls per delivery. A batch of this size fits into one raft
 	// command.
 	maxBatch = 256
 	// minBackoff and maxBackoff bound the wait between two attempts.
 	minBackoff, maxBackoff = 50 * time.Millisecond, time.Second
 )
 
-// deliverer delivers calls, and returns how many were delivered. first is the number of the first
-// call.
+// deliverer writes calls to a destination, and returns how many it wrote. first is the sequence
+// number of calls[0].
 type deliverer func(ctx context.Context, first uint64, calls []*metasrvpb.AuditedCall) (int, error)
 
-// outbox delivers calls in their order, and tries again after failures.
+// outbox queues audited calls for one destination. It delivers them in order, and retries with
+// backoff.
 type outbox struct {
 	deliver        deliverer
 	log            *slog.Logger
 	failures, lost prometheus.Counter
-	// wake signals a new call.
+	// wake notifies run that a call was queued.
 	wake chan struct{}
 
 	mu      sync.Mutex
 	waiting []*metasrvpb.AuditedCall
-	// first is the number of the first waiting call. Calls are numbered from 1.
+	// first is the sequence number of the oldest queued call. Sequence numbers start at 1.
 	first uint64
 	// failing is set after a failure, until the next success.
 	failing bool
-	// tried is closed after each attempt.
+	// tried is closed and replaced after each delivery attempt.
 	tried chan struct{}
 }
 
@@ -47,7 +48,7 @@ func newOutbox(deliver deliverer, log *slog.Logger, failures, lost prometheus.Co
 	return &outbox{deliver: deliver, log: log, failures: failures, lost: lost, wake: make(chan struct{}, 1), first: 1, tried: make(chan struct{})}
 }
 
-// add adds a call, and returns its number.
+// add queues c and returns its sequence number.
 func (o *outbox) add(c *metasrvpb.AuditedCall) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -69,7 +70,7 @@ func (o *outbox) remove(n int) {
 	o.first += uint64(n)
 }
 
-// run delivers calls until ctx ends.
+// run delivers queued calls until ctx is done.
 func (o *outbox) run(ctx context.Context) {
 	pause := minBackoff
 	for ctx.Err() == nil {
@@ -95,7 +96,7 @@ func (o *outbox) run(ctx context.Context) {
 	}
 }
 
-// next returns the next calls to deliver, and the number of the first one.
+// next returns the next batch to deliver, and the sequence number of its first call.
 func (o *outbox) next() (uint64, []*metasrvpb.AuditedCall) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -123,12 +124,13 @@ func (o *outbox) finish(next uint64, err error) {
 	o.tried = make(chan struct{})
 }
 
-// wait waits until a call is delivered. It returns early if the outbox is failing, or ctx ends.
+// wait blocks until the call with the given sequence number is delivered, delivery is failing, or
+// ctx is done.
 func (o *outbox) wait(ctx context.Context, number uint64) {
 	o.waitUntil(ctx, func() bool { return o.first > number || o.failing })
 }
 
-// drain waits until all calls are delivered or ctx ends. It returns how many are left.
+// drain waits until the queue is empty or ctx is done. It returns the number of undelivered calls.
 func (o *outbox) drain(ctx context.Context) int {
 	o.waitUntil(ctx, func() bool { return len(o.waiting) == 0 })
 	o.mu.Lock()
@@ -136,7 +138,8 @@ func (o *outbox) drain(ctx context.Context) int {
 	return len(o.waiting)
 }
 
-// waitUntil waits until a condition holds or ctx ends. It checks the condition after each attempt.
+// waitUntil blocks until the condition is true or ctx is done. It rechecks after each delivery
+// attempt, with o.mu held.
 func (o *outbox) waitUntil(ctx context.Context, holds func() bool) {
 	for {
 		o.mu.Lock()

@@ -9,22 +9,22 @@ import (
 )
 
 const (
-	// window is how long repeated calls are counted before they are recorded.
+	// window is the period over which repeated calls are aggregated into one record.
 	window = 10 * time.Second
-	// maxObjects limits the distinct objects per caller, method and outcome in a window. Further
-	// calls are counted without their objects.
+	// maxObjects limits the distinct Object values per caller, method and outcome in one
+	// aggregation window. Calls beyond the limit are aggregated under severalObjects.
 	maxObjects = 20
-	// maxKeys limits the distinct repeatKeys per class in a window. Further calls are aggregated
-	// across callers.
+	// maxKeys limits the distinct repeatKeys per audit.Class in one aggregation window. Calls
+	// beyond the limit are aggregated under severalCallers.
 	maxKeys = 200
-	// severalCallers and severalObjects are the objects of calls that are counted together.
+	// severalCallers and severalObjects are placeholders for the Object field of an aggregated
+	// record.
 	severalCallers = "several callers"
 	severalObjects = "several objects"
 )
 
 // repeatKey identifies the calls that are aggregated into one record. sender is the IP address of
-// the connection. The address in a forwarded request doesn't count, because the sender can invent
-// it.
+// the connection. A forwarded client address is ignored, because it can be spoofed.
 type repeatKey struct{ who, sender, method, outcome, object string }
 
 // repeats aggregates repeated calls, so that one caller can't flood the audit log or the state. The
@@ -34,7 +34,8 @@ type repeats struct {
 	// seen maps each key to the aggregate of its repeated calls, or to nil if there was only one
 	// call.
 	seen map[repeatKey]*metasrvpb.AuditedCall
-	// objects counts the distinct objects for each key. The object in these keys is empty.
+	// objects counts the distinct Object values per caller, method and outcome. Its keys leave the
+	// object field empty.
 	objects map[repeatKey]int
 }
 
@@ -76,7 +77,8 @@ func (r *repeats) isFirst(c *metasrvpb.AuditedCall) bool {
 	return false
 }
 
-// flush ends the window and returns its aggregates. Their keys carry over to the next window.
+// flush returns the aggregated records and starts a new window. Keys that had repeats stay in seen,
+// so their calls continue to be aggregated.
 func (r *repeats) flush() []*metasrvpb.AuditedCall {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package trail collects the audited calls of a member. It writes them to the audit log, and has
-// them stored in the replicated state. It knows neither gRPC nor raft.
+// Package trail collects the audited calls of a member, and delivers them to the audit log and the
+// replicated state. It depends on neither gRPC nor raft.
 package trail
 
 import (
@@ -18,18 +18,18 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Config says where the calls of a member go.
+// Config configures the destinations of a member's audited calls.
 type Config struct {
 	// Member is the id of the member.
 	Member string
-	// Log writes the audit log. It is nil if there is none.
+	// Log is the audit log, or nil if it is disabled.
 	Log Log
 	// Store stores calls in the replicated state. It may be called again after an error.
 	Store  func(context.Context, *storagepb.RecordCalls) error
 	Logger *slog.Logger
 }
 
-// Log is an audit log.
+// Log is a local destination for audited calls, such as a file.
 type Log interface {
 	// Write writes calls, and returns how many were written.
 	Write([]*metasrvpb.AuditedCall) (int, error)
@@ -40,14 +40,15 @@ type Log interface {
 type Trail struct {
 	cfg     Config
 	repeats [audit.Classes]*repeats
-	// outboxes has an outbox for the state, and one for the log if there is a log.
+	// outboxes has one queue per destination: the replicated state and, if configured, the audit
+	// log.
 	outboxes []*outbox
 	metrics  metrics
 	running  sync.WaitGroup
 	stop     context.CancelFunc
 }
 
-// Start starts to deliver calls. The caller must close the trail.
+// Start returns a Trail that delivers calls in the background. The caller must close it.
 func Start(cfg Config) *Trail {
 	ctx, stop := context.WithCancel(context.Background())
 	t := &Trail{cfg: cfg, metrics: newMetrics(), stop: stop}
@@ -57,7 +58,7 @@ func Start(cfg Config) *Trail {
 	run := rand.Uint64()
 	t.open(ctx, "state", func(ctx context.Context, first uint64, calls []*metasrvpb.AuditedCall) (int, error) {
 		err := cfg.Store(ctx, &storagepb.RecordCalls{Member: cfg.Member, Run: run, First: first, Calls: calls})
-		if errors.Is(err, metasrv.ErrInvalidArgument) { // it would fail again
+		if errors.Is(err, metasrv.ErrInvalidArgument) { // drop the batch, because a retry would fail too
 			cfg.Logger.Error("audited calls can't be stored", "calls", len(calls), "error", err)
 			t.metrics.lost.WithLabelValues("state").Add(float64(len(calls)))
 			return len(calls), nil
@@ -82,7 +83,7 @@ func (t *Trail) open(ctx context.Context, to string, deliver deliverer) {
 	t.running.Go(func() { box.run(ctx) })
 }
 
-// countRepeats records repeated calls once in each window.
+// countRepeats periodically flushes the aggregates of repeated calls, until ctx is done.
 func (t *Trail) countRepeats(ctx context.Context) {
 	ticker := time.NewTicker(window)
 	defer ticker.Stop()
@@ -96,7 +97,7 @@ func (t *Trail) countRepeats(ctx context.Context) {
 	}
 }
 
-// Add records a call, which must not be changed afterwards. A bulk call may be aggregated with
+// Add records c, which must not be modified afterwards. If aggregate is set, c may be merged with
 // similar calls.
 func (t *Trail) Add(c *metasrvpb.AuditedCall, many bool) *Receipt {
 	c.Member, c.Count, c.FirstMs = t.cfg.Member, 1, c.TimeMs
@@ -124,21 +125,21 @@ func (t *Trail) enqueue(calls ...*metasrvpb.AuditedCall) *Receipt {
 	return r
 }
 
-// Receipt waits for the delivery of a call.
+// Receipt lets the caller of Trail.Add wait until the audited call is delivered.
 type Receipt struct {
 	outboxes []*outbox
 	numbers  []uint64
 }
 
-// Wait waits until the call is stored and written, or ctx ends. It skips a destination that is
-// currently failing.
+// Wait blocks until the call has reached all destinations, or ctx is done. It skips a destination
+// that is currently failing.
 func (r *Receipt) Wait(ctx context.Context) {
 	for i, box := range r.outboxes {
 		box.wait(ctx, r.numbers[i])
 	}
 }
 
-// Close delivers the remaining calls until ctx ends, and closes the log. No call may be added
+// Close delivers the queued calls until ctx is done, and closes the log. Add must not be called
 // afterwards.
 func (t *Trail) Close(ctx context.Context) error {
 	t.flushRepeats()
@@ -149,7 +150,7 @@ func (t *Trail) Close(ctx context.Context) error {
 	}
 	t.stop()
 	ended := make(chan error, 1)
-	go func() { // the disk of the log may hang
+	go func() { // close in the background, because the log's disk may hang
 		t.running.Wait()
 		if t.cfg.Log == nil {
 			ended <- nil

@@ -1,6 +1,6 @@
-// Package digest computes a digest of the replicas of a node: which ones it has, in which role,
-// epoch and configuration. Leases depend on these facts. The node and the metasrv leader each
-// compute the digest from their own data, and so notice when the data differ.
+// Package digest hashes a node's replica list, including each replica's role, epoch and
+// configuration version. Leases depend on these fields. The node and the metasrv leader compute the
+// digest independently, to detect when their views diverge.
 package digest
 
 import (
@@ -9,7 +9,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Replica has the facts about one replica on which a lease depends.
+// Replica holds the fields of one replica that go into the digest.
 type Replica struct {
 	RegionID, ReplicaID      uint64
 	LeaderEpoch, ConfVersion uint64
@@ -17,8 +17,8 @@ type Replica struct {
 	Demoted                  bool
 }
 
-// Sum returns the number that a replica adds to the digest of its node. The digest of a node is the
-// sum over all its replicas, modulo 2^64, in any order. Without replicas it is 0.
+// Sum returns the hash of r. A node's digest is the sum of its replicas' hashes modulo 2^64, so it
+// is independent of order, and 0 without replicas.
 func (r Replica) Sum() uint64 {
 	role := uint64(r.Role) << 1
 	if r.Demoted {
@@ -39,7 +39,7 @@ func Of(stats []*metasrvpb.RegionStat) uint64 {
 	return sum
 }
 
-// Stat returns the facts on which a lease depends from a reported replica.
+// Stat extracts the digest fields from a reported RegionStat.
 func Stat(s *metasrvpb.RegionStat) Replica {
 	return Replica{
 		RegionID: s.GetRegionId(), ReplicaID: s.GetReplicaId(),

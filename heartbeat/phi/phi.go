@@ -1,6 +1,6 @@
-// Package phi computes how unlikely a silence is, given the intervals between earlier arrivals. It
-// is the accrual failure detector of Hayashibara, Défago, Yared and Katayama (2004). It reads no
-// clock and makes no decisions.
+// Package phi implements the phi accrual failure detector of Hayashibara, Défago, Yared and
+// Katayama (2004). It estimates how unlikely a heartbeat delay is, given earlier intervals. The
+// caller supplies the time and the threshold.
 package phi
 
 import (
@@ -11,15 +11,15 @@ import (
 const (
 	// windowSize is the number of intervals that are remembered.
 	windowSize = 64
-	// minIntervals is the number of intervals that Phi needs.
+	// minIntervals is the minimum number of samples for which Phi returns a result.
 	minIntervals = 16
-	// maxPhi is the highest result of Phi. Higher numbers would mean nothing.
+	// maxPhi caps the result of Phi.
 	maxPhi = 100
 )
 
-// History has the last intervals between arrivals. Its zero value is empty.
+// History is a sliding window of the intervals between heartbeat arrivals. Its zero value is empty.
 type History struct {
-	// intervals are in seconds.
+	// intervals is a ring buffer of interval lengths, in seconds.
 	intervals   [windowSize]float32
 	count, next int
 	last        time.Time
@@ -38,19 +38,19 @@ func (h *History) Arrive(at time.Time) {
 	h.last = at
 }
 
-// Resume records an arrival without its interval, because the receiver was paused before it.
+// Resume records an arrival without adding an interval. Use it after the receiver was paused, which
+// would distort the interval.
 func (h *History) Resume(at time.Time) { h.last = at }
 
 // Forget removes all intervals.
 func (h *History) Forget() { *h = History{} }
 
-// Phi returns -log10 of the probability that the next arrival takes longer than until now. The
-// result is between 0 and 100. A phi of 8 stands for a probability of 1 in 10^8, if the intervals
-// stay as they were. Phi never falls while nothing arrives. known is false if there are too few
-// intervals.
+// Phi returns -log10 of the probability that the next arrival is later than now, capped at 100. For
+// example, 8 means a probability of 1 in 10^8. The value never decreases between arrivals. known is
+// false if there are too few samples.
 //
-// minDeviation is the smallest standard deviation that is assumed, because arrivals don't stay
-// perfectly regular.
+// minDeviation is a lower bound for the standard deviation, so that very regular arrivals don't
+// make the detector oversensitive.
 func (h *History) Phi(now time.Time, minDeviation time.Duration) (phi float64, known bool) {
 	if h.count < minIntervals {
 		return 0, false
@@ -60,7 +60,8 @@ func (h *History) Phi(now time.Time, minDeviation time.Duration) (phi float64, k
 	if deviation <= 0 {
 		return 0, false
 	}
-	// This is the tail of the normal distribution. Far out it is too small for a float64.
+	// Compute the upper tail probability of the normal distribution. It underflows to 0 for very
+	// long delays.
 	tail := math.Erfc((now.Sub(h.last).Seconds()-mean)/(deviation*math.Sqrt2)) / 2
 	if tail <= 0 {
 		return maxPhi, true

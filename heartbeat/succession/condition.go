@@ -1,6 +1,7 @@
 package succession
 
-// Condition says whether a replica can serve its region now. It is not part of the state.
+// Condition describes whether a replica can currently serve its region. It is derived from
+// heartbeats, and is not persisted.
 type Condition uint8
 
 const (
@@ -8,8 +9,8 @@ const (
 	Reachable Condition = iota
 	// Silent replicas are on a node that sends no heartbeats but may still have a lease.
 	Silent
-	// Failed replicas are on a silent node without a lease. They can't serve until the node is
-	// heard again.
+	// Failed replicas are on a silent node whose lease has expired. They can't serve until
+	// heartbeats resume.
 	Failed
 	// Down replicas are on a node that has been silent for so long that failover does not wait for
 	// it.
@@ -17,40 +18,42 @@ const (
 	// Opening replicas are on a live node that has not opened them yet. They can't serve, and
 	// failover waits for them.
 	Opening
-	// Unable replicas lead their region and have all its rows, but their live node has not started
-	// to lead. It was told to long ago.
+	// Unable replicas are elected leaders with all rows, whose live node has not completed the
+	// promotion in time.
 	Unable
-	// Absent replicas are on a live node that has lacked them for so long that failover does not
+	// Absent replicas have been missing from their live node for so long that failover does not
 	// wait for them.
 	Absent
 	// SetBack replicas are on a disk that was restored to an earlier state. They lack acknowledged
 	// rows.
 	SetBack
-	// OtherStorage replicas are lost, because they were on other storage than their node has now.
+	// OtherStorage replicas are lost, because their node has switched to a different data folder.
 	OtherStorage
 	// Removed replicas are on a node that was removed from the cluster. Its id is never used again.
 	Removed
-	// Unleased replicas are on a node that keeps no leases. metasrv neither takes regions from such
-	// a node nor gives it any.
+	// Unleased replicas are on a node that doesn't use leases. metasrv never moves regions to or
+	// from such a node.
 	Unleased
-	// UnleasedSilent replicas are on a node that keeps no leases and sends no heartbeats.
+	// UnleasedSilent replicas are on a node that doesn't use leases and has stopped sending
+	// heartbeats.
 	UnleasedSilent
-	// GroupSilent replicas are on a silent node of a group. The group gets a new writer.
+	// GroupSilent replicas are on a group member that has stopped sending heartbeats. The group's
+	// writer election handles the failover.
 	GroupSilent
 )
 
-// serves reports whether a replica in this condition may acknowledge writes, or may be needed for
-// that.
+// serves reports whether a replica in this condition may still take part in acknowledging writes.
 func (c Condition) serves() bool { return c <= Silent || c >= Unleased }
 
 // MayLead reports whether a region leader in this condition may serve its region.
 func (c Condition) MayLead() bool { return c == Reachable || c == Silent || c == Unleased }
 
-// Gone reports whether failover never waits for a replica in this condition, because it will not
-// come back unchanged.
+// Gone reports whether the replica is not expected to return with its data, so that failover
+// needn't wait for it.
 func (c Condition) Gone() bool {
 	return c == Absent || c == SetBack || c == OtherStorage || c == Removed
 }
 
-// IsWaitedFor reports whether a replica in this condition may soon come back unchanged.
+// IsWaitedFor reports whether the replica may soon return with its data, so that an unclean
+// failover must wait.
 func (c Condition) IsWaitedFor() bool { return c != Down && !c.Gone() }

@@ -2,47 +2,50 @@ package succession
 
 import "cmp"
 
-// Log is the end of a replica's log: the epoch and the number of its last write. It is zero if the
-// log is empty, or if the node doesn't report it.
+// Log is a log position: the epoch and sequence number of a replica's last write. It is zero if the
+// log is empty or not reported.
 //
-// A leader has all acknowledged writes before it adds one. So a log that ends no earlier than the
-// log of a complete replica is complete, too.
+// A leader has all acknowledged writes before it appends. So a replica at or beyond the position of
+// an up-to-date replica is also up to date.
 type Log struct{ Epoch, Sequence uint64 }
 
-// Compare returns -1, 0 or 1 if l ends before, at or after o.
+// Compare returns -1, 0 or 1 if l is before, equal to or after o.
 func (l Log) Compare(o Log) int {
 	return cmp.Or(cmp.Compare(l.Epoch, o.Epoch), cmp.Compare(l.Sequence, o.Sequence))
 }
 
-// Progress is what a node reports about the data of a replica.
+// Progress is a replica's reported epoch, role and log position.
 type Progress struct {
 	// Epoch is the latest epoch that the replica knows. Leads is true if it leads in this epoch.
 	Epoch uint64
 	Leads bool
 	Log   Log
-	// HasRows distinguishes a node that doesn't report its log from an empty replica.
+	// HasRows is true if the replica has data. If Log is zero, it distinguishes an unreported log
+	// from an empty one.
 	HasRows bool
 }
 
-// Watermark is the progress of a replica under an earlier process of its node. A process that
-// reports less runs on an older copy of the disk, so the replica lacks acknowledged writes.
+// Watermark is the progress that a replica had reached before its node restarted. A lower report
+// afterwards means that the disk was rolled back, and lacks acknowledged writes.
 type Watermark struct {
 	reached Progress
 	setBack bool
 }
 
-// Raise records the last report of a process that has ended.
+// Raise advances the watermark to last, the replica's final report before a restart, if last is
+// ahead.
 func (w *Watermark) Raise(last Progress) {
 	if last.Log.Compare(w.reached.Log) >= 0 || last.Epoch > w.reached.Epoch && !w.setBack {
 		*w = Watermark{reached: last}
 	}
 }
 
-// SetBack reports whether a replica has lost writes. If not, the watermark has no further use.
+// SetBack reports whether the replica has lost writes relative to the watermark. If not, the
+// watermark can be discarded.
 //
-// A follower may discard writes that the leader of a later epoch doesn't have. So a log may shrink
-// with a new epoch. But a replica that was set back stays so until its log has grown again, because
-// it learns new epochs without their writes.
+// A log may legitimately shrink in a new epoch, because followers discard writes that the new
+// leader lacks. But a detected rollback stays flagged until the log catches up, because a replica
+// can learn a new epoch without receiving its writes.
 func (w *Watermark) SetBack(now Progress) bool {
 	unreported := now.Log == Log{} && (now.HasRows || !w.reached.HasRows)
 	switch {

@@ -1,14 +1,14 @@
-// Package succession has the rules that say who may take over from a failed leader. They are the
-// same for the replicas of a region and for the nodes of a group, so both are called replicas here.
+// Package succession decides which replicas may take over from a failed leader. The same rules
+// apply to the nodes of a group, which this package also calls replicas.
 //
-// The rules are pure. The package knows neither the state nor the heartbeats.
+// The rules are pure functions, independent of the replicated state and of heartbeats.
 package succession
 
-// LeadLeases is how long an elected replica may take to begin to lead, in leases. Then another
-// replica is elected.
+// LeadLeases is the promotion timeout, as a multiple of the lease duration. An elected replica that
+// doesn't start leading within it is replaced.
 const LeadLeases = 3
 
-// Replica has the facts about a replica that decide an election.
+// Replica holds the properties of a replica that matter for an election.
 type Replica struct {
 	Leads, InSync, Learner bool
 	Condition              Condition
@@ -19,18 +19,16 @@ type Result[T any] struct {
 	// Candidates has the replicas that can lead now. They have every acknowledged row, unless
 	// Unclean is set. It is empty if no replica can lead.
 	Candidates []T
-	// Failed has the replicas that leave the in-sync set with the election. Other replicas that may
-	// have all rows stay in the set, even on a dead node or an unmounted disk, because the new
-	// leader may never lead. They leave the set after it leads, because it can acknowledge no
-	// writes without them.
+	// Failed lists the replicas that the election removes from the in-sync set. Unreachable
+	// replicas that may have all rows stay in the set, in case the new leader never starts. They
+	// are removed once it leads, because they would block its writes.
 	Failed []T
 	// Unclean is true if acknowledged rows may be lost.
 	Unclean bool
 }
 
-// Next returns the replicas that can replace a leader that can't serve. Only replicas in the
-// committed in-sync set can lead. There is one exception: if unclean is set and no replica in the
-// set may come back, other replicas can lead.
+// Next returns the candidates to replace a failed leader. Normally only in-sync replicas qualify.
+// If unclean is set and no in-sync replica is expected to return, out-of-sync replicas qualify too.
 func Next[T any](replicas []T, describe func(T) Replica, unclean bool) Result[T] {
 	var s Result[T]
 	var outside, unserving []T
@@ -55,7 +53,7 @@ func Next[T any](replicas []T, describe func(T) Replica, unclean bool) Result[T]
 	}
 	if len(s.Candidates) == 0 && !waitedFor && unclean && len(outside) > 0 {
 		s.Candidates, s.Unclean = outside, true
-		s.Failed = append(s.Failed, unserving...) // if they stayed in sync, the new leader could not lead
+		s.Failed = append(s.Failed, unserving...) // in the in-sync set, they would block the new leader
 	}
 	return s
 }

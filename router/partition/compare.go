@@ -41,7 +41,7 @@ func rank(v Value) int {
 	return rankOfValues
 }
 
-// order compares values that are known to have an order, such as values of one column.
+// order is Compare for values that are known to be comparable, such as values of one column.
 func order(a, b Value) int {
 	c, _ := Compare(a, b)
 	return c
@@ -83,8 +83,8 @@ func compareIntegers(a, b Value) int {
 	return cmp.Compare(a.bits, b.bits)
 }
 
-// These are the smallest floats above the largest integers, because a float can't represent
-// MaxInt64 and MaxUint64.
+// Exclusive upper bounds of int64 and uint64 as floats. MaxInt64 and MaxUint64 themselves have no
+// exact float64 form.
 const (
 	aboveInt64  = float64(1 << 63)
 	aboveUint64 = float64(1 << 64)
@@ -108,8 +108,8 @@ func compareWithFloat(a Value, f float64) int {
 	return 0
 }
 
-// floor returns the largest integer that is not greater than f, and whether it differs from f. in
-// is false if neither int64 nor uint64 can represent it.
+// floor rounds f down to an integer Value. fraction is true if f was not an integer. inRange is
+// false if the result fits neither int64 nor uint64.
 func floor(f float64) (whole Value, fraction, in bool) {
 	w := math.Floor(f)
 	switch {
@@ -121,20 +121,21 @@ func floor(f float64) (whole Value, fraction, in bool) {
 	return Value{}, false, false
 }
 
-// fit says how a column represents a value.
+// fit is the result of converting a value to a column's type.
 type fit int
 
 const (
-	// fits: the column can hold exactly this value.
+	// fits means that the column's type represents the value exactly.
 	fits fit = iota
-	// orderable: the column can't hold the value but can be compared with it, such as 1.5 and a
-	// column of integers.
+	// orderable means that the value can be compared with the column but not stored in it, like 1.5
+	// for an integer column.
 	orderable
-	// foreign: the value can't be compared with values of the column.
+	// foreign means that the value can't be compared with the column's values.
 	foreign
 )
 
-// convert returns the value in the type t of a column. NULL fits every column.
+// convert converts v to the column type t. If the conversion is not exact, it returns v unchanged.
+// NULL converts to every type.
 func convert(v Value, t metasrvpb.DataType) (Value, fit) {
 	k := kind(t)
 	switch {
@@ -154,7 +155,7 @@ func convert(v Value, t metasrvpb.DataType) (Value, fit) {
 	return c, fits
 }
 
-// castNumber converts v to kind k. The result is wrong if k can't represent v.
+// castNumber converts v to kind k without checking for overflow or rounding.
 func castNumber(v Value, k kind) Value {
 	if k == kindFloat64 {
 		if v.kind == kindInt64 {

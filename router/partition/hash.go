@@ -25,7 +25,7 @@ func appendHashEncoding(b []byte, row []Value) []byte {
 			b = binary.BigEndian.AppendUint64(b, uint64(len(v.str)))
 			b = append(b, v.str...)
 		case kindFloat64:
-			// Adding 0 turns -0, which equals +0, into +0.
+			// Add 0 to normalize -0 to +0, so that both have the same hash.
 			//purity:allow adding 0 rounds nothing
 			b = binary.BigEndian.AppendUint64(b, math.Float64bits(v.float()+0))
 		default:

@@ -59,7 +59,8 @@ type timestampJSON struct {
 
 var nanosecondsOf = map[string]int64{"Second": 1e9, "Millisecond": 1e6, "Microsecond": 1e3, "Nanosecond": 1}
 
-// numbers returns bytes as a list of numbers, which is how Rust's serde writes them.
+// numbers converts the bytes of s to a slice that marshals as a JSON array of numbers, as Rust's
+// serde does.
 func numbers(s string) []uint16 {
 	n := make([]uint16, len(s))
 	for i := range len(s) {
@@ -68,10 +69,10 @@ func numbers(s string) []uint16 {
 	return n
 }
 
-// DecodeJSON parses a bound in the JSON form of the GreptimeDB protocol. Integers and floats of all
-// sizes become Int64, Uint64 and Float64. Times in all units become Timestamp. DecodeJSON returns
-// ErrInvalidArgument for anything else. This can happen, because partitions of that protocol are
-// opaque and may have another form.
+// DecodeJSON parses a bound in the JSON form of the GreptimeDB protocol. Numbers of all widths
+// become Int64, Uint64 or Float64, and times in all units become Timestamp. Any other input returns
+// ErrInvalidArgument. Callers must expect this, because the protocol allows arbitrary bytes as
+// bounds.
 func DecodeJSON(b []byte) (Value, error) {
 	v, err := decodeJSON(b)
 	if err != nil {
@@ -81,7 +82,8 @@ func DecodeJSON(b []byte) (Value, error) {
 }
 
 func decodeJSON(b []byte) (Value, error) {
-	// Package json replaces invalid UTF-8, which would change the bound.
+	// Reject invalid UTF-8, because encoding/json would silently replace it and so change the
+	// bound.
 	if !utf8.Valid(b) {
 		return Value{}, errors.New("not UTF-8")
 	}
@@ -112,7 +114,7 @@ func decodeJSON(b []byte) (Value, error) {
 	return decodeVariant(variant, payload)
 }
 
-// only returns the single entry of an object.
+// only parses a JSON object that must have exactly one non-null entry, and returns that entry.
 func only(b []byte) (key string, value json.RawMessage, err error) {
 	var object map[string]json.RawMessage
 	if err := json.Unmarshal(b, &object); err != nil {

@@ -7,8 +7,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Name describes the rows of a partition for operators: host < 'm', 'm' <= host < 't', hash(host) %
-// 4 = 2, all rows.
+// Name returns a human-readable description of a partition, such as "host < 'm'", "'m' <= host <
+// 't'", "hash(host) % 4 = 2" or "all rows".
 func (p *Partitioner) Name(partition int) string {
 	switch {
 	case p.partitions > 0:
@@ -33,10 +33,9 @@ func (p *Partitioner) rangeName(i int) string {
 	return tuple(p.bounds[i-1]) + " <= " + columns + " < " + tuple(p.bounds[i])
 }
 
-// Compat returns a partition of a range rule in the form of the GreptimeDB protocol: the partition
-// columns, and the upper bound in JSON. It returns nil for other rules, which that protocol does
-// not have. It also returns nil if JSON can't represent the bound: an infinite float, or a string
-// that is not UTF-8.
+// Compat converts a range partition to the GreptimeDB protocol's form: the column names, and the
+// upper bound as JSON. It returns nil for other rule types, and for bounds that JSON can't
+// represent (infinity or invalid UTF-8).
 func (p *Partitioner) Compat(partition int) *metasrvpb.Partition {
 	if len(p.bounds) == 0 {
 		return nil

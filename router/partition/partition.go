@@ -7,12 +7,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Partitioner is the checked partition rule of a table. It is immutable and safe for concurrent
-// use.
+// Partitioner maps rows to partitions according to a validated rule. It is immutable and safe for
+// concurrent use.
 type Partitioner struct {
 	columns []string
 	types   []metasrvpb.DataType
-	// bounds has the upper bounds of a range rule, in the types of the columns.
+	// bounds holds each partition's exclusive upper bound for a range rule, with one value per
+	// column.
 	bounds [][]Value
 	// partitions is the number of partitions of a hash rule, 0 for other rules.
 	partitions int
@@ -33,9 +34,8 @@ func (p *Partitioner) Len() int {
 // there is no rule. The caller must not modify the result.
 func (p *Partitioner) Columns() []string { return p.columns }
 
-// Find returns the partition of a row. values has the row's values in the partition columns, in the
-// order of Columns. If a column can't hold its value, Find returns ErrInvalidArgument with the name
-// of the column.
+// Find returns the partition of a row, given its partition column values in the order of Columns.
+// If a value doesn't fit its column's type, it returns an ErrInvalidArgument that names the column.
 func (p *Partitioner) Find(values ...Value) (int, error) {
 	if len(values) != len(p.columns) {
 		return 0, metasrv.InvalidArgument("", "%d values for %d partition columns", len(values), len(p.columns))
@@ -52,7 +52,8 @@ func (p *Partitioner) Find(values ...Value) (int, error) {
 	return p.find(row), nil
 }
 
-// hold returns v in the type of partition column i.
+// hold converts v to the type of partition column i. It returns ErrInvalidArgument unless the
+// conversion is exact.
 func (p *Partitioner) hold(i int, v Value) (Value, error) {
 	held, f := convert(v, p.types[i])
 	switch {
@@ -64,7 +65,7 @@ func (p *Partitioner) hold(i int, v Value) (Value, error) {
 	return held, nil
 }
 
-// find returns the partition of a row whose values have the types of their columns.
+// find returns the partition of row, whose values must already be converted to the column types.
 func (p *Partitioner) find(row []Value) int {
 	switch {
 	case p.partitions > 0:
@@ -144,7 +145,7 @@ func (p *Partitioner) positions(columns []string) ([]int, error) {
 }
 
 func atRow(i int, err error) error {
-	e, ok := err.(*metasrv.Error) //nolint:errorlint // hold returns it unwrapped
+	e, ok := err.(*metasrv.Error) //nolint:errorlint // coerce returns it unwrapped
 	if !ok {
 		return err
 	}

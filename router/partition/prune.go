@@ -1,11 +1,11 @@
 package partition
 
-// Op is the operator of a Condition. As in SQL, a comparison with NULL is true for no row.
+// Op is the operator of a Condition. As in SQL, a comparison with NULL matches no rows.
 type Op int
 
 // Operators of conditions.
 const (
-	// OpOther is any other condition. Prune ignores it.
+	// OpOther is an unsupported operator. Prune ignores conditions that use it.
 	OpOther Op = iota
 	// OpEqual: the column equals the value.
 	OpEqual
@@ -27,8 +27,8 @@ const (
 	OpIsNotNull
 )
 
-// Condition is a condition of a query on one column. Leave out conditions that compare values
-// differently from this package, such as case-insensitive comparisons.
+// Condition is a query predicate on one column. Don't pass predicates with other comparison
+// semantics than Compare, such as case-insensitive ones.
 type Condition struct {
 	Column string
 	Op     Op
@@ -39,10 +39,9 @@ type Condition struct {
 // columns.
 const maxPrunedPoints = 4096
 
-// Prune returns the partitions that may have rows for which all conditions are true, in ascending
-// order. It returns all partitions if there are no conditions, and none if the conditions
-// contradict each other. It ignores malformed conditions, conditions on other columns, and values
-// that can't be compared with the column.
+// Prune returns the partitions that may contain rows matching all conditions, in ascending order.
+// It returns all partitions for no conditions, and none for contradictory ones. It ignores
+// malformed conditions, non-partition columns, and values that can't be compared with their column.
 func (p *Partitioner) Prune(conditions []Condition) []int {
 	sets := make([]columnSet, len(p.columns))
 	for k, t := range p.types {
@@ -83,8 +82,8 @@ func (p *Partitioner) pruneRange(sets []columnSet) []int {
 	return left
 }
 
-// meets reports whether a row with values from the sets may be at or above lower and below upper.
-// Columns are compared in order, and nil means no bound. No set is empty.
+// meets reports whether a row allowed by sets may fall in the range [lower, upper). Rows are
+// ordered lexicographically, and a nil bound is unlimited. No set may be empty.
 func meets(sets []columnSet, lower, upper []Value) bool {
 	switch {
 	case lower == nil && upper == nil:

@@ -12,10 +12,9 @@ import (
 // MaxPartitions is the maximum number of partitions of a table.
 const MaxPartitions = 4096
 
-// New checks a partition rule against the table's schema and returns its Partitioner. A nil or
-// empty rule has one partition and needs no schema. If the rule is invalid, New returns
-// ErrInvalidArgument. Its field is the place in the request, such as
-// partition_rule.range.bounds[2].
+// New validates rule against schema, and returns its Partitioner. A nil or empty rule has one
+// partition and needs no schema. An invalid rule returns an ErrInvalidArgument with a field path
+// such as partition_rule.range.bounds[2].
 func New(rule *metasrvpb.PartitionRule, schema *metasrvpb.TableSchema) (*Partitioner, error) {
 	const field = "partition_rule"
 	switch r := rule.GetRule().(type) {
@@ -69,7 +68,8 @@ func newRange(field string, rule *metasrvpb.RangeRule, schema *metasrvpb.TableSc
 	return p, nil
 }
 
-// newColumns returns a Partitioner with the columns of a rule.
+// newColumns validates the partition columns against schema, and returns a Partitioner with only
+// the columns and their types set.
 func newColumns(field string, columns []string, schema *metasrvpb.TableSchema) (*Partitioner, error) {
 	if len(columns) == 0 {
 		return nil, metasrv.InvalidArgument(field+".columns", "is empty")
@@ -94,7 +94,7 @@ func newColumns(field string, columns []string, schema *metasrvpb.TableSchema) (
 	return p, nil
 }
 
-// addBound appends the next upper bound.
+// addBound validates bound, and appends it as the upper bound of the next partition.
 func (p *Partitioner) addBound(field string, bound *metasrvpb.RangeBound) error {
 	if n := len(bound.GetValues()); n != len(p.columns) {
 		return metasrv.InvalidArgument(field, "has %d values for %d columns", n, len(p.columns))
@@ -105,8 +105,8 @@ func (p *Partitioner) addBound(field string, bound *metasrvpb.RangeBound) error 
 		if err != nil {
 			return metasrv.InvalidArgument(fmt.Sprintf("%s.values[%d]", field, k), "%s", err)
 		}
-		// No value is between (MAXVALUE, 1) and (MAXVALUE, 2), so a partition between these bounds
-		// would always be empty.
+		// Allow only MAXVALUE after MAXVALUE, because a partition from (MAXVALUE, 1) to (MAXVALUE,
+		// 2) would always be empty.
 		if k > 0 && values[k-1].IsMaxValue() && !v.IsMaxValue() {
 			return metasrv.InvalidArgument(fmt.Sprintf("%s.values[%d]", field, k),
 				"is %s after MAXVALUE, but only MAXVALUE may follow", v)
@@ -129,7 +129,7 @@ func (p *Partitioner) addBound(field string, bound *metasrvpb.RangeBound) error 
 	return nil
 }
 
-// boundValue returns the value of a bound for column k.
+// boundValue decodes m, and checks that it is a valid bound for partition column k.
 func (p *Partitioner) boundValue(k int, m *metasrvpb.Value) (Value, error) {
 	v, err := FromProto(m)
 	switch {

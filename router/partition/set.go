@@ -7,9 +7,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// columnSet is the set of values that a column may have after the conditions. It may include NULL.
-// The other values are either a list or an interval. The set may have too many values, but never
-// too few.
+// columnSet is the set of values that a query's conditions allow for one column: a list or an
+// interval, and possibly NULL. It may overapproximate, but never omits a matching value.
 type columnSet struct {
 	columnType metasrvpb.DataType
 	null       bool
@@ -19,7 +18,7 @@ type columnSet struct {
 	lower, upper limit
 }
 
-// limit is one end of an interval. If given is false, the interval has no limit on this side.
+// limit is one end of an interval. The zero value means unbounded.
 type limit struct {
 	value Value
 	given bool
@@ -65,7 +64,8 @@ func operands(op Op) int {
 	return 0
 }
 
-// keep removes all values except the given ones.
+// keep intersects the set with values. It does nothing if a value can't be compared with the
+// column.
 func (s *columnSet) keep(values []Value) {
 	var list []Value
 	for _, v := range values {
@@ -121,9 +121,8 @@ func (s *columnSet) limitUpper(v Value, open bool) {
 	s.filter()
 }
 
-// operand converts v for a comparison with the column. ok is false if there is nothing to compare.
-// If v is NULL, no value is left, because the comparison is never true. If v can't be compared with
-// the column, the condition is ignored.
+// operand converts v to the column's type for a comparison. It returns false if v is NULL or
+// incomparable. NULL also empties the set, because a comparison with NULL matches no rows.
 func (s *columnSet) operand(v Value) (_ Value, ok bool) {
 	held, f := convert(v, s.columnType)
 	switch {
@@ -136,10 +135,9 @@ func (s *columnSet) operand(v Value) (_ Value, ok bool) {
 	return held, true
 }
 
-// whole returns the largest integer that is not greater than v, and whether it differs from v. ok
-// is false if the column has other values than whole numbers, or if a Value can't represent the
-// result. With whole numbers the limits are exact. For example, c > 9 and c < 10 leave nothing, and
-// c <= 9 excludes the partition that starts at 10.
+// whole rounds v down for an integer or timestamp column. fraction is true if v was not an integer.
+// ok is false for other column types, and on overflow. Integer bounds allow exact pruning: for
+// example, c > 9 AND c < 10 matches nothing.
 func (s *columnSet) whole(v Value) (base Value, fraction, ok bool) {
 	switch s.columnType {
 	case metasrvpb.DataType_DATA_TYPE_INT64, metasrvpb.DataType_DATA_TYPE_UINT64:
@@ -153,8 +151,7 @@ func (s *columnSet) whole(v Value) (base Value, fraction, ok bool) {
 	return Value{}, false, false
 }
 
-// successor returns the next integer or the next nanosecond. It returns false if a Value can't
-// represent it.
+// successor returns v + 1 for an integer or a timestamp, or false on overflow.
 func successor(v Value) (Value, bool) {
 	switch {
 	case v.kind == kindUint64:
@@ -190,7 +187,7 @@ func (s *columnSet) inInterval(v Value) bool {
 	return someBetween(s.lower, point) && someBetween(point, s.upper)
 }
 
-// someBetween reports whether there may be a value between two limits.
+// someBetween reports whether the interval from lower to upper may be non-empty.
 func someBetween(lower, upper limit) bool {
 	if !lower.given || !upper.given {
 		return true
@@ -253,7 +250,8 @@ func (s *columnSet) count() (n int, finite bool) {
 	return n + len(s.list), s.listed
 }
 
-// at returns the value with index i, where i is less than count.
+// at returns the i-th value of a finite set, with NULL last. i must be less than the result of
+// count.
 func (s *columnSet) at(i int) Value {
 	if i < len(s.list) {
 		return s.list[i]

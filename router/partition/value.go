@@ -16,16 +16,16 @@ import (
 // == distinguishes 1 from 1.0.
 type Value struct {
 	kind kind
-	// bits has numbers, booleans and timestamps. Floats are in IEEE 754 form.
+	// bits holds the value of a number, boolean or timestamp. Floats are in IEEE 754 form.
 	bits uint64
-	// str has strings and bytes.
+	// str holds the value of a string or byte slice.
 	str string
 }
 
 type kind uint8
 
-// A kind that corresponds to a column type has the number of that type. The hash encoding uses it
-// as the tag.
+// The kinds of values. Except for kindMax, each equals its DataType number, which the hash encoding
+// uses as a type tag.
 const (
 	kindNull      = kind(metasrvpb.DataType_DATA_TYPE_UNSPECIFIED)
 	kindBool      = kind(metasrvpb.DataType_DATA_TYPE_BOOL)
@@ -58,7 +58,7 @@ func Null() Value { return Value{} }
 // MaxValue returns the bound that is greater than every value. No row can have it.
 func MaxValue() Value { return Value{kind: kindMax} }
 
-// Bool returns a boolean.
+// Bool returns a Value for a bool.
 func Bool(b bool) Value {
 	if b {
 		return Value{kind: kindBool, bits: 1}
@@ -66,22 +66,22 @@ func Bool(b bool) Value {
 	return Value{kind: kindBool}
 }
 
-// Int64 returns a signed integer.
+// Int64 returns a Value for an int64.
 func Int64(i int64) Value { return Value{kind: kindInt64, bits: uint64(i)} }
 
-// Uint64 returns an unsigned integer.
+// Uint64 returns a Value for a uint64.
 func Uint64(u uint64) Value { return Value{kind: kindUint64, bits: u} }
 
-// Float64 returns a floating-point number.
+// Float64 returns a Value for a float64.
 func Float64(f float64) Value { return Value{kind: kindFloat64, bits: math.Float64bits(f)} }
 
-// String returns a string. It should be UTF-8.
+// String returns a Value for a string, which should be valid UTF-8.
 func String(s string) Value { return Value{kind: kindString, str: s} }
 
 // Bytes returns a copy of b as a value.
 func Bytes(b []byte) Value { return Value{kind: kindBytes, str: string(b)} }
 
-// Timestamp returns a time given in nanoseconds since 1970-01-01 UTC.
+// Timestamp returns a Value for a time in Unix nanoseconds.
 func Timestamp(ns int64) Value { return Value{kind: kindTimestamp, bits: uint64(ns)} }
 
 // IsNull reports whether the value is NULL.
