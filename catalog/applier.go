@@ -22,7 +22,7 @@ func NewApplier() state.Applier {
 
 func createCatalog(tx state.Tx, cmd *storagepb.CreateCatalog) (*storagepb.CatalogRecord, error) {
 	record := &storagepb.CatalogRecord{}
-	exists, err := read(tx, catalogKey(cmd.Name), record)
+	exists, err := readRecord(tx, catalogKey(cmd.Name), record)
 	switch {
 	case err != nil:
 		return nil, err
@@ -55,7 +55,7 @@ func createSchema(tx state.Tx, cmd *storagepb.CreateSchema) (*storagepb.SchemaRe
 	}
 	key := schemaKey(cmd.CatalogName, cmd.SchemaName)
 	record := &storagepb.SchemaRecord{}
-	exists, err := read(tx, key, record)
+	exists, err := readRecord(tx, key, record)
 	switch {
 	case err != nil:
 		return nil, err
@@ -103,7 +103,7 @@ func alterTable(tx state.Tx, cmd *storagepb.AlterTable) (*storagepb.TableResult,
 	}
 	table.Schema = cmd.Schema
 	table.SchemaVersion++
-	put(tx, table)
+	putTable(tx, table)
 	return &storagepb.TableResult{Table: table}, nil
 }
 
@@ -120,6 +120,6 @@ func renameTable(tx state.Tx, cmd *storagepb.RenameTable) (*storagepb.TableResul
 	tx.Delete(nameKey(Name(table)))
 	table.Name.TableName = name.Table
 	tx.Put(nameKey(name), encodeID(metasrv.TableID(table.Id)))
-	put(tx, table)
+	putTable(tx, table)
 	return &storagepb.TableResult{Table: table}, nil
 }

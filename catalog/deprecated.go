@@ -38,8 +38,8 @@ func CatalogsBehind(v state.View, name string) iter.Seq2[*storagepb.CatalogRecor
 // SchemasBehind is the former name of SchemasAfter.
 //
 // Deprecated: Use SchemasAfter.
-func SchemasBehind(v state.View, of, catalog, schema string) iter.Seq2[*storagepb.SchemaRecord, error] {
-	return SchemasAfter(v, of, catalog, schema)
+func SchemasBehind(v state.View, onlyCatalog, catalog, schema string) iter.Seq2[*storagepb.SchemaRecord, error] {
+	return SchemasAfter(v, onlyCatalog, catalog, schema)
 }
 
 // StoredBehind is the former name of StoredAfter.

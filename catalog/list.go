@@ -25,7 +25,7 @@ const MaxScanned = 10_000
 // Check returns ErrCatalogNotFound or ErrSchemaNotFound if the catalog or the schema of the filter
 // does not exist. It returns ErrInvalidArgument if the filter has a schema without a catalog.
 func (f Filter) Check(v state.View) error {
-	_, err := f.prefix(v)
+	_, err := f.nameIndexPrefix(v)
 	return err
 }
 
@@ -49,8 +49,8 @@ func eachRetired(v state.View, add func(metasrv.TableID) error) error {
 	return nil
 }
 
-// prefix returns the key prefix of the selected tables in the name index.
-func (f Filter) prefix(v state.View) (string, error) {
+// nameIndexPrefix returns the key prefix of the selected tables in the name index.
+func (f Filter) nameIndexPrefix(v state.View) (string, error) {
 	switch {
 	case f.Catalog == "" && f.Schema == "":
 		return namePrefix, nil

@@ -46,12 +46,12 @@ func comparePositions(a, b Position) int {
 // stops after the first error, which may come from Check.
 func (f Filter) After(v state.View, position Position) iter.Seq2[StoredTable, error] {
 	return func(yield func(StoredTable, error) bool) {
-		others, err := f.retiredAfter(v, position)
+		retired, err := f.retiredAfter(v, position)
 		if err != nil {
 			yield(StoredTable{}, err)
 			return
 		}
-		for table, err := range f.byName(v, position.Name) {
+		for table, err := range f.scanByName(v, position.Name) {
 			if err != nil {
 				yield(table, err)
 				return
@@ -59,8 +59,8 @@ func (f Filter) After(v state.View, position Position) iter.Seq2[StoredTable, er
 			if comparePositions(table.Position(), position) <= 0 {
 				continue
 			}
-			for ; len(others) > 0 && comparePositions(others[0].Position(), table.Position()) < 0; others = others[1:] {
-				if !yield(others[0], nil) {
+			for ; len(retired) > 0 && comparePositions(retired[0].Position(), table.Position()) < 0; retired = retired[1:] {
+				if !yield(retired[0], nil) {
 					return
 				}
 			}
@@ -68,7 +68,7 @@ func (f Filter) After(v state.View, position Position) iter.Seq2[StoredTable, er
 				return
 			}
 		}
-		for _, table := range others {
+		for _, table := range retired {
 			if !yield(table, nil) {
 				return
 			}
@@ -94,9 +94,9 @@ func (f Filter) retiredAfter(v state.View, position Position) ([]StoredTable, er
 	return tables, err
 }
 
-// byName yields the CREATING and PUBLIC tables in name order, starting at from. Iteration stops
+// scanByName yields the CREATING and PUBLIC tables in name order, starting at from. Iteration stops
 // after the first error.
-func (f Filter) byName(v state.View, from metasrv.TableName) iter.Seq2[StoredTable, error] {
+func (f Filter) scanByName(v state.View, from metasrv.TableName) iter.Seq2[StoredTable, error] {
 	return func(yield func(StoredTable, error) bool) {
 		in := func(catalog, schema, name string) bool {
 			prefix := nameKey(metasrv.TableName{Catalog: catalog, Schema: schema})

@@ -23,27 +23,27 @@ func ListCatalogs(v state.View) ([]*storagepb.CatalogRecord, error) {
 // SchemasAfter yields the schemas after the given catalog and schema, sorted by catalog and then by
 // name. A non-empty onlyCatalog restricts the result to that catalog, and causes ErrCatalogNotFound
 // if it does not exist. Iteration stops after the first error.
-func SchemasAfter(v state.View, of, catalog, schema string) iter.Seq2[*storagepb.SchemaRecord, error] {
+func SchemasAfter(v state.View, onlyCatalog, catalog, schema string) iter.Seq2[*storagepb.SchemaRecord, error] {
 	return func(yield func(*storagepb.SchemaRecord, error) bool) {
 		// Scan one catalog at a time. A single scan of all schema keys would return the catalogs
 		// out of order, because some characters sort before the separator '/'.
 		in := func(name string) bool {
-			behind := ""
+			afterSchema := ""
 			if name == catalog {
-				behind = schema
+				afterSchema = schema
 			}
-			for record, err := range recordsAfter[storagepb.SchemaRecord](v, schemaKey(name, ""), behind) {
+			for record, err := range recordsAfter[storagepb.SchemaRecord](v, schemaKey(name, ""), afterSchema) {
 				if !yield(record, err) || err != nil {
 					return false
 				}
 			}
 			return true
 		}
-		if of != "" {
-			if _, err := GetCatalog(v, of); err != nil {
+		if onlyCatalog != "" {
+			if _, err := GetCatalog(v, onlyCatalog); err != nil {
 				yield(nil, err)
 			} else {
-				in(of)
+				in(onlyCatalog)
 			}
 			return
 		}

@@ -55,14 +55,14 @@ func Reinstate(tx state.Tx, table *storagepb.TableRecord) (renamed bool, err err
 	}
 	for suffix := ""; NameValue(tx, name) != nil; renamed = true {
 		suffix += fmt.Sprintf("_%d", table.Id)
-		own := table.Name.TableName
-		name.Table = strings.ToValidUTF8(own[:min(len(own), max(0, metasrv.MaxNameLength-len(suffix)))], "") + suffix
+		original := table.Name.TableName
+		name.Table = strings.ToValidUTF8(original[:min(len(original), max(0, metasrv.MaxNameLength-len(suffix)))], "") + suffix
 	}
 	table = proto.CloneOf(table)
 	table.Name.TableName, table.State = name.Table, metasrvpb.TableState_TABLE_STATE_PUBLIC
 	table.SchemaVersion = max(table.SchemaVersion, state.Versions.Floor(tx))
 	tx.Put(nameKey(name), encodeID(metasrv.TableID(table.Id)))
-	put(tx, table)
+	putTable(tx, table)
 	SkipTableIDs(tx, metasrv.TableID(table.Id))
 	return renamed, nil
 }

@@ -110,7 +110,7 @@ func (t StoredTable) Outline() *storagepb.TableRecord {
 
 // apiFields maps the field numbers of TableRecord to the field numbers of metasrvpb.Table. It is
 // sorted by API field number.
-var apiFields = [...]struct{ stored, shown protowire.Number }{
+var apiFields = [...]struct{ stored, api protowire.Number }{
 	{recordIDField, 1},
 	{recordNameField, 2},
 	{recordTableInfoField, 3},
@@ -148,9 +148,9 @@ func (t StoredTable) AppendTo(b []byte, view metasrvpb.TableView) ([]byte, error
 		switch {
 		case !viewIncludes(view, f.stored):
 		case part != nil:
-			b = protowire.AppendBytes(protowire.AppendTag(b, f.shown, protowire.BytesType), part)
+			b = protowire.AppendBytes(protowire.AppendTag(b, f.api, protowire.BytesType), part)
 		case n != 0:
-			b = protowire.AppendVarint(protowire.AppendTag(b, f.shown, protowire.VarintType), n)
+			b = protowire.AppendVarint(protowire.AppendTag(b, f.api, protowire.VarintType), n)
 		}
 	}
 	return b, err

@@ -36,15 +36,15 @@ func Reserve(tx state.Tx, cmd *storagepb.CreateTable) (*storagepb.TableRecord, e
 		TableInfo:          cmd.TableInfo,
 		CreatedAtMs:        cmd.WallTimeMs,
 		CreationToken:      cmd.CreationToken,
-		CreationDeadlineMs: deadline(tx.Now(), cmd.CreationTimeoutMs),
+		CreationDeadlineMs: saturatingDeadline(tx.Now(), cmd.CreationTimeoutMs),
 	}
 	tx.Put(nameKey(name), encodeID(id))
-	put(tx, table)
+	putTable(tx, table)
 	return table, nil
 }
 
-// deadline returns now + timeout, or the largest time if the sum overflows.
-func deadline(now state.LeaderTime, timeoutMs uint64) uint64 {
+// saturatingDeadline returns now + timeout, or the largest time if the sum overflows.
+func saturatingDeadline(now state.LeaderTime, timeoutMs uint64) uint64 {
 	if timeoutMs > math.MaxUint64-uint64(now) {
 		return math.MaxUint64
 	}
@@ -63,7 +63,7 @@ func Publish(tx state.Tx, table *storagepb.TableRecord, schema *metasrvpb.TableS
 		table.SchemaVersion++
 	}
 	table.State = metasrvpb.TableState_TABLE_STATE_PUBLIC
-	put(tx, table)
+	putTable(tx, table)
 	return nil
 }
 
@@ -72,7 +72,7 @@ func Retire(tx state.Tx, table *storagepb.TableRecord, to metasrvpb.TableState, 
 	tx.Delete(nameKey(Name(table)))
 	table.State = to
 	table.Reason = reason
-	put(tx, table)
+	putTable(tx, table)
 }
 
 // Remove deletes the record of an ABORTING or DROPPING table.
@@ -81,8 +81,8 @@ func Remove(tx state.Tx, id metasrv.TableID) {
 	tx.Delete(pendingKey(id))
 }
 
-// put stores a table and updates the index of pending tables.
-func put(tx state.Tx, table *storagepb.TableRecord) {
+// putTable stores a table and updates the index of pending tables.
+func putTable(tx state.Tx, table *storagepb.TableRecord) {
 	id := metasrv.TableID(table.Id)
 	tx.Put(tableKey(id), state.Encode(table))
 	if table.State == metasrvpb.TableState_TABLE_STATE_PUBLIC {

@@ -48,32 +48,32 @@ func (t Throughput) Minus(less Throughput) Throughput {
 // ThroughputOf parses the reserved throughput from table options. It returns ErrInvalidArgument for
 // an invalid value. field is the request field to name in that error.
 func ThroughputOf(field string, options map[string]string) (Throughput, error) {
-	return throughput(field, options, nil)
+	return parseThroughput(field, options, nil)
 }
 
 // ThroughputAfter is like ThroughputOf for the new options of an existing table, whose encoded
 // record is value. An invalid option that is unchanged counts as 0, because older releases stored
 // options without validation.
 func ThroughputAfter(field string, options map[string]string, value []byte) (Throughput, error) {
-	return throughput(field, options, optionsIn(value))
+	return parseThroughput(field, options, decodeOptions(value))
 }
 
-// throughput returns the throughput that options reserve. It ignores invalid values that are also
-// in stored.
-func throughput(field string, options, stored map[string]string) (t Throughput, err error) {
+// parseThroughput returns the throughput that options reserve. It ignores invalid values that are
+// also in stored.
+func parseThroughput(field string, options, stored map[string]string) (t Throughput, err error) {
 	for _, o := range [...]struct {
 		name  string
 		units *uint64
 	}{{OptionRCUs, &t.RCUs}, {OptionWCUs, &t.WCUs}} {
 		before, kept := stored[o.name]
-		if *o.units, err = unitsOf(field, options, o.name); err != nil && (!kept || options[o.name] != before) {
+		if *o.units, err = parseCapacityUnits(field, options, o.name); err != nil && (!kept || options[o.name] != before) {
 			return Throughput{}, err
 		}
 	}
 	return t, nil
 }
 
-func unitsOf(field string, options map[string]string, name string) (uint64, error) {
+func parseCapacityUnits(field string, options map[string]string, name string) (uint64, error) {
 	value, reserved := options[name]
 	if !reserved {
 		return 0, nil
@@ -121,14 +121,14 @@ const (
 // ThroughputIn returns the throughput reserved by the encoded table record in value. It returns
 // zero for an ABORTING or DROPPING table.
 func ThroughputIn(value []byte) Throughput {
-	options := optionsIn(value)
-	t, _ := throughput("", options, options) // can't fail: stored values are exempt
+	options := decodeOptions(value)
+	t, _ := parseThroughput("", options, options) // can't fail: stored values are exempt
 	return t
 }
 
-// optionsIn decodes the options from the encoded table record in value. It may return nil if the
-// table reserves no throughput.
-func optionsIn(value []byte) map[string]string {
+// decodeOptions decodes the options from the encoded table record in value. It may return nil if
+// the table reserves no throughput.
+func decodeOptions(value []byte) map[string]string {
 	// Fast path: skip decoding, because most tables reserve nothing and may have hundreds of
 	// columns.
 	if !bytes.Contains(value, throughputMarker) || !holdsName(StateIn(value)) {

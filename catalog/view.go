@@ -17,7 +17,7 @@ import (
 // GetCatalog returns the named catalog, or ErrCatalogNotFound.
 func GetCatalog(v state.View, name string) (*storagepb.CatalogRecord, error) {
 	record := &storagepb.CatalogRecord{}
-	ok, err := read(v, catalogKey(name), record)
+	ok, err := readRecord(v, catalogKey(name), record)
 	if err != nil {
 		return nil, err
 	}
@@ -30,7 +30,7 @@ func GetCatalog(v state.View, name string) (*storagepb.CatalogRecord, error) {
 // GetSchema returns the named schema, or ErrCatalogNotFound or ErrSchemaNotFound.
 func GetSchema(v state.View, catalog, schema string) (*storagepb.SchemaRecord, error) {
 	record := &storagepb.SchemaRecord{}
-	ok, err := read(v, schemaKey(catalog, schema), record)
+	ok, err := readRecord(v, schemaKey(catalog, schema), record)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func GetSchema(v state.View, catalog, schema string) (*storagepb.SchemaRecord, e
 // GetTable returns the table with the given id, in any state, or ErrTableNotFound.
 func GetTable(v state.View, id metasrv.TableID) (*storagepb.TableRecord, error) {
 	record := &storagepb.TableRecord{}
-	ok, err := read(v, tableKey(id), record)
+	ok, err := readRecord(v, tableKey(id), record)
 	if err != nil {
 		return nil, err
 	}
@@ -217,7 +217,7 @@ func Count(v state.View) Counts {
 	}
 }
 
-func read(v state.View, key string, record proto.Message) (bool, error) {
+func readRecord(v state.View, key string, record proto.Message) (bool, error) {
 	value, ok := v.Get(key)
 	if !ok {
 		return false, nil

@@ -19,7 +19,7 @@ func InitialEvents(v state.View) iter.Seq2[*metasrvpb.CatalogEvent, error] {
 	return func(yield func(*metasrvpb.CatalogEvent, error) bool) {
 		for _, prefix := range Prefixes() {
 			for key, value := range v.Ascend(prefix, prefixEnd(prefix)) {
-				e, err := event(&state.Change{Key: key, Value: value}, v.Revision())
+				e, err := changeToEvent(&state.Change{Key: key, Value: value}, v.Revision())
 				if !yield(e, err) || err != nil {
 					return
 				}
@@ -32,7 +32,7 @@ func InitialEvents(v state.View) iter.Seq2[*metasrvpb.CatalogEvent, error] {
 func Events(r state.Revision) ([]*metasrvpb.CatalogEvent, error) {
 	var events []*metasrvpb.CatalogEvent
 	for i := range r.Changes {
-		e, err := event(&r.Changes[i], r.Number)
+		e, err := changeToEvent(&r.Changes[i], r.Number)
 		if err != nil {
 			return nil, err
 		}
@@ -43,8 +43,9 @@ func Events(r state.Revision) ([]*metasrvpb.CatalogEvent, error) {
 	return events, nil
 }
 
-// event converts c to a watch event. It returns nil unless c changes a catalog, schema or table.
-func event(c *state.Change, revision uint64) (*metasrvpb.CatalogEvent, error) {
+// changeToEvent converts c to a watch event. It returns nil unless c changes a catalog, schema or
+// table.
+func changeToEvent(c *state.Change, revision uint64) (*metasrvpb.CatalogEvent, error) {
 	value, dropped := c.Value, c.Value == nil
 	if dropped {
 		value = c.Prev

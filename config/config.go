@@ -41,7 +41,7 @@ func NewApplier() state.Applier {
 func Of(v interface {
 	Get(key string) ([]byte, bool)
 }) (*storagepb.ClusterConfig, error) {
-	c, err := stored(v)
+	c, err := readStoredConfig(v)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func Of(v interface {
 	return c, nil
 }
 
-func stored(v interface {
+func readStoredConfig(v interface {
 	Get(key string) ([]byte, bool)
 }) (*storagepb.ClusterConfig, error) {
 	c := &storagepb.ClusterConfig{}
@@ -68,7 +68,7 @@ func stored(v interface {
 // configure changes one of the settings. It returns ErrInvalidArgument if the change is
 // invalid.
 func configure(tx state.Tx, cmd *storagepb.ConfigureCluster) (*storagepb.ClusterConfig, error) {
-	c, err := stored(tx)
+	c, err := readStoredConfig(tx)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureCluster) (*storagepb.Cluster
 	case *storagepb.ConfigureCluster_RepairAfterMs:
 		err = setRepairAfter(c, change.RepairAfterMs)
 	case *storagepb.ConfigureCluster_Found:
-		err = bootstrap(c, change.Found)
+		err = initUnsetSettings(c, change.Found)
 	default:
 		err = metasrv.InvalidArgument("change", "is missing")
 	}
@@ -138,15 +138,15 @@ func setRepairAfter(c *storagepb.ClusterConfig, ms uint64) error {
 	return nil
 }
 
-// bootstrap initializes the settings that have no value yet.
-func bootstrap(c *storagepb.ClusterConfig, with *storagepb.FoundConfig) error {
+// initUnsetSettings initializes the settings that have no value yet.
+func initUnsetSettings(c *storagepb.ClusterConfig, initial *storagepb.FoundConfig) error {
 	if c.LeaseMs == 0 {
-		if err := setLease(c, with.GetLeaseMs()); err != nil {
+		if err := setLease(c, initial.GetLeaseMs()); err != nil {
 			return err
 		}
 	}
 	if c.RepairAfterMs == nil {
-		return setRepairAfter(c, with.GetRepairAfterMs())
+		return setRepairAfter(c, initial.GetRepairAfterMs())
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ func RestoreHook(longest time.Duration) state.RestoreHook {
 		if longest < MinLease || longest > MaxLease {
 			return fmt.Errorf("no lease can have lasted %s: leases last from %s to %s", longest, MinLease, MaxLease)
 		}
-		c, err := stored(tx)
+		c, err := readStoredConfig(tx)
 		if err != nil {
 			return err
 		}

@@ -19,7 +19,7 @@ func NewApplier() state.Applier {
 		state.On(storagepb.CommandKind_COMMAND_KIND_BATCH_PUT, batchPut),
 		state.On(storagepb.CommandKind_COMMAND_KIND_BATCH_DELETE, batchDelete),
 		state.On(storagepb.CommandKind_COMMAND_KIND_MOVE_VALUE, moveValue),
-		state.On(storagepb.CommandKind_COMMAND_KIND_TXN, txn),
+		state.On(storagepb.CommandKind_COMMAND_KIND_TXN, applyTxn),
 	)
 }
 
@@ -27,7 +27,7 @@ func put(tx state.Tx, cmd *storagepb.Put) (*storagepb.KvResult, error) {
 	if err := ValidatePair(cmd.Key, cmd.Value); err != nil {
 		return nil, err
 	}
-	prev, err := write(tx, cmd.Key, cmd.Value, cmd.PrevKv)
+	prev, err := writePair(tx, cmd.Key, cmd.Value, cmd.PrevKv)
 	if err != nil {
 		return nil, err
 	}
@@ -38,12 +38,12 @@ func put(tx state.Tx, cmd *storagepb.Put) (*storagepb.KvResult, error) {
 	return result, nil
 }
 
-// write sets key to value. It returns the previous pair if wantPrev is set and the key existed, and
-// nil otherwise.
-func write(tx state.Tx, key, value []byte, wanted bool) (*Pair, error) {
+// writePair sets key to value. It returns the previous pair if wantPrev is set and the key existed,
+// and nil otherwise.
+func writePair(tx state.Tx, key, value []byte, wantPrev bool) (*Pair, error) {
 	stateKey := prefix + string(key)
 	before := Pair{Key: key}
-	existed, err := lookUp(tx, stateKey, &before)
+	existed, err := readRecord(tx, stateKey, &before)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func write(tx state.Tx, key, value []byte, wanted bool) (*Pair, error) {
 		next.CreateRevision, next.Version = before.CreateRevision, before.Version+1
 	}
 	tx.Put(stateKey, encodeRecord(&next))
-	if !existed || !wanted {
+	if !existed || !wantPrev {
 		return nil, nil
 	}
 	prev := before // copy here, so that only this path allocates
@@ -80,7 +80,7 @@ func compareAndPut(tx state.Tx, cmd *storagepb.CompareAndPut) (*storagepb.KvResu
 		}
 		return result, nil
 	}
-	if _, err := write(tx, cmd.Key, cmd.Value, false); err != nil {
+	if _, err := writePair(tx, cmd.Key, cmd.Value, false); err != nil {
 		return nil, err
 	}
 	return &storagepb.KvResult{Success: true}, nil
@@ -91,16 +91,16 @@ func deleteRange(tx state.Tx, cmd *storagepb.DeleteRange) (*storagepb.KvResult, 
 	if err := r.Validate(); err != nil {
 		return nil, err
 	}
-	deleted, prev, err := remove(tx, r, cmd.PrevKv, MaxResultBytes)
+	deleted, prev, err := removeRange(tx, r, cmd.PrevKv, MaxResultBytes)
 	if err != nil {
 		return nil, err
 	}
 	return &storagepb.KvResult{Deleted: deleted, Prev: prev}, nil
 }
 
-// remove deletes the keys in r and returns their number. If wantPrev is set, it also returns the
-// deleted pairs, or an error if they exceed limit bytes.
-func remove(tx state.Tx, r Range, wantPrev bool, limit int) (deleted int64, prev []*storagepb.KvPair, err error) {
+// removeRange deletes the keys in r and returns their number. If wantPrev is set, it also returns
+// the deleted pairs, or an error if they exceed limit bytes.
+func removeRange(tx state.Tx, r Range, wantPrev bool, limit int) (deleted int64, prev []*storagepb.KvPair, err error) {
 	from, to := r.Bounds()
 	if !wantPrev {
 		for key := range tx.Ascend(from, to) {

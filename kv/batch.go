@@ -12,7 +12,7 @@ import (
 // ValidateBatchPut returns ErrInvalidArgument, naming the offending field, if cmd is invalid.
 func ValidateBatchPut(cmd *storagepb.BatchPut) error {
 	if len(cmd.Pairs) > MaxBatch {
-		return tooMany("kvs", len(cmd.Pairs), MaxBatch)
+		return tooManyError("kvs", len(cmd.Pairs), MaxBatch)
 	}
 	seen := make(map[string]int, len(cmd.Pairs))
 	for i, pair := range cmd.Pairs {
@@ -33,7 +33,7 @@ func ValidateBatchPut(cmd *storagepb.BatchPut) error {
 // ValidateKeys returns ErrInvalidArgument if there are too many keys or any key is invalid.
 func ValidateKeys(keys [][]byte) error {
 	if len(keys) > MaxBatch {
-		return tooMany("keys", len(keys), MaxBatch)
+		return tooManyError("keys", len(keys), MaxBatch)
 	}
 	for i, key := range keys {
 		if err := ValidateKey(fmt.Sprintf("keys[%d]", i), key); err != nil {
@@ -53,13 +53,13 @@ func ValidateMove(cmd *storagepb.MoveValue) error {
 
 // prevPairs collects the pairs that a batch replaced.
 type prevPairs struct {
-	wanted bool
-	pairs  []*storagepb.KvPair
-	size   int
+	wantPrev bool
+	pairs    []*storagepb.KvPair
+	size     int
 }
 
 func (p *prevPairs) add(pair *Pair) error {
-	if !p.wanted || pair == nil {
+	if !p.wantPrev || pair == nil {
 		return nil
 	}
 	if p.size += pair.size(); p.size > MaxResultBytes {
@@ -74,9 +74,9 @@ func batchPut(tx state.Tx, cmd *storagepb.BatchPut) (*storagepb.KvResult, error)
 	if err := ValidateBatchPut(cmd); err != nil {
 		return nil, err
 	}
-	prev := prevPairs{wanted: cmd.PrevKv}
+	prev := prevPairs{wantPrev: cmd.PrevKv}
 	for _, pair := range cmd.Pairs {
-		before, err := write(tx, pair.Key, pair.Value, cmd.PrevKv)
+		before, err := writePair(tx, pair.Key, pair.Value, cmd.PrevKv)
 		if err != nil {
 			return nil, err
 		}
@@ -91,7 +91,7 @@ func batchDelete(tx state.Tx, cmd *storagepb.BatchDelete) (*storagepb.KvResult, 
 	if err := ValidateKeys(cmd.Keys); err != nil {
 		return nil, err
 	}
-	prev := prevPairs{wanted: cmd.PrevKv}
+	prev := prevPairs{wantPrev: cmd.PrevKv}
 	deleted := int64(0)
 	for _, key := range cmd.Keys {
 		before, err := Get(tx, key)
@@ -125,7 +125,7 @@ func moveValue(tx state.Tx, cmd *storagepb.MoveValue) (*storagepb.KvResult, erro
 			return nil, err
 		}
 	case !bytes.Equal(cmd.FromKey, cmd.ToKey):
-		if _, err := write(tx, cmd.ToKey, from.Value, false); err != nil {
+		if _, err := writePair(tx, cmd.ToKey, from.Value, false); err != nil {
 			return nil, err
 		}
 		tx.Delete(prefix + string(cmd.FromKey))

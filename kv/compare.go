@@ -22,7 +22,7 @@ func validateCompare(c *metasrvpb.Compare) error {
 	case nil:
 		return metasrv.InvalidArgument("target", "is absent: say what to compare, version, create_revision, mod_revision, value or exists")
 	case *metasrvpb.Compare_Exists:
-		if !isEqual(operator) {
+		if !isEqualOperator(operator) {
 			return metasrv.InvalidArgument("operator", "must be EQUAL where exists is compared")
 		}
 	case *metasrvpb.Compare_Value:
@@ -31,7 +31,7 @@ func validateCompare(c *metasrvpb.Compare) error {
 	return nil
 }
 
-func isEqual(o metasrvpb.CompareOperator) bool {
+func isEqualOperator(o metasrvpb.CompareOperator) bool {
 	return o == metasrvpb.CompareOperator_COMPARE_OPERATOR_EQUAL || o == metasrvpb.CompareOperator_COMPARE_OPERATOR_UNSPECIFIED
 }
 

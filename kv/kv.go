@@ -47,16 +47,16 @@ func (r Range) Bounds() (from, to string) {
 // Get returns the pair stored under key, or nil if the key does not exist.
 func Get(v state.View, key []byte) (*Pair, error) {
 	p := &Pair{Key: key}
-	found, err := lookUp(v, prefix+string(key), p)
+	found, err := readRecord(v, prefix+string(key), p)
 	if err != nil || !found {
 		return nil, err
 	}
 	return p, nil
 }
 
-// lookUp decodes the record under stateKey into p, leaving p.Key unchanged. It returns false if
+// readRecord decodes the record under stateKey into p, leaving p.Key unchanged. It returns false if
 // there is no record.
-func lookUp(v state.View, stateKey string, p *Pair) (bool, error) {
+func readRecord(v state.View, stateKey string, p *Pair) (bool, error) {
 	record, ok := v.Get(stateKey)
 	if !ok {
 		return false, nil

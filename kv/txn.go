@@ -14,7 +14,7 @@ import (
 // ambiguous.
 func ValidateTxn(cmd *storagepb.Txn) error {
 	if len(cmd.Compares) > MaxTxnOps {
-		return tooMany("compare", len(cmd.Compares), MaxTxnOps)
+		return tooManyError("compare", len(cmd.Compares), MaxTxnOps)
 	}
 	for i, c := range cmd.Compares {
 		if err := validateCompare(c); err != nil {
@@ -29,7 +29,7 @@ func ValidateTxn(cmd *storagepb.Txn) error {
 
 func validateOps(list string, ops []*storagepb.TxnOp) error {
 	if len(ops) > MaxTxnOps {
-		return tooMany(list, len(ops), MaxTxnOps)
+		return tooManyError(list, len(ops), MaxTxnOps)
 	}
 	for i, op := range ops {
 		if field, err := validateOp(op); err != nil {
@@ -79,37 +79,37 @@ func validateWrites(list string, ops []*storagepb.TxnOp) error {
 		}
 		key := prefix + string(put.Key)
 		if first, twice := puts[key]; twice {
-			return duplicate(list, i, first)
+			return duplicateKeyError(list, i, first)
 		}
 		puts[key] = i
 		for _, d := range deletions {
 			if d.from <= key && key < d.to {
-				return duplicate(list, i, d.index)
+				return duplicateKeyError(list, i, d.index)
 			}
 		}
 	}
 	return nil
 }
 
-func duplicate(list string, i, other int) error {
+func duplicateKeyError(list string, i, other int) error {
 	return metasrv.InvalidArgument(fmt.Sprintf("%s[%d].put.key", list, i),
 		"is also written by %s[%d]: a transaction writes no key twice", list, other)
 }
 
 // prefixField prepends path to the request field that err names.
-func prefixField(place string, err error) error {
+func prefixField(path string, err error) error {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	if !ok {
 		return err
 	}
-	return metasrv.InvalidArgument(place+"."+e.Field, "%s", e.Message)
+	return metasrv.InvalidArgument(path+"."+e.Field, "%s", e.Message)
 }
 
-func txn(tx state.Tx, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
+func applyTxn(tx state.Tx, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 	if err := ValidateTxn(cmd); err != nil {
 		return nil, err
 	}
-	return execute(tx, cmd)
+	return executeTxn(tx, cmd)
 }
 
 // ReadTxn executes a read-only transaction against v.
@@ -117,7 +117,7 @@ func ReadTxn(v state.View, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 	if err := ValidateTxn(cmd); err != nil {
 		return nil, err
 	}
-	return execute(readOnlyTx{v}, cmd)
+	return executeTxn(readOnlyTx{v}, cmd)
 }
 
 // ReadsOnly reports whether cmd contains no writes.
@@ -143,9 +143,9 @@ func (readOnlyTx) Delete(key string) {
 }
 func (readOnlyTx) Now() state.LeaderTime { return 0 }
 
-// execute evaluates the comparisons of cmd and runs its success or failure branch. The combined
+// executeTxn evaluates the comparisons of cmd and runs its success or failure branch. The combined
 // results are limited to MaxResultBytes.
-func execute(tx state.Tx, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
+func executeTxn(tx state.Tx, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 	result := &storagepb.TxnResult{Succeeded: true}
 	for _, c := range cmd.Compares {
 		ok, err := compareRange(tx, c)
@@ -177,9 +177,9 @@ func execute(tx state.Tx, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 
 // wrapOpError adds path, which identifies the failed operation, to err. Errors other than
 // *metasrv.Error are fatal to the member and are returned unchanged.
-func wrapOpError(place string, err error) error {
+func wrapOpError(path string, err error) error {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
-		return metasrv.InvalidArgument(place, "%s; the operations of a transaction can return %d bytes together", e.Message, MaxResultBytes)
+		return metasrv.InvalidArgument(path, "%s; the operations of a transaction can return %d bytes together", e.Message, MaxResultBytes)
 	}
 	return err
 }
@@ -190,7 +190,7 @@ func executeOp(tx state.Tx, op *storagepb.TxnOp, limit int) (*storagepb.TxnOpRes
 	case *storagepb.TxnOp_Range:
 		return readInTxn(tx, op.Range, limit)
 	case *storagepb.TxnOp_Put:
-		prev, err := write(tx, op.Put.Key, op.Put.Value, op.Put.PrevKv)
+		prev, err := writePair(tx, op.Put.Key, op.Put.Value, op.Put.PrevKv)
 		if err != nil || prev == nil {
 			return &storagepb.TxnOpResult{}, err
 		}
@@ -200,7 +200,7 @@ func executeOp(tx state.Tx, op *storagepb.TxnOp, limit int) (*storagepb.TxnOpRes
 		return &storagepb.TxnOpResult{Pairs: []*storagepb.KvPair{prev.toProto()}}, nil
 	default:
 		d := op.(*storagepb.TxnOp_DeleteRange).DeleteRange
-		deleted, prev, err := remove(tx, Range{Key: d.Key, End: d.RangeEnd}, d.PrevKv, limit)
+		deleted, prev, err := removeRange(tx, Range{Key: d.Key, End: d.RangeEnd}, d.PrevKv, limit)
 		if err != nil {
 			return nil, err
 		}

@@ -25,10 +25,10 @@ func (r Range) Validate() error {
 		return ValidateKey("key", r.Key)
 	}
 	if len(r.Key) > MaxKeyLength {
-		return tooLong("key", len(r.Key), MaxKeyLength)
+		return tooLongError("key", len(r.Key), MaxKeyLength)
 	}
 	if len(r.End) > MaxKeyLength {
-		return tooLong("range_end", len(r.End), MaxKeyLength)
+		return tooLongError("range_end", len(r.End), MaxKeyLength)
 	}
 	return nil
 }
@@ -40,7 +40,7 @@ func ValidateKey(field string, key []byte) error {
 		return metasrv.InvalidArgument(field, "is empty")
 	}
 	if len(key) > MaxKeyLength {
-		return tooLong(field, len(key), MaxKeyLength)
+		return tooLongError(field, len(key), MaxKeyLength)
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ func ValidateKey(field string, key []byte) error {
 // MaxValueLength bytes.
 func ValidateValue(field string, value []byte) error {
 	if len(value) > MaxValueLength {
-		return tooLong(field, len(value), MaxValueLength)
+		return tooLongError(field, len(value), MaxValueLength)
 	}
 	return nil
 }
@@ -62,10 +62,10 @@ func ValidatePair(key, value []byte) error {
 	return ValidateValue("value", value)
 }
 
-func tooLong(field string, length, limit int) error {
+func tooLongError(field string, length, limit int) error {
 	return metasrv.InvalidArgument(field, "has %d bytes, at most %d are allowed", length, limit)
 }
 
-func tooMany(field string, n, limit int) error {
+func tooManyError(field string, n, limit int) error {
 	return metasrv.InvalidArgument(field, "has %d entries, at most %d are allowed", n, limit)
 }

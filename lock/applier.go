@@ -15,10 +15,10 @@ const OwnersSince = 4
 func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, openHolder).Since(commandVersion), ownerMinVersion[*storagepb.OpenHolder]),
-		state.On(storagepb.CommandKind_COMMAND_KIND_KEEP_HOLDER, keepHolder).Since(commandVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_KEEP_HOLDER, keepHolderAlive).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CLOSE_HOLDER, closeHolder).Since(commandVersion),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CLAIM, claim).Since(commandVersion), ownerMinVersion[*storagepb.Claim]),
-		state.On(storagepb.CommandKind_COMMAND_KIND_WITHDRAW, withdraw).Since(commandVersion),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CLAIM, enqueueClaim).Since(commandVersion), ownerMinVersion[*storagepb.Claim]),
+		state.On(storagepb.CommandKind_COMMAND_KIND_WITHDRAW, withdrawClaim).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_PROCLAIM, proclaim).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_EXPIRE_HOLDERS, expireHolders).Since(commandVersion),
 	)

@@ -8,9 +8,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// claim queues a holder for the lock or election cmd.Name. If the holder is already queued, it
-// returns the existing claim.
-func claim(tx state.Tx, cmd *storagepb.Claim) (*storagepb.ClaimResult, error) {
+// enqueueClaim queues a holder for the lock or election cmd.Name. If the holder is already queued,
+// it returns the existing claim.
+func enqueueClaim(tx state.Tx, cmd *storagepb.Claim) (*storagepb.ClaimResult, error) {
 	if err := validateClaim(cmd); err != nil {
 		return nil, err
 	}
@@ -19,25 +19,25 @@ func claim(tx state.Tx, cmd *storagepb.Claim) (*storagepb.ClaimResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	if at := claims.find(cmd.Holder); at >= 0 && cmd.Holder != 0 {
-		return resultAt(claims, at)
+	if at := claims.indexOfHolder(cmd.Holder); at >= 0 && cmd.Holder != 0 {
+		return claimResultAt(claims, at)
 	}
 	if cmd.NoWait && len(claims) > 0 {
-		return nil, metasrv.ErrNotHeld.With("%q is held by %s", cmd.Name, describe(tx, claims.holder(0)))
+		return nil, metasrv.ErrNotHeld.With("%q is held by %s", cmd.Name, describeHolder(tx, claims.holderAt(0)))
 	}
-	if len(claims) >= maxClaims {
+	if len(claims) >= maxClaimsPerName {
 		return nil, metasrv.ErrTooManyClaims.With("there are already %d claims on %q, which is the maximum", len(claims), cmd.Name)
 	}
-	holder, err := claimant(tx, cmd)
+	holder, err := resolveHolder(tx, cmd)
 	if err != nil {
 		return nil, err
 	}
 	claims = append(claims, state.Encode(&storagepb.ClaimRecord{Holder: holder, Value: cmd.Value, ClaimedAtMs: uint64(tx.Now())}))
 	tx.Put(claimKey(holder, key), []byte{})
-	if err := store(tx, key, claims); err != nil {
+	if err := storeQueue(tx, key, claims); err != nil {
 		return nil, err
 	}
-	return resultAt(claims, len(claims)-1)
+	return claimResultAt(claims, len(claims)-1)
 }
 
 func validateClaim(cmd *storagepb.Claim) error {
@@ -50,9 +50,9 @@ func validateClaim(cmd *storagepb.Claim) error {
 	return validateValue(cmd.Value)
 }
 
-// claimant returns cmd.Holder after checking that it exists and may add another claim. If
+// resolveHolder returns cmd.Holder after checking that it exists and may add another claim. If
 // cmd.Holder is 0, it creates a holder (lock session) for this claim alone.
-func claimant(tx state.Tx, cmd *storagepb.Claim) (uint64, error) {
+func resolveHolder(tx state.Tx, cmd *storagepb.Claim) (uint64, error) {
 	if cmd.Holder == 0 {
 		holder, _, err := addHolder(tx, &storagepb.HolderRecord{TtlMs: cmd.TtlMs, Name: cmd.HolderName, OfClaim: true, Owner: cmd.Owner})
 		return holder, err
@@ -62,16 +62,16 @@ func claimant(tx state.Tx, cmd *storagepb.Claim) (uint64, error) {
 	}
 	prefix, has := holderKey(cmd.Holder)+"/", 0
 	for range tx.Ascend(prefix, prefixEnd(prefix)) {
-		if has++; has == maxHolderClaims {
+		if has++; has == maxClaimsPerHolder {
 			return 0, metasrv.ErrTooManyClaims.With("holder %d already has %d claims, which is the maximum", cmd.Holder, has)
 		}
 	}
 	return cmd.Holder, nil
 }
 
-// withdraw releases a lock or leaves its queue by removing the claim of cmd.Holder. It does nothing
-// if there is no such claim.
-func withdraw(tx state.Tx, cmd *storagepb.Withdraw) (*storagepb.ClaimResult, error) {
+// withdrawClaim releases a lock or leaves its queue by removing the claim of cmd.Holder. It does
+// nothing if there is no such claim.
+func withdrawClaim(tx state.Tx, cmd *storagepb.Withdraw) (*storagepb.ClaimResult, error) {
 	if err := validateKind(cmd.Kind); err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func proclaim(tx state.Tx, cmd *storagepb.Proclaim) (*storagepb.ClaimResult, err
 	if len(claims) == 0 {
 		return nil, notHeld
 	}
-	first, err := claims.claim(0)
+	first, err := claims.claimAt(0)
 	if err != nil {
 		return nil, err
 	}
@@ -118,10 +118,10 @@ func proclaim(tx state.Tx, cmd *storagepb.Proclaim) (*storagepb.ClaimResult, err
 	}
 	first.Value = cmd.Value
 	claims[0] = state.Encode(first)
-	if err := store(tx, key, claims); err != nil {
+	if err := storeQueue(tx, key, claims); err != nil {
 		return nil, err
 	}
-	return resultAt(claims, 0)
+	return claimResultAt(claims, 0)
 }
 
 // removeClaims removes from the queue stored under key each claim whose holder satisfies
@@ -133,21 +133,21 @@ func removeClaims(tx state.Tx, key string, shouldRemove func(holder uint64) bool
 	}
 	left := claims[:0]
 	for i, claim := range claims {
-		if !shouldRemove(claims.holder(i)) {
+		if !shouldRemove(claims.holderAt(i)) {
 			left = append(left, claim)
 		}
 	}
-	return store(tx, key, left)
+	return storeQueue(tx, key, left)
 }
 
-// store writes the queue claims under key. A claim that has just reached the head is assigned a
-// fencing token, and its holder is renewed.
-func store(tx state.Tx, key string, claims queue) error {
+// storeQueue writes the queue claims under key. A claim that has just reached the head is assigned
+// a fencing token, and its holder is renewed.
+func storeQueue(tx state.Tx, key string, claims queue) error {
 	if len(claims) == 0 {
 		tx.Delete(key)
 		return nil
 	}
-	first, err := claims.claim(0)
+	first, err := claims.claimAt(0)
 	if err != nil {
 		return err
 	}
@@ -159,18 +159,20 @@ func store(tx state.Tx, key string, claims queue) error {
 		if err != nil {
 			return err
 		}
-		renew(tx, first.Holder, record)
+		renewHolder(tx, first.Holder, record)
 	}
 	tx.Put(key, claims.encode())
 	return nil
 }
 
-func resultAt(claims queue, at int) (*storagepb.ClaimResult, error) {
-	claim, err := claims.claim(at)
+func claimResultAt(claims queue, at int) (*storagepb.ClaimResult, error) {
+	claim, err := claims.claimAt(at)
 	if err != nil {
 		return nil, err
 	}
 	return &storagepb.ClaimResult{Claim: claim, Ahead: uint64(at)}, nil
 }
 
-func putCount(tx state.Tx, n uint64) { tx.Put(holderCountKey, binary.BigEndian.AppendUint64(nil, n)) }
+func putHolderCount(tx state.Tx, n uint64) {
+	tx.Put(holderCountKey, binary.BigEndian.AppendUint64(nil, n))
+}

@@ -35,16 +35,16 @@ func addHolder(tx state.Tx, record *storagepb.HolderRecord) (uint64, *storagepb.
 	return holder, record, nil
 }
 
-func keepHolder(tx state.Tx, cmd *storagepb.KeepHolder) (*storagepb.HolderResult, error) {
+func keepHolderAlive(tx state.Tx, cmd *storagepb.KeepHolder) (*storagepb.HolderResult, error) {
 	record, err := Holder(tx, cmd.Holder)
 	if err != nil {
 		return nil, err
 	}
-	renew(tx, cmd.Holder, record)
+	renewHolder(tx, cmd.Holder, record)
 	return &storagepb.HolderResult{Holder: cmd.Holder, Record: record}, nil
 }
 
-func renew(tx state.Tx, holder uint64, record *storagepb.HolderRecord) {
+func renewHolder(tx state.Tx, holder uint64, record *storagepb.HolderRecord) {
 	record.RenewedAtMs = uint64(tx.Now())
 	tx.Put(holderKey(holder), state.Encode(record))
 }
@@ -75,6 +75,6 @@ func removeHolders(tx state.Tx, idSet map[uint64]bool, ids []uint64) error {
 		tx.Delete(holderKey(holder))
 	}
 	left := state.Peek(tx, holderCountKey, 0) - uint64(len(ids))
-	putCount(tx, left)
+	putHolderCount(tx, left)
 	return nil
 }

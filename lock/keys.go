@@ -19,14 +19,14 @@ const (
 	holderCountKey    = "seq/holders"
 )
 
-// prefixes maps each claim kind (lock or election) to its key prefix.
-var prefixes = map[storagepb.ClaimKind]string{
+// prefixByKind maps each claim kind (lock or election) to its key prefix.
+var prefixByKind = map[storagepb.ClaimKind]string{
 	storagepb.ClaimKind_CLAIM_KIND_LOCK:     LockPrefix,
 	storagepb.ClaimKind_CLAIM_KIND_ELECTION: ElectionPrefix,
 }
 
 // Key returns the state key of the queue of the named lock or election.
-func Key(kind storagepb.ClaimKind, name []byte) string { return prefixes[kind] + string(name) }
+func Key(kind storagepb.ClaimKind, name []byte) string { return prefixByKind[kind] + string(name) }
 
 // ClaimKey returns the index key that exists while holder owns or waits for the named lock or
 // election.

@@ -25,11 +25,11 @@ func readQueue(v state.View, key string) (queue, error) {
 	for rest := value; len(rest) > 0; {
 		number, kind, n := protowire.ConsumeTag(rest)
 		if n < 0 || number != claimsField || kind != protowire.BytesType {
-			return nil, damaged(key, errClaims)
+			return nil, corruptRecordError(key, errMalformedQueue)
 		}
 		claim, m := protowire.ConsumeBytes(rest[n:])
 		if m < 0 {
-			return nil, damaged(key, errClaims)
+			return nil, corruptRecordError(key, errMalformedQueue)
 		}
 		l, rest = append(l, claim), rest[n+m:]
 	}
@@ -50,26 +50,26 @@ func (l queue) encode() []byte {
 	return b
 }
 
-// holder returns the holder id of the i-th claim.
-func (l queue) holder(i int) uint64 {
+// holderAt returns the holder id of the i-th claim.
+func (l queue) holderAt(i int) uint64 {
 	holder, _ := state.Field(l[i], holderField)
 	return holder
 }
 
-// find returns the index of a holder's claim, or -1 if there is none.
-func (l queue) find(holder uint64) int {
+// indexOfHolder returns the index of a holder's claim, or -1 if there is none.
+func (l queue) indexOfHolder(holder uint64) int {
 	for i := range l {
-		if l.holder(i) == holder {
+		if l.holderAt(i) == holder {
 			return i
 		}
 	}
 	return -1
 }
 
-func (l queue) claim(i int) (*storagepb.ClaimRecord, error) {
+func (l queue) claimAt(i int) (*storagepb.ClaimRecord, error) {
 	claim := &storagepb.ClaimRecord{}
 	if err := state.Decode(l[i], claim); err != nil {
-		return nil, damaged("a claim", err)
+		return nil, corruptRecordError("a claim", err)
 	}
 	return claim, nil
 }

@@ -36,8 +36,8 @@ func TestLineIsStoredAsItsMessage(t *testing.T) {
 			t.Fatalf("%d claims, %v; stored anew as %x, want %x", len(l), err, l.encode(), stored)
 		}
 		for i, c := range record.Claims {
-			if l.holder(i) != c.Holder {
-				t.Errorf("claim %d is that of holder %d, want %d", i, l.holder(i), c.Holder)
+			if l.holderAt(i) != c.Holder {
+				t.Errorf("claim %d is that of holder %d, want %d", i, l.holderAt(i), c.Holder)
 			}
 		}
 	})
@@ -48,7 +48,7 @@ func FuzzLine(f *testing.F) {
 	f.Add(state.Encode(&storagepb.ClaimsRecord{Claims: []*storagepb.ClaimRecord{{Holder: 1}, {Holder: 2, Value: []byte("v")}}}))
 	f.Fuzz(func(_ *testing.T, value []byte) {
 		if l, err := readQueue(oneKey{value: value}, "lock/x"); err == nil {
-			l.find(7)
+			l.indexOfHolder(7)
 		}
 	})
 }

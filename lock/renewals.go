@@ -16,9 +16,9 @@ import (
 // waits a full TTL before it expires any holder.
 type Renewals struct {
 	mu sync.Mutex
-	// refused maps each holder to the time of its latest renewal that could not be written to the
-	// raft log.
-	refused map[uint64]state.LeaderTime
+	// unloggedRenewals maps each holder to the time of its latest renewal that could not be written
+	// to the raft log.
+	unloggedRenewals map[uint64]state.LeaderTime
 	// expiring contains the holders with an expiry command in flight. The value is the RenewedAtMs
 	// that the command expects.
 	expiring map[uint64]uint64
@@ -39,10 +39,10 @@ func (r *Renewals) Refused(v state.View, holder uint64, now state.LeaderTime) bo
 			return false
 		}
 	}
-	if r.refused == nil {
-		r.refused = map[uint64]state.LeaderTime{}
+	if r.unloggedRenewals == nil {
+		r.unloggedRenewals = map[uint64]state.LeaderTime{}
 	}
-	r.refused[holder] = max(now, r.refused[holder])
+	r.unloggedRenewals[holder] = max(now, r.unloggedRenewals[holder])
 	return true
 }
 
@@ -54,10 +54,10 @@ func (r *Renewals) Refused(v state.View, holder uint64, now state.LeaderTime) bo
 func (r *Renewals) Expire(v state.View, since, now state.LeaderTime) []*storagepb.HolderUse {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.forget(v, now)
+	r.pruneLocked(v, now)
 	var uses []*storagepb.HolderUse
 	for holder, record := range Holders(v) {
-		if !isExpired(record, now) || uint64(now) <= uint64(max(since, r.refused[holder]))+record.TtlMs {
+		if !isExpired(record, now) || uint64(now) <= uint64(max(since, r.unloggedRenewals[holder]))+record.TtlMs {
 			continue
 		}
 		uses = append(uses, &storagepb.HolderUse{Holder: holder, RenewedAtMs: record.RenewedAtMs})
@@ -72,10 +72,10 @@ func (r *Renewals) Expire(v state.View, since, now state.LeaderTime) []*storagep
 	return uses
 }
 
-// forget drops the in-memory renewals that are older than their holder's TTL. It also drops the
-// entries of r.expiring whose holder was renewed or removed. r.mu must be held.
-func (r *Renewals) forget(v state.View, now state.LeaderTime) {
-	maps.DeleteFunc(r.refused, func(holder uint64, at state.LeaderTime) bool {
+// pruneLocked drops the in-memory renewals that are older than their holder's TTL. It also drops
+// the entries of r.expiring whose holder was renewed or removed. r.mu must be held.
+func (r *Renewals) pruneLocked(v state.View, now state.LeaderTime) {
+	maps.DeleteFunc(r.unloggedRenewals, func(holder uint64, at state.LeaderTime) bool {
 		record, err := Holder(v, holder)
 		return err != nil || uint64(now) > uint64(at)+record.TtlMs
 	})

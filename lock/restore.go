@@ -11,7 +11,7 @@ func RestoreHook(tx state.Tx) error {
 			tx.Delete(key)
 		}
 	}
-	putCount(tx, 0)
+	putHolderCount(tx, 0)
 	state.IDs.Raise(tx, holderSequenceKey, 1)
 	return nil
 }

@@ -18,8 +18,8 @@ const (
 	MaxValueBytes = 64 << 10
 
 	maxHolders            = 100_000
-	maxClaims             = 10_000 // per lock or election
-	maxHolderClaims       = 10_000
+	maxClaimsPerName      = 10_000 // per lock or election
+	maxClaimsPerHolder    = 10_000
 	maxExpiriesPerCommand = 256
 )
 
@@ -57,7 +57,7 @@ func validateValue(value []byte) error {
 }
 
 func validateKind(kind storagepb.ClaimKind) error {
-	if prefixes[kind] == "" {
+	if prefixByKind[kind] == "" {
 		return metasrv.InvalidArgument("kind", "%s is not a kind of claim", kind)
 	}
 	return nil

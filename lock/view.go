@@ -21,7 +21,7 @@ func Holder(v state.View, holder uint64) (*storagepb.HolderRecord, error) {
 	}
 	record := &storagepb.HolderRecord{}
 	if err := state.Decode(value, record); err != nil {
-		return nil, damaged(holderKey(holder), err)
+		return nil, corruptRecordError(holderKey(holder), err)
 	}
 	return record, nil
 }
@@ -55,7 +55,7 @@ func AnyHolder(v state.View) bool {
 
 // Claims returns the queue of the named lock or election: first the owner, then the waiters.
 func Claims(v state.View, kind storagepb.ClaimKind, name []byte) ([]*storagepb.ClaimRecord, error) {
-	claims, err := read(v, Key(kind, name))
+	claims, err := readClaimsRecord(v, Key(kind, name))
 	return claims.GetClaims(), err
 }
 
@@ -73,15 +73,15 @@ func PositionOf(v state.View, kind storagepb.ClaimKind, name []byte, holder uint
 	if err != nil {
 		return Position{}, err
 	}
-	at := claims.find(holder)
+	at := claims.indexOfHolder(holder)
 	if at < 0 {
 		return Position{}, metasrv.ErrNotHeld.With("holder %d has no claim on %q: it was withdrawn, or the holder was not renewed in time", holder, name)
 	}
 	var before uint64
 	if at > 0 {
-		before = claims.holder(at - 1)
+		before = claims.holderAt(at - 1)
 	}
-	claim, err := claims.claim(at)
+	claim, err := claims.claimAt(at)
 	return Position{Claim: claim, Before: before}, err
 }
 
@@ -112,7 +112,7 @@ func AnyNotRenewed(v state.View, kind storagepb.ClaimKind, name []byte, since st
 		return false
 	}
 	for i := range claims {
-		record, err := Holder(v, claims.holder(i))
+		record, err := Holder(v, claims.holderAt(i))
 		if err == nil && record.RenewedAtMs < uint64(since) {
 			return true
 		}
@@ -126,8 +126,8 @@ func SameFirst(c *state.Change) bool { return bytes.Equal(firstClaim(c.Prev), fi
 
 var (
 	// errFound stops the iteration over the fields of a record.
-	errFound  = errors.New("found")
-	errClaims = errors.New("the record does not have claims")
+	errFound          = errors.New("found")
+	errMalformedQueue = errors.New("the record does not have claims")
 )
 
 // firstClaim returns the first claim of an encoded ClaimsRecord, without decoding it or reading the
@@ -153,7 +153,7 @@ type Named struct {
 // after name.
 func AllAfter(v state.View, kind storagepb.ClaimKind, prefix, name []byte) iter.Seq2[Named, error] {
 	return func(yield func(Named, error) bool) {
-		whole := prefixes[kind]
+		whole := prefixByKind[kind]
 		from := whole + string(prefix)
 		if len(name) > 0 {
 			from = max(from, whole+string(name)+"\x00")
@@ -163,7 +163,7 @@ func AllAfter(v state.View, kind storagepb.ClaimKind, prefix, name []byte) iter.
 			if !bytes.HasPrefix(name, prefix) {
 				return
 			}
-			claims, err := read(v, key)
+			claims, err := readClaimsRecord(v, key)
 			if !yield(Named{Name: name, Claims: claims.GetClaims()}, err) {
 				return
 			}
@@ -171,17 +171,17 @@ func AllAfter(v state.View, kind storagepb.ClaimKind, prefix, name []byte) iter.
 	}
 }
 
-func read(v state.View, key string) (*storagepb.ClaimsRecord, error) {
+func readClaimsRecord(v state.View, key string) (*storagepb.ClaimsRecord, error) {
 	claims := &storagepb.ClaimsRecord{}
 	value, _ := v.Get(key)
 	if err := state.Decode(value, claims); err != nil {
-		return nil, damaged(key, err)
+		return nil, corruptRecordError(key, err)
 	}
 	return claims, nil
 }
 
-// describe formats the holder's id and name for error messages.
-func describe(v state.View, holder uint64) string {
+// describeHolder formats the holder's id and name for error messages.
+func describeHolder(v state.View, holder uint64) string {
 	record, err := Holder(v, holder)
 	if err != nil || record.Name == "" {
 		return fmt.Sprintf("holder %d", holder)
@@ -189,6 +189,6 @@ func describe(v state.View, holder uint64) string {
 	return fmt.Sprintf("holder %d (%s)", holder, record.Name)
 }
 
-func damaged(key string, err error) error {
+func corruptRecordError(key string, err error) error {
 	return metasrv.ErrInternal.With("%s: %v", key, err)
 }

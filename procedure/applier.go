@@ -12,10 +12,11 @@ import (
 const (
 	// Since is the command version that introduced procedures.
 	Since = 2
-	// decisionSince is the command version that introduced ProcedureSpec.DecisionId.
-	decisionSince = 3
-	// announceSince is the command version that introduced the AnnounceAddresses region change.
-	announceSince = 4
+	// decisionMinVersion is the command version that introduced ProcedureSpec.DecisionId.
+	decisionMinVersion = 3
+	// announceMinVersion is the command version that introduced the AnnounceAddresses region
+	// change.
+	announceMinVersion = 4
 	// MaxRunning is the maximum number of unfinished procedures.
 	MaxRunning = 1000
 	// KeptEnded is the number of finished procedures whose records are retained.
@@ -52,24 +53,24 @@ type applier struct{ Effects }
 func NewApplier(e Effects) state.Applier {
 	a := &applier{e}
 	return state.NewApplier(
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, a.create).Since(Since), createVersion),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, a.step).Since(Since), stepVersion),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, a.create).Since(Since), minVersionForCreate),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, a.step).Since(Since), minVersionForStep),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CANCEL_PROCEDURE, a.cancel).Since(Since),
 	)
 }
 
-// createVersion returns the minimum command version that supports all fields set in cmd.
-func createVersion(cmd *storagepb.CreateProcedure) uint32 {
+// minVersionForCreate returns the minimum command version that supports all fields set in cmd.
+func minVersionForCreate(cmd *storagepb.CreateProcedure) uint32 {
 	if cmd.Spec.GetDecisionId() != 0 {
-		return decisionSince
+		return decisionMinVersion
 	}
 	return Since
 }
 
-// stepVersion returns the minimum command version that supports all fields set in cmd.
-func stepVersion(cmd *storagepb.StepProcedure) uint32 {
+// minVersionForStep returns the minimum command version that supports all fields set in cmd.
+func minVersionForStep(cmd *storagepb.StepProcedure) uint32 {
 	if cmd.GetChange().GetAnnounceAddresses() != nil {
-		return announceSince
+		return announceMinVersion
 	}
 	return Since
 }
@@ -104,7 +105,7 @@ func (a *applier) create(tx state.Tx, cmd *storagepb.CreateProcedure) (*storagep
 		return nil, err
 	}
 	record.Id = state.Next(tx, sequenceKey, firstSequence)
-	if err := lock(tx, record); err != nil {
+	if err := acquireLocks(tx, record); err != nil {
 		return nil, err
 	}
 	if spec.DecisionId != 0 {

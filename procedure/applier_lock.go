@@ -8,39 +8,39 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// locks returns the lock keys for the region, table or node that spec changes.
-func locks(spec *storagepb.ProcedureSpec) []string {
+// lockKeys returns the lock keys for the region, table or node that spec changes.
+func lockKeys(spec *storagepb.ProcedureSpec) []string {
 	switch {
 	case spec.RegionId != 0:
-		return []string{regionLock(metasrv.RegionID(spec.RegionId))}
+		return []string{regionLockKey(metasrv.RegionID(spec.RegionId))}
 	case spec.TableId != 0:
-		return []string{tableLock(metasrv.TableID(spec.TableId))}
+		return []string{tableLockKey(metasrv.TableID(spec.TableId))}
 	}
-	return []string{nodeLock(metasrv.NodeID(spec.NodeId))}
+	return []string{nodeLockKey(metasrv.NodeID(spec.NodeId))}
 }
 
-func lock(tx state.Tx, r *storagepb.ProcedureRecord) error {
-	for _, key := range locks(r.Spec) {
-		if other := lockHolder(tx, key); other != 0 {
-			return conflict(tx, r.Spec, other)
+func acquireLocks(tx state.Tx, r *storagepb.ProcedureRecord) error {
+	for _, key := range lockKeys(r.Spec) {
+		if holderID := lockHolder(tx, key); holderID != 0 {
+			return lockConflictError(tx, r.Spec, holderID)
 		}
 		tx.Put(key, encodeID(r.Id))
 	}
 	return nil
 }
 
-// conflict returns the error reporting that spec needs a lock held by procedure holderID.
-func conflict(v state.View, wanted *storagepb.ProcedureSpec, other uint64) error {
+// lockConflictError returns the error reporting that spec needs a lock held by procedure holderID.
+func lockConflictError(v state.View, spec *storagepb.ProcedureSpec, holderID uint64) error {
 	what := "something else"
-	if r, err := Get(v, other); err == nil {
+	if r, err := Get(v, holderID); err == nil {
 		what = Describe(r.Spec)
 	}
 	return metasrv.ErrProcedureConflict.With("%s can't start, because procedure %d (%s) is changing the same region, node or table. Wait for its end, or cancel it: metactl procedure cancel %d",
-		Describe(wanted), other, what, other)
+		Describe(spec), holderID, what, holderID)
 }
 
-func unlock(tx state.Tx, r *storagepb.ProcedureRecord) {
-	for _, key := range locks(r.Spec) {
+func releaseLocks(tx state.Tx, r *storagepb.ProcedureRecord) {
+	for _, key := range lockKeys(r.Spec) {
 		if lockHolder(tx, key) == r.Id {
 			tx.Delete(key)
 		}

@@ -22,11 +22,11 @@ func RestoreHook(tx state.Tx) error {
 		r.Version++
 		tx.Delete(runningRecordKey(r.Id))
 		tx.Put(endedRecordKey(r.Id), state.Encode(r))
-		if err := trim(tx, r.Id); err != nil {
+		if err := trimHistory(tx, r.Id); err != nil {
 			return err
 		}
 	}
-	for key := range tx.Ascend(lockPrefix, lockStop) {
+	for key := range tx.Ascend(lockPrefix, lockPrefixEnd) {
 		tx.Delete(key)
 	}
 	putCount(tx, runningCountKey, 0)

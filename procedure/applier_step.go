@@ -11,7 +11,7 @@ import (
 // ErrProcedureChanged if the record was modified after the step was planned. It also fails if the
 // region change is rejected.
 func (a *applier) step(tx state.Tx, cmd *storagepb.StepProcedure) (*storagepb.ProcedureResult, error) {
-	r, err := running(tx, cmd.Id)
+	r, err := getUnfinished(tx, cmd.Id)
 	if err != nil {
 		return nil, err
 	}
@@ -22,7 +22,7 @@ func (a *applier) step(tx state.Tx, cmd *storagepb.StepProcedure) (*storagepb.Pr
 		r.TargetReplicaId = cmd.TargetReplicaId
 	}
 	if cmd.Change != nil {
-		if err := a.change(tx, r, cmd.Change); err != nil {
+		if err := a.applyRegionChange(tx, r, cmd.Change); err != nil {
 			return nil, err
 		}
 	}
@@ -34,11 +34,11 @@ func (a *applier) step(tx state.Tx, cmd *storagepb.StepProcedure) (*storagepb.Pr
 		r.Error = cmd.Error
 		r.Attempts++
 	}
-	return a.put(tx, r, cmd.WallTimeMs)
+	return a.saveRecord(tx, r, cmd.WallTimeMs)
 }
 
-// change executes the region change of a step.
-func (a *applier) change(tx state.Tx, r *storagepb.ProcedureRecord, change *storagepb.RegionChange) error {
+// applyRegionChange executes the region change of a step.
+func (a *applier) applyRegionChange(tx state.Tx, r *storagepb.ProcedureRecord, change *storagepb.RegionChange) error {
 	result, err := a.ChangeRegions(tx, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{change}})
 	if err != nil {
 		return err
@@ -53,9 +53,9 @@ func (a *applier) change(tx state.Tx, r *storagepb.ProcedureRecord, change *stor
 	return nil
 }
 
-// put stores the updated record r. If the procedure has finished, it also releases the locks and
-// calls onEnd.
-func (a *applier) put(tx state.Tx, r *storagepb.ProcedureRecord, wallTime int64) (*storagepb.ProcedureResult, error) {
+// saveRecord stores the updated record r. If the procedure has finished, it also releases the locks
+// and calls onEnd.
+func (a *applier) saveRecord(tx state.Tx, r *storagepb.ProcedureRecord, wallTime int64) (*storagepb.ProcedureResult, error) {
 	r.Version++
 	if !isTerminal(r.State) {
 		tx.Put(runningRecordKey(r.Id), state.Encode(r))
@@ -64,7 +64,7 @@ func (a *applier) put(tx state.Tx, r *storagepb.ProcedureRecord, wallTime int64)
 	if err := plannerOf(r.Spec.Kind).onEnd(a.Effects, tx, r); err != nil {
 		return nil, err
 	}
-	unlock(tx, r)
+	releaseLocks(tx, r)
 	r.EndedWallMs = wallTime
 	if r.Spec.DecisionId != 0 {
 		if err := a.EndDecision(tx, r); err != nil {
@@ -74,12 +74,12 @@ func (a *applier) put(tx state.Tx, r *storagepb.ProcedureRecord, wallTime int64)
 	tx.Delete(runningRecordKey(r.Id))
 	tx.Put(endedRecordKey(r.Id), state.Encode(r))
 	putCount(tx, runningCountKey, state.Peek(tx, runningCountKey, 1)-1)
-	return &storagepb.ProcedureResult{Procedure: r}, trim(tx, r.Id)
+	return &storagepb.ProcedureResult{Procedure: r}, trimHistory(tx, r.Id)
 }
 
-// trim counts a newly finished procedure, and evicts an old record if more than KeptEnded are
-// retained. It never evicts justEndedID.
-func trim(tx state.Tx, justEndedID uint64) error {
+// trimHistory counts a newly finished procedure, and evicts an old record if more than KeptEnded
+// are retained. It never evicts justEndedID.
+func trimHistory(tx state.Tx, justEndedID uint64) error {
 	n := state.Peek(tx, endedCountKey, 0) + 1
 	if n > KeptEnded {
 		key, err := evictionCandidate(tx, justEndedID)
@@ -98,7 +98,7 @@ func trim(tx state.Tx, justEndedID uint64) error {
 // maxEvictionScan procedures include no child, it returns the oldest.
 func evictionCandidate(tx state.Tx, justEndedID uint64) (oldest string, err error) {
 	scanned := 0
-	for key, value := range tx.Ascend(endedPrefix, endedStop) {
+	for key, value := range tx.Ascend(endedPrefix, endedPrefixEnd) {
 		if key == endedRecordKey(justEndedID) {
 			continue
 		}
@@ -122,7 +122,7 @@ func evictionCandidate(tx state.Tx, justEndedID uint64) (oldest string, err erro
 // cancel starts the rollback of a procedure and its children, unless it is already rolling back. It
 // returns ErrProcedureEnded if the procedure has finished or is past the point of no return.
 func (a *applier) cancel(tx state.Tx, cmd *storagepb.CancelProcedure) (*storagepb.ProcedureResult, error) {
-	r, err := running(tx, cmd.Id)
+	r, err := getUnfinished(tx, cmd.Id)
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +132,7 @@ func (a *applier) cancel(tx state.Tx, cmd *storagepb.CancelProcedure) (*storagep
 	}
 	switch {
 	case r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK && clearsDrain:
-		return a.put(tx, r, cmd.WallTimeMs)
+		return a.saveRecord(tx, r, cmd.WallTimeMs)
 	case r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK:
 		return &storagepb.ProcedureResult{Procedure: r}, nil
 	case !CanCancel(r):
@@ -172,8 +172,8 @@ func rollBack(tx state.Tx, r *storagepb.ProcedureRecord, reason string) {
 	tx.Put(runningRecordKey(r.Id), state.Encode(r))
 }
 
-// running returns the procedure with the given id, or ErrProcedureEnded if it has finished.
-func running(tx state.Tx, id uint64) (*storagepb.ProcedureRecord, error) {
+// getUnfinished returns the procedure with the given id, or ErrProcedureEnded if it has finished.
+func getUnfinished(tx state.Tx, id uint64) (*storagepb.ProcedureRecord, error) {
 	r, err := Get(tx, id)
 	if err != nil {
 		return nil, asCommandError(err)

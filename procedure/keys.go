@@ -9,12 +9,12 @@ import (
 
 // Keys and prefixes of running procedures, ended procedures, and locks.
 const (
-	RunningPrefix = "procedure/run/"
-	runningStop   = "procedure/run0"
-	endedPrefix   = "procedure/end/"
-	endedStop     = "procedure/end0"
-	lockPrefix    = "procedure/lock/"
-	lockStop      = "procedure/lock0"
+	RunningPrefix    = "procedure/run/"
+	runningPrefixEnd = "procedure/run0"
+	endedPrefix      = "procedure/end/"
+	endedPrefixEnd   = "procedure/end0"
+	lockPrefix       = "procedure/lock/"
+	lockPrefixEnd    = "procedure/lock0"
 
 	sequenceKey     = "seq/procedure"
 	runningCountKey = "seq/procedures-running"
@@ -26,13 +26,13 @@ func runningRecordKey(id uint64) string { return state.IDKey(RunningPrefix, id) 
 
 func endedRecordKey(id uint64) string { return state.IDKey(endedPrefix, id) }
 
-func regionLock(id metasrv.RegionID) string {
+func regionLockKey(id metasrv.RegionID) string {
 	return state.IDKey(lockPrefix+"region/", uint64(id))
 }
 
-func nodeLock(id metasrv.NodeID) string { return state.IDKey(lockPrefix+"node/", uint64(id)) }
+func nodeLockKey(id metasrv.NodeID) string { return state.IDKey(lockPrefix+"node/", uint64(id)) }
 
-func tableLock(id metasrv.TableID) string { return state.IDKey(lockPrefix+"table/", uint64(id)) }
+func tableLockKey(id metasrv.TableID) string { return state.IDKey(lockPrefix+"table/", uint64(id)) }
 
 func encodeID(id uint64) []byte { return strconv.AppendUint(nil, id, 10) }
 

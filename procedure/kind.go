@@ -84,8 +84,8 @@ func (unknownKind) validate(spec *storagepb.ProcedureSpec) error {
 	return metasrv.InvalidArgument("procedure", "has the unknown kind %d", spec.GetKind())
 }
 
-// required returns ErrInvalidArgument for the named field if value is 0.
-func required(field string, value uint64) error {
+// requireNonZero returns ErrInvalidArgument for the named field if value is 0.
+func requireNonZero(field string, value uint64) error {
 	if value == 0 {
 		return metasrv.InvalidArgument(field, "is 0")
 	}

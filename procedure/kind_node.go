@@ -15,7 +15,7 @@ type drainNode struct{ multiRegion }
 func (drainNode) name() string { return "drain node" }
 
 func (drainNode) validate(spec *storagepb.ProcedureSpec) error {
-	return required("node_id", spec.NodeId)
+	return requireNonZero("node_id", spec.NodeId)
 }
 
 func (drainNode) onStart(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
@@ -37,7 +37,7 @@ type removeNode struct{ multiRegion }
 func (removeNode) name() string { return "remove node" }
 
 func (removeNode) validate(spec *storagepb.ProcedureSpec) error {
-	return required("node_id", spec.NodeId)
+	return requireNonZero("node_id", spec.NodeId)
 }
 
 func (removeNode) onStart(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {

@@ -13,13 +13,13 @@ type addReplica struct{ noEffects }
 func (addReplica) name() string { return "add replica" }
 
 func (addReplica) validate(spec *storagepb.ProcedureSpec) error {
-	return cmp.Or(required("region_id", spec.RegionId), required("target_node_id", spec.TargetNodeId))
+	return cmp.Or(requireNonZero("region_id", spec.RegionId), requireNonZero("target_node_id", spec.TargetNodeId))
 }
 
 func (addReplica) firstStep() metasrvpb.ProcedureStep { return stepAdd }
 
 func (addReplica) plan(p planContext) Decision {
-	switch p.r.Step {
+	switch p.record.Step {
 	case stepAdd:
 		return p.addLearner()
 	case stepCatchUp:
@@ -30,7 +30,7 @@ func (addReplica) plan(p planContext) Decision {
 
 // undo removes the new replica, unless failover has made it the region leader.
 func (addReplica) undo(p planContext) Decision {
-	if p.leads(p.target()) {
+	if p.isLeader(p.target()) {
 		return p.undo(nil)
 	}
 	return p.undo(p.target())
@@ -42,24 +42,24 @@ type removeReplica struct{ noEffects }
 func (removeReplica) name() string { return "remove replica" }
 
 func (removeReplica) validate(spec *storagepb.ProcedureSpec) error {
-	return cmp.Or(required("region_id", spec.RegionId), required("replica_id", spec.ReplicaId))
+	return cmp.Or(requireNonZero("region_id", spec.RegionId), requireNonZero("replica_id", spec.ReplicaId))
 }
 
 func (removeReplica) firstStep() metasrvpb.ProcedureStep { return stepRemove }
 
 func (r removeReplica) plan(p planContext) Decision {
-	switch p.r.Step {
+	switch p.record.Step {
 	case stepRemove:
-		if p.leads(p.source()) {
+		if p.isLeader(p.source()) {
 			return r.handOver(p)
 		}
 		return p.removeSource()
 	case stepDemote:
-		return p.demoteSource(r.targetCannotLead)
+		return p.demoteSource(r.onIneligibleTarget)
 	case stepAwaitDemotion:
 		return p.awaitDemotion()
 	case stepAwaitPromotion:
-		return p.awaitPromotion(p.step(stepRemove, nil))
+		return p.awaitPromotion(p.advanceTo(stepRemove, nil))
 	}
 	return p.unknownStep()
 }
@@ -79,17 +79,17 @@ func (removeReplica) handOver(p planContext) Decision {
 	return p.handOverTo(next)
 }
 
-// targetCannotLead retries the leader transfer with another replica, or rolls back if none is
+// onIneligibleTarget retries the leader transfer with another replica, or rolls back if none is
 // eligible.
-func (removeReplica) targetCannotLead(p planContext, why string) Decision {
+func (removeReplica) onIneligibleTarget(p planContext, reason string) Decision {
 	next, unheard := p.successor()
 	switch {
 	case unheard != nil:
 		return waitForHeartbeat(unheard)
 	case next == nil:
-		return p.rollBack("%s", why)
+		return p.rollBack("%s", reason)
 	}
-	d := p.retry(stepDemote, "%s: replica %d will take over", why, next.ReplicaId)
+	d := p.retry(stepDemote, "%s: replica %d will take over", reason, next.ReplicaId)
 	d.Step.TargetReplicaId = next.ReplicaId
 	return d
 }

@@ -15,7 +15,7 @@ type setReplicas struct{ multiRegion }
 func (setReplicas) name() string { return "set replicas" }
 
 func (setReplicas) validate(spec *storagepb.ProcedureSpec) error {
-	return cmp.Or(required("table_id", spec.TableId), required("replicas", uint64(spec.Replicas)))
+	return cmp.Or(requireNonZero("table_id", spec.TableId), requireNonZero("replicas", uint64(spec.Replicas)))
 }
 
 func (setReplicas) onStart(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) (err error) {

@@ -13,13 +13,13 @@ type transferLeader struct{ noEffects }
 func (transferLeader) name() string { return "transfer leader" }
 
 func (transferLeader) validate(spec *storagepb.ProcedureSpec) error {
-	return cmp.Or(required("region_id", spec.RegionId), required("target_node_id", spec.TargetNodeId))
+	return cmp.Or(requireNonZero("region_id", spec.RegionId), requireNonZero("target_node_id", spec.TargetNodeId))
 }
 
 func (transferLeader) firstStep() metasrvpb.ProcedureStep { return stepDemote }
 
 func (transferLeader) plan(p planContext) Decision {
-	switch p.r.Step {
+	switch p.record.Step {
 	case stepDemote:
 		return p.demote(planContext.awaitTargetNode)
 	case stepAwaitDemotion:

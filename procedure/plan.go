@@ -32,7 +32,7 @@ type View struct {
 	// Serves reports whether the replica is actively serving as the region leader.
 	Serves func(*storagepb.ReplicaRecord) bool
 	// Prefer picks the best next region leader from the eligible replicas.
-	Prefer func(able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord
+	Prefer func(eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord
 	// LeaseOver is true if the region leader's lease has expired and will not be renewed.
 	LeaseOver bool
 	// Limits holds the step timeouts.
@@ -126,7 +126,7 @@ func HandsOver(r *storagepb.ProcedureRecord, region *storagepb.RegionRecord) boo
 // Plan returns the next step of a single-region procedure. It is a pure function of r and v. If
 // failover has changed the region meanwhile, the procedure continues from the new configuration.
 func Plan(r *storagepb.ProcedureRecord, v View) Decision {
-	p := planContext{r: r, v: v, region: v.Region}
+	p := planContext{record: r, view: v, region: v.Region}
 	if v.Region == nil {
 		return p.end(metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED, "the table was dropped")
 	}
@@ -148,30 +148,31 @@ func Plan(r *storagepb.ProcedureRecord, v View) Decision {
 // planContext is the input of a planner. Its methods implement the steps shared by several
 // procedure kinds.
 type planContext struct {
-	r      *storagepb.ProcedureRecord
-	v      View
+	record *storagepb.ProcedureRecord
+	view   View
 	region *storagepb.RegionRecord
 }
 
 func (p planContext) unknownStep() Decision {
-	return p.rollBack("step %s is unknown to this version of metasrv", p.r.Step)
+	return p.rollBack("step %s is unknown to this version of metasrv", p.record.Step)
 }
 
-// step returns a decision that advances to the given step and applies change, which may be nil.
-func (p planContext) step(to metasrvpb.ProcedureStep, change *storagepb.RegionChange) Decision {
+// advanceTo returns a decision that advances to the given step and applies change, which may be
+// nil.
+func (p planContext) advanceTo(to metasrvpb.ProcedureStep, change *storagepb.RegionChange) Decision {
 	if change != nil {
 		change.RegionId, change.LeaderEpoch, change.ConfVersion = p.region.RegionId, p.region.LeaderEpoch, p.region.ConfVersion
 	}
 	return Decision{Step: &storagepb.StepProcedure{
-		Id: p.r.Id, Version: p.r.Version, State: p.r.State, Step: to, Change: change,
-		StepTimeoutMs: uint64(p.v.Limits.Of(to).Milliseconds()),
+		Id: p.record.Id, Version: p.record.Version, State: p.record.State, Step: to, Change: change,
+		StepTimeoutMs: uint64(p.view.Limits.Of(to).Milliseconds()),
 	}}
 }
 
 // retry returns a decision that resumes at the given step and records the formatted reason. It is
 // used after an error or a concurrent region change.
 func (p planContext) retry(to metasrvpb.ProcedureStep, format string, args ...any) Decision {
-	d := p.step(to, nil)
+	d := p.advanceTo(to, nil)
 	d.Step.Error = fmt.Sprintf(format, args...)
 	return d
 }
@@ -182,8 +183,8 @@ func (p planContext) rollBack(format string, args ...any) Decision {
 	return d
 }
 
-func (p planContext) end(s metasrvpb.ProcedureState, why string) Decision {
-	return Decision{Step: &storagepb.StepProcedure{Id: p.r.Id, Version: p.r.Version, State: s, Step: p.r.Step, Error: why}}
+func (p planContext) end(s metasrvpb.ProcedureState, reason string) Decision {
+	return Decision{Step: &storagepb.StepProcedure{Id: p.record.Id, Version: p.record.Version, State: s, Step: p.record.Step, Error: reason}}
 }
 
 func (p planContext) done() Decision { return p.end(metasrvpb.ProcedureState_PROCEDURE_STATE_DONE, "") }
@@ -201,20 +202,22 @@ func (p planContext) replica(id uint64) *storagepb.ReplicaRecord {
 	return p.region.Replicas[i]
 }
 
-func (p planContext) source() *storagepb.ReplicaRecord { return p.replica(p.r.Spec.ReplicaId) }
-func (p planContext) target() *storagepb.ReplicaRecord { return p.replica(p.r.TargetReplicaId) }
+func (p planContext) source() *storagepb.ReplicaRecord { return p.replica(p.record.Spec.ReplicaId) }
+func (p planContext) target() *storagepb.ReplicaRecord { return p.replica(p.record.TargetReplicaId) }
 func (p planContext) leader() *storagepb.ReplicaRecord { return p.replica(p.region.LeaderReplicaId) }
 
-func (p planContext) leads(r *storagepb.ReplicaRecord) bool {
+func (p planContext) isLeader(r *storagepb.ReplicaRecord) bool {
 	return r != nil && r.ReplicaId == p.region.LeaderReplicaId
 }
 
-func (p planContext) node(r *storagepb.ReplicaRecord) Node { return p.v.Node(metasrv.NodeID(r.NodeId)) }
+func (p planContext) node(r *storagepb.ReplicaRecord) Node {
+	return p.view.Node(metasrv.NodeID(r.NodeId))
+}
 
 // awaitsHeartbeat reports whether r is in sync, but its node has not yet sent a heartbeat to the
 // new metasrv leader.
 func (p planContext) awaitsHeartbeat(r *storagepb.ReplicaRecord) bool {
-	return r != nil && r.InSync && !p.v.Lost(r) && p.node(r).Unheard
+	return r != nil && r.InSync && !p.view.Lost(r) && p.node(r).Unheard
 }
 
 func waitForHeartbeat(r *storagepb.ReplicaRecord) Decision {
@@ -226,30 +229,30 @@ func (p planContext) whyCannotLead(r *storagepb.ReplicaRecord) string {
 	switch {
 	case r == nil:
 		return "the replica was removed meanwhile"
-	case p.v.Lost(r):
+	case p.view.Lost(r):
 		return fmt.Sprintf("replica %d is lost: node %d came back with other storage", r.ReplicaId, r.NodeId)
 	case !r.InSync:
 		return fmt.Sprintf("replica %d on node %d is not in sync", r.ReplicaId, r.NodeId)
 	case !p.node(r).Live:
 		return fmt.Sprintf("node %d sends no heartbeats", r.NodeId)
-	case p.v.Report(r).Missing:
+	case p.view.Report(r).Missing:
 		return fmt.Sprintf("node %d doesn't have replica %d", r.NodeId, r.ReplicaId)
-	case p.v.Report(r).Unfit:
+	case p.view.Report(r).Unfit:
 		return fmt.Sprintf("node %d was told to lead the region with replica %d a short time ago, but did not", r.NodeId, r.ReplicaId)
 	}
 	return ""
 }
 
-// leaderStopped reports whether the region leader has stopped acknowledging writes.
-func (p planContext) leaderStopped() bool {
-	if p.v.LeaseOver {
+// hasLeaderStopped reports whether the region leader has stopped acknowledging writes.
+func (p planContext) hasLeaderStopped() bool {
+	if p.view.LeaseOver {
 		return true
 	}
 	leader := p.leader()
 	if leader == nil {
 		return false
 	}
-	report := p.v.Report(leader)
+	report := p.view.Report(leader)
 	return report.Reported && report.Demoted && report.LeaderEpoch == p.region.LeaderEpoch
 }
 
@@ -262,7 +265,7 @@ func Copies(r *storagepb.ProcedureRecord) bool {
 // procedure retries the step, and rolls back after maxAttempts. Rollback steps are retried
 // indefinitely.
 func Refused(r *storagepb.ProcedureRecord, v View, refusal error) Decision {
-	p := planContext{r: r, v: v, region: v.Region}
+	p := planContext{record: r, view: v, region: v.Region}
 	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING && r.Attempts >= maxAttempts {
 		return p.rollBack("given up after %d attempts: %v", r.Attempts, refusal)
 	}

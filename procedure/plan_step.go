@@ -8,13 +8,13 @@ import (
 
 // addLearner adds a new replica on the target node, as a learner.
 func (p planContext) addLearner() Decision {
-	target := metasrv.NodeID(p.r.Spec.TargetNodeId)
+	target := metasrv.NodeID(p.record.Spec.TargetNodeId)
 	for _, r := range p.region.Replicas {
-		if r.NodeId == p.r.Spec.TargetNodeId {
+		if r.NodeId == p.record.Spec.TargetNodeId {
 			return p.rollBack("node %d already has replica %d of the region", target, r.ReplicaId)
 		}
 	}
-	switch n := p.v.Node(target); {
+	switch n := p.view.Node(target); {
 	case !n.Registered:
 		return p.rollBack("node %d is not registered", target)
 	case n.Draining:
@@ -24,7 +24,7 @@ func (p planContext) addLearner() Decision {
 	case p.leader() == nil || p.region.Demoting:
 		return waitFor("the region to have a leader, which fills the new replica")
 	default:
-		return p.step(stepCatchUp, &storagepb.RegionChange{
+		return p.advanceTo(stepCatchUp, &storagepb.RegionChange{
 			Change: &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{
 				NodeId: uint64(target), Incarnation: uint64(n.Incarnation),
 			}},
@@ -38,16 +38,16 @@ func (p planContext) awaitCatchUp(next Decision) Decision {
 	target := p.target()
 	switch {
 	case target == nil:
-		return p.rollBack("the new replica %d was removed meanwhile", p.r.TargetReplicaId)
-	case p.v.Lost(target):
+		return p.rollBack("the new replica %d was removed meanwhile", p.record.TargetReplicaId)
+	case p.view.Lost(target):
 		return p.rollBack("node %d came back with other storage: the new replica is lost", target.NodeId)
 	case !target.InSync && !p.node(target).Registered:
 		return p.rollBack("node %d was removed", target.NodeId)
 	case !target.InSync && p.node(target).Down:
 		return p.rollBack("node %d is down", target.NodeId)
-	case !target.InSync && p.v.Report(target).Stuck != "":
-		return p.rollBack("%s", p.v.Report(target).Stuck)
-	case !target.InSync && !p.v.Report(target).Reported:
+	case !target.InSync && p.view.Report(target).Stuck != "":
+		return p.rollBack("%s", p.view.Report(target).Stuck)
+	case !target.InSync && !p.view.Report(target).Reported:
 		return waitFor("node %d to create the new replica", target.NodeId)
 	case !target.InSync:
 		return waitFor("the new replica on node %d to catch up", target.NodeId)
@@ -55,80 +55,80 @@ func (p planContext) awaitCatchUp(next Decision) Decision {
 	return next
 }
 
-// fallback decides how to continue when the target replica can't become region leader for the given
-// reason.
-type fallback func(p planContext, why string) Decision
+// ineligibleTargetFunc decides how to continue when the target replica can't become region leader
+// for the given reason.
+type ineligibleTargetFunc func(p planContext, reason string) Decision
 
 // demoteSource is like demote, for a procedure that removes its source replica afterwards. It skips
 // the leader transfer if neither source nor target leads, as after a failover.
-func (p planContext) demoteSource(targetCannotLead fallback) Decision {
-	if !p.leads(p.target()) && !p.leads(p.source()) {
-		return p.step(stepRemove, nil)
+func (p planContext) demoteSource(targetCannotLead ineligibleTargetFunc) Decision {
+	if !p.isLeader(p.target()) && !p.isLeader(p.source()) {
+		return p.advanceTo(stepRemove, nil)
 	}
 	return p.demote(targetCannotLead)
 }
 
 // demote starts the leader transfer to the target replica by demoting the current leader.
-func (p planContext) demote(targetCannotLead fallback) Decision {
+func (p planContext) demote(targetCannotLead ineligibleTargetFunc) Decision {
 	target := p.target()
-	if p.leads(target) {
-		return p.step(stepAwaitPromotion, nil)
+	if p.isLeader(target) {
+		return p.advanceTo(stepAwaitPromotion, nil)
 	}
-	if why := p.whyCannotLead(target); why != "" {
+	if reason := p.whyCannotLead(target); reason != "" {
 		if p.awaitsHeartbeat(target) {
 			return waitForHeartbeat(target)
 		}
-		return targetCannotLead(p, why)
+		return targetCannotLead(p, reason)
 	}
 	if p.region.Demoting {
-		return p.step(stepAwaitDemotion, nil)
+		return p.advanceTo(stepAwaitDemotion, nil)
 	}
-	return p.step(stepAwaitDemotion, &storagepb.RegionChange{
+	return p.advanceTo(stepAwaitDemotion, &storagepb.RegionChange{
 		Change: &storagepb.RegionChange_BeginDemotion{BeginDemotion: &storagepb.BeginDemotion{}},
 	})
 }
 
 // awaitTargetNode handles a target replica that can't lead. It waits if the replica is in sync and
 // its node is missing heartbeats but not yet down. Otherwise it rolls back.
-func (p planContext) awaitTargetNode(why string) Decision {
-	if target := p.target(); target.GetInSync() && !p.v.Lost(target) && !p.node(target).Down && !p.node(target).Live {
+func (p planContext) awaitTargetNode(reason string) Decision {
+	if target := p.target(); target.GetInSync() && !p.view.Lost(target) && !p.node(target).Down && !p.node(target).Live {
 		return waitFor("node %d to send heartbeats", target.NodeId)
 	}
-	return p.rollBack("%s", why)
+	return p.rollBack("%s", reason)
 }
 
 // awaitDemotion elects the target after the region leader has stopped acknowledging writes.
 func (p planContext) awaitDemotion() Decision {
 	target := p.target()
 	switch {
-	case p.leads(target):
-		return p.step(stepAwaitPromotion, nil)
+	case p.isLeader(target):
+		return p.advanceTo(stepAwaitPromotion, nil)
 	case !p.region.Demoting:
 		return p.retry(stepDemote, "replica %d was elected meanwhile", p.region.LeaderReplicaId)
 	}
 	if p.awaitsHeartbeat(target) {
 		return waitForHeartbeat(target)
 	}
-	if why := p.whyCannotLead(target); why != "" {
-		return p.rollBack("%s", why)
+	if reason := p.whyCannotLead(target); reason != "" {
+		return p.rollBack("%s", reason)
 	}
-	if !p.leaderStopped() {
+	if !p.hasLeaderStopped() {
 		return waitFor("the region leader to stop, at the latest when its lease ends")
 	}
-	return p.step(stepAwaitPromotion, elect(target))
+	return p.advanceTo(stepAwaitPromotion, electReplicaChange(target))
 }
 
-func elect(r *storagepb.ReplicaRecord) *storagepb.RegionChange {
+func electReplicaChange(r *storagepb.ReplicaRecord) *storagepb.RegionChange {
 	return &storagepb.RegionChange{Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: r.ReplicaId}}}
 }
 
 // awaitPromotion waits until the target reports that it leads, and then returns next.
 func (p planContext) awaitPromotion(next Decision) Decision {
 	target := p.target()
-	if !p.leads(target) {
+	if !p.isLeader(target) {
 		return p.retry(stepDemote, "replica %d was elected meanwhile", p.region.LeaderReplicaId)
 	}
-	report := p.v.Report(target)
+	report := p.view.Report(target)
 	leads := report.Reported && !report.Demoted && report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER && report.LeaderEpoch == p.region.LeaderEpoch
 	if !leads {
 		return waitFor("node %d to lead the region", target.NodeId)
@@ -146,7 +146,7 @@ func (p planContext) removeSource() Decision {
 		return p.waitForLeader()
 	}
 	d := p.done()
-	d.Step.Change = p.removal(source)
+	d.Step.Change = p.removeReplicaChange(source)
 	return d
 }
 
@@ -154,7 +154,7 @@ func (p planContext) removeSource() Decision {
 // the leader is missing, lost or not serving. Failover may need r as the next leader.
 func (p planContext) mayBeLastCopy(r *storagepb.ReplicaRecord) bool {
 	leader := p.leader()
-	return r.InSync && !p.v.Gone(r) && (leader == nil || p.v.Lost(leader) || !p.v.Serves(leader))
+	return r.InSync && !p.view.Gone(r) && (leader == nil || p.view.Lost(leader) || !p.view.Serves(leader))
 }
 
 func (p planContext) waitForLeader() Decision {
@@ -167,7 +167,7 @@ func (p planContext) waitForLeader() Decision {
 // handOverTo starts a leader transfer to target by advancing to step DEMOTE. If target is nil, the
 // procedure keeps its current target.
 func (p planContext) handOverTo(target *storagepb.ReplicaRecord) Decision {
-	d := p.step(stepDemote, nil)
+	d := p.advanceTo(stepDemote, nil)
 	d.Step.TargetReplicaId = target.GetReplicaId()
 	return d
 }
@@ -175,23 +175,23 @@ func (p planContext) handOverTo(target *storagepb.ReplicaRecord) Decision {
 // successor returns the best candidate for the next region leader. If there is none, found is nil,
 // and unheard may be a candidate whose node has not yet contacted the new metasrv leader.
 func (p planContext) successor() (found, unheard *storagepb.ReplicaRecord) {
-	var able []*storagepb.ReplicaRecord
+	var eligible []*storagepb.ReplicaRecord
 	for _, r := range p.region.Replicas {
 		switch {
-		case p.leads(r) || r.ReplicaId == p.r.Spec.ReplicaId:
+		case p.isLeader(r) || r.ReplicaId == p.record.Spec.ReplicaId:
 		case p.awaitsHeartbeat(r):
 			unheard = r
 		case p.whyCannotLead(r) == "":
-			able = append(able, r)
+			eligible = append(eligible, r)
 		}
 	}
-	if len(able) == 0 {
+	if len(eligible) == 0 {
 		return nil, unheard
 	}
-	return p.v.Prefer(able), nil
+	return p.view.Prefer(eligible), nil
 }
 
-func (p planContext) removal(r *storagepb.ReplicaRecord) *storagepb.RegionChange {
+func (p planContext) removeReplicaChange(r *storagepb.ReplicaRecord) *storagepb.RegionChange {
 	return &storagepb.RegionChange{
 		RegionId: p.region.RegionId, LeaderEpoch: p.region.LeaderEpoch, ConfVersion: p.region.ConfVersion,
 		Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: r.ReplicaId}},
@@ -201,20 +201,20 @@ func (p planContext) removal(r *storagepb.ReplicaRecord) *storagepb.RegionChange
 // undo restores the previous region leader, removes the replica toRemove unless it is nil, and
 // finishes the procedure. It never gives up, because an unfinished leader transfer leaves the
 // region unavailable.
-func (p planContext) undo(surplus *storagepb.ReplicaRecord) Decision {
+func (p planContext) undo(toRemove *storagepb.ReplicaRecord) Decision {
 	if d, ok := p.restoreLeader(); ok {
 		return d
 	}
 	ended := metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED
-	if p.r.Cancelled {
+	if p.record.Cancelled {
 		ended = metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED
 	}
 	d := p.end(ended, "")
-	if surplus != nil {
-		if p.mayBeLastCopy(surplus) {
+	if toRemove != nil {
+		if p.mayBeLastCopy(toRemove) {
 			return p.waitForLeader()
 		}
-		d.Step.Change = p.removal(surplus)
+		d.Step.Change = p.removeReplicaChange(toRemove)
 	}
 	return d
 }
@@ -224,7 +224,7 @@ func (p planContext) undo(surplus *storagepb.ReplicaRecord) Decision {
 // other replica holds a lease.
 func (p planContext) restoreLeader() (Decision, bool) {
 	source, leader := p.source(), p.leader()
-	taken := source != nil && p.leads(p.target())
+	taken := source != nil && p.isLeader(p.target())
 	back := taken && p.whyCannotLead(source) == ""
 	switch {
 	case leader == nil:
@@ -232,13 +232,13 @@ func (p planContext) restoreLeader() (Decision, bool) {
 	case taken && p.awaitsHeartbeat(source):
 		return waitForHeartbeat(source), true
 	case p.region.Demoting && !back:
-		return p.step(p.r.Step, elect(leader)), true
-	case p.region.Demoting && p.leaderStopped():
-		return p.step(p.r.Step, elect(source)), true
+		return p.advanceTo(p.record.Step, electReplicaChange(leader)), true
+	case p.region.Demoting && p.hasLeaderStopped():
+		return p.advanceTo(p.record.Step, electReplicaChange(source)), true
 	case p.region.Demoting:
 		return waitFor("node %d to stop, at the latest when its lease ends", leader.NodeId), true
 	case back:
-		return p.step(p.r.Step, &storagepb.RegionChange{
+		return p.advanceTo(p.record.Step, &storagepb.RegionChange{
 			Change: &storagepb.RegionChange_BeginDemotion{BeginDemotion: &storagepb.BeginDemotion{}},
 		}), true
 	}

@@ -22,18 +22,18 @@ func Get(v state.View, id uint64) (*storagepb.ProcedureRecord, error) {
 
 // Running yields the unfinished procedures in id order. Iteration stops after the first error.
 func Running(v state.View) iter.Seq2[*storagepb.ProcedureRecord, error] {
-	return records(v, RunningPrefix, runningStop)
+	return scanRecords(v, RunningPrefix, runningPrefixEnd)
 }
 
 // Ended yields the retained records of finished procedures in id order. Iteration stops after the
 // first error.
 func Ended(v state.View) iter.Seq2[*storagepb.ProcedureRecord, error] {
-	return records(v, endedPrefix, endedStop)
+	return scanRecords(v, endedPrefix, endedPrefixEnd)
 }
 
 // AnyRunning reports whether any procedure is running.
 func AnyRunning(v state.View) bool {
-	for range v.Ascend(RunningPrefix, runningStop) {
+	for range v.Ascend(RunningPrefix, runningPrefixEnd) {
 		return true
 	}
 	return false
@@ -41,15 +41,15 @@ func AnyRunning(v state.View) bool {
 
 // OfRegion returns the id of the procedure that is changing the given region, or 0 if there is
 // none.
-func OfRegion(v state.View, id metasrv.RegionID) uint64 { return lockHolder(v, regionLock(id)) }
+func OfRegion(v state.View, id metasrv.RegionID) uint64 { return lockHolder(v, regionLockKey(id)) }
 
 // OfNode returns the id of the procedure that is draining or removing the given node, or 0 if there
 // is none.
-func OfNode(v state.View, id metasrv.NodeID) uint64 { return lockHolder(v, nodeLock(id)) }
+func OfNode(v state.View, id metasrv.NodeID) uint64 { return lockHolder(v, nodeLockKey(id)) }
 
 // OfTable returns the id of the procedure that is changing the given table's replica count, or 0 if
 // there is none.
-func OfTable(v state.View, id metasrv.TableID) uint64 { return lockHolder(v, tableLock(id)) }
+func OfTable(v state.View, id metasrv.TableID) uint64 { return lockHolder(v, tableLockKey(id)) }
 
 func lockHolder(v state.View, key string) uint64 {
 	value, _ := v.Get(key)
@@ -67,7 +67,7 @@ func isTerminal(s metasrvpb.ProcedureState) bool {
 	return true
 }
 
-func records(v state.View, from, to string) iter.Seq2[*storagepb.ProcedureRecord, error] {
+func scanRecords(v state.View, from, to string) iter.Seq2[*storagepb.ProcedureRecord, error] {
 	return func(yield func(*storagepb.ProcedureRecord, error) bool) {
 		for key, value := range v.Ascend(from, to) {
 			record, err := decode(key, value)

@@ -12,10 +12,10 @@ import (
 	"github.com/metasrv/metasrv/scheduler/moves"
 )
 
-// record persists new and updated decisions, and returns the stored versions in the same order. A
-// returned id of 0 means that the decision was rejected: it was modified concurrently, or too many
-// decisions are open.
-func (l *Loop) record(ctx context.Context, decisions ...*metasrvpb.Decision) ([]*metasrvpb.Decision, error) {
+// recordDecisions persists new and updated decisions, and returns the stored versions in the same
+// order. A returned id of 0 means that the decision was rejected: it was modified concurrently, or
+// too many decisions are open.
+func (l *Loop) recordDecisions(ctx context.Context, decisions ...*metasrvpb.Decision) ([]*metasrvpb.Decision, error) {
 	if len(decisions) == 0 {
 		return nil, nil
 	}
@@ -33,39 +33,39 @@ func (l *Loop) record(ctx context.Context, decisions ...*metasrvpb.Decision) ([]
 	return stored.Decisions, nil
 }
 
-// expire marks a decision as EXPIRED without executing it.
-func (l *Loop) expire(ctx context.Context, d *metasrvpb.Decision, why string) error {
+// expireDecision marks a decision as EXPIRED without executing it.
+func (l *Loop) expireDecision(ctx context.Context, d *metasrvpb.Decision, why string) error {
 	d.State, d.Note, d.EndedAtMs = metasrvpb.DecisionState_DECISION_STATE_EXPIRED, why, time.Now().UnixMilli()
-	if _, err := l.record(ctx, d); err != nil {
+	if _, err := l.recordDecisions(ctx, d); err != nil {
 		return err
 	}
-	l.metrics.count(d.Policy, outcomeExpired)
+	l.metrics.countDecision(d.Policy, outcomeExpired)
 	l.Log.Info("a decision was not executed", "decision", d.DecisionId, "region_id", d.RegionId, "reason", why)
 	return nil
 }
 
-// start creates the procedure that executes the ADMITTED decision d. It expires d if the move
-// violates a placement constraint. It returns moves.ErrBudget if too many replica copies are
+// startDecision creates the procedure that executes the ADMITTED decision d. It expires d if the
+// move violates a placement constraint. It returns moves.ErrBudget if too many replica copies are
 // running.
-func (l *Loop) start(ctx context.Context, d *metasrvpb.Decision) error {
+func (l *Loop) startDecision(ctx context.Context, d *metasrvpb.Decision) error {
 	err := l.moves.Execute(ctx, d)
 	switch {
 	case err == nil:
-		l.metrics.count(d.Policy, outcomeStarted)
+		l.metrics.countDecision(d.Policy, outcomeStarted)
 		l.Log.Info("a region moves because of its load", "decision", d.DecisionId, "region_id", d.RegionId,
 			"from_node_id", d.FromNodeId, "to_node_id", d.ToNodeId, "reason", d.Reason)
 		return nil
 	case errors.Is(err, moves.ErrBudget), !moves.IsRefusal(err), errors.Is(err, metasrv.ErrProcedureConflict):
 		return err // the next round tries again
 	}
-	return l.expire(ctx, d, err.Error())
+	return l.expireDecision(ctx, d, err.Error())
 }
 
 // downgradePolicy switches a policy from mode auto to mode advise.
 func (l *Loop) downgradePolicy(ctx context.Context, m *roundState, policy metasrvpb.SchedulerPolicy, why string) error {
 	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, m.SetBack(m.view, policy, why))
 	if err == nil {
-		l.Log.Warn("a policy of the scheduler only advises now", "policy", nameOf(policy), "reason", why)
+		l.Log.Warn("a policy of the scheduler only advises now", "policy", policyName(policy), "reason", why)
 	}
 	return err
 }

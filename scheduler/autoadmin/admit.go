@@ -9,37 +9,37 @@ import (
 type admission struct {
 	// accepted lists the decisions to persist. Decisions in state ADMITTED start immediately.
 	accepted []*metasrvpb.Decision
-	// held maps each region whose change was held back to the reason.
-	held map[metasrv.RegionID]string
-	// waits is true if a change was held back for a temporary reason.
-	waits bool
-	// started is the number of changes that start immediately.
-	started int
+	// heldReasons maps each region whose change was held back to the reason.
+	heldReasons map[metasrv.RegionID]string
+	// hasDeferred is true if a change was held back for a temporary reason.
+	hasDeferred bool
+	// startedCount is the number of changes that start immediately.
+	startedCount int
 }
 
 // admit decides, from the policy modes and the limits, whether each proposal is started, only
 // advised, or held back. open maps regions to their unfinished decisions.
-func admit(wanted []proposal, l *limits, open map[metasrv.RegionID]*metasrvpb.Decision) admission {
-	a := admission{held: map[metasrv.RegionID]string{}}
+func admit(wanted []proposal, l *admissionLimits, open map[metasrv.RegionID]*metasrvpb.Decision) admission {
+	a := admission{heldReasons: map[metasrv.RegionID]string{}}
 	for _, p := range wanted {
 		d, region := p.decision, metasrv.RegionID(p.decision.RegionId)
 		mode := l.Mode(d.Policy)
 		earlier := open[region]
 		switch {
 		case mode == metasrvpb.PolicyMode_POLICY_MODE_OFF:
-			a.held[region] = "policy " + nameOf(d.Policy) + " is off"
+			a.heldReasons[region] = "policy " + policyName(d.Policy) + " is off"
 		case earlier != nil && (earlier.State != metasrvpb.DecisionState_DECISION_STATE_PROPOSED || mode != metasrvpb.PolicyMode_POLICY_MODE_AUTO):
-			a.held[region] = openReason(earlier)
+			a.heldReasons[region] = describeOpenDecision(earlier)
 		case mode == metasrvpb.PolicyMode_POLICY_MODE_ADVISE:
 			d.State = metasrvpb.DecisionState_DECISION_STATE_PROPOSED
 			a.accepted = append(a.accepted, d)
 		default:
 			if why := l.tryStart(p); why != "" {
-				a.held[region], a.waits = why, true
+				a.heldReasons[region], a.hasDeferred = why, true
 				continue
 			}
 			d.State = metasrvpb.DecisionState_DECISION_STATE_ADMITTED
-			a.started++
+			a.startedCount++
 			a.accepted = append(a.accepted, d)
 		}
 	}

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// steadyAfter is how long a datanode must stay up before its rejoin count is reset.
-	steadyAfter = time.Hour
+	// flapResetAfter is how long a datanode must stay up before its rejoin count is reset.
+	flapResetAfter = time.Hour
 	// A flapping datanode, which has rejoined flapThreshold times in a row, is excluded from
 	// balancing for flapBackoff. The backoff doubles with each further rejoin, up to a factor of
 	// 16.
@@ -20,18 +20,18 @@ const (
 type availability struct {
 	// wasAvailable is true if the node has been available in this term. inOutage is true while it
 	// is unavailable.
-	seen, away  bool
-	incarnation uint64
+	wasAvailable, inOutage bool
+	incarnation            uint64
 	// rejoinedAt is when the node last came back from an outage or restart. rejoinCount counts
 	// consecutive rejoins.
-	returned time.Time
-	returns  int
+	rejoinedAt  time.Time
+	rejoinCount int
 	// spikedAt is when the node's utilisation last exceeded spikeLevel. overloadedAt is the same
 	// for the reported load alone, ignoring CPU usage.
-	spiked, overloaded time.Time
-	// size is the relative speed at which sizeBySpeed last classified the node as a smaller
-	// machine, or 0 if it never did.
-	size float64
+	spikedAt, overloadedAt time.Time
+	// inferredSize is the relative speed at which inferCapacityFromSpeed last classified the node
+	// as a smaller machine, or 0 if it never did.
+	inferredSize float64
 }
 
 // newAvailability starts tracking a node. In the first round of a term, it uses the registration
@@ -39,7 +39,7 @@ type availability struct {
 func newAvailability(record *storagepb.NodeRecord, firstRound bool, now time.Time) *availability {
 	p := &availability{incarnation: record.GetIncarnation()}
 	if at := record.GetRegisteredAtMs(); firstRound && at > 0 && !isFuture(at, now) {
-		p.returned = time.UnixMilli(at)
+		p.rejoinedAt = time.UnixMilli(at)
 	}
 	return p
 }
@@ -47,24 +47,24 @@ func newAvailability(record *storagepb.NodeRecord, firstRound bool, now time.Tim
 // update records whether the node is available. Until warmedUp is true, a node that was never
 // available doesn't count as failed, because its first heartbeat may still arrive.
 func (p *availability) update(now time.Time, available, warmedUp bool, incarnation uint64) {
-	if isFuture(p.returned.UnixMilli(), now) { // discard a timestamp from a skewed clock
-		p.returned, p.returns = time.Time{}, 0
+	if isFuture(p.rejoinedAt.UnixMilli(), now) { // discard a timestamp from a skewed clock
+		p.rejoinedAt, p.rejoinCount = time.Time{}, 0
 	}
 	if !available {
-		p.away = p.seen || warmedUp
+		p.inOutage = p.wasAvailable || warmedUp
 		return
 	}
-	if p.away || incarnation != p.incarnation {
-		if now.Sub(p.returned) >= steadyAfter {
-			p.returns = 0
+	if p.inOutage || incarnation != p.incarnation {
+		if now.Sub(p.rejoinedAt) >= flapResetAfter {
+			p.rejoinCount = 0
 		}
-		p.returned, p.returns = now, p.returns+1
+		p.rejoinedAt, p.rejoinCount = now, p.rejoinCount+1
 	}
-	p.seen, p.away, p.incarnation = true, false, incarnation
+	p.wasAvailable, p.inOutage, p.incarnation = true, false, incarnation
 }
 
 // isFlapping reports whether the node is in backoff after repeated rejoins, and so must not receive
 // replicas or leaders.
 func (p *availability) isFlapping(now time.Time) bool {
-	return p.returns >= flapThreshold && now.Sub(p.returned) < flapBackoff<<min(p.returns-flapThreshold, 4)
+	return p.rejoinCount >= flapThreshold && now.Sub(p.rejoinedAt) < flapBackoff<<min(p.rejoinCount-flapThreshold, 4)
 }

@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// leadWeight is the extra write load of a region leader, relative to a follower. The leader
-	// also responds to clients, and sends the data to the followers.
-	leadWeight = 0.03
+	// leaderWriteOverhead is the extra write load of a region leader, relative to a follower. The
+	// leader also responds to clients, and sends the data to the followers.
+	leaderWriteOverhead = 0.03
 	// startupDelay is how long a new metasrv leader waits for heartbeats before it plans anything.
 	startupDelay = 2 * samplePeriod
-	// eagerPeriod is how long every round rechecks placement after the nodes or the settings
+	// fastRecheckPeriod is how long every round rechecks placement after the nodes or the settings
 	// change. One check is not enough, because the replicas of a rejoined node need time to catch
 	// up.
-	eagerPeriod = time.Minute
+	fastRecheckPeriod = time.Minute
 )
 
 // balancer holds the planning logic, independent of the clock and the replicated state. Loop uses
@@ -38,28 +38,28 @@ type balancer struct {
 	speeds       *usage.Speeds
 	availability map[metasrv.NodeID]*availability
 	planner      balance.Planner
-	// changed records when each region last moved or changed its leader. It is kept in memory
+	// lastChanges records when each region last moved or changed its leader. It is kept in memory
 	// because old procedure records are evicted from the state.
-	changed lastChanges
+	lastChanges lastChanges
 
 	// fingerprint is a hash that detects changes of the nodes and the settings. Placement is
-	// checked in every round until eagerUntil, and after that at nextSearch.
-	fingerprint            uint64
-	eagerUntil, nextSearch time.Time
+	// checked in every round until fastRecheckUntil, and after that at nextPlacementCheck.
+	fingerprint                          uint64
+	fastRecheckUntil, nextPlacementCheck time.Time
 
 	// autoSince maps each policy to the time when it was first observed in mode auto.
 	autoSince map[metasrvpb.SchedulerPolicy]time.Time
 	// measuredAt is when the loop last looked for finished decisions whose effect should be
 	// measured.
 	measuredAt time.Time
-	noise      noise
+	noise      noiseEstimator
 }
 
 func newBalancer(window time.Duration, now time.Time) balancer {
 	return balancer{
 		window: window, termStart: now, usage: usage.NewSamples(window), speeds: usage.NewSpeeds(),
 		availability: map[metasrv.NodeID]*availability{}, planner: balance.Planner{Period: int64(window / time.Second)},
-		changed: lastChanges{}, autoSince: map[metasrvpb.SchedulerPolicy]time.Time{},
+		lastChanges: lastChanges{}, autoSince: map[metasrvpb.SchedulerPolicy]time.Time{},
 	}
 }
 
@@ -72,8 +72,8 @@ func (b *balancer) warmUpTime() time.Duration { return min(time.Minute, b.window
 func (b *balancer) blockReasons(m *roundState, loadHistory history.Snapshot) (all, forLoad string) {
 	isNew := "the metasrv leader is new, and first hears the datanodes for "
 	switch {
-	case m.halted != "":
-		return m.halted, ""
+	case m.haltReason != "":
+		return m.haltReason, ""
 	case m.Paused(m.now) != "":
 		return m.Paused(m.now), ""
 	case m.now.Sub(b.termStart) < startupDelay:
@@ -87,25 +87,25 @@ func (b *balancer) blockReasons(m *roundState, loadHistory history.Snapshot) (al
 	return "", m.Missing
 }
 
-// scope selects the kinds of changes that a plan considers.
-type scope int
+// planScope selects the kinds of changes that a plan considers.
+type planScope int
 
 const (
-	scopeNone scope = iota
+	scopeNone planScope = iota
 	// scopeCorrections covers full disks, violated constraints and uneven leader counts.
 	scopeCorrections
 	scopeAll
 )
 
 // dueScope returns which kinds of changes should be planned in this round.
-func (b *balancer) dueScope(m *roundState, loadKnown bool) scope {
+func (b *balancer) dueScope(m *roundState, loadKnown bool) planScope {
 	if shape := m.fingerprint(); shape != b.fingerprint {
-		b.fingerprint, b.eagerUntil = shape, m.now.Add(eagerPeriod)
+		b.fingerprint, b.fastRecheckUntil = shape, m.now.Add(fastRecheckPeriod)
 	}
 	switch {
 	case loadKnown && b.planner.Due(m.now.Unix(), m.nodes):
 		return scopeAll
-	case m.now.Before(b.eagerUntil) || !m.now.Before(b.nextSearch):
+	case m.now.Before(b.fastRecheckUntil) || !m.now.Before(b.nextPlacementCheck):
 		return scopeCorrections
 	}
 	return scopeNone
@@ -113,11 +113,11 @@ func (b *balancer) dueScope(m *roundState, loadKnown bool) scope {
 
 // decide plans the changes for c, which must include all regions, and filters them through the
 // policy modes and the limits.
-func (b *balancer) decide(m *roundState, what scope, c *cluster, lim *limits, loadHistory history.Snapshot) (wanted []proposal, a admission) {
-	b.prepare(m, c, lim)
-	b.raiseSpikes(m, c, loadHistory)
+func (b *balancer) decide(m *roundState, what planScope, c *clusterModel, lim *admissionLimits, loadHistory history.Snapshot) (wanted []proposal, a admission) {
+	b.addPlanningInputs(m, c, lim)
+	b.raiseSpikeForecasts(m, c, loadHistory)
 	for id, s := range lim.backoffs {
-		if i := c.region(id); i >= 0 { // during a cooldown, only urgent changes are planned
+		if i := c.regionIndex(id); i >= 0 { // during a cooldown, only urgent changes are planned
 			r := &c.Regions[i]
 			r.Fixed, r.Moved, r.Led = r.Fixed || s.isActive(m.now, true), m.now.Unix(), m.now.Unix()
 		}
@@ -130,49 +130,50 @@ func (b *balancer) decide(m *roundState, what scope, c *cluster, lim *limits, lo
 		decisions, held = b.planner.Correct(m.now.Unix(), &c.Cluster)
 	}
 	for _, d := range decisions {
-		wanted = append(wanted, c.proposal(m, d))
+		wanted = append(wanted, c.toProposal(m, d))
 	}
 	a = admit(wanted, lim, m.open)
-	b.nextSearch = m.now.Add(b.window + b.window/10) // just after the next load plan is due
+	b.nextPlacementCheck = m.now.Add(b.window + b.window/10) // just after the next load plan is due
 	switch {
-	case what == scopeAll && a.waits:
+	case what == scopeAll && a.hasDeferred:
 		b.planner.Hasten()
-	case held || a.waits:
-		b.nextSearch = m.now.Add(b.window / 10)
+	case held || a.hasDeferred:
+		b.nextPlacementCheck = m.now.Add(b.window / 10)
 	}
 	// Keep checking in every round after a node rejoins, because it can't take leaders until its
 	// replicas have caught up.
-	catchesUp := c.lastPendingReturn > 0 && m.now.Sub(time.Unix(c.lastPendingReturn, 0)) < b.window
-	if held && a.started > 0 || catchesUp {
-		b.eagerUntil = m.now.Add(eagerPeriod)
+	catchesUp := c.latestUnsyncedRejoin > 0 && m.now.Sub(time.Unix(c.latestUnsyncedRejoin, 0)) < b.window
+	if held && a.startedCount > 0 || catchesUp {
+		b.fastRecheckUntil = m.now.Add(fastRecheckPeriod)
 	}
 	return wanted, a
 }
 
-// prepare copies the settings, the cooldowns and the in-flight changes into c before planning.
-func (b *balancer) prepare(m *roundState, c *cluster, lim *limits) {
+// addPlanningInputs copies the settings, the cooldowns and the in-flight changes into c before
+// planning.
+func (b *balancer) addPlanningInputs(m *roundState, c *clusterModel, lim *admissionLimits) {
 	c.IgnoreViolations = !m.isEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES)
 	c.Splits = m.isEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT)
 	c.IgnoreFullDisks = !m.isEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF)
-	c.WriteWeight, c.LeadWeight, c.Limits = m.WriteWeight, leadWeight, balanceLimits(m.Settings)
-	for id, last := range b.changed {
-		if m.now.Sub(last.led) > decision.MaxRest { // every cooldown has expired
-			delete(b.changed, id)
-		} else if i := c.region(id); i >= 0 {
+	c.WriteWeight, c.LeadWeight, c.Limits = m.WriteWeight, leaderWriteOverhead, balanceLimits(m.Settings)
+	for id, last := range b.lastChanges {
+		if m.now.Sub(last.leaderChangedAt) > decision.MaxRest { // every cooldown has expired
+			delete(b.lastChanges, id)
+		} else if i := c.regionIndex(id); i >= 0 {
 			r := &c.Regions[i]
-			r.Moved, r.Led, r.Manual = max(r.Moved, unix(last.moved)), unix(last.led), unix(last.manual)
+			r.Moved, r.Led, r.Manual = max(r.Moved, unixSeconds(last.movedAt)), unixSeconds(last.leaderChangedAt), unixSeconds(last.manuallyMovedAt)
 		}
 	}
 	for _, id := range lim.rejectedSplits {
-		if i := c.region(id); i >= 0 {
+		if i := c.regionIndex(id); i >= 0 {
 			c.Pending = append(c.Pending, balance.Decision{Op: balance.Split, Region: i}) // so the advice isn't repeated
 		}
 	}
 	c.addPending(m)
 }
 
-// unix returns t in Unix seconds, or 0 for the zero time.
-func unix(t time.Time) int64 { return max(0, t.Unix()) }
+// unixSeconds returns t in Unix seconds, or 0 for the zero time.
+func unixSeconds(t time.Time) int64 { return max(0, t.Unix()) }
 
 // balanceLimits converts s to balance.Limits. Cooldowns are rounded up to whole seconds, because
 // package balance treats 0 as "use the default".

@@ -14,32 +14,32 @@ import (
 type changeKind int
 
 const (
-	transfer changeKind = iota
-	move
+	leaderTransfer changeKind = iota
+	replicaMove
 	manualMove
 )
 
-// changeOf classifies d as a replica move or a leader transfer.
-func changeOf(d *metasrvpb.Decision) changeKind {
+// decisionChangeKind classifies d as a replica move or a leader transfer.
+func decisionChangeKind(d *metasrvpb.Decision) changeKind {
 	if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA {
-		return move
+		return replicaMove
 	}
-	return transfer
+	return leaderTransfer
 }
 
-// changeBy classifies spec as a leader transfer, an automatic move or a manual move.
-func changeBy(spec *storagepb.ProcedureSpec) changeKind {
+// procedureChangeKind classifies spec as a leader transfer, an automatic move or a manual move.
+func procedureChangeKind(spec *storagepb.ProcedureSpec) changeKind {
 	switch {
 	case spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER:
-		return transfer
+		return leaderTransfer
 	case spec.Automatic || spec.ParentId != 0:
-		return move
+		return replicaMove
 	}
 	return manualMove
 }
 
 // changeTimes records when a region last had a leader change, a replica move and a manual move.
-type changeTimes struct{ led, moved, manual time.Time }
+type changeTimes struct{ leaderChangedAt, movedAt, manuallyMovedAt time.Time }
 
 // lastChanges maps each region to the times of its most recent changes.
 type lastChanges map[metasrv.RegionID]changeTimes
@@ -51,7 +51,7 @@ func (c lastChanges) add(now time.Time, region uint64, kind changeKind, endedMs 
 		return
 	}
 	last := c[id]
-	for _, t := range []*time.Time{transfer: &last.led, move: &last.moved, manualMove: &last.manual}[:kind+1] {
+	for _, t := range []*time.Time{leaderTransfer: &last.leaderChangedAt, replicaMove: &last.movedAt, manualMove: &last.manuallyMovedAt}[:kind+1] {
 		if at.After(*t) {
 			*t = at
 		}
@@ -66,9 +66,9 @@ func isFuture(unixMs int64, now time.Time) bool { return time.UnixMilli(unixMs).
 // recordChanges records the completion times of all successful region procedures for cooldowns,
 // including manual moves and repairs.
 func (l *Loop) recordChanges(m *roundState) error {
-	for id, last := range l.changed {
-		if isFuture(last.led.UnixMilli(), m.now) {
-			delete(l.changed, id)
+	for id, last := range l.lastChanges {
+		if isFuture(last.leaderChangedAt.UnixMilli(), m.now) {
+			delete(l.lastChanges, id)
 		}
 	}
 	for r, err := range procedure.Ended(m.view) {
@@ -76,7 +76,7 @@ func (l *Loop) recordChanges(m *roundState) error {
 			return err
 		}
 		if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE && r.Spec.RegionId != 0 {
-			l.changed.add(m.now, r.Spec.RegionId, changeBy(r.Spec), r.EndedWallMs)
+			l.lastChanges.add(m.now, r.Spec.RegionId, procedureChangeKind(r.Spec), r.EndedWallMs)
 		}
 	}
 	return nil

@@ -29,7 +29,7 @@ func (b *balancer) addNodes(m *roundState, statuses []heartbeat.NodeStatus) {
 			copies[metasrv.NodeID(r.Spec.TargetNodeId)]++
 		}
 	}
-	maps.Copy(copies, m.sources)
+	maps.Copy(copies, m.outgoingCopies)
 	b.usage.Add(m.now, statuses, copies)
 	datanodes, reported := make([]heartbeat.NodeStatus, 0, len(statuses)), make([]usage.Datanode, 0, len(statuses))
 	registered := make(map[metasrv.NodeID]bool, len(statuses))
@@ -39,7 +39,7 @@ func (b *balancer) addNodes(m *roundState, statuses []heartbeat.NodeStatus) {
 		}
 		d := b.usage.Datanode(s)
 		if why := b.trackExclusion(m, s); why != "" {
-			m.excluded[s.ID], d.Absent = why, true
+			m.exclusionReasons[s.ID], d.Absent = why, true
 		}
 		datanodes, reported, registered[s.ID] = append(datanodes, s), append(reported, d), true
 	}
@@ -51,7 +51,7 @@ func (b *balancer) addNodes(m *roundState, statuses []heartbeat.NodeStatus) {
 
 	var live []metasrv.NodeID
 	for i, s := range datanodes {
-		n := b.node(m, s, reported[i], m.Of[i])
+		n := b.toBalanceNode(m, s, reported[i], m.Of[i])
 		if m.nodes = append(m.nodes, n); !n.Live {
 			continue
 		}
@@ -71,14 +71,14 @@ func (b *balancer) addNodes(m *roundState, statuses []heartbeat.NodeStatus) {
 		}
 	}
 	if !m.Sized {
-		b.sizeBySpeed(m.nodes)
+		b.inferCapacityFromSpeed(m.nodes)
 	}
 }
 
-// sizeBySpeed infers capacities from measured speeds when nodes report no capacity. If several
-// nodes are similarly slow, it treats them as smaller machines rather than faulty ones, so they
-// keep their share of leaders. A node stays classified as smaller while its peers are down.
-func (b *balancer) sizeBySpeed(nodes []balance.Node) {
+// inferCapacityFromSpeed infers capacities from measured speeds when nodes report no capacity. If
+// several nodes are similarly slow, it treats them as smaller machines rather than faulty ones, so
+// they keep their share of leaders. A node stays classified as smaller while its peers are down.
+func (b *balancer) inferCapacityFromSpeed(nodes []balance.Node) {
 	var slower []*balance.Node
 	for i := range nodes {
 		if n := &nodes[i]; n.Live && n.Speed < 1 {
@@ -91,23 +91,23 @@ func (b *balancer) sizeBySpeed(nodes []balance.Node) {
 		likeNext := i+1 < len(slower) && slower[i+1].Speed <= maxSpeedRatio*n.Speed
 		p := b.availability[metasrv.NodeID(n.ID)]
 		if likePrevious || likeNext {
-			p.size = n.Speed
+			p.inferredSize = n.Speed
 		}
-		if p.size > 0 && p.size <= maxSpeedRatio*n.Speed {
+		if p.inferredSize > 0 && p.inferredSize <= maxSpeedRatio*n.Speed {
 			n.Capacity, n.Speed = n.Capacity*n.Speed, 1
 		}
 		likePrevious = likeNext
 	}
 }
 
-// node converts a datanode's status to a balance.Node. It leaves Speed unset.
-func (b *balancer) node(m *roundState, s heartbeat.NodeStatus, d usage.Datanode, capacity float64) balance.Node {
+// toBalanceNode converts a datanode's status to a balance.Node. It leaves Speed unset.
+func (b *balancer) toBalanceNode(m *roundState, s heartbeat.NodeStatus, d usage.Datanode, capacity float64) balance.Node {
 	info, p := s.Record.GetInfo(), b.availability[s.ID]
 	n := balance.Node{
 		ID: uint64(s.ID), Live: !d.Absent && s.Heard, Capacity: capacity, Labels: info.GetLabels(),
 		DiskMB: float64(info.GetCapacity().GetDiskBytes()) / 1e6, DiskUsedMB: float64(s.Stat.GetDiskUsedBytes()) / 1e6,
 		Throughput: placement.Throughput{RCUs: d.MaxReads, WCUs: d.MaxWrites},
-		Returned:   unix(p.returned), OnProbation: m.now.Sub(p.returned) < b.window*3/10,
+		Returned:   unixSeconds(p.rejoinedAt), OnProbation: m.now.Sub(p.rejoinedAt) < b.window*3/10,
 	}
 	if !n.Live {
 		return n
@@ -126,10 +126,10 @@ func (b *balancer) node(m *roundState, s heartbeat.NodeStatus, d usage.Datanode,
 	// move regions.
 	explained := max(part(recent), b.speeds.Needs(s.ID, m.Load(recent.Reads, recent.Writes)))
 	if explained > spikeLevel && n.Recent > spikeLevel {
-		p.spiked = m.now
+		p.spikedAt = m.now
 	}
 	if part(recent) > spikeLevel {
-		p.overloaded = m.now
+		p.overloadedAt = m.now
 	}
 	return n
 }
@@ -193,9 +193,10 @@ func (m *roundState) fingerprint() uint64 {
 	return sum
 }
 
-// balanceOf returns the mean and the coefficient of variation of the live nodes' utilisation. from
-// and to are the indexes in nodes of a move's source and target, or negative for none.
-func balanceOf(nodes []balance.Node, from, to int) *metasrvpb.LoadBalance {
+// utilisationStats returns the mean and the coefficient of variation of the live nodes'
+// utilisation. from and to are the indexes in nodes of a move's source and target, or negative for
+// none.
+func utilisationStats(nodes []balance.Node, from, to int) *metasrvpb.LoadBalance {
 	sum, squares, n := 0.0, 0.0, 0.0
 	for _, node := range nodes {
 		if node.Live {

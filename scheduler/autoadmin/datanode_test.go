@@ -16,11 +16,11 @@ import (
 
 func TestSpread(t *testing.T) {
 	nodes := []balance.Node{{Live: true, Utilisation: 0.6}, {Live: true, Utilisation: 0.2}, {Utilisation: 5}}
-	b := balanceOf(nodes, 0, 1)
+	b := utilisationStats(nodes, 0, 1)
 	if b.FromUtilisation != 0.6 || b.ToUtilisation != 0.2 || math.Abs(b.MeanUtilisation-0.4) > 1e-9 || math.Abs(b.Spread-0.5) > 1e-9 {
 		t.Errorf("balance %v", b)
 	}
-	if balanceOf(nodes[2:], -1, -1) != nil {
+	if utilisationStats(nodes[2:], -1, -1) != nil {
 		t.Error("no live node has a balance")
 	}
 }
@@ -73,8 +73,8 @@ func TestAssessLeavesNodesAlone(t *testing.T) {
 	} {
 		frontend := status(3, 0, func(s *heartbeat.NodeStatus) { s.Role = metasrvpb.NodeRole_NODE_ROLE_FRONTEND })
 		m := newRounds().pass(time.Minute, status(1, 400), status(2, 400, change), frontend)
-		if len(m.nodes) != 2 || m.nodes[1].Live || len(m.excluded) != 1 || !strings.HasPrefix(m.excluded[2], why) {
-			t.Fatalf("%s: the nodes are %+v, and barred are %v", why, m.nodes, m.excluded)
+		if len(m.nodes) != 2 || m.nodes[1].Live || len(m.exclusionReasons) != 1 || !strings.HasPrefix(m.exclusionReasons[2], why) {
+			t.Fatalf("%s: the nodes are %+v, and barred are %v", why, m.nodes, m.exclusionReasons)
 		}
 		if n := m.nodes[0]; !n.Live || n.Capacity != 1000 || n.Speed != 1 || math.Abs(n.Utilisation-0.4) > 0.01 || n.DiskMB != 500e3 || n.DiskUsedMB != 100e3 {
 			t.Errorf("%s: the other datanode is %+v", why, n)

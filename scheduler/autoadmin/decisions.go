@@ -53,14 +53,14 @@ func (l *Loop) advanceDecisions(ctx context.Context, m *roundState) (changed boo
 	if m.now.Sub(l.termStart) < startupDelay {
 		return false, nil
 	}
-	var lim *limits
+	var lim *admissionLimits
 	oldest := func(a, b *metasrvpb.Decision) int { return cmp.Compare(a.DecisionId, b.DecisionId) }
 	for _, d := range slices.SortedFunc(maps.Values(m.open), oldest) {
 		if m.now.Sub(l.termStart) < l.warmUpTime() && !l.unstarted[d.DecisionId] {
 			continue
 		}
 		if why := expiryReason(d, m.now); why != "" {
-			if err := l.expire(ctx, d, why); err != nil {
+			if err := l.expireDecision(ctx, d, why); err != nil {
 				return true, err
 			}
 			changed = true
@@ -74,14 +74,14 @@ func (l *Loop) advanceDecisions(ctx context.Context, m *roundState) (changed boo
 				return changed, err
 			}
 		}
-		executed, err := l.execute(ctx, m, lim, d)
+		executed, err := l.executeDecision(ctx, m, lim, d)
 		if changed = changed || executed; err != nil {
 			return changed, err
 		}
 	}
 	for _, d := range m.splitAdvice {
 		if why := expiryReason(d, m.now); why != "" {
-			if err := l.expire(ctx, d, why); err != nil {
+			if err := l.expireDecision(ctx, d, why); err != nil {
 				return true, err
 			}
 			changed = true
@@ -115,9 +115,9 @@ func expiryReason(d *metasrvpb.Decision, now time.Time) string {
 	return ""
 }
 
-// execute starts d if the limits allow it and its datanodes are available. It expires d if the
-// cluster has changed so that d is obsolete. It returns false if d has to wait.
-func (l *Loop) execute(ctx context.Context, m *roundState, lim *limits, d *metasrvpb.Decision) (changed bool, err error) {
+// executeDecision starts d if the limits allow it and its datanodes are available. It expires d if
+// the cluster has changed so that d is obsolete. It returns false if d has to wait.
+func (l *Loop) executeDecision(ctx context.Context, m *roundState, lim *admissionLimits, d *metasrvpb.Decision) (changed bool, err error) {
 	if why := cmp.Or(lim.waitReason(d, isUrgent(d)), m.unavailableReason(d)); why != "" {
 		return false, l.recordWaitReason(ctx, d, why)
 	}
@@ -126,9 +126,9 @@ func (l *Loop) execute(ctx context.Context, m *roundState, lim *limits, d *metas
 		return false, err
 	}
 	if why := m.obsoleteReason(region, d); why != "" {
-		return true, l.expire(ctx, d, why)
+		return true, l.expireDecision(ctx, d, why)
 	}
-	if err = l.start(ctx, d); errors.Is(err, moves.ErrBudget) {
+	if err = l.startDecision(ctx, d); errors.Is(err, moves.ErrBudget) {
 		return false, l.recordWaitReason(ctx, d, err.Error())
 	}
 	return true, err
@@ -140,14 +140,14 @@ func (l *Loop) recordWaitReason(ctx context.Context, d *metasrvpb.Decision, why 
 		return nil
 	}
 	d.Note = why
-	_, err := l.record(ctx, d)
+	_, err := l.recordDecisions(ctx, d)
 	return err
 }
 
 // unavailableReason returns why the source or target node of d is temporarily unavailable, or "".
 func (m *roundState) unavailableReason(d *metasrvpb.Decision) string {
 	for _, node := range []uint64{d.FromNodeId, d.ToNodeId} {
-		if why := m.excluded[metasrv.NodeID(node)]; why == reasonNotLive || why == reasonFailing || why == reasonFlapping {
+		if why := m.exclusionReasons[metasrv.NodeID(node)]; why == reasonNotLive || why == reasonFailing || why == reasonFlapping {
 			return fmt.Sprintf("node %d %s", node, why)
 		}
 	}
@@ -167,7 +167,7 @@ func (m *roundState) obsoleteReason(region *storagepb.RegionRecord, d *metasrvpb
 		return fmt.Sprintf("node %d doesn't lead the region any more", d.FromNodeId)
 	}
 	for _, node := range []uint64{d.FromNodeId, d.ToNodeId} {
-		if why := m.excluded[metasrv.NodeID(node)]; why != "" {
+		if why := m.exclusionReasons[metasrv.NodeID(node)]; why != "" {
 			return fmt.Sprintf("node %d %s", node, why)
 		}
 	}
@@ -192,16 +192,16 @@ func (m *roundState) utilisation(node uint64) float64 {
 }
 
 // currentLimits builds the admission limits for this round from the replicated state.
-func (l *Loop) currentLimits(m *roundState) (*limits, error) {
+func (l *Loop) currentLimits(m *roundState) (*admissionLimits, error) {
 	budget, err := l.moves.Budget(m.cluster, m.procedures)
 	if err != nil {
 		return nil, err
 	}
-	lim, err := l.limits(m, budget, decision.Latest(m.view, decision.Filter{}, 0))
+	lim, err := l.buildLimits(m, budget, decision.Latest(m.view, decision.Filter{}, 0))
 	if err != nil {
 		return nil, err
 	}
-	lim.unopened = func(id metasrv.RegionID, node uint64) bool {
+	lim.isUnopened = func(id metasrv.RegionID, node uint64) bool {
 		region, _ := m.cluster.Region(id) // an error resurfaces when the procedure starts
 		replica := observed.ReplicaOn(region, node)
 		return replica != nil && !l.Tracker.Has(metasrv.NodeID(node), id, metasrv.ReplicaID(replica.ReplicaId))

@@ -20,7 +20,7 @@ import (
 
 func (w *world) review(id uint64, approve bool) {
 	w.t.Helper()
-	w.Must(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{
+	w.MustPropose(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{
 		DecisionId: id, Approve: approve, Reviewer: "a test", WallTimeMs: time.Now().UnixMilli(),
 	})
 }
@@ -42,7 +42,7 @@ func TestApprovedDecisionOutlivesSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := advised(t, 4)
 		defer func() { w.end() }()
-		w.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
+		w.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
 			Change: &storagepb.ConfigureScheduler_Windows{Windows: &metasrvpb.TimeWindows{
 				Windows: []*metasrvpb.TimeWindow{{BeginMinute: 40, EndMinute: 120}},
 			}},
@@ -116,7 +116,7 @@ func TestPlanAfterAnApproval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := advised(t, 8)
 		defer func() { w.end() }()
-		w.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
+		w.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
 			Change: &storagepb.ConfigureScheduler_Limits{Limits: &metasrvpb.SchedulerLimits{Copies: proto.Uint32(1), CopiesPerNode: proto.Uint32(10)}},
 		})
 		w.review(w.decisions()[0].DecisionId, true)
@@ -155,7 +155,7 @@ func TestTooManyOpenDecisions(t *testing.T) {
 				State: metasrvpb.DecisionState_DECISION_STATE_PROPOSED,
 			}
 		}
-		w.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: open})
+		w.MustPropose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: open})
 		w.pass(20 * time.Minute)
 		p := w.loop.Policies()[0]
 		if p.Wanted == 0 || len(p.HeldBack) != 1 || !strings.Contains(p.HeldBack[0], "500 decisions") {
@@ -173,7 +173,7 @@ func TestStaysAfterAFailure(t *testing.T) {
 		w.set(balancePolicy, metasrvpb.PolicyMode_POLICY_MODE_ADVISE)
 		w.pass(15 * time.Minute)
 		region, now := clustertest.RegionID(metasrv.FirstTableID, 3), time.Now().UnixMilli()
-		w.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
+		w.MustPropose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
 			Policy: balancePolicy, Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, RegionId: uint64(region),
 			State: metasrvpb.DecisionState_DECISION_STATE_FAILED, FromNodeId: 1, ToNodeId: 2, DecidedAtMs: now, EndedAtMs: now,
 		}}})
@@ -189,7 +189,7 @@ func TestApprovedCopyUsesBandwidth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := advised(t, 4)
 		defer func() { w.end() }()
-		w.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
+		w.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
 			Change: &storagepb.ConfigureScheduler_Limits{Limits: &metasrvpb.SchedulerLimits{CopyBytesPerSecond: proto.Uint64(1)}},
 		})
 		w.review(w.decisions()[0].DecisionId, true)

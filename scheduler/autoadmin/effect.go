@@ -32,8 +32,8 @@ const (
 // effect is how much a decision reduces the difference in utilisation between its two nodes.
 type effect struct{ expected, actual float64 }
 
-// failed reports whether the actual gain is far below the expected gain.
-func (e effect) failed() bool { return e.actual < minGainRatio*e.expected }
+// isIneffective reports whether the actual gain is far below the expected gain.
+func (e effect) isIneffective() bool { return e.actual < minGainRatio*e.expected }
 
 // expectedChange returns the predicted change in node's utilisation from executing d.
 func expectedChange(d *metasrvpb.Decision, node uint64) float64 {
@@ -67,9 +67,9 @@ func effectOf(d *metasrvpb.Decision, all []*metasrvpb.Decision, threshold float6
 	return e, e.expected >= threshold
 }
 
-// isForLoad reports whether d was made to balance or relieve load. Load measurements can't evaluate
-// the other decisions, which relieve full disks or enforce placement rules.
-func isForLoad(d *metasrvpb.Decision) bool {
+// isLoadDriven reports whether d was made to balance or relieve load. Load measurements can't
+// evaluate the other decisions, which relieve full disks or enforce placement rules.
+func isLoadDriven(d *metasrvpb.Decision) bool {
 	switch d.Policy {
 	case metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE:
 		return true
@@ -81,7 +81,7 @@ func isForLoad(d *metasrvpb.Decision) bool {
 }
 
 // isUrgent reports whether d relieves a full disk or fixes a placement violation.
-func isUrgent(d *metasrvpb.Decision) bool { return !isForLoad(d) }
+func isUrgent(d *metasrvpb.Decision) bool { return !isLoadDriven(d) }
 
 // downgradeReason returns why policy must be switched to mode advise, or "" if it is effective
 // enough. The decisions must be sorted newest first. Decisions older than since are ignored.
@@ -90,7 +90,7 @@ func downgradeReason(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision
 	var sum effect
 	last := int64(math.MaxInt64)
 	for _, d := range all {
-		if d.Policy != policy || d.DecidedAtMs < since.UnixMilli() || !isForLoad(d) || math.Abs(expectedChange(d, d.FromNodeId)) < minMeasurableGain/10 {
+		if d.Policy != policy || d.DecidedAtMs < since.UnixMilli() || !isLoadDriven(d) || math.Abs(expectedChange(d, d.FromNodeId)) < minMeasurableGain/10 {
 			continue
 		}
 		if d.EndedAtMs > last {
@@ -102,14 +102,14 @@ func downgradeReason(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision
 		}
 		sum.expected, sum.actual = sum.expected+e.expected, sum.actual+e.actual
 		last = d.DecidedAtMs - measureAfter.Milliseconds()
-		if e.failed() {
+		if e.isIneffective() {
 			bad++
 		}
 		if n++; n == evaluatedDecisions {
 			break
 		}
 	}
-	if bad < failureThreshold || !sum.failed() {
+	if bad < failureThreshold || !sum.isIneffective() {
 		return ""
 	}
 	return fmt.Sprintf("%d of its last %d decisions gained less than a third of what they promised", bad, n)

@@ -42,7 +42,7 @@ func TestEffect(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			e, ok := effectOf(test.d, append(test.others, test.d), minMeasurableGain)
-			if ok != test.ok || ok && e.failed() != test.failed {
+			if ok != test.ok || ok && e.isIneffective() != test.failed {
 				t.Errorf("effect %+v, %t", e, ok)
 			}
 		})

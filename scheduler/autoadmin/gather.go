@@ -18,26 +18,26 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// cluster wraps a balance.Cluster and maps node and region ids to indexes in its slices.
-type cluster struct {
+// clusterModel wraps a balance.Cluster and maps node and region ids to indexes in its slices.
+type clusterModel struct {
 	balance.Cluster
-	// nodes maps node ids to indexes in Nodes. The last element of Nodes is a placeholder for all
-	// unknown nodes.
-	nodes map[metasrv.NodeID]int
+	// nodeIndexByID maps node ids to indexes in Nodes. The last element of Nodes is a placeholder
+	// for all unknown nodes.
+	nodeIndexByID map[metasrv.NodeID]int
 	// tables is sorted by table id.
 	tables []tableRange
 	rules  placement.Rules
 	// settings provides the list of tables that are excluded from moves.
 	settings decision.Settings
-	// storages holds the current storage generation of each node, indexed like Nodes.
-	storages []uint64
+	// storageGenerations holds the current storage generation of each node, indexed like Nodes.
+	storageGenerations []uint64
 	// now is the time of the plan, in Unix seconds.
 	now int64
-	// lastPendingReturn is the latest rejoin time, in Unix seconds, among the nodes whose replicas
-	// are still opening or catching up. It is 0 if there is no such node.
-	lastPendingReturn int64
-	// replicas is the shared backing array for the regions' Replicas slices.
-	replicas []int
+	// latestUnsyncedRejoin is the latest rejoin time, in Unix seconds, among the nodes whose
+	// replicas are still opening or catching up. It is 0 if there is no such node.
+	latestUnsyncedRejoin int64
+	// replicaArena is the shared backing array for the regions' Replicas slices.
+	replicaArena []int
 }
 
 // replicaChunkSize is the number of elements allocated at a time for cluster.replicaArena.
@@ -51,9 +51,9 @@ type tableRange struct {
 	index router.RegionIndex
 }
 
-// position returns the index of the given region in cluster.Regions, or -1 if the table has no such
-// region.
-func (t tableRange) position(id metasrv.RegionID) int {
+// regionIndex returns the index of the given region in cluster.Regions, or -1 if the table has no
+// such region.
+func (t tableRange) regionIndex(id metasrv.RegionID) int {
 	if i, ok := t.index.Position(id.Number()); ok {
 		return t.first + i
 	}
@@ -61,11 +61,11 @@ func (t tableRange) position(id metasrv.RegionID) int {
 }
 
 // newCluster returns a cluster model with the given nodes and rules, and no regions yet.
-func newCluster(nodes []balance.Node, r placement.Rules) *cluster {
-	c := &cluster{nodes: make(map[metasrv.NodeID]int, len(nodes)), rules: r}
+func newCluster(nodes []balance.Node, r placement.Rules) *clusterModel {
+	c := &clusterModel{nodeIndexByID: make(map[metasrv.NodeID]int, len(nodes)), rules: r}
 	c.Rules = r.All()
 	for i, n := range nodes {
-		c.nodes[metasrv.NodeID(n.ID)] = i
+		c.nodeIndexByID[metasrv.NodeID(n.ID)] = i
 	}
 	c.Nodes = append(slices.Clone(nodes), balance.Node{})
 	return c
@@ -73,7 +73,7 @@ func newCluster(nodes []balance.Node, r placement.Rules) *cluster {
 
 // addTable appends the table's regions to c and returns them. They start out immovable (Fixed) and
 // without replicas.
-func (c *cluster) addTable(id metasrv.TableID, index router.RegionIndex, rules []int, loadHistory history.Snapshot) []balance.Region {
+func (c *clusterModel) addTable(id metasrv.TableID, index router.RegionIndex, rules []int, loadHistory history.Snapshot) []balance.Region {
 	first, histories := len(c.Regions), loadHistory.Histories(id, index)
 	c.tables = append(c.tables, tableRange{id: id, first: first, index: index})
 	for i := range index.Len() {
@@ -86,8 +86,8 @@ func (c *cluster) addTable(id metasrv.TableID, index router.RegionIndex, rules [
 	return c.Regions[first:]
 }
 
-// table returns the given table's range in c.Regions. The range is empty for an unknown table.
-func (c *cluster) table(id metasrv.TableID) tableRange {
+// findTable returns the given table's range in c.Regions. The range is empty for an unknown table.
+func (c *clusterModel) findTable(id metasrv.TableID) tableRange {
 	i, ok := slices.BinarySearchFunc(c.tables, id, func(t tableRange, id metasrv.TableID) int { return cmp.Compare(t.id, id) })
 	if !ok {
 		return tableRange{id: id}
@@ -95,11 +95,13 @@ func (c *cluster) table(id metasrv.TableID) tableRange {
 	return c.tables[i]
 }
 
-// region returns the index of the given region in c.Regions, or -1.
-func (c *cluster) region(id metasrv.RegionID) int { return c.table(id.Table()).position(id) }
+// regionIndex returns the index of the given region in c.Regions, or -1.
+func (c *clusterModel) regionIndex(id metasrv.RegionID) int {
+	return c.findTable(id.Table()).regionIndex(id)
+}
 
 // regionID returns the id of c.Regions[position].
-func (c *cluster) regionID(position int) metasrv.RegionID {
+func (c *clusterModel) regionID(position int) metasrv.RegionID {
 	i, ok := slices.BinarySearchFunc(c.tables, position, func(t tableRange, position int) int { return cmp.Compare(t.first, position) })
 	if !ok {
 		i--
@@ -108,10 +110,10 @@ func (c *cluster) regionID(position int) metasrv.RegionID {
 	return metasrv.NewRegionID(t.id, t.index.Number(position-t.first))
 }
 
-// node returns the index of the given node in c.Nodes. Unknown nodes map to the last element, a
-// placeholder.
-func (c *cluster) node(id metasrv.NodeID) int {
-	if i, ok := c.nodes[id]; ok {
+// nodeIndex returns the index of the given node in c.Nodes. Unknown nodes map to the last element,
+// a placeholder.
+func (c *clusterModel) nodeIndex(id metasrv.NodeID) int {
+	if i, ok := c.nodeIndexByID[id]; ok {
 		return i
 	}
 	return len(c.Nodes) - 1
@@ -120,8 +122,8 @@ func (c *cluster) node(id metasrv.NodeID) int {
 // noHistory is the empty load history shared by regions without load data.
 var noHistory load.History
 
-// gather adds the regions of all PUBLIC tables.
-func (c *cluster) gather(ctx context.Context, view state.View, t *heartbeat.Tracker, loadHistory history.Snapshot) error {
+// loadRegions adds the regions of all PUBLIC tables.
+func (c *clusterModel) loadRegions(ctx context.Context, view state.View, t *heartbeat.Tracker, loadHistory history.Snapshot) error {
 	regions := 0
 	for route, err := range router.StoredAfter(view, 0) {
 		if err != nil {
@@ -137,15 +139,16 @@ func (c *cluster) gather(ctx context.Context, view state.View, t *heartbeat.Trac
 		if catalog.StateIn(catalog.TableValue(view, route.Table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 			continue
 		}
-		if err := c.add(view, route, loadHistory); err != nil {
+		if err := c.addRoute(view, route, loadHistory); err != nil {
 			return err
 		}
 	}
 	return c.addReports(ctx, t)
 }
 
-// add adds the regions and replicas of route to c. Regions that must not move are marked as Fixed.
-func (c *cluster) add(view state.View, route router.StoredRoute, loadHistory history.Snapshot) error {
+// addRoute adds the regions and replicas of route to c. Regions that must not move are marked as
+// Fixed.
+func (c *clusterModel) addRoute(view state.View, route router.StoredRoute, loadHistory history.Snapshot) error {
 	var apply []int
 	excluded := false
 	if len(c.rules) > 0 || len(c.settings.GetExcludedTables()) > 0 {
@@ -155,27 +158,27 @@ func (c *cluster) add(view state.View, route router.StoredRoute, loadHistory his
 		}
 		apply, excluded = c.rules.Positions(table.Name), len(c.settings.GetExcludedTables()) > 0 && c.settings.Excludes(table.Name)
 	}
-	for _, n := range c.Nodes[len(c.storages):] {
+	for _, n := range c.Nodes[len(c.storageGenerations):] {
 		current, _ := heartbeat.Registration(view, metasrv.NodeID(n.ID))
-		c.storages = append(c.storages, current.StorageGeneration)
+		c.storageGenerations = append(c.storageGenerations, current.StorageGeneration)
 	}
 	regions, wanted := c.addTable(route.Table, route.Index(), apply, loadHistory), route.Wanted()
 	each := catalog.ThroughputIn(catalog.TableValue(view, route.Table)).ForEach(max(1, len(regions)))
 	return route.Layouts(func(l router.Layout) {
-		if cap(c.replicas)-len(c.replicas) < len(l.Nodes) {
-			c.replicas = make([]int, 0, max(len(l.Nodes), replicaChunkSize))
+		if cap(c.replicaArena)-len(c.replicaArena) < len(l.Nodes) {
+			c.replicaArena = make([]int, 0, max(len(l.Nodes), replicaChunkSize))
 		}
-		first := len(c.replicas)
+		first := len(c.replicaArena)
 		for _, n := range l.Nodes {
-			c.replicas = append(c.replicas, c.node(n))
+			c.replicaArena = append(c.replicaArena, c.nodeIndex(n))
 		}
 		r := &regions[0]
 		regions = regions[1:]
-		r.Replicas, r.Fixed = c.replicas[first:len(c.replicas):len(c.replicas)], excluded || !l.Settled
+		r.Replicas, r.Fixed = c.replicaArena[first:len(c.replicaArena):len(c.replicaArena)], excluded || !l.Settled
 		for i, n := range r.Replicas {
-			r.Fixed = r.Fixed || l.Storages[i] != c.storages[n] // the node's disk was replaced
+			r.Fixed = r.Fixed || l.Storages[i] != c.storageGenerations[n] // the node's disk was replaced
 			if !l.Settled && c.Nodes[n].Live {
-				c.lastPendingReturn = max(c.lastPendingReturn, c.Nodes[n].Returned)
+				c.latestUnsyncedRejoin = max(c.latestUnsyncedRejoin, c.Nodes[n].Returned)
 			}
 		}
 		if len(r.Replicas) < wanted {
@@ -187,9 +190,9 @@ func (c *cluster) add(view state.View, route router.StoredRoute, loadHistory his
 
 // addReports adds heartbeat data to the regions: which replicas are open, their sizes, and whether
 // followers serve reads.
-func (c *cluster) addReports(ctx context.Context, t *heartbeat.Tracker) error {
-	// ledReads is the number of leader reads minus follower reads, by table.
-	ledReads := map[metasrv.TableID]int64{}
+func (c *clusterModel) addReports(ctx context.Context, t *heartbeat.Tracker) error {
+	// netLeaderReads is the number of leader reads minus follower reads, by table.
+	netLeaderReads := map[metasrv.TableID]int64{}
 	var reports []heartbeat.RegionReport
 	// Track which nodes report any replica. A node without reports may not have sent its first
 	// heartbeat yet, so its replicas must not count as unopened.
@@ -204,15 +207,15 @@ func (c *cluster) addReports(ctx context.Context, t *heartbeat.Tracker) error {
 		reads := int64(0)
 		for _, r := range reports {
 			if id := r.Region.Table(); id != table.id {
-				ledReads[table.id] += reads
-				reads, table = 0, c.table(id)
+				netLeaderReads[table.id] += reads
+				reads, table = 0, c.findTable(id)
 			}
 			if r.Leads() {
 				reads += int64(r.RCUs)
 			} else {
 				reads -= int64(r.RCUs)
 			}
-			if i := table.position(r.Region); i >= 0 {
+			if i := table.regionIndex(r.Region); i >= 0 {
 				region := &c.Regions[i]
 				region.MB = max(region.MB, float64(r.Size)/1e6)
 				if k := slices.Index(region.Replicas, position); k >= 0 {
@@ -220,11 +223,11 @@ func (c *cluster) addReports(ctx context.Context, t *heartbeat.Tracker) error {
 				}
 			}
 		}
-		ledReads[table.id] += reads
+		netLeaderReads[table.id] += reads
 	}
 	c.markUnopened(reporting, opened)
 	for _, table := range c.tables {
-		if ledReads[table.id] >= 0 {
+		if netLeaderReads[table.id] >= 0 {
 			continue
 		}
 		regions := c.Regions[table.first : table.first+table.index.Len()]
@@ -238,13 +241,13 @@ func (c *cluster) addReports(ctx context.Context, t *heartbeat.Tracker) error {
 // markUnopened sets Region.Unopened for the replicas that are missing from their node's heartbeat.
 // opened[i] is a bitmask of the reported replicas of region i. Nodes for which reporting is false
 // are skipped.
-func (c *cluster) markUnopened(reporting []bool, opened []uint16) {
+func (c *clusterModel) markUnopened(reporting []bool, opened []uint16) {
 	for i := range c.Regions {
 		r := &c.Regions[i]
 		for k, n := range r.Replicas {
 			if opened[i]&(1<<k) == 0 && reporting[n] && c.Nodes[n].Live {
 				r.Unopened |= 1 << k
-				c.lastPendingReturn = max(c.lastPendingReturn, c.Nodes[n].Returned)
+				c.latestUnsyncedRejoin = max(c.latestUnsyncedRejoin, c.Nodes[n].Returned)
 			}
 		}
 	}

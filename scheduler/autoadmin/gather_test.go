@@ -29,7 +29,7 @@ func TestRegionsThatStay(t *testing.T) {
 		region(1, replica(1, 1, 0), replica(2, 2, 1)),
 		region(2, replica(1, 1, 0)),
 	}})}
-	if err := c.add(view, route, history.NewStore().Snapshot()); err != nil {
+	if err := c.addRoute(view, route, history.NewStore().Snapshot()); err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range []struct {
@@ -37,8 +37,8 @@ func TestRegionsThatStay(t *testing.T) {
 		fixed bool
 		moved int64
 	}{{"a whole region", false, 0}, {"a region with a replica on another disk", true, 0}, {"a region that lacks a replica", false, now}} {
-		if id := clustertest.RegionID(table, uint32(i)); c.regionID(i) != id || c.region(id) != i || c.region(id+1) != -1 {
-			t.Errorf("position %d has region %s, and region %s has position %d", i, c.regionID(i), id, c.region(id))
+		if id := clustertest.RegionID(table, uint32(i)); c.regionID(i) != id || c.regionIndex(id) != i || c.regionIndex(id+1) != -1 {
+			t.Errorf("position %d has region %s, and region %s has position %d", i, c.regionID(i), id, c.regionIndex(id))
 		}
 		if r := c.Regions[i]; r.Fixed != want.fixed || r.Moved != want.moved {
 			t.Errorf("%s: fixed %t, moved at %d, want %t and %d", want.what, r.Fixed, r.Moved, want.fixed, want.moved)

@@ -11,22 +11,22 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// limits decides whether a move or leader transfer may start now.
-type limits struct {
+// admissionLimits decides whether a move or leader transfer may start now.
+type admissionLimits struct {
 	decision.Settings
 	now time.Time
-	// halted is the reason why all scheduling is suspended, or "".
-	halted string
+	// haltReason is the reason why all scheduling is suspended, or "".
+	haltReason string
 	// budget counts all running replica copies, including drains and repairs.
 	budget *copies.Budget
-	// returned maps each node to the time when it last rejoined after an outage or restart.
-	returned map[metasrv.NodeID]time.Time
-	// busy maps each region that is being changed to the id of the running procedure.
-	busy map[metasrv.RegionID]uint64
-	// unopened reports whether a node has not opened its replica of a region. It may be nil.
-	unopened func(region metasrv.RegionID, node uint64) bool
-	// changed records when each region was last changed, for cooldowns.
-	changed lastChanges
+	// rejoinedAt maps each node to the time when it last rejoined after an outage or restart.
+	rejoinedAt map[metasrv.NodeID]time.Time
+	// procedureByRegion maps each region that is being changed to the id of the running procedure.
+	procedureByRegion map[metasrv.RegionID]uint64
+	// isUnopened reports whether a node has not opened its replica of a region. It may be nil.
+	isUnopened func(region metasrv.RegionID, node uint64) bool
+	// lastChanges records when each region was last changed, for cooldowns.
+	lastChanges lastChanges
 	// backoffs contains the regions whose last decision failed or was rejected.
 	backoffs map[metasrv.RegionID]backoff
 	// rejectedSplits lists the regions whose split recommendation an operator has recently
@@ -59,26 +59,26 @@ func (s backoff) reason(region metasrv.RegionID) string {
 // waitReason returns why d can't start now, or "". The text stays identical while the cause
 // persists. The copy budget is not checked. Set urgent if d relieves a full disk or fixes a
 // placement violation.
-func (l *limits) waitReason(d *metasrvpb.Decision, urgent bool) string {
+func (l *admissionLimits) waitReason(d *metasrvpb.Decision, urgent bool) string {
 	region := metasrv.RegionID(d.RegionId)
 	moves := d.Kind == metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA
-	last := l.changed[region]
-	rests := d.Policy == metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE
+	last := l.lastChanges[region]
+	hasCooldown := d.Policy == metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE
 	switch {
-	case l.halted != "":
-		return l.halted
+	case l.haltReason != "":
+		return l.haltReason
 	case l.Paused(l.now) != "":
 		return l.Paused(l.now)
 	case l.OpensIn(l.now) > 0 && !urgent:
 		return fmt.Sprintf("the next time window for changes begins at %s", formatDate(l.now.Add(l.OpensIn(l.now))))
-	case l.busy[region] != 0:
-		return fmt.Sprintf("procedure %d is changing region %s", l.busy[region], region)
-	case !moves && l.unopened != nil && l.unopened(region, d.ToNodeId):
+	case l.procedureByRegion[region] != 0:
+		return fmt.Sprintf("procedure %d is changing region %s", l.procedureByRegion[region], region)
+	case !moves && l.isUnopened != nil && l.isUnopened(region, d.ToNodeId):
 		return fmt.Sprintf("node %d has not opened its replica of region %s", d.ToNodeId, region)
-	case rests && moves && l.now.Sub(last.moved) < l.MoveRest():
-		return fmt.Sprintf("region %s rests until %s, because a replica has moved", region, formatTime(last.moved.Add(l.MoveRest())))
-	case rests && !moves && l.now.Sub(last.led) < l.LeaderRest() && l.returned[metasrv.NodeID(d.ToNodeId)].Unix() < last.led.Unix():
-		return fmt.Sprintf("the leader of region %s rests until %s, because it has changed", region, formatTime(last.led.Add(l.LeaderRest())))
+	case hasCooldown && moves && l.now.Sub(last.movedAt) < l.MoveRest():
+		return fmt.Sprintf("region %s rests until %s, because a replica has moved", region, formatTime(last.movedAt.Add(l.MoveRest())))
+	case hasCooldown && !moves && l.now.Sub(last.leaderChangedAt) < l.LeaderRest() && l.rejoinedAt[metasrv.NodeID(d.ToNodeId)].Unix() < last.leaderChangedAt.Unix():
+		return fmt.Sprintf("the leader of region %s rests until %s, because it has changed", region, formatTime(last.leaderChangedAt.Add(l.LeaderRest())))
 	case l.backoffs[region].isActive(l.now, urgent):
 		return l.backoffs[region].reason(region)
 	}
@@ -87,7 +87,7 @@ func (l *limits) waitReason(d *metasrvpb.Decision, urgent bool) string {
 
 // tryStart returns why p has to wait, or "" if it may start. A replica move that may start is
 // charged to the copy budget.
-func (l *limits) tryStart(p proposal) (waits string) {
+func (l *admissionLimits) tryStart(p proposal) (waits string) {
 	d := p.decision
 	if why := l.waitReason(d, p.urgent); why != "" || d.Kind != metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA {
 		return why
@@ -103,26 +103,26 @@ func formatTime(at time.Time) string { return at.UTC().Format("15:04 UTC") }
 
 func formatDate(at time.Time) string { return at.UTC().Format("15:04 UTC on 2006-01-02") }
 
-// decisions is an iterator over decisions, newest first.
-type decisions = iter.Seq2[*metasrvpb.Decision, error]
+// decisionSeq is an iterator over decisions, newest first.
+type decisionSeq = iter.Seq2[*metasrvpb.Decision, error]
 
-// limits builds the admission limits from the settings, the running procedures and the recent
+// buildLimits builds the admission limits from the settings, the running procedures and the recent
 // decisions.
-func (b *balancer) limits(m *roundState, budget *copies.Budget, latest decisions) (*limits, error) {
-	lim := &limits{
-		Settings: m.Settings, now: m.now, halted: m.halted, budget: budget, changed: b.changed,
-		returned: map[metasrv.NodeID]time.Time{}, busy: map[metasrv.RegionID]uint64{}, backoffs: map[metasrv.RegionID]backoff{},
+func (b *balancer) buildLimits(m *roundState, budget *copies.Budget, latest decisionSeq) (*admissionLimits, error) {
+	lim := &admissionLimits{
+		Settings: m.Settings, now: m.now, haltReason: m.haltReason, budget: budget, lastChanges: b.lastChanges,
+		rejoinedAt: map[metasrv.NodeID]time.Time{}, procedureByRegion: map[metasrv.RegionID]uint64{}, backoffs: map[metasrv.RegionID]backoff{},
 	}
 	for id, p := range b.availability {
-		lim.returned[id] = p.returned
+		lim.rejoinedAt[id] = p.rejoinedAt
 	}
 	for _, r := range m.procedures {
-		lim.busy[metasrv.RegionID(r.Spec.RegionId)] = r.Id
+		lim.procedureByRegion[metasrv.RegionID(r.Spec.RegionId)] = r.Id
 	}
 	// A failure is a region's most recent failed decision and the resulting backoff.
 	type failure struct {
-		last *metasrvpb.Decision
-		rest time.Duration
+		last  *metasrvpb.Decision
+		delay time.Duration
 	}
 	failures, succeeded := map[uint64]failure{}, map[uint64]bool{}
 	oldest := m.now.Add(-max(m.MoveRest(), m.LeaderRest()) - approvalTTL).UnixMilli()
@@ -139,18 +139,18 @@ func (b *balancer) limits(m *roundState, budget *copies.Budget, latest decisions
 			if d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED && m.now.Sub(time.UnixMilli(d.EndedAtMs)) < rejectionBackoff {
 				lim.rejectedSplits = append(lim.rejectedSplits, metasrv.RegionID(d.RegionId))
 			}
-		case !isChange(d):
+		case !isMoveOrTransfer(d):
 		case d.State == metasrvpb.DecisionState_DECISION_STATE_DONE:
-			lim.changed.add(m.now, d.RegionId, changeOf(d), d.EndedAtMs)
+			lim.lastChanges.add(m.now, d.RegionId, decisionChangeKind(d), d.EndedAtMs)
 			succeeded[d.RegionId] = true
 		case d.State == metasrvpb.DecisionState_DECISION_STATE_FAILED && !succeeded[d.RegionId]:
 			f, again := failures[d.RegionId]
 			if !again {
 				f.last = d
 			}
-			f.rest = min(max(minRetryBackoff, 2*f.rest), maxRetryBackoff)
+			f.delay = min(max(minRetryBackoff, 2*f.delay), maxRetryBackoff)
 			failures[d.RegionId] = f
-			lim.backOff(f.last, f.rest)
+			lim.backOff(f.last, f.delay)
 		case d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED:
 			lim.backOff(d, rejectionBackoff)
 		}
@@ -159,8 +159,8 @@ func (b *balancer) limits(m *roundState, budget *copies.Budget, latest decisions
 }
 
 // backOff blocks changes to d's region for the given duration, counted from when d finished.
-func (l *limits) backOff(d *metasrvpb.Decision, rest time.Duration) {
-	id, until := metasrv.RegionID(d.RegionId), time.UnixMilli(d.EndedAtMs).Add(rest)
+func (l *admissionLimits) backOff(d *metasrvpb.Decision, delay time.Duration) {
+	id, until := metasrv.RegionID(d.RegionId), time.UnixMilli(d.EndedAtMs).Add(delay)
 	if !until.After(l.now) {
 		return
 	}

@@ -26,7 +26,7 @@ func stopped(t *testing.T) (*clustertest.Cluster, *Loop) {
 // waits returns why a region can't move in a round, or "".
 func (l *Loop) waits(t *testing.T, region uint64, now time.Time) string {
 	t.Helper()
-	m, err := l.observe(now)
+	m, err := l.collectRoundState(now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestRestAfterOutcomes(t *testing.T) {
 			c, loop := stopped(t)
 			for _, o := range test.outcomes {
 				at := now.Add(-o.ago).UnixMilli()
-				c.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
+				c.MustPropose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
 					Policy: balancePolicy, Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, State: o.state,
 					RegionId: 7, FromNodeId: 1, ToNodeId: 2, DecidedAtMs: at, EndedAtMs: at,
 				}}})
@@ -94,12 +94,12 @@ func TestRestAfterForgottenMove(t *testing.T) {
 	moves := func(region uint64) {
 		t.Helper()
 		var created storagepb.ProcedureResult
-		if err := c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{Spec: &storagepb.ProcedureSpec{
+		if err := c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{Spec: &storagepb.ProcedureSpec{
 			Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, RegionId: region, TargetNodeId: 2,
 		}}).Decode(&created); err != nil {
 			t.Fatal(err)
 		}
-		c.Must(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, &storagepb.StepProcedure{
+		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, &storagepb.StepProcedure{
 			Id: created.Procedure.Id, Version: created.Procedure.Version, State: metasrvpb.ProcedureState_PROCEDURE_STATE_DONE,
 			WallTimeMs: now.UnixMilli(),
 		})

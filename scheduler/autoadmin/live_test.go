@@ -65,7 +65,7 @@ func (s *site) fill(id metasrv.NodeID, req *metasrvpb.HeartbeatRequest) {
 		req.NodeStat.Wcus += r.Wcus
 	}
 	if !s.stalled {
-		s.Replicate(req, s.behind...)
+		s.AddInSyncChanges(req, s.behind...)
 	}
 	req.NodeStat.CpuUsage = min(1, s.cpu(id, float64(req.NodeStat.Wcus)/1000))
 	s.change(id, req)
@@ -83,7 +83,7 @@ func (s *site) spread(name string, counts ...int) metasrv.TableID {
 			nodes = append(nodes, metasrv.NodeID(i+1))
 		}
 	}
-	return s.CreateSpread(name, nodes...)
+	return s.CreateSpreadTable(name, nodes...)
 }
 
 // moved returns the decisions that have moved a replica.
@@ -100,13 +100,13 @@ func (s *site) tell(limit int) {
 	s.t.Helper()
 	all := s.decisions()
 	for _, d := range all[:min(limit, len(all))] {
-		s.t.Logf("%s %s %s, region %s, node %d to %d: %s", time.UnixMilli(d.DecidedAtMs).UTC().Format("15:04"), nameOf(d.Policy), d.State,
+		s.t.Logf("%s %s %s, region %s, node %d to %d: %s", time.UnixMilli(d.DecidedAtMs).UTC().Format("15:04"), policyName(d.Policy), d.State,
 			metasrv.RegionID(d.RegionId), d.FromNodeId, d.ToNodeId, d.Reason)
 	}
 }
 
 func (s *site) configure(change *storagepb.ConfigureScheduler) {
-	s.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, change)
+	s.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, change)
 }
 
 func (s *site) drain(node uint64) {
@@ -116,7 +116,7 @@ func (s *site) drain(node uint64) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	s.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command)
+	s.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command)
 }
 
 func live(t *testing.T, nodes int, test func(*testing.T, *site)) {
@@ -223,7 +223,7 @@ func TestLiveDrainKeepsTheLimits(t *testing.T) {
 // reserving creates a table with one region on a node, which reserves writes.
 func (s *site) reserving(name string, node metasrv.NodeID, wcus string) {
 	current, _ := heartbeat.Registration(s.View(), node)
-	s.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, &storagepb.CreateTable{
+	s.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, &storagepb.CreateTable{
 		Name: clustertest.Name(name), CreationToken: 1, CreationTimeoutMs: 60_000, Commit: true, Replicas: 1,
 		Schema:  &metasrvpb.TableSchema{Columns: []*metasrvpb.Column{{Name: "host"}}, Options: map[string]string{catalog.OptionWCUs: wcus}},
 		Regions: []*storagepb.PlannedRegion{{Replicas: []*storagepb.PlannedReplica{{NodeId: uint64(node), Incarnation: uint64(current.Incarnation)}}}},
@@ -343,7 +343,7 @@ func TestLiveRuleIsFollowedAfterASetback(t *testing.T) {
 			live(t, 2, func(t *testing.T, s *site) {
 				s.change = labelled
 				region, now := clustertest.RegionID(s.spread("t", 1), 0), time.Now().UnixMilli()
-				s.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
+				s.MustPropose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
 					Policy: policy, Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, State: state,
 					RegionId: uint64(region), FromNodeId: 1, ToNodeId: 2, DecidedAtMs: now, EndedAtMs: now,
 					Before: &metasrvpb.LoadBalance{FromUtilisation: 0.9},
@@ -352,7 +352,7 @@ func TestLiveRuleIsFollowedAfterASetback(t *testing.T) {
 					Rule: &metasrvpb.PlacementRule{Name: "old-host", Forbid: map[string]string{"host": "h1"}},
 				}})
 				if s.pass(time.Minute); s.replicas()[1] != want {
-					t.Errorf("after a decision of %s was %s, the nodes have %v replicas", nameOf(policy), state, s.replicas())
+					t.Errorf("after a decision of %s was %s, the nodes have %v replicas", policyName(policy), state, s.replicas())
 				}
 			})
 		}

@@ -21,9 +21,9 @@ const (
 	// measurePeriod is how often the loop looks for finished decisions whose effect can be
 	// measured.
 	measurePeriod = time.Minute
-	// watchPeriod is how often the busiest regions of hot nodes are selected for per-minute load
-	// recording.
-	watchPeriod = 30 * time.Second
+	// hotRegionScanPeriod is how often the busiest regions of hot nodes are selected for per-minute
+	// load recording.
+	hotRegionScanPeriod = 30 * time.Second
 )
 
 // Loop is the load balancing loop. It runs on the metasrv leader for one raft term.
@@ -43,9 +43,9 @@ type Loop struct {
 	unstarted map[uint64]bool
 	// watchedAt is when the busiest regions of hot nodes were last selected.
 	watchedAt time.Time
-	// nextCorrectionAt is the earliest time for the next check of disks, placement rules and leader
-	// counts. The delay is proportional to the duration of the last plan.
-	nextCorrectionAt time.Time
+	// placementCheckNotBefore is the earliest time for the next check of disks, placement rules and
+	// leader counts. The delay is proportional to the duration of the last plan.
+	placementCheckNotBefore time.Time
 	// memoryBackoffUntil is when planning may resume after a plan was aborted because of low
 	// memory.
 	memoryBackoffUntil time.Time
@@ -66,19 +66,19 @@ func (l *Loop) Run(ctx context.Context) {
 	l.metrics.loop.Store(l)
 	defer l.metrics.loop.Store(nil)
 	for control.Pause(ctx, samplePeriod) {
-		if err := l.round(ctx, time.Now()); err != nil && ctx.Err() == nil {
+		if err := l.runRound(ctx, time.Now()); err != nil && ctx.Err() == nil {
 			l.Log.Warn("the load could not be balanced yet", "error", err)
 		}
 	}
 }
 
-func (l *Loop) round(ctx context.Context, now time.Time) error {
-	m, err := l.observe(now)
+func (l *Loop) runRound(ctx context.Context, now time.Time) error {
+	m, err := l.collectRoundState(now)
 	if err != nil {
 		return err
 	}
-	found := l.newStatus(m)
-	defer l.lastStatus.Store(found)
+	status := l.newStatus(m)
+	defer l.lastStatus.Store(status)
 	if m.view.ClusterVersion() < decision.Since || control.Quarantined(m.view) {
 		return nil
 	}
@@ -90,12 +90,12 @@ func (l *Loop) round(ctx context.Context, now time.Time) error {
 		return err
 	}
 	l.watchHotNodes(m)
-	return l.plan(ctx, m, found)
+	return l.planIfDue(ctx, m, status)
 }
 
-// observe collects the input of a round: settings, procedures, decisions and nodes. Regions are
-// loaded later, only for planning.
-func (l *Loop) observe(now time.Time) (*roundState, error) {
+// collectRoundState collects the input of a round: settings, procedures, decisions and nodes.
+// Regions are loaded later, only for planning.
+func (l *Loop) collectRoundState(now time.Time) (*roundState, error) {
 	m, err := l.readState(now)
 	if err != nil {
 		return nil, err
@@ -111,7 +111,7 @@ func (l *Loop) observe(now time.Time) (*roundState, error) {
 		if err != nil {
 			return nil, err
 		}
-		m.sources[observed.LeaderNode(region)]++
+		m.outgoingCopies[observed.LeaderNode(region)]++
 	}
 	statuses, err := l.Tracker.Nodes(m.view, now)
 	if err != nil {
@@ -130,7 +130,7 @@ func (l *Loop) readState(now time.Time) (*roundState, error) {
 		return nil, err
 	}
 	m := newRoundState(now, settings)
-	m.view, m.cluster, m.halted = view, observed.New(view, l.Tracker, nil, now), l.Paused(view)
+	m.view, m.cluster, m.haltReason = view, observed.New(view, l.Tracker, nil, now), l.Paused(view)
 	for r, err := range procedure.Running(m.view) {
 		if err != nil {
 			return nil, err

@@ -112,7 +112,7 @@ func (w *world) report(req *metasrvpb.HeartbeatRequest) {
 		s.Wcus = regionLoad
 		req.NodeStat.Wcus += s.Wcus
 	}
-	w.Replicate(req)
+	w.AddInSyncChanges(req)
 	req.NodeStat.CpuUsage = 0.01 + float64(req.NodeStat.Wcus)/nodeLimit
 }
 
@@ -149,7 +149,7 @@ func (w *world) decisions() (all []*metasrvpb.Decision) {
 }
 
 func (w *world) set(policy metasrvpb.SchedulerPolicy, mode metasrvpb.PolicyMode) {
-	w.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
+	w.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
 		Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{Policy: policy, Mode: mode}},
 	})
 }
@@ -174,7 +174,7 @@ func TestBalance(t *testing.T) {
 			}
 			if d.Measured == nil {
 				t.Errorf("the effect of a decision was not measured: %v", d)
-			} else if e, ok := effectOf(d, w.decisions(), minMeasurableGain); !ok || e.failed() {
+			} else if e, ok := effectOf(d, w.decisions(), minMeasurableGain); !ok || e.isIneffective() {
 				t.Errorf("the effect was %+v (%t): %v", e, ok, d)
 			}
 		}
@@ -203,7 +203,7 @@ func TestBalanceWithShortWindows(t *testing.T) {
 // Whenever the metasrv leader changes, each decision is executed once at most, and the cluster
 // becomes even.
 func TestLeaderChangesBetweenAnyTwoSteps(t *testing.T) {
-	if testing.Short() || termtest.Race {
+	if testing.Short() || termtest.RaceEnabled {
 		synctest.Test(t, func(t *testing.T) {
 			if !changeAfter(t, 3) {
 				t.Error("a move took only 3 steps")
@@ -293,7 +293,7 @@ func TestAdvice(t *testing.T) {
 			t.Fatalf("decisions: %v", all)
 		}
 		review := func(d *metasrvpb.Decision) {
-			w.Must(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{
+			w.MustPropose(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{
 				DecisionId: d.DecisionId, Approve: true, Reviewer: "a test", WallTimeMs: time.Now().UnixMilli(),
 			})
 		}
@@ -302,7 +302,7 @@ func TestAdvice(t *testing.T) {
 		if got := w.replicas(); got[2] != 1 {
 			t.Errorf("after an approval the nodes have %v replicas", got)
 		}
-		w.Must(storagepb.CommandKind_COMMAND_KIND_SET_NODE_STATE, &storagepb.SetNodeState{NodeId: 2, Drain: metasrvpb.NodeDrain_NODE_DRAIN_DRAINED})
+		w.MustPropose(storagepb.CommandKind_COMMAND_KIND_SET_NODE_STATE, &storagepb.SetNodeState{NodeId: 2, Drain: metasrvpb.NodeDrain_NODE_DRAIN_DRAINED})
 		review(all[1])
 		w.pass(time.Minute)
 		if d := w.decisions()[1]; d.State != metasrvpb.DecisionState_DECISION_STATE_EXPIRED || d.Note == "" {
@@ -323,7 +323,7 @@ func TestNothingMoves(t *testing.T) {
 	for name, change := range map[string]func(*world){
 		"no load": func(w *world) { w.idle = true },
 		"maintenance": func(w *world) {
-			w.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, &storagepb.ConfigureCluster{
+			w.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, &storagepb.ConfigureCluster{
 				Change: &storagepb.ConfigureCluster_BeginMaintenance{BeginMaintenance: &storagepb.MaintenanceMode{Reason: "a test", SinceMs: 1}},
 			})
 		},

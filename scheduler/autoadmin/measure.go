@@ -18,20 +18,20 @@ const (
 // evaluatePolicies records the measured effects of decisions. It switches a policy to mode advise
 // if its decisions gain too little.
 func (l *Loop) evaluatePolicies(ctx context.Context, m *roundState) error {
-	due, policy, why, err := l.measure(m, decision.Latest(m.view, decision.Filter{State: metasrvpb.DecisionState_DECISION_STATE_DONE}, 0))
+	due, policy, why, err := l.measureEffects(m, decision.Latest(m.view, decision.Filter{State: metasrvpb.DecisionState_DECISION_STATE_DONE}, 0))
 	if err != nil {
 		return err
 	}
-	if _, err := l.record(ctx, due...); err != nil || why == "" {
+	if _, err := l.recordDecisions(ctx, due...); err != nil || why == "" {
 		return err
 	}
 	return l.downgradePolicy(ctx, m, policy, why)
 }
 
-// measure sets Measured on the decisions that finished at least measureAfter ago, and returns them.
-// It also returns a policy to downgrade and the reason, which is "" if there is none. A new metasrv
-// leader measures nothing during its first load.Window.
-func (b *balancer) measure(m *roundState, latest decisions) (due []*metasrvpb.Decision, policy metasrvpb.SchedulerPolicy, why string, err error) {
+// measureEffects sets Measured on the decisions that finished at least measureAfter ago, and
+// returns them. It also returns a policy to downgrade and the reason, which is "" if there is none.
+// A new metasrv leader measures nothing during its first load.Window.
+func (b *balancer) measureEffects(m *roundState, latest decisionSeq) (due []*metasrvpb.Decision, policy metasrvpb.SchedulerPolicy, why string, err error) {
 	for _, p := range m.Policies {
 		if _, seen := b.autoSince[p.Policy]; p.Mode != metasrvpb.PolicyMode_POLICY_MODE_AUTO {
 			delete(b.autoSince, p.Policy)
@@ -52,7 +52,7 @@ func (b *balancer) measure(m *roundState, latest decisions) (due []*metasrvpb.De
 		if m.now.Sub(time.UnixMilli(d.DecidedAtMs)) > maxDecisionAge || len(last) == maxDecisions {
 			break
 		}
-		if d.State != metasrvpb.DecisionState_DECISION_STATE_DONE || !isChange(d) {
+		if d.State != metasrvpb.DecisionState_DECISION_STATE_DONE || !isMoveOrTransfer(d) {
 			continue
 		}
 		last = append(last, d)
@@ -60,8 +60,8 @@ func (b *balancer) measure(m *roundState, latest decisions) (due []*metasrvpb.De
 		if d.Measured != nil || since < measureAfter || since > measureUntil {
 			continue
 		}
-		if from, to := m.position(d.FromNodeId), m.position(d.ToNodeId); from >= 0 && to >= 0 {
-			d.Measured = balanceOf(m.nodes, from, to)
+		if from, to := m.liveNodeIndex(d.FromNodeId), m.liveNodeIndex(d.ToNodeId); from >= 0 && to >= 0 {
+			d.Measured = utilisationStats(m.nodes, from, to)
 			due = append(due, d)
 		}
 	}

@@ -16,7 +16,7 @@ func TestPlanEndsWhenMemoryBecomesShort(t *testing.T) {
 		ctx, end := l.cancelOnLowMemory(t.Context())
 		defer end()
 		<-ctx.Done()
-		if err := context.Cause(ctx); !errors.Is(err, errMemoryShort) || time.Since(began) != time.Second {
+		if err := context.Cause(ctx); !errors.Is(err, errLowMemory) || time.Since(began) != time.Second {
 			t.Errorf("the plan ended after %s: %v", time.Since(began), err)
 		}
 	})

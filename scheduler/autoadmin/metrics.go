@@ -39,14 +39,14 @@ func NewMetrics() *Metrics {
 	}
 	for _, p := range policies {
 		for _, outcome := range []string{outcomeProposed, outcomeStarted, outcomeExpired} {
-			m.decisions.WithLabelValues(nameOf(p), outcome)
+			m.decisions.WithLabelValues(policyName(p), outcome)
 		}
 	}
 	return m
 }
 
-func (m *Metrics) count(p metasrvpb.SchedulerPolicy, outcome string) {
-	m.decisions.WithLabelValues(nameOf(p), outcome).Inc()
+func (m *Metrics) countDecision(p metasrvpb.SchedulerPolicy, outcome string) {
+	m.decisions.WithLabelValues(policyName(p), outcome).Inc()
 }
 
 // Describe implements prometheus.Collector.

@@ -10,20 +10,20 @@ import (
 // noiseWindows is the approximate number of samples in the moving average of the noise.
 const noiseWindows = 24
 
-// noise estimates the natural fluctuation of the utilisation gap between two nodes over
+// noiseEstimator estimates the natural fluctuation of the utilisation gap between two nodes over
 // measureAfter. A decision's effect is measurable only if it exceeds this noise.
-type noise struct {
-	at time.Time
-	// used maps each live node to its utilisation at sampledAt.
-	used map[uint64]float64
+type noiseEstimator struct {
+	sampledAt time.Time
+	// utilisation maps each live node to its utilisation at sampledAt.
+	utilisation map[uint64]float64
 	// variance is the mean squared change of the utilisation gap between two nodes, averaged over
 	// count samples.
 	variance, count float64
 }
 
 // update samples the nodes' utilisation, at most once per measureAfter.
-func (u *noise) update(now time.Time, nodes []balance.Node) {
-	if now.Sub(u.at).Abs() < measureAfter {
+func (u *noiseEstimator) update(now time.Time, nodes []balance.Node) {
+	if now.Sub(u.sampledAt).Abs() < measureAfter {
 		return
 	}
 	used := make(map[uint64]float64, len(nodes))
@@ -33,18 +33,18 @@ func (u *noise) update(now time.Time, nodes []balance.Node) {
 			continue
 		}
 		used[node.ID] = node.Utilisation
-		if before, known := u.used[node.ID]; known {
+		if before, known := u.utilisation[node.ID]; known {
 			change := node.Utilisation - before
 			sum, squares, n = sum+change, squares+change*change, n+1
 		}
 	}
-	if u.at, u.used = now, used; n > 1 {
+	if u.sampledAt, u.utilisation = now, used; n > 1 {
 		u.count = min(u.count+1, noiseWindows)
 		u.variance += (2*(squares-sum*sum/n)/(n-1) - u.variance) / u.count
 	}
 }
 
 // threshold returns the smallest expected gain that can be told apart from noise.
-func (u *noise) threshold() float64 {
+func (u *noiseEstimator) threshold() float64 {
 	return min(max(minMeasurableGain, noiseSigmas*math.Sqrt(max(0, u.variance))), maxNoiseThreshold)
 }

@@ -15,7 +15,7 @@ func TestNoiseThreshold(t *testing.T) {
 		"one node swings":           {0.05, 0, 0.15},
 		"one node swings widely":    {0.4, 0, maxNoiseThreshold},
 	} {
-		var u noise
+		var u noiseEstimator
 		for i := range 10 {
 			high := float64(i % 2)
 			u.update(time.Unix(0, 0).Add(time.Duration(i)*measureAfter), []balance.Node{

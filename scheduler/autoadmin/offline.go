@@ -53,14 +53,16 @@ func NewOffline(loadHistory *history.Store, rules []*metasrvpb.PlacementRule, no
 }
 
 // Observe samples the nodes' load without planning. nodes must be sorted by id.
-func (o *Offline) Observe(now time.Time, nodes []heartbeat.NodeStatus) { o.observe(now, nodes, nil) }
+func (o *Offline) Observe(now time.Time, nodes []heartbeat.NodeStatus) {
+	o.collectRoundState(now, nodes, nil)
+}
 
 // Round plans once and returns the decisions to start now. An earlier decision counts as done once
 // running contains no procedure for its region. tables must be sorted by id.
 func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure, tables iter.Seq[Table]) []*metasrvpb.Decision {
-	m := o.observe(now, nodes, running)
-	if _, policy, why, _ := o.measure(m, o.latest); why != "" {
-		o.downgradeReason = "policy " + nameOf(policy) + " only advises: " + why
+	m := o.collectRoundState(now, nodes, running)
+	if _, policy, why, _ := o.measureEffects(m, o.newestFirst); why != "" {
+		o.downgradeReason = "policy " + policyName(policy) + " only advises: " + why
 		for _, p := range o.settings.Policies {
 			if p.Policy == policy {
 				p.Mode = metasrvpb.PolicyMode_POLICY_MODE_ADVISE
@@ -78,7 +80,7 @@ func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []P
 	for _, p := range running {
 		budget.Add(p.Leader, metasrv.NodeID(p.Spec.TargetNodeId), 0)
 	}
-	lim, _ := o.limits(m, budget, o.latest) // the in-memory iterator never fails
+	lim, _ := o.buildLimits(m, budget, o.newestFirst) // the in-memory iterator never fails
 	c := newCluster(m.nodes, m.Rules)
 	for t := range tables {
 		regions := c.addTable(t.ID, router.SequentialIndex(len(t.Regions)), c.rules.Positions(t.Name), loadHistory)
@@ -101,16 +103,16 @@ func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []P
 // SetBack returns why a policy was switched to mode advise, or "" if none was.
 func (o *Offline) SetBack() string { return o.downgradeReason }
 
-// observe closes finished and expired decisions, and returns the input of a round.
-func (o *Offline) observe(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure) *roundState {
+// collectRoundState closes finished and expired decisions, and returns the input of a round.
+func (o *Offline) collectRoundState(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure) *roundState {
 	m, changing := newRoundState(now, o.settings), map[uint64]bool{}
 	for _, p := range running {
 		m.procedures, changing[p.Spec.RegionId] = append(m.procedures, p.ProcedureRecord), true
-		m.sources[p.Leader]++
+		m.outgoingCopies[p.Leader]++
 	}
 	for _, p := range o.running {
 		if !changing[p.Spec.RegionId] {
-			o.changed.add(now, p.Spec.RegionId, changeBy(p.Spec), now.UnixMilli())
+			o.lastChanges.add(now, p.Spec.RegionId, procedureChangeKind(p.Spec), now.UnixMilli())
 		}
 	}
 	o.running = running
@@ -131,8 +133,8 @@ func (o *Offline) observe(now time.Time, nodes []heartbeat.NodeStatus, running [
 	return m
 }
 
-// latest yields the decisions, the latest first.
-func (o *Offline) latest(yield func(*metasrvpb.Decision, error) bool) {
+// newestFirst yields the decisions, the latest first.
+func (o *Offline) newestFirst(yield func(*metasrvpb.Decision, error) bool) {
 	for _, d := range slices.Backward(o.decisions) {
 		if !yield(d, nil) {
 			return

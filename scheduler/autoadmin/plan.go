@@ -21,21 +21,21 @@ import (
 // placement check waits for planPauseFactor * d.
 const planPauseFactor = 10
 
-// plan computes a plan if one is due, and starts the changes that the limits allow.
-func (l *Loop) plan(ctx context.Context, m *roundState, found *roundStatus) error {
-	if found.blocked == "" && (l.MemoryShort() || m.now.Before(l.memoryBackoffUntil)) {
-		found.blocked = errMemoryShort.Error()
+// planIfDue computes a plan if one is due, and starts the changes that the limits allow.
+func (l *Loop) planIfDue(ctx context.Context, m *roundState, status *roundStatus) error {
+	if status.blockReason == "" && (l.MemoryShort() || m.now.Before(l.memoryBackoffUntil)) {
+		status.blockReason = errLowMemory.Error()
 	}
-	if found.blocked != "" {
+	if status.blockReason != "" {
 		return nil
 	}
-	what := l.dueScope(m, found.loadBlocked == "")
-	if what == scopeNone || what == scopeCorrections && m.now.Before(l.nextCorrectionAt) {
+	what := l.dueScope(m, status.loadBlockReason == "")
+	if what == scopeNone || what == scopeCorrections && m.now.Before(l.placementCheckNotBefore) {
 		return nil
 	}
-	a, err := l.planAll(ctx, m, what, found)
-	l.nextCorrectionAt = time.Now().Add(planPauseFactor * time.Since(m.now))
-	if errors.Is(err, errMemoryShort) {
+	a, err := l.planAll(ctx, m, what, status)
+	l.placementCheckNotBefore = time.Now().Add(planPauseFactor * time.Since(m.now))
+	if errors.Is(err, errLowMemory) {
 		l.memoryBackoffUntil = m.now.Add(memoryBackoff)
 	}
 	if err != nil {
@@ -43,12 +43,12 @@ func (l *Loop) plan(ctx context.Context, m *roundState, found *roundStatus) erro
 	}
 	for _, d := range a.accepted {
 		if earlier := m.open[metasrv.RegionID(d.RegionId)]; earlier != nil {
-			if err := l.expire(ctx, earlier, "a later decision moves the region at once"); err != nil {
+			if err := l.expireDecision(ctx, earlier, "a later decision moves the region at once"); err != nil {
 				return err
 			}
 		}
 	}
-	recorded, err := l.record(ctx, a.accepted...)
+	recorded, err := l.recordDecisions(ctx, a.accepted...)
 	if err != nil {
 		l.planner.Hasten()
 		return err
@@ -56,15 +56,15 @@ func (l *Loop) plan(ctx context.Context, m *roundState, found *roundStatus) erro
 	var first error
 	for i, d := range recorded {
 		if d.DecisionId == 0 {
-			l.reportDropped(found.plan, a.accepted[i])
+			l.reportDropped(status.plan, a.accepted[i])
 			continue
 		}
 		if d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
-			l.metrics.count(d.Policy, outcomeProposed)
+			l.metrics.countDecision(d.Policy, outcomeProposed)
 			continue
 		}
 		l.unstarted[d.DecisionId] = true
-		if err := l.start(ctx, d); !errors.Is(err, moves.ErrBudget) {
+		if err := l.startDecision(ctx, d); !errors.Is(err, moves.ErrBudget) {
 			first = cmp.Or(first, err) // the next round tries again
 		}
 	}
@@ -78,15 +78,15 @@ func (l *Loop) reportDropped(p *planResult, d *metasrvpb.Decision) {
 		limit = decision.MaxProposed
 	}
 	why := fmt.Sprintf("%d decisions are open, which is the limit. To see the ones that wait for a review: metactl decision list --state proposed", limit)
-	p.held[metasrv.RegionID(d.RegionId)] = why
-	if !slices.Contains(p.heldBack[d.Policy], why) {
-		p.heldBack[d.Policy] = append(p.heldBack[d.Policy], why)
-		l.Log.Warn("a decision was dropped", "policy", nameOf(d.Policy), "region_id", d.RegionId, "reason", why)
+	p.heldByRegion[metasrv.RegionID(d.RegionId)] = why
+	if !slices.Contains(p.heldByPolicy[d.Policy], why) {
+		p.heldByPolicy[d.Policy] = append(p.heldByPolicy[d.Policy], why)
+		l.Log.Warn("a decision was dropped", "policy", policyName(d.Policy), "region_id", d.RegionId, "reason", why)
 	}
 }
 
 // planAll gathers the regions, plans, and adds the result to the status of the round.
-func (l *Loop) planAll(ctx context.Context, m *roundState, what scope, found *roundStatus) (admission, error) {
+func (l *Loop) planAll(ctx context.Context, m *roundState, what planScope, status *roundStatus) (admission, error) {
 	lim, err := l.currentLimits(m)
 	if err != nil {
 		return admission{}, err
@@ -97,7 +97,7 @@ func (l *Loop) planAll(ctx context.Context, m *roundState, what scope, found *ro
 	defer loadHistory.Release()
 	c := newCluster(m.nodes, m.Rules)
 	c.now, c.settings = m.now.Unix(), m.Settings
-	if err := c.gather(ctx, m.view, l.Tracker, loadHistory); err != nil {
+	if err := c.loadRegions(ctx, m.view, l.Tracker, loadHistory); err != nil {
 		return admission{}, cmp.Or(context.Cause(ctx), err)
 	}
 	wanted, a := l.decide(m, what, c, lim, loadHistory)
@@ -107,29 +107,29 @@ func (l *Loop) planAll(ctx context.Context, m *roundState, what scope, found *ro
 		}
 	}
 	for id, s := range lim.backoffs {
-		a.held[id] = cmp.Or(a.held[id], s.reason(id)) // the planner skips regions in backoff
+		a.heldReasons[id] = cmp.Or(a.heldReasons[id], s.reason(id)) // the planner skips regions in backoff
 	}
-	p := planOf(m, wanted, a)
+	p := newPlanResult(m, wanted, a)
 	p.assessment = l.planner.Assessment()
 	for _, problem := range l.planner.Problems() {
 		policy := policyOf[problem.Policy]
-		p.heldBack[policy] = appendNew(p.heldBack[policy], problem.Why)
+		p.heldByPolicy[policy] = appendUnique(p.heldByPolicy[policy], problem.Why)
 	}
 	if what == scopeAll {
-		found.loadPlan = p
+		status.loadPlan = p
 	}
-	found.plan = p
+	status.plan = p
 	return a, nil
 }
 
 // planResult is the outcome of the last plan.
 type planResult struct {
-	at time.Time
-	// wanted is the number of changes that each policy proposed.
-	wanted map[metasrvpb.SchedulerPolicy]uint32
+	plannedAt time.Time
+	// proposedCount is the number of changes that each policy proposed.
+	proposedCount map[metasrvpb.SchedulerPolicy]uint32
 	// heldByPolicy and heldByRegion record why proposed changes were held back.
-	heldBack map[metasrvpb.SchedulerPolicy][]string
-	held     map[metasrv.RegionID]string
+	heldByPolicy map[metasrvpb.SchedulerPolicy][]string
+	heldByRegion map[metasrv.RegionID]string
 	// assessment scores hypothetical changes against the loads used by the plan. Its node indexes
 	// refer to nodes.
 	assessment *balance.Assessment
@@ -137,12 +137,12 @@ type planResult struct {
 	rules      placement.Rules
 }
 
-func planOf(m *roundState, wanted []proposal, a admission) *planResult {
-	p := &planResult{at: m.now, nodes: m.nodes, rules: m.Rules, wanted: map[metasrvpb.SchedulerPolicy]uint32{}, heldBack: map[metasrvpb.SchedulerPolicy][]string{}, held: a.held}
+func newPlanResult(m *roundState, wanted []proposal, a admission) *planResult {
+	p := &planResult{plannedAt: m.now, nodes: m.nodes, rules: m.Rules, proposedCount: map[metasrvpb.SchedulerPolicy]uint32{}, heldByPolicy: map[metasrvpb.SchedulerPolicy][]string{}, heldByRegion: a.heldReasons}
 	for _, w := range wanted {
-		p.wanted[w.decision.Policy]++
-		if why := a.held[metasrv.RegionID(w.decision.RegionId)]; why != "" && len(p.heldBack[w.decision.Policy]) < maxReasons {
-			p.heldBack[w.decision.Policy] = appendNew(p.heldBack[w.decision.Policy], why)
+		p.proposedCount[w.decision.Policy]++
+		if why := a.heldReasons[metasrv.RegionID(w.decision.RegionId)]; why != "" && len(p.heldByPolicy[w.decision.Policy]) < maxReasons {
+			p.heldByPolicy[w.decision.Policy] = appendUnique(p.heldByPolicy[w.decision.Policy], why)
 		}
 	}
 	return p

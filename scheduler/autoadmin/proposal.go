@@ -22,24 +22,24 @@ type proposal struct {
 // addPending adds running procedures and open decisions to c.Pending, so that the planner accounts
 // for them. While a node needs urgent relief, it omits decisions that await approval, because they
 // may never run.
-func (c *cluster) addPending(m *roundState) {
+func (c *clusterModel) addPending(m *roundState) {
 	relief := m.hasAutoRelief() && slices.ContainsFunc(m.nodes, func(n balance.Node) bool { return n.Hot() || n.Full() })
 	busy := map[int]bool{}
 	add := func(op string, region uint64, from, to uint64) {
-		i := c.region(metasrv.RegionID(region))
+		i := c.regionIndex(metasrv.RegionID(region))
 		if i < 0 || busy[i] {
 			return
 		}
 		busy[i], c.Regions[i].Fixed = true, true
 		if op != "" {
-			c.Pending = append(c.Pending, balance.Decision{Op: op, Region: i, From: c.node(metasrv.NodeID(from)), To: c.node(metasrv.NodeID(to))})
+			c.Pending = append(c.Pending, balance.Decision{Op: op, Region: i, From: c.nodeIndex(metasrv.NodeID(from)), To: c.nodeIndex(metasrv.NodeID(to))})
 		}
 	}
 	for _, r := range m.procedures {
-		add(operations[r.Spec.Kind], r.Spec.RegionId, r.Spec.NodeId, r.Spec.TargetNodeId)
+		add(opByProcedureKind[r.Spec.Kind], r.Spec.RegionId, r.Spec.NodeId, r.Spec.TargetNodeId)
 	}
 	for id := range m.splitAdvice {
-		if i := c.region(id); i >= 0 {
+		if i := c.regionIndex(id); i >= 0 {
 			c.Pending = append(c.Pending, balance.Decision{Op: balance.Split, Region: i})
 		}
 	}
@@ -55,40 +55,40 @@ func (c *cluster) addPending(m *roundState) {
 	}
 }
 
-// operations maps procedure kinds to the equivalent operations of package balance.
-var operations = map[metasrvpb.ProcedureKind]string{
+// opByProcedureKind maps procedure kinds to the equivalent operations of package balance.
+var opByProcedureKind = map[metasrvpb.ProcedureKind]string{
 	metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION:  balance.Move,
 	metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER: balance.Lead,
 	metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA:     balance.Add,
 }
 
-// proposal converts the planner's decision d to a proposal with a protobuf Decision.
-func (c *cluster) proposal(m *roundState, d balance.Decision) proposal {
+// toProposal converts the planner's decision d to a proposal with a protobuf Decision.
+func (c *clusterModel) toProposal(m *roundState, d balance.Decision) proposal {
 	id := c.regionID(d.Region)
 	p := &metasrvpb.Decision{
-		Policy: policyOf[d.Policy], Kind: kindOf(d.Op), RegionId: uint64(id),
+		Policy: policyOf[d.Policy], Kind: decisionKindOf(d.Op), RegionId: uint64(id),
 		FromNodeId: c.Nodes[d.From].ID, ToNodeId: c.Nodes[d.To].ID, Reason: d.Why, DecidedAtMs: m.now.UnixMilli(),
 	}
 	nodes := slices.Clone(c.Nodes)
 	if from := &nodes[d.From]; d.Policy == balance.PolicyBalance && from.Hot() && m.hasAutoRelief() && m.isEnabled(p.Policy) {
 		p.Policy, from.Utilisation = metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, max(from.Utilisation, from.Recent)
 	}
-	p.Before = balanceOf(nodes, d.From, d.To)
+	p.Before = utilisationStats(nodes, d.From, d.To)
 	// d.Before and d.After are based on forecasts. Add only their difference to the measured
 	// utilisation, so that Expected is comparable with later measurements.
 	nodes[d.From].Utilisation = math.Max(0, nodes[d.From].Utilisation+d.After.From-d.Before.From)
 	nodes[d.To].Utilisation = math.Max(0, nodes[d.To].Utilisation+d.After.To-d.Before.To)
-	p.Expected = balanceOf(nodes, d.From, d.To)
+	p.Expected = utilisationStats(nodes, d.From, d.To)
 	for _, o := range d.Others {
 		p.Alternatives = append(p.Alternatives, &metasrvpb.Alternative{
-			Kind: kindOf(o.Op), RegionId: uint64(c.regionID(o.Region)), FromNodeId: c.Nodes[o.From].ID, ToNodeId: c.Nodes[o.To].ID, Gain: o.Worth,
+			Kind: decisionKindOf(o.Op), RegionId: uint64(c.regionID(o.Region)), FromNodeId: c.Nodes[o.From].ID, ToNodeId: c.Nodes[o.To].ID, Gain: o.Worth,
 		})
 	}
 	r := &c.Regions[d.Region]
 	return proposal{decision: p, size: uint64(r.MB * 1e6), source: metasrv.NodeID(c.Nodes[r.Replicas[0]].ID), urgent: d.Policy != balance.PolicyBalance}
 }
 
-func kindOf(op string) metasrvpb.DecisionKind {
+func decisionKindOf(op string) metasrvpb.DecisionKind {
 	switch op {
 	case balance.Lead:
 		return metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER

@@ -22,22 +22,22 @@ type roundState struct {
 	cluster *observed.Cluster
 	decision.Settings
 	procedures []*storagepb.ProcedureRecord
-	// sources counts the outgoing replica copies of each node.
-	sources map[metasrv.NodeID]int
+	// outgoingCopies counts the outgoing replica copies of each node.
+	outgoingCopies map[metasrv.NodeID]int
 	// open holds the unfinished moves and leader transfers by region. splitAdvice holds the open
 	// split recommendations.
 	open, splitAdvice map[metasrv.RegionID]*metasrvpb.Decision
 	// nodes lists all datanodes, sorted by id.
-	nodes    []balance.Node
-	excluded map[metasrv.NodeID]string
+	nodes            []balance.Node
+	exclusionReasons map[metasrv.NodeID]string
 	usage.Capacities
-	// halted is the reason why all scheduling is suspended, or "".
-	halted string
+	// haltReason is the reason why all scheduling is suspended, or "".
+	haltReason string
 }
 
 func newRoundState(now time.Time, settings decision.Settings) *roundState {
 	return &roundState{
-		now: now, Settings: settings, sources: map[metasrv.NodeID]int{}, excluded: map[metasrv.NodeID]string{},
+		now: now, Settings: settings, outgoingCopies: map[metasrv.NodeID]int{}, exclusionReasons: map[metasrv.NodeID]string{},
 		open: map[metasrv.RegionID]*metasrvpb.Decision{}, splitAdvice: map[metasrv.RegionID]*metasrvpb.Decision{},
 	}
 }
@@ -45,7 +45,7 @@ func newRoundState(now time.Time, settings decision.Settings) *roundState {
 // addOpen indexes the unfinished decision d by its region.
 func (m *roundState) addOpen(d *metasrvpb.Decision) {
 	switch {
-	case isChange(d):
+	case isMoveOrTransfer(d):
 		m.open[metasrv.RegionID(d.RegionId)] = d
 	case d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
 		m.splitAdvice[metasrv.RegionID(d.RegionId)] = d
@@ -63,8 +63,8 @@ func (m *roundState) hasAutoRelief() bool {
 	return m.Mode(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF) == metasrvpb.PolicyMode_POLICY_MODE_AUTO
 }
 
-// position returns the index of the given node in m.nodes, or -1 if it is not live.
-func (m *roundState) position(node uint64) int {
+// liveNodeIndex returns the index of the given node in m.nodes, or -1 if it is not live.
+func (m *roundState) liveNodeIndex(node uint64) int {
 	for i, n := range m.nodes {
 		if n.ID == node && n.Live {
 			return i
@@ -73,7 +73,7 @@ func (m *roundState) position(node uint64) int {
 	return -1
 }
 
-// isChange reports whether d moves a replica or transfers a region's leadership.
-func isChange(d *metasrvpb.Decision) bool {
+// isMoveOrTransfer reports whether d moves a replica or transfers a region's leadership.
+func isMoveOrTransfer(d *metasrvpb.Decision) bool {
 	return d.Kind == metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA || d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER
 }

@@ -22,17 +22,17 @@ const (
 	watchedNodes, watchedRegions = 10, 200
 )
 
-// raiseSpikes raises the forecasts of spiking regions to their recent sustained load. A load
-// history takes 40 minutes to adapt, which is too slow for a saturated node.
+// raiseSpikeForecasts raises the forecasts of spiking regions to their recent sustained load. A
+// load history takes 40 minutes to adapt, which is too slow for a saturated node.
 //
 // A region qualifies if it recently moved or one of its nodes spiked, and its load has stayed high
 // since. Load within the region's usual peaks is ignored unless a node is overloaded.
-func (b *balancer) raiseSpikes(m *roundState, c *cluster, loadHistory history.Snapshot) {
+func (b *balancer) raiseSpikeForecasts(m *roundState, c *clusterModel, loadHistory history.Snapshot) {
 	earliest, spiked := m.now.Add(-spikeWindows*b.window).Unix(), make([]int64, len(c.Nodes))
 	overloaded := make([]bool, len(c.Nodes))
 	for i, n := range m.nodes {
 		p := b.availability[metasrv.NodeID(n.ID)]
-		spiked[i], overloaded[i] = unix(p.spiked), m.now.Sub(p.overloaded) < b.window/10
+		spiked[i], overloaded[i] = unixSeconds(p.spikedAt), m.now.Sub(p.overloadedAt) < b.window/10
 	}
 	if len(spiked) == 0 || slices.Max(spiked) <= earliest {
 		return
@@ -58,7 +58,7 @@ func (b *balancer) raiseSpikes(m *roundState, c *cluster, loadHistory history.Sn
 // cluster, previously idle regions would otherwise have no per-minute data.
 func (l *Loop) watchHotNodes(m *roundState) {
 	hot := slices.DeleteFunc(slices.Clone(m.nodes), func(n balance.Node) bool { return !n.Hot() })
-	if len(hot) == 0 || m.now.Sub(l.watchedAt) < watchPeriod {
+	if len(hot) == 0 || m.now.Sub(l.watchedAt) < hotRegionScanPeriod {
 		return
 	}
 	l.watchedAt = m.now

@@ -18,20 +18,21 @@ import (
 // maxReasons limits how many reasons for held-back changes the status lists per policy.
 const maxReasons = 10
 
-const nearlyIdle = "all datanodes are below 5 %, so nothing moves because of the load"
+const reasonNearlyIdle = "all datanodes are below 5 %, so nothing moves because of the load"
 
 // roundStatus is the result of a round. It is not modified after it is stored.
 type roundStatus struct {
-	// blocked is why no region may move, or "". halted is true if failover is suspended as well.
-	blocked string
-	halted  bool
-	// loadBlocked is why load-based moves are blocked, or "".
-	loadBlocked string
+	// blockReason is why no region may move, or "". halted is true if failover is suspended as
+	// well.
+	blockReason string
+	halted      bool
+	// loadBlockReason is why load-based moves are blocked, or "".
+	loadBlockReason string
 	// idle is true if no datanode has any load. Full disks and placement rules may still require
 	// changes.
-	idle     bool
-	balance  *metasrvpb.LoadBalance
-	excluded map[metasrv.NodeID]string
+	idle             bool
+	balance          *metasrvpb.LoadBalance
+	exclusionReasons map[metasrv.NodeID]string
 	// plan is the latest plan of any scope. loadPlan is the latest plan that included load
 	// balancing. Both may be nil.
 	plan, loadPlan *planResult
@@ -40,14 +41,14 @@ type roundStatus struct {
 // newStatus returns the initial status of a round, carrying over the plans from the previous
 // status.
 func (l *Loop) newStatus(m *roundState) *roundStatus {
-	f := &roundStatus{balance: balanceOf(m.nodes, -1, -1), excluded: m.excluded, halted: m.halted != "", idle: m.Idle}
+	f := &roundStatus{balance: utilisationStats(m.nodes, -1, -1), exclusionReasons: m.exclusionReasons, halted: m.haltReason != "", idle: m.Idle}
 	if last := l.lastStatus.Load(); last != nil {
 		f.plan, f.loadPlan = last.plan, last.loadPlan
 	}
 	loadHistory := l.history.Snapshot()
 	defer loadHistory.Release()
-	if f.blocked, f.loadBlocked = l.blockReasons(m, loadHistory); m.view.ClusterVersion() < decision.Since {
-		f.blocked = "some members run a version that can't balance the load"
+	if f.blockReason, f.loadBlockReason = l.blockReasons(m, loadHistory); m.view.ClusterVersion() < decision.Since {
+		f.blockReason = "some members run a version that can't balance the load"
 	}
 	return f
 }
@@ -69,7 +70,7 @@ var policies = []metasrvpb.SchedulerPolicy{
 	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES, metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT,
 }
 
-func nameOf(p metasrvpb.SchedulerPolicy) string {
+func policyName(p metasrvpb.SchedulerPolicy) string {
 	return strings.ToLower(strings.TrimPrefix(p.String(), "SCHEDULER_POLICY_"))
 }
 
@@ -86,22 +87,22 @@ func (l *Loop) Policies() []*metasrvpb.PolicyStatus {
 		}
 		balances := p == metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE
 		switch {
-		case f.blocked != "":
-			s.HeldBack = []string{f.blocked}
-		case f.loadBlocked != "" && p != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES:
-			s.HeldBack = []string{f.loadBlocked}
+		case f.blockReason != "":
+			s.HeldBack = []string{f.blockReason}
+		case f.loadBlockReason != "" && p != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES:
+			s.HeldBack = []string{f.loadBlockReason}
 		case f.idle && balances:
 			s.HeldBack = []string{"the datanodes report no load"}
 		case balances && f.plan != nil && f.plan.assessment.Idle():
-			s.HeldBack = []string{nearlyIdle}
+			s.HeldBack = []string{reasonNearlyIdle}
 		}
 		plan := f.plan
-		if plan != nil && plan.wanted[p] == 0 && len(plan.heldBack[p]) == 0 && p != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES {
+		if plan != nil && plan.proposedCount[p] == 0 && len(plan.heldByPolicy[p]) == 0 && p != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES {
 			plan = f.loadPlan // the latest plan may not have considered load
 		}
 		if plan != nil {
-			s.PlannedAtMs, s.Wanted = plan.at.UnixMilli(), plan.wanted[p]
-			s.HeldBack = append(s.HeldBack, plan.heldBack[p]...)
+			s.PlannedAtMs, s.Wanted = plan.plannedAt.UnixMilli(), plan.proposedCount[p]
+			s.HeldBack = append(s.HeldBack, plan.heldByPolicy[p]...)
 		}
 	}
 	return all
@@ -124,16 +125,16 @@ func (l *Loop) Stays(id metasrv.RegionID) []string {
 		return []string{"the metasrv leader is new, and has not looked at the load yet"}
 	}
 	var why []string
-	if f.blocked != "" && !f.halted {
-		why = append(why, f.blocked)
+	if f.blockReason != "" && !f.halted {
+		why = append(why, f.blockReason)
 	}
 	for _, p := range []*planResult{f.plan, f.loadPlan} {
-		if p != nil && p.held[id] != "" {
-			return append(why, p.held[id])
+		if p != nil && p.heldByRegion[id] != "" {
+			return append(why, p.heldByRegion[id])
 		}
 	}
-	if f.blocked == "" && f.loadBlocked != "" {
-		return append(why, f.loadBlocked)
+	if f.blockReason == "" && f.loadBlockReason != "" {
+		return append(why, f.loadBlockReason)
 	}
 	if f.plan == nil {
 		return why
@@ -159,14 +160,14 @@ func (l *Loop) describeGain(view state.View, f *roundStatus, id metasrv.RegionID
 			return "", err
 		}
 		if route.Table == id.Table() {
-			err = c.add(view, route, loadHistory)
+			err = c.addRoute(view, route, loadHistory)
 		}
 		if err != nil {
 			return "", err
 		}
 		break
 	}
-	i := c.region(id)
+	i := c.regionIndex(id)
 	if i < 0 {
 		return "", nil
 	}
@@ -176,11 +177,11 @@ func (l *Loop) describeGain(view state.View, f *roundStatus, id metasrv.RegionID
 	}
 	for _, n := range region.Replicas {
 		if node := c.Nodes[n]; !node.Live {
-			return fmt.Sprintf("node %d %s", node.ID, cmp.Or(f.excluded[metasrv.NodeID(node.ID)], "has reported no load")), nil
+			return fmt.Sprintf("node %d %s", node.ID, cmp.Or(f.exclusionReasons[metasrv.NodeID(node.ID)], "has reported no load")), nil
 		}
 	}
 	if f.plan.assessment.Idle() {
-		return nearlyIdle, nil
+		return reasonNearlyIdle, nil
 	}
 	best, ok := f.plan.assessment.Rate(now.Unix(), region)
 	if !ok {
@@ -200,8 +201,8 @@ func (l *Loop) describeGain(view state.View, f *roundStatus, id metasrv.RegionID
 	return text + ", but other regions come first", nil
 }
 
-// openReason describes, for operators, what the unfinished decision d is waiting for.
-func openReason(d *metasrvpb.Decision) string {
+// describeOpenDecision describes, for operators, what the unfinished decision d is waiting for.
+func describeOpenDecision(d *metasrvpb.Decision) string {
 	if d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
 		return fmt.Sprintf("decision %d waits for a review: metactl decision approve %d", d.DecisionId, d.DecisionId)
 	}
@@ -211,7 +212,7 @@ func openReason(d *metasrvpb.Decision) string {
 	return fmt.Sprintf("decision %d is about to be executed", d.DecisionId)
 }
 
-func appendNew(list []string, text string) []string {
+func appendUnique(list []string, text string) []string {
 	if slices.Contains(list, text) {
 		return list
 	}
@@ -222,7 +223,7 @@ func appendNew(list []string, text string) []string {
 // sorted by id.
 func (l *Loop) Flapping() (nodes []metasrv.NodeID) {
 	if f := l.lastStatus.Load(); f != nil {
-		for id, why := range f.excluded {
+		for id, why := range f.exclusionReasons {
 			if why == reasonFlapping {
 				nodes = append(nodes, id)
 			}

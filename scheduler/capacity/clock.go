@@ -10,9 +10,9 @@ import (
 // maxClockSkew is how far in the future a decision's timestamp may be before it is corrected.
 const maxClockSkew = time.Minute
 
-// correctTimes resets decision timestamps that lie in the future to now. They come from a skewed
-// clock, and would make cooldowns and timeouts last longer than configured.
-func (l *Loop) correctTimes(ctx context.Context, view state.View, now time.Time) error {
+// clampFutureTimestamps resets decision timestamps that lie in the future to now. They come from a
+// skewed clock, and would make cooldowns and timeouts last longer than configured.
+func (l *Loop) clampFutureTimestamps(ctx context.Context, view state.View, now time.Time) error {
 	all, err := latestDecisions(view)
 	if err != nil {
 		return err
@@ -32,7 +32,7 @@ func (l *Loop) correctTimes(ctx context.Context, view state.View, now time.Time)
 				*at = max(now.UnixMilli(), *at-ahead)
 			}
 		}
-		if err := l.record(ctx, d); err != nil {
+		if err := l.recordDecision(ctx, d); err != nil {
 			return err
 		}
 	}

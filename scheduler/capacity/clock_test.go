@@ -14,33 +14,33 @@ import (
 func (p *evenCluster) recordAhead(state metasrvpb.DecisionState, edit func(d *metasrvpb.Decision, ms int64)) {
 	p.t.Helper()
 	ms := time.Now().Add(24 * time.Hour).UnixMilli()
-	d := &metasrvpb.Decision{Policy: policy, Kind: add, State: state, DecidedAtMs: ms, NeededAtMs: ms}
+	d := &metasrvpb.Decision{Policy: capacityPolicy, Kind: kindAdd, State: state, DecidedAtMs: ms, NeededAtMs: ms}
 	edit(d, ms)
-	p.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
+	p.MustPropose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
 }
 
 // Cooldowns and timeouts keep their length if they began while the clock was a day ahead.
 func TestClockWasAhead(t *testing.T) {
 	termtest.SkipUnderRace(t)
 	t.Run("rest", func(t *testing.T) {
-		withEvenCluster(t, auto, 3, 2700, func(_ *testing.T, p *evenCluster) {
+		withEvenCluster(t, modeAuto, 3, 2700, func(_ *testing.T, p *evenCluster) {
 			p.recordAhead(admitted, func(*metasrvpb.Decision, int64) {})
 			d := p.decisions()[0]
 			d.State, d.StartedAtMs, d.EndedAtMs = done, d.DecidedAtMs, d.DecidedAtMs
-			p.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
+			p.MustPropose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
 			p.advanceTime(decision.DefaultAddNodeRest - time.Minute)
 			p.wantSent()
 			p.advanceTime(firstPlan)
-			p.wantSent(add)
+			p.wantSent(kindAdd)
 		})
 	})
 	t.Run("Retry-After", func(t *testing.T) {
-		withEvenCluster(t, auto, 3, 2700, func(_ *testing.T, p *evenCluster) {
+		withEvenCluster(t, modeAuto, 3, 2700, func(_ *testing.T, p *evenCluster) {
 			p.recordAhead(admitted, func(d *metasrvpb.Decision, ms int64) { d.RetryAtMs = ms + time.Hour.Milliseconds() })
 			p.advanceTime(59 * time.Minute)
 			p.wantSent()
 			p.advanceTime(2 * time.Minute)
-			p.wantSent(add)
+			p.wantSent(kindAdd)
 		})
 	})
 }

@@ -15,64 +15,64 @@ import (
 // reread the decision. It returns ErrDecisionNotAdmitted if d has to wait. It is safe for
 // concurrent use.
 func (l *Loop) Confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bool, err error) {
-	if d.Policy != policy || d.State == proposed || !withdrawable(d) {
+	if d.Policy != capacityPolicy || d.State == proposed || !isWithdrawable(d) {
 		return false, nil
 	}
 	now, view := time.Now(), l.View()
-	set, err := decision.SettingsOf(view)
+	settings, err := decision.SettingsOf(view)
 	if err != nil {
 		return false, err
 	}
-	v, err := l.check(ctx, view, set, d, now)
+	v, err := l.revalidate(ctx, view, settings, d, now)
 	switch {
 	case err != nil || v == checkResult{}:
 		return false, err
-	case v.objection == "" && d.State == admitted:
-		return false, metasrv.ErrDecisionNotAdmitted.With("decision %d must not be executed yet: %s", d.DecisionId, v.delay)
-	case v.objection == "":
+	case v.withdrawReason == "" && d.State == admitted:
+		return false, metasrv.ErrDecisionNotAdmitted.With("decision %d must not be executed yet: %s", d.DecisionId, v.delayReason)
+	case v.withdrawReason == "":
 		// Withdraw rather than delay, because the platform already has the event and won't retry.
 		// The next plan issues the advice again.
-		v.objection = "it could not begin: " + v.delay
+		v.withdrawReason = "it could not begin: " + v.delayReason
 	}
-	return true, l.end(ctx, d, expired, v.objection, now)
+	return true, l.finishDecision(ctx, d, expired, v.withdrawReason, now)
 }
 
 // checkResult is the result of revalidating a decision. The zero value means that it may be
 // executed now.
 type checkResult struct {
 	// withdrawReason is why the decision must be withdrawn. delayReason is why it has to wait.
-	objection, delay string
+	withdrawReason, delayReason string
 }
 
-// check revalidates d against the current state of the datanodes. For a node removal, it also scans
-// all routes.
-func (l *Loop) check(ctx context.Context, view state.View, set decision.Settings, d *metasrvpb.Decision, now time.Time) (v checkResult, err error) {
+// revalidate revalidates d against the current state of the datanodes. For a node removal, it also
+// scans all routes.
+func (l *Loop) revalidate(ctx context.Context, view state.View, settings decision.Settings, d *metasrvpb.Decision, now time.Time) (v checkResult, err error) {
 	statuses, err := l.Tracker.Nodes(view, now)
 	if err != nil {
 		return v, err
 	}
-	o := l.assess(now, TimesOf(set), statuses)
-	if err := l.addRequirements(ctx, view, set, &o, now); err != nil {
+	o := l.buildObservation(now, TimesOf(settings), statuses)
+	if err := l.addRequirements(ctx, view, settings, &o, now); err != nil {
 		return v, err
 	}
-	v = checkResult{objection: l.withdrawReason(o, set, d, now), delay: l.delayReason(view, o, set, d, now)}
-	if v == (checkResult{}) && d.Kind == remove {
-		v.objection, err = l.whyNeeded(ctx, set, o, metasrv.NodeID(d.FromNodeId))
+	v = checkResult{withdrawReason: l.withdrawReason(o, settings, d, now), delayReason: l.delayReason(view, o, settings, d, now)}
+	if v == (checkResult{}) && d.Kind == kindRemove {
+		v.withdrawReason, err = l.whyNotRemovable(ctx, settings, o, metasrv.NodeID(d.FromNodeId))
 	}
 	return v, err
 }
 
 // delayReason returns why d can't start now, or "".
-func (l *Loop) delayReason(view state.View, o observation, set decision.Settings, d *metasrvpb.Decision, now time.Time) string {
+func (l *Loop) delayReason(view state.View, o observation, settings decision.Settings, d *metasrvpb.Decision, now time.Time) string {
 	switch {
-	case set.Paused(now) != "":
-		return set.Paused(now)
+	case settings.Paused(now) != "":
+		return settings.Paused(now)
 	case l.Paused(view) != "":
 		return l.Paused(view)
-	case d.Kind != add && d.Cause != byDeath && set.OpensIn(now) > 0:
+	case d.Kind != kindAdd && d.Cause != causeDeadNode && settings.OpensIn(now) > 0:
 		return "it waits for a time window"
-	case d.Kind == remove:
-		return o.unknown
+	case d.Kind == kindRemove:
+		return o.unusableReason
 	}
 	return ""
 }

@@ -19,7 +19,7 @@ const accepted = metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED
 func TestSafeAdviceCanBeWithdrawn(t *testing.T) {
 	termtest.SkipUnderRace(t)
 	for says, change := range map[string]func(*evenCluster){
-		"turned off":            func(p *evenCluster) { p.setMode(off) },
+		"turned off":            func(p *evenCluster) { p.setMode(modeOff) },
 		"only advises now":      func(p *evenCluster) { p.setMode(advising) },
 		"was paused":            func(p *evenCluster) { p.pause(0) },
 		"forecast have changed": func(p *evenCluster) { p.writes = 2400 },
@@ -27,7 +27,7 @@ func TestSafeAdviceCanBeWithdrawn(t *testing.T) {
 		"it wants 4 replicas":   func(p *evenCluster) { p.CreateTable("t", 1, 1, 2, 3, 4) },
 	} {
 		t.Run(says, func(t *testing.T) {
-			withEvenCluster(t, auto, 4, 400, func(t *testing.T, p *evenCluster) {
+			withEvenCluster(t, modeAuto, 4, 400, func(t *testing.T, p *evenCluster) {
 				p.status = http.StatusAccepted
 				p.advanceTime(firstPlan)
 				p.wantLatest(running, "without node 1")
@@ -49,11 +49,11 @@ func TestSafeAdviceCanBeWithdrawn(t *testing.T) {
 
 // The platform may be half-way through advice that it has accepted.
 func TestAcceptedAdviceStays(t *testing.T) {
-	withEvenCluster(t, auto, 4, 400, func(_ *testing.T, p *evenCluster) {
+	withEvenCluster(t, modeAuto, 4, 400, func(_ *testing.T, p *evenCluster) {
 		p.advanceTime(firstPlan)
 		p.reported(p.wantLatest(running, "without node 1"), accepted)
 		p.pause(0)
-		p.setMode(off)
+		p.setMode(modeOff)
 		p.advanceTime(firstPlan)
 		p.wantLatest(running, "without node 1")
 	})
@@ -61,7 +61,7 @@ func TestAcceptedAdviceStays(t *testing.T) {
 
 // Confirm sees changes that the loop has not seen yet.
 func TestConfirm(t *testing.T) {
-	withEvenCluster(t, auto, 4, 400, func(t *testing.T, p *evenCluster) {
+	withEvenCluster(t, modeAuto, 4, 400, func(t *testing.T, p *evenCluster) {
 		p.advanceTime(firstPlan)
 		d := p.wantLatest(running, "without node 1")
 		if withdrawn, err := p.loop.Confirm(t.Context(), d); withdrawn || err != nil {

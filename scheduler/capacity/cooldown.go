@@ -12,16 +12,16 @@ import (
 // the same kind.
 const rejectedCooldown = 6 * time.Hour
 
-// cooldownOver reports whether enough time has passed since the earlier decision to give advice of
-// this kind. Cooldowns keep the number of datanodes from flapping.
-func (t Times) cooldownOver(now time.Time, kind metasrvpb.DecisionKind, earlier *metasrvpb.Decision) bool {
+// isCooldownOver reports whether enough time has passed since the earlier decision to give advice
+// of this kind. Cooldowns keep the number of datanodes from flapping.
+func (t Times) isCooldownOver(now time.Time, kind metasrvpb.DecisionKind, earlier *metasrvpb.Decision) bool {
 	cooldown := time.Duration(0)
 	switch earlier.State {
 	case metasrvpb.DecisionState_DECISION_STATE_DONE:
 		switch {
-		case kind == add:
+		case kind == kindAdd:
 			cooldown = t.AddRest
-		case kind == remove && earlier.Kind != add:
+		case kind == kindRemove && earlier.Kind != kindAdd:
 			// Wait at least t.Past. Until then the summed load history is too low, because it omits
 			// the removed datanode.
 			cooldown = max(t.RemoveRest, t.Past)
@@ -31,7 +31,7 @@ func (t Times) cooldownOver(now time.Time, kind metasrvpb.DecisionKind, earlier 
 	case metasrvpb.DecisionState_DECISION_STATE_REJECTED, metasrvpb.DecisionState_DECISION_STATE_FAILED:
 		if kind == earlier.Kind {
 			cooldown = rejectedCooldown
-			if kind != add {
+			if kind != kindAdd {
 				cooldown = max(rejectedCooldown, t.RemoveRest)
 			}
 		}
@@ -43,10 +43,10 @@ func (t Times) cooldownOver(now time.Time, kind metasrvpb.DecisionKind, earlier 
 // Replacing a dead datanode uses the cooldown for additions.
 func (t Times) inCooldown(now time.Time, a Advice, earlier []*metasrvpb.Decision) bool {
 	return slices.ContainsFunc(earlier, func(d *metasrvpb.Decision) bool {
-		if a.Cause == byDeath && d.State == done {
-			return !t.cooldownOver(now, add, d)
+		if a.Cause == causeDeadNode && d.State == done {
+			return !t.isCooldownOver(now, kindAdd, d)
 		}
-		return (d.State == done || d.State == rejected || d.State == failed) && !t.cooldownOver(now, a.Kind, d)
+		return (d.State == done || d.State == rejected || d.State == failed) && !t.isCooldownOver(now, a.Kind, d)
 	})
 }
 
@@ -64,9 +64,9 @@ func (o *observation) dropReplaced(view state.View, now time.Time) error {
 // registered.
 func wasReplaced(n DeadNode, earlier []*metasrvpb.Decision, now time.Time) bool {
 	// Look back at least this far, because n.Silent restarts at zero after a metasrv leader change.
-	const maxSilence = 30 * 24 * time.Hour
+	const minLookback = 30 * 24 * time.Hour
 	return slices.ContainsFunc(earlier, func(d *metasrvpb.Decision) bool {
-		return d.Kind == replace && d.State == done && d.FromNodeId == uint64(n.ID) &&
-			now.Sub(time.UnixMilli(d.EndedAtMs)) < max(n.Silent, maxSilence)
+		return d.Kind == kindReplace && d.State == done && d.FromNodeId == uint64(n.ID) &&
+			now.Sub(time.UnixMilli(d.EndedAtMs)) < max(n.Silent, minLookback)
 	})
 }

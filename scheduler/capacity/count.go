@@ -51,28 +51,28 @@ type Numbers struct {
 
 // Count computes the target datanode counts from statuses and the open decisions in view.
 func Count(view state.View, statuses []heartbeat.NodeStatus, now time.Time) (Numbers, error) {
-	set, err := decision.SettingsOf(view)
+	settings, err := decision.SettingsOf(view)
 	if err != nil {
 		return Numbers{}, err
 	}
-	open, err := ownDecisions(decision.Open(view))
+	open, err := capacityDecisions(decision.Open(view))
 	if err != nil {
 		return Numbers{}, err
 	}
 	size := clusterSize(statuses)
 	n := Numbers{Wanted: size, Advised: size}
 	for _, d := range open {
-		_, finished := progress(view, statuses, d)
+		_, finished := executionProgress(view, statuses, d)
 		switch {
 		case finished:
-		case d.Kind == remove:
+		case d.Kind == kindRemove:
 			n.Advised--
-		case d.Kind == add:
+		case d.Kind == kindAdd:
 			n.Advised++
-			cleared := set.Paused(now) == "" && (d.State != proposed || set.Mode(policy) == auto)
+			cleared := settings.Paused(now) == "" && (d.State != proposed || settings.Mode(capacityPolicy) == modeAuto)
 			// Require d.Datanodes, the cluster size at decision time. Without it the addition never
 			// counts as finished, and Wanted would grow with each datanode that joins.
-			if d.Datanodes != 0 && (cleared || !withdrawable(d)) {
+			if d.Datanodes != 0 && (cleared || !isWithdrawable(d)) {
 				n.Wanted++
 			}
 		}

@@ -30,7 +30,7 @@ func TestWantedNumberRises(t *testing.T) {
 		p.takeOver(false)
 		p.advanceTime(firstPlan)
 		p.wantCount(3, 4)
-		p.setMode(auto)
+		p.setMode(modeAuto)
 		p.wantCount(4, 4)
 		p.pause(60_000)
 		p.wantCount(3, 4)
@@ -47,7 +47,7 @@ func TestWantedNumberRises(t *testing.T) {
 
 // A StatefulSet removes its last pod. The wanted number falls when that datanode is drained.
 func TestWantedNumberFalls(t *testing.T) {
-	withEvenCluster(t, auto, 4, 400, func(t *testing.T, p *evenCluster) {
+	withEvenCluster(t, modeAuto, 4, 400, func(t *testing.T, p *evenCluster) {
 		p.change = func(id metasrv.NodeID, r *metasrvpb.HeartbeatRequest) {
 			r.Node.Labels = map[string]string{OrdinalLabel: strconv.FormatUint(uint64(id-1), 10)}
 		}
@@ -55,7 +55,7 @@ func TestWantedNumberFalls(t *testing.T) {
 		p.advanceTime(firstPlan)
 		p.wantLatest(proposed, "without node 4")
 		p.wantCount(4, 3)
-		p.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{
+		p.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{
 			Spec: &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: 4},
 		})
 		p.advanceTime(2 * time.Minute)

@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	add     = metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE
-	remove  = metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE
-	replace = metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE
+	kindAdd     = metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE
+	kindRemove  = metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE
+	kindReplace = metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE
 )
 
 const (
-	byLoad   = metasrvpb.AdviceCause_ADVICE_CAUSE_LOAD
-	byDisks  = metasrvpb.AdviceCause_ADVICE_CAUSE_DISKS
-	byNumber = metasrvpb.AdviceCause_ADVICE_CAUSE_NUMBER
-	byFault  = metasrvpb.AdviceCause_ADVICE_CAUSE_FAULTY_NODE
-	byDeath  = metasrvpb.AdviceCause_ADVICE_CAUSE_DEAD_NODE
+	causeLoad       = metasrvpb.AdviceCause_ADVICE_CAUSE_LOAD
+	causeDisks      = metasrvpb.AdviceCause_ADVICE_CAUSE_DISKS
+	causeNodeCount  = metasrvpb.AdviceCause_ADVICE_CAUSE_NUMBER
+	causeFaultyNode = metasrvpb.AdviceCause_ADVICE_CAUSE_FAULTY_NODE
+	causeDeadNode   = metasrvpb.AdviceCause_ADVICE_CAUSE_DEAD_NODE
 )
 
 const (
@@ -150,17 +150,17 @@ func reevaluate(now time.Time, c Cluster, t Times, kind metasrvpb.DecisionKind, 
 
 // decide is like Decide, with the thresholds relaxed by slack. If onlyNode isn't 0, no other
 // datanode is considered for removal or replacement.
-func decide(now time.Time, c Cluster, t Times, slack float64, only metasrv.NodeID) (all []Advice) {
-	s := sum(c.Nodes)
+func decide(now time.Time, c Cluster, t Times, slack float64, onlyNode metasrv.NodeID) (all []Advice) {
+	s := sumNodes(c.Nodes)
 	if s.count == 0 {
 		return nil
 	}
 	c.Unmeasured = c.Unmeasured || s.capacity == 0
-	if a, ok := c.adviseReplace(now, s, only); ok {
+	if a, ok := c.adviseReplace(now, s, onlyNode); ok {
 		all = append(all, a)
 	}
 	if a, ok := c.adviseAdd(now, s, t, slack); !ok {
-		if a, ok := c.adviseRemove(s, t, slack, only); ok {
+		if a, ok := c.adviseRemove(s, t, slack, onlyNode); ok {
 			all = append(all, a)
 		}
 	} else if c.Max == 0 || s.count < c.Max {

@@ -7,18 +7,18 @@ import (
 )
 
 // adviseAdd returns advice to add a datanode, or false if none is needed. It ignores c.Max.
-func (c Cluster) adviseAdd(now time.Time, t totals, times Times, slack float64) (Advice, bool) {
-	if a, ok := c.addForLoad(now, t, times.Ahead, addThreshold-slack); ok {
+func (c Cluster) adviseAdd(now time.Time, t clusterTotals, times Times, slack float64) (Advice, bool) {
+	if a, ok := c.adviseAddForLoad(now, t, times.Ahead, addThreshold-slack); ok {
 		return a, true
 	}
-	if used := c.diskUse(); used > addDiskThreshold-slack {
+	if used := c.diskUsage(); used > addDiskThreshold-slack {
 		return Advice{
-			Kind: add, Cause: byDisks, Needed: now, Before: used, After: t.withOneMore(used),
+			Kind: kindAdd, Cause: causeDisks, Needed: now, Before: used, After: t.utilisationAfterAdd(used),
 			Why: fmt.Sprintf("the disks of %d datanodes are filled to %.0f %% on average", t.count, 100*used),
 		}, true
 	}
 	used := t.utilisation(t.load)
-	a := Advice{Kind: add, Cause: byNumber, Needed: now, Before: used, After: t.withOneMore(used)}
+	a := Advice{Kind: kindAdd, Cause: causeNodeCount, Needed: now, Before: used, After: t.utilisationAfterAdd(used)}
 	switch count := t.count + c.Silent + len(c.Dead); { // silent and dead nodes return or are replaced
 	case count < c.Min:
 		a.Why = fmt.Sprintf("there are %d datanodes, and the minimum is %d", count, c.Min)
@@ -30,13 +30,13 @@ func (c Cluster) adviseAdd(now time.Time, t totals, times Times, slack float64) 
 	return a, a.Why != ""
 }
 
-// addForLoad returns advice to add a datanode if the mean utilisation exceeds limit now or within
-// horizon.
-func (c Cluster) addForLoad(now time.Time, t totals, soon time.Duration, limit float64) (Advice, bool) {
+// adviseAddForLoad returns advice to add a datanode if the mean utilisation exceeds limit now or
+// within horizon.
+func (c Cluster) adviseAddForLoad(now time.Time, t clusterTotals, horizon time.Duration, limit float64) (Advice, bool) {
 	if c.Unmeasured || c.Rough {
 		return Advice{}, false
 	}
-	peak, forecast := t.utilisation(t.peak(soon)), t.forecast()
+	peak, forecast := t.utilisation(t.peak(horizon)), t.forecast()
 	at := slices.IndexFunc(forecast, func(u float64) bool { return u > limit })
 	if peak <= limit || at < 0 {
 		return Advice{}, false
@@ -47,15 +47,15 @@ func (c Cluster) addForLoad(now time.Time, t totals, soon time.Duration, limit f
 		needed = now.Add(time.Duration((float64(at-1) + part) * float64(time.Hour)))
 	}
 	return Advice{
-		Kind: add, Cause: byLoad, Needed: needed, Before: peak, After: t.withOneMore(peak),
+		Kind: kindAdd, Cause: causeLoad, Needed: needed, Before: peak, After: t.utilisationAfterAdd(peak),
 		Why: fmt.Sprintf("the mean utilisation of %d datanodes is expected to reach %.0f %% in the next %s, and is above %.0f %% from %s on",
-			t.count, 100*peak, formatDuration(soon), 100*limit, needed.UTC().Format("2006-01-02 15:04Z")),
+			t.count, 100*peak, formatDuration(horizon), 100*limit, needed.UTC().Format("2006-01-02 15:04Z")),
 	}, true
 }
 
-// diskUse returns the cluster's disk usage as a fraction. Leaving datanodes contribute their data
+// diskUsage returns the cluster's disk usage as a fraction. Leaving datanodes contribute their data
 // but not their disk space. Datanodes with an unknown disk size are ignored.
-func (c Cluster) diskUse() float64 {
+func (c Cluster) diskUsage() float64 {
 	used, size := 0.0, 0.0
 	for _, n := range c.Nodes {
 		if n.DiskBytes == 0 {

@@ -10,11 +10,11 @@ import (
 )
 
 // adviseRemove returns advice to remove a datanode if the remaining datanodes can serve the load.
-func (c Cluster) adviseRemove(t totals, times Times, slack float64, only metasrv.NodeID) (Advice, bool) {
-	if c.Unheard || c.Changed || c.Unmeasured || t.count <= cmp.Or(c.Min, defaultMinDatanodes) || len(t.history) < times.minSamples() || len(t.ahead) < 24 {
+func (c Cluster) adviseRemove(t clusterTotals, times Times, slack float64, onlyNode metasrv.NodeID) (Advice, bool) {
+	if c.Unheard || c.Changed || c.Unmeasured || t.count <= cmp.Or(c.Min, defaultMinDatanodes) || len(t.history) < times.minSamples() || len(t.hourlyForecast) < 24 {
 		return Advice{}, false
 	}
-	candidates := slices.DeleteFunc(c.removable(), func(n Node) bool { return only != 0 && n.ID != only })
+	candidates := slices.DeleteFunc(c.removalCandidates(), func(n Node) bool { return onlyNode != 0 && n.ID != onlyNode })
 	if len(candidates) == 0 {
 		return Advice{}, false
 	}
@@ -25,21 +25,21 @@ func (c Cluster) adviseRemove(t totals, times Times, slack float64, only metasrv
 	// to be added again.
 	load := max(maxLoad(t.history), t.peak(max(times.Past, times.Ahead)))
 	left := t.capacity - n.Capacity
-	a := Advice{Kind: remove, Cause: byLoad, Node: n.ID, Before: load / t.capacity, After: load / left}
+	a := Advice{Kind: kindRemove, Cause: causeLoad, Node: n.ID, Before: load / t.capacity, After: load / left}
 	a.Why = fmt.Sprintf("without node %d, the mean utilisation of the other %d datanodes stays at %.0f %% at most, according to the last %s and the forecast",
 		n.ID, t.count-1, 100*a.After, formatDuration(time.Duration(len(t.history))*times.resolution()))
 	limit := removeThreshold
 	if c.Max != 0 && t.count > c.Max {
-		limit, a.Cause = addThreshold-slack, byNumber
+		limit, a.Cause = addThreshold-slack, causeNodeCount
 		a.Why = fmt.Sprintf("there are %d datanodes, and the maximum is %d; %s", t.count, c.Max, a.Why)
 	}
-	return a, a.After < limit+slack && max(maxLoad(t.peaks), t.latest)/left < removePeakThreshold+slack && c.diskAllows(n)
+	return a, a.After < limit+slack && max(maxLoad(t.peaks), t.latest)/left < removePeakThreshold+slack && c.hasDiskSpaceWithout(n)
 }
 
-// removable returns the candidates for removal. With StatefulSet ordinals, only the highest ordinal
-// qualifies. Otherwise the datanodes in the largest zones qualify, so that replicas can still be
-// spread across zones.
-func (c Cluster) removable() []Node {
+// removalCandidates returns the candidates for removal. With StatefulSet ordinals, only the highest
+// ordinal qualifies. Otherwise the datanodes in the largest zones qualify, so that replicas can
+// still be spread across zones.
+func (c Cluster) removalCandidates() []Node {
 	staying := slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool { return n.Leaving })
 	zones, largest, last := map[string]int{}, 0, 0
 	for _, n := range staying {
@@ -49,9 +49,9 @@ func (c Cluster) removable() []Node {
 	return slices.DeleteFunc(staying, func(n Node) bool { return n.Ordinal != last || last == 0 && zones[n.Zone] != largest })
 }
 
-// diskAllows reports whether disk usage stays below removeDiskThreshold if the given datanode is
-// removed.
-func (c Cluster) diskAllows(without Node) bool {
+// hasDiskSpaceWithout reports whether disk usage stays below removeDiskThreshold if the given
+// datanode is removed.
+func (c Cluster) hasDiskSpaceWithout(without Node) bool {
 	used, size := uint64(0), uint64(0)
 	for _, n := range c.Nodes {
 		used += n.DiskUsed

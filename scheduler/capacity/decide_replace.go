@@ -9,12 +9,12 @@ import (
 
 // adviseReplace returns advice to replace a dead, failing or persistently slow datanode, in that
 // order of priority.
-func (c Cluster) adviseReplace(now time.Time, t totals, only metasrv.NodeID) (Advice, bool) {
+func (c Cluster) adviseReplace(now time.Time, t clusterTotals, onlyNode metasrv.NodeID) (Advice, bool) {
 	used := t.utilisation(t.load)
 	for _, n := range c.Dead {
-		if (only == 0 || n.ID == only) && (c.Max == 0 || t.count < c.Max) {
+		if (onlyNode == 0 || n.ID == onlyNode) && (c.Max == 0 || t.count < c.Max) {
 			return Advice{
-				Kind: replace, Cause: byDeath, Node: n.ID, Needed: now, Before: used, After: t.withOneMore(used),
+				Kind: kindReplace, Cause: causeDeadNode, Node: n.ID, Needed: now, Before: used, After: t.utilisationAfterAdd(used),
 				Why: fmt.Sprintf("node %d has been silent for %s", n.ID, n.Silent.Truncate(time.Minute)),
 			}, true
 		}
@@ -22,7 +22,7 @@ func (c Cluster) adviseReplace(now time.Time, t totals, only metasrv.NodeID) (Ad
 	var worst *Node
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
-		if n.Leaving || only != 0 && n.ID != only || n.FailingFor < replaceFailingAfter && n.SlowFor < replaceSlowAfter {
+		if n.Leaving || onlyNode != 0 && n.ID != onlyNode || n.FailingFor < replaceFailingAfter && n.SlowFor < replaceSlowAfter {
 			continue
 		}
 		if worst == nil || n.FailingFor > worst.FailingFor || n.FailingFor == worst.FailingFor && n.Speed < worst.Speed {
@@ -32,7 +32,7 @@ func (c Cluster) adviseReplace(now time.Time, t totals, only metasrv.NodeID) (Ad
 	if worst == nil {
 		return Advice{}, false
 	}
-	a := Advice{Kind: replace, Cause: byFault, Node: worst.ID, Needed: now, Before: used, After: used}
+	a := Advice{Kind: kindReplace, Cause: causeFaultyNode, Node: worst.ID, Needed: now, Before: used, After: used}
 	if worst.FailingFor >= replaceFailingAfter {
 		a.Why = fmt.Sprintf("node %d has failed at its instructions for %s: %s", worst.ID, worst.FailingFor.Truncate(time.Minute), worst.Failing)
 		return a, true

@@ -49,13 +49,13 @@ func TestDecide(t *testing.T) {
 	}{
 		{name: "60 % all day", Cluster: Cluster{Nodes: nodes(4, 2400, 2400, 2400)}},
 		// The load rises from 60 % to 80 % within the third hour, so it is 75 % after 2:45.
-		{name: "evening peak", Cluster: Cluster{Nodes: nodes(4, 2400, 2400, 2400, 2400, 3200, 3400, 2400)}, want: add, needed: 165 * time.Minute, after: 0.68},
+		{name: "evening peak", Cluster: Cluster{Nodes: nodes(4, 2400, 2400, 2400, 2400, 3200, 3400, 2400)}, want: kindAdd, needed: 165 * time.Minute, after: 0.68},
 		{name: "peak only tomorrow", Cluster: Cluster{Nodes: nodes(4, 2400, 2400, 2400, 2400, 2400, 2400, 2400, 2400, 3400)}},
 		{name: "a peak after an idle night, without known capacities", Cluster: Cluster{Nodes: nodes(4, 400, 400, 3400), Rough: true}},
-		{name: "full now", Cluster: Cluster{Nodes: nodes(3, 2400, 2700, 2100)}, want: add, after: 0.675},
+		{name: "full now", Cluster: Cluster{Nodes: nodes(3, 2400, 2700, 2100)}, want: kindAdd, after: 0.675},
 		{name: "a full node that leaves", Cluster: Cluster{Nodes: changed(nodes(4, 2400, 2400, 2400), func(n []Node) { n[0].Leaving = true })},
-			want: add, after: 0.6},
-		{name: "idle", Cluster: Cluster{Nodes: changed(nodes(5, 1900, 1000, 1000), func(n []Node) { n[3].Load = 50 })}, want: remove, node: 4, after: 0.475},
+			want: kindAdd, after: 0.6},
+		{name: "idle", Cluster: Cluster{Nodes: changed(nodes(5, 1900, 1000, 1000), func(n []Node) { n[3].Load = 50 })}, want: kindRemove, node: 4, after: 0.475},
 		{name: "idle today, busy yesterday", Cluster: Cluster{Nodes: changed(nodes(5, 1000, 1000, 1000), func(n []Node) { n[0].Past[40] = 1300 })}},
 		{name: "idle, but busy tomorrow", Cluster: Cluster{Nodes: nodes(5, 1000, 1000, 1000, 1000, 1000, 1000, 1000, 1000, 2100)}},
 		{name: "idle, with a short history", Cluster: Cluster{Nodes: changed(nodes(5, 1000, 1000, 1000), func(all []Node) {
@@ -78,14 +78,14 @@ func TestDecide(t *testing.T) {
 				all[i].Zone = zone
 			}
 			all[0].Load, all[4].Load = 10, 150
-		})}, want: remove, node: 5, after: 0.25},
+		})}, want: kindRemove, node: 5, after: 0.25},
 		{name: "slow for a day", Cluster: Cluster{Nodes: changed(nodes(3, 1500, 1500, 1500), func(n []Node) { n[1].Speed, n[1].SlowFor = 0.4, 24*time.Hour })},
-			want: replace, node: 2, after: 0.5},
+			want: kindReplace, node: 2, after: 0.5},
 		{name: "slow for an hour", Cluster: Cluster{Nodes: changed(nodes(3, 1500, 1500, 1500), func(n []Node) { n[1].Speed, n[1].SlowFor = 0.4, time.Hour })}},
 		{name: "broken disk", Cluster: Cluster{Nodes: changed(nodes(3, 1500, 1500, 1500), func(n []Node) {
 			n[0].SlowFor = 24 * time.Hour
 			n[2].Failing, n[2].FailingFor = "input/output error", 2*time.Hour
-		})}, want: replace, node: 3, after: 0.5},
+		})}, want: kindReplace, node: 3, after: 0.5},
 		{name: "slow, but it leaves", Cluster: Cluster{Nodes: changed(nodes(3, 1000, 1000, 1000), func(n []Node) {
 			n[1].Speed, n[1].SlowFor, n[1].Leaving = 0.4, 24*time.Hour, true
 		})}},
@@ -102,7 +102,7 @@ func TestDecide(t *testing.T) {
 			t.Errorf("%s: %+v, want %s of node %d, and then %.3f", test.name, got, test.want, test.node, test.after)
 			continue
 		}
-		if needed := got[0].Needed; test.want == add && needed.Sub(noon).Round(time.Second) != test.needed {
+		if needed := got[0].Needed; test.want == kindAdd && needed.Sub(noon).Round(time.Second) != test.needed {
 			t.Errorf("%s: needed at %s, want %s after %s", test.name, needed, test.needed, noon)
 		}
 	}
@@ -122,7 +122,7 @@ func TestAdviceDoesNotUndoItself(t *testing.T) {
 				t.Fatalf("load %.0f: %s follows %s with %d datanodes", load, kind, last, count)
 			}
 			last = kind
-			if kind == add {
+			if kind == kindAdd {
 				count++
 			} else {
 				count--
@@ -138,10 +138,10 @@ func TestReevaluate(t *testing.T) {
 		add, remove bool
 	}{{3100, true, false}, {2900, true, false}, {2700, false, false}, {1700, false, false}, {1600, false, true}, {1400, false, true}} {
 		c := Cluster{Nodes: nodes(4, test.load, test.load, test.load)}
-		if _, got := reevaluate(noon, c, defaultTimes, add, 0); got != test.add {
+		if _, got := reevaluate(noon, c, defaultTimes, kindAdd, 0); got != test.add {
 			t.Errorf("load %.0f: to add a datanode holds: %v", test.load, got)
 		}
-		if _, got := reevaluate(noon, c, defaultTimes, remove, 4); got != test.remove {
+		if _, got := reevaluate(noon, c, defaultTimes, kindRemove, 4); got != test.remove {
 			t.Errorf("load %.0f: to remove a datanode holds: %v", test.load, got)
 		}
 	}
@@ -160,8 +160,8 @@ func TestReevaluateForItsDatanode(t *testing.T) {
 		node metasrv.NodeID
 		want bool
 	}{
-		{replace, 1, true}, {replace, 2, true}, {replace, 3, false}, {replace, 9, false},
-		{remove, 1, true}, {remove, 3, true}, {remove, 4, false}, {remove, 5, false}, {remove, 9, false},
+		{kindReplace, 1, true}, {kindReplace, 2, true}, {kindReplace, 3, false}, {kindReplace, 9, false},
+		{kindRemove, 1, true}, {kindRemove, 3, true}, {kindRemove, 4, false}, {kindRemove, 5, false}, {kindRemove, 9, false},
 	} {
 		if _, got := reevaluate(noon, c, defaultTimes, test.kind, test.node); got != test.want {
 			t.Errorf("%s of node %d holds: %v", test.kind, test.node, got)
@@ -176,9 +176,9 @@ func TestCompatibleWithOpen(t *testing.T) {
 		state      metasrvpb.DecisionState
 		want       bool
 	}{
-		{replace, remove, proposed, true}, {replace, remove, admitted, false}, {replace, remove, running, false}, {replace, remove, done, true},
-		{replace, replace, proposed, false}, {replace, add, running, true},
-		{remove, replace, proposed, false}, {remove, add, running, false}, {add, remove, running, true}, {add, add, proposed, false},
+		{kindReplace, kindRemove, proposed, true}, {kindReplace, kindRemove, admitted, false}, {kindReplace, kindRemove, running, false}, {kindReplace, kindRemove, done, true},
+		{kindReplace, kindReplace, proposed, false}, {kindReplace, kindAdd, running, true},
+		{kindRemove, kindReplace, proposed, false}, {kindRemove, kindAdd, running, false}, {kindAdd, kindRemove, running, true}, {kindAdd, kindAdd, proposed, false},
 	} {
 		if got := compatibleWithOpen(test.kind, []*metasrvpb.Decision{{Kind: test.open, State: test.state}}); got != test.want {
 			t.Errorf("%s beside %s, which is %s: %v", test.kind, test.open, test.state, got)
@@ -197,13 +197,13 @@ func TestCooldownOver(t *testing.T) {
 		state         metasrvpb.DecisionState
 		want          time.Duration
 	}{
-		{add, add, done, 30 * time.Minute}, {add, remove, done, 30 * time.Minute}, {remove, add, done, 24 * time.Hour}, {replace, replace, done, 24 * time.Hour},
-		{remove, remove, done, 7 * 24 * time.Hour}, {remove, replace, done, 7 * 24 * time.Hour}, {replace, remove, done, 24 * time.Hour},
-		{add, add, rejected, 6 * time.Hour}, {remove, remove, rejected, 24 * time.Hour}, {add, remove, rejected, 0}, {remove, remove, expired, 0},
+		{kindAdd, kindAdd, done, 30 * time.Minute}, {kindAdd, kindRemove, done, 30 * time.Minute}, {kindRemove, kindAdd, done, 24 * time.Hour}, {kindReplace, kindReplace, done, 24 * time.Hour},
+		{kindRemove, kindRemove, done, 7 * 24 * time.Hour}, {kindRemove, kindReplace, done, 7 * 24 * time.Hour}, {kindReplace, kindRemove, done, 24 * time.Hour},
+		{kindAdd, kindAdd, rejected, 6 * time.Hour}, {kindRemove, kindRemove, rejected, 24 * time.Hour}, {kindAdd, kindRemove, rejected, 0}, {kindRemove, kindRemove, expired, 0},
 	} {
 		d := &metasrvpb.Decision{Kind: test.earlier, State: test.state, EndedAtMs: noon.UnixMilli()}
 		waits := []time.Duration{0, 29 * time.Minute, 30 * time.Minute, 5 * time.Hour, 6 * time.Hour, 23 * time.Hour, 24 * time.Hour, 167 * time.Hour, 168 * time.Hour}
-		i := slices.IndexFunc(waits, func(wait time.Duration) bool { return defaultTimes.cooldownOver(noon.Add(wait), test.kind, d) })
+		i := slices.IndexFunc(waits, func(wait time.Duration) bool { return defaultTimes.isCooldownOver(noon.Add(wait), test.kind, d) })
 		if waits[i] != test.want {
 			t.Errorf("%s after %s, which is %s: after %s, want %s", test.kind, test.earlier, test.state, waits[i], test.want)
 		}

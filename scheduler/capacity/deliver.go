@@ -24,24 +24,24 @@ type retryState struct {
 
 // deliver sends the webhook event for the ADMITTED decision d, unless a backoff is active. Once the
 // platform acknowledges the event, d becomes RUNNING.
-func (l *Loop) deliver(ctx context.Context, view state.View, set decision.Settings, d *metasrvpb.Decision, now time.Time) error {
-	if now.Before(l.attempts[d.DecisionId].next) || now.Before(l.retryNotBefore) {
+func (l *Loop) deliver(ctx context.Context, view state.View, settings decision.Settings, d *metasrvpb.Decision, now time.Time) error {
+	if now.Before(l.retries[d.DecisionId].next) || now.Before(l.retryNotBefore) {
 		return nil
 	}
 	if l.platform == nil {
 		return l.recordDelay(ctx, d, "the metasrv leader has no --platform-url")
 	}
-	v, err := l.check(ctx, view, set, d, now)
+	v, err := l.revalidate(ctx, view, settings, d, now)
 	switch {
 	case err != nil:
 		return err
-	case v.objection != "":
-		return l.end(ctx, d, expired, v.objection, now)
-	case v.delay != "":
-		return l.recordDelay(ctx, d, v.delay)
+	case v.withdrawReason != "":
+		return l.finishDecision(ctx, d, expired, v.withdrawReason, now)
+	case v.delayReason != "":
+		return l.recordDelay(ctx, d, v.delayReason)
 	}
 	cluster := machine.ClusterID(view)
-	body, err := encode(cluster, d)
+	body, err := encodeEvent(cluster, d)
 	if err != nil {
 		return err
 	}
@@ -49,38 +49,38 @@ func (l *Loop) deliver(ctx context.Context, view state.View, set decision.Settin
 		if ctx.Err() != nil {
 			return err
 		}
-		return l.scheduleRetry(ctx, set, d, err)
+		return l.scheduleRetry(ctx, settings, d, err)
 	}
 	l.Log.Info("the platform has got a decision", "decision", d.DecisionId, "reason", d.Reason)
 	d.State, d.StartedAtMs, d.Note, d.AwaitsAcceptance, d.RetryAtMs = running, now.UnixMilli(), "", true, 0
-	return l.record(ctx, d)
+	return l.recordDecision(ctx, d)
 }
 
 // scheduleRetry schedules the next attempt after a failed delivery. On 410 Gone, it expires d and
 // switches the policy to mode advise.
-func (l *Loop) scheduleRetry(ctx context.Context, set decision.Settings, d *metasrvpb.Decision, failure error) error {
+func (l *Loop) scheduleRetry(ctx context.Context, settings decision.Settings, d *metasrvpb.Decision, failure error) error {
 	now := time.Now()
-	pause := min(max(period, 2*l.attempts[d.DecisionId].backoff), maxBackoff)
-	l.attempts[d.DecisionId] = retryState{now.Add(pause), pause}
+	pause := min(max(roundPeriod, 2*l.retries[d.DecisionId].backoff), maxBackoff)
+	l.retries[d.DecisionId] = retryState{now.Add(pause), pause}
 	note := sanitizeText("the platform has not acknowledged it: " + failure.Error())
 	r, responded := errors.AsType[*responseError](failure)
 	if !responded {
 		r = &responseError{}
 	}
 	if r.status == http.StatusGone {
-		l.retryNotBefore = now.Add(period) // the next round withdraws the other advice
-		if err := l.demotePolicy(ctx, set, "the platform responded with 410 Gone, so --platform-url takes no more events"); err != nil {
+		l.retryNotBefore = now.Add(roundPeriod) // the next round withdraws the other advice
+		if err := l.demotePolicy(ctx, settings, "the platform responded with 410 Gone, so --platform-url takes no more events"); err != nil {
 			return err
 		}
-		return l.end(ctx, d, expired, note, now)
+		return l.finishDecision(ctx, d, expired, note, now)
 	}
-	l.Log.Warn("the platform has not acknowledged a decision", "decision", d.DecisionId, "error", failure, "again_in", max(pause, r.wait))
-	if r.wait == 0 {
+	l.Log.Warn("the platform has not acknowledged a decision", "decision", d.DecisionId, "error", failure, "again_in", max(pause, r.retryAfter))
+	if r.retryAfter == 0 {
 		return l.recordDelay(ctx, d, note)
 	}
-	l.retryNotBefore = now.Add(r.wait)
+	l.retryNotBefore = now.Add(r.retryAfter)
 	d.Note, d.RetryAtMs = note, l.retryNotBefore.UnixMilli()
-	return l.record(ctx, d)
+	return l.recordDecision(ctx, d)
 }
 
 // recordDelay persists the reason for d's delay in d.Note.
@@ -89,5 +89,5 @@ func (l *Loop) recordDelay(ctx context.Context, d *metasrvpb.Decision, why strin
 		return nil
 	}
 	d.Note = why
-	return l.record(ctx, d)
+	return l.recordDecision(ctx, d)
 }

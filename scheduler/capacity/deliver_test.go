@@ -11,29 +11,29 @@ import (
 // The sender of a CloudEvents webhook must observe Retry-After. So does the next metasrv leader.
 func TestSafeAdviceObservesRetryAfter(t *testing.T) {
 	termtest.SkipUnderRace(t)
-	withEvenCluster(t, auto, 3, 2700, func(_ *testing.T, p *evenCluster) {
+	withEvenCluster(t, modeAuto, 3, 2700, func(_ *testing.T, p *evenCluster) {
 		p.status, p.retryAfter = http.StatusTooManyRequests, "3600"
 		p.advanceTime(30 * time.Minute)
 		p.takeOver(true)
 		p.advanceTime(warmUp + 29*time.Minute)
-		p.wantSent(add)
+		p.wantSent(kindAdd)
 		p.status = http.StatusNoContent
 		p.advanceTime(3 * time.Minute)
-		p.wantSent(add, add)
+		p.wantSent(kindAdd, kindAdd)
 	})
 }
 
 // After 410 Gone, nothing is sent until a person asks for it.
 func TestGonePlatformGetsNoMoreEvents(t *testing.T) {
 	termtest.SkipUnderRace(t)
-	withEvenCluster(t, auto, 3, 2700, func(_ *testing.T, p *evenCluster) {
+	withEvenCluster(t, modeAuto, 3, 2700, func(_ *testing.T, p *evenCluster) {
 		p.status = http.StatusGone
 		p.advanceTime(time.Hour)
-		p.wantSent(add)
+		p.wantSent(kindAdd)
 		p.wantSetBack("410 Gone")
 		p.status = http.StatusNoContent
-		p.setMode(auto)
+		p.setMode(modeAuto)
 		p.advanceTime(time.Minute)
-		p.wantSent(add, add)
+		p.wantSent(kindAdd, kindAdd)
 	})
 }

@@ -145,7 +145,7 @@ func (p *evenCluster) killLast() {
 func (p *evenCluster) followAdvice(d time.Duration) {
 	for range d / (5 * time.Minute) {
 		p.advanceTime(5 * time.Minute)
-		if all := p.decisions(); len(all) > 0 && all[0].State == running && all[0].Kind == add {
+		if all := p.decisions(); len(all) > 0 && all[0].State == running && all[0].Kind == kindAdd {
 			p.join()
 			p.reported(all[0], metasrvpb.DecisionOutcome_DECISION_OUTCOME_DONE)
 		}
@@ -154,7 +154,7 @@ func (p *evenCluster) followAdvice(d time.Duration) {
 
 func (p *evenCluster) configure(c *storagepb.ConfigureScheduler) {
 	p.t.Helper()
-	p.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, c)
+	p.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, c)
 }
 
 func (p *evenCluster) limit(l *metasrvpb.SchedulerLimits) {
@@ -164,7 +164,7 @@ func (p *evenCluster) limit(l *metasrvpb.SchedulerLimits) {
 
 func (p *evenCluster) setMode(mode metasrvpb.PolicyMode) {
 	p.t.Helper()
-	p.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{Policy: policy, Mode: mode}}})
+	p.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{Policy: capacityPolicy, Mode: mode}}})
 }
 
 // pause pauses the scheduler. 0 means without an end.
@@ -208,10 +208,10 @@ func (p *evenCluster) wantHeldBack(says string) {
 // wantSetBack checks that metasrv has demoted the policy, and a part of the reason.
 func (p *evenCluster) wantSetBack(says string) {
 	p.t.Helper()
-	set, err := decision.SettingsOf(p.View())
-	if err != nil || !slices.ContainsFunc(set.Policies, func(s *metasrvpb.PolicySetting) bool {
-		return s.Policy == policy && s.Mode == advising && s.SetBack && strings.Contains(s.Reason, says)
+	settings, err := decision.SettingsOf(p.View())
+	if err != nil || !slices.ContainsFunc(settings.Policies, func(s *metasrvpb.PolicySetting) bool {
+		return s.Policy == capacityPolicy && s.Mode == advising && s.SetBack && strings.Contains(s.Reason, says)
 	}) {
-		p.t.Errorf("the policies are %v, %v; want capacity set back with %q", set.GetPolicies(), err, says)
+		p.t.Errorf("the policies are %v, %v; want capacity set back with %q", settings.GetPolicies(), err, says)
 	}
 }

@@ -34,25 +34,25 @@ type forecastPoint struct {
 
 // eventTypes maps decision kinds to CloudEvent types.
 var eventTypes = map[metasrvpb.DecisionKind]string{
-	add: "metasrv.datanode.add", remove: "metasrv.datanode.remove", replace: "metasrv.datanode.replace",
+	kindAdd: "metasrv.datanode.add", kindRemove: "metasrv.datanode.remove", kindReplace: "metasrv.datanode.replace",
 }
 
 // eventID returns the CloudEvent id for a decision. The id is stable across retries.
 func eventID(cluster, decision uint64) string { return fmt.Sprintf("%d-%d", cluster, decision) }
 
-// encode returns the CloudEvent for d as JSON. The output is deterministic.
-func encode(cluster uint64, d *metasrvpb.Decision) ([]byte, error) {
+// encodeEvent returns the CloudEvent for d as JSON. The output is deterministic.
+func encodeEvent(cluster uint64, d *metasrvpb.Decision) ([]byte, error) {
 	decided := time.UnixMilli(d.DecidedAtMs).UTC()
 	data := eventData{
 		ClusterID: cluster, DecisionID: d.DecisionId, NodeID: d.FromNodeId, Reason: d.Reason,
-		Utilisation: round(d.GetBefore().GetMeanUtilisation()), Expected: round(d.GetExpected().GetMeanUtilisation()), Forecast: []forecastPoint{},
+		Utilisation: roundUtilisation(d.GetBefore().GetMeanUtilisation()), Expected: roundUtilisation(d.GetExpected().GetMeanUtilisation()), Forecast: []forecastPoint{},
 	}
 	if d.NeededAtMs != 0 {
 		needed := time.UnixMilli(d.NeededAtMs).UTC()
 		data.NeededAt = &needed
 	}
 	for hours, u := range d.Forecast {
-		data.Forecast = append(data.Forecast, forecastPoint{decided.Add(time.Duration(hours) * time.Hour), round(u)})
+		data.Forecast = append(data.Forecast, forecastPoint{decided.Add(time.Duration(hours) * time.Hour), roundUtilisation(u)})
 	}
 	e := event.New()
 	e.SetID(eventID(cluster, d.DecisionId))
@@ -71,5 +71,5 @@ func encode(cluster uint64, d *metasrvpb.Decision) ([]byte, error) {
 	return json.Marshal(e)
 }
 
-// round rounds u to three decimal places.
-func round(u float64) float64 { return float64(int(u*1000+0.5)) / 1000 }
+// roundUtilisation rounds u to three decimal places.
+func roundUtilisation(u float64) float64 { return float64(int(u*1000+0.5)) / 1000 }

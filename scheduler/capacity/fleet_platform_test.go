@@ -74,7 +74,7 @@ func (f *fleet) follow(o receivedEvent) {
 	f.logf("decision %d, %s: %s", o.DecisionID, o.kind, o.Reason)
 	f.reported(o.DecisionID, metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED)
 	before, highest := len(f.nodes), f.highest
-	if o.kind == eventTypes[add] {
+	if o.kind == eventTypes[kindAdd] {
 		for ready := time.Now().Add(startsWithin); time.Now().Before(ready); {
 			f.beat()
 		}
@@ -99,7 +99,7 @@ func (f *fleet) execute(req *metasrvpb.StartProcedureRequest) {
 		f.t.Fatal(err)
 	}
 	var result storagepb.ProcedureResult
-	if err := f.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command).Decode(&result); err != nil {
+	if err := f.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command).Decode(&result); err != nil {
 		f.t.Fatal(err)
 	}
 	for limit := time.Now().Add(day); time.Now().Before(limit); f.beat() {
@@ -133,7 +133,7 @@ func (f *fleet) reported(id uint64, outcome metasrvpb.DecisionOutcome) {
 		if !changed {
 			return
 		}
-		if err := f.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}}).Decode(&stored); err != nil {
+		if err := f.MustPropose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}}).Decode(&stored); err != nil {
 			f.t.Fatal(err)
 		}
 		if stored.GetDecisions()[0].GetDecisionId() != 0 {

@@ -99,8 +99,8 @@ func (f *fleet) logf(format string, args ...any) {
 func newFleet(t *testing.T) *fleet {
 	t.Helper()
 	f := &fleet{Cluster: clustertest.New(t), t: t, began: time.Now(), advised: make(chan receivedEvent, 1)}
-	f.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
-		Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{Policy: policy, Mode: metasrvpb.PolicyMode_POLICY_MODE_AUTO}},
+	f.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
+		Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{Policy: capacityPolicy, Mode: metasrvpb.PolicyMode_POLICY_MODE_AUTO}},
 	})
 	f.term = termtest.Begin(t, f, 1, func(cfg *control.Config) {
 		beats := &cfg.Flags.Beats
@@ -146,7 +146,7 @@ func (f *fleet) report(m *fleetNode, r *metasrvpb.HeartbeatRequest) {
 		r.NodeStat.Wcus += s.Wcus
 	}
 	m.lastBeat, f.highest = now, max(f.highest, r.NodeStat.CpuUsage)
-	f.Replicate(r)
+	f.AddInSyncChanges(r)
 }
 
 // begin runs loops. The returned function ends them, and waits for them.
@@ -226,7 +226,7 @@ func TestFleetFollowsTheLoad(t *testing.T) {
 		if want := []int{1, 2, 3, 4, 5, 4, 3}; !slices.Equal(f.sizes, want) {
 			t.Errorf("the numbers of datanodes were %v, want %v", f.sizes, want)
 		}
-		for d, err := range decision.Latest(f.View(), decision.Filter{Policy: policy}, 0) {
+		for d, err := range decision.Latest(f.View(), decision.Filter{Policy: capacityPolicy}, 0) {
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -12,10 +12,11 @@ import (
 )
 
 const (
-	// A scale-out is evaluated only after minEvaluated additions that together should have cut the
-	// utilisation by the fraction minExpectedDrop. A smaller drop could be hidden by noise.
-	minEvaluated    = 3
-	minExpectedDrop = 0.2
+	// A scale-out is evaluated only after minAdditionsToEvaluate additions that together should
+	// have cut the utilisation by the fraction minExpectedDrop. A smaller drop could be hidden by
+	// noise.
+	minAdditionsToEvaluate = 3
+	minExpectedDrop        = 0.2
 	// minAchievedFraction is the fraction of the expected utilisation drop that a scale-out must
 	// achieve to count as effective.
 	minAchievedFraction = 1.0 / 3
@@ -23,10 +24,10 @@ const (
 	raiseMaximumCommand = "metactl scheduler limits --max-datanodes N"
 )
 
-// atMaximum returns a message for operators if another datanode is needed but c.Max is reached.
-// Otherwise it returns nil.
-func atMaximum(now time.Time, c Cluster, t Times) []string {
-	s := sum(c.Nodes)
+// maxReachedReasons returns a message for operators if another datanode is needed but c.Max is
+// reached. Otherwise it returns nil.
+func maxReachedReasons(now time.Time, c Cluster, t Times) []string {
+	s := sumNodes(c.Nodes)
 	if c.Max == 0 || s.count < c.Max {
 		return nil
 	}
@@ -42,19 +43,19 @@ func atMaximum(now time.Time, c Cluster, t Times) []string {
 func hasDoubled(count int, earlier []*metasrvpb.Decision, now time.Time) bool {
 	added := 0
 	for _, d := range earlier {
-		if d.Kind == add && d.State == done && now.Sub(time.UnixMilli(d.EndedAtMs)) < 24*time.Hour {
+		if d.Kind == kindAdd && d.State == done && now.Sub(time.UnixMilli(d.EndedAtMs)) < 24*time.Hour {
 			added++
 		}
 	}
 	return added >= max(defaultMinDatanodes, count-added)
 }
 
-// evaluateGrowth measures the effect of the most recently added datanode, once its cooldown is
+// evaluateScaleOut measures the effect of the most recently added datanode, once its cooldown is
 // over. If recent additions have not helped, it switches the policy to mode advise. The
 // measurements are stored in the decisions, so they survive a leader change.
-func (l *Loop) evaluateGrowth(ctx context.Context, now time.Time) error {
+func (l *Loop) evaluateScaleOut(ctx context.Context, now time.Time) error {
 	view := l.View()
-	set, err := decision.SettingsOf(view)
+	settings, err := decision.SettingsOf(view)
 	if err != nil {
 		return err
 	}
@@ -62,30 +63,30 @@ func (l *Loop) evaluateGrowth(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	changes := slices.DeleteFunc(all, func(d *metasrvpb.Decision) bool { return d.State != done || d.Kind == replace })
+	changes := slices.DeleteFunc(all, func(d *metasrvpb.Decision) bool { return d.State != done || d.Kind == kindReplace })
 	if len(changes) == 0 {
 		return nil
 	}
-	last, t := changes[0], TimesOf(set)
-	if last.Kind != add || last.Measured != nil || !t.cooldownOver(now, add, last) || l.lastSample.Unmeasured && causeOf(last) == byLoad {
+	last, t := changes[0], TimesOf(settings)
+	if last.Kind != kindAdd || last.Measured != nil || !t.isCooldownOver(now, kindAdd, last) || l.lastSample.Unmeasured && causeOf(last) == causeLoad {
 		return nil
 	}
-	s := sum(l.lastSample.Nodes)
+	s := sumNodes(l.lastSample.Nodes)
 	last.Measured = &metasrvpb.LoadBalance{MeanUtilisation: s.utilisation(s.peak(t.Ahead))}
-	if last.Cause == byDisks {
-		last.Measured.MeanUtilisation = l.lastSample.diskUse()
+	if last.Cause == causeDisks {
+		last.Measured.MeanUtilisation = l.lastSample.diskUsage()
 	}
-	if why := whyIneffective(changes); why != "" && set.Mode(policy) == auto {
-		if err := l.demotePolicy(ctx, set, why); err != nil {
+	if why := whyIneffective(changes); why != "" && settings.Mode(capacityPolicy) == modeAuto {
+		if err := l.demotePolicy(ctx, settings, why); err != nil {
 			return err
 		}
 	}
-	return l.record(ctx, last)
+	return l.recordDecision(ctx, last)
 }
 
 // causeOf returns d.Cause. It defaults to load, because decisions recorded before cluster version 4
 // have no cause.
-func causeOf(d *metasrvpb.Decision) metasrvpb.AdviceCause { return cmp.Or(d.Cause, byLoad) }
+func causeOf(d *metasrvpb.Decision) metasrvpb.AdviceCause { return cmp.Or(d.Cause, causeLoad) }
 
 // whyIneffective returns why adding datanodes has not helped, or "". changes lists the executed
 // decisions, newest first. It considers only consecutive additions that left the utilisation above
@@ -93,17 +94,17 @@ func causeOf(d *metasrvpb.Decision) metasrvpb.AdviceCause { return cmp.Or(d.Caus
 func whyIneffective(changes []*metasrvpb.Decision) string {
 	cause, now := causeOf(changes[0]), changes[0].GetMeasured().GetMeanUtilisation()
 	limit, what := addThreshold, "mean utilisation"
-	if cause == byDisks {
+	if cause == causeDisks {
 		limit, what = addDiskThreshold, "use of the disks"
 	}
 	left := 1.0 // the expected remaining fraction of the utilisation
 	for i, d := range changes {
 		before := d.GetBefore().GetMeanUtilisation()
-		if d.Kind != add || cause == byNumber || causeOf(d) != cause || d.GetMeasured().GetMeanUtilisation() <= limit || before == 0 {
+		if d.Kind != kindAdd || cause == causeNodeCount || causeOf(d) != cause || d.GetMeasured().GetMeanUtilisation() <= limit || before == 0 {
 			break
 		}
 		left *= d.GetExpected().GetMeanUtilisation() / before
-		if i+1 >= minEvaluated && 1-left >= minExpectedDrop && before-now < minAchievedFraction*before*(1-left) {
+		if i+1 >= minAdditionsToEvaluate && 1-left >= minExpectedDrop && before-now < minAchievedFraction*before*(1-left) {
 			return fmt.Sprintf("the last %d added datanodes should have lowered the %s from %.0f %% to %.0f %%, but it is %.0f %%",
 				i+1, what, 100*before, 100*before*left, 100*now)
 		}

@@ -15,7 +15,7 @@ import (
 // datanode helps, and the policy falls back to advise long before the maximum.
 func TestSafeAdviceEnds(t *testing.T) {
 	termtest.SkipUnderRace(t)
-	withEvenCluster(t, auto, 3, 600, func(_ *testing.T, p *evenCluster) {
+	withEvenCluster(t, modeAuto, 3, 600, func(_ *testing.T, p *evenCluster) {
 		p.change = func(_ metasrv.NodeID, r *metasrvpb.HeartbeatRequest) {
 			r.Node.Capacity, r.NodeStat.CpuUsage = nil, 0.85
 		}
@@ -23,7 +23,7 @@ func TestSafeAdviceEnds(t *testing.T) {
 		p.followAdvice(time.Hour)
 		p.takeOver(true) // the next metasrv leader goes on with the measurements
 		p.followAdvice(3 * time.Hour)
-		p.wantSent(add, add, add)
+		p.wantSent(kindAdd, kindAdd, kindAdd)
 		p.wantSetBack("the last 3 added datanodes")
 		p.wantLatest(proposed, "mean utilisation of 6 datanodes")
 	})
@@ -32,23 +32,23 @@ func TestSafeAdviceEnds(t *testing.T) {
 // Each datanode helps, but the load needs many of them.
 func TestMaximumOfDatanodes(t *testing.T) {
 	termtest.SkipUnderRace(t)
-	withEvenCluster(t, auto, 3, 9000, func(_ *testing.T, p *evenCluster) {
+	withEvenCluster(t, modeAuto, 3, 9000, func(_ *testing.T, p *evenCluster) {
 		p.followAdvice(3 * time.Hour)
-		p.wantSent(add, add, add)
+		p.wantSent(kindAdd, kindAdd, kindAdd)
 		p.wantHeldBack("has doubled within a day, to 6")
 		p.limit(&metasrvpb.SchedulerLimits{MaxDatanodes: proto.Uint32(7)})
 		p.followAdvice(2 * time.Hour)
-		p.wantSent(add, add, add, add)
+		p.wantSent(kindAdd, kindAdd, kindAdd, kindAdd)
 		p.wantHeldBack("the maximum is 7 datanodes")
 	})
 }
 
 func TestMinimumOfDatanodes(t *testing.T) {
 	termtest.SkipUnderRace(t)
-	withEvenCluster(t, auto, 3, 300, func(_ *testing.T, p *evenCluster) {
+	withEvenCluster(t, modeAuto, 3, 300, func(_ *testing.T, p *evenCluster) {
 		p.limit(&metasrvpb.SchedulerLimits{MinDatanodes: proto.Uint32(5)})
 		p.followAdvice(2 * time.Hour)
-		p.wantSent(add, add)
+		p.wantSent(kindAdd, kindAdd)
 		p.wantLatest(done, "there are 4 datanodes, and the minimum is 5")
 	})
 }

@@ -23,14 +23,14 @@ import (
 )
 
 const (
-	// period is the time between two rounds.
-	period = 5 * time.Second
+	// roundPeriod is the time between two rounds.
+	roundPeriod = 5 * time.Second
 	// executionTimeout is how long the platform may take to execute a decision.
 	executionTimeout = 48 * time.Hour
 
-	policy = metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY
-	off    = metasrvpb.PolicyMode_POLICY_MODE_OFF
-	auto   = metasrvpb.PolicyMode_POLICY_MODE_AUTO
+	capacityPolicy = metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY
+	modeOff        = metasrvpb.PolicyMode_POLICY_MODE_OFF
+	modeAuto       = metasrvpb.PolicyMode_POLICY_MODE_AUTO
 )
 
 // Loop produces advice to add, remove or replace datanodes. It runs on the metasrv leader for one
@@ -44,8 +44,8 @@ type Loop struct {
 	// termStart is when this member became the metasrv leader.
 	termStart time.Time
 	status    atomic.Pointer[metasrvpb.PolicyStatus]
-	// replicas is the highest replication factor of any table, as of the last plan.
-	replicas atomic.Int64
+	// maxReplicas is the highest replication factor of any table, as of the last plan.
+	maxReplicas atomic.Int64
 
 	// mu protects the sampled state below. It is never held while the platform is called, because
 	// the platform may call back before it responds.
@@ -61,7 +61,7 @@ type Loop struct {
 	plannedAt  time.Time
 	// heldBack lists the reasons why the last plan withheld advice.
 	heldBack []string
-	attempts map[uint64]retryState
+	retries  map[uint64]retryState
 	// retryNotBefore suspends all webhook deliveries until this time, for example after a
 	// Retry-After header.
 	retryNotBefore time.Time
@@ -71,18 +71,18 @@ type Loop struct {
 func New(t *control.Term, report func(metasrv.NodeID, time.Time) history.Report, platform *Platform) *Loop {
 	return &Loop{
 		Term: t, loadHistory: report, platform: platform, termStart: time.Now(), usage: usage.NewSamples(t.LoadWindow()),
-		health: map[metasrv.NodeID]*nodeHealth{}, attempts: map[uint64]retryState{},
+		health: map[metasrv.NodeID]*nodeHealth{}, retries: map[uint64]retryState{},
 	}
 }
 
 // samplePeriod is the time between two samples of the datanodes: a minute, or less with a shorter
 // --load-window.
-func (l *Loop) samplePeriod() time.Duration { return max(period, l.LoadWindow()/10) }
+func (l *Loop) samplePeriod() time.Duration { return max(roundPeriod, l.LoadWindow()/10) }
 
 // Run produces and delivers scaling advice until ctx is cancelled.
 func (l *Loop) Run(ctx context.Context) {
-	for control.Pause(ctx, period) {
-		if err := l.round(ctx, time.Now()); err != nil && ctx.Err() == nil {
+	for control.Pause(ctx, roundPeriod) {
+		if err := l.runRound(ctx, time.Now()); err != nil && ctx.Err() == nil {
 			l.Log.Warn("the platform could not be advised yet", "error", err)
 		}
 	}
@@ -94,18 +94,18 @@ func (l *Loop) Status() *metasrvpb.PolicyStatus {
 	if s := l.status.Load(); s != nil {
 		return proto.CloneOf(s)
 	}
-	return &metasrvpb.PolicyStatus{Policy: policy}
+	return &metasrvpb.PolicyStatus{Policy: capacityPolicy}
 }
 
 // updateStatus sets the value returned by Status. wanted is the number of changes that the last
 // plan proposed.
 func (l *Loop) updateStatus(wanted int) {
-	s := &metasrvpb.PolicyStatus{Policy: policy, Wanted: uint32(wanted), HeldBack: slices.Clone(l.heldBack)}
+	s := &metasrvpb.PolicyStatus{Policy: capacityPolicy, Wanted: uint32(wanted), HeldBack: slices.Clone(l.heldBack)}
 	if !l.plannedAt.IsZero() {
 		s.PlannedAtMs = l.plannedAt.UnixMilli()
 	}
-	if l.lastSample.unknown != "" {
-		s.HeldBack = append(s.HeldBack, l.lastSample.unknown)
+	if l.lastSample.unusableReason != "" {
+		s.HeldBack = append(s.HeldBack, l.lastSample.unusableReason)
 	}
 	if l.platform == nil {
 		s.HeldBack = append(s.HeldBack, "the metasrv leader has no --platform-url, so the platform gets no advice")
@@ -113,14 +113,14 @@ func (l *Loop) updateStatus(wanted int) {
 	l.status.Store(s)
 }
 
-func (l *Loop) round(ctx context.Context, now time.Time) error {
+func (l *Loop) runRound(ctx context.Context, now time.Time) error {
 	view := l.View()
-	set, err := decision.SettingsOf(view)
+	settings, err := decision.SettingsOf(view)
 	if err != nil {
 		return err
 	}
 	if now.Sub(l.sampledAt) >= l.samplePeriod() {
-		if err := l.sample(ctx, view, set, now); err != nil {
+		if err := l.sampleDatanodes(ctx, view, settings, now); err != nil {
 			return err
 		}
 		view = l.View()
@@ -128,36 +128,36 @@ func (l *Loop) round(ctx context.Context, now time.Time) error {
 	if view.ClusterVersion() < decision.Since || l.Paused(view) != "" {
 		return nil
 	}
-	open, err := l.advanceAll(ctx, view, set, now)
-	if err != nil || l.lastSample.unsettled || set.Mode(policy) == off || set.Paused(now) != "" || now.Sub(l.plannedAt) < l.LoadWindow() {
+	open, err := l.advanceOpenDecisions(ctx, view, settings, now)
+	if err != nil || l.lastSample.adviceBlocked || settings.Mode(capacityPolicy) == modeOff || settings.Paused(now) != "" || now.Sub(l.plannedAt) < l.LoadWindow() {
 		return err
 	}
 	l.plannedAt = now
 	return l.plan(ctx, open, now)
 }
 
-// sample refreshes l.lastSample from the datanodes' status. It also corrects decision timestamps
-// that lie in the future.
-func (l *Loop) sample(ctx context.Context, view state.View, set decision.Settings, now time.Time) error {
+// sampleDatanodes refreshes l.lastSample from the datanodes' status. It also corrects decision
+// timestamps that lie in the future.
+func (l *Loop) sampleDatanodes(ctx context.Context, view state.View, settings decision.Settings, now time.Time) error {
 	statuses, err := l.Tracker.Nodes(view, now)
 	if err != nil {
 		return err
 	}
-	copies, err := copiesOf(view)
+	copies, err := countCopiesByNode(view)
 	if err != nil {
 		return err
 	}
-	l.lastSample, l.sampledAt = l.observe(now, TimesOf(set), statuses, copies), now
+	l.lastSample, l.sampledAt = l.observe(now, TimesOf(settings), statuses, copies), now
 	l.updateStatus(int(l.Status().Wanted))
-	if err := l.addRequirements(ctx, view, set, &l.lastSample, now); err != nil {
-		l.lastSample.unsettled = true
+	if err := l.addRequirements(ctx, view, settings, &l.lastSample, now); err != nil {
+		l.lastSample.adviceBlocked = true
 		return err
 	}
-	return l.correctTimes(ctx, view, now)
+	return l.clampFutureTimestamps(ctx, view, now)
 }
 
-// copiesOf counts the running replica copies from and to each datanode.
-func copiesOf(view state.View) (map[metasrv.NodeID]int, error) {
+// countCopiesByNode counts the running replica copies from and to each datanode.
+func countCopiesByNode(view state.View) (map[metasrv.NodeID]int, error) {
 	copies := map[metasrv.NodeID]int{}
 	for r, err := range procedure.Running(view) {
 		if err != nil {
@@ -178,38 +178,38 @@ func sanitizeText(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), decision.MaxTextBytes)], "")
 }
 
-// record persists the new or updated decision d. The update is ignored if the stored decision was
-// modified concurrently.
-func (l *Loop) record(ctx context.Context, d *metasrvpb.Decision) error {
+// recordDecision persists the new or updated decision d. The update is ignored if the stored
+// decision was modified concurrently.
+func (l *Loop) recordDecision(ctx context.Context, d *metasrvpb.Decision) error {
 	if l.View().ClusterVersion() < decision.ControlsSince {
 		d.AwaitsAcceptance, d.RetryAtMs, d.Datanodes, d.Cause = false, 0, 0, 0
 	}
 	return l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
 }
 
-// end moves d to the terminal state outcome and persists it.
-func (l *Loop) end(ctx context.Context, d *metasrvpb.Decision, outcome metasrvpb.DecisionState, why string, now time.Time) error {
+// finishDecision moves d to the terminal state outcome and persists it.
+func (l *Loop) finishDecision(ctx context.Context, d *metasrvpb.Decision, outcome metasrvpb.DecisionState, why string, now time.Time) error {
 	d.State, d.Note, d.EndedAtMs, d.AwaitsAcceptance = outcome, sanitizeText(why), now.UnixMilli(), false
 	l.Log.Info("advice about datanodes has ended", "decision", d.DecisionId, "state", outcome.String(), "reason", why)
-	return l.record(ctx, d)
+	return l.recordDecision(ctx, d)
 }
 
 // demotePolicy switches the capacity policy from mode auto to mode advise.
-func (l *Loop) demotePolicy(ctx context.Context, set decision.Settings, why string) error {
-	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, set.SetBack(l.View(), policy, sanitizeText(why)))
+func (l *Loop) demotePolicy(ctx context.Context, settings decision.Settings, why string) error {
+	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, settings.SetBack(l.View(), capacityPolicy, sanitizeText(why)))
 	if err == nil {
 		l.Log.Warn("a policy of the scheduler only advises now", "policy", "capacity", "reason", why)
 	}
 	return err
 }
 
-// ownDecisions collects the decisions of the capacity policy from the given iterator.
-func ownDecisions(all iter.Seq2[*metasrvpb.Decision, error]) (own []*metasrvpb.Decision, err error) {
+// capacityDecisions collects the decisions of the capacity policy from the given iterator.
+func capacityDecisions(all iter.Seq2[*metasrvpb.Decision, error]) (own []*metasrvpb.Decision, err error) {
 	for d, err := range all {
 		if err != nil {
 			return nil, err
 		}
-		if d.Policy == policy {
+		if d.Policy == capacityPolicy {
 			own = append(own, d)
 		}
 	}
@@ -218,5 +218,5 @@ func ownDecisions(all iter.Seq2[*metasrvpb.Decision, error]) (own []*metasrvpb.D
 
 // latestDecisions returns all retained decisions of the capacity policy, newest first.
 func latestDecisions(view state.View) ([]*metasrvpb.Decision, error) {
-	return ownDecisions(decision.Latest(view, decision.Filter{Policy: policy}, 0))
+	return capacityDecisions(decision.Latest(view, decision.Filter{Policy: capacityPolicy}, 0))
 }

@@ -73,8 +73,8 @@ func (f *fake) report(metasrv.NodeID, time.Time) history.Report {
 func newFake(t *testing.T, mode metasrvpb.PolicyMode) *fake {
 	t.Helper()
 	f := &fake{Cluster: clustertest.New(t), t: t, rise: 1.5, status: http.StatusNoContent}
-	f.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
-		Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{Policy: policy, Mode: mode}},
+	f.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
+		Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{Policy: capacityPolicy, Mode: mode}},
 	})
 	return f
 }
@@ -131,7 +131,7 @@ func (f *fake) decisions() (all []*metasrvpb.Decision) {
 func (f *fake) onlyDecision(want metasrvpb.DecisionState) *metasrvpb.Decision {
 	f.t.Helper()
 	all := f.decisions()
-	if len(all) != 1 || all[0].State != want || all[0].Kind != add {
+	if len(all) != 1 || all[0].State != want || all[0].Kind != kindAdd {
 		f.t.Fatalf("the decisions are %v, want one in state %s", all, want)
 	}
 	return all[0]
@@ -142,7 +142,7 @@ func (f *fake) reported(d *metasrvpb.Decision, outcome metasrvpb.DecisionOutcome
 	if _, err := Report(d, &metasrvpb.ReportDecisionRequest{Outcome: outcome, Reporter: "test"}, time.Now()); err != nil {
 		f.t.Fatal(err)
 	}
-	f.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
+	f.MustPropose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
 }
 
 // An event is sent with backoff until the platform acknowledges it, also by the next metasrv
@@ -208,7 +208,7 @@ func TestAdviceWaits(t *testing.T) {
 		if len(f.got) != 0 {
 			t.Fatalf("events %v were sent without a review", f.got)
 		}
-		f.Must(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{DecisionId: d.DecisionId, Approve: true, Reviewer: "ann"})
+		f.MustPropose(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{DecisionId: d.DecisionId, Approve: true, Reviewer: "ann"})
 		f.advanceTime(time.Minute)
 		f.onlyDecision(running)
 		f.end()
@@ -240,8 +240,8 @@ func TestAdviceWaits(t *testing.T) {
 // propose records advice of an earlier metasrv leader.
 func (f *fake) propose(kind metasrvpb.DecisionKind, node uint64) {
 	f.t.Helper()
-	f.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
-		Policy: policy, Kind: kind, State: proposed, FromNodeId: node, DecidedAtMs: time.Now().UnixMilli(),
+	f.MustPropose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
+		Policy: capacityPolicy, Kind: kind, State: proposed, FromNodeId: node, DecidedAtMs: time.Now().UnixMilli(),
 	}}})
 }
 
@@ -256,7 +256,7 @@ func TestNewLeaderWatchesFirst(t *testing.T) {
 		kind metasrvpb.DecisionKind
 		node uint64
 		kept time.Duration
-	}{{add, 0, warmUp}, {replace, 2, replaceSlowAfter}} {
+	}{{kindAdd, 0, warmUp}, {kindReplace, 2, replaceSlowAfter}} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_UNSPECIFIED)
 			f.rise = 1

@@ -13,67 +13,67 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// whyNeeded returns why replica placement prevents removing datanode id, or "" if it can be
+// whyNotRemovable returns why replica placement prevents removing datanode id, or "" if it can be
 // removed. It reads each route once.
-func (l *Loop) whyNeeded(ctx context.Context, set decision.Settings, o observation, id metasrv.NodeID) (string, error) {
+func (l *Loop) whyNotRemovable(ctx context.Context, settings decision.Settings, o observation, id metasrv.NodeID) (string, error) {
 	view := l.View()
 	placed, err := l.Placed.At(ctx, view)
 	if err != nil {
 		return "", err
 	}
-	t := &removalTrial{view: view, set: set, id: id, positions: map[metasrv.NodeID]int{}, sizes: map[metasrv.RegionID]float64{}, tried: map[string]bool{}}
+	t := &removalSimulation{view: view, settings: settings, id: id, nodeIndexByID: map[metasrv.NodeID]int{}, sizes: map[metasrv.RegionID]float64{}, checked: map[string]bool{}}
 	var bare, nodes []placement.Node
 	for i, s := range o.statuses {
 		info, reserved := s.Record.GetInfo(), throughputOf(placed[uint64(s.ID)].Reserved)
 		n := placement.Node{Labels: info.GetLabels(), Available: isLive(s) && !isLeaving(s.Record), Draining: isLeaving(s.Record)}
-		t.positions[s.ID], bare = i, append(bare, n)
+		t.nodeIndexByID[s.ID], bare = i, append(bare, n)
 		n.Disk, n.DiskUsed = float64(info.GetCapacity().GetDiskBytes()), float64(s.Stat.GetDiskUsedBytes())
 		n.Capacity, n.Reserved, n.Used = capacityOf(s), reserved, reserved.Max(placement.Throughput{RCUs: s.ReadLoad, WCUs: s.Rates.WCUs})
 		nodes = append(nodes, n)
 	}
-	leaving, known := t.positions[id]
+	leaving, known := t.nodeIndexByID[id]
 	if !known {
 		return fmt.Sprintf("node %d is no datanode", id), nil
 	}
-	rules := placement.Rules(set.Rules).All()
-	t.leaving, t.loads, t.labels, t.cluster = leaving, o.Nodes, placement.New(bare, rules), placement.New(nodes, rules)
+	rules := placement.Rules(settings.Rules).All()
+	t.leavingIndex, t.loads, t.labelsOnly, t.cluster = leaving, o.Nodes, placement.New(bare, rules), placement.New(nodes, rules)
 	for _, r := range l.Tracker.AppendRegions(nil, id) {
 		t.sizes[r.Region] = float64(r.Size)
 	}
-	for route, err := range routes(ctx, view, router.StoredAfter(view, 0)) {
+	for route, err := range activeRoutes(ctx, view, router.StoredAfter(view, 0)) {
 		if err != nil {
 			return "", err
 		}
-		if why, err := t.tryTable(route); why != "" || err != nil {
+		if why, err := t.simulateTable(route); why != "" || err != nil {
 			return why, err
 		}
 	}
 	return "", nil
 }
 
-// removalTrial simulates the removal of a datanode, table by table.
-type removalTrial struct {
-	view state.View
-	set  decision.Settings
+// removalSimulation simulates the removal of a datanode, table by table.
+type removalSimulation struct {
+	view     state.View
+	settings decision.Settings
 	// id is the datanode to remove, and leavingIndex is its index in cluster.Nodes.
-	id        metasrv.NodeID
-	leaving   int
-	positions map[metasrv.NodeID]int
-	loads     []Node
+	id            metasrv.NodeID
+	leavingIndex  int
+	nodeIndexByID map[metasrv.NodeID]int
+	loads         []Node
 	// labelsOnly models the datanodes by their labels alone. cluster also models disk space and
 	// throughput, and is updated with each simulated move.
-	labels, cluster *placement.Cluster
+	labelsOnly, cluster *placement.Cluster
 	// sizes holds the size in bytes of each replica on the datanode to remove.
 	sizes map[metasrv.RegionID]float64
-	// tried contains the (rules, replica count) combinations already checked by unmetConstraint.
-	tried map[string]bool
-	// next is the node index at which the round-robin search for a move target resumes.
-	next int
+	// checked contains the (rules, replica count) combinations already checked by unmetConstraint.
+	checked map[string]bool
+	// nextTarget is the node index at which the round-robin search for a move target resumes.
+	nextTarget int
 }
 
-// tryTable simulates moving the table's replicas off the leaving datanode. It returns why that is
-// impossible, or "".
-func (t *removalTrial) tryTable(route router.StoredRoute) (string, error) {
+// simulateTable simulates moving the table's replicas off the leaving datanode. It returns why that
+// is impossible, or "".
+func (t *removalSimulation) simulateTable(route router.StoredRoute) (string, error) {
 	wanted, moving, regions, err := t.readRoute(route)
 	if err != nil || wanted == 0 {
 		return "", err
@@ -82,15 +82,15 @@ func (t *removalTrial) tryTable(route router.StoredRoute) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	rules := placement.Rules(t.set.Rules).Positions(table.Name)
+	rules := placement.Rules(t.settings.Rules).Positions(table.Name)
 	why := t.unmetConstraint(rules, wanted)
-	if why == "" && len(moving) > 0 && t.set.Excludes(table.Name) {
+	if why == "" && len(moving) > 0 && t.settings.Excludes(table.Name) {
 		why = "the table is excluded from moves"
 	}
 	reserved := throughputOf(catalog.ThroughputIn(catalog.TableValue(t.view, route.Table)).ForEach(regions))
 	for i := 0; i < len(moving) && why == ""; i++ {
 		moving[i].Rules, moving[i].Reserved = rules, reserved
-		why = t.move(&moving[i])
+		why = t.moveReplica(&moving[i])
 	}
 	if why == "" {
 		return "", nil
@@ -100,7 +100,7 @@ func (t *removalTrial) tryTable(route router.StoredRoute) (string, error) {
 
 // readRoute returns the table's replication factor (see router.Wanted), its regions on the leaving
 // datanode, and its total region count. wanted is 0 if the table belongs to a replication group.
-func (t *removalTrial) readRoute(route router.StoredRoute) (wanted int, moving []placement.Region, regions int, err error) {
+func (t *removalSimulation) readRoute(route router.StoredRoute) (wanted int, moving []placement.Region, regions int, err error) {
 	counted := false
 	err = route.Layouts(func(l router.Layout) {
 		regions, wanted = regions+1, max(wanted, len(l.Nodes))
@@ -109,11 +109,11 @@ func (t *removalTrial) readRoute(route router.StoredRoute) (wanted int, moving [
 		}
 		var replicas []int
 		for _, id := range l.Nodes {
-			if i, is := t.positions[id]; is {
+			if i, is := t.nodeIndexByID[id]; is {
 				replicas, counted = append(replicas, i), true
 			}
 		}
-		if slices.Contains(replicas, t.leaving) {
+		if slices.Contains(replicas, t.leavingIndex) {
 			moving = append(moving, placement.Region{Replicas: replicas, Size: t.sizes[l.Region]})
 		}
 	})
@@ -129,35 +129,35 @@ func (t *removalTrial) readRoute(route router.StoredRoute) (wanted int, moving [
 // unmetConstraint describes a placement constraint that the removal would make unsatisfiable, given
 // the rules and the replica count. It returns "" if there is none. It ignores the current
 // placement, which may still change.
-func (t *removalTrial) unmetConstraint(rules []int, wanted int) string {
+func (t *removalSimulation) unmetConstraint(rules []int, wanted int) string {
 	key := fmt.Sprint(rules, wanted)
-	if t.tried[key] {
+	if t.checked[key] {
 		return ""
 	}
-	t.tried[key] = true
-	with, without := t.place(rules, wanted, -1), t.place(rules, wanted, t.leaving)
+	t.checked[key] = true
+	with, without := t.placeRegion(rules, wanted, -1), t.placeRegion(rules, wanted, t.leavingIndex)
 	if len(without.Replicas) < len(with.Replicas) {
 		return fmt.Sprintf("it wants %d replicas, and only %d other datanodes may have one", wanted, len(without.Replicas))
 	}
 	for _, rule := range rules {
-		if t.labels.ViolatedRule(without, rule)&^t.labels.ViolatedRule(with, rule) != 0 || t.overloads(rule) {
-			return fmt.Sprintf("the other datanodes are not enough for the placement rule %s", t.set.Rules[rule].Name)
+		if t.labelsOnly.ViolatedRule(without, rule)&^t.labelsOnly.ViolatedRule(with, rule) != 0 || t.wouldOverload(rule) {
+			return fmt.Sprintf("the other datanodes are not enough for the placement rule %s", t.settings.Rules[rule].Name)
 		}
 	}
-	return (t.labels.Violated(without) &^ t.labels.Violated(with)).String()
+	return (t.labelsOnly.Violated(without) &^ t.labelsOnly.Violated(with)).String()
 }
 
-// place greedily places a hypothetical region, skipping the node at index except. The result has
-// fewer than wanted replicas if too few datanodes are eligible.
-func (t *removalTrial) place(rules []int, wanted, except int) *placement.Region {
+// placeRegion greedily places a hypothetical region, skipping the node at index except. The result
+// has fewer than wanted replicas if too few datanodes are eligible.
+func (t *removalSimulation) placeRegion(rules []int, wanted, except int) *placement.Region {
 	r := &placement.Region{Rules: rules}
 	for range wanted {
 		best, minViolated := -1, placement.Constraints(0)
-		for i, n := range t.labels.Nodes {
+		for i, n := range t.labelsOnly.Nodes {
 			if i == except || !n.Available || slices.Contains(r.Replicas, i) {
 				continue
 			}
-			if v := t.labels.Check(r, placement.Add(i)).Violates; !v.Has(placement.Hard) && (best < 0 || v < minViolated) {
+			if v := t.labelsOnly.Check(r, placement.Add(i)).Violates; !v.Has(placement.Hard) && (best < 0 || v < minViolated) {
 				best, minViolated = i, v
 			}
 		}
@@ -169,40 +169,40 @@ func (t *removalTrial) place(rules []int, wanted, except int) *placement.Region 
 	return r
 }
 
-// overloads reports whether the removal would overload the datanodes that match the given placement
-// rule. The cluster-wide mean can hide such an overload.
-func (t *removalTrial) overloads(rule int) bool {
-	if !t.labels.Fits(rule, t.leaving) {
+// wouldOverload reports whether the removal would overload the datanodes that match the given
+// placement rule. The cluster-wide mean can hide such an overload.
+func (t *removalSimulation) wouldOverload(rule int) bool {
+	if !t.labelsOnly.Fits(rule, t.leavingIndex) {
 		return false
 	}
-	allowed := slices.DeleteFunc(slices.Clone(t.loads), func(n Node) bool { return !t.labels.Fits(rule, t.positions[n.ID]) })
+	allowed := slices.DeleteFunc(slices.Clone(t.loads), func(n Node) bool { return !t.labelsOnly.Fits(rule, t.nodeIndexByID[n.ID]) })
 	if len(allowed) == len(t.loads) {
 		return false
 	}
 	for i := range allowed {
 		allowed[i].Leaving = allowed[i].Leaving || allowed[i].ID == t.id
 	}
-	s := sum(allowed)
+	s := sumNodes(allowed)
 	return max(maxLoad(s.history), s.peak(decision.MaxNodeAhead)) > addThreshold*s.capacity || maxLoad(s.peaks) > removePeakThreshold*s.capacity
 }
 
-// move simulates moving r's replica off the leaving datanode. It returns why no datanode can accept
-// the replica, or "". A replica with reserved throughput goes to the node with the most spare
-// capacity.
-func (t *removalTrial) move(r *placement.Region) string {
+// moveReplica simulates moving r's replica off the leaving datanode. It returns why no datanode can
+// accept the replica, or "". A replica with reserved throughput goes to the node with the most
+// spare capacity.
+func (t *removalSimulation) moveReplica(r *placement.Region) string {
 	nodes, best, minViolated := t.cluster.Nodes, -1, placement.Constraints(0)
 	free := func(i int) float64 {
 		left := nodes[i].Capacity.Plus(-1, nodes[i].Used)
 		return left.RCUs*r.Reserved.RCUs + left.WCUs*r.Reserved.WCUs
 	}
 	for k := range nodes {
-		i := (t.next + k) % len(nodes)
+		i := (t.nextTarget + k) % len(nodes)
 		if !nodes[i].Available || slices.Contains(r.Replicas, i) {
 			continue
 		}
 		// Ignore leader rules, because another replica can lead. unmetConstraint has already
 		// verified that a suitable datanode exists.
-		v := t.cluster.Check(r, placement.Move(t.leaving, i)).Violates &^ placement.LeaderRules
+		v := t.cluster.Check(r, placement.Move(t.leavingIndex, i)).Violates &^ placement.LeaderRules
 		if best < 0 || v < minViolated || v == minViolated && free(i) > free(best) {
 			best, minViolated = i, v
 		}
@@ -218,6 +218,6 @@ func (t *removalTrial) move(r *placement.Region) string {
 	}
 	to := &nodes[best]
 	to.DiskUsed, to.Reserved, to.Used = to.DiskUsed+r.Size, to.Reserved.Plus(1, r.Reserved), to.Used.Plus(1, r.Reserved)
-	t.next = best + 1
+	t.nextTarget = best + 1
 	return ""
 }

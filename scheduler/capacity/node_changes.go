@@ -9,10 +9,10 @@ import (
 
 // nodeChanges records when a datanode last joined and last left in this term, for any reason.
 type nodeChanges struct {
-	// staying is the set of datanodes that were neither drained nor draining at the last sample. It
+	// active is the set of datanodes that were neither drained nor draining at the last sample. It
 	// is nil before the first sample.
-	staying      map[metasrv.NodeID]bool
-	joined, left time.Time
+	active                  map[metasrv.NodeID]bool
+	lastJoinAt, lastLeaveAt time.Time
 }
 
 // update records whether datanodes have joined or left since the last call.
@@ -22,17 +22,17 @@ func (r *nodeChanges) update(statuses []heartbeat.NodeStatus, now time.Time) {
 		if !isManaged(s.Record) || isLeaving(s.Record) {
 			continue
 		}
-		if staying[s.ID] = true; r.staying[s.ID] {
+		if staying[s.ID] = true; r.active[s.ID] {
 			known++
 		}
 	}
-	if r.staying != nil && known < len(staying) {
-		r.joined = now
+	if r.active != nil && known < len(staying) {
+		r.lastJoinAt = now
 	}
-	if known < len(r.staying) {
-		r.left = now
+	if known < len(r.active) {
+		r.lastLeaveAt = now
 	}
-	r.staying = staying
+	r.active = staying
 }
 
 // changedRecently reports whether a datanode joined or left too recently to allow a removal. A
@@ -40,5 +40,5 @@ func (r *nodeChanges) update(statuses []heartbeat.NodeStatus, now time.Time) {
 // receiver keeps the call free of side effects.
 func (r nodeChanges) changedRecently(statuses []heartbeat.NodeStatus, now time.Time, t Times) bool {
 	r.update(statuses, now)
-	return now.Sub(r.joined) < t.RemoveRest || now.Sub(r.left) < max(t.RemoveRest, t.Past)
+	return now.Sub(r.lastJoinAt) < t.RemoveRest || now.Sub(r.lastLeaveAt) < max(t.RemoveRest, t.Past)
 }

@@ -30,21 +30,21 @@ const (
 
 // nodeHealth tracks the speed and the failures of a live datanode.
 type nodeHealth struct {
-	speed
+	nodeSpeed
 	// lastFailure describes the last failed instruction, observed at failedAt. failingFor is the
 	// total time spent failing, excluding healthy intervals.
-	failing    string
-	failingFor time.Duration
-	failedAt   time.Time
+	lastFailure string
+	failingFor  time.Duration
+	failedAt    time.Time
 }
 
 // trackFailure records whether the datanode is failing. since is the time since the last call.
 func (w *nodeHealth) trackFailure(s heartbeat.NodeStatus, now time.Time, since time.Duration) {
 	if s.Unable != "" {
-		w.failing, w.failedAt = s.Unable, now
+		w.lastFailure, w.failedAt = s.Unable, now
 		w.failingFor += since
 	} else if now.Sub(w.failedAt) > forgetFailuresAfter {
-		w.failing, w.failingFor = "", 0
+		w.lastFailure, w.failingFor = "", 0
 	}
 }
 
@@ -66,10 +66,10 @@ func (l *Loop) trackFailures(live []heartbeat.NodeStatus, now time.Time) {
 // observation is the state of the datanodes at one point in time.
 type observation struct {
 	Cluster
-	// unknown is why the load data can't be used for advice, or "" if it can.
-	unknown string
-	// unsettled is true if no advice of any kind can be given. unusableReason explains why.
-	unsettled bool
+	// unusableReason is why the load data can't be used for advice, or "" if it can.
+	unusableReason string
+	// adviceBlocked is true if no advice of any kind can be given. unusableReason explains why.
+	adviceBlocked bool
 	// statuses lists the datanodes that the capacity policy manages, whether live or not.
 	statuses []heartbeat.NodeStatus
 }
@@ -86,9 +86,9 @@ func isLeaving(record *storagepb.NodeRecord) bool {
 	return record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
 }
 
-// measure returns the live datanodes that report load, their capacities, and their highest CPU
-// usage.
-func (l *Loop) measure(statuses []heartbeat.NodeStatus) (live []heartbeat.NodeStatus, capacities usage.Capacities, busiest float32) {
+// measureCapacities returns the live datanodes that report load, their capacities, and their
+// highest CPU usage.
+func (l *Loop) measureCapacities(statuses []heartbeat.NodeStatus) (live []heartbeat.NodeStatus, capacities usage.Capacities, busiest float32) {
 	var nodes []usage.Datanode
 	for _, s := range statuses {
 		if isManaged(s.Record) && isLive(s) && s.Stat != nil {
@@ -104,17 +104,17 @@ func (l *Loop) measure(statuses []heartbeat.NodeStatus) (live []heartbeat.NodeSt
 func (l *Loop) observe(now time.Time, times Times, statuses []heartbeat.NodeStatus, copies map[metasrv.NodeID]int) observation {
 	l.mu.Lock()
 	l.usage.Add(now, statuses, copies)
-	live, capacities, _ := l.measure(statuses)
+	live, capacities, _ := l.measureCapacities(statuses)
 	l.trackFailures(live, now)
 	l.measureSpeeds(live, &capacities)
 	l.changes.update(statuses, now)
 	l.mu.Unlock()
-	return l.assess(now, times, statuses)
+	return l.buildObservation(now, times, statuses)
 }
 
-// assess returns the state of the datanodes without recording a sample. It is safe for concurrent
-// use.
-func (l *Loop) assess(now time.Time, times Times, statuses []heartbeat.NodeStatus) observation {
+// buildObservation returns the state of the datanodes without recording a sample. It is safe for
+// concurrent use.
+func (l *Loop) buildObservation(now time.Time, times Times, statuses []heartbeat.NodeStatus) observation {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o := observation{statuses: slices.DeleteFunc(slices.Clone(statuses), func(s heartbeat.NodeStatus) bool { return !isManaged(s.Record) })}
@@ -123,19 +123,19 @@ func (l *Loop) assess(now time.Time, times Times, statuses []heartbeat.NodeStatu
 		o.Changed = o.Changed || s.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINING
 		switch {
 		case isLive(s) && s.Stat == nil:
-			o.Nodes, o.unknown = append(o.Nodes, nodeOf(s, &nodeHealth{})), "a datanode reports no load"
+			o.Nodes, o.unusableReason = append(o.Nodes, nodeOf(s, &nodeHealth{})), "a datanode reports no load"
 		case !isLive(s) && !isLeaving(s.Record):
 			o.addSilent(s.ID, l.Tracker.Silence(s, now))
 		}
 	}
 	switch {
 	case now.Sub(l.termStart) < l.LoadWindow():
-		o.unsettled, o.unknown = true, fmt.Sprintf("the metasrv leader is new, and first watches the datanodes for %s", l.LoadWindow())
+		o.adviceBlocked, o.unusableReason = true, fmt.Sprintf("the metasrv leader is new, and first watches the datanodes for %s", l.LoadWindow())
 	case len(o.Nodes) == 0:
-		o.unsettled, o.unknown = true, "no datanode is live"
+		o.adviceBlocked, o.unusableReason = true, "no datanode is live"
 	}
 	o.Changed = o.Changed || l.changes.changedRecently(statuses, now, times)
-	o.Unmeasured = o.unknown != ""
+	o.Unmeasured = o.unusableReason != ""
 	return o
 }
 
@@ -148,24 +148,24 @@ func (o *observation) addSilent(id metasrv.NodeID, silence time.Duration) {
 	}
 	o.Silent++
 	if silence < restartGracePeriod {
-		o.unsettled, o.unknown = true, "a datanode is silent, and may come back"
+		o.adviceBlocked, o.unusableReason = true, "a datanode is silent, and may come back"
 	}
 }
 
 // addLoads adds each live datanode that reports load to o.Nodes, with its capacity, load history
 // and forecast.
 func (l *Loop) addLoads(o *observation, now time.Time, times Times) {
-	live, capacities, busiest := l.measure(o.statuses)
-	o.Rough, o.unknown = capacities.Basis != usage.Reported && busiest < minMeasurableCPU, capacities.Missing
+	live, capacities, busiest := l.measureCapacities(o.statuses)
+	o.Rough, o.unusableReason = capacities.Basis != usage.Reported && busiest < minMeasurableCPU, capacities.Missing
 	if capacities.Basis == usage.Assumed {
-		o.unknown = "the datanodes report neither their capacity nor the use of their processors"
+		o.unusableReason = "the datanodes report neither their capacity nor the use of their processors"
 	}
 	reports := make([]history.Report, len(live))
 	for i, s := range live {
 		r := l.loadHistory(s.ID, now)
 		reports[i] = r
 		if !r.Known && s.Replicas > 0 { // a node without replicas needs no history
-			o.unknown = fmt.Sprintf("the load of the datanodes isn't known yet: that takes %s", formatDuration(l.LoadWindow()+time.Minute))
+			o.unusableReason = fmt.Sprintf("the load of the datanodes isn't known yet: that takes %s", formatDuration(l.LoadWindow()+time.Minute))
 		}
 		n := nodeOf(s, cmp.Or(l.health[s.ID], &nodeHealth{}))
 		n.Capacity = capacities.Of[i]
@@ -176,19 +176,19 @@ func (l *Loop) addLoads(o *observation, now time.Time, times Times) {
 		if n.SlowFor >= replaceSlowAfter { // a shorter slowdown may be temporary
 			speed = min(1, n.Speed)
 		}
-		in := func(l load.Load) float64 { return capacities.Load(l.Read, l.Write) / speed }
-		n.setLoads(r, now, times, in)
-		n.Latest = in(load.Load{Read: float32(s.ReadLoad), Write: float32(s.Rates.WCUs)})
-		o.Nodes, o.Changed = append(o.Nodes, n), o.Changed || !n.Leaving && isNew(r, now, times.RemoveRest)
+		toCapacityUnits := func(l load.Load) float64 { return capacities.Load(l.Read, l.Write) / speed }
+		n.setLoads(r, now, times, toCapacityUnits)
+		n.Latest = toCapacityUnits(load.Load{Read: float32(s.ReadLoad), Write: float32(s.Rates.WCUs)})
+		o.Nodes, o.Changed = append(o.Nodes, n), o.Changed || !n.Leaving && isNewNode(r, now, times.RemoveRest)
 	}
-	if refresh := refreshTime(l.LoadWindow()); isStale(reports, now, refresh) {
-		o.unknown = fmt.Sprintf("the history of loads is out of date, until it has been recorded for %s again", formatDuration(refresh))
+	if refresh := historyWarmUpTime(l.LoadWindow()); isStale(reports, now, refresh) {
+		o.unusableReason = fmt.Sprintf("the history of loads is out of date, until it has been recorded for %s again", formatDuration(refresh))
 	}
 }
 
-// isNew reports whether the load history r is younger than within. Because histories are persisted,
-// this detects new datanodes across leader changes.
-func isNew(r history.Report, now time.Time, within time.Duration) bool {
+// isNewNode reports whether the load history r is younger than within. Because histories are
+// persisted, this detects new datanodes across leader changes.
+func isNewNode(r history.Report, now time.Time, within time.Duration) bool {
 	before := now.Add(-within).Unix()
 	return (r.Since == 0 || r.Since > before) && (len(r.Hours) == 0 || r.Hours[0].Start+int64(time.Hour.Seconds()) > before)
 }
@@ -199,16 +199,16 @@ func nodeOf(s heartbeat.NodeStatus, w *nodeHealth) Node {
 	return Node{
 		ID: s.ID, Zone: info.GetLabels()["zone"], Leaving: isLeaving(s.Record), Ordinal: ordinalOf(s.Record),
 		DiskBytes: info.GetCapacity().GetDiskBytes(), DiskUsed: s.Stat.GetDiskUsedBytes(),
-		Speed: w.relative, SlowFor: w.slowFor, Failing: w.failing, FailingFor: w.failingFor,
+		Speed: w.relative, SlowFor: w.slowFor, Failing: w.lastFailure, FailingFor: w.failingFor,
 	}
 }
 
 // setLoads fills n's load history and forecast from r. toCapacityUnits converts a load to the unit
 // of n.Capacity.
-func (n *Node) setLoads(r history.Report, now time.Time, times Times, in func(load.Load) float64) {
-	n.Load, n.Past, n.Peaks = in(r.Present), map[int64]float64{}, map[int64]float64{}
+func (n *Node) setLoads(r history.Report, now time.Time, times Times, toCapacityUnits func(load.Load) float64) {
+	n.Load, n.Past, n.Peaks = toCapacityUnits(r.Present), map[int64]float64{}, map[int64]float64{}
 	for _, f := range r.Forecasts {
-		n.Ahead = append(n.Ahead, in(f.Load))
+		n.Ahead = append(n.Ahead, toCapacityUnits(f.Load))
 	}
 	intervals, unit := r.Hours, times.resolution()
 	if unit == time.Minute {
@@ -217,7 +217,7 @@ func (n *Node) setLoads(r history.Report, now time.Time, times Times, in func(lo
 	for _, p := range intervals {
 		if now.Add(-times.Past-unit).Unix() < p.Start {
 			number := p.Start / int64(unit.Seconds())
-			n.Past[number], n.Peaks[number] = in(p.Mean), in(p.Peak)
+			n.Past[number], n.Peaks[number] = toCapacityUnits(p.Mean), toCapacityUnits(p.Peak)
 		}
 	}
 }

@@ -50,7 +50,7 @@ func (w *watcher) observeFor(d time.Duration, statuses ...heartbeat.NodeStatus) 
 // replaced returns the datanode that should be replaced, or 0.
 func (w *watcher) replaced(o observation) metasrv.NodeID {
 	for _, a := range Decide(w.now, o.Cluster, defaultTimes) {
-		if a.Kind == replace {
+		if a.Kind == kindReplace {
 			return a.Node
 		}
 	}
@@ -59,7 +59,7 @@ func (w *watcher) replaced(o observation) metasrv.NodeID {
 
 func wantUtilisation(t *testing.T, o observation, want float64) {
 	t.Helper()
-	if s := sum(o.Nodes); math.Abs(s.forecast()[1]-want) > 0.02 {
+	if s := sumNodes(o.Nodes); math.Abs(s.forecast()[1]-want) > 0.02 {
 		t.Errorf("the expected utilisation is %.2f, want %.2f", s.forecast()[1], want)
 	}
 }
@@ -145,12 +145,12 @@ func TestEmptyDatanodeHoldsNothingBack(t *testing.T) {
 	w.termStart = noon.Add(-time.Hour)
 	empty := live(4, 0, 0.01)
 	o := w.observeFor(time.Hour, live(1, 400, 0.4), live(2, 400, 0.4), live(3, 400, 0.4), empty)
-	if o.unknown != "" {
-		t.Errorf("there is no advice, because %s", o.unknown)
+	if o.unusableReason != "" {
+		t.Errorf("there is no advice, because %s", o.unusableReason)
 	}
 	wantUtilisation(t, o, 0.3)
 	empty.Replicas = 1
-	if o := w.observeFor(time.Minute, live(1, 400, 0.4), live(2, 400, 0.4), live(3, 400, 0.4), empty); o.unknown == "" {
+	if o := w.observeFor(time.Minute, live(1, 400, 0.4), live(2, 400, 0.4), live(3, 400, 0.4), empty); o.unusableReason == "" {
 		t.Error("there is advice, but nobody knows the load of a replica")
 	}
 }

@@ -25,9 +25,9 @@ const (
 	// maxQuotedBytes limits how much of a response body is quoted in an error.
 	maxQuotedBytes = 200
 	// secretPrefix is the prefix of a secret in the Standard Webhooks specification.
-	secretPrefix           = "whsec_"
-	minSecret, maxSecret   = 24, 64
-	cloudEventsContentType = "application/cloudevents+json"
+	secretPrefix                   = "whsec_"
+	minSecretBytes, maxSecretBytes = 24, 64
+	cloudEventsContentType         = "application/cloudevents+json"
 )
 
 // Platform is the webhook client for the platform that runs the datanodes.
@@ -45,9 +45,9 @@ type Platform struct {
 func ParseSecret(text string) ([]byte, error) {
 	encoded, ok := strings.CutPrefix(strings.TrimSpace(text), secretPrefix)
 	secret, err := base64.StdEncoding.DecodeString(encoded)
-	if !ok || err != nil || len(secret) < minSecret || len(secret) > maxSecret {
+	if !ok || err != nil || len(secret) < minSecretBytes || len(secret) > maxSecretBytes {
 		return nil, fmt.Errorf("must have %s and then %d to %d bytes in base64; to make one: echo %s$(openssl rand -base64 32)",
-			secretPrefix, minSecret, maxSecret, secretPrefix)
+			secretPrefix, minSecretBytes, maxSecretBytes, secretPrefix)
 	}
 	return secret, nil
 }
@@ -145,15 +145,15 @@ func (p *Platform) send(ctx context.Context, id string, body []byte, now time.Ti
 		text = strings.ReplaceAll(text, credentials, strings.Repeat("*", len(credentials)))
 	}
 	text = strings.TrimSpace(strings.ToValidUTF8(text[:min(len(text), maxQuotedBytes)], "?"))
-	return &responseError{status: resp.StatusCode, text: text, wait: retryAfter(resp.Header, now)}
+	return &responseError{status: resp.StatusCode, text: text, retryAfter: retryAfter(resp.Header, now)}
 }
 
 // responseError is a non-2xx response from the platform's webhook.
 type responseError struct {
 	status int
 	text   string
-	// wait is the delay from the Retry-After header.
-	wait time.Duration
+	// retryAfter is the delay from the Retry-After header.
+	retryAfter time.Duration
 }
 
 // Error uses the standard status text, because the server's own status line may contain arbitrary

@@ -29,7 +29,7 @@ func testSecret(t *testing.T) []byte {
 // removal is the decision in docs/platform.md.
 func removal() *metasrvpb.Decision {
 	return &metasrvpb.Decision{
-		DecisionId: 12, Policy: policy, Kind: remove, State: admitted, FromNodeId: 4, DecidedAtMs: noon.UnixMilli(),
+		DecisionId: 12, Policy: capacityPolicy, Kind: kindRemove, State: admitted, FromNodeId: 4, DecidedAtMs: noon.UnixMilli(),
 		Reason: "the others stay below 50 %", Forecast: []float64{0.25, 0.2666},
 		Before: &metasrvpb.LoadBalance{MeanUtilisation: 0.3}, Expected: &metasrvpb.LoadBalance{MeanUtilisation: 0.4},
 	}
@@ -41,7 +41,7 @@ func TestEventFormat(t *testing.T) {
 		`"subject":"datanodes/4","datacontenttype":"application/json","time":"2026-03-02T12:00:00Z","data":{"cluster_id":"77","decision_id":"12",` +
 		`"node_id":"4","reason":"the others stay below 50 %","utilisation":0.3,"expected_utilisation":0.4,"forecast":[` +
 		`{"at":"2026-03-02T12:00:00Z","utilisation":0.25},{"at":"2026-03-02T13:00:00Z","utilisation":0.267}]}}`
-	got, err := encode(77, removal())
+	got, err := encodeEvent(77, removal())
 	if err != nil || string(got) != want {
 		t.Errorf("%v\n got %s\nwant %s", err, got, want)
 	}

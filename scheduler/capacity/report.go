@@ -42,7 +42,7 @@ func Report(d *metasrvpb.Decision, r *metasrvpb.ReportDecisionRequest, now time.
 	case d.State == after && !d.AwaitsAcceptance:
 		return false, nil
 	case decision.HasEnded(d.State):
-		return false, metasrv.ErrDecisionEnded.With("decision %d must not be executed any more: its state is %s%s", d.DecisionId, d.State, inBrackets(d.Note))
+		return false, metasrv.ErrDecisionEnded.With("decision %d must not be executed any more: its state is %s%s", d.DecisionId, d.State, parenthesize(d.Note))
 	case d.State == proposed:
 		return false, metasrv.ErrDecisionNotAdmitted.With("decision %d waits for a person: metactl decision approve %d", d.DecisionId, d.DecisionId)
 	}
@@ -59,14 +59,14 @@ func Report(d *metasrvpb.Decision, r *metasrvpb.ReportDecisionRequest, now time.
 	return true, nil
 }
 
-func inBrackets(note string) string {
+func parenthesize(note string) string {
 	if note == "" {
 		return ""
 	}
 	return " (" + note + ")"
 }
 
-// withdrawable reports whether d is open and not yet accepted by the platform.
-func withdrawable(d *metasrvpb.Decision) bool {
+// isWithdrawable reports whether d is open and not yet accepted by the platform.
+func isWithdrawable(d *metasrvpb.Decision) bool {
 	return d.State == proposed || d.State == admitted || d.State == running && d.AwaitsAcceptance
 }

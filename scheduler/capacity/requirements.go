@@ -21,7 +21,7 @@ const unknownReplicas = 0
 
 // addRequirements sets the node count limits, the highest replication factor and the reserved
 // throughput in o. It also drops dead datanodes that were already replaced.
-func (l *Loop) addRequirements(ctx context.Context, view state.View, set decision.Settings, o *observation, now time.Time) error {
+func (l *Loop) addRequirements(ctx context.Context, view state.View, settings decision.Settings, o *observation, now time.Time) error {
 	if err := o.dropReplaced(view, now); err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func (l *Loop) addRequirements(ctx context.Context, view state.View, set decisio
 	if err != nil {
 		return err
 	}
-	o.Min, o.Max, o.Replicas = int(set.MinDatanodes), int(set.MaxDatanodes), int(l.replicas.Load())
+	o.Min, o.Max, o.Replicas = int(settings.MinDatanodes), int(settings.MaxDatanodes), int(l.maxReplicas.Load())
 	var reserved, capacity placement.Throughput
 	for _, s := range o.statuses {
 		reserved = reserved.Plus(1, throughputOf(placed[uint64(s.ID)].Reserved))
@@ -48,11 +48,11 @@ func (l *Loop) addRequirements(ctx context.Context, view state.View, set decisio
 	return nil
 }
 
-// countReplicas recomputes the highest configured replication factor of any table. It skips tables
-// without one, because they never have more replicas than there are datanodes.
-func (l *Loop) countReplicas(ctx context.Context) error {
+// updateMaxReplicas recomputes the highest configured replication factor of any table. It skips
+// tables without one, because they never have more replicas than there are datanodes.
+func (l *Loop) updateMaxReplicas(ctx context.Context) error {
 	view, largest := l.View(), 1
-	for route, err := range routes(ctx, view, router.StoredAfter(view, 0)) {
+	for route, err := range activeRoutes(ctx, view, router.StoredAfter(view, 0)) {
 		if err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func (l *Loop) countReplicas(ctx context.Context) error {
 			largest = wanted
 		}
 	}
-	l.replicas.Store(int64(largest))
+	l.maxReplicas.Store(int64(largest))
 	l.lastSample.Replicas = largest
 	return nil
 }
@@ -68,7 +68,7 @@ func (l *Loop) countReplicas(ctx context.Context) error {
 // belongsToGroup reports whether the table's regions are hosted by a replication group.
 func belongsToGroup(view state.View, route router.StoredRoute) bool {
 	node := metasrv.NodeID(0)
-	_ = route.Layouts(func(l router.Layout) { // whyNeeded reports corrupt routes
+	_ = route.Layouts(func(l router.Layout) { // whyNotRemovable reports corrupt routes
 		if node == 0 && len(l.Nodes) > 0 {
 			node = l.Nodes[0]
 		}
@@ -77,8 +77,9 @@ func belongsToGroup(view state.View, route router.StoredRoute) bool {
 	return registration.Group != ""
 }
 
-// routes filters the given routes down to PUBLIC and CREATING tables. It stops when ctx is done.
-func routes(ctx context.Context, view state.View, all iter.Seq2[router.StoredRoute, error]) iter.Seq2[router.StoredRoute, error] {
+// activeRoutes filters the given routes down to PUBLIC and CREATING tables. It stops when ctx is
+// done.
+func activeRoutes(ctx context.Context, view state.View, all iter.Seq2[router.StoredRoute, error]) iter.Seq2[router.StoredRoute, error] {
 	return func(yield func(router.StoredRoute, error) bool) {
 		for route, err := range all {
 			if err = cmp.Or(err, ctx.Err()); err != nil {

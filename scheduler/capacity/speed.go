@@ -11,8 +11,8 @@ import (
 // minSpeed is the floor for relative speeds. Lower values are treated as measurement errors.
 const minSpeed = 0.1
 
-// speed tracks how much load a datanode serves per unit of CPU.
-type speed struct {
+// nodeSpeed tracks how much load a datanode serves per unit of CPU.
+type nodeSpeed struct {
 	// pace is the last result of usage.Capacities.Pace, or 0. relative is pace divided by the
 	// median pace of the live datanodes.
 	pace, relative float64
@@ -48,10 +48,10 @@ func (l *Loop) measureSpeeds(live []heartbeat.NodeStatus, capacities *usage.Capa
 	if capacities.Basis != usage.Reported {
 		return
 	}
-	var measured []*speed
+	var measured []*nodeSpeed
 	var paces []float64
 	for i, s := range live {
-		of := &l.health[s.ID].speed
+		of := &l.health[s.ID].nodeSpeed
 		m, _ := l.usage.Mean(s.ID, true)
 		if pace, _ := capacities.Pace(i, m); m.CPU > minMeasurableCPU && pace > 0 {
 			of.pace = pace

@@ -6,9 +6,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 )
 
-// refreshTime returns how long a load history needs fresh samples before they outweigh the old
-// ones.
-func refreshTime(window time.Duration) time.Duration {
+// historyWarmUpTime returns how long a load history needs fresh samples before they outweigh the
+// old ones.
+func historyWarmUpTime(window time.Duration) time.Duration {
 	return min(max(3*window, time.Minute), 30*time.Minute).Truncate(time.Minute)
 }
 

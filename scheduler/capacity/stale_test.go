@@ -18,8 +18,8 @@ func TestNoAdviceFromAStaleHistory(t *testing.T) {
 		writes  float32
 		kind    metasrvpb.DecisionKind
 		stale   bool
-	}{{6 * time.Hour, 3600, add, true}, {6 * time.Hour, 400, remove, true}, {5 * time.Minute, 3600, add, false}} {
-		withEvenCluster(t, auto, 4, test.writes, func(_ *testing.T, p *evenCluster) {
+	}{{6 * time.Hour, 3600, kindAdd, true}, {6 * time.Hour, 400, kindRemove, true}, {5 * time.Minute, 3600, kindAdd, false}} {
+		withEvenCluster(t, modeAuto, 4, test.writes, func(_ *testing.T, p *evenCluster) {
 			started := time.Now()
 			p.edit = func(r *history.Report, now time.Time) {
 				r.Since = r.Hours[0].Start

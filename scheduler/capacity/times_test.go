@@ -20,12 +20,12 @@ func TestShortTimes(t *testing.T) {
 		times Times
 		want  metasrvpb.DecisionKind
 	}{
-		{"idle for two minutes", []float32{900, 900, 100, 100}, 100, short, remove},
+		{"idle for two minutes", []float32{900, 900, 100, 100}, 100, short, kindRemove},
 		{"idle for a minute", []float32{900, 900, 900, 100}, 100, short, 0},
 		{"known for a minute", []float32{100}, 100, short, 0},
-		{"idle, but busy later", []float32{900, 900, 100, 100}, 900, short, remove},
+		{"idle, but busy later", []float32{900, 900, 100, 100}, 900, short, kindRemove},
 		{"idle, with the usual times", []float32{900, 900, 100, 100}, 100, defaultTimes, 0},
-		{"busy later, with the usual times", []float32{900, 900, 100, 100}, 900, defaultTimes, add},
+		{"busy later, with the usual times", []float32{900, 900, 100, 100}, 900, defaultTimes, kindAdd},
 	} {
 		var c Cluster
 		for id := range 4 {
@@ -88,9 +88,9 @@ func TestPartsOfHoursAhead(t *testing.T) {
 // A person who has rejected advice isn't asked again soon, however short the times are.
 func TestCooldownAfterARejection(t *testing.T) {
 	short := Times{Ahead: time.Minute, Past: time.Minute, AddRest: time.Minute, RemoveRest: time.Minute}
-	for _, kind := range []metasrvpb.DecisionKind{add, remove, replace} {
+	for _, kind := range []metasrvpb.DecisionKind{kindAdd, kindRemove, kindReplace} {
 		d := &metasrvpb.Decision{Kind: kind, State: metasrvpb.DecisionState_DECISION_STATE_REJECTED, EndedAtMs: noon.UnixMilli()}
-		if short.cooldownOver(noon.Add(5*time.Hour), kind, d) || !short.cooldownOver(noon.Add(6*time.Hour), kind, d) {
+		if short.isCooldownOver(noon.Add(5*time.Hour), kind, d) || !short.isCooldownOver(noon.Add(6*time.Hour), kind, d) {
 			t.Errorf("%s doesn't rest for 6 hours", kind)
 		}
 	}

@@ -2,21 +2,21 @@ package capacity
 
 import "time"
 
-// totals holds the summed loads and capacities of all datanodes.
-type totals struct {
+// clusterTotals holds the summed loads and capacities of all datanodes.
+type clusterTotals struct {
 	// capacity and count exclude the datanodes that are leaving.
-	capacity float64
-	count    int
-	load     float64
-	ahead    []float64
-	history  map[int64]float64
+	capacity       float64
+	count          int
+	load           float64
+	hourlyForecast []float64
+	history        map[int64]float64
 	// peaks and latest are the sums of Node.Peaks and Node.Latest.
 	peaks  map[int64]float64
 	latest float64
 }
 
-func sum(nodes []Node) totals {
-	t := totals{history: map[int64]float64{}, peaks: map[int64]float64{}}
+func sumNodes(nodes []Node) clusterTotals {
+	t := clusterTotals{history: map[int64]float64{}, peaks: map[int64]float64{}}
 	for _, n := range nodes {
 		if !n.Leaving {
 			t.capacity += n.Capacity
@@ -24,10 +24,10 @@ func sum(nodes []Node) totals {
 		}
 		t.load += n.Load
 		for i, l := range n.Ahead {
-			if i == len(t.ahead) {
-				t.ahead = append(t.ahead, 0)
+			if i == len(t.hourlyForecast) {
+				t.hourlyForecast = append(t.hourlyForecast, 0)
 			}
-			t.ahead[i] += l
+			t.hourlyForecast[i] += l
 		}
 		for hour, l := range n.Past {
 			t.history[hour] += l
@@ -41,9 +41,9 @@ func sum(nodes []Node) totals {
 }
 
 // forecast returns the mean utilisation now and in the next hours.
-func (t totals) forecast() []float64 {
+func (t clusterTotals) forecast() []float64 {
 	all := []float64{t.load / t.capacity}
-	for _, l := range t.ahead {
+	for _, l := range t.hourlyForecast {
 		all = append(all, l/t.capacity)
 	}
 	return all
@@ -51,9 +51,9 @@ func (t totals) forecast() []float64 {
 
 // peak returns the highest load forecast between now and now+ahead. It interpolates linearly
 // between the hourly forecasts.
-func (t totals) peak(ahead time.Duration) float64 {
+func (t clusterTotals) peak(ahead time.Duration) float64 {
 	before, peak := t.load, t.load
-	for i, l := range t.ahead {
+	for i, l := range t.hourlyForecast {
 		part := min(1, ahead.Hours()-float64(i))
 		if part <= 0 {
 			break
@@ -65,15 +65,15 @@ func (t totals) peak(ahead time.Duration) float64 {
 }
 
 // utilisation returns load divided by the total capacity, or 0 if the capacity is unknown.
-func (t totals) utilisation(load float64) float64 {
+func (t clusterTotals) utilisation(load float64) float64 {
 	if t.capacity == 0 {
 		return 0
 	}
 	return load / t.capacity
 }
 
-// withOneMore returns the mean utilisation after adding one datanode of average capacity.
-func (t totals) withOneMore(utilisation float64) float64 {
+// utilisationAfterAdd returns the mean utilisation after adding one datanode of average capacity.
+func (t clusterTotals) utilisationAfterAdd(utilisation float64) float64 {
 	return utilisation * float64(t.count) / float64(t.count+1)
 }
 

@@ -31,7 +31,7 @@ func TestSettingsFollowTheState(t *testing.T) {
 				switch random.IntN(5) {
 				case 0:
 					lease := time.Duration(2+random.IntN(30)) * time.Second
-					c.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, &storagepb.ConfigureCluster{
+					c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, &storagepb.ConfigureCluster{
 						Change: &storagepb.ConfigureCluster_LeaseMs{LeaseMs: control.InMilliseconds(lease)},
 					})
 					time.Sleep(time.Second)

@@ -120,7 +120,7 @@ func TestHaltsPauseTheTerm(t *testing.T) {
 	c := clustertest.New(t)
 	term := termtest.Begin(t, c, 1)
 	configure := func(change *storagepb.ConfigureCluster) {
-		c.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, change)
+		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, change)
 	}
 	for _, halt := range []struct {
 		kind       string

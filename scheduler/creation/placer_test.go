@@ -157,7 +157,7 @@ func TestUncommittedCreationsAreAborted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		done(c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command).Revision)
+		done(c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command).Revision)
 		run := func() {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
@@ -201,7 +201,7 @@ func TestReservedThroughput(t *testing.T) {
 			t.Errorf("while the first creation is under way: %v", err)
 		}
 		var created storagepb.TableResult
-		result := c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command)
+		result := c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command)
 		if err := result.Decode(&created); err != nil {
 			t.Fatal(err)
 		}
@@ -244,7 +244,7 @@ func TestInvalidThroughputCanStay(t *testing.T) {
 		}
 		command.Schema.Options = map[string]string{catalog.OptionWCUs: "5k"}
 		var created storagepb.TableResult
-		result := c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command)
+		result := c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command)
 		if err := result.Decode(&created); err != nil {
 			t.Fatal(err)
 		}

@@ -41,8 +41,8 @@ const (
 // NewApplier returns the applier for commands that change decisions or scheduler settings.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, record).Since(Since), recordMinVersion),
-		state.On(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, review).Since(Since),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, recordDecisions).Since(Since), recordMinVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, reviewDecision).Since(Since),
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, configure).Since(Since), configureMinVersion),
 	)
 }
@@ -57,17 +57,17 @@ func recordMinVersion(cmd *storagepb.RecordDecisions) uint32 {
 	return 0
 }
 
-// record creates and updates decisions. It skips updates with a stale version or an unknown id, and
-// new decisions beyond MaxOpen or MaxProposed. It returns ErrInvalidArgument if any decision is
-// invalid.
-func record(tx state.Tx, cmd *storagepb.RecordDecisions) (*storagepb.RecordDecisionsResult, error) {
+// recordDecisions creates and updates decisions. It skips updates with a stale version or an
+// unknown id, and new decisions beyond MaxOpen or MaxProposed. It returns ErrInvalidArgument if any
+// decision is invalid.
+func recordDecisions(tx state.Tx, cmd *storagepb.RecordDecisions) (*storagepb.RecordDecisionsResult, error) {
 	for i, d := range cmd.Decisions {
 		if err := validate(fmt.Sprintf("decisions[%d]", i), d); err != nil {
 			return nil, err
 		}
 	}
 	open := 0
-	for range tx.Ascend(openPrefix, openStop) {
+	for range tx.Ascend(openPrefix, openPrefixEnd) {
 		open++
 	}
 	result := &storagepb.RecordDecisionsResult{}
@@ -89,7 +89,7 @@ func record(tx state.Tx, cmd *storagepb.RecordDecisions) (*storagepb.RecordDecis
 				open++
 			}
 		}
-		put(tx, before.State, d)
+		putDecision(tx, before.State, d)
 		result.Decisions = append(result.Decisions, d)
 	}
 	return result, nil
@@ -106,15 +106,15 @@ func openLimit(s metasrvpb.DecisionState) int {
 	return MaxOpen
 }
 
-// isPolicy reports whether p is a valid policy in command version 3. The range is hard-coded
+// isValidPolicy reports whether p is a valid policy in command version 3. The range is hard-coded
 // because a newer build's generated enum may have more values, and members would disagree.
-func isPolicy(p metasrvpb.SchedulerPolicy) bool {
+func isValidPolicy(p metasrvpb.SchedulerPolicy) bool {
 	return p > 0 && p <= metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY
 }
 
 // validate returns ErrInvalidArgument if a decision can't be stored.
 func validate(field string, d *metasrvpb.Decision) error {
-	if !isPolicy(d.GetPolicy()) {
+	if !isValidPolicy(d.GetPolicy()) {
 		return metasrv.InvalidArgument(field+".policy", "is %d, which is no policy", d.GetPolicy())
 	}
 	if d.GetKind() <= 0 || d.GetKind() > metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE {
@@ -135,40 +135,41 @@ func mayReplace(before, d *metasrvpb.Decision) bool {
 	return before != nil && before.Version == d.Version && (before.State == 0 || !HasEnded(before.State) || before.State == d.State)
 }
 
-// put stores d and increments its version. before is d's previously stored state, or 0 if d is new.
-func put(tx state.Tx, before metasrvpb.DecisionState, d *metasrvpb.Decision) {
+// putDecision stores d and increments its version. before is d's previously stored state, or 0 if d
+// is new.
+func putDecision(tx state.Tx, before metasrvpb.DecisionState, d *metasrvpb.Decision) {
 	if before != 0 {
-		remove(tx, keyOf(d.DecisionId, HasEnded(before)))
+		deleteDecision(tx, recordKey(d.DecisionId, HasEnded(before)))
 	}
 	d.Version++
 	value := state.Encode(d)
 	if !HasEnded(d.State) {
-		tx.Put(openID(d.DecisionId), value)
+		tx.Put(openRecordKey(d.DecisionId), value)
 		return
 	}
-	tx.Put(endedID(d.DecisionId), value)
-	addToCounter(tx, endedKey, 1)
-	addToCounter(tx, bytesKey, len(value))
-	trim(tx, d.DecisionId)
+	tx.Put(endedRecordKey(d.DecisionId), value)
+	addToCounter(tx, endedCountKey, 1)
+	addToCounter(tx, endedBytesKey, len(value))
+	trimHistory(tx, d.DecisionId)
 }
 
-// remove deletes the decision under key and updates the retention counters.
-func remove(tx state.Tx, key string) {
+// deleteDecision deletes the decision under key and updates the retention counters.
+func deleteDecision(tx state.Tx, key string) {
 	value, _ := tx.Get(key)
 	tx.Delete(key)
 	if strings.HasPrefix(key, endedPrefix) {
-		addToCounter(tx, endedKey, -1)
-		addToCounter(tx, bytesKey, -len(value))
+		addToCounter(tx, endedCountKey, -1)
+		addToCounter(tx, endedBytesKey, -len(value))
 	}
 }
 
-// trim evicts the oldest finished decisions until KeptEnded and KeptBytes are satisfied. It never
-// evicts the decision keepID.
-func trim(tx state.Tx, keepID uint64) {
-	for state.Peek(tx, endedKey, 0) > KeptEnded || state.Peek(tx, bytesKey, 0) > KeptBytes {
+// trimHistory evicts the oldest finished decisions until KeptEnded and KeptBytes are satisfied. It
+// never evicts the decision keepID.
+func trimHistory(tx state.Tx, keepID uint64) {
+	for state.Peek(tx, endedCountKey, 0) > KeptEnded || state.Peek(tx, endedBytesKey, 0) > KeptBytes {
 		oldest := ""
-		for key := range tx.Ascend(endedPrefix, endedStop) {
-			if key != endedID(keepID) {
+		for key := range tx.Ascend(endedPrefix, endedPrefixEnd) {
+			if key != endedRecordKey(keepID) {
 				oldest = key
 				break
 			}
@@ -176,12 +177,12 @@ func trim(tx state.Tx, keepID uint64) {
 		if oldest == "" {
 			return
 		}
-		remove(tx, oldest)
+		deleteDecision(tx, oldest)
 	}
 }
 
 // addToCounter adds delta, which may be negative, to the counter stored under key.
-func addToCounter(tx state.Tx, key string, by int) {
-	n := state.Peek(tx, key, 0) + uint64(by)
+func addToCounter(tx state.Tx, key string, delta int) {
+	n := state.Peek(tx, key, 0) + uint64(delta)
 	tx.Put(key, binary.BigEndian.AppendUint64(nil, n))
 }

@@ -33,10 +33,10 @@ func resume(r *storagepb.SchedulerRecord, wanted bool) error {
 	return nil
 }
 
-// exclude excludes table n from moves. The table must exist, so that a typo doesn't leave the
+// excludeTable excludes table n from moves. The table must exist, so that a typo doesn't leave the
 // intended table unprotected. The exclusion is by name, so it also applies if the table is dropped
 // and recreated.
-func exclude(tx state.Tx, s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error {
+func excludeTable(tx state.Tx, s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error {
 	name := catalog.NameOf(n)
 	if _, err := catalog.FindTable(tx, name); err != nil {
 		return err
@@ -51,7 +51,7 @@ func exclude(tx state.Tx, s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName
 	return nil
 }
 
-func include(s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error {
+func includeTable(s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error {
 	i := excludedIndex(s, catalog.NameOf(n))
 	if i < 0 {
 		return metasrv.InvalidArgument("include_table", "table %s is not excluded; see: metactl scheduler status", catalog.NameOf(n))

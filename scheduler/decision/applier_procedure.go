@@ -14,14 +14,14 @@ import (
 func Begin(tx state.Tx, r *storagepb.ProcedureRecord) error {
 	d, err := Get(tx, r.Spec.DecisionId)
 	if err != nil {
-		return asError(err)
+		return asCommandError(err)
 	}
 	if before := d.State; before != metasrvpb.DecisionState_DECISION_STATE_ADMITTED {
 		return metasrv.ErrDecisionNotAdmitted.With("decision %d can't be executed, because its state is %s", d.DecisionId, before)
 	}
 	d.State = metasrvpb.DecisionState_DECISION_STATE_RUNNING
 	d.ProcedureId, d.StartedAtMs, d.Note = r.Id, r.StartedWallMs, ""
-	put(tx, metasrvpb.DecisionState_DECISION_STATE_ADMITTED, d)
+	putDecision(tx, metasrvpb.DecisionState_DECISION_STATE_ADMITTED, d)
 	return nil
 }
 
@@ -37,17 +37,17 @@ func End(tx state.Tx, r *storagepb.ProcedureRecord) error {
 	}
 	d.State, d.EndedAtMs, d.Note = metasrvpb.DecisionState_DECISION_STATE_DONE, r.EndedWallMs, ""
 	if r.State != metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
-		d.State, d.Note = metasrvpb.DecisionState_DECISION_STATE_FAILED, shorten(r.Error)
+		d.State, d.Note = metasrvpb.DecisionState_DECISION_STATE_FAILED, truncateText(r.Error)
 		if r.Cancelled {
 			d.State = metasrvpb.DecisionState_DECISION_STATE_REJECTED
 		}
 	}
-	put(tx, metasrvpb.DecisionState_DECISION_STATE_RUNNING, d)
+	putDecision(tx, metasrvpb.DecisionState_DECISION_STATE_RUNNING, d)
 	return nil
 }
 
-// shorten truncates text to about MaxTextBytes, at a rune boundary.
-func shorten(text string) string {
+// truncateText truncates text to about MaxTextBytes, at a rune boundary.
+func truncateText(text string) string {
 	for i := range text {
 		if i > MaxTextBytes {
 			return text[:i] + "…"
@@ -73,7 +73,7 @@ func RestoreHook(tx state.Tx) error {
 		before := d.State
 		d.State, d.AwaitsAcceptance = metasrvpb.DecisionState_DECISION_STATE_EXPIRED, false
 		d.Note = "the state was restored or recovered while the decision was open"
-		put(tx, before, d)
+		putDecision(tx, before, d)
 	}
 	state.IDs.Raise(tx, sequenceKey, firstSequence)
 	return nil

@@ -10,9 +10,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// review approves or rejects a decision. Repeating the same verdict is a no-op. It returns
+// reviewDecision approves or rejects a decision. Repeating the same verdict is a no-op. It returns
 // ErrDecisionEnded if the decision can't be reviewed any more.
-func review(tx state.Tx, cmd *storagepb.ReviewDecision) (*storagepb.RecordDecisionsResult, error) {
+func reviewDecision(tx state.Tx, cmd *storagepb.ReviewDecision) (*storagepb.RecordDecisionsResult, error) {
 	if n := len(cmd.Reviewer); n == 0 || n > MaxTextBytes {
 		return nil, metasrv.InvalidArgument("reviewer", "has %d bytes, but must have 1 to %d: name who reviews the decision", n, MaxTextBytes)
 	}
@@ -21,7 +21,7 @@ func review(tx state.Tx, cmd *storagepb.ReviewDecision) (*storagepb.RecordDecisi
 	}
 	d, err := Get(tx, cmd.DecisionId)
 	if err != nil {
-		return nil, asError(err)
+		return nil, asCommandError(err)
 	}
 	before, after := d.State, metasrvpb.DecisionState_DECISION_STATE_REJECTED
 	if cmd.Approve {
@@ -45,7 +45,7 @@ func review(tx state.Tx, cmd *storagepb.ReviewDecision) (*storagepb.RecordDecisi
 		d.EndedAtMs, d.AwaitsAcceptance = cmd.WallTimeMs, false
 	}
 	d.State, d.Reviewer, d.Review, d.Note = after, cmd.Reviewer, cmd.Review, ""
-	put(tx, before, d)
+	putDecision(tx, before, d)
 	return &storagepb.RecordDecisionsResult{Decisions: []*metasrvpb.Decision{d}}, nil
 }
 
@@ -65,9 +65,9 @@ var outcomeTexts = map[metasrvpb.DecisionState]string{
 	metasrvpb.DecisionState_DECISION_STATE_EXPIRED:  "has expired",
 }
 
-// asError converts err to a *metasrv.Error, so that it fails only the command. Other error types
-// are fatal to the member.
-func asError(err error) error {
+// asCommandError converts err to a *metasrv.Error, so that it fails only the command. Other error
+// types are fatal to the member.
+func asCommandError(err error) error {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		return e
 	}

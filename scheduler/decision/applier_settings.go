@@ -78,9 +78,9 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureScheduler) (*storagepb.Sched
 	case *storagepb.ConfigureScheduler_Resume:
 		err = resume(r, change.Resume)
 	case *storagepb.ConfigureScheduler_ExcludeTable:
-		err = exclude(tx, r.Settings, change.ExcludeTable)
+		err = excludeTable(tx, r.Settings, change.ExcludeTable)
 	case *storagepb.ConfigureScheduler_IncludeTable:
-		err = include(r.Settings, change.IncludeTable)
+		err = includeTable(r.Settings, change.IncludeTable)
 	default:
 		// Don't list the newer options here. The message is stored as a replicated result, so it
 		// must stay identical to the text of command version 3.
@@ -99,7 +99,7 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureScheduler) (*storagepb.Sched
 func setMode(s *metasrvpb.SchedulerSettings, p *metasrvpb.PolicySetting) error {
 	split := p.GetPolicy() == metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT
 	switch {
-	case !isPolicy(p.GetPolicy()):
+	case !isValidPolicy(p.GetPolicy()):
 		return metasrv.InvalidArgument("policy.policy", "is %d; it can be balance (1), relief (2), rules (3), split (4) or capacity (5)", p.GetPolicy())
 	case p.Mode < 0 || p.Mode > metasrvpb.PolicyMode_POLICY_MODE_AUTO:
 		return metasrv.InvalidArgument("policy.mode", "is %d; it can be off (1), advise (2), auto (3), or 0 for the default", p.Mode)
@@ -124,9 +124,9 @@ func setLimits(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) err
 		return metasrv.InvalidArgument("limits.copies", "is %d; it can be 1 to %d, or 0 for no limit", l.GetCopies(), MaxCopies)
 	}
 	for _, t := range []struct {
-		field                       string
-		ms                          uint64
-		shortest, longest, standard time.Duration
+		field                           string
+		ms                              uint64
+		shortest, longest, defaultValue time.Duration
 	}{
 		{"move_rest_ms", l.GetMoveRestMs(), time.Millisecond, MaxRest, DefaultMoveRest},
 		{"leader_rest_ms", l.GetLeaderRestMs(), time.Millisecond, MaxRest, DefaultLeaderRest},
@@ -137,28 +137,28 @@ func setLimits(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) err
 	} {
 		if t.ms != 0 && (t.ms < uint64(t.shortest.Milliseconds()) || t.ms > uint64(t.longest.Milliseconds())) {
 			return metasrv.InvalidArgument("limits."+t.field, "is %d; it can be %d to %d (%s), or 0 for the default, %s",
-				t.ms, t.shortest.Milliseconds(), t.longest.Milliseconds(), t.longest, t.standard)
+				t.ms, t.shortest.Milliseconds(), t.longest.Milliseconds(), t.longest, t.defaultValue)
 		}
 	}
-	if err := setDatanodes(s, l); err != nil {
+	if err := setDatanodeLimits(s, l); err != nil {
 		return err
 	}
-	setIfGiven(&s.CopiesPerNode, l.CopiesPerNode)
-	setIfGiven(&s.Copies, l.Copies)
-	setIfGiven(&s.CopyBytesPerSecond, l.CopyBytesPerSecond)
-	setIfGiven(&s.MoveRestMs, l.MoveRestMs)
-	setIfGiven(&s.LeaderRestMs, l.LeaderRestMs)
-	setIfGiven(&s.AddNodeAheadMs, l.AddNodeAheadMs)
-	setIfGiven(&s.RemoveNodePastMs, l.RemoveNodePastMs)
-	setIfGiven(&s.AddNodeRestMs, l.AddNodeRestMs)
-	setIfGiven(&s.RemoveNodeRestMs, l.RemoveNodeRestMs)
+	setIfNotNil(&s.CopiesPerNode, l.CopiesPerNode)
+	setIfNotNil(&s.Copies, l.Copies)
+	setIfNotNil(&s.CopyBytesPerSecond, l.CopyBytesPerSecond)
+	setIfNotNil(&s.MoveRestMs, l.MoveRestMs)
+	setIfNotNil(&s.LeaderRestMs, l.LeaderRestMs)
+	setIfNotNil(&s.AddNodeAheadMs, l.AddNodeAheadMs)
+	setIfNotNil(&s.RemoveNodePastMs, l.RemoveNodePastMs)
+	setIfNotNil(&s.AddNodeRestMs, l.AddNodeRestMs)
+	setIfNotNil(&s.RemoveNodeRestMs, l.RemoveNodeRestMs)
 	return nil
 }
 
-// setDatanodes sets and validates the minimum and maximum datanode counts.
-func setDatanodes(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) error {
-	setIfGiven(&s.MinDatanodes, l.MinDatanodes)
-	setIfGiven(&s.MaxDatanodes, l.MaxDatanodes)
+// setDatanodeLimits sets and validates the minimum and maximum datanode counts.
+func setDatanodeLimits(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) error {
+	setIfNotNil(&s.MinDatanodes, l.MinDatanodes)
+	setIfNotNil(&s.MaxDatanodes, l.MaxDatanodes)
 	switch {
 	case s.MinDatanodes > MaxDatanodes:
 		return metasrv.InvalidArgument("limits.min_datanodes", "is %d; it can be 1 to %d, or 0 for the default", s.MinDatanodes, MaxDatanodes)
@@ -172,7 +172,7 @@ func setDatanodes(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) 
 	return metasrv.InvalidArgument("limits.max_datanodes", "is %d, which is below the minimum, %d", s.MaxDatanodes, s.MinDatanodes)
 }
 
-func setIfGiven[T any](field, value *T) {
+func setIfNotNil[T any](field, value *T) {
 	if value != nil {
 		*field = *value
 	}

@@ -24,11 +24,11 @@ func resume(wanted bool) *storagepb.ConfigureScheduler {
 	return &storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Resume{Resume: wanted}}
 }
 
-func exclude(table string) *storagepb.ConfigureScheduler {
+func excludeTable(table string) *storagepb.ConfigureScheduler {
 	return &storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_ExcludeTable{ExcludeTable: clustertest.Name(table)}}
 }
 
-func include(table string) *storagepb.ConfigureScheduler {
+func includeTable(table string) *storagepb.ConfigureScheduler {
 	return &storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_IncludeTable{IncludeTable: clustertest.Name(table)}}
 }
 
@@ -61,14 +61,14 @@ func TestExcludedTables(t *testing.T) {
 	tables.CreateTable("a", 1, 1)
 	c := cluster{tables.Node, t}
 	excluded := func(table string) bool { return c.settings().Excludes(catalog.NameOf(clustertest.Name(table))) }
-	c.want(c.configure(exclude("b")), metasrv.ErrTableNotFound)
-	c.want(c.configure(exclude("a")), nil)
-	c.want(c.configure(exclude("a")), nil)
+	c.want(c.configure(excludeTable("b")), metasrv.ErrTableNotFound)
+	c.want(c.configure(excludeTable("a")), nil)
+	c.want(c.configure(excludeTable("a")), nil)
 	if !excluded("a") || excluded("b") {
 		t.Errorf("excluded are %v, want a", c.settings().ExcludedTables)
 	}
-	c.want(c.configure(include("a")), nil)
-	c.want(c.configure(include("a")), metasrv.ErrInvalidArgument)
+	c.want(c.configure(includeTable("a")), nil)
+	c.want(c.configure(includeTable("a")), metasrv.ErrInvalidArgument)
 	if excluded("a") {
 		t.Error("a is still excluded")
 	}
@@ -103,7 +103,7 @@ func TestRejectBeforeAcceptance(t *testing.T) {
 func TestControlsNeedVersion4(t *testing.T) {
 	c := cluster{memory.NewAt(decision.Since, decision.NewApplier()), t}
 	for _, cmd := range []*storagepb.ConfigureScheduler{
-		pause(&metasrvpb.SchedulerPause{}), resume(true), exclude("a"), include("a"), limits(&metasrvpb.SchedulerLimits{MaxDatanodes: proto.Uint32(5)}),
+		pause(&metasrvpb.SchedulerPause{}), resume(true), excludeTable("a"), includeTable("a"), limits(&metasrvpb.SchedulerLimits{MaxDatanodes: proto.Uint32(5)}),
 	} {
 		c.want(c.configure(cmd), metasrv.ErrClusterVersion)
 	}

@@ -6,7 +6,7 @@ import "github.com/metasrv/metasrv/raftfsm/state"
 //
 // Deprecated: Use Open.
 func AnyOpen(v state.View) bool {
-	for range v.Ascend(openPrefix, openStop) {
+	for range v.Ascend(openPrefix, openPrefixEnd) {
 		return true
 	}
 	return false

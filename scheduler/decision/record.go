@@ -15,7 +15,7 @@ import (
 
 // Get returns the decision with the given id, or ErrDecisionNotFound.
 func Get(v state.View, id uint64) (*metasrvpb.Decision, error) {
-	for _, key := range [...]string{openID(id), endedID(id)} {
+	for _, key := range [...]string{openRecordKey(id), endedRecordKey(id)} {
 		if value, ok := v.Get(key); ok {
 			return decode(key, value)
 		}
@@ -26,7 +26,7 @@ func Get(v state.View, id uint64) (*metasrvpb.Decision, error) {
 // Open yields the unfinished decisions in id order. Iteration stops after the first error.
 func Open(v state.View) iter.Seq2[*metasrvpb.Decision, error] {
 	return func(yield func(*metasrvpb.Decision, error) bool) {
-		for key, value := range v.Ascend(openPrefix, openStop) {
+		for key, value := range v.Ascend(openPrefix, openPrefixEnd) {
 			d, err := decode(key, value)
 			if !yield(d, err) || err != nil {
 				return
@@ -91,7 +91,7 @@ func Latest(v state.View, f Filter, before uint64) iter.Seq2[*metasrvpb.Decision
 		// size after an empty batch, to cross the large id gap left by a restore quickly.
 		for ids := uint64(idBatchSize); end > firstSequence; {
 			from := end - min(end, ids)
-			found := between(v, f, from, end)
+			found := scanIDRange(v, f, from, end)
 			ids *= 2
 			if len(found) > 0 {
 				ids = idBatchSize
@@ -116,11 +116,11 @@ type storedDecision struct {
 // id returns the decision id from the key, as 16 hex digits that sort in numeric order.
 func (s storedDecision) id() string { return s.key[len(s.key)-16:] }
 
-// between returns the decisions that match f and have from <= id < to, newest first.
-func between(v state.View, f Filter, from, to uint64) []storedDecision {
+// scanIDRange returns the decisions that match f and have from <= id < to, newest first.
+func scanIDRange(v state.View, f Filter, from, to uint64) []storedDecision {
 	var found []storedDecision
 	for _, ended := range [...]bool{false, true} {
-		for key, value := range v.Ascend(keyOf(from, ended), keyOf(to, ended)) {
+		for key, value := range v.Ascend(recordKey(from, ended), recordKey(to, ended)) {
 			if f.matches(value) {
 				found = append(found, storedDecision{key, value})
 			}
@@ -136,7 +136,7 @@ type Counts map[metasrvpb.SchedulerPolicy]map[metasrvpb.DecisionState]uint32
 // Count scans all retained decisions and counts them by policy and state.
 func Count(v state.View) Counts {
 	counts := Counts{}
-	for _, prefix := range [...][2]string{{openPrefix, openStop}, {endedPrefix, endedStop}} {
+	for _, prefix := range [...][2]string{{openPrefix, openPrefixEnd}, {endedPrefix, endedPrefixEnd}} {
 		for _, value := range v.Ascend(prefix[0], prefix[1]) {
 			policy, _ := state.Field(value, 2)
 			decisionState, _ := state.Field(value, 4)

@@ -23,8 +23,8 @@ const (
 	DefaultRemoveNodeRest = 24 * time.Hour
 )
 
-// policies lists the default mode of each policy, in display order.
-var policies = []policyDefault{
+// policyDefaults lists the default mode of each policy, in display order.
+var policyDefaults = []policyDefault{
 	{metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, metasrvpb.PolicyMode_POLICY_MODE_AUTO},
 	{metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, metasrvpb.PolicyMode_POLICY_MODE_AUTO},
 	{metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES, metasrvpb.PolicyMode_POLICY_MODE_AUTO},
@@ -62,10 +62,10 @@ func SettingsOf(v interface {
 // must not call it, because members running different releases may have different defaults.
 func WithDefaults(r *storagepb.SchedulerRecord) Settings {
 	s := Settings{r.Settings, r.Version, state.LeaderTime(r.PausedAtMs)}
-	all := make([]*metasrvpb.PolicySetting, 0, len(policies))
-	for _, p := range policies {
+	all := make([]*metasrvpb.PolicySetting, 0, len(policyDefaults))
+	for _, p := range policyDefaults {
 		setting := &metasrvpb.PolicySetting{Policy: p.policy, Mode: p.mode}
-		if i := indexOf(s.Policies, p.policy); i >= 0 {
+		if i := policyIndex(s.Policies, p.policy); i >= 0 {
 			setting = s.Policies[i]
 		}
 		all = append(all, setting)
@@ -75,27 +75,27 @@ func WithDefaults(r *storagepb.SchedulerRecord) Settings {
 		s.CopiesPerNode = DefaultCopiesPerNode
 	}
 	for _, t := range []struct {
-		of       *uint64
-		standard time.Duration
+		field        *uint64
+		defaultValue time.Duration
 	}{
 		{&s.MoveRestMs, DefaultMoveRest}, {&s.LeaderRestMs, DefaultLeaderRest},
 		{&s.AddNodeAheadMs, DefaultAddNodeAhead}, {&s.RemoveNodePastMs, DefaultRemoveNodePast},
 		{&s.AddNodeRestMs, DefaultAddNodeRest}, {&s.RemoveNodeRestMs, DefaultRemoveNodeRest},
 	} {
-		if *t.of == 0 {
-			*t.of = uint64(t.standard.Milliseconds())
+		if *t.field == 0 {
+			*t.field = uint64(t.defaultValue.Milliseconds())
 		}
 	}
 	return s
 }
 
-func indexOf(list []*metasrvpb.PolicySetting, policy metasrvpb.SchedulerPolicy) int {
+func policyIndex(list []*metasrvpb.PolicySetting, policy metasrvpb.SchedulerPolicy) int {
 	return slices.IndexFunc(list, func(s *metasrvpb.PolicySetting) bool { return s.Policy == policy })
 }
 
 // Mode returns whether the given policy is off, only advises, or acts automatically.
 func (s Settings) Mode(policy metasrvpb.SchedulerPolicy) metasrvpb.PolicyMode {
-	if i := indexOf(s.Policies, policy); i >= 0 {
+	if i := policyIndex(s.Policies, policy); i >= 0 {
 		return s.Policies[i].Mode
 	}
 	return metasrvpb.PolicyMode_POLICY_MODE_OFF

@@ -43,7 +43,7 @@ func newCluster(t *testing.T) cluster {
 
 func (c cluster) decide(kind metasrvpb.DecisionKind, s metasrvpb.DecisionState, to uint64) {
 	c.t.Helper()
-	c.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
 		Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, Kind: kind, State: s, RegionId: uint64(c.region), FromNodeId: 9, ToNodeId: to, Reason: "node 9 was fuller",
 	}}})
 }
@@ -52,8 +52,8 @@ func (c cluster) decide(kind metasrvpb.DecisionKind, s metasrvpb.DecisionState, 
 func (c cluster) execute(id uint64, spec *storagepb.ProcedureSpec, replica uint64, ended time.Time) {
 	c.t.Helper()
 	spec.RegionId = uint64(c.region)
-	c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{Spec: spec, TargetReplicaId: replica})
-	c.Must(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, &storagepb.StepProcedure{
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{Spec: spec, TargetReplicaId: replica})
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, &storagepb.StepProcedure{
 		Id: id, Version: 1, State: metasrvpb.ProcedureState_PROCEDURE_STATE_DONE, WallTimeMs: ended.UnixMilli(),
 	})
 }
@@ -83,7 +83,7 @@ func TestReplicaThatIsCopied(t *testing.T) {
 	c := newCluster(t)
 	c.Register(4)
 	current, _ := heartbeat.Registration(c.View(), 4)
-	c.Must(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{{
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{{
 		RegionId: uint64(c.region), LeaderEpoch: 1, ConfVersion: 1,
 		Change: &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{NodeId: 4, Incarnation: uint64(current.Incarnation)}},
 	}}})
@@ -130,7 +130,7 @@ func TestStays(t *testing.T) {
 			Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, Mode: metasrvpb.PolicyMode_POLICY_MODE_OFF,
 		}}},
 	} {
-		c.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, change)
+		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, change)
 	}
 	r := c.explain(now)
 	c.says(strings.Join(r.Stays, "\n"), "metactl decision approve 1", "decision 2 waits until 2026-12-20 22:00 UTC, when the next time window opens",
@@ -141,7 +141,7 @@ func TestStays(t *testing.T) {
 	if later := c.explain(now.Add(19*time.Hour + time.Minute)); len(later.Stays) != 3 || !strings.Contains(later.Stays[0], "until the limits allow it") {
 		t.Errorf("in the window, after the rest: %q", later.Stays)
 	}
-	c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{Spec: &storagepb.ProcedureSpec{
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{Spec: &storagepb.ProcedureSpec{
 		Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER, RegionId: uint64(c.region), TargetNodeId: 2,
 	}})
 	if r := c.explain(now); r.Running != 2 || len(r.Stays) != 0 {

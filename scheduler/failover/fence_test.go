@@ -175,7 +175,7 @@ func TestElectOnlyWhatIsReported(t *testing.T) {
 			return next.change, why
 		}
 		for _, lacks := range []bool{false, true, false} {
-			c.nodes[2].Lacks[follower] = lacks
+			c.nodes[2].OmittedReplicas[follower] = lacks
 			c.beat(2*time.Second, 1, 2)
 			change, why := successor()
 			if lacks && (change != nil || why != router.StandstillSilent) {
@@ -193,7 +193,7 @@ func TestElectComparesAndSets(t *testing.T) {
 	start(t, 3, func(t *testing.T, c *cluster) {
 		id := c.CreateTable("t", 1, 1, 2, 3)
 		stale, region := c.takeover(id), c.region(id)
-		c.Must(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{
+		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{
 			setInSync(region, []uint64{region.GetLeaderReplicaId(), observed.ReplicaOn(region, 2).GetReplicaId()}),
 		}})
 		time.Sleep(heartbeat.HeldFor(c.f.Settings().Lease))

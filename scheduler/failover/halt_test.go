@@ -28,7 +28,7 @@ func (v routeReads) Get(key string) ([]byte, bool) {
 // silence creates a table whose three regions are led by three nodes. Then all nodes fall silent.
 func (c *cluster) silence(t *testing.T) {
 	t.Helper()
-	c.CreateSpread("spread", 1, 2, 3)
+	c.CreateSpreadTable("spread", 1, 2, 3)
 	c.beat(3*time.Second, 1, 2, 3)
 	time.Sleep(time.Minute)
 	if err := c.f.led.advance(t.Context(), c.View()); err != nil {

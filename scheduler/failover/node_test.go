@@ -136,7 +136,7 @@ func TestRegionsThatWaitForAReportAreScannedOften(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				c.nodes[2].Lacks[metasrv.ReplicaID(observed.ReplicaOn(r.Route.GetRegions()[region], 2).GetReplicaId())] = true
+				c.nodes[2].OmittedReplicas[metasrv.ReplicaID(observed.ReplicaOn(r.Route.GetRegions()[region], 2).GetReplicaId())] = true
 			}
 		}
 		c.nodes[2].Beat()
@@ -164,7 +164,7 @@ func TestTablesThatAreDroppedAreNotLed(t *testing.T) {
 			t.Fatalf("led are %v", c.f.led.nodes)
 		}
 		for _, name := range []string{"t0", "t1", "t2", "t3"} {
-			c.Must(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name(name)})
+			c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name(name)})
 		}
 		if err := c.f.led.advance(t.Context(), c.View()); err != nil {
 			t.Fatal(err)

@@ -24,7 +24,7 @@ func TestFollowerStaysInSyncUnlessItsLeaderIsHeardLater(t *testing.T) {
 			return p.withoutMissing(c.region(id)) != nil
 		}
 		c.nodes[1].Beat()
-		c.nodes[2].Lacks[metasrv.ReplicaID(observed.ReplicaOn(c.region(id), 2).GetReplicaId())] = true
+		c.nodes[2].OmittedReplicas[metasrv.ReplicaID(observed.ReplicaOn(c.region(id), 2).GetReplicaId())] = true
 		c.beat(3*time.Second, 2)
 		c.nodes[2].Beat()
 		if shrinks() {

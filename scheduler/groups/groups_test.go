@@ -50,7 +50,7 @@ func start(t *testing.T, test func(c *cluster)) {
 		c.lead(1)
 		defer func() { c.end() }()
 		for id := range metasrv.NodeID(3) {
-			c.nodes[id+1] = c.ConnectIn("g", id+1, c.term.Tracker, c.term.Dispatcher)
+			c.nodes[id+1] = c.ConnectInGroup("g", id+1, c.term.Tracker, c.term.Dispatcher)
 		}
 		c.table = c.CreateTable("t", 2, 1, 2, 3)
 		test(c)
@@ -77,7 +77,7 @@ func (c *cluster) beat(d time.Duration, nodes ...metasrv.NodeID) {
 	for range d / time.Second {
 		for _, id := range nodes {
 			ms := c.nodes[id].Beat().GetGroup().GetLeaseMs()
-			if !c.nodes[id].Writes() {
+			if !c.nodes[id].IsWriter() {
 				delete(c.leased, id)
 			}
 			if ms == 0 {

@@ -38,7 +38,7 @@ func BenchmarkRecordAMillionRegions(b *testing.B) {
 		}
 		l.recordRegions(b.Context(), at, served, load.Window*time.Second)
 		l.endWindow(at, registered, load.Window*time.Second)
-		l.samples = newRegionSampler(l.chooseBusiest(maxBusyRegions))
+		l.sampler = newRegionSampler(l.chooseBusiest(maxBusyRegions))
 		at += load.Window
 	}
 	record()
@@ -56,7 +56,7 @@ func BenchmarkRecordAMillionRegions(b *testing.B) {
 	}
 	b.ReportMetric(time.Since(began).Seconds(), "s/copy")
 	began = time.Now()
-	l.samples.add(l.term.Tracker.SampleRegions(l.samples.regions))
+	l.sampler.add(l.term.Tracker.SampleRegions(l.sampler.regions))
 	b.ReportMetric(time.Since(began).Seconds()*1000, "ms/sample")
 	if r := l.Table(metasrv.FirstTableID, time.Now()); !r.Known {
 		b.Error("the first table has no report")

@@ -17,9 +17,9 @@ const (
 	// busyHysteresis is the factor by which a region must be busier than a tracked region to
 	// displace it. It keeps small fluctuations from discarding detailed histories.
 	busyHysteresis = 1.25
-	// baseLoad is added to each region's load for ranking, because multiplying by busyHysteresis
-	// has no effect on a load of zero.
-	baseLoad = 0.001
+	// rankingLoadOffset is added to each region's load for ranking, because multiplying by
+	// busyHysteresis has no effect on a load of zero.
+	rankingLoadOffset = 0.001
 
 	packedBytes = 4
 )
@@ -27,50 +27,50 @@ const (
 // readPacked decodes a load.Packed from the first four bytes of b.
 func readPacked(b []byte) load.Packed { return load.Packed(binary.LittleEndian.Uint32(b)) }
 
-// cell holds the mean and the peak load of one minute or hour.
-type cell struct{ Mean, Peak load.Packed }
+// loadCell holds the mean and the peak load of one minute or hour.
+type loadCell struct{ Mean, Peak load.Packed }
 
-var unknownCell = cell{load.Unknown, load.Unknown}
+var unknownCell = loadCell{load.Unknown, load.Unknown}
 
 // busyRegion is the per-minute and per-hour load history of one of the busiest regions. It occupies
 // 1.9 KB. Its fields are exported for encoding/binary.
 type busyRegion struct {
-	// Number is the sequence number of the last LoadRecord applied to this history.
-	Number uint64
-	// Last is the start of the last recorded minute, in Unix seconds.
-	Last int64
+	// LastRecord is the sequence number of the last LoadRecord applied to this history.
+	LastRecord uint64
+	// LastMinute is the start of the last recorded minute, in Unix seconds.
+	LastMinute int64
 	// Minutes and Hours are ring buffers, indexed by time.
-	Minutes [minuteRetention / minute]cell
-	Hours   [hourRetention / hour]cell
+	Minutes [minuteRetention / minute]loadCell
+	Hours   [hourRetention / hour]loadCell
 	// Mean is the running mean load of the current hour, over MinutesInHour minutes.
-	Mean    load.Load
-	Counted int32
+	Mean          load.Load
+	MinutesInHour int32
 }
 
-// add records c for the minute beginning at start, and updates the hourly mean and peak.
-func (b *busyRegion) add(start int64, c cell) {
-	clearCells(b.Minutes[:], b.Last/minute, start/minute)
-	if clearCells(b.Hours[:], b.Last/hour, start/hour) {
-		b.Mean, b.Counted = load.Load{}, 0
+// addMinute records c for the minute beginning at start, and updates the hourly mean and peak.
+func (b *busyRegion) addMinute(start int64, c loadCell) {
+	clearCells(b.Minutes[:], b.LastMinute/minute, start/minute)
+	if clearCells(b.Hours[:], b.LastMinute/hour, start/hour) {
+		b.Mean, b.MinutesInHour = load.Load{}, 0
 	}
-	b.Last = start
+	b.LastMinute = start
 	b.Minutes[start/minute%int64(len(b.Minutes))] = c
 	mean, known := c.Mean.Load()
 	if !known {
 		return
 	}
-	b.Counted++
-	b.Mean.Read += (mean.Read - b.Mean.Read) / float32(b.Counted)
-	b.Mean.Write += (mean.Write - b.Mean.Write) / float32(b.Counted)
+	b.MinutesInHour++
+	b.Mean.Read += (mean.Read - b.Mean.Read) / float32(b.MinutesInHour)
+	b.Mean.Write += (mean.Write - b.Mean.Write) / float32(b.MinutesInHour)
 	h := &b.Hours[start/hour%int64(len(b.Hours))]
 	before, _ := h.Peak.Load()
 	peak, _ := c.Peak.Load()
-	*h = cell{Mean: load.Pack(b.Mean), Peak: load.Pack(maxLoad(before, peak))}
+	*h = loadCell{Mean: load.Pack(b.Mean), Peak: load.Pack(maxLoad(before, peak))}
 }
 
 // clearCells resets the ring buffer slots in (last, now] to unknown. If the clock went backwards,
 // it resets [now, last]. It reports whether now differs from last.
-func clearCells(cells []cell, last, now int64) bool {
+func clearCells(cells []loadCell, last, now int64) bool {
 	if now == last {
 		return false
 	}
@@ -81,9 +81,9 @@ func clearCells(cells []cell, last, now int64) bool {
 	return true
 }
 
-// intervals converts the ring buffer cells to Intervals, oldest first, skipping cells without data.
-// last is the Unix time of the newest cell, and unit is the cell length in seconds.
-func intervals(cells []cell, last, unit int64) []Interval {
+// cellsToIntervals converts the ring buffer cells to Intervals, oldest first, skipping cells
+// without data. last is the Unix time of the newest cell, and unit is the cell length in seconds.
+func cellsToIntervals(cells []loadCell, last, unit int64) []Interval {
 	var known []Interval
 	size := int64(len(cells))
 	for i := last/unit - size + 1; i <= last/unit; i++ {
@@ -125,7 +125,7 @@ func (s *regionSampler) add(rates []heartbeat.RegionRates) {
 		if r.Reported {
 			l, to := load.Load{Read: float32(r.RCUs), Write: float32(r.WCUs)}, &s.sums[i]
 			to.count++
-			add(&to.sum, l)
+			addLoad(&to.sum, l)
 			to.peak = maxLoad(to.peak, l)
 		}
 	}
@@ -138,7 +138,7 @@ func (s *regionSampler) flush() []byte {
 	for _, r := range s.sums {
 		c := unknownCell
 		if r.count > 0 {
-			c = cell{load.Pack(load.Load{Read: r.sum.Read / r.count, Write: r.sum.Write / r.count}), load.Pack(r.peak)}
+			c = loadCell{load.Pack(load.Load{Read: r.sum.Read / r.count, Write: r.sum.Write / r.count}), load.Pack(r.peak)}
 		}
 		loads = binary.LittleEndian.AppendUint32(loads, uint32(c.Mean))
 		loads = binary.LittleEndian.AppendUint32(loads, uint32(c.Peak))
@@ -147,12 +147,12 @@ func (s *regionSampler) flush() []byte {
 	return loads
 }
 
-// watched returns the regions that have a per-minute load history.
-func (s *Store) watched() []metasrv.RegionID {
+// busyRegionIDs returns the regions that have a per-minute load history.
+func (s *Store) busyRegionIDs() []metasrv.RegionID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	regions := make([]metasrv.RegionID, 0, len(s.busy))
-	for id := range s.busy {
+	regions := make([]metasrv.RegionID, 0, len(s.busyRegions))
+	for id := range s.busyRegions {
 		regions = append(regions, id)
 	}
 	return regions
@@ -196,7 +196,7 @@ func (c *topRegions) truncate() {
 func (s *Store) chooseBusiest(limit int) []metasrv.RegionID {
 	c := topRegions{limit: limit}
 	for _, id := range s.tableIDs() {
-		s.rank(&c, id)
+		s.rankRegions(&c, id)
 	}
 	c.truncate()
 	regions := make([]metasrv.RegionID, len(c.ranked))
@@ -206,8 +206,8 @@ func (s *Store) chooseBusiest(limit int) []metasrv.RegionID {
 	return regions
 }
 
-// rank adds the regions of table id to c as candidates, ranked by load.
-func (s *Store) rank(c *topRegions, id metasrv.TableID) {
+// rankRegions adds the regions of table id to c as candidates, ranked by load.
+func (s *Store) rankRegions(c *topRegions, id metasrv.TableID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.tables[id]
@@ -220,8 +220,8 @@ func (s *Store) rank(c *topRegions, id metasrv.TableID) {
 			continue
 		}
 		current, mean := h.Current(), h.Mean()
-		r := rankedRegion{metasrv.NewRegionID(id, t.index.Number(i)), baseLoad + max(current.Read+current.Write, mean.Read+mean.Write)}
-		if _, chosen := s.busy[r.region]; chosen {
+		r := rankedRegion{metasrv.NewRegionID(id, t.index.Number(i)), rankingLoadOffset + max(current.Read+current.Write, mean.Read+mean.Write)}
+		if _, chosen := s.busyRegions[r.region]; chosen {
 			r.load *= busyHysteresis
 		}
 		c.add(r)

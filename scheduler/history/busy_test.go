@@ -12,8 +12,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-func steadyCell(write float32) cell {
-	return cell{load.Pack(load.Load{Write: write}), load.Pack(load.Load{Write: 2 * write})}
+func steadyCell(write float32) loadCell {
+	return loadCell{load.Pack(load.Load{Write: write}), load.Pack(load.Load{Write: 2 * write})}
 }
 
 // A region has the last 60 minutes and 168 hours. Times in which it was silent are missing.
@@ -25,9 +25,9 @@ func TestIntervalsOfARegion(t *testing.T) {
 		if i >= minutes-10 && i < minutes-5 {
 			c = unknownCell
 		}
-		b.add(i*minute, c)
+		b.addMinute(i*minute, c)
 	}
-	last, hours := intervals(b.Minutes[:], b.Last, minute), intervals(b.Hours[:], b.Last, hour)
+	last, hours := cellsToIntervals(b.Minutes[:], b.LastMinute, minute), cellsToIntervals(b.Hours[:], b.LastMinute, hour)
 	if len(last) != 55 || last[0].Start != (minutes-60)*minute || last[54].Mean.Write != 59 || last[54].Peak.Write != 118 {
 		t.Errorf("%d minutes are known: %+v", len(last), last)
 	}
@@ -38,12 +38,12 @@ func TestIntervalsOfARegion(t *testing.T) {
 
 // If the clock is set back, what was recorded for the future is forgotten, and nothing else.
 func TestClockIsSetBack(t *testing.T) {
-	b, n := &busyRegion{}, &node{}
+	b, n := &busyRegion{}, &nodeHistory{}
 	for _, i := range []int64{1000, 1001, 1002, 1003, 1001} {
-		b.add(i*minute, steadyCell(float32(i)))
-		n.add(Interval{Start: i * minute})
+		b.addMinute(i*minute, steadyCell(float32(i)))
+		n.addMinute(Interval{Start: i * minute})
 	}
-	for _, got := range [][]Interval{intervals(b.Minutes[:], b.Last, minute), n.minutes} {
+	for _, got := range [][]Interval{cellsToIntervals(b.Minutes[:], b.LastMinute, minute), n.minutes} {
 		if len(got) != 2 || got[0].Start != 1000*minute || got[1].Start != 1001*minute {
 			t.Errorf("the minutes are %+v", got)
 		}
@@ -60,11 +60,11 @@ func TestTheBusiestRegionsAreAStableChoice(t *testing.T) {
 			histories[i] = &load.History{}
 			histories[i].Observe(load.Window, load.Load{Write: l})
 		}
-		s.tables[1024] = &table{index: router.SequentialIndex(len(loads)), histories: histories, samples: make([]uint8, len(loads))}
+		s.tables[1024] = &tableHistory{index: router.SequentialIndex(len(loads)), histories: histories, samples: make([]uint8, len(loads))}
 		chosen := s.chooseBusiest(2)
-		clear(s.busy)
+		clear(s.busyRegions)
 		for _, id := range chosen {
-			s.busy[id] = &busyRegion{}
+			s.busyRegions[id] = &busyRegion{}
 		}
 		slices.Sort(chosen)
 		return chosen

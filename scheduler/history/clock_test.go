@@ -13,12 +13,12 @@ func recordWindow(s *Store, end int64, tables ...uint64) {
 	loads, last := &peerpb.TableLoads{TableIds: tables}, &peerpb.MinuteLoads{NodeIds: []uint64{1}, NodeLoads: []float32{1, 2, 3, 4}}
 	for _, id := range tables {
 		p := load.Pack(load.Load{Write: 10})
-		loads.Regions, loads.Loads = append(loads.Regions, 1), append(loads.Loads, encode(p)...)
-		last.RegionIds, last.RegionLoads = append(last.RegionIds, id<<32), append(last.RegionLoads, encode(p, p)...)
+		loads.Regions, loads.Loads = append(loads.Regions, 1), append(loads.Loads, encodeFixed(p)...)
+		last.RegionIds, last.RegionLoads = append(last.RegionIds, id<<32), append(last.RegionLoads, encodeFixed(p, p)...)
 	}
-	s.apply(&peerpb.LoadRecord{Number: s.latest() + 1, End: end, Part: &peerpb.LoadRecord_Minute{Minute: last}})
-	s.apply(&peerpb.LoadRecord{Number: s.latest() + 1, End: end, Part: &peerpb.LoadRecord_Tables{Tables: loads}})
-	s.apply(&peerpb.LoadRecord{Number: s.latest() + 1, End: end, Part: &peerpb.LoadRecord_WindowEnd{WindowEnd: &peerpb.WindowEnd{NodeIds: []uint64{1}}}})
+	s.apply(&peerpb.LoadRecord{Number: s.latestRecord() + 1, End: end, Part: &peerpb.LoadRecord_Minute{Minute: last}})
+	s.apply(&peerpb.LoadRecord{Number: s.latestRecord() + 1, End: end, Part: &peerpb.LoadRecord_Tables{Tables: loads}})
+	s.apply(&peerpb.LoadRecord{Number: s.latestRecord() + 1, End: end, Part: &peerpb.LoadRecord_WindowEnd{WindowEnd: &peerpb.WindowEnd{NodeIds: []uint64{1}}}})
 }
 
 // plans reports whether the load is known for a window before now.
@@ -42,8 +42,8 @@ func TestAWrongClockLeavesNoTrace(t *testing.T) {
 		if node, table := s.Node(1, now).Since, s.Table(7, now).Since; max(node, table) >= now.Unix() {
 			t.Errorf("off by %d s: the node is known since %d and the table since %d", off, node, table)
 		}
-		if len(s.tables) != 1 || len(s.busy) != 1 {
-			t.Errorf("off by %d s: %d tables and %d busy regions are known, want one each", off, len(s.tables), len(s.busy))
+		if len(s.tables) != 1 || len(s.busyRegions) != 1 {
+			t.Errorf("off by %d s: %d tables and %d busy regions are known, want one each", off, len(s.tables), len(s.busyRegions))
 		}
 	}
 }

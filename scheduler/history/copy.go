@@ -17,7 +17,7 @@ var errUnknownFormat = errors.New("this release does not know the form of the lo
 // Encoding versions of replicated and saved load histories. Any layout change needs a new version.
 // Members skip histories with an unknown version.
 const (
-	format = 1
+	denseFormat = 1
 	// sparseFormat is for tables whose region numbers aren't sequential. It appends the region
 	// numbers, four bytes each.
 	sparseFormat = 2
@@ -26,44 +26,44 @@ const (
 // nodeHeader is the fixed-size header of an encoded node history. It is followed by the per-minute
 // and then the per-hour intervals.
 type nodeHeader struct {
-	Window                  uint64
-	Minutes, Hours, Counted uint32
-	Samples                 uint8
-	Expected                load.Load
-	History                 [load.EncodedBytes]byte
+	LastWindowRecord              uint64
+	Minutes, Hours, MinutesInHour uint32
+	Samples                       uint8
+	Expected                      load.Load
+	History                       [load.EncodedBytes]byte
 }
 
-func (n *node) encode(id metasrv.NodeID) *peerpb.LoadHistory {
+func (n *nodeHistory) encode(id metasrv.NodeID) *peerpb.LoadHistory {
 	c := nodeHeader{
-		Window: n.lastWindowRecord, Minutes: uint32(len(n.minutes)), Hours: uint32(len(n.hours)),
-		Counted: uint32(n.minutesInHour), Samples: n.history.samples, Expected: n.expected,
+		LastWindowRecord: n.lastWindowRecord, Minutes: uint32(len(n.minutes)), Hours: uint32(len(n.hours)),
+		MinutesInHour: uint32(n.minutesInHour), Samples: n.history.samples, Expected: n.forecastPeak,
 	}
 	_, _ = n.history.AppendBinary(c.History[:0])
-	return historyMessage(peerpb.LoadKind_LOAD_KIND_NODE, uint64(id), n.lastMinuteRecord, n.since, encode(&c, n.minutes, n.hours))
+	return historyMessage(peerpb.LoadKind_LOAD_KIND_NODE, uint64(id), n.lastMinuteRecord, n.since, encodeFixed(&c, n.minutes, n.hours))
 }
 
-func (n *node) decode(content []byte) error {
+func (n *nodeHistory) decode(content []byte) error {
 	var c nodeHeader
-	rest, err := decode(content, &c)
+	rest, err := decodeFixed(content, &c)
 	if err != nil || c.Minutes > minuteRetention/minute || c.Hours > hourRetention/hour {
 		return errUnknownFormat
 	}
 	n.minutes, n.hours = make([]Interval, c.Minutes), make([]Interval, c.Hours)
-	if rest, err = decode(rest, n.minutes); err == nil {
-		_, err = decode(rest, n.hours)
+	if rest, err = decodeFixed(rest, n.minutes); err == nil {
+		_, err = decodeFixed(rest, n.hours)
 	}
-	n.lastWindowRecord, n.minutesInHour, n.history.samples, n.expected = c.Window, int(c.Counted), c.Samples, c.Expected
+	n.lastWindowRecord, n.minutesInHour, n.history.samples, n.forecastPeak = c.LastWindowRecord, int(c.MinutesInHour), c.Samples, c.Expected
 	err = errors.Join(err, n.history.UnmarshalBinary(c.History[:]))
 	n.empty = !n.history.Begun()
 	return err
 }
 
 func (b *busyRegion) encode(id metasrv.RegionID) *peerpb.LoadHistory {
-	return historyMessage(peerpb.LoadKind_LOAD_KIND_REGION, uint64(id), b.Number, 0, encode(b))
+	return historyMessage(peerpb.LoadKind_LOAD_KIND_REGION, uint64(id), b.LastRecord, 0, encodeFixed(b))
 }
 
 // encode serializes t: the region histories, their sample counts, and lastWindowEnd, in that order.
-func (t *table) encode(id metasrv.TableID) *peerpb.LoadHistory {
+func (t *tableHistory) encode(id metasrv.TableID) *peerpb.LoadHistory {
 	content := make([]byte, 0, len(t.histories)*(load.EncodedBytes+1)+8)
 	for i := range t.histories {
 		content, _ = t.histories[i].AppendBinary(content)
@@ -71,12 +71,12 @@ func (t *table) encode(id metasrv.TableID) *peerpb.LoadHistory {
 	content = binary.LittleEndian.AppendUint64(append(content, t.samples...), uint64(t.lastWindowEnd))
 	h := historyMessage(peerpb.LoadKind_LOAD_KIND_TABLE, uint64(id), t.lastRecord, t.since, content)
 	if !t.index.IsSequential() {
-		h.Format, h.Content = sparseFormat, append(h.Content, encode(t.index.Numbers())...)
+		h.Format, h.Content = sparseFormat, append(h.Content, encodeFixed(t.index.Numbers())...)
 	}
 	return h
 }
 
-func (t *table) decode(content []byte, sparse bool) error {
+func (t *tableHistory) decode(content []byte, sparse bool) error {
 	regionBytes := load.EncodedBytes + 1
 	if sparse {
 		regionBytes += 4
@@ -88,7 +88,7 @@ func (t *table) decode(content []byte, sparse bool) error {
 	index := router.SequentialIndex(regions)
 	if sparse {
 		numbers := make([]uint32, regions)
-		if _, err := decode(content[len(content)-4*regions:], numbers); err != nil {
+		if _, err := decodeFixed(content[len(content)-4*regions:], numbers); err != nil {
 			return err
 		}
 		index = router.NewRegionIndex(numbers)
@@ -108,11 +108,11 @@ func (t *table) decode(content []byte, sparse bool) error {
 }
 
 func historyMessage(kind peerpb.LoadKind, id, number uint64, since int64, content []byte) *peerpb.LoadHistory {
-	return &peerpb.LoadHistory{Key: &peerpb.LoadKey{Kind: kind, Id: id}, Number: number, Since: since, Content: content, Format: format}
+	return &peerpb.LoadHistory{Key: &peerpb.LoadKey{Kind: kind, Id: id}, Number: number, Since: since, Content: content, Format: denseFormat}
 }
 
-// encode concatenates the little-endian encodings of values, which must have fixed-size types.
-func encode(values ...any) []byte {
+// encodeFixed concatenates the little-endian encodings of values, which must have fixed-size types.
+func encodeFixed(values ...any) []byte {
 	var b []byte
 	for _, v := range values {
 		b, _ = binary.Append(b, binary.LittleEndian, v) // it fails only for types of variable size
@@ -120,8 +120,8 @@ func encode(values ...any) []byte {
 	return b
 }
 
-// decode decodes a value of fixed size, and returns the rest of b.
-func decode(b []byte, value any) (rest []byte, err error) {
+// decodeFixed decodes a value of fixed size, and returns the rest of b.
+func decodeFixed(b []byte, value any) (rest []byte, err error) {
 	n, err := binary.Decode(b, binary.LittleEndian, value)
 	if err != nil {
 		return nil, errUnknownFormat
@@ -129,38 +129,38 @@ func decode(b []byte, value any) (rest []byte, err error) {
 	return b[n:], nil
 }
 
-// install stores the history h, received in a full sync or read from disk, unless the store has a
-// newer version.
-func (s *Store) install(h *peerpb.LoadHistory) error {
+// installHistory stores the history h, received in a full sync or read from disk, unless the store
+// has a newer version.
+func (s *Store) installHistory(h *peerpb.LoadHistory) error {
 	switch id := h.GetKey().GetId(); h.GetKey().GetKind() {
 	case peerpb.LoadKind_LOAD_KIND_NODE:
-		n := &node{since: h.GetSince(), lastMinuteRecord: h.GetNumber()}
+		n := &nodeHistory{since: h.GetSince(), lastMinuteRecord: h.GetNumber()}
 		if err := n.decode(h.GetContent()); err != nil {
 			return err
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if was := s.nodes[metasrv.NodeID(id)]; was == nil || was.lastMinuteRecord < n.lastMinuteRecord {
+		if existing := s.nodes[metasrv.NodeID(id)]; existing == nil || existing.lastMinuteRecord < n.lastMinuteRecord {
 			s.nodes[metasrv.NodeID(id)] = n
 		}
 	case peerpb.LoadKind_LOAD_KIND_REGION:
 		b := &busyRegion{}
-		if _, err := decode(h.GetContent(), b); err != nil || b.Last < 0 {
+		if _, err := decodeFixed(h.GetContent(), b); err != nil || b.LastMinute < 0 {
 			return errUnknownFormat
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if was := s.busy[metasrv.RegionID(id)]; was == nil || was.Number < b.Number {
-			s.busy[metasrv.RegionID(id)] = b
+		if existing := s.busyRegions[metasrv.RegionID(id)]; existing == nil || existing.LastRecord < b.LastRecord {
+			s.busyRegions[metasrv.RegionID(id)] = b
 		}
 	case peerpb.LoadKind_LOAD_KIND_TABLE:
-		t := &table{since: h.GetSince(), lastRecord: h.GetNumber()}
+		t := &tableHistory{since: h.GetSince(), lastRecord: h.GetNumber()}
 		if err := t.decode(h.GetContent(), h.GetFormat() == sparseFormat); err != nil {
 			return err
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if was := s.tables[metasrv.TableID(id)]; was == nil || was.lastRecord < t.lastRecord {
+		if existing := s.tables[metasrv.TableID(id)]; existing == nil || existing.lastRecord < t.lastRecord {
 			s.tables[metasrv.TableID(id)], s.sortedIDs = t, nil
 			s.lastWindowEnd = max(s.lastWindowEnd, t.lastWindowEnd)
 		}
@@ -184,7 +184,7 @@ func (s *Store) historiesAfter(after *peerpb.LoadKey) []*peerpb.LoadHistory {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !eachAfter(peerpb.LoadKind_LOAD_KIND_NODE, slices.Sorted(maps.Keys(s.nodes)), after, func(id metasrv.NodeID) bool { return add(s.nodes[id].encode(id)) }) ||
-		!eachAfter(peerpb.LoadKind_LOAD_KIND_REGION, slices.Sorted(maps.Keys(s.busy)), after, func(id metasrv.RegionID) bool { return add(s.busy[id].encode(id)) }) {
+		!eachAfter(peerpb.LoadKind_LOAD_KIND_REGION, slices.Sorted(maps.Keys(s.busyRegions)), after, func(id metasrv.RegionID) bool { return add(s.busyRegions[id].encode(id)) }) {
 		return found
 	}
 	eachAfter(peerpb.LoadKind_LOAD_KIND_TABLE, tables, after, func(id metasrv.TableID) bool { return add(s.tables[id].encode(id)) })
@@ -193,12 +193,12 @@ func (s *Store) historiesAfter(after *peerpb.LoadKey) []*peerpb.LoadHistory {
 
 // eachAfter calls visit for each id whose key (kind, id) sorts after the given key. It stops and
 // returns false as soon as visit returns false.
-func eachAfter[ID ~uint64](kind peerpb.LoadKind, ids []ID, after *peerpb.LoadKey, use func(ID) bool) bool {
+func eachAfter[ID ~uint64](kind peerpb.LoadKind, ids []ID, after *peerpb.LoadKey, visit func(ID) bool) bool {
 	if after.GetKind() > kind {
 		return true
 	}
 	for _, id := range ids {
-		if (after.GetKind() < kind || uint64(id) > after.GetId()) && !use(id) {
+		if (after.GetKind() < kind || uint64(id) > after.GetId()) && !visit(id) {
 			return false
 		}
 	}

@@ -17,17 +17,17 @@ import (
 
 // Members of other releases read these bytes. If they change, format must change too.
 func TestFormat(t *testing.T) {
-	n, b, regions := &node{since: 60, lastWindowRecord: 9}, &busyRegion{Number: 8}, &table{since: 600, lastRecord: 7}
+	n, b, regions := &nodeHistory{since: 60, lastWindowRecord: 9}, &busyRegion{LastRecord: 8}, &tableHistory{since: 600, lastRecord: 7}
 	regions.reindex(router.SequentialIndex(2))
 	regions.histories[1] = &load.History{}
 	l, peak := load.Load{Read: 2, Write: 8}, load.Load{Read: 4, Write: 16}
 	for i := range int64(200) {
-		n.add(Interval{Start: i * minute, Mean: l, Peak: peak})
-		b.add(i*minute, cell{load.Pack(l), load.Pack(peak)})
+		n.addMinute(Interval{Start: i * minute, Mean: l, Peak: peak})
+		b.addMinute(i*minute, loadCell{load.Pack(l), load.Pack(peak)})
 		n.history.observe((i+1)*load.Window, l)
 		observe(regions.histories[1], &regions.samples[1], (i+1)*load.Window, l)
 	}
-	n.expected, regions.lastWindowEnd = load.Load{Read: 5, Write: 6}, 200*load.Window
+	n.forecastPeak, regions.lastWindowEnd = load.Load{Read: 5, Write: 6}, 200*load.Window
 	for _, test := range []struct {
 		history *peerpb.LoadHistory
 		want    string
@@ -46,7 +46,7 @@ func TestFormat(t *testing.T) {
 
 // A member skips histories in the format of a later release, and then knows no load history.
 func TestAnUnknownFormatIsSkipped(t *testing.T) {
-	h := (&busyRegion{Number: 1}).encode(7)
+	h := (&busyRegion{LastRecord: 1}).encode(7)
 	h.Format = 99
 	s := NewStore()
 	err := s.catchUp(t.Context(), func(_ context.Context, r *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
@@ -55,8 +55,8 @@ func TestAnUnknownFormatIsSkipped(t *testing.T) {
 		}
 		return &peerpb.LoadsResponse{Gap: true, Latest: 5, Since: 1, Histories: []*peerpb.LoadHistory{h}}, nil
 	})
-	if err != nil || len(s.busy) > 0 || s.latest() != 5 || s.since < s.until-1 {
-		t.Errorf("%d regions until record %d, known from %d to %d: %v", len(s.busy), s.latest(), s.since, s.until, err)
+	if err != nil || len(s.busyRegions) > 0 || s.latestRecord() != 5 || s.since < s.until-1 {
+		t.Errorf("%d regions until record %d, known from %d to %d: %v", len(s.busyRegions), s.latestRecord(), s.since, s.until, err)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestAnUnknownFormatIsSkipped(t *testing.T) {
 func TestACopyGoesOnAfterAnError(t *testing.T) {
 	leader, s, asked := NewStore(), NewStore(), 0
 	for id := range metasrv.TableID(10) {
-		regions := &table{since: 600, lastRecord: 5, lastWindowEnd: 600}
+		regions := &tableHistory{since: 600, lastRecord: 5, lastWindowEnd: 600}
 		regions.reindex(router.SequentialIndex(1000))
 		leader.tables[id+1] = regions
 	}
@@ -80,8 +80,8 @@ func TestACopyGoesOnAfterAnError(t *testing.T) {
 			break
 		}
 	}
-	if len(s.tables) != 10 || s.latest() != 5 || s.since != 600 {
-		t.Errorf("%d tables until record %d since %d are copied", len(s.tables), s.latest(), s.since)
+	if len(s.tables) != 10 || s.latestRecord() != 5 || s.since != 600 {
+		t.Errorf("%d tables until record %d since %d are copied", len(s.tables), s.latestRecord(), s.since)
 	}
 }
 

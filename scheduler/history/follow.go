@@ -80,13 +80,13 @@ func rateLimited(ask Ask) Ask {
 // member has compacted needed records and has a longer history.
 func (s *Store) catchUp(ctx context.Context, ask Ask) error {
 	for {
-		response, err := ask(ctx, &peerpb.LoadsRequest{After: s.latest()})
+		response, err := ask(ctx, &peerpb.LoadsRequest{After: s.latestRecord()})
 		if err != nil {
 			return err
 		}
 		if response.GetGap() {
 			if s.hasShorterHistory(response.GetSince(), time.Now()) {
-				if err := s.copyAll(ctx, ask, response); err != nil {
+				if err := s.fullSync(ctx, ask, response); err != nil {
 					return err
 				}
 				continue
@@ -96,11 +96,11 @@ func (s *Store) catchUp(ctx context.Context, ask Ask) error {
 		if len(response.GetRecords()) == 0 {
 			return nil
 		}
-		before := s.latest()
+		before := s.latestRecord()
 		for _, r := range response.GetRecords() {
 			s.apply(r)
 		}
-		if s.latest() == before {
+		if s.latestRecord() == before {
 			return errUnknownFormat
 		}
 	}
@@ -110,7 +110,7 @@ func (s *Store) catchUp(ctx context.Context, ask Ask) error {
 func (s *Store) markGap() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.skipped = true
+	s.hasGap = true
 }
 
 // hasShorterHistory reports whether the local history is at least one load.Window shorter than a
@@ -121,68 +121,68 @@ func (s *Store) hasShorterHistory(since int64, now time.Time) bool {
 	return since != 0 && (s.since == 0 || now.Unix()-since >= s.until-s.since+load.Window)
 }
 
-// copyProgress tracks a full sync of the load histories from another member, so that it can be
+// fullSyncProgress tracks a full sync of the load histories from another member, so that it can be
 // resumed.
-type copyProgress struct {
+type fullSyncProgress struct {
 	// lastKey identifies the last history received, and receivedAt is when it arrived.
-	last *peerpb.LoadKey
-	at   time.Time
-	// latest is the highest record number included in all received histories. Incremental
+	lastKey    *peerpb.LoadKey
+	receivedAt time.Time
+	// latestRecord is the highest record number included in all received histories. Incremental
 	// replication resumes after it.
-	latest uint64
+	latestRecord uint64
 	// since is the start of the copied history, in Unix seconds.
 	since int64
 }
 
-// resumeCopy returns the progress of a recently interrupted full sync, or starts a new one. trigger
-// is the response that revealed the gap. A sync may be resumed from a different member.
-func (s *Store) resumeCopy(trigger *peerpb.LoadsResponse, now time.Time) *copyProgress {
+// resumeFullSync returns the progress of a recently interrupted full sync, or starts a new one.
+// trigger is the response that revealed the gap. A sync may be resumed from a different member.
+func (s *Store) resumeFullSync(trigger *peerpb.LoadsResponse, now time.Time) *fullSyncProgress {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := s.interruptedCopy
-	s.interruptedCopy = nil
-	if c == nil || now.Sub(c.at) > journalRetention*time.Second {
-		return &copyProgress{last: &peerpb.LoadKey{}, at: now, latest: trigger.GetLatest(), since: trigger.GetSince()}
+	c := s.interruptedSync
+	s.interruptedSync = nil
+	if c == nil || now.Sub(c.receivedAt) > journalRetention*time.Second {
+		return &fullSyncProgress{lastKey: &peerpb.LoadKey{}, receivedAt: now, latestRecord: trigger.GetLatest(), since: trigger.GetSince()}
 	}
-	c.latest, c.since = min(c.latest, trigger.GetLatest()), max(c.since, trigger.GetSince())
+	c.latestRecord, c.since = min(c.latestRecord, trigger.GetLatest()), max(c.since, trigger.GetSince())
 	return c
 }
 
-// copyAll copies all load histories from another member. Records written meanwhile are fetched
+// fullSync copies all load histories from another member. Records written meanwhile are fetched
 // afterwards. trigger is the response that revealed the gap. If ask fails, the next call resumes
 // the sync.
-func (s *Store) copyAll(ctx context.Context, ask Ask, trigger *peerpb.LoadsResponse) error {
-	c := s.resumeCopy(trigger, time.Now())
+func (s *Store) fullSync(ctx context.Context, ask Ask, trigger *peerpb.LoadsResponse) error {
+	c := s.resumeFullSync(trigger, time.Now())
 	for {
-		response, err := ask(ctx, &peerpb.LoadsRequest{CopyAfter: c.last})
+		response, err := ask(ctx, &peerpb.LoadsRequest{CopyAfter: c.lastKey})
 		if err != nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.interruptedCopy = c
+			s.interruptedSync = c
 			return err
 		}
 		if len(response.GetHistories()) == 0 {
 			break
 		}
 		for _, h := range response.GetHistories() {
-			if compareKeys(h.GetKey(), c.last) <= 0 {
+			if compareKeys(h.GetKey(), c.lastKey) <= 0 {
 				return errUnknownFormat // keys must ascend, or the sync could loop forever
 			}
-			c.last, c.at = h.GetKey(), time.Now()
-			if f := h.GetFormat(); f != format && f != sparseFormat {
+			c.lastKey, c.receivedAt = h.GetKey(), time.Now()
+			if f := h.GetFormat(); f != denseFormat && f != sparseFormat {
 				c.since = time.Now().Unix() // the copied history is incomplete
-			} else if err := s.install(h); err != nil {
+			} else if err := s.installHistory(h); err != nil {
 				return err
 			}
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.journal.latest > c.latest {
+	if s.journal.latest > c.latestRecord {
 		return errors.New("this member has become the metasrv leader")
 	}
-	s.journal = journal{latest: c.latest, compacted: c.latest}
-	s.since, s.until, s.skipped = c.since, time.Now().Unix(), false
+	s.journal = journal{latest: c.latestRecord, compacted: c.latestRecord}
+	s.since, s.until, s.hasGap = c.since, time.Now().Unix(), false
 	return nil
 }
 

@@ -85,8 +85,8 @@ func compareLoads(t *testing.T, when string, got, want *Store) {
 	defer got.mu.Unlock()
 	want.mu.Lock()
 	defer want.mu.Unlock()
-	if len(want.nodes) == 0 || len(want.tables) == 0 || len(want.busy) == 0 {
-		t.Fatalf("%s, the metasrv leader knows %d nodes, %d tables and %d busy regions", when, len(want.nodes), len(want.tables), len(want.busy))
+	if len(want.nodes) == 0 || len(want.tables) == 0 || len(want.busyRegions) == 0 {
+		t.Fatalf("%s, the metasrv leader knows %d nodes, %d tables and %d busy regions", when, len(want.nodes), len(want.tables), len(want.busyRegions))
 	}
 	for id, n := range want.nodes {
 		if !reflect.DeepEqual(got.nodes[id], n) {
@@ -98,7 +98,7 @@ func compareLoads(t *testing.T, when string, got, want *Store) {
 			t.Errorf("%s, table %d is %+v, want %+v", when, id, got.tables[id], table)
 		}
 	}
-	if !reflect.DeepEqual(got.busy, want.busy) {
+	if !reflect.DeepEqual(got.busyRegions, want.busyRegions) {
 		t.Errorf("%s, the busiest regions differ", when)
 	}
 	if len(got.nodes) != len(want.nodes) || len(got.tables) != len(want.tables) || got.lastWindowEnd != want.lastWindowEnd || got.since != want.since {
@@ -202,8 +202,8 @@ func TestALongerHistoryIsKept(t *testing.T) {
 		l.connect(c.loop.Store)
 		c.pass(time.Minute)
 		settle()
-		if r := follower.Table(id, time.Now()); r.Since != since || follower.latest() != c.loop.latest() {
-			t.Errorf("the load is known since %d and record %d, want %d and %d", r.Since, follower.latest(), since, c.loop.latest())
+		if r := follower.Table(id, time.Now()); r.Since != since || follower.latestRecord() != c.loop.latestRecord() {
+			t.Errorf("the load is known since %d and record %d, want %d and %d", r.Since, follower.latestRecord(), since, c.loop.latestRecord())
 		}
 	})
 }
@@ -220,14 +220,14 @@ func TestForeignRecords(t *testing.T) {
 		part.Number, part.End = uint64(i+1), int64(i+1)*load.Window
 		s.apply(part)
 	}
-	if got := len(s.nodes) + len(s.tables) + len(s.busy); got != 2 || s.latest() != 4 {
-		t.Errorf("%d histories until record %d, want 2 until 4", got, s.latest())
+	if got := len(s.nodes) + len(s.tables) + len(s.busyRegions); got != 2 || s.latestRecord() != 4 {
+		t.Errorf("%d histories until record %d, want 2 until 4", got, s.latestRecord())
 	}
 	for kind := range peerpb.LoadKind_name {
 		h := &peerpb.LoadHistory{Key: &peerpb.LoadKey{Kind: peerpb.LoadKind(kind), Id: 9}, Number: 1 << 40, Content: []byte("foreign")}
-		_ = s.install(h)
+		_ = s.installHistory(h)
 	}
-	if _, has := s.tables[9]; has || len(s.busy) > 0 {
+	if _, has := s.tables[9]; has || len(s.busyRegions) > 0 {
 		t.Error("a foreign history was installed")
 	}
 }
@@ -291,7 +291,7 @@ func TestOneMissingRecord(t *testing.T) {
 		synctest.Wait()
 		journal := &c.loop.journal
 		for i, r := range journal.records {
-			if r.GetNumber() > s.latest() && r.GetTables() != nil {
+			if r.GetNumber() > s.latestRecord() && r.GetTables() != nil {
 				journal.compacted, journal.records = r.GetNumber(), journal.records[i+1:]
 				break
 			}
@@ -300,8 +300,8 @@ func TestOneMissingRecord(t *testing.T) {
 		if err := s.catchUp(t.Context(), l.ask); err != nil || l.asked != 2 {
 			t.Errorf("the member has asked %d times: %v", l.asked, err)
 		}
-		if len(s.tables) != 1 || s.latest() != c.loop.latest() {
-			t.Errorf("%d tables are known until record %d, want 1 until %d", len(s.tables), s.latest(), c.loop.latest())
+		if len(s.tables) != 1 || s.latestRecord() != c.loop.latestRecord() {
+			t.Errorf("%d tables are known until record %d, want 1 until %d", len(s.tables), s.latestRecord(), c.loop.latestRecord())
 		}
 	})
 }
@@ -335,7 +335,7 @@ func TestMalformedResponses(t *testing.T) {
 		"the end is 0":         {Records: []*peerpb.LoadRecord{minuteOf(0)}},
 		"the end is negative":  {Records: []*peerpb.LoadRecord{minuteOf(-1000 * hour)}},
 		"the key is repeated":  {Gap: true, Since: 1, Histories: []*peerpb.LoadHistory{(&busyRegion{}).encode(7)}},
-		"a minute is negative": {Gap: true, Since: 1, Histories: []*peerpb.LoadHistory{(&busyRegion{Last: -1000 * hour}).encode(7)}},
+		"a minute is negative": {Gap: true, Since: 1, Histories: []*peerpb.LoadHistory{(&busyRegion{LastMinute: -1000 * hour}).encode(7)}},
 	} {
 		s, asked := NewStore(), 0
 		err := s.catchUp(t.Context(), func(context.Context, *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {

@@ -42,7 +42,7 @@ func TestIdleTablesShareTheirHistories(t *testing.T) {
 	recordLoads(leader, 2, idle)
 	recordLoads(leader, 3, idle)
 	for _, h := range leader.historiesAfter(nil) {
-		if err := follower.install(h); err != nil {
+		if err := follower.installHistory(h); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -27,18 +27,18 @@ type Loop struct {
 	term *control.Term
 
 	// termNumber is the raft term. recordCount is the number of load records written in this term.
-	termNumber, written uint64
+	termNumber, recordCount uint64
 	// windowSeconds is the length of a load window. It equals load.Window except in tests and
 	// demos.
 	windowSeconds int64
 	// lastMinute and lastWindow are the most recently recorded minute and load window, numbered
 	// from the Unix epoch.
-	minute, window int64
+	lastMinute, lastWindow int64
 	// nodesCollectedAt and regionsCollectedAt are the times at which the loop last read and reset
 	// the counters.
 	nodesCollectedAt, regionsCollectedAt time.Time
-	// samples accumulates the rates of the busiest regions.
-	samples regionSampler
+	// sampler accumulates the rates of the busiest regions.
+	sampler regionSampler
 	// watchRequest holds the regions passed to Watch until the loop picks them up. It is nil
 	// otherwise.
 	watchRequest atomic.Pointer[[]metasrv.RegionID]
@@ -52,21 +52,21 @@ type Loop struct {
 func New(t *control.Term, store *Store) *Loop {
 	now, length := time.Now(), int64(t.LoadWindow()/time.Second)
 	return &Loop{
-		Store: store, term: t, termNumber: t.Number, windowSeconds: length, minute: now.Unix() / 60, window: now.Unix() / length, nodesCollectedAt: now, regionsCollectedAt: now,
+		Store: store, term: t, termNumber: t.Number, windowSeconds: length, lastMinute: now.Unix() / 60, lastWindow: now.Unix() / length, nodesCollectedAt: now, regionsCollectedAt: now,
 	}
 }
 
 // Run records the loads until ctx is cancelled.
 func (l *Loop) Run(ctx context.Context) {
-	l.samples = newRegionSampler(l.watched()) // includes regions synced since New
+	l.sampler = newRegionSampler(l.busyRegionIDs()) // includes regions synced since New
 	for {
 		now := time.Now()
 		if !control.Pause(ctx, now.Truncate(samplePeriod).Add(samplePeriod).Sub(now)) {
 			return
 		}
 		l.applyWatchRequest()
-		l.samples.add(l.term.Tracker.SampleRegions(l.samples.regions))
-		if err := errors.Join(l.updateNonEmptyNodes(ctx), l.record(ctx, time.Now())); err != nil && ctx.Err() == nil {
+		l.sampler.add(l.term.Tracker.SampleRegions(l.sampler.regions))
+		if err := errors.Join(l.updateNonEmptyNodes(ctx), l.recordIfDue(ctx, time.Now())); err != nil && ctx.Err() == nil {
 			l.term.Log.Warn("the load of the regions could not be recorded", "error", err)
 		}
 	}
@@ -86,20 +86,20 @@ func (l *Loop) updateNonEmptyNodes(ctx context.Context) error {
 	})
 }
 
-// record writes the per-minute loads if a minute boundary has passed, and all region loads if a
-// window boundary has passed.
-func (l *Loop) record(ctx context.Context, now time.Time) error {
+// recordIfDue writes the per-minute loads if a minute boundary has passed, and all region loads if
+// a window boundary has passed.
+func (l *Loop) recordIfDue(ctx context.Context, now time.Time) error {
 	m, window := now.Unix()/minute, now.Unix()/l.windowSeconds
-	l.minute, l.window = min(l.minute, m), min(l.window, window) // the wall clock may have been set back
-	if m > l.minute {
-		l.minute = m
+	l.lastMinute, l.lastWindow = min(l.lastMinute, m), min(l.lastWindow, window) // the wall clock may have been set back
+	if m > l.lastMinute {
+		l.lastMinute = m
 		l.recordMinute(m*minute, l.term.Tracker.TakeNodeUnits(), now.Sub(l.nodesCollectedAt))
 		l.nodesCollectedAt = now
 	}
-	if window == l.window {
+	if window == l.lastWindow {
 		return nil
 	}
-	l.window = window
+	l.lastWindow = window
 	if now.Sub(l.regionsCollectedAt) < l.term.LoadWindow()/minWindowDivisor {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (l *Loop) record(ctx context.Context, now time.Time) error {
 	l.endWindow(end, registered, elapsed)
 	l.regionsCollectedAt = now
 	if end%minute == 0 { // the sampler was just flushed, so replacing it loses nothing
-		l.samples = newRegionSampler(l.chooseBusiest(maxBusyRegions))
+		l.sampler = newRegionSampler(l.chooseBusiest(maxBusyRegions))
 	}
 	return nil
 }

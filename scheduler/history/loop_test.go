@@ -217,7 +217,7 @@ func TestForgetting(t *testing.T) {
 		if n := c.loop.Node(1, time.Now()); len(n.Minutes) > 0 || len(n.Hours) != 1 {
 			t.Errorf("of a silent node, the last hour has %d minutes, and the last week has %d hours", len(n.Minutes), len(n.Hours))
 		}
-		c.Must(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("t")})
+		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("t")})
 		time.Sleep(11 * time.Minute)
 		synctest.Wait()
 		if r := c.loop.Table(id, time.Now()); r.Known {
@@ -228,11 +228,11 @@ func TestForgetting(t *testing.T) {
 
 // The minutes of the last hour and the hours of the last week are kept, with means and peaks.
 func TestIntervalsOfANode(t *testing.T) {
-	n := &node{}
+	n := &nodeHistory{}
 	const minutes = 8 * 24 * 60
 	for i := range int64(minutes) {
 		x := float32(i % 60)
-		n.add(Interval{Start: i * minute, Mean: load.Load{Write: x}, Peak: load.Load{Write: 2 * x}})
+		n.addMinute(Interval{Start: i * minute, Mean: load.Load{Write: x}, Peak: load.Load{Write: 2 * x}})
 	}
 	if len(n.minutes) != 60 || n.minutes[0].Start != (minutes-60)*minute {
 		t.Errorf("%d minutes are kept, from %d on", len(n.minutes), n.minutes[0].Start)
@@ -273,8 +273,8 @@ func TestLoadsAreRecordedAfterTheClockIsSetBack(t *testing.T) {
 		id := c.CreateTable("t", 1, 1, 2)
 		c.end()
 		synctest.Wait()
-		c.loop.minute += 24 * hour / minute // as if the day before had been tomorrow
-		c.loop.window += 24 * hour / load.Window
+		c.loop.lastMinute += 24 * hour / minute // as if the day before had been tomorrow
+		c.loop.lastWindow += 24 * hour / load.Window
 		go c.loop.Run(t.Context())
 		c.pass(25 * time.Minute)
 		if n, r := c.loop.Node(1, time.Now()), c.loop.Table(id, time.Now()); len(n.Minutes) < 20 || !r.Known {
@@ -293,8 +293,8 @@ func TestNodeThatLostItsReplicas(t *testing.T) {
 		if l, known := c.loop.Expected(1); !known || !near(l, load.Load{Write: 200, Read: 800}, 0.1) {
 			t.Fatalf("with 20 replicas, %+v is expected, known: %t", l, known)
 		}
-		c.Must(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("many")})
-		if err := router.Placements(c.View(), func(p heartbeat.Placement) { c.nodes[p.Node-1].Lacks[p.Report.Replica] = true }); err != nil {
+		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("many")})
+		if err := router.Placements(c.View(), func(p heartbeat.Placement) { c.nodes[p.Node-1].OmittedReplicas[p.Report.Replica] = true }); err != nil {
 			t.Fatal(err)
 		}
 		c.pass(25 * time.Minute)

@@ -21,7 +21,7 @@ func windows(s *Store, count int, writes ...float32) {
 				w.EmptiedNodeIds = append(w.EmptiedNodeIds, id)
 			}
 		}
-		s.apply(&peerpb.LoadRecord{Number: s.latest() + 1, End: end, Part: &peerpb.LoadRecord_WindowEnd{WindowEnd: w}})
+		s.apply(&peerpb.LoadRecord{Number: s.latestRecord() + 1, End: end, Part: &peerpb.LoadRecord_WindowEnd{WindowEnd: w}})
 	}
 }
 

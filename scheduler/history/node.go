@@ -27,16 +27,16 @@ type Interval struct {
 	Peak load.Load
 }
 
-// node is the load history of a datanode.
-type node struct {
+// nodeHistory is the load history of a datanode.
+type nodeHistory struct {
 	// minutes and hours hold the per-minute and per-hour loads. Intervals without heartbeats are
 	// omitted.
 	minutes, hours []Interval
 	// minutesInHour is the number of minutes averaged into the last element of hours.
 	minutesInHour int
 	history       sampledHistory
-	// expected is the peak load forecast for the next 24 hours.
-	expected load.Load
+	// forecastPeak is the peak load forecast for the next 24 hours.
+	forecastPeak load.Load
 	// empty is true from when the node loses its last replica, which resets its history, until the
 	// next observation.
 	empty bool
@@ -47,9 +47,9 @@ type node struct {
 	lastMinuteRecord, lastWindowRecord uint64
 }
 
-// add appends the one-minute interval m and updates the hourly mean and peak. If the clock went
-// backwards, intervals later than m are dropped.
-func (n *node) add(m Interval) {
+// addMinute appends the one-minute interval m and updates the hourly mean and peak. If the clock
+// went backwards, intervals later than m are dropped.
+func (n *nodeHistory) addMinute(m Interval) {
 	n.minutes = append(dropBefore(dropFrom(n.minutes, m.Start), m.Start+minute-minuteRetention), m)
 	start := m.Start - m.Start%hour
 	n.hours = dropFrom(n.hours, start+1)
@@ -78,7 +78,7 @@ func dropFrom(all []Interval, end int64) []Interval {
 }
 
 // meanBetween returns the mean of the per-minute loads in [start, end), or false if there are none.
-func (n *node) meanBetween(start, end int64) (mean load.Load, known bool) {
+func (n *nodeHistory) meanBetween(start, end int64) (mean load.Load, known bool) {
 	count := float32(0)
 	for _, m := range n.minutes {
 		if m.Start >= start && m.Start < end {
@@ -96,9 +96,9 @@ func (n *node) meanBetween(start, end int64) (mean load.Load, known bool) {
 //
 // If peersHaveHistory is true, an empty node's history starts at zero. The node takes over load
 // that the other nodes' averages still include, which would otherwise be counted twice.
-func (n *node) endWindow(end int64, emptied, peersHaveHistory bool, mean load.Load, known bool) {
+func (n *nodeHistory) endWindow(end int64, emptied, peersHaveHistory bool, mean load.Load, known bool) {
 	if emptied {
-		n.history, n.expected, n.empty = sampledHistory{}, load.Load{}, true
+		n.history, n.forecastPeak, n.empty = sampledHistory{}, load.Load{}, true
 		return
 	}
 	if !known {
@@ -109,9 +109,9 @@ func (n *node) endWindow(end int64, emptied, peersHaveHistory bool, mean load.Lo
 	}
 	n.empty = false
 	n.history.observe(end, mean)
-	n.expected = peakForecast(&n.history.History, end)
+	n.forecastPeak = peakForecast(&n.history.History, end)
 	if n.history.samples < warmUpSamples {
-		n.expected = load.Load{Read: max(n.expected.Read, mean.Read), Write: max(n.expected.Write, mean.Write)}
+		n.forecastPeak = load.Load{Read: max(n.forecastPeak.Read, mean.Read), Write: max(n.forecastPeak.Write, mean.Write)}
 	}
 }
 
@@ -134,5 +134,5 @@ func (l *Loop) Expected(id metasrv.NodeID) (load.Load, bool) {
 	if n == nil || !n.history.Begun() {
 		return load.Load{}, false
 	}
-	return n.expected, true
+	return n.forecastPeak, true
 }

@@ -22,8 +22,8 @@ type Offline struct {
 
 // NewOffline returns an Offline that records into the given store. regions maps each table to its
 // region count. Regions are numbered from 0.
-func NewOffline(into *Store, regions map[metasrv.TableID]int) *Offline {
-	o := &Offline{loop: Loop{Store: into, windowSeconds: load.Window}, tables: map[metasrv.TableID]tableUnits{}}
+func NewOffline(store *Store, regions map[metasrv.TableID]int) *Offline {
+	o := &Offline{loop: Loop{Store: store, windowSeconds: load.Window}, tables: map[metasrv.TableID]tableUnits{}}
 	for id, count := range regions {
 		o.tables[id] = newTableUnits(router.SequentialIndex(count))
 	}
@@ -34,11 +34,11 @@ func NewOffline(into *Store, regions map[metasrv.TableID]int) *Offline {
 // whether the period completed a load window.
 func (o *Offline) Add(begin, end int64, rates func(metasrv.RegionID) heartbeat.Rates) (ended bool) {
 	l := &o.loop
-	sampled := make([]heartbeat.RegionRates, len(l.samples.regions))
-	for i, id := range l.samples.regions {
+	sampled := make([]heartbeat.RegionRates, len(l.sampler.regions))
+	for i, id := range l.sampler.regions {
 		sampled[i] = heartbeat.RegionRates{Rates: rates(id), Reported: true}
 	}
-	l.samples.add(sampled)
+	l.sampler.add(sampled)
 	if end/minute > begin/minute {
 		l.recordMinute(end/minute*minute, nil, time.Minute)
 	}
@@ -60,6 +60,6 @@ func (o *Offline) Add(begin, end int64, rates func(metasrv.RegionID) heartbeat.R
 	for _, t := range o.tables {
 		clear(t.regions)
 	}
-	o.elapsed, l.samples = 0, newRegionSampler(l.chooseBusiest(maxBusyRegions))
+	o.elapsed, l.sampler = 0, newRegionSampler(l.chooseBusiest(maxBusyRegions))
 	return true
 }

@@ -23,14 +23,14 @@ func (r *Report) Spans(begin, end, resolution int64) []Span {
 			all = append(all, s)
 		}
 	}
-	// finer is the time at which the per-minute data begins.
-	finer := end
+	// minutesStart is the time at which the per-minute data begins.
+	minutesStart := end
 	if len(r.Minutes) > 0 {
-		finer = r.Minutes[0].Start
+		minutesStart = r.Minutes[0].Start
 	}
-	hours, first := r.Hours, finer
+	hours, first := r.Hours, minutesStart
 	if len(hours) > 0 {
-		first = min(finer, hours[0].Start)
+		first = min(minutesStart, hours[0].Start)
 	}
 	for _, s := range r.Samples {
 		if s.Start+load.Window <= first {
@@ -38,19 +38,19 @@ func (r *Report) Spans(begin, end, resolution int64) []Span {
 		}
 	}
 	for _, h := range hours {
-		if length := min(hour, finer-h.Start); length > 0 {
+		if length := min(hour, minutesStart-h.Start); length > 0 {
 			add(Span{Interval: h, Length: length, Peaked: true})
 		}
 	}
 	for _, m := range r.Minutes {
 		add(Span{Interval: m, Length: minute, Peaked: true})
 	}
-	return join(all, resolution)
+	return downsample(all, resolution)
 }
 
-// join merges short spans into aligned buckets of resolution seconds. Mean loads are weighted by
-// span length.
-func join(all []Span, resolution int64) []Span {
+// downsample merges short spans into aligned buckets of resolution seconds. Mean loads are weighted
+// by span length.
+func downsample(all []Span, resolution int64) []Span {
 	var joined []Span
 	known := float32(0) // seconds of data merged into the last bucket
 	for _, s := range all {

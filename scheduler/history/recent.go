@@ -13,13 +13,13 @@ import (
 func (s Snapshot) Sustained(id metasrv.RegionID, since, now time.Time) (minLoad load.Load, known bool) {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
-	b := s.store.busy[id]
-	if b == nil || b.Last > now.Unix() || b.Last < now.Unix()-3*minute {
+	b := s.store.busyRegions[id]
+	if b == nil || b.LastMinute > now.Unix() || b.LastMinute < now.Unix()-3*minute {
 		return minLoad, false
 	}
 	size := int64(len(b.Minutes))
-	for back := range min(size, b.Last/minute, max(2, (b.Last-since.Unix())/minute)) {
-		mean, recorded := b.Minutes[(b.Last/minute-back)%size].Mean.Load()
+	for back := range min(size, b.LastMinute/minute, max(2, (b.LastMinute-since.Unix())/minute)) {
+		mean, recorded := b.Minutes[(b.LastMinute/minute-back)%size].Mean.Load()
 		switch {
 		case !recorded:
 			return minLoad, known
@@ -40,15 +40,15 @@ func (l *Loop) Watch(regions []metasrv.RegionID) { l.watchRequest.Store(&regions
 // 2*maxBusyRegions.
 func (l *Loop) applyWatchRequest() {
 	asked := l.watchRequest.Swap(nil)
-	if asked == nil || len(l.samples.regions) >= 2*maxBusyRegions {
+	if asked == nil || len(l.sampler.regions) >= 2*maxBusyRegions {
 		return
 	}
-	all := slices.Concat(l.samples.regions, *asked)
+	all := slices.Concat(l.sampler.regions, *asked)
 	slices.Sort(all)
 	more := newRegionSampler(slices.Compact(all))
-	for i, id := range l.samples.regions {
+	for i, id := range l.sampler.regions {
 		k, _ := slices.BinarySearch(more.regions, id)
-		more.sums[k] = l.samples.sums[i]
+		more.sums[k] = l.sampler.sums[i]
 	}
-	l.samples = more
+	l.sampler = more
 }

@@ -47,11 +47,11 @@ func TestWatch(t *testing.T) {
 
 // The samples of the current minute stay with their regions when other regions are watched too.
 func TestWatchKeepsSamples(t *testing.T) {
-	l := &Loop{samples: newRegionSampler([]metasrv.RegionID{5, 7})}
-	l.samples.sums[0].count, l.samples.sums[1].count = 1, 2
+	l := &Loop{sampler: newRegionSampler([]metasrv.RegionID{5, 7})}
+	l.sampler.sums[0].count, l.sampler.sums[1].count = 1, 2
 	l.Watch([]metasrv.RegionID{7, 6, 3})
 	l.applyWatchRequest()
-	if s := l.samples; !slices.Equal(s.regions, []metasrv.RegionID{3, 5, 6, 7}) || s.sums[0].count != 0 || s.sums[1].count != 1 || s.sums[3].count != 2 {
+	if s := l.sampler; !slices.Equal(s.regions, []metasrv.RegionID{3, 5, 6, 7}) || s.sums[0].count != 0 || s.sums[1].count != 1 || s.sums[3].count != 2 {
 		t.Errorf("the samples are %+v", s)
 	}
 }

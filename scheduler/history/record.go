@@ -20,23 +20,23 @@ const (
 // unknownLoad is the sentinel in WindowEnd.node_loads for a node without replicas or heartbeats.
 const unknownLoad = -1
 
-// write assigns r the next sequence number of this term and applies it to the store.
-func (l *Loop) write(r *peerpb.LoadRecord) {
-	l.written++
-	r.Number = l.termNumber<<32 | l.written
+// writeRecord assigns r the next sequence number of this term and applies it to the store.
+func (l *Loop) writeRecord(r *peerpb.LoadRecord) {
+	l.recordCount++
+	r.Number = l.termNumber<<32 | l.recordCount
 	l.apply(r)
 }
 
 // recordMinute writes the node and busy-region loads for the minute ending at the given Unix time.
 // elapsed is the period over which served was accumulated.
 func (l *Loop) recordMinute(at int64, served []heartbeat.NodeUnits, elapsed time.Duration) {
-	m := &peerpb.MinuteLoads{RegionLoads: l.samples.flush()}
-	for _, id := range l.samples.regions {
+	m := &peerpb.MinuteLoads{RegionLoads: l.sampler.flush()}
+	for _, id := range l.sampler.regions {
 		m.RegionIds = append(m.RegionIds, uint64(id))
 	}
 	for _, s := range served {
 		if len(m.NodeIds) == maxRecordNodes {
-			l.write(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Minute{Minute: m}})
+			l.writeRecord(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Minute{Minute: m}})
 			m = &peerpb.MinuteLoads{}
 		}
 		mean := perSecond(float64(s.RCUs), float64(s.WCUs), elapsed)
@@ -44,7 +44,7 @@ func (l *Loop) recordMinute(at int64, served []heartbeat.NodeUnits, elapsed time
 		m.NodeLoads = append(m.NodeLoads, mean.Read, mean.Write, float32(s.Peak.RCUs), float32(s.Peak.WCUs))
 	}
 	if len(m.NodeIds)+len(m.RegionIds) > 0 {
-		l.write(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Minute{Minute: m}})
+		l.writeRecord(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Minute{Minute: m}})
 	}
 }
 
@@ -68,12 +68,12 @@ func (l *Loop) recordRegions(ctx context.Context, at int64, tables map[metasrv.T
 			size += binary.MaxVarintLen32 * len(t.regions)
 		}
 		if size >= maxRecordBytes {
-			l.write(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Tables{Tables: part}})
+			l.writeRecord(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Tables{Tables: part}})
 			part, size = &peerpb.TableLoads{}, 0
 		}
 	}
 	if size > 0 {
-		l.write(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Tables{Tables: part}})
+		l.writeRecord(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Tables{Tables: part}})
 	}
 }
 
@@ -90,7 +90,7 @@ func (t tableUnits) appendLoads(b []byte, elapsed time.Duration) []byte {
 }
 
 // endWindow writes the WindowEnd record that completes a load window. Call it after recordRegions.
-func (l *Loop) endWindow(at int64, registered []registeredNode, elapsed time.Duration) {
+func (l *Loop) endWindow(at int64, registered []servedByNode, elapsed time.Duration) {
 	end := &peerpb.WindowEnd{}
 	for _, n := range registered {
 		id := uint64(n.Node)
@@ -107,7 +107,7 @@ func (l *Loop) endWindow(at int64, registered []registeredNode, elapsed time.Dur
 		}
 	}
 	l.nonEmptyNodes = nil
-	l.write(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_WindowEnd{WindowEnd: end}})
+	l.writeRecord(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_WindowEnd{WindowEnd: end}})
 }
 
 func perSecond(rcus, wcus float64, in time.Duration) load.Load {

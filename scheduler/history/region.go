@@ -57,8 +57,8 @@ func intern(h *load.History) *load.History {
 	return &own
 }
 
-// table holds the load histories of a table's regions, in route order.
-type table struct {
+// tableHistory holds the load histories of a table's regions, in route order.
+type tableHistory struct {
 	index     router.RegionIndex
 	histories []*load.History
 	samples   []uint8
@@ -71,7 +71,7 @@ type table struct {
 
 // reindex reallocates t's slices in the region order given by index. Existing regions keep their
 // histories, and new regions start empty.
-func (t *table) reindex(index router.RegionIndex) {
+func (t *tableHistory) reindex(index router.RegionIndex) {
 	histories, samples := make([]*load.History, index.Len()), make([]uint8, index.Len())
 	for i := range histories {
 		histories[i] = &noHistory
@@ -99,9 +99,9 @@ type regionUnits struct {
 	reported bool
 }
 
-// registeredNode counts the capacity units that a node has served since the last
+// servedByNode counts the capacity units that a node has served since the last
 // collectRegionLoads.
-type registeredNode struct {
+type servedByNode struct {
 	heartbeat.NodeUnits
 	// reported is true if the node's heartbeats included at least one replica.
 	reported bool
@@ -112,7 +112,7 @@ type registeredNode struct {
 //
 // Every replica counts each write, so a region's writes are the maximum over its replicas. Only one
 // replica counts each read, so reads are summed.
-func (l *Loop) collectRegionLoads(ctx context.Context, view state.View) (tables map[metasrv.TableID]tableUnits, registered []registeredNode, err error) {
+func (l *Loop) collectRegionLoads(ctx context.Context, view state.View) (tables map[metasrv.TableID]tableUnits, registered []servedByNode, err error) {
 	tables = map[metasrv.TableID]tableUnits{}
 	for route, err := range router.StoredAfter(view, 0) {
 		if err != nil {
@@ -148,7 +148,7 @@ func (l *Loop) collectRegionLoads(ctx context.Context, view state.View) (tables 
 				r.rcus, r.wcus, r.reported = r.rcus+float64(u.RCUs), max(r.wcus, float64(u.WCUs)), true
 			}
 		}
-		registered = append(registered, registeredNode{node, len(units) > 0})
+		registered = append(registered, servedByNode{node, len(units) > 0})
 	}
 	return tables, registered, nil
 }

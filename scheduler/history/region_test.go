@@ -61,7 +61,7 @@ func TestHistoriesFollowRegionNumbers(t *testing.T) {
 // Released members take the position of a load for the region number. They must get sequential
 // tables in the form that they know, and must skip all other tables.
 func TestReleasedMembersReadOnlySequentialTables(t *testing.T) {
-	loads := encode(load.Pack(load.Load{Write: 10}), load.Pack(load.Load{Write: 20}))
+	loads := encodeFixed(load.Pack(load.Load{Write: 10}), load.Pack(load.Load{Write: 20}))
 	for _, test := range []struct {
 		numbers []uint32
 		known   *peerpb.TableLoads

@@ -45,7 +45,7 @@ func (s *Store) Node(id metasrv.NodeID, now time.Time) Report {
 	if n == nil {
 		return Report{}
 	}
-	r := report([]load.History{n.history.History}, []uint8{n.history.samples}, s.lastWindowEnd, now)
+	r := buildReport([]load.History{n.history.History}, []uint8{n.history.samples}, s.lastWindowEnd, now)
 	// Drop expired intervals here too, because a node without heartbeats gets no updates that would
 	// drop them.
 	n.minutes, n.hours = dropBefore(n.minutes, now.Unix()-minuteRetention-minute), dropBefore(n.hours, now.Unix()-hourRetention)
@@ -55,38 +55,38 @@ func (s *Store) Node(id metasrv.NodeID, now time.Time) Report {
 
 // Region returns the load history and forecast of the given region.
 func (s *Store) Region(id metasrv.RegionID, now time.Time) Report {
-	t, histories, observed := s.table(id.Table())
+	t, histories, observed := s.cloneTable(id.Table())
 	i, ok := t.index.Position(id.Number())
 	if !ok {
 		return Report{}
 	}
-	r := report(histories[i:i+1], t.samples[i:i+1], observed, now)
+	r := buildReport(histories[i:i+1], t.samples[i:i+1], observed, now)
 	r.Since = t.since
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if b := s.busy[id]; b != nil {
-		r.Minutes = dropBefore(intervals(b.Minutes[:], b.Last, minute), now.Unix()-minuteRetention-minute)
-		r.Hours = dropBefore(intervals(b.Hours[:], b.Last, hour), now.Unix()-hourRetention)
+	if b := s.busyRegions[id]; b != nil {
+		r.Minutes = dropBefore(cellsToIntervals(b.Minutes[:], b.LastMinute, minute), now.Unix()-minuteRetention-minute)
+		r.Hours = dropBefore(cellsToIntervals(b.Hours[:], b.LastMinute, hour), now.Unix()-hourRetention)
 	}
 	return r
 }
 
 // Table returns the load history and forecast of the given table, summed over its regions.
 func (s *Store) Table(id metasrv.TableID, now time.Time) Report {
-	t, histories, observed := s.table(id)
-	r := report(histories, t.samples, observed, now)
+	t, histories, observed := s.cloneTable(id)
+	r := buildReport(histories, t.samples, observed, now)
 	r.Since = t.since
 	return r
 }
 
-// table returns copies of the given table's entry and of its region histories, plus
+// cloneTable returns copies of the given table's entry and of its region histories, plus
 // s.lastWindowEnd.
-func (s *Store) table(id metasrv.TableID) (t table, histories []load.History, observed int64) {
+func (s *Store) cloneTable(id metasrv.TableID) (t tableHistory, histories []load.History, observed int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known := s.tables[id]
 	if known == nil {
-		return table{}, nil, 0
+		return tableHistory{}, nil, 0
 	}
 	t = *known
 	t.samples = slices.Clone(known.samples)
@@ -96,14 +96,14 @@ func (s *Store) table(id metasrv.TableID) (t table, histories []load.History, ob
 	return t, histories, s.lastWindowEnd
 }
 
-// report sums histories into one Report. samples[i] is the sample count of histories[i]. observed
-// is the Unix time at which the last load window ended.
-func report(histories []load.History, samples []uint8, observed int64, now time.Time) Report {
+// buildReport sums histories into one Report. samples[i] is the sample count of histories[i].
+// observed is the Unix time at which the last load window ended.
+func buildReport(histories []load.History, samples []uint8, observed int64, now time.Time) Report {
 	r, maxSamples := Report{}, 0
 	for i := range histories {
 		if h := &histories[i]; h.Begun() {
 			r.Known, maxSamples = true, max(maxSamples, int(samples[i]))
-			add(&r.Present, h.Current())
+			addLoad(&r.Present, h.Current())
 		}
 	}
 	if !r.Known {
@@ -116,18 +116,18 @@ func report(histories []load.History, samples []uint8, observed int64, now time.
 		for k, s := range own {
 			sum := &r.Samples[maxSamples-len(own)+k]
 			sum.Start = s.Start
-			add(&sum.Load, s.Load)
+			addLoad(&sum.Load, s.Load)
 		}
 	}
 	for hours := range int64(24) {
-		r.Forecasts = append(r.Forecasts, forecast(histories, maxSamples, now.Unix(), (hours+1)*hour))
+		r.Forecasts = append(r.Forecasts, sumForecasts(histories, maxSamples, now.Unix(), (hours+1)*hour))
 	}
 	return r
 }
 
-// forecast sums the forecasts of histories for now+ahead, in seconds. samples is the sample count
-// of the oldest history.
-func forecast(histories []load.History, samples int, now, ahead int64) Forecast {
+// sumForecasts sums the forecasts of histories for now+ahead, in seconds. samples is the sample
+// count of the oldest history.
+func sumForecasts(histories []load.History, samples int, now, ahead int64) Forecast {
 	f, horizon := Forecast{Ahead: time.Duration(ahead) * time.Second}, load.HorizonOf(ahead)
 	// Use the load-weighted mean of the regions' errors. It is an upper bound for the error of the
 	// sum, because errors can cancel out.
@@ -137,7 +137,7 @@ func forecast(histories []load.History, samples int, now, ahead int64) Forecast 
 		if !h.Begun() {
 			continue
 		}
-		add(&f.Load, h.Forecast(now, ahead))
+		addLoad(&f.Load, h.Forecast(now, ahead))
 		usual := float64(h.Mean().Read + h.Mean().Write)
 		relative, pattern := h.Error(horizon)
 		total += usual
@@ -152,7 +152,7 @@ func forecast(histories []load.History, samples int, now, ahead int64) Forecast 
 	return f
 }
 
-func add(sum *load.Load, l load.Load) {
+func addLoad(sum *load.Load, l load.Load) {
 	sum.Read += l.Read
 	sum.Write += l.Write
 }

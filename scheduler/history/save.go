@@ -28,25 +28,25 @@ const (
 type Origin struct{ Cluster, Incarnation uint64 }
 
 type savedHeader struct {
-	Magic                  [len(savedMagic)]byte
-	Format                 uint32
-	Origin                 Origin
-	Latest                 uint64
-	Since, Until, Observed int64
+	Magic                       [len(savedMagic)]byte
+	Format                      uint32
+	Origin                      Origin
+	Latest                      uint64
+	Since, Until, LastWindowEnd int64
 }
 
 // Latest returns the sequence number of the last applied load record, or 0.
-func (s *Store) Latest() uint64 { return s.latest() }
+func (s *Store) Latest() uint64 { return s.latestRecord() }
 
 // Save writes the store to w, locking it for only one page at a time. Records may be added
 // concurrently.
 func (s *Store) Save(w io.Writer, origin Origin) error {
 	s.mu.Lock()
-	header := savedHeader{[len(savedMagic)]byte([]byte(savedMagic)), format, origin, s.journal.latest, s.since, s.until, s.lastWindowEnd}
+	header := savedHeader{[len(savedMagic)]byte([]byte(savedMagic)), denseFormat, origin, s.journal.latest, s.since, s.until, s.lastWindowEnd}
 	s.mu.Unlock()
 	sum := crc32.NewIEEE()
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), maxResponseBytes)
-	if _, err := out.Write(encode(&header)); err != nil {
+	if _, err := out.Write(encodeFixed(&header)); err != nil {
 		return err
 	}
 	for part := s.historiesAfter(&peerpb.LoadKey{}); len(part) > 0; part = s.historiesAfter(part[len(part)-1].GetKey()) {
@@ -71,7 +71,7 @@ func (s *Store) Load(ctx context.Context, r io.Reader, size int64, origin Origin
 	switch err := binary.Read(in, binary.LittleEndian, &header); {
 	case err != nil:
 		return fmt.Errorf("read the header: %w", err)
-	case string(header.Magic[:]) != savedMagic || header.Format != format:
+	case string(header.Magic[:]) != savedMagic || header.Format != denseFormat:
 		return errUnknownFormat
 	case header.Origin != origin:
 		return fmt.Errorf("the loads belong to incarnation %d of cluster %d", header.Origin.Incarnation, header.Origin.Cluster)
@@ -86,8 +86,8 @@ func (s *Store) Load(ctx context.Context, r io.Reader, size int64, origin Origin
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nodes, s.tables, s.busy, s.sortedIDs = read.nodes, read.tables, read.busy, nil
-	s.since, s.until, s.lastWindowEnd = header.Since, header.Until, header.Observed
+	s.nodes, s.tables, s.busyRegions, s.sortedIDs = read.nodes, read.tables, read.busyRegions, nil
+	s.since, s.until, s.lastWindowEnd = header.Since, header.Until, header.LastWindowEnd
 	s.journal = journal{latest: header.Latest, compacted: header.Latest}
 	s.stale = time.Since(time.Unix(header.Until, 0)).Abs() > staleAfter
 	return nil
@@ -102,7 +102,7 @@ func (s *Store) installAll(ctx context.Context, in *bufio.Reader) error {
 			return nil
 		}
 		if err == nil {
-			err = s.install(h)
+			err = s.installHistory(h)
 		}
 		if err != nil {
 			return fmt.Errorf("read a history: %w", err)

@@ -11,11 +11,11 @@ import (
 
 func TestASavedStoreIsLoaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		was, origin := NewStore(), Origin{Cluster: 5, Incarnation: 6}
-		recordWindow(was, time.Now().Unix()-load.Window, 7, 8)
-		recordWindow(was, time.Now().Unix(), 7, 8)
+		existing, origin := NewStore(), Origin{Cluster: 5, Incarnation: 6}
+		recordWindow(existing, time.Now().Unix()-load.Window, 7, 8)
+		recordWindow(existing, time.Now().Unix(), 7, 8)
 		var file bytes.Buffer
-		if err := was.Save(&file, origin); err != nil {
+		if err := existing.Save(&file, origin); err != nil {
 			t.Fatal(err)
 		}
 		open := func(b []byte, origin Origin) (*Store, error) {
@@ -23,10 +23,10 @@ func TestASavedStoreIsLoaded(t *testing.T) {
 			return s, s.Load(t.Context(), bytes.NewReader(b), int64(len(b)), origin)
 		}
 		s, err := open(file.Bytes(), origin)
-		if err != nil || s.Latest() != was.Latest() || !plans(s, time.Now()) {
+		if err != nil || s.Latest() != existing.Latest() || !plans(s, time.Now()) {
 			t.Fatalf("%v, record %d", err, s.Latest())
 		}
-		compareLoads(t, "after loading", s, was)
+		compareLoads(t, "after loading", s, existing)
 
 		refused := func(what string, b []byte, origin Origin) {
 			if s, err := open(b, origin); err == nil || s.Latest() != 0 || len(s.nodes) > 0 {

@@ -51,9 +51,9 @@ func (s *Store) seriesOf(id metasrv.TableID, now time.Time) []RegionSeries {
 		for _, sample := range t.histories[i].Samples(s.lastWindowEnd, int(t.samples[i])) {
 			series.add(sample.Start, sample.Load)
 		}
-		if b := s.busy[region]; b != nil {
+		if b := s.busyRegions[region]; b != nil {
 			hourly := RegionSeries{Region: region, Step: hour, Length: hour}
-			for _, h := range dropBefore(intervals(b.Hours[:], b.Last, hour), now.Unix()-hourRetention) {
+			for _, h := range dropBefore(cellsToIntervals(b.Hours[:], b.LastMinute, hour), now.Unix()-hourRetention) {
 				hourly.add(h.Start, h.Mean)
 			}
 			// Prefer hourly means, unless the region became busy recently and its samples reach

@@ -15,10 +15,10 @@ import (
 // and Follow fills it on the other members. Save and Load preserve it across restarts.
 type Store struct {
 	mu     sync.Mutex // guards the fields below
-	nodes  map[metasrv.NodeID]*node
-	tables map[metasrv.TableID]*table
-	// busy holds the per-minute and per-hour loads of the busiest regions.
-	busy map[metasrv.RegionID]*busyRegion
+	nodes  map[metasrv.NodeID]*nodeHistory
+	tables map[metasrv.TableID]*tableHistory
+	// busyRegions holds the per-minute and per-hour loads of the busiest regions.
+	busyRegions map[metasrv.RegionID]*busyRegion
 	// lastWindowEnd is the end of the last recorded load.Window in Unix seconds, or 0 if there is
 	// none.
 	lastWindowEnd int64
@@ -26,13 +26,13 @@ type Store struct {
 	// is empty.
 	since, until int64
 	journal      journal
-	// skipped is true if records of the current load.Window are missing.
-	skipped bool
+	// hasGap is true if records of the current load.Window are missing.
+	hasGap bool
 	// stale is true if Load restored data older than staleAfter, and no load window has been
 	// recorded since.
 	stale bool
-	// interruptedCopy is the progress of a failed full sync that can be resumed, or nil.
-	interruptedCopy *copyProgress
+	// interruptedSync is the progress of a failed full sync that can be resumed, or nil.
+	interruptedSync *fullSyncProgress
 	// openSnapshots counts unreleased snapshots. While there are any, histories are copied on
 	// write.
 	openSnapshots int
@@ -43,7 +43,7 @@ type Store struct {
 // NewStore returns an empty store.
 func NewStore() *Store {
 	return &Store{
-		nodes: map[metasrv.NodeID]*node{}, tables: map[metasrv.TableID]*table{}, busy: map[metasrv.RegionID]*busyRegion{},
+		nodes: map[metasrv.NodeID]*nodeHistory{}, tables: map[metasrv.TableID]*tableHistory{}, busyRegions: map[metasrv.RegionID]*busyRegion{},
 	}
 }
 
@@ -83,7 +83,7 @@ func exceedsRetention(a, b *peerpb.LoadRecord) bool {
 // apply adds r to the histories and the journal. It ignores duplicate or outdated records, and
 // records that begin before 1970.
 func (s *Store) apply(r *peerpb.LoadRecord) {
-	if r.GetNumber() <= s.latest() || r.GetEnd() < load.Window {
+	if r.GetNumber() <= s.latestRecord() || r.GetEnd() < load.Window {
 		return
 	}
 	began := r.GetEnd() - minute
@@ -101,22 +101,22 @@ func (s *Store) apply(r *peerpb.LoadRecord) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.journal.add(r)
-	s.since = knownSince(s.since, began, r.GetEnd())
+	s.since = updatedStart(s.since, began, r.GetEnd())
 	s.until = r.GetEnd()
 }
 
-// knownSince returns a history's start time after adding a record that covers [began, end]. since
+// updatedStart returns a history's start time after adding a record that covers [began, end]. since
 // is the previous start, or 0. A previous start later than end is due to clock skew, and is
 // replaced.
-func knownSince(since, began, end int64) int64 {
+func updatedStart(since, began, end int64) int64 {
 	if since == 0 || since > end {
 		return began
 	}
 	return since
 }
 
-// latest returns the sequence number of the last applied load record.
-func (s *Store) latest() uint64 {
+// latestRecord returns the sequence number of the last applied load record.
+func (s *Store) latestRecord() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.journal.latest
@@ -132,12 +132,12 @@ func (s *Store) applyMinute(r *peerpb.LoadRecord, m *peerpb.MinuteLoads) {
 		}
 		n := s.nodes[metasrv.NodeID(id)]
 		if n == nil {
-			n = &node{since: start}
+			n = &nodeHistory{since: start}
 			s.nodes[metasrv.NodeID(id)] = n
 		}
 		if n.lastMinuteRecord < r.GetNumber() {
-			n.lastMinuteRecord, n.since = r.GetNumber(), knownSince(n.since, start, r.GetEnd())
-			n.add(Interval{Start: start, Mean: load.Load{Read: loads[0], Write: loads[1]}, Peak: load.Load{Read: loads[2], Write: loads[3]}})
+			n.lastMinuteRecord, n.since = r.GetNumber(), updatedStart(n.since, start, r.GetEnd())
+			n.addMinute(Interval{Start: start, Mean: load.Load{Read: loads[0], Write: loads[1]}, Peak: load.Load{Read: loads[2], Write: loads[3]}})
 		}
 		loads = loads[4:]
 	}
@@ -146,14 +146,14 @@ func (s *Store) applyMinute(r *peerpb.LoadRecord, m *peerpb.MinuteLoads) {
 		if len(cells) < 2*packedBytes {
 			break
 		}
-		b := s.busy[metasrv.RegionID(id)]
+		b := s.busyRegions[metasrv.RegionID(id)]
 		if b == nil {
 			b = &busyRegion{}
-			s.busy[metasrv.RegionID(id)] = b
+			s.busyRegions[metasrv.RegionID(id)] = b
 		}
-		if b.Number < r.GetNumber() {
-			b.Number = r.GetNumber()
-			b.add(start, cell{Mean: readPacked(cells), Peak: readPacked(cells[packedBytes:])})
+		if b.LastRecord < r.GetNumber() {
+			b.LastRecord = r.GetNumber()
+			b.addMinute(start, loadCell{Mean: readPacked(cells), Peak: readPacked(cells[packedBytes:])})
 		}
 		cells = cells[2*packedBytes:]
 	}
@@ -183,14 +183,14 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index route
 	defer s.mu.Unlock()
 	t := s.tables[id]
 	if t == nil {
-		t = &table{since: r.GetEnd() - load.Window}
+		t = &tableHistory{since: r.GetEnd() - load.Window}
 		s.tables[id], s.sortedIDs = t, nil
 	}
 	if t.lastRecord >= r.GetNumber() {
 		return // a full sync already included this record
 	}
 	t.lastRecord, t.lastWindowEnd = r.GetNumber(), r.GetEnd()
-	t.since = knownSince(t.since, r.GetEnd()-load.Window, r.GetEnd())
+	t.since = updatedStart(t.since, r.GetEnd()-load.Window, r.GetEnd())
 	if !t.index.Equal(index) || s.openSnapshots > 0 {
 		t.reindex(index) // copy on write, if a snapshot is open
 	}
@@ -218,7 +218,7 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index route
 // applyWindowEnd adds the completed window's mean load to each node's history. It deletes the
 // histories of removed nodes and dropped tables.
 func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
-	registered, emptied := setOf(w.GetNodeIds()), setOf(w.GetEmptiedNodeIds())
+	registered, emptied := nodeIDSet(w.GetNodeIds()), nodeIDSet(w.GetEmptiedNodeIds())
 	end := r.GetEnd()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -246,8 +246,8 @@ func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
 		}
 	}
 	s.lastWindowEnd, s.stale = end, false
-	if s.skipped {
-		s.skipped = false
+	if s.hasGap {
+		s.hasGap = false
 		return // delete nothing: absent tables may be in the missed records
 	}
 	// Delete the tables that have no data for this window, unless a full sync delivered a newer
@@ -258,8 +258,8 @@ func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
 			s.sortedIDs = nil
 		}
 	}
-	maps.DeleteFunc(s.busy, func(_ metasrv.RegionID, b *busyRegion) bool {
-		return (b.Last < end-load.Window || b.Last > end) && b.Number < r.GetNumber()
+	maps.DeleteFunc(s.busyRegions, func(_ metasrv.RegionID, b *busyRegion) bool {
+		return (b.LastMinute < end-load.Window || b.LastMinute > end) && b.LastRecord < r.GetNumber()
 	})
 }
 
@@ -278,13 +278,13 @@ func (s *Store) shortWindowLoads(end int64, w *peerpb.WindowEnd) map[metasrv.Nod
 		id := metasrv.NodeID(id)
 		all[id] = load.Load{Read: loads[2*i], Write: loads[2*i+1]}
 		if s.nodes[id] == nil {
-			s.nodes[id] = &node{since: end}
+			s.nodes[id] = &nodeHistory{since: end}
 		}
 	}
 	return all
 }
 
-func setOf(ids []uint64) map[metasrv.NodeID]bool {
+func nodeIDSet(ids []uint64) map[metasrv.NodeID]bool {
 	set := make(map[metasrv.NodeID]bool, len(ids))
 	for _, id := range ids {
 		set[metasrv.NodeID(id)] = true

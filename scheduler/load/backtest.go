@@ -10,7 +10,7 @@ const (
 	Hour Horizon = iota
 	SixHours
 	Day
-	horizons
+	numHorizons
 )
 
 // HorizonOf returns the Horizon that best matches a lead time of ahead seconds.
@@ -27,19 +27,19 @@ func HorizonOf(ahead int64) Horizon {
 const (
 	// errorUnit is the fixed-point unit of stored backtest errors: 1/64 of the mean load.
 	errorUnit = 1.0 / 64
-	// errorSteps is the smoothing divisor of the moving average of forecast errors: a new error has
-	// the weight 1/8.
-	errorSteps = 8
+	// errorSmoothing is the smoothing divisor of the moving average of forecast errors: a new error
+	// has the weight 1/8.
+	errorSmoothing = 8
 )
 
-// backtest holds, per horizon, the mean error of the seasonal forecast (daily profile) and of the
-// flat forecast (overall mean). The errors are 0 only in a History without observations.
-type backtest [horizons]struct{ seasonal, flat uint8 }
+// backtestErrors holds, per horizon, the mean error of the seasonal forecast (daily profile) and of
+// the flat forecast (overall mean). The errors are 0 only in a History without observations.
+type backtestErrors [numHorizons]struct{ seasonal, flat uint8 }
 
-func (e *backtest) initialised() bool { return e[0].seasonal > 0 }
+func (e *backtestErrors) initialised() bool { return e[0].seasonal > 0 }
 
 // reset sets all errors to 25 %.
-func (e *backtest) reset() {
+func (e *backtestErrors) reset() {
 	for i := range e {
 		e[i].seasonal, e[i].flat = 16, 16
 	}
@@ -47,7 +47,7 @@ func (e *backtest) reset() {
 
 // profileWeight returns the weight of the seasonal forecast when blended with the flat forecast.
 // Each is weighted by 1/error⁴, so that the more accurate forecast dominates.
-func (e *backtest) profileWeight(h Horizon) float32 {
+func (e *backtestErrors) profileWeight(h Horizon) float32 {
 	seasonal, flat := float32(e[h].seasonal), float32(e[h].flat)
 	seasonal, flat = seasonal*seasonal*seasonal*seasonal, flat*flat*flat*flat
 	return flat / (seasonal + flat)
@@ -64,18 +64,18 @@ func (h *History) Error(ahead Horizon) (relative float64, pattern bool) {
 // samples. It tests only the first observation of each hour, because after that the daily profile
 // already includes data from this hour.
 func (h *History) runBacktest(number int64, actual float32) {
-	if wrap(number*Window, hour) != 0 {
+	if floorMod(number*Window, hour) != 0 {
 		return
 	}
 	write, read := h.write.mean(), h.read.mean()
-	for horizon, ahead := range [horizons]int64{1 * hour / Window, 6 * hour / Window, 24 * hour / Window} {
-		sample := nearest(number-ahead, stride)
-		if ahead = number - sample*stride; ahead < 1*hour/Window/2 {
+	for horizon, ahead := range [numHorizons]int64{1 * hour / Window, 6 * hour / Window, 24 * hour / Window} {
+		sample := roundDiv(number-ahead, sampleStride)
+		if ahead = number - sample*sampleStride; ahead < 1*hour/Window/2 {
 			continue // the sample is too recent to test a forecast
 		}
-		left := decayAfter(ahead * Window)
+		decay := decayAfter(ahead * Window)
 		forecast := func(seasonalWeight float32) float32 {
-			return h.write.forecastFrom(sample, number, write, left, seasonalWeight) + h.read.forecastFrom(sample, number, read, left, seasonalWeight)
+			return h.write.forecastFrom(sample, number, write, decay, seasonalWeight) + h.read.forecastFrom(sample, number, read, decay, seasonalWeight)
 		}
 		if write+read > 0 {
 			e := &h.errors[horizon]
@@ -87,15 +87,15 @@ func (h *History) runBacktest(number int64, actual float32) {
 
 // forecastFrom predicts the load of the given window number, using the given earlier sample as the
 // current load.
-func (t *series) forecastFrom(sample, number int64, mean, left, seasonalWeight float32) float32 {
-	from := t.samples[wrap(sample, samples)].float()
-	return t.blendForecasts(from, sample*stride*Window, number*Window, mean, left, seasonalWeight)
+func (t *series) forecastFrom(sample, number int64, mean, decay, seasonalWeight float32) float32 {
+	from := t.samples[floorMod(sample, numSamples)].float()
+	return t.blendForecasts(from, sample*sampleStride*Window, number*Window, mean, decay, seasonalWeight)
 }
 
-// nearest returns n/unit, rounded to the nearest integer.
-func nearest(n, unit int64) int64 {
+// roundDiv returns n/unit, rounded to the nearest integer.
+func roundDiv(n, unit int64) int64 {
 	n += unit / 2
-	return (n - wrap(n, unit)) / unit
+	return (n - floorMod(n, unit)) / unit
 }
 
 // smoothError folds a new relative error into the moving average mean. It rounds the step up, so
@@ -105,9 +105,9 @@ func smoothError(mean uint8, relative float32) uint8 {
 	change := x - int(mean)
 	switch {
 	case change > 0:
-		change = (change + errorSteps - 1) / errorSteps
+		change = (change + errorSmoothing - 1) / errorSmoothing
 	case change < 0:
-		change = (change - errorSteps + 1) / errorSteps
+		change = (change - errorSmoothing + 1) / errorSmoothing
 	}
 	return uint8(max(1, int(mean)+change))
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // EncodedBytes is the size of an encoded History.
-const EncodedBytes = 2*(samples+hours+1)*2 + 2*int(horizons)
+const EncodedBytes = 2*(numSamples+hoursPerDay+1)*2 + 2*int(numHorizons)
 
 // AppendBinary appends the encoded history to b.
 func (h *History) AppendBinary(b []byte) ([]byte, error) {

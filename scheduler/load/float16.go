@@ -9,19 +9,19 @@ type float16 uint16
 const (
 	fractionBits = 10
 	droppedBits  = 23 - fractionBits
-	// bias is the difference between the exponent biases of a float32 and a float16, shifted into
-	// place.
-	bias = (127 - 20) << fractionBits
+	// exponentBias is the difference between the exponent biases of a float32 and a float16,
+	// shifted into place.
+	exponentBias = (127 - 20) << fractionBits
 )
 
 func newFloat16(x float32) float16 {
 	bits := (math.Float32bits(max(x, 0)) + 1<<(droppedBits-1)) >> droppedBits
-	return float16(min(max(bits, bias)-bias, math.MaxUint16))
+	return float16(min(max(bits, exponentBias)-exponentBias, math.MaxUint16))
 }
 
 func (h float16) float() float32 {
 	if h == 0 {
 		return 0
 	}
-	return math.Float32frombits((uint32(h) + bias) << droppedBits)
+	return math.Float32frombits((uint32(h) + exponentBias) << droppedBits)
 }

@@ -3,13 +3,13 @@ package load
 const (
 	// Window is the length of one observation period, in seconds.
 	Window = 600
-	// samples is the number of past observations that a History keeps.
-	samples = 48
-	// stride is the sampling interval: a History retains every 13th observation. 13 is coprime with
-	// the 144 observations of a day, so the samples cover different times of day.
-	stride = 13
-	hours  = 24
-	hour   = 3600
+	// numSamples is the number of past observations that a History keeps.
+	numSamples = 48
+	// sampleStride is the sampling interval: a History retains every 13th observation. 13 is
+	// coprime with the 144 observations of a day, so the samples cover different times of day.
+	sampleStride = 13
+	hoursPerDay  = 24
+	hour         = 3600
 
 	// currentWeight is the EWMA weight of a new observation in the current load. It averages over
 	// about 40 minutes, so that decisions ignore short peaks.
@@ -27,7 +27,7 @@ func (l Load) sum() float32 { return l.Write + l.Read }
 // History is the load history of a region. The zero value is an empty history.
 type History struct {
 	write, read series
-	errors      backtest
+	errors      backtestErrors
 }
 
 // Begun reports whether h contains at least one observation.
@@ -35,8 +35,8 @@ func (h *History) Begun() bool { return h.errors.initialised() }
 
 // series is the history of one load dimension: writes or reads.
 type series struct {
-	samples [samples]float16
-	profile [hours]float16
+	samples [numSamples]float16
+	profile [hoursPerDay]float16
 	current float16
 }
 
@@ -69,7 +69,7 @@ func (h *History) Raise(l Load) {
 
 // Exceeds reports whether l, as reads plus writes, is higher than every sample in h.
 func (h *History) Exceeds(l Load) bool {
-	for i := range samples {
+	for i := range numSamples {
 		if h.write.samples[i].float()+h.read.samples[i].float() >= l.sum() {
 			return false
 		}
@@ -90,9 +90,9 @@ func (t *series) fill(x float16) {
 
 func (t *series) observe(number int64, x float32) {
 	updateMean(&t.current, x, currentWeight)
-	updateMean(&t.profile[wrap(number*Window/hour, hours)], x, profileWeight)
-	if wrap(number, stride) == 0 {
-		t.samples[wrap(number/stride, samples)] = newFloat16(x)
+	updateMean(&t.profile[floorMod(number*Window/hour, hoursPerDay)], x, profileWeight)
+	if floorMod(number, sampleStride) == 0 {
+		t.samples[floorMod(number/sampleStride, numSamples)] = newFloat16(x)
 	}
 }
 
@@ -102,5 +102,5 @@ func updateMean(mean *float16, x, weight float32) {
 	*mean = newFloat16(old + (x-old)*weight)
 }
 
-// wrap returns n modulo size, in the range [0, size) even for negative n.
-func wrap(n, size int64) int64 { return (n%size + size) % size }
+// floorMod returns n modulo size, in the range [0, size) even for negative n.
+func floorMod(n, size int64) int64 { return (n%size + size) % size }

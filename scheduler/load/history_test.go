@@ -58,7 +58,7 @@ func TestForecastOfADailyLoad(t *testing.T) {
 			t.Errorf("%d hours ahead: %.0f, want %.0f", ahead/hour, got, want)
 		}
 	}
-	for horizon := range horizons {
+	for horizon := range numHorizons {
 		if relative, pattern := h.Error(horizon); !pattern || relative > 0.15 {
 			t.Errorf("horizon %d: pattern %t, error %.2f", horizon, pattern, relative)
 		}
@@ -79,7 +79,7 @@ func TestForecastAfterTheClockWasSetBack(t *testing.T) {
 			t.Errorf("%d hours ahead: %.0f, want %.0f", ahead/hour, got, want)
 		}
 	}
-	for horizon := range horizons {
+	for horizon := range numHorizons {
 		if relative, _ := h.Error(horizon); relative > 0.2 {
 			t.Errorf("horizon %d: error %.2f", horizon, relative)
 		}

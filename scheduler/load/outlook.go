@@ -6,12 +6,12 @@ const (
 	// Ahead is the number of forecast points in an Outlook. They are half an hour apart.
 	Ahead = 4
 	// Points is the length of an Outlook: the historical samples plus the forecast points.
-	Points = samples + Ahead
+	Points = numSamples + Ahead
 
-	pointDistance = hour / 2
-	// placementDecay is the fraction of the current deviation from the mean load that is assumed to
-	// persist until the region is next moved.
-	placementDecay = 0.75
+	forecastStep = hour / 2
+	// deviationPersistence is the fraction of the current deviation from the mean load that is
+	// assumed to persist until the region is next moved.
+	deviationPersistence = 0.75
 	// maxScale caps the factor by which an Outlook scales historical samples up to the expected
 	// load.
 	maxScale = 1.5
@@ -30,38 +30,38 @@ func (h *History) Outlook(now int64, o *Outlook) {
 		return
 	}
 	seasonalWeight := h.errors.profileWeight(Hour)
-	h.write.outlook(now, seasonalWeight, &o.Write)
-	h.read.outlook(now, seasonalWeight, &o.Read)
+	h.write.fillOutlook(now, seasonalWeight, &o.Write)
+	h.read.fillOutlook(now, seasonalWeight, &o.Read)
 }
 
-func (t *series) outlook(now int64, seasonalWeight float32, to *[Points]float32) {
+func (t *series) fillOutlook(now int64, seasonalWeight float32, to *[Points]float32) {
 	sum := float32(0)
 	for i, s := range &t.samples {
 		to[i] = s.float()
 		sum += to[i]
 	}
-	current, mean := t.current.float(), sum/samples
+	current, mean := t.current.float(), sum/numSamples
 	for i := range Ahead {
-		then := now + int64(i)*pointDistance + pointDistance/2
-		to[samples+i] = t.blendForecasts(current, now, then, mean, pointDecays[i], seasonalWeight)
+		targetTime := now + int64(i)*forecastStep + forecastStep/2
+		to[numSamples+i] = t.blendForecasts(current, now, targetTime, mean, pointDecays[i], seasonalWeight)
 	}
 	// Scale the samples to the expected load, by at most maxScale. Add the remainder as a constant,
 	// because the samples say little about the shape of a much larger load.
-	expected := mean + (current-mean)*placementDecay
+	expected := mean + (current-mean)*deviationPersistence
 	scale := float32(1)
 	if mean > 0 {
 		scale = min(maxScale, expected/mean)
 	}
 	rest := expected - mean*scale
-	for i := range samples {
+	for i := range numSamples {
 		to[i] = to[i]*scale + rest
 	}
 }
 
-// pointDecays has the fraction of the current deviation that remains at each forecast point.
-var pointDecays = func() (left [Ahead]float32) {
-	for i := range left {
-		left[i] = float32(math.Pow(hourlyDecay, (float64(i)+0.5)*pointDistance/hour))
+// pointDecays holds hourlyDecay compounded over the lead time of each forecast point.
+var pointDecays = func() (decay [Ahead]float32) {
+	for i := range decay {
+		decay[i] = float32(math.Pow(hourlyDecay, (float64(i)+0.5)*forecastStep/hour))
 	}
-	return left
+	return decay
 }()

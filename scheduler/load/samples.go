@@ -1,7 +1,7 @@
 package load
 
 // Samples is the number of past observations that a History keeps.
-const Samples = samples
+const Samples = numSamples
 
 // Sample is the mean load of one past Window.
 type Sample struct {
@@ -13,13 +13,13 @@ type Sample struct {
 // Samples returns the last n samples before the given Unix time, oldest first. Samples that predate
 // the history repeat its first observation.
 func (h *History) Samples(before int64, n int) []Sample {
-	last := (before/Window - 1 - wrap(before/Window-1, stride)) / stride
-	list := make([]Sample, min(n, samples))
+	last := (before/Window - 1 - floorMod(before/Window-1, sampleStride)) / sampleStride
+	list := make([]Sample, min(n, numSamples))
 	for i := range list {
 		number := last - int64(len(list)-1-i)
-		place := wrap(number, samples)
+		place := floorMod(number, numSamples)
 		list[i] = Sample{
-			Start: number * stride * Window,
+			Start: number * sampleStride * Window,
 			Load:  Load{Write: h.write.samples[place].float(), Read: h.read.samples[place].float()},
 		}
 	}
@@ -27,7 +27,7 @@ func (h *History) Samples(before int64, n int) []Sample {
 }
 
 // IsSample reports whether the Window ending at the given Unix time is retained as a sample.
-func IsSample(at int64) bool { return wrap(at/Window-1, stride) == 0 }
+func IsSample(at int64) bool { return floorMod(at/Window-1, sampleStride) == 0 }
 
 // Current returns the mean load of about the last 40 minutes.
 func (h *History) Current() Load {
@@ -38,8 +38,10 @@ func (h *History) Current() Load {
 func (h *History) Mean() Load { return Load{Write: h.write.mean(), Read: h.read.mean()} }
 
 // Ahead returns the horizon's lead time in seconds.
-func (h Horizon) Ahead() int64 { return [horizons]int64{1 * hour, 6 * hour, 24 * hour}[h] }
+func (h Horizon) Ahead() int64 { return [numHorizons]int64{1 * hour, 6 * hour, 24 * hour}[h] }
 
 // IsTested reports whether a History with the given sample count is old enough to have backtest
 // results for h.
-func (h Horizon) IsTested(samples int) bool { return int64(samples)*stride*Window >= h.Ahead()+2*hour }
+func (h Horizon) IsTested(samples int) bool {
+	return int64(samples)*sampleStride*Window >= h.Ahead()+2*hour
+}

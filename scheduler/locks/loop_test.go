@@ -26,7 +26,7 @@ func (c cluster) open() uint64 {
 	c.Helper()
 	var result storagepb.HolderResult
 	command := &storagepb.OpenHolder{TtlMs: uint64(ttl.Milliseconds())}
-	if err := c.Must(storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, command).Decode(&result); err != nil {
+	if err := c.MustPropose(storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, command).Decode(&result); err != nil {
 		c.Fatal(err)
 	}
 	return result.Holder
@@ -66,7 +66,7 @@ func TestSilentHoldersExpire(t *testing.T) {
 		renewed, refused, silent := c.open(), c.open(), c.open()
 		c.advance(ttl)
 		c.want("after a time to live", early, true)
-		c.Must(storagepb.CommandKind_COMMAND_KIND_KEEP_HOLDER, &storagepb.KeepHolder{Holder: renewed})
+		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_KEEP_HOLDER, &storagepb.KeepHolder{Holder: renewed})
 		if !l.Renewals.Refused(c.View(), refused, c.Now()) {
 			t.Error("a refused renewal doesn't count")
 		}

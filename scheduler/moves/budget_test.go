@@ -19,7 +19,7 @@ func TestWaitingRepairKeepsItsPlace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Must(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{{
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{{
 		RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
 		Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: region.Replicas[1].ReplicaId}},
 	}}})
@@ -77,7 +77,7 @@ func TestStoppedCopiesLeaveTheBudget(t *testing.T) {
 	if wait() == "" {
 		t.Fatal("running copies don't count")
 	}
-	c.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, &storagepb.ConfigureCluster{
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, &storagepb.ConfigureCluster{
 		Change: &storagepb.ConfigureCluster_BeginMaintenance{BeginMaintenance: &storagepb.MaintenanceMode{Reason: "a test", SinceMs: 1}},
 	})
 	if why := wait(); why != "" {

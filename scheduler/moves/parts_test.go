@@ -124,7 +124,7 @@ func TestReplicaThatIsCopiedIsNotDone(t *testing.T) {
 		}
 		command := &storagepb.RegionChange{RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion}
 		kind(command)
-		c.Must(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{command}})
+		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{command}})
 	}
 	current, _ := heartbeat.Registration(c.View(), 2)
 	change(func(r *storagepb.RegionChange) {

@@ -30,7 +30,7 @@ func TestStandstill(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, drain)
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, drain)
 	check("at the start", time.Minute, 1, Standstill{1, 0})
 	check("later", 11*time.Minute, 1, Standstill{1, 10 * time.Minute})
 	c.Connect(3, d.Tracker, d.Dispatcher)
@@ -48,13 +48,13 @@ func TestStandstill(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, part)
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, part)
 	check("with a move that has just begun", 11*time.Minute, 2, Standstill{1, 10 * time.Minute})
 	region, err := d.observe(t.Context(), c.View(), nil).Region(clustertest.RegionID(id, 0))
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Must(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{{
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{{
 		RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
 		Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: observed.ReplicaOn(region, 1).ReplicaId}},
 	}}})

@@ -40,7 +40,7 @@ func TestCounterFollowsTheChanges(t *testing.T) {
 	c.CreateTable("one", 2, 1, 2)
 	check("with a table")
 	c.CreateTable("two", 3, 2, 1)
-	c.Must(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("one")})
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("one")})
 	check("with a table that is being dropped")
 
 	counter.revision = 0 // as after a snapshot, for which the feed has no revisions
@@ -94,7 +94,7 @@ func TestReservedThroughput(t *testing.T) {
 	id := c.CreateTable("one", 3, 1, 2)
 	c.CreateTable("two", 1, 1)
 	reserve := func(version uint64, options map[string]string) {
-		c.Must(storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE, &storagepb.AlterTable{
+		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE, &storagepb.AlterTable{
 			TableId: uint64(id), ExpectedSchemaVersion: version,
 			Schema: &metasrvpb.TableSchema{Columns: []*metasrvpb.Column{{Name: "host"}}, Options: options},
 		})
@@ -117,7 +117,7 @@ func TestReservedThroughput(t *testing.T) {
 
 	c.Register(3)
 	current, _ := heartbeat.Registration(c.View(), 3)
-	c.Must(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{{
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{{
 		RegionId: uint64(clustertest.RegionID(id, 1)), LeaderEpoch: 1, ConfVersion: 1,
 		Change: &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{NodeId: 3, Incarnation: uint64(current.Incarnation)}},
 	}}})
@@ -125,7 +125,7 @@ func TestReservedThroughput(t *testing.T) {
 	if got, err := counter.At(t.Context(), c.View()); err != nil || got[3].Reserved != (catalog.Throughput{RCUs: 10}) {
 		t.Errorf("on the other node: %+v, %v", got[3], err)
 	}
-	c.Must(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("one")})
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("one")})
 	check("after the drop", catalog.Throughput{})
 }
 

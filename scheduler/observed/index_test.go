@@ -139,8 +139,8 @@ func TestDroppedReplicasAreOnTheirNodes(t *testing.T) {
 	}
 	region := route.GetRegions()[0]
 	current, _ := heartbeat.Registration(c.View(), 1)
-	c.Must(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("old")})
-	c.Must(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, &storagepb.ConfirmDropped{
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("old")})
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, &storagepb.ConfirmDropped{
 		NodeId: 1, Incarnation: uint64(current.Incarnation),
 		Replicas: []*storagepb.DroppedReplica{{RegionId: region.GetRegionId(), ReplicaId: region.GetLeaderReplicaId()}},
 	})
@@ -262,7 +262,7 @@ func (w *watched) injectInRegion(region *storagepb.RegionRecord, m fault) {
 	change := &storagepb.RegionChange{RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion()}
 	switch m.Kind {
 	case "lose replica":
-		w.nodes[metasrv.NodeID(last.GetNodeId())].Lacks[metasrv.ReplicaID(last.GetReplicaId())] = true
+		w.nodes[metasrv.NodeID(last.GetNodeId())].OmittedReplicas[metasrv.ReplicaID(last.GetReplicaId())] = true
 		w.pass(m.Pick)
 		return
 	case "withhold":

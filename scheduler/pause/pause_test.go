@@ -31,7 +31,7 @@ func TestPauseEndsOnTime(t *testing.T) {
 			c := clustertest.New(t)
 			c.SetTerm(1)
 			term := termtest.Begin(t, c, 1)
-			c.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Pause{
+			c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Pause{
 				Pause: &metasrvpb.SchedulerPause{SinceMs: time.Now().Add(test.ahead).UnixMilli(), DurationMs: uint64(test.length.Milliseconds())},
 			}})
 			pass := func(d time.Duration) decision.Settings {

@@ -69,10 +69,10 @@ func checkThresholds(t *testing.T, bars ...threshold) {
 func playAndCheck(t *testing.T, s *Scenario) *Result {
 	t.Helper()
 	r := balanced(s)
-	if r.CV > evenCV || r.Returns > 0 || r.Refused > 0 || min(r.Settle, r.AfterEvent) == never || max(r.Settle, r.AfterEvent) > 30 {
+	if r.CV > balancedCVThreshold || r.Returns > 0 || r.Refused > 0 || min(r.Settle, r.AfterEvent) == neverSettled || max(r.Settle, r.AfterEvent) > 30 {
 		t.Errorf("%s: %v, %d returns, even after %d minutes, and %d minutes after the event; "+
 			"want a CV up to %g, no refusals or returns, and an even load within 30 minutes",
-			s.Name, r.Figures, r.Returns, r.Settle, r.AfterEvent, evenCV)
+			s.Name, r.Figures, r.Returns, r.Settle, r.AfterEvent, balancedCVThreshold)
 	}
 	return r
 }
@@ -122,7 +122,7 @@ func TestBarsOfManyNodes(t *testing.T) {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			r := playAndCheck(t, generated("steady", nodes, seed.One(t)))
 			checkThresholds(t,
-				threshold{"CV", r.CV, evenCV},
+				threshold{"CV", r.CV, balancedCVThreshold},
 				threshold{"time above 90 %", r.Hot, 0.02},
 				threshold{"moves for each node", float64(r.Moves) / float64(nodes), 13},
 				threshold{"leader changes for each node", float64(r.Leads) / float64(nodes), 17},

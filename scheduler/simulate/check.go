@@ -11,8 +11,8 @@ import (
 // statistics are kept in memory for every step.
 const maxSteps = 1_000_000
 
-// check returns an error that names the first invalid value in s.
-func (s *Scenario) check() error {
+// validate returns an error that names the first invalid value in s.
+func (s *Scenario) validate() error {
 	switch {
 	case s.Step <= 0:
 		return fmt.Errorf("step is %d; it must be above 0", s.Step)
@@ -103,7 +103,7 @@ func (s *Scenario) checkEvents() error {
 		return fmt.Errorf("nodes has no node that is there at the beginning")
 	}
 	back := map[int]int64{} // when each restarting node is back
-	for _, e := range byTime(s.Events) {
+	for _, e := range sortedByTime(s.Events) {
 		for node, at := range back {
 			if at <= e.At {
 				live[node] = true
@@ -143,7 +143,7 @@ func (s *Scenario) checkEvents() error {
 	return nil
 }
 
-// byTime returns a copy of events in chronological order.
-func byTime(events []Event) []Event {
+// sortedByTime returns a copy of events in chronological order.
+func sortedByTime(events []Event) []Event {
 	return slices.SortedStableFunc(slices.Values(events), func(a, b Event) int { return cmp.Compare(a.At, b.At) })
 }

@@ -22,25 +22,25 @@ type cluster struct {
 	served []Load
 	// restartCounts counts the restarts of each node. backAt maps each restarting node to the time
 	// when it comes back.
-	starts []uint64
-	backAt map[int]int64
+	restartCounts []uint64
+	backAt        map[int]int64
 	// copies lists the replica copies in progress.
 	copies []replicaCopy
-	// elected lists the leader transfers that take effect after this step.
-	elected []balance.Decision
+	// pendingTransfers lists the leader transfers that take effect after this step.
+	pendingTransfers []balance.Decision
 	// busy[i] is true while region i is being copied or is changing its leader.
 	busy []bool
 	// copyCounts counts the copies under way from and to each node.
 	copyCounts []int
-	// lost lists the replicas of failed nodes that are waiting to be rebuilt.
-	lost []lostReplica
+	// lostReplicas lists the replicas of failed nodes that are waiting to be rebuilt.
+	lostReplicas []lostReplica
 }
 
 func newCluster(s *Scenario) *cluster {
 	c := &cluster{
 		scenario: s, capacity: make([]float64, len(s.Nodes)), loads: make([]Load, len(s.Regions)),
 		busy: make([]bool, len(s.Regions)), copyCounts: make([]int, len(s.Nodes)),
-		served: make([]Load, len(s.Nodes)), starts: make([]uint64, len(s.Nodes)), backAt: map[int]int64{},
+		served: make([]Load, len(s.Nodes)), restartCounts: make([]uint64, len(s.Nodes)), backAt: map[int]int64{},
 	}
 	for i, n := range s.Nodes {
 		c.visible.Nodes = append(c.visible.Nodes, balance.Node{ID: uint64(i), Live: !n.Absent, Capacity: n.Capacity, Speed: 1, Labels: n.labels(), DiskMB: n.DiskMB})
@@ -62,9 +62,9 @@ func newCluster(s *Scenario) *cluster {
 // longAgo is a time before all events of a scenario.
 const longAgo = -1 << 40
 
-// serve calculates the utilisation of each node in this step. It also derives the node's speed from
-// its load and its utilisation.
-func (c *cluster) serve() {
+// updateUtilisation calculates the utilisation of each node in this step. It also derives the
+// node's speed from its load and its utilisation.
+func (c *cluster) updateUtilisation() {
 	clear(c.served)
 	// cost is each node's overhead for leading regions and copying replicas. Nodes don't report it
 	// as load.
@@ -99,17 +99,17 @@ func (c *cluster) serve() {
 	}
 }
 
-// pending returns the decisions that are being executed.
-func (c *cluster) pending() []balance.Decision {
-	running := slices.Clone(c.elected)
+// pendingDecisions returns the decisions that are being executed.
+func (c *cluster) pendingDecisions() []balance.Decision {
+	running := slices.Clone(c.pendingTransfers)
 	for _, p := range c.copies {
 		running = append(running, p.Decision)
 	}
 	return running
 }
 
-// grow increases each region's size by the data written in this step.
-func (c *cluster) grow() {
+// growRegions increases each region's size by the data written in this step.
+func (c *cluster) growRegions() {
 	for i, r := range c.scenario.Regions {
 		c.visible.Regions[i].MB += r.Grow * c.loads[i].Write * float64(c.scenario.Step) / 3600
 	}
@@ -125,7 +125,7 @@ func (c *cluster) applyEvent(e Event, at int64) []balance.Decision {
 	case EventLose:
 		return c.loseNode(e.Node, at)
 	case EventRestart:
-		return c.restart(e, at)
+		return c.restartNode(e, at)
 	}
 	return nil
 }
@@ -148,8 +148,8 @@ func (c *cluster) canExecute(d balance.Decision) bool {
 	return false
 }
 
-// violations returns the number of regions that violate each rule.
-func (c *cluster) violations() []int {
+// countViolations returns the number of regions that violate each rule.
+func (c *cluster) countViolations() []int {
 	nodes := make([]placement.Node, len(c.visible.Nodes))
 	for i, n := range c.visible.Nodes {
 		nodes[i] = placement.Node{Labels: n.Labels, Available: n.Live}

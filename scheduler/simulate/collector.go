@@ -7,8 +7,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// collector collects the measurements of each step for the stats.
-type collector struct {
+// statsCollector collects the measurements of each step for the stats.
+type statsCollector struct {
 	Stats
 
 	// cv and peak hold, per step, the coefficient of variation and the maximum of the nodes'
@@ -26,10 +26,10 @@ type location struct {
 	leader       bool
 }
 
-func newCollector() collector { return collector{leftAt: map[location]int64{}} }
+func newCollector() statsCollector { return statsCollector{leftAt: map[location]int64{}} }
 
 // recordStep records the utilisation of the nodes in one step.
-func (g *collector) recordStep(nodes []balance.Node) {
+func (g *statsCollector) recordStep(nodes []balance.Node) {
 	var live []float64
 	row := make([]float32, len(nodes))
 	for i, n := range nodes {
@@ -41,12 +41,12 @@ func (g *collector) recordStep(nodes []balance.Node) {
 		}
 	}
 	g.utilisation = append(g.utilisation, row)
-	g.cv = append(g.cv, variation(live))
+	g.cv = append(g.cv, coefficientOfVariation(live))
 	g.peak = append(g.peak, slices.Max(live))
 }
 
-// variation returns the coefficient of variation: standard deviation ÷ mean.
-func variation(values []float64) float64 {
+// coefficientOfVariation returns the standard deviation of values divided by their mean.
+func coefficientOfVariation(values []float64) float64 {
 	average, squares := mean(values), 0.0
 	if average == 0 {
 		return 0
@@ -58,7 +58,7 @@ func variation(values []float64) float64 {
 }
 
 // countDecision counts a decision that is about to be executed.
-func (g *collector) countDecision(at int64, r *balance.Region, d balance.Decision) {
+func (g *statsCollector) countDecision(at int64, r *balance.Region, d balance.Decision) {
 	back := r.Replicas[0] == d.From && g.movesBack(at, d, true)
 	if d.Op == balance.Move {
 		g.Moves++
@@ -74,7 +74,7 @@ func (g *collector) countDecision(at int64, r *balance.Region, d balance.Decisio
 
 // movesBack reports whether d returns a replica, or the leadership if leader is set, to a node that
 // it left within the last hour. It also records the departure from d.From.
-func (g *collector) movesBack(at int64, d balance.Decision, leader bool) bool {
+func (g *statsCollector) movesBack(at int64, d balance.Decision, leader bool) bool {
 	left, was := g.leftAt[location{d.Region, d.To, leader}]
 	g.leftAt[location{d.Region, d.From, leader}] = at
 	return was && at-left <= hour

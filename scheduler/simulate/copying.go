@@ -35,8 +35,9 @@ func (c *cluster) endCopy(p replicaCopy) {
 	c.copyCounts[p.To]--
 }
 
-// advance progresses the replica copies by one step and completes the pending leader transfers.
-func (c *cluster) advance() {
+// advanceChanges progresses the replica copies by one step and completes the pending leader
+// transfers.
+func (c *cluster) advanceChanges() {
 	rates := make([]float64, len(c.copies))
 	for i, p := range c.copies {
 		rates[i] = c.copyRate(p)
@@ -49,19 +50,19 @@ func (c *cluster) advance() {
 			continue
 		}
 		c.endCopy(p)
-		c.replace(p.Decision)
+		c.replaceReplica(p.Decision)
 	}
 	c.copies = unfinished
-	for _, d := range c.elected {
+	for _, d := range c.pendingTransfers {
 		c.busy[d.Region] = false
 		setLeader(&c.visible.Regions[d.Region], d.To)
 	}
-	c.elected = nil
+	c.pendingTransfers = nil
 }
 
-// replace completes the copy d by replacing the replica on d.From with one on d.To. If d.From has
-// no replica, the new one is appended.
-func (c *cluster) replace(d balance.Decision) {
+// replaceReplica completes the copy d by replacing the replica on d.From with one on d.To. If
+// d.From has no replica, the new one is appended.
+func (c *cluster) replaceReplica(d balance.Decision) {
 	r := &c.visible.Regions[d.Region]
 	if i := slices.Index(r.Replicas, d.From); i >= 0 {
 		r.Replicas[i] = d.To

@@ -7,26 +7,27 @@ import (
 )
 
 const (
-	countPeriod = 600
-	// countMoves is the maximum number of replica moves that the Count policy starts per round.
-	countMoves = 2
+	countPolicyPeriod = 600
+	// countPolicyMaxMoves is the maximum number of replica moves that the Count policy starts per
+	// round.
+	countPolicyMaxMoves = 2
 )
 
 // Count is a baseline policy that ignores load and only equalizes the replica and leader counts of
 // the nodes.
 func Count(at int64, c *balance.Cluster) []balance.Decision {
-	if at%countPeriod != 0 {
+	if at%countPolicyPeriod != 0 {
 		return nil
 	}
 	t := newNodeCounts(c)
 	var decided []balance.Decision
-	for range countMoves {
-		if d, ok := t.move(); ok {
+	for range countPolicyMaxMoves {
+		if d, ok := t.pickMove(); ok {
 			decided = append(decided, d)
 		}
 	}
 	for {
-		d, ok := t.lead()
+		d, ok := t.pickLeaderTransfer()
 		if !ok {
 			return decided
 		}
@@ -71,8 +72,9 @@ func newNodeCounts(c *balance.Cluster) *nodeCounts {
 	return t
 }
 
-// move picks a replica to move from the node with the most replicas to the node with the fewest.
-func (t *nodeCounts) move() (balance.Decision, bool) {
+// pickMove picks a replica to move from the node with the most replicas to the node with the
+// fewest.
+func (t *nodeCounts) pickMove() (balance.Decision, bool) {
 	byReplicas := func(a, b int) int { return t.replicas[a] - t.replicas[b] }
 	from, to := slices.MaxFunc(t.live, byReplicas), slices.MinFunc(t.live, byReplicas)
 	if t.replicas[from]-t.replicas[to] < 2 {
@@ -89,9 +91,9 @@ func (t *nodeCounts) move() (balance.Decision, bool) {
 	return balance.Decision{}, false
 }
 
-// lead picks a leader transfer to a node that leads at least two fewer regions than the current
-// leader's node.
-func (t *nodeCounts) lead() (balance.Decision, bool) {
+// pickLeaderTransfer picks a leader transfer to a node that leads at least two fewer regions than
+// the current leader's node.
+func (t *nodeCounts) pickLeaderTransfer() (balance.Decision, bool) {
 	for i, r := range t.cluster.Regions {
 		for _, to := range r.Replicas[min(1, len(r.Replicas)):] {
 			if !t.busy[i] && t.leaders[r.Replicas[0]]-t.leaders[to] >= 2 {

@@ -15,36 +15,36 @@ import (
 // at a multiple of it, so that scenario time and Unix time map to the same slots.
 const historyCycle = 91 * 24 * hour
 
-// histories records the simulated region loads in a real history.Store.
-type histories struct {
+// historyRecorder records the simulated region loads in a real history.Store.
+type historyRecorder struct {
 	store    *history.Store
 	recorder *history.Offline
 	// startUnix is the Unix time that corresponds to scenario time 0.
 	startUnix int64
-	// unit is the conversion factor from scenario load to capacity units.
-	unit float64
+	// unitsPerLoad is the conversion factor from scenario load to capacity units.
+	unitsPerLoad float64
 	// tableNumbers lists the scenario's table numbers, sorted. tables[k] lists the region indexes
 	// of the k-th table, whose id is metasrv.FirstTableID + k.
-	numbers []int
-	tables  [][]int
+	tableNumbers []int
+	tables       [][]int
 	// ids maps indexes in Scenario.Regions to region ids. indexByID is the inverse.
 	ids       []metasrv.RegionID
-	positions map[metasrv.RegionID]int
+	indexByID map[metasrv.RegionID]int
 }
 
-func newHistories(s *Scenario) *histories {
-	m := &histories{store: history.NewStore(), unit: 1, startUnix: (s.History/historyCycle + 200) * historyCycle, ids: make([]metasrv.RegionID, len(s.Regions))}
+func newHistories(s *Scenario) *historyRecorder {
+	m := &historyRecorder{store: history.NewStore(), unitsPerLoad: 1, startUnix: (s.History/historyCycle + 200) * historyCycle, ids: make([]metasrv.RegionID, len(s.Regions))}
 	byNumber, sizes := map[int][]int{}, map[metasrv.TableID]int{}
 	for i, r := range s.Regions {
 		byNumber[r.Table] = append(byNumber[r.Table], i)
 	}
-	m.numbers = slices.Sorted(maps.Keys(byNumber))
-	m.positions = make(map[metasrv.RegionID]int, len(s.Regions))
-	for k, number := range m.numbers {
+	m.tableNumbers = slices.Sorted(maps.Keys(byNumber))
+	m.indexByID = make(map[metasrv.RegionID]int, len(s.Regions))
+	for k, number := range m.tableNumbers {
 		m.tables, sizes[tableID(k)] = append(m.tables, byNumber[number]), len(byNumber[number])
 		for n, i := range byNumber[number] {
 			m.ids[i] = metasrv.NewRegionID(tableID(k), uint32(n))
-			m.positions[m.ids[i]] = i
+			m.indexByID[m.ids[i]] = i
 		}
 	}
 	m.recorder = history.NewOffline(m.store, sizes)
@@ -55,9 +55,9 @@ func tableID(position int) metasrv.TableID {
 	return metasrv.FirstTableID + metasrv.TableID(position)
 }
 
-// unitOf returns the conversion factor from scenario load to capacity units. It scales every
-// capacity to at least 100, because nodes report capacities as integers.
-func unitOf(s *Scenario) float64 {
+// capacityUnitsPerLoad returns the conversion factor from scenario load to capacity units. It
+// scales every capacity to at least 100, because nodes report capacities as integers.
+func capacityUnitsPerLoad(s *Scenario) float64 {
 	unit := 1.0
 	for _, n := range s.Nodes {
 		for n.Capacity*unit < 100 {
@@ -67,18 +67,18 @@ func unitOf(s *Scenario) float64 {
 	return unit
 }
 
-// region returns the index of the given region in Scenario.Regions.
-func (m *histories) region(id metasrv.RegionID) int { return m.positions[id] }
+// regionIndex returns the index of the given region in Scenario.Regions.
+func (m *historyRecorder) regionIndex(id metasrv.RegionID) int { return m.indexByID[id] }
 
-// time converts a scenario time in seconds to a time.Time.
-func (m *histories) time(at int64) time.Time { return time.Unix(m.startUnix+at, 0) }
+// wallTime converts a scenario time in seconds to a time.Time.
+func (m *historyRecorder) wallTime(at int64) time.Time { return time.Unix(m.startUnix+at, 0) }
 
-// add records one step's loads. When a load window completes, it updates the History of each
+// recordStep records one step's loads. When a load window completes, it updates the History of each
 // region.
-func (m *histories) add(at, step int64, loads []Load, regions []balance.Region) {
+func (m *historyRecorder) recordStep(at, step int64, loads []Load, regions []balance.Region) {
 	ended := m.recorder.Add(m.startUnix+at, m.startUnix+at+step, func(id metasrv.RegionID) heartbeat.Rates {
-		l := loads[m.region(id)]
-		return heartbeat.Rates{RCUs: l.Read * m.unit, WCUs: l.Write * m.unit}
+		l := loads[m.regionIndex(id)]
+		return heartbeat.Rates{RCUs: l.Read * m.unitsPerLoad, WCUs: l.Write * m.unitsPerLoad}
 	})
 	if !ended {
 		return

@@ -49,19 +49,19 @@ func (w *component) at(t float64) float64 {
 	return w.scale * (value + (position-float64(index))*(w.values[next]-value))
 }
 
-// loads holds the write and read load curve of each region.
-type loads struct{ write, read []curve }
+// loadCurves holds the write and read load curve of each region.
+type loadCurves struct{ write, read []curve }
 
-func newLoads(s *Scenario) loads {
-	l := loads{write: make([]curve, len(s.Regions)), read: make([]curve, len(s.Regions))}
+func newLoads(s *Scenario) loadCurves {
+	l := loadCurves{write: make([]curve, len(s.Regions)), read: make([]curve, len(s.Regions))}
 	for i, r := range s.Regions {
 		l.write[i], l.read[i] = newCurve(r.Write, s.Series), newCurve(r.Read, s.Series)
 	}
 	return l
 }
 
-// at fills the given slice with each region's load at time t.
-func (l loads) at(t int64, to []Load) {
+// evaluate fills the given slice with each region's load at time t.
+func (l loadCurves) evaluate(t int64, to []Load) {
 	for i := range to {
 		to[i] = Load{Write: l.write[i].at(t), Read: l.read[i].at(t)}
 	}

@@ -33,7 +33,7 @@ func (r *Result) WriteLog(w io.Writer) error {
 	return err
 }
 
-func (p *simulation) record(at int64, decided ...balance.Decision) {
+func (p *simulation) logDecisions(at int64, decided ...balance.Decision) {
 	for _, d := range decided {
 		p.log = append(p.log, Entry{At: at, Op: d.Op, Region: d.Region, From: d.From, To: d.To, Why: d.Why})
 	}

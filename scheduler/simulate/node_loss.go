@@ -19,7 +19,7 @@ const (
 // lostReplica is a failed node's replica that is waiting to be rebuilt.
 type lostReplica struct {
 	region, node int
-	after        int64
+	rebuildAt    int64
 }
 
 // loseNode simulates the loss of a node and its replicas. It returns the resulting leader
@@ -38,17 +38,17 @@ func (c *cluster) loseNode(lost int, at int64) (elected []balance.Decision) {
 		if len(r.Replicas) == 0 {
 			continue
 		}
-		c.lost = append(c.lost, lostReplica{region: i, node: lost, after: at + rebuildAfter})
+		c.lostReplicas = append(c.lostReplicas, lostReplica{region: i, node: lost, rebuildAt: at + rebuildAfter})
 		if k == 0 {
-			elected = append(elected, c.elect(constraints, i, lost, lossReason(lost))...)
+			elected = append(elected, c.failOver(constraints, i, lost, lossReason(lost))...)
 		}
 	}
 	return elected
 }
 
-// restart takes e.Node offline for e.For seconds and returns the resulting leader failovers. The
-// node keeps its replicas unless the outage exceeds rebuildAfter.
-func (c *cluster) restart(e Event, at int64) (elected []balance.Decision) {
+// restartNode takes e.Node offline for e.For seconds and returns the resulting leader failovers.
+// The node keeps its replicas unless the outage exceeds rebuildAfter.
+func (c *cluster) restartNode(e Event, at int64) (elected []balance.Decision) {
 	if c.backAt[e.Node] = e.At + e.For; e.For > rebuildAfter {
 		return c.loseNode(e.Node, at)
 	}
@@ -57,7 +57,7 @@ func (c *cluster) restart(e Event, at int64) (elected []balance.Decision) {
 	constraints := c.constraints()
 	for i := range c.visible.Regions {
 		if replicas := c.visible.Regions[i].Replicas; len(replicas) > 0 && replicas[0] == e.Node {
-			elected = append(elected, c.elect(constraints, i, e.Node, fmt.Sprintf("node %d restarts", e.Node))...)
+			elected = append(elected, c.failOver(constraints, i, e.Node, fmt.Sprintf("node %d restarts", e.Node))...)
 		}
 	}
 	return elected
@@ -68,14 +68,14 @@ func (c *cluster) finishRestarts(at int64) {
 	for node, back := range c.backAt {
 		if back <= at {
 			c.visible.Nodes[node].Live, c.visible.Nodes[node].Returned = true, at
-			c.starts[node]++
+			c.restartCounts[node]++
 			delete(c.backAt, node)
 		}
 	}
 }
 
-// elect immediately fails the region over to its best live replica, if there is one.
-func (c *cluster) elect(constraints *placement.Cluster, region, from int, why string) []balance.Decision {
+// failOver immediately fails the region over to its best live replica, if there is one.
+func (c *cluster) failOver(constraints *placement.Cluster, region, from int, why string) []balance.Decision {
 	r := &c.visible.Regions[region]
 	live := slices.DeleteFunc(slices.Clone(r.Replicas), func(n int) bool { return !c.visible.Nodes[n].Live })
 	if len(live) == 0 {
@@ -104,15 +104,15 @@ func (c *cluster) abortCopies(lost int, at int64) {
 		}
 		c.endCopy(p)
 		if p.Op == balance.Add {
-			c.lost = append(c.lost, lostReplica{region: p.Region, node: p.From, after: at})
+			c.lostReplicas = append(c.lostReplicas, lostReplica{region: p.Region, node: p.From, rebuildAt: at})
 		}
 		return true
 	})
 }
 
-// rebuild starts recreating lost replicas on the least utilised eligible nodes.
-func (c *cluster) rebuild(at int64) (decided []balance.Decision) {
-	if len(c.lost) == 0 {
+// startRebuilds starts recreating lost replicas on the least utilised eligible nodes.
+func (c *cluster) startRebuilds(at int64) (decided []balance.Decision) {
+	if len(c.lostReplicas) == 0 {
 		return nil
 	}
 	running, constraints := 0, c.constraints()
@@ -121,9 +121,9 @@ func (c *cluster) rebuild(at int64) (decided []balance.Decision) {
 			running++
 		}
 	}
-	c.lost = slices.DeleteFunc(c.lost, func(l lostReplica) bool {
+	c.lostReplicas = slices.DeleteFunc(c.lostReplicas, func(l lostReplica) bool {
 		r := &c.visible.Regions[l.region]
-		if at < l.after || running == maxRebuilds || c.busy[l.region] || len(r.Replicas) == 0 || !c.visible.Nodes[r.Replicas[0]].Live {
+		if at < l.rebuildAt || running == maxRebuilds || c.busy[l.region] || len(r.Replicas) == 0 || !c.visible.Nodes[r.Replicas[0]].Live {
 			return false
 		}
 		violates := func(n int) placement.Constraints {

@@ -30,7 +30,7 @@ func Play(s *Scenario, policy Policy) *Result {
 // estimates capacities and speeds from simulated heartbeats.
 func PlayProduction(s *Scenario) *Result {
 	p := newSimulation(s)
-	p.histories.unit = unitOf(s)
+	p.histories.unitsPerLoad = capacityUnitsPerLoad(s)
 	live := newProduction(p)
 	r := p.run(live.decide, live.observe)
 	r.SetBack = live.scheduler.SetBack()
@@ -41,10 +41,10 @@ func PlayProduction(s *Scenario) *Result {
 type simulation struct {
 	*cluster
 
-	curves    loads
+	curves    loadCurves
 	policy    Policy
-	histories *histories
-	collector collector
+	histories *historyRecorder
+	collector statsCollector
 	log       []Entry
 }
 
@@ -58,39 +58,39 @@ func (p *simulation) run(policy Policy, observe func(at int64)) *Result {
 	s := p.scenario
 	p.policy = policy
 	for at := -s.History / s.Step * s.Step; at < 0 && policy != nil; at += s.Step {
-		p.curves.at(at, p.loads)
-		p.histories.add(at, s.Step, p.loads, p.visible.Regions)
+		p.curves.evaluate(at, p.loads)
+		p.histories.recordStep(at, s.Step, p.loads, p.visible.Regions)
 		if observe != nil {
-			p.serve()
+			p.updateUtilisation()
 			observe(at)
 		}
 	}
 	for at := int64(0); at < s.Duration; at += s.Step {
 		p.step(at)
 	}
-	return &Result{Figures: p.collector.stats(s), Log: p.log, Utilisation: p.collector.utilisation, Violations: p.violations()}
+	return &Result{Figures: p.collector.stats(s), Log: p.log, Utilisation: p.collector.utilisation, Violations: p.countViolations()}
 }
 
 func (p *simulation) step(at int64) {
-	p.curves.at(at, p.loads)
+	p.curves.evaluate(at, p.loads)
 	p.finishRestarts(at)
 	for _, e := range p.scenario.Events {
 		if at-p.scenario.Step < e.At && e.At <= at {
-			p.record(at, p.applyEvent(e, at)...)
+			p.logDecisions(at, p.applyEvent(e, at)...)
 		}
 	}
-	p.serve()
+	p.updateUtilisation()
 	p.collector.recordStep(p.visible.Nodes)
-	p.record(at, p.rebuild(at)...)
+	p.logDecisions(at, p.startRebuilds(at)...)
 	if p.policy != nil {
-		p.histories.add(at, p.scenario.Step, p.loads, p.visible.Regions)
-		p.visible.Pending = p.pending()
+		p.histories.recordStep(at, p.scenario.Step, p.loads, p.visible.Regions)
+		p.visible.Pending = p.pendingDecisions()
 		for _, d := range p.policy(at, &p.visible) {
 			p.execute(at, d)
 		}
 	}
-	p.grow()
-	p.advance()
+	p.growRegions()
+	p.advanceChanges()
 }
 
 // execute starts the move or leader transfer d. An invalid d is only counted in Stats.Refused.
@@ -101,9 +101,9 @@ func (p *simulation) execute(at int64, d balance.Decision) {
 	}
 	r := &p.visible.Regions[d.Region]
 	p.collector.countDecision(at, r, d)
-	p.record(at, d)
+	p.logDecisions(at, d)
 	if d.Op == balance.Lead {
-		p.elected = append(p.elected, d)
+		p.pendingTransfers = append(p.pendingTransfers, d)
 		p.busy[d.Region], r.Led = true, at
 		return
 	}

@@ -23,11 +23,11 @@ const (
 // Plot writes an SVG chart of each node's utilisation over time. Each move or leader transfer is
 // drawn as a vertical line between its two nodes, with the reason as a tooltip.
 func (r *Result) Plot(w io.Writer, s *Scenario) error {
-	p := &plot{steps: len(r.Utilisation), step: s.Step, top: 1, lines: r.Utilisation}
+	p := &plot{steps: len(r.Utilisation), step: s.Step, yMax: 1, lines: r.Utilisation}
 	for _, row := range r.Utilisation {
 		for _, u := range row {
-			if float64(u) > p.top {
-				p.top = float64(u)
+			if float64(u) > p.yMax {
+				p.yMax = float64(u)
 			}
 		}
 	}
@@ -35,12 +35,12 @@ func (r *Result) Plot(w io.Writer, s *Scenario) error {
 <rect width="100%%" height="100%%" fill="white"/>
 <text x="%d" y="20" font-size="15">%s: utilisation of %d nodes, %d moves, %d changes of leaders</text>
 `, plotWidth+2*plotLeft, plotHeight+2*plotTop, plotLeft, html.EscapeString(s.Name), len(s.Nodes), r.Moves, r.Leads)
-	p.axes()
+	p.drawAxes()
 	for n := range s.Nodes {
-		p.node(n)
+		p.drawNode(n)
 	}
 	for _, e := range r.Log {
-		p.decision(e)
+		p.drawDecision(e)
 	}
 	p.out.WriteString("</svg>\n")
 	_, err := w.Write(p.out.Bytes())
@@ -51,8 +51,8 @@ type plot struct {
 	out   bytes.Buffer
 	steps int
 	step  int64
-	// top is the utilisation at the top of the y axis.
-	top   float64
+	// yMax is the utilisation at the top of the y axis.
+	yMax  float64
 	lines [][]float32
 }
 
@@ -61,11 +61,11 @@ func (p *plot) x(step float64) float64 {
 }
 
 func (p *plot) y(utilisation float64) float64 {
-	return plotTop + plotHeight*(1-utilisation/p.top)
+	return plotTop + plotHeight*(1-utilisation/p.yMax)
 }
 
-func (p *plot) axes() {
-	for percent := 0; float64(percent) <= p.top*100; percent += 10 {
+func (p *plot) drawAxes() {
+	for percent := 0; float64(percent) <= p.yMax*100; percent += 10 {
 		y := p.y(float64(percent) / 100)
 		colour := "#ddd"
 		if percent == 90 {
@@ -81,8 +81,8 @@ func (p *plot) axes() {
 	}
 }
 
-// node draws the utilisation line of node n, averaging steps down to at most plotPoints points.
-func (p *plot) node(n int) {
+// drawNode draws the utilisation line of node n, averaging steps down to at most plotPoints points.
+func (p *plot) drawNode(n int) {
 	bucket := max(1, (p.steps+plotPoints-1)/plotPoints)
 	fmt.Fprintf(&p.out, `<path fill="none" stroke="hsl(%d,65%%,45%%)" d="`, n*137%360)
 	draw := "M"
@@ -102,7 +102,7 @@ func (p *plot) node(n int) {
 	fmt.Fprintf(&p.out, `"><title>node %d</title></path>`+"\n", n)
 }
 
-func (p *plot) decision(e Entry) {
+func (p *plot) drawDecision(e Entry) {
 	step := int(e.At / p.step)
 	from, to := float64(p.lines[step][e.From]), float64(p.lines[step][e.To])
 	if math.IsNaN(from) { // a lost node

@@ -14,9 +14,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// production adapts the real scheduler to a simulator Policy. The scheduler sees only what
+// productionPolicy adapts the real scheduler to a simulator Policy. The scheduler sees only what
 // heartbeats would report.
-type production struct {
+type productionPolicy struct {
 	*simulation
 	scheduler *autoadmin.Offline
 	// records holds the registration record of each node.
@@ -24,7 +24,7 @@ type production struct {
 	noise   *rand.Rand
 }
 
-func newProduction(p *simulation) *production {
+func newProduction(p *simulation) *productionPolicy {
 	var rules []*metasrvpb.PlacementRule
 	for _, r := range p.scenario.Rules {
 		names := []*metasrvpb.TableName{nil}
@@ -40,12 +40,12 @@ func newProduction(p *simulation) *production {
 			})
 		}
 	}
-	live := &production{simulation: p, scheduler: autoadmin.NewOffline(p.histories.store, rules, p.histories.time(-p.scenario.History))}
+	live := &productionPolicy{simulation: p, scheduler: autoadmin.NewOffline(p.histories.store, rules, p.histories.wallTime(-p.scenario.History))}
 	live.noise = rand.New(rand.NewPCG(1, 1))
 	for _, n := range p.scenario.Nodes {
 		capacity := &metasrvpb.Capacity{DiskBytes: uint64(n.DiskMB * 1e6)}
 		if !n.Unstated {
-			capacity.RcusPerSecond = uint64(math.Round(n.Capacity * p.histories.unit))
+			capacity.RcusPerSecond = uint64(math.Round(n.Capacity * p.histories.unitsPerLoad))
 			capacity.WcusPerSecond = capacity.RcusPerSecond
 		}
 		live.records = append(live.records, &storagepb.NodeRecord{Info: &metasrvpb.NodeInfo{KeepsLeases: true, Labels: n.labels(), Capacity: capacity}})
@@ -54,7 +54,7 @@ func newProduction(p *simulation) *production {
 }
 
 // heartbeats returns the simulated heartbeat status of each node for this step.
-func (p *production) heartbeats() []heartbeat.NodeStatus {
+func (p *productionPolicy) heartbeats() []heartbeat.NodeStatus {
 	all := make([]heartbeat.NodeStatus, len(p.records))
 	for i, n := range p.visible.Nodes {
 		s := &all[i]
@@ -62,24 +62,24 @@ func (p *production) heartbeats() []heartbeat.NodeStatus {
 		if !n.Live {
 			continue
 		}
-		s.Record.Incarnation = p.starts[i]
+		s.Record.Incarnation = p.restartCounts[i]
 		cpu := (p.scenario.Nodes[i].BaseCPU + n.Utilisation) * (1 + p.scenario.Noise*p.noise.NormFloat64())
 		s.State, s.Heard = metasrvpb.NodeState_NODE_STATE_LIVE, true
 		s.Stat = &metasrvpb.NodeStat{CpuUsage: min(max(cpu, 0), 1), DiskUsedBytes: uint64(n.DiskUsedMB * 1e6)}
-		s.Rates = heartbeat.Rates{RCUs: p.served[i].Read * p.histories.unit, WCUs: p.served[i].Write * p.histories.unit}
+		s.Rates = heartbeat.Rates{RCUs: p.served[i].Read * p.histories.unitsPerLoad, WCUs: p.served[i].Write * p.histories.unitsPerLoad}
 		s.ReadLoad = s.Rates.RCUs
 	}
 	return all
 }
 
 // observe feeds the scheduler the heartbeats of one warm-up step, without planning.
-func (p *production) observe(at int64) {
-	p.scheduler.Observe(p.histories.time(at+p.scenario.Step), p.heartbeats())
+func (p *productionPolicy) observe(at int64) {
+	p.scheduler.Observe(p.histories.wallTime(at+p.scenario.Step), p.heartbeats())
 }
 
 // decide implements Policy. It runs the scheduler at the end of the step, because the step's loads
 // are already recorded.
-func (p *production) decide(at int64, _ *balance.Cluster) (decided []balance.Decision) {
+func (p *productionPolicy) decide(at int64, _ *balance.Cluster) (decided []balance.Decision) {
 	var running []autoadmin.Procedure
 	for _, c := range p.copies {
 		spec := &storagepb.ProcedureSpec{
@@ -93,28 +93,28 @@ func (p *production) decide(at int64, _ *balance.Cluster) (decided []balance.Dec
 			ProcedureRecord: &storagepb.ProcedureRecord{Id: spec.RegionId, Spec: spec}, Leader: metasrv.NodeID(spec.NodeId),
 		})
 	}
-	for _, d := range p.scheduler.Round(p.histories.time(at+p.scenario.Step), p.heartbeats(), running, p.tables) {
+	for _, d := range p.scheduler.Round(p.histories.wallTime(at+p.scenario.Step), p.heartbeats(), running, p.tables) {
 		op := balance.Move
 		if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER {
 			op = balance.Lead
 		}
 		from, to := int(d.FromNodeId), int(d.ToNodeId)
-		decided = append(decided, balance.Decision{Op: op, Region: p.histories.region(metasrv.RegionID(d.RegionId)), From: from, To: to, Why: d.Reason})
+		decided = append(decided, balance.Decision{Op: op, Region: p.histories.regionIndex(metasrv.RegionID(d.RegionId)), From: from, To: to, Why: d.Reason})
 	}
 	return decided
 }
 
 // tables yields each table with the current state of its regions.
-func (p *production) tables(yield func(autoadmin.Table) bool) {
+func (p *productionPolicy) tables(yield func(autoadmin.Table) bool) {
 	var regions []balance.Region
 	for k, positions := range p.histories.tables {
 		regions = regions[:0]
 		for _, i := range positions {
 			r := p.visible.Regions[i]
-			r.Fixed = len(r.Replicas) == 0 || slices.ContainsFunc(p.lost, func(l lostReplica) bool { return l.region == i })
+			r.Fixed = len(r.Replicas) == 0 || slices.ContainsFunc(p.lostReplicas, func(l lostReplica) bool { return l.region == i })
 			regions = append(regions, r)
 		}
-		if !yield(autoadmin.Table{ID: tableID(k), Name: metasrv.TableName{Table: strconv.Itoa(p.histories.numbers[k])}, Regions: regions}) {
+		if !yield(autoadmin.Table{ID: tableID(k), Name: metasrv.TableName{Table: strconv.Itoa(p.histories.tableNumbers[k])}, Regions: regions}) {
 			return
 		}
 	}

@@ -20,7 +20,7 @@ func Read(r io.Reader) (*Scenario, error) {
 	if err != nil {
 		return nil, describeError(err)
 	}
-	return s, s.check()
+	return s, s.validate()
 }
 
 func decode(r io.Reader) (*Scenario, error) {

@@ -42,7 +42,7 @@ func roundRobin(regions, replicas, nodes int) [][]int {
 // outcome plays a scenario, and counts the replicas and the leaders of each node at its end.
 func outcome(t *testing.T, s *Scenario) (r *Result, replicas, leaders []int) {
 	t.Helper()
-	if err := s.check(); err != nil {
+	if err := s.validate(); err != nil {
 		t.Fatal(err)
 	}
 	if r = balanced(s); r.SetBack != "" || r.Refused > 0 {

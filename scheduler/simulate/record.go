@@ -13,9 +13,9 @@ import (
 // Recorder writes the load history of a real cluster as a scenario. It streams each region's loads
 // to the output instead of keeping them in memory.
 type Recorder struct {
-	w       *bufio.Writer
-	regions []recordedRegion
-	series  int
+	w           *bufio.Writer
+	regions     []recordedRegion
+	seriesCount int
 	// first and last are the beginning and the end of the load history, in Unix seconds.
 	first, last int64
 	// loads holds each node's hourly load, keyed by hours since the Unix epoch.
@@ -40,7 +40,7 @@ type RegionHistory struct {
 // of its first load interval, in Unix seconds.
 type recordedRegion struct {
 	Region
-	middle float64
+	firstMidpoint float64
 }
 
 // NewRecorder returns a Recorder that writes to w, for a cluster with the given number of nodes.
@@ -58,7 +58,7 @@ func (r *Recorder) print(text string) { _, _ = r.w.WriteString(text) }
 
 // Add writes the load series of one region and remembers its placement for Finish.
 func (r *Recorder) Add(p RegionHistory) {
-	region := recordedRegion{Region: p.Region, middle: float64(p.Start) + float64(p.Length)/2}
+	region := recordedRegion{Region: p.Region, firstMidpoint: float64(p.Start) + float64(p.Length)/2}
 	if n := int64(len(p.Write)); n > 0 {
 		r.first, r.last = min(r.first, p.Start), max(r.last, p.Start+(n-1)*p.Step+p.Length)
 		region.Write, region.Read = r.addSeries(p.Step, p.Write), r.addSeries(p.Step, p.Read)
@@ -80,11 +80,11 @@ func (r *Recorder) addSeries(step int64, values []float32) []Part {
 	if idle {
 		return nil
 	}
-	if r.series > 0 {
+	if r.seriesCount > 0 {
 		r.print(",\n")
 	}
-	name := strconv.Itoa(r.series)
-	r.series++
+	name := strconv.Itoa(r.seriesCount)
+	r.seriesCount++
 	b := fmt.Appendf(nil, `"%s":{"step":%d,"values":[`, name, step)
 	for _, v := range values {
 		b = append(strconv.AppendFloat(b, float64(v), 'g', 4, 32), ',')
@@ -197,7 +197,7 @@ func (r *Recorder) Finish(c Recorded) error {
 	for i, region := range r.regions {
 		for _, parts := range [][]Part{region.Write, region.Read} {
 			for k := range parts {
-				parts[k].Shift = float64(begin) - region.middle
+				parts[k].Shift = float64(begin) - region.firstMidpoint
 			}
 		}
 		r.printJSON(region.Region, separator(i), "")

@@ -25,10 +25,10 @@ func RecordNodes(listed []*metasrvpb.Node, fetchMinutes func(node uint64) ([]*me
 	r := &RecordedNodes{listed: listed}
 	// Mark the datanodes excluded from balancing as absent. If all are excluded, keep them all, so
 	// that the scenario isn't empty.
-	some := slices.ContainsFunc(listed, isBalanced)
+	anyEligible := slices.ContainsFunc(listed, isBalancingEligible)
 	for _, n := range listed {
 		d := usageOf(n)
-		d.Absent = some && !isBalanced(n)
+		d.Absent = anyEligible && !isBalancingEligible(n)
 		r.usage = append(r.usage, d)
 	}
 	if r.capacities = usage.CapacitiesOf(r.usage); r.capacities.Basis > usage.Assumed {
@@ -52,8 +52,8 @@ func RecordNodes(listed []*metasrvpb.Node, fetchMinutes func(node uint64) ([]*me
 	return r, nil
 }
 
-// isBalanced reports whether datanode n takes part in load balancing.
-func isBalanced(n *metasrvpb.Node) bool {
+// isBalancingEligible reports whether datanode n takes part in load balancing.
+func isBalancingEligible(n *metasrvpb.Node) bool {
 	return n.State == metasrvpb.NodeState_NODE_STATE_LIVE && n.Drain == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED &&
 		n.GetInfo().GetKeepsLeases() && !n.Legacy && n.GetInfo().GetGroup() == ""
 }

@@ -39,7 +39,7 @@ func TestRecorder(t *testing.T) {
 	}
 	curves, now := newLoads(s), make([]Load, len(s.Regions))
 	for at := -s.History + hour; at < s.Duration-hour; at += 600 {
-		curves.at(at, now)
+		curves.evaluate(at, now)
 		if want := busy(float64(at + (hours-24)*hour)); math.Abs(now[0].Write-want) > 2 {
 			t.Fatalf("at %d the load is %.0f, want %.0f", at, now[0].Write, want)
 		}

@@ -7,10 +7,10 @@ const (
 	hour        = 3600
 	// hotUtilisation is the utilisation above which a node is hot.
 	hotUtilisation = 0.9
-	// evenCV is the coefficient of variation below which the load is even.
-	evenCV = 0.1
-	// never is the value of Stats.Settle and Stats.AfterEvent if the load never became even.
-	never = -1
+	// balancedCVThreshold is the coefficient of variation below which the load is even.
+	balancedCVThreshold = 0.1
+	// neverSettled is the value of Stats.Settle and Stats.AfterEvent if the load never became even.
+	neverSettled = -1
 )
 
 // Stats summarizes how evenly the nodes were loaded and how many changes the policy made.
@@ -42,12 +42,12 @@ type Stats struct {
 }
 
 // stats returns the stats of the whole scenario.
-func (g *collector) stats(s *Scenario) Stats {
+func (g *statsCollector) stats(s *Scenario) Stats {
 	f := g.Stats
 	f.Overload *= float64(s.Step) / 60
 	f.CV = mean(g.cv)
 	f.Settle = g.minutesUntilEven(s, 0)
-	for _, e := range byTime(s.Events) {
+	for _, e := range sortedByTime(s.Events) {
 		if (e.Kind == EventAdd || e.Kind == EventLose) && e.At < s.Duration {
 			f.AfterEvent = g.minutesUntilEven(s, e.At)
 			break
@@ -70,7 +70,7 @@ func (g *collector) stats(s *Scenario) Stats {
 
 // quarterHourCVs returns the mean coefficient of variation of each 15-minute period, starting at
 // the scenario time from.
-func (g *collector) quarterHourCVs(s *Scenario, from int64) (means []float64) {
+func (g *statsCollector) quarterHourCVs(s *Scenario, from int64) (means []float64) {
 	steps := int(max(1, quarterHour/s.Step))
 	for part := range slices.Chunk(g.cv[(from+s.Step-1)/s.Step:], steps) {
 		means = append(means, mean(part))
@@ -79,11 +79,11 @@ func (g *collector) quarterHourCVs(s *Scenario, from int64) (means []float64) {
 }
 
 // minutesUntilEven returns the minutes from the given time to the first 15-minute period with a
-// mean CV below evenCV, or -1 if there is none.
-func (g *collector) minutesUntilEven(s *Scenario, from int64) int {
-	i := slices.IndexFunc(g.quarterHourCVs(s, from), func(cv float64) bool { return cv < evenCV })
+// mean CV below balancedCVThreshold, or -1 if there is none.
+func (g *statsCollector) minutesUntilEven(s *Scenario, from int64) int {
+	i := slices.IndexFunc(g.quarterHourCVs(s, from), func(cv float64) bool { return cv < balancedCVThreshold })
 	if i < 0 {
-		return never
+		return neverSettled
 	}
 	return int(int64(i) * max(quarterHour, s.Step) / 60)
 }

@@ -37,8 +37,8 @@ type Cluster struct {
 	// refused. It must be set before the loops start.
 	OnPropose func(state.Proposal) error
 	t         testing.TB
-	// cached caches the replica placements for the most recently read state.
-	cached atomic.Pointer[placements]
+	// placementCache caches the replica placements for the most recently read state.
+	placementCache atomic.Pointer[placements]
 }
 
 // Propose calls the OnPropose hook, if any, and then applies the command p.
@@ -74,15 +74,15 @@ func New(t testing.TB) *Cluster {
 		}),
 		decision.NewApplier(), state.NewApplier(state.On(putRouteKind, putRoute)),
 	)}
-	c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{Name: metasrv.DefaultCatalog})
-	c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, &storagepb.CreateSchema{
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{Name: metasrv.DefaultCatalog})
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, &storagepb.CreateSchema{
 		CatalogName: metasrv.DefaultCatalog, SchemaName: metasrv.DefaultSchema,
 	})
 	return c
 }
 
-// Must executes a command, and fails the test if the command is refused.
-func (c *Cluster) Must(kind storagepb.CommandKind, command proto.Message) state.Result {
+// MustPropose executes a command, and fails the test if the command is refused.
+func (c *Cluster) MustPropose(kind storagepb.CommandKind, command proto.Message) state.Result {
 	c.t.Helper()
 	result, err := c.Propose(c.t.Context(), state.Proposal{Kind: kind, Payload: command})
 	if err != nil {
@@ -94,8 +94,8 @@ func (c *Cluster) Must(kind storagepb.CommandKind, command proto.Message) state.
 // Register registers a datanode that supports leases, without opening a heartbeat stream.
 func (c *Cluster) Register(id metasrv.NodeID) {
 	c.t.Helper()
-	c.Must(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, &storagepb.RegisterNode{
-		Peer: peer(id), Info: info(id),
+	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, &storagepb.RegisterNode{
+		Peer: nodePeer(id), Info: nodeInfo(id),
 	})
 }
 
@@ -108,17 +108,18 @@ func Name(table string) *metasrvpb.TableName {
 // each region. The first node leads all regions.
 func (c *Cluster) CreateTable(name string, regions int, nodes ...metasrv.NodeID) metasrv.TableID {
 	c.t.Helper()
-	return c.create(name, slices.Repeat([][]metasrv.NodeID{nodes}, regions))
+	return c.createTable(name, slices.Repeat([][]metasrv.NodeID{nodes}, regions))
 }
 
-// CreateSpread creates a PUBLIC table with one single-replica region on each of the given nodes.
-func (c *Cluster) CreateSpread(name string, nodes ...metasrv.NodeID) metasrv.TableID {
+// CreateSpreadTable creates a PUBLIC table with one single-replica region on each of the given
+// nodes.
+func (c *Cluster) CreateSpreadTable(name string, nodes ...metasrv.NodeID) metasrv.TableID {
 	c.t.Helper()
-	return c.create(name, slices.Collect(slices.Chunk(nodes, 1)))
+	return c.createTable(name, slices.Collect(slices.Chunk(nodes, 1)))
 }
 
-// create creates a PUBLIC table. placed[i] lists the nodes of region i, leader first.
-func (c *Cluster) create(name string, placed [][]metasrv.NodeID) metasrv.TableID {
+// createTable creates a PUBLIC table. placed[i] lists the nodes of region i, leader first.
+func (c *Cluster) createTable(name string, placed [][]metasrv.NodeID) metasrv.TableID {
 	c.t.Helper()
 	regions := len(placed)
 	command := &storagepb.CreateTable{
@@ -139,7 +140,7 @@ func (c *Cluster) create(name string, placed [][]metasrv.NodeID) metasrv.TableID
 		command.Regions = append(command.Regions, region)
 	}
 	var result storagepb.TableResult
-	if err := c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command).Decode(&result); err != nil {
+	if err := c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command).Decode(&result); err != nil {
 		c.t.Fatal(err)
 	}
 	if !c.SequentialNumbers {

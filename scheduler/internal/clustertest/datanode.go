@@ -16,8 +16,8 @@ import (
 // Datanode is a fake datanode with a heartbeat stream. It reports the replicas that the routes
 // assign to it. It sends heartbeats only when a test triggers them.
 type Datanode struct {
-	// Lacks is the set of replicas to leave out of heartbeats.
-	Lacks map[metasrv.ReplicaID]bool
+	// OmittedReplicas is the set of replicas to leave out of heartbeats.
+	OmittedReplicas map[metasrv.ReplicaID]bool
 	// OnReport, if set, can add statistics to each report.
 	OnReport func(*metasrvpb.HeartbeatRequest)
 
@@ -34,14 +34,14 @@ type Datanode struct {
 // the datanode.
 func (c *Cluster) Connect(id metasrv.NodeID, tracker *heartbeat.Tracker, dispatcher *heartbeat.Dispatcher) *Datanode {
 	c.t.Helper()
-	return c.ConnectIn("", id, tracker, dispatcher)
+	return c.ConnectInGroup("", id, tracker, dispatcher)
 }
 
-// ConnectIn is like Connect for a member of a replication group. If elected as the group's writer,
-// the datanode reports that role in its next heartbeat.
-func (c *Cluster) ConnectIn(group string, id metasrv.NodeID, tracker *heartbeat.Tracker, dispatcher *heartbeat.Dispatcher) *Datanode {
+// ConnectInGroup is like Connect for a member of a replication group. If elected as the group's
+// writer, the datanode reports that role in its next heartbeat.
+func (c *Cluster) ConnectInGroup(group string, id metasrv.NodeID, tracker *heartbeat.Tracker, dispatcher *heartbeat.Dispatcher) *Datanode {
 	c.t.Helper()
-	d := &Datanode{c: c, id: id, info: info(id), Lacks: map[metasrv.ReplicaID]bool{}}
+	d := &Datanode{c: c, id: id, info: nodeInfo(id), OmittedReplicas: map[metasrv.ReplicaID]bool{}}
 	d.info.Group = group
 	if err := d.ConnectTo(tracker, dispatcher); err != nil {
 		c.t.Fatalf("heartbeat of node %d: %v", id, err)
@@ -99,14 +99,14 @@ func (d *Datanode) Beat() *metasrvpb.HeartbeatResponse {
 func (d *Datanode) TryBeat() (*metasrvpb.HeartbeatResponse, error) {
 	d.sequence++
 	req := &metasrvpb.HeartbeatRequest{
-		Peer: peer(d.id), Node: proto.CloneOf(d.info), Sequence: d.sequence, FullReport: true,
+		Peer: nodePeer(d.id), Node: proto.CloneOf(d.info), Sequence: d.sequence, FullReport: true,
 	}
-	placed, err := d.c.placed()
+	placed, err := d.c.currentPlacements()
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range placed.onNode[d.id] {
-		if d.Lacks[p.Report.Replica] {
+	for _, p := range placed.byNode[d.id] {
+		if d.OmittedReplicas[p.Report.Replica] {
 			continue
 		}
 		req.RegionStats = append(req.RegionStats, &metasrvpb.RegionStat{
@@ -126,9 +126,9 @@ func (d *Datanode) TryBeat() (*metasrvpb.HeartbeatResponse, error) {
 	return resp, err
 }
 
-// Writes reports whether the node considers itself the writer of its group and has not been told to
-// step down.
-func (d *Datanode) Writes() bool {
+// IsWriter reports whether the node considers itself the writer of its group and has not been told
+// to step down.
+func (d *Datanode) IsWriter() bool {
 	return d.group.GetWriter().GetId() == uint64(d.id) && !d.group.GetHandingOver()
 }
 
@@ -138,7 +138,7 @@ func (d *Datanode) reportGroup(req *metasrvpb.HeartbeatRequest) {
 		return
 	}
 	req.Group = &metasrvpb.GroupReport{Epoch: d.group.GetEpoch(), Version: d.group.GetVersion()}
-	req.IsLeader = d.Writes()
+	req.IsLeader = d.IsWriter()
 	if !req.IsLeader {
 		return
 	}
@@ -149,13 +149,13 @@ func (d *Datanode) reportGroup(req *metasrvpb.HeartbeatRequest) {
 	}
 }
 
-func info(id metasrv.NodeID) *metasrvpb.NodeInfo {
+func nodeInfo(id metasrv.NodeID) *metasrvpb.NodeInfo {
 	return &metasrvpb.NodeInfo{
 		Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, RegistrationNonce: 1, KeepsLeases: true, StorageUuid: "disk " + id.String(),
 		Capacity: &metasrvpb.Capacity{RcusPerSecond: 1000, WcusPerSecond: 1000},
 	}
 }
 
-func peer(id metasrv.NodeID) *metasrvpb.Peer {
+func nodePeer(id metasrv.NodeID) *metasrvpb.Peer {
 	return &metasrvpb.Peer{Id: uint64(id), Addr: fmt.Sprintf("node-%s:4001", id)}
 }

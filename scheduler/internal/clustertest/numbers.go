@@ -32,5 +32,5 @@ func (c *Cluster) renumber(route *storagepb.RouteRecord) {
 	for i, region := range route.Regions {
 		region.RegionId = uint64(RegionID(metasrv.TableID(route.TableId), uint32(i)))
 	}
-	c.Must(putRouteKind, route)
+	c.MustPropose(putRouteKind, route)
 }

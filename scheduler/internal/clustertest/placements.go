@@ -14,48 +14,49 @@ import (
 // tests send many heartbeats between state changes.
 type placements struct {
 	view     state.View
-	onNode   map[metasrv.NodeID][]heartbeat.Placement
-	ofRegion map[metasrv.RegionID][]heartbeat.Placement
+	byNode   map[metasrv.NodeID][]heartbeat.Placement
+	byRegion map[metasrv.RegionID][]heartbeat.Placement
 }
 
-// placed returns the replica placements of the current state, from the cache if possible.
-func (c *Cluster) placed() (*placements, error) {
+// currentPlacements returns the replica placements of the current state, from the cache if
+// possible.
+func (c *Cluster) currentPlacements() (*placements, error) {
 	view := c.Node.View()
-	if p := c.cached.Load(); p != nil && p.view == view {
+	if p := c.placementCache.Load(); p != nil && p.view == view {
 		return p, nil
 	}
 	all := &placements{view, map[metasrv.NodeID][]heartbeat.Placement{}, map[metasrv.RegionID][]heartbeat.Placement{}}
 	if err := router.Placements(view, func(p heartbeat.Placement) {
-		all.onNode[p.Node] = append(all.onNode[p.Node], p)
-		all.ofRegion[p.Report.Region] = append(all.ofRegion[p.Report.Region], p)
+		all.byNode[p.Node] = append(all.byNode[p.Node], p)
+		all.byRegion[p.Report.Region] = append(all.byRegion[p.Report.Region], p)
 	}); err != nil {
 		return nil, err
 	}
-	c.cached.Store(all)
+	c.placementCache.Store(all)
 	return all, nil
 }
 
-// Replicate simulates instant replication by adding in-sync set changes to req for the regions that
-// its sender leads. Replicas on laggingNodes are reported as out of sync, and all others as in
-// sync.
-func (c *Cluster) Replicate(req *metasrvpb.HeartbeatRequest, behind ...metasrv.NodeID) {
-	placed, err := c.placed()
+// AddInSyncChanges simulates instant replication by adding in-sync set changes to req for the
+// regions that its sender leads. Replicas on laggingNodes are reported as out of sync, and all
+// others as in sync.
+func (c *Cluster) AddInSyncChanges(req *metasrvpb.HeartbeatRequest, laggingNodes ...metasrv.NodeID) {
+	placed, err := c.currentPlacements()
 	if err != nil {
 		c.t.Error(err)
 		return
 	}
-	differs := func(p heartbeat.Placement) bool { return p.OutOfSync != slices.Contains(behind, p.Node) }
+	differs := func(p heartbeat.Placement) bool { return p.OutOfSync != slices.Contains(laggingNodes, p.Node) }
 	for _, s := range req.RegionStats {
 		if s.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {
 			continue
 		}
-		replicas := placed.ofRegion[metasrv.RegionID(s.RegionId)]
+		replicas := placed.byRegion[metasrv.RegionID(s.RegionId)]
 		if !slices.ContainsFunc(replicas, differs) {
 			continue
 		}
 		change := &metasrvpb.InSyncChange{RegionId: s.RegionId, ReplicaId: s.ReplicaId, LeaderEpoch: s.LeaderEpoch, ConfVersion: s.ConfVersion}
 		for _, p := range replicas {
-			if !slices.Contains(behind, p.Node) {
+			if !slices.Contains(laggingNodes, p.Node) {
 				change.InSyncReplicaIds = append(change.InSyncReplicaIds, uint64(p.Report.Replica))
 			}
 		}

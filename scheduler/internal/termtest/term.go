@@ -21,13 +21,13 @@ type Node interface {
 
 // Begin starts a leader term with the default configuration, modified by opts. The test must start
 // the loops itself.
-func Begin(t testing.TB, node Node, number uint64, change ...func(*control.Config)) *control.Term {
+func Begin(t testing.TB, node Node, number uint64, opts ...func(*control.Config)) *control.Term {
 	t.Helper()
 	cfg := control.Config{
 		Node: node, Flags: control.Flags{Beats: heartbeat.DefaultConfig()}, Placed: observed.NewCounter(node),
 		Counters: &heartbeat.Counters{}, Logger: slog.New(slog.DiscardHandler),
 	}
-	for _, f := range change {
+	for _, f := range opts {
 		f(&cfg)
 	}
 	term, err := control.Begin(t.Context(), cfg, number, node.Now)
@@ -56,7 +56,7 @@ func Run(term *control.Term, loops ...func(context.Context)) (end func()) {
 // seconds. Use it only if shorter tests cover the same loops.
 func SkipUnderRace(t testing.TB) {
 	t.Helper()
-	if Race {
+	if RaceEnabled {
 		t.Skip("skipped under the race detector: shorter tests run the same loops")
 	}
 }
