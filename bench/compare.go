@@ -52,7 +52,7 @@ type comparison struct {
 	dir          string
 	clientCounts []int // numbers of clients
 	chosen       []string
-	grpcBaseline *stats // the result for gRPC alone, after it was measured
+	grpcBaseline *stats // result of the no-op server; nil until measured
 }
 
 func compare(ctx context.Context, args []string, out io.Writer) error {

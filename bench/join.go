@@ -39,7 +39,7 @@ func (c *comparison) measureJoin(ctx context.Context, cl *cluster) error {
 	l.rate, l.duration = joinRate, min(l.duration, maxJoinTime)
 	without, with := &stats{}, &stats{}
 	long := l
-	long.duration *= 2 // because p99 depends on how many checkpoints happen meanwhile
+	long.duration *= 2 // cover more checkpoints, which affect p99
 	r, err := cl.load(ctx, cl, long)
 	if err != nil {
 		return err

@@ -24,7 +24,7 @@ func (a *app) auditCommand() *cobra.Command {
 	var since string
 	cmd := &cobra.Command{
 		Use: "audit", Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 1 && slices.Contains([]string{"list", "ls", "log"}, args[0]) { // as with other commands
+			if len(args) == 1 && slices.Contains([]string{"list", "ls", "log"}, args[0]) { // accept the usual list verbs
 				return nil
 			}
 			return noArgs()(cmd, args)

@@ -125,7 +125,7 @@ func readBackup(ctx context.Context, path string) (verifiedBackup, error) {
 	if err != nil {
 		return verifiedBackup{}, err
 	}
-	defer func() { _ = file.Close() }() // it was only read
+	defer func() { _ = file.Close() }() // read-only, so the error is irrelevant
 	info, err := backup.Verify(file)
 	if err != nil {
 		return verifiedBackup{}, fmt.Errorf("%s: %w", path, err)

@@ -90,7 +90,7 @@ func (a *app) bench(ctx context.Context, name string, m bench.Measurement, o *be
 	if err := a.printReport(report); err != nil {
 		return err
 	}
-	return err // the error of the cleanup
+	return err // non-nil if the cleanup failed
 }
 
 func (a *app) printReport(report *loadgen.Report) error {

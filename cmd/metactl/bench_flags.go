@@ -142,7 +142,7 @@ func (a *app) benchHeartbeatCommand() *cobra.Command {
 			keepFlag(o, f)
 			clients := f.Lookup("clients")
 			clients.DefValue = creatingClients
-			_ = clients.Value.Set(creatingClients) // it is a number
+			_ = clients.Value.Set(creatingClients) // can't fail for this constant
 		})
 	cmd.Example = "  metactl bench heartbeat"
 	return cmd

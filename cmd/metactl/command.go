@@ -112,7 +112,7 @@ func (a *app) run(ctx context.Context, args []string, getenv func(string) string
 		a.span.End()
 	}
 	if errors.Is(a.out.Err(), syscall.EPIPE) {
-		return 0 // the reader has read enough, such as head
+		return 0 // the pipe was closed, as by "| head"
 	}
 	if err = cmp.Or(err, a.out.Err()); err == nil {
 		return 0

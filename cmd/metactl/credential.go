@@ -67,7 +67,7 @@ func (c *credential) readOnce() error {
 		return nil
 	}
 	if info, err := os.Stat(c.file); err != nil || info.Mode().IsRegular() || info.IsDir() {
-		return nil // the client library names the fault of the file
+		return nil // the client library reports file errors
 	}
 	text, err := os.ReadFile(c.file)
 	if err != nil {

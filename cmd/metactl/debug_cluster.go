@@ -85,7 +85,7 @@ func (a *app) outputOf(ctx context.Context, command string) (content []byte, fai
 	case !strings.Contains(command, "-o json"):
 		// In text mode, "status" prints the problems of an unhealthy cluster to stderr, so include
 		// stderr.
-		_, _ = out.Write(errOut.Bytes()) // if the buffer is full, the check below says so
+		_, _ = out.Write(errOut.Bytes()) // overflow is reported below
 	}
 	if out.full {
 		failed = "the file has only the first " + output.Size(maxBundleFileBytes) + " of the output"

@@ -272,7 +272,7 @@ func decisionLoad(w *output.Printer, d *metasrvpb.Decision) {
 		mean = "mean of all disks"
 	}
 	row(mean, func(b *metasrvpb.LoadBalance) string { return percentText(b.MeanUtilisation) })
-	if d.RegionId != 0 { // advice about datanodes doesn't say how even the load is
+	if d.RegionId != 0 { // add/remove-node decisions have no spread
 		row("spread", func(b *metasrvpb.LoadBalance) string { return fmt.Sprintf("%.3f", b.Spread) })
 	}
 	g.Flush()

@@ -18,7 +18,7 @@ type labelsFlag struct {
 func addLabelsFlag(flags *pflag.FlagSet, labels *map[string]string, name, usage string) {
 	flags.StringToStringVar(labels, name, nil, usage)
 	flag := flags.Lookup(name)
-	flag.Value, flag.DefValue = labelsFlag{Value: flag.Value, given: map[string]string{}}, "" // help names no default
+	flag.Value, flag.DefValue = labelsFlag{Value: flag.Value, given: map[string]string{}}, "" // hide the default in help
 }
 
 func (f labelsFlag) Set(pairs string) error {

@@ -114,7 +114,7 @@ func (a *app) showLoad(ctx context.Context, c *client.Client, req *metasrvpb.Get
 	}
 	chosen := req.FromMs != nil || req.ResolutionMs != nil
 	if a.format != output.FormatJSON && req.ResolutionMs == nil {
-		req.ResolutionMs = proto.Uint64(0) // also returns the minutes and hours of a region
+		req.ResolutionMs = proto.Uint64(0) // 0 also requests per-minute and hourly data
 	}
 	req.Header = a.readHeader()
 	resp, err := c.Cluster().GetLoad(ctx, req)
@@ -259,7 +259,7 @@ func (c chart) means(value func(*metasrvpb.LoadRate) float64) []float64 {
 		counts[at]++
 	}
 	for i := range sums {
-		sums[i] /= counts[i] // NaN without an interval
+		sums[i] /= counts[i] // NaN if the bar has no data
 	}
 	return sums[first:]
 }

@@ -58,7 +58,7 @@ func (a *app) listMembers(ctx context.Context, c *client.Client) error {
 		for _, m := range resp.Members {
 			state := memberState(m)
 			if !hasLeader && m.GetVoter() {
-				state = "voter" // without a metasrv leader, it is not known which members run
+				state = "voter" // liveness is unknown without a leader
 			}
 			g.Row(m.Id, state, m.GrpcAddr, m.RaftAddr, m.HttpAddr, m.Version)
 		}

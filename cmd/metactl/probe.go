@@ -239,10 +239,10 @@ func causeOf(err error) cause {
 		{"deadline exceeded", cause{kind: timedOut, reason: msgTimeout}},
 		{"no route to host", cause{kind: unreached, reason: "no route to host"}},
 		{"network is unreachable", cause{kind: unreached, reason: "network is unreachable"}},
-		{"use of closed network connection", cause{kind: timedOut, reason: msgTimeout}}, // by gRPC, because the endpoint was silent
+		{"use of closed network connection", cause{kind: timedOut, reason: msgTimeout}}, // gRPC closed it after a timeout
 		{"error reading server preface", cause{wrongProtocol, msgNoGRPC, health.NeedsCA}},
 		{"failed to read server preface", cause{wrongProtocol, msgNoGRPC, health.NeedsCA}},
-		{"broken pipe", cause{wrongProtocol, msgNoGRPC, health.NeedsCA}}, // a member with TLS has closed the connection at the first byte
+		{"broken pipe", cause{wrongProtocol, msgNoGRPC, health.NeedsCA}}, // a TLS server rejected plaintext
 		{"connection reset", cause{wrongProtocol, "closed the connection: does it need TLS (--cacert)?", health.NeedsCA}},
 	} {
 		if strings.Contains(msg, known.part) {

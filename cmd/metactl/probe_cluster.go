@@ -160,9 +160,9 @@ func mergeProbes(list *metasrvpb.ListMembersResponse, given, others []probeResul
 			case a.id != other.id || a.isForeign(list) || other.isForeign(list):
 				return false
 			case a.err == nil:
-				return other.err != nil // two responses may be from two processes
+				return other.err != nil // keep two successes, to detect duplicate processes
 			}
-			return !a.failureKind().isReachable() // if the certificate is not for the endpoint, it may be for the address of the member
+			return !a.failureKind().isReachable() // after a TLS error, the advertised address may still work
 		})
 		if !known {
 			c.results = append(c.results, other)
@@ -201,7 +201,7 @@ func wrongAddressProblems(list *metasrvpb.ListMembersResponse, results []probeRe
 	for _, m := range list.GetMembers() {
 		there := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return a.err != nil || a.endpoint != m.GetGrpcAddr() })
 		candidates := there
-		if len(membersAt(list.GetMembers(), m.GetGrpcAddr())) > 1 { // a load balancer, which needn't have chosen this member
+		if len(membersAt(list.GetMembers(), m.GetGrpcAddr())) > 1 { // a load balancer may pick any member
 			candidates = results
 		}
 		if len(there) == 0 || there[0].status.GetClaimedBy() != "" || slices.ContainsFunc(candidates, func(a probeResult) bool { return a.isFrom(list, m) }) {

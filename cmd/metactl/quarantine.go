@@ -114,7 +114,7 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 				return nil, err
 			}
 			silent = append(silent, page.SilentNodes...)
-			page.SilentNodes = silent // the last page has the silent nodes of all pages
+			page.SilentNodes = silent // accumulate across pages
 			if !page.Quarantined && a.format != output.FormatJSON {
 				page.Unknown = nil // these replicas are being dropped
 			}

@@ -85,7 +85,7 @@ or a catalog. Policy "rules" moves replicas and region leaders to follow it.
 // warnOfUnknownNames warns if rule references a table or label that doesn't exist. This is not an
 // error, because the table or the datanodes may be added later.
 func (a *app) warnOfUnknownNames(ctx context.Context, rule *metasrvpb.PlacementRule) {
-	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error { // the rule is set in any case
+	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error { // best effort: the rule is already set
 		if rule.GetTableName().GetTableName() != "" {
 			_, err := c.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{TableName: rule.TableName})
 			if errors.Is(err, metasrv.ErrTableNotFound) || errors.Is(err, metasrv.ErrSchemaNotFound) || errors.Is(err, metasrv.ErrCatalogNotFound) {

@@ -150,7 +150,7 @@ func checkReplaceable(path string) error {
 func (a *app) confirmReplacement(path string) error {
 	info, err := os.Stat(path)
 	if err != nil || !a.interactive {
-		return nil // there is no file
+		return nil // nothing to overwrite, or no terminal
 	}
 	a.err.Printf("%s exists: %s, of %s.\nType yes to replace it: ", path, output.Size(uint64(info.Size())), output.Date(info.ModTime().UnixMilli()))
 	return a.confirm("yes", path+" was not replaced")
@@ -251,7 +251,7 @@ func readSnapshot(path string) (*snapshotInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }() // it was only read
+	defer func() { _ = f.Close() }() // read-only, so the error is irrelevant
 	stat, err := f.Stat()
 	if err != nil {
 		return nil, err

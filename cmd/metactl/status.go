@@ -93,7 +93,7 @@ func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (healthCheck,
 	for {
 		found, err := a.checkCluster(ctx)
 		if ctx.Err() != nil {
-			return healthCheck{}, ctx.Err() // the check was cut short, so its problems are not real
+			return healthCheck{}, ctx.Err() // discard the interrupted check
 		}
 		left := time.Until(end)
 		if found.healthStatus.State == health.Healthy || left <= 0 {

@@ -36,12 +36,12 @@ func clusterOf(results []probeResult, members []*metasrvpb.Member) health.Cluste
 			continue
 		}
 		c.Members = append(c.Members, health.Member{ID: m.GetId(), Voter: m.GetVoter(), NonVoter: !m.GetVoter()})
-		if m.GetGrpcAddr() == "" && !health.Explains(c.Leader.GetProblems(), m.GetId()) { // so metactl could not ask it
+		if m.GetGrpcAddr() == "" && !health.Explains(c.Leader.GetProblems(), m.GetId()) { // no address to probe
 			c.Faults = append(c.Faults, health.MemberUnknown(m.GetId()))
 		}
 	}
 	for _, a := range results {
-		counted := slices.ContainsFunc(c.Members, func(m health.Member) bool { return m.ID == a.id }) // a second process of a member doesn't count
+		counted := slices.ContainsFunc(c.Members, func(m health.Member) bool { return m.ID == a.id }) // skip duplicate processes
 		if a.err == nil && !a.foreign && !counted {
 			votes, listed := voters[a.id]
 			c.Members = append(c.Members, health.Member{ID: a.id, Voter: votes, NonVoter: listed && !votes, Status: a.status})
@@ -76,7 +76,7 @@ func unreachableProblems(results []probeResult, hasLeader bool) (faults []health
 			continue
 		}
 		switch {
-		case hasLeader && health.IsAuthMissing(leaderOf(results).status.GetProblems(), a.id): // the leader names it
+		case hasLeader && health.IsAuthMissing(leaderOf(results).status.GetProblems(), a.id): // already reported by the leader
 		case a.id == "" && hasLeader:
 			faults = append(faults, health.EndpointUnknown(a.failure(), working))
 		case a.failureKind().isReachable():

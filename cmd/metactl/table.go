@@ -109,7 +109,7 @@ func tablesByName(ctx context.Context, c *client.Client, req *metasrvpb.ListTabl
 		return nil, err
 	}
 	if resp.GetByName() {
-		resp.ByName = nil // the document that metactl writes has no such field
+		resp.ByName = nil // keep this field out of the JSON output
 		return resp, nil
 	}
 	if resp.GetNextPageToken() != "" {

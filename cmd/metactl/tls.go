@@ -41,7 +41,7 @@ func (a *app) openSecurity() error {
 	if err != nil {
 		return usagef("%v", err)
 	}
-	a.https = store.Client("") // each request sets its own host
+	a.https = store.Client("") // the server name is set per request
 	return nil
 }
 

@@ -104,7 +104,7 @@ func inspectConfig(path string) (faults []error, warnings []string, err error) {
 		wrong, _ := errors.AsType[*server.ConfigError](e)
 		_, inFile := file.Get(wrong.Flag)
 		switch {
-		case inFile && !flags.Changed(wrong.Flag): // the value has a fault of its own
+		case inFile && !flags.Changed(wrong.Flag): // already reported as a parse error
 		case !inFile && perMemberSettings[wrong.Flag]:
 			warnings = append(warnings, fmt.Sprintf("there is no %s, so a flag or a variable must set it", wrong.Flag))
 		default:

@@ -89,7 +89,7 @@ func confirmRecovery(out io.Writer, in io.Reader, found raftfsm.Found, given str
 		_, _ = fmt.Fprintf(out, "\nType the id of the cluster, %s, to go on: ", id)
 		line, err := bufio.NewReader(in).ReadString('\n')
 		if err != nil {
-			_, _ = fmt.Fprintln(out) // the person has not ended the line
+			_, _ = fmt.Fprintln(out) // the input ended without a newline
 		}
 		if err != nil && !errors.Is(err, io.EOF) {
 			return fmt.Errorf("read the confirmation: %w", err)

@@ -37,7 +37,7 @@ func (r *reloader) reload() {
 		}
 		if err == nil {
 			level := m.logs.minLevel.Level()
-			r.logs.minLevel.Set(min(level, slog.LevelInfo)) // so that the report is seen
+			r.logs.minLevel.Set(min(level, slog.LevelInfo)) // log the reload at any --log-level
 			r.report(flags, from, &cfg)
 			r.logs.minLevel.Set(level)
 			return

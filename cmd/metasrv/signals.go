@@ -24,17 +24,17 @@ const (
 	stackDumpTimeout = 10 * time.Second
 )
 
-// signals makes sure that a signal ends a member only by an orderly stop:
+// signals handles OS signals, so that they stop a member only through a graceful shutdown:
 //
-//   - SIGINT, SIGTERM and SIGPWR begin the stop by ending the context of the command. Repeating
-//     them changes nothing.
-//   - SIGABRT and the others in abortSignals write the stacks of all goroutines, and then begin the
-//     stop. A second one ends the process at once, because the first one may have found it hanging.
-//     Only SIGXCPU can be repeated, because the kernel sends it every second.
-//   - SIGHUP and SIGQUIT let the member go on, and the other signals do nothing.
+//   - SIGINT, SIGTERM and SIGPWR start the shutdown by cancelling the command's context. Repeating
+//     them has no effect.
+//   - SIGABRT and the other abortSignals dump all goroutines, and then start the shutdown. A second
+//     abort signal kills the process, in case the shutdown hangs. SIGXCPU is exempt, because the
+//     kernel repeats it every second.
+//   - SIGHUP triggers a reload, and SIGQUIT dumps all goroutines. Other signals are ignored.
 //
-// SIGKILL can't be caught, nor can the signals 32 to 34, which belong to the C library. A fault of
-// the process itself, such as an invalid address, still ends the process at once.
+// SIGKILL and the C library's signals 32 to 34 can't be caught. A real fault, such as an invalid
+// memory access, still crashes the process.
 type signals struct {
 	// hangups receives a value on SIGHUP. Signals that arrive in quick succession are coalesced.
 	hangups chan struct{}
@@ -101,7 +101,7 @@ func catchSignals(parent context.Context, w io.Writer, log *slog.Logger) (contex
 	acting.Go(func() {
 		defer abort(nil)
 		for sig := range s.aborts {
-			signal.Reset(abortSignals()...) // the next one ends the process, except SIGXCPU
+			signal.Reset(abortSignals()...) // a second signal is fatal, except SIGXCPU
 			dumpAndStop(w, log, signalName(sig), abort)
 		}
 	})
@@ -129,7 +129,7 @@ func (s *signals) handle(w io.Writer, log *slog.Logger) {
 		case syscall.SIGHUP:
 			select {
 			case s.hangups <- struct{}{}:
-			default: // the next reading sees all changes
+			default: // a reload is already pending
 			}
 		case syscall.SIGQUIT:
 			log.Info("the stacks of all goroutines follow, because of SIGQUIT; the member goes on")

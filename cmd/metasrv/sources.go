@@ -128,7 +128,7 @@ func (s *sources) locate(err error) error {
 
 // splitErrors flattens an error built by errors.Join into its parts.
 func splitErrors(err error) []error {
-	joined, ok := err.(interface{ Unwrap() []error }) // a wrapped error has its own message
+	joined, ok := err.(interface{ Unwrap() []error }) // don't look inside wrapped errors
 	if !ok {
 		if err == nil {
 			return nil

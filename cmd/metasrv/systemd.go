@@ -31,7 +31,7 @@ func notifySystemd(ctx context.Context, s *server.Server, log *slog.Logger) {
 	ticker := time.NewTicker(limit / 3)
 	defer ticker.Stop()
 	for {
-		_ = s.Node().Status() // hangs if the member does
+		_ = s.Node().Status() // blocks if the member hangs, so the watchdog fires
 		_, _ = daemon.SdNotify(false, daemon.SdNotifyWatchdog)
 		select {
 		case <-ticker.C:

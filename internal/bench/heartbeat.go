@@ -238,7 +238,7 @@ func (h *Heartbeat) stopNodes() {
 	if h.stop != nil {
 		h.ended.Store(true)
 		h.stop()
-		_ = h.work.Wait() // the stats show its errors
+		_ = h.work.Wait() // errors are already counted in the stats
 	}
 }
 
@@ -269,7 +269,7 @@ func (h *Heartbeat) recordPlacement(name []byte, c *creation) error {
 			return errUnknownNode
 		}
 		role := metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER
-		if r.region != leads { // the first replica of a region leads it
+		if r.region != leads { // each region's first replica is its leader
 			leads, role = r.region, metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER
 		}
 		h.placed[i].add(&metasrvpb.RegionStat{

@@ -136,7 +136,7 @@ func (t *CreateTable) operation(l *connPool, client int) loadgen.Op {
 // clean drops the tables of this run. It also drops the schema if there are no other tables in it.
 func (t *CreateTable) clean(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
 	if t.nodes == nil {
-		return nil, nil // the command was refused
+		return nil, nil // setup failed, so no tables exist
 	}
 	defer t.nodes.end()
 	tables := fmt.Sprintf("tables %s.%s.%s…", tableCatalog, TableSchema, t.prefix)

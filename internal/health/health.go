@@ -92,7 +92,7 @@ func (c *Cluster) memberFailures() int {
 			continue
 		}
 		voters++
-		if m.Status != nil && m.Status.GetNotReady() == "" { // also if the member is of an earlier release
+		if m.Status != nil && m.Status.GetNotReady() == "" { // earlier releases never set NotReady
 			ready++
 		}
 	}
@@ -103,7 +103,7 @@ func (c *Cluster) memberFailures() int {
 // Non-voters are included, because operators rely on them too.
 func (c *Cluster) unreadyProblems() (problems []Problem) {
 	if c.Leader == nil {
-		return nil // no member is ready, and Faults says why
+		return nil // the missing leader is reported separately
 	}
 	for _, m := range c.Members {
 		switch s := m.Status; {

@@ -188,7 +188,7 @@ func LeaderUnreached(description string) Problem {
 // Waiting describes a member that can't bootstrap or join yet, while no leader is known. reason is
 // what the member is waiting for.
 func Waiting(id, reason string) Problem {
-	if namesCommand(reason) { // the cluster that is to add it may well have a metasrv leader
+	if namesCommand(reason) { // a joining member; its cluster may have a leader
 		return MemberWaits(id, reason)
 	}
 	return Problem{

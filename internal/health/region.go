@@ -85,7 +85,7 @@ func remedy(r *metasrvpb.RegionRemedy, regions uint64) string {
 func withOthers(text string, r *metasrvpb.RegionRemedy, regions uint64) string {
 	const list = "metactl region list --problem"
 	switch {
-	case text == "": // a metasrv leader of another release
+	case text == "": // unknown action, from another release
 		return "What each needs: " + list
 	case r.GetRegions() < regions:
 		return fmt.Sprintf("%s. That helps %d of them; the others: %s", text, r.GetRegions(), list)

@@ -21,12 +21,12 @@ func AuthMissing(id string) Problem {
 // PeerTLSFails describes a member whose requests to another member fail because of TLS.
 func PeerTLSFails(from, to string, cause error) Problem {
 	says := func(part string) bool { return strings.Contains(cause.Error(), part) }
-	owner, checker := to, from // of the refused certificate
+	owner, checker := to, from // who owns and who rejected the certificate
 	if says("remote error") {
 		owner, checker = from, to
 	}
 	renew := "metactl cert create-member " + owner + " --renew"
-	if strings.Contains(owner, ":") { // only its address is known
+	if strings.Contains(owner, ":") { // an address, not a member id
 		renew = "metactl cert create-member ID --renew"
 	}
 	const noRestart = ". Members read changed files without a restart"

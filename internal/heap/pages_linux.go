@@ -52,7 +52,7 @@ func (p *pages) extend(held uint64) {
 	// Suspend the memory limit and the GC, so that the large temporary block triggers neither.
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	var block strings.Builder // the only type whose memory isn't cleared, and so stays unused
+	var block strings.Builder // Grow doesn't zero the memory, so it stays untouched
 	block.Grow(size)
 	_ = block.WriteByte(0)
 	first := uintptr(unsafe.Pointer(unsafe.StringData(block.String())))

@@ -13,7 +13,7 @@ func Short() bool {
 	metrics.Read(samples)
 	limit, live, beside := samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64()
 	for _, s := range samples[3:] {
-		beside -= s.Value.Uint64() // leaves stacks, and the data of the runtime
+		beside -= s.Value.Uint64() // what remains is stacks and runtime metadata
 	}
 	return live+beside > limit/4*3
 }

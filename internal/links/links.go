@@ -128,7 +128,7 @@ func (l *Links) accept(port net.Listener) {
 func (l *Links) serve(conn net.Conn, to, addr string) {
 	defer conn.Close()
 	from := ""
-	for range 3 { // the kernel's list may miss a socket while others change
+	for range 3 { // retry, because reading /proc/net/tcp can miss entries
 		if from = l.owner(conn); from != "" {
 			break
 		}

@@ -136,7 +136,7 @@ func (c *client) loop(ctx context.Context, r *run, op Op) {
 		}
 		err := op(ctx, n)
 		if err != nil && ctx.Err() != nil {
-			return // it may have failed because ctx ended
+			return // don't count errors caused by cancellation
 		}
 		c.record(r, start, time.Now(), err)
 	}

@@ -50,7 +50,7 @@ var flagInPage = regexp.MustCompile(`(?m)^(?:\.PP\n)?(\\fB-.*\\fP)(?:=(.*)|\[=tr
 // (.TP).
 func writePages(cmd *cobra.Command, header doc.GenManHeader, folder string) error {
 	var page bytes.Buffer
-	own := header // cobra adds the title of the page
+	own := header // copy, because cobra sets the title
 	if err := doc.GenMan(cmd, &own, &page); err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func markdown(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
 		if strings.HasPrefix(line, "  ") {
-			lines[i] = "  " + line // an example
+			lines[i] = "  " + line // indent as a code block
 		} else {
 			lines[i] = escape(line)
 		}

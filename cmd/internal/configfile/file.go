@@ -85,7 +85,7 @@ func parse(path string, content []byte) (*File, error) {
 	fixed, errs := f.fixSyntax(text)
 	var values map[string]any
 	if err := toml.Unmarshal(fixed, &values); err != nil {
-		return f, errors.Join(errs...) // fixSyntax has reported it
+		return f, errors.Join(errs...) // errs already contains this error
 	}
 	for _, key := range keyPositions(fixed) {
 		line, _ := key.Position()
@@ -146,7 +146,7 @@ func plainValue(v any) (string, error) {
 		return strconv.FormatInt(v, 10), nil
 	case float64:
 		return strconv.FormatFloat(v, 'g', -1, 64), nil
-	case map[string]any, []any, nil: // nil is the value of a key with dots
+	case map[string]any, []any, nil: // a dotted key yields nil
 		return "", errors.New(`can't have names or lists within it; a list of names is written as ["NAME=VALUE", "NAME=VALUE"]`)
 	}
 	return "", fmt.Errorf("has the value %v; put it in quotes", v)

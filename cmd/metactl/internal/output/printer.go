@@ -62,7 +62,7 @@ type Text string
 func Textf(format string, args ...any) Text {
 	for i, arg := range args {
 		switch arg.(type) {
-		case Text, int, uint32, uint64, float64: // an int may be a width
+		case Text, int, uint32, uint64, float64: // safe, and %* needs a real int
 		default:
 			args[i] = plainArg{arg}
 		}

@@ -185,7 +185,7 @@ func checkPart(model porcupine.Model, part []porcupine.Operation, limit int) por
 	steps, step := 0, model.Step
 	model.Step = func(state, in, out any) (bool, any) {
 		if steps++; steps > limit {
-			return false, state // without a possible step, the search ends soon
+			return false, state // reject all steps, to abort the search
 		}
 		return step(state, in, out)
 	}

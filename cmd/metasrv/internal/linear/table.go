@@ -69,7 +69,7 @@ func stepTable(s tableState, call TableCall, out any) (bool, tableState) {
 	}
 	got := out.(TableResponse)
 	if call.Op == CreateTable && !want.Refused && !got.Refused {
-		return true, tableState{tableCreating, got.ID} // any id is right here
+		return true, tableState{tableCreating, got.ID} // accept whichever id was allocated
 	}
 	return got == want, after
 }
