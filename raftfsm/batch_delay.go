@@ -5,36 +5,37 @@ import (
 	"time"
 )
 
-// batchDelay delays the next entry of a busy member until the clients of the last entry have sent
-// their next commands. These clients have just received their responses. Without the delay, clients
-// split into two halves: the commands of one half are in the log while the other half waits. Then
-// every entry has half the possible size, at the same cost.
+// batchDelay makes batches larger under load. It delays the next log entry until the clients of the
+// previous entry have sent their next commands. Without the delay, clients split into two groups
+// that take turns: one group commits while the other waits. Each entry would be half as large at
+// the same cost.
 type batchDelay struct {
-	// target is the number of waiting commands that ends the wait. It is 0 while there is no wait.
-	// proposer.mu guards it.
+	// target is the number of queued commands at which the delay ends, or 0 if no delay is in
+	// progress. proposer.mu guards it.
 	target int
 	// reached receives a value when target is reached.
 	reached chan struct{}
 
-	// backoff makes waits rarer while they gain no commands. It belongs to the goroutine of
-	// proposer.run.
+	// backoff makes delays rarer while they fail to enlarge batches. Only the goroutine of
+	// proposer.run uses it.
 	backoff skipBackoff
 }
 
 // Limits for the delay of a batch.
 const (
-	// minDelayCommands is the lowest load at which a member waits. The load is the number of
-	// commands in the last entry, plus the number of waiting commands.
+	// minDelayCommands is the lowest load at which a batch is delayed. The load is the number of
+	// commands in the previous entry plus the number of queued commands.
 	minDelayCommands = 16
-	// maxBatchDelay limits every wait. A wait also takes at most as long as the last entry took.
+	// maxBatchDelay is the longest delay. A delay also never exceeds the commit latency of the
+	// previous entry.
 	maxBatchDelay = 50 * time.Millisecond
-	// delayEndBytes is the size of the waiting commands that ends the wait. A larger entry would
-	// not save much.
+	// delayEndBytes is the total size of queued commands at which the delay ends. A larger entry
+	// would gain little throughput.
 	delayEndBytes = 1 << 20
 )
 
-// delayBatch waits until almost all clients of the last entry have sent their next commands. last
-// is the number of commands in that entry. took is how long the entry took.
+// delayBatch waits until almost all clients of the previous log entry have sent their next
+// commands. last is the number of commands in that entry, and took is its commit latency.
 func (p *proposer) delayBatch(ctx context.Context, last int, took time.Duration) {
 	g := &p.delay
 	p.mu.Lock()
@@ -60,20 +61,20 @@ func (g *batchDelay) wait(ctx context.Context, limit time.Duration) {
 	}
 }
 
-// endDelay ends a wait and returns the number of waiting commands.
+// endDelay ends the current delay and returns the number of queued commands.
 func (p *proposer) endDelay() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.delay.target = 0
 	select {
-	case <-p.delay.reached: // the target was reached just at the timeout
+	case <-p.delay.reached: // discard a signal that raced with the timeout
 	default:
 	}
 	return p.waiting
 }
 
-// commandAdded ends the wait if enough commands or bytes wait. It is called when a command was
-// added. proposer.mu is held.
+// commandAdded ends the delay once enough commands or bytes are queued. The caller must hold
+// proposer.mu.
 func (g *batchDelay) commandAdded(waiting, bytes int) {
 	if g.target > 0 && (waiting >= g.target || bytes >= delayEndBytes) {
 		g.target = 0
@@ -81,17 +82,17 @@ func (g *batchDelay) commandAdded(waiting, bytes int) {
 	}
 }
 
-// skipBackoff is an exponential backoff that counts skipped occasions instead of time.
+// skipBackoff is an exponential backoff that is measured in skipped attempts, not in time.
 type skipBackoff struct {
-	// skip is the number of occasions to skip before the next attempt. lastSkip is the number of
-	// occasions that were skipped after the last failed attempt.
+	// skip is the number of attempts still to be skipped. lastSkip is the value that skip was set
+	// to after the last failure.
 	skip, lastSkip int
 }
 
-// maxSkip is the largest number of occasions to skip between two attempts.
+// maxSkip is the maximum number of consecutive attempts that skipBackoff skips.
 const maxSkip = 64
 
-// due reports whether to make an attempt. It is called once at each occasion.
+// due reports whether the backoff has elapsed. If not, it counts one skipped attempt.
 func (t *skipBackoff) due() bool {
 	if t.skip > 0 {
 		t.skip--

@@ -18,7 +18,7 @@ import (
 const (
 	bootstrapInterval = 100 * time.Millisecond
 	joinInterval      = 500 * time.Millisecond
-	// waitingLogInterval is how often such a member logs what it waits for.
+	// waitingLogInterval is how often a member without data logs what it is waiting for.
 	waitingLogInterval = 10 * time.Second
 )
 
@@ -36,12 +36,12 @@ type bootstrap struct {
 	group   *raftGroup
 	peers   *peerClient
 
-	// admitted means that other members may send raft messages to this member.
+	// admitted is set once this member accepts raft messages from other members.
 	admitted atomic.Bool
-	// waiting says what a member without data waits for.
+	// waiting describes what a member without data is waiting for, or is nil.
 	waiting atomic.Pointer[string]
-	// callerAddrs are the raft addresses of members that dialled this member before it was
-	// admitted. mu guards them, and wake signals each such attempt.
+	// callerAddrs are the raft addresses of members that dialled this member before it accepted
+	// raft messages. mu guards callerAddrs. wake is signalled on each of these dials.
 	mu          sync.Mutex
 	callerAddrs []string
 	wake        chan struct{}
@@ -49,9 +49,8 @@ type bootstrap struct {
 	singleSince time.Time
 }
 
-// start lets a member without data bootstrap or join the cluster that it is configured for. It
-// returns an error if the member must not take part. If the member has to wait for other members,
-// start returns nil and goes on in the background.
+// start bootstraps or joins the configured cluster. It returns an error if this member must not
+// participate. If other members are not ready yet, start returns nil and retries in the background.
 func (bs *bootstrap) start(ctx context.Context) error {
 	if bs.cfg.InitialClusterState == ClusterExisting {
 		return bs.startWith(ctx, bs.tryJoin, joinInterval)
@@ -70,8 +69,8 @@ func (bs *bootstrap) startWith(ctx context.Context, try func(context.Context) (s
 	return nil
 }
 
-// retry calls try until the member takes part, try returns an error, or ctx ends. It
-// regularly logs what the member waits for.
+// retry calls try until this member is in the cluster, try fails, or ctx is done. It periodically
+// logs what the member is waiting for.
 func (bs *bootstrap) retry(ctx context.Context, try func(context.Context) (string, error), interval time.Duration, waiting string) {
 	var logged string
 	var loggedAt time.Time
@@ -103,11 +102,11 @@ func (bs *bootstrap) retry(ctx context.Context, try func(context.Context) (strin
 	}
 }
 
-// prepare checks, before raft starts, whether the member may start with its options. hasData says
-// whether raft finds a state. prepare reports whether an earlier bootstrap was interrupted.
+// prepare validates the bootstrap options before raft starts, and reports whether an earlier
+// bootstrap was interrupted. hasData is true if raft state exists on disk.
 func (bs *bootstrap) prepare(hasData bool) (interrupted bool, err error) {
 	switch {
-	case hasData: // the options for a new member are ignored
+	case hasData: // the bootstrap options only apply to a member without data
 		interrupted, err = bs.resetInterrupted()
 	case bs.cfg.InitialClusterState == "":
 		err = ErrClusterStateNeeded
@@ -129,7 +128,8 @@ func (bs *bootstrap) isAdmitted() bool { return bs.admitted.Load() }
 // waitingFor returns what a member without data waits for, or "".
 func (bs *bootstrap) waitingFor() string { return valueOf(bs.waiting.Load()) }
 
-// addToHistory adds the nonces of the bootstrap to the response to a history request.
+// addToHistory fills in the bootstrap fields of response: this member's nonce, and whether the
+// requester was an initial member.
 func (bs *bootstrap) addToHistory(r *peerpb.HistoryRequest, response *peerpb.HistoryResponse) {
 	bs.file.view(func(f *memberFile) {
 		switch {
@@ -144,8 +144,8 @@ func (bs *bootstrap) addToHistory(r *peerpb.HistoryRequest, response *peerpb.His
 	})
 }
 
-// knownPeers returns all other members. A member that was added but has no state yet doesn't know
-// them. It uses seedAddrs, because it may have been removed already.
+// knownPeers returns the other members of the raft configuration. A newly added member has no
+// configuration yet and falls back to seedAddrs, so that it can still learn of its own removal.
 func (bs *bootstrap) knownPeers() []Server {
 	var others []Server
 	servers := bs.group.configuration().Servers

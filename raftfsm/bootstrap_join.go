@@ -9,15 +9,15 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// A member without data joins a cluster when the metasrv leader says that the cluster has added it,
-// and that it is new. Until then it refuses raft, but remembers the addresses of members that dial
-// it. It asks these members, and the members of --initial-cluster, whether it was added.
+// A member without data joins a cluster once the metasrv leader confirms that the member was added
+// and has never had data. Before that, it rejects raft messages but records the senders' addresses.
+// It polls those senders and the members of --initial-cluster for the confirmation.
 
-// maxCallerAddrs limits the number of addresses that a member without data remembers.
+// maxCallerAddrs is the maximum length of bootstrap.callerAddrs.
 const maxCallerAddrs = 8
 
-// recordCaller records that a member of a cluster has tried to send raft messages to this member.
-// For a new member, that is the first sign of its cluster.
+// recordCaller records that the member at addr has tried to send raft messages to this member. This
+// is how a new member discovers its cluster.
 func (bs *bootstrap) recordCaller(addr string) {
 	bs.mu.Lock()
 	if addr != "" && !slices.Contains(bs.callerAddrs, addr) {
@@ -45,13 +45,13 @@ func (bs *bootstrap) seedAddrs() []string {
 	return addrs
 }
 
-// tryJoin asks the members that this one knows whether the cluster has added it. If not, waiting
-// says what is missing.
+// tryJoin asks the seed addresses whether the cluster has added this member, and joins if so.
+// Otherwise waiting describes what is missing.
 func (bs *bootstrap) tryJoin(ctx context.Context) (waiting string, err error) {
 	ask := bs.seedAddrs()
 	waiting = fmt.Sprintf("a cluster to add it as member %s. Run: metactl member add %s --raft-addr %s",
 		bs.cfg.MemberID, bs.cfg.MemberID, bs.self.raftAddr())
-	heard := false // from the metasrv leader
+	heard := false // whether the metasrv leader has responded
 	for i := 0; i < len(ask); i++ {
 		response, err := bs.peers.client.Ask(ctx, ask[i], &peerpb.Request{Request: &peerpb.Request_Join{
 			Join: &peerpb.JoinRequest{MemberId: bs.cfg.MemberID, RaftAddr: bs.self.raftAddr()},
@@ -74,7 +74,7 @@ func (bs *bootstrap) tryJoin(ctx context.Context) (waiting string, err error) {
 				join.GetClusterId(), bs.cfg.MemberID, bs.cfg.MemberID, bs.self.raftAddr())
 			if addr := join.GetRaftAddr(); addr != "" {
 				if addr != bs.self.raftAddr() && bs.self.acceptAddress(addr) {
-					i-- // ask again, by that address
+					i-- // repeat the request with the adopted address
 					continue
 				}
 				waiting = fmt.Sprintf("its new address to be known. Cluster %d expects member %s at %s. Run: metactl member update %s --raft-addr %s",
@@ -91,7 +91,7 @@ func (bs *bootstrap) tryJoin(ctx context.Context) (waiting string, err error) {
 	return waiting, nil
 }
 
-// join lets the members of the cluster send raft messages to this member.
+// join stores the identity of the cluster and starts accepting its raft messages.
 func (bs *bootstrap) join(cluster peernet.Identity) error {
 	if err := bs.file.edit(func(f *memberFile) { f.ClusterID, f.Incarnation = cluster.Cluster, cluster.Incarnation }); err != nil {
 		return err

@@ -16,16 +16,16 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
-// A bootstrap needs all initial members. Each initial member asks all others, and bootstraps the
-// cluster when every one has responded that it is new, too. From then on, each initial member knows
-// the random number (nonce) in the folder of every other initial member. If an initial member's
-// folder is replaced later, it has another nonce, and the initial member is refused. An initial
-// member also gives up if it finds members of a cluster that it is not part of. The responses of a
-// majority would not be enough: the initial member that doesn't respond may be the last one with
-// data.
+// A bootstrap needs all initial members. Each one polls the others, and bootstraps the cluster once
+// all have confirmed that they have no data. A majority would not be enough, because an unreachable
+// member may be the last one with data. A member gives up if a peer already belongs to a cluster
+// without it.
+//
+// Each data folder has a random id (nonce), and the initial members store each other's nonces. So
+// they detect and reject a member whose folder is replaced later.
 
-// tryCreate bootstraps the cluster if every other initial member is ready. Otherwise waiting says
-// what is missing.
+// tryCreate bootstraps the cluster if every other initial member is ready. Otherwise waiting
+// describes what is missing.
 func (bs *bootstrap) tryCreate(ctx context.Context) (waiting string, err error) {
 	var others []Server
 	for _, s := range bs.cfg.InitialCluster {
@@ -67,17 +67,17 @@ func (bs *bootstrap) tryCreate(ctx context.Context) (waiting string, err error) 
 	return "", bs.createCluster(ctx, cluster, nonces)
 }
 
-// clusterIDFromNonces returns the cluster id that follows from the nonces of the initial members.
-// So each initial member knows the id before the first entry.
+// clusterIDFromNonces derives the cluster id from the nonces of the initial members, so that they
+// all agree on it before the first log entry.
 func clusterIDFromNonces(nonces map[string]uint64) uint64 {
 	id := xxhash.New()
 	for _, member := range slices.Sorted(maps.Keys(nonces)) {
 		_, _ = fmt.Fprintf(id, "%s=%x\n", member, nonces[member])
 	}
-	return id.Sum64() | 1 // 0 means no cluster
+	return id.Sum64() | 1 // never 0, which means no cluster
 }
 
-// errLostData says that this member has taken part in the cluster, and has lost its data.
+// errLostData means that this member was part of the cluster and has lost its data.
 var errLostData = errors.New("the data of this member is lost")
 
 // checkInitialMember returns why another initial member is not ready, or "" if it is ready. An
@@ -123,13 +123,13 @@ func (bs *bootstrap) createCluster(ctx context.Context, cluster uint64, nonces m
 	}
 	err := bs.life.awaitFuture(ctx, funcFuture(func() error {
 		bs.store.SetBootstrapping(true)
-		defer bs.store.SetBootstrapping(false) // once raft has responded, because awaitFuture may return earlier
+		defer bs.store.SetBootstrapping(false) // reset here, because awaitFuture may return before raft does
 		return bs.group.raft.BootstrapCluster(c).Error()
 	}))
 	switch {
-	case errors.Is(err, raft.ErrCantBootstrap): // another initial member was faster, and this member has its log
+	case errors.Is(err, raft.ErrCantBootstrap): // not an error: a faster member has already replicated its log here
 	case err != nil && bs.disk.Refusing() != nil:
-		return fmt.Errorf("bootstrap the cluster: %w", (*disk.Space)(nil).FullError()) // raft returns ErrDiskFull as text only
+		return fmt.Errorf("bootstrap the cluster: %w", (*disk.Space)(nil).FullError()) // recreate ErrDiskFull, which raft doesn't wrap
 	case err != nil:
 		return fmt.Errorf("bootstrap the cluster: %w", err)
 	}
@@ -137,14 +137,15 @@ func (bs *bootstrap) createCluster(ctx context.Context, cluster uint64, nonces m
 	return nil
 }
 
-// Raft bootstraps a cluster with two writes: first term 1, then the first entry, which lists the
-// members. A member may stop between the two writes, or find no space for the entry. It then knows
-// no members, and raft would never bootstrap the cluster again. Such a member finishes the
-// bootstrap at its next start. Meanwhile it may take part: votes begin with term 2, so it has not
-// voted yet. If another initial member got further, the metasrv leader sends this member the log.
+// Raft bootstraps a cluster with two writes: term 1, then the first entry, which lists the members.
+// If a crash or a full disk prevents the second write, raft has no configuration and refuses to
+// bootstrap again. So the member resets its term and finishes the bootstrap at its next start.
+//
+// It may accept raft messages meanwhile: elections begin at term 2, so it has not voted yet. If the
+// other initial members have elected a leader, that leader sends it the log.
 
-// resetInterrupted prepares raft to bootstrap the cluster again. It returns false if no bootstrap
-// was interrupted.
+// resetInterrupted reports whether a bootstrap was interrupted. If so, it resets raft's term so
+// that raft can bootstrap again.
 func (bs *bootstrap) resetInterrupted() (bool, error) {
 	if len(bs.file.InitialNonces) == 0 || bs.applied.Index() > 0 {
 		return false, nil
@@ -165,7 +166,7 @@ func (bs *bootstrap) resetInterrupted() (bool, error) {
 // tryResume does the work of tryCreate for a member whose bootstrap was interrupted.
 func (bs *bootstrap) tryResume(ctx context.Context) (waiting string, err error) {
 	if last, err := bs.store.LastIndex(); err != nil || last > 0 || bs.applied.Index() > 0 {
-		return "", err // the metasrv leader has sent it the log or the state
+		return "", err // nothing to resume: the leader has sent entries or a snapshot
 	}
 	var ids []string
 	for _, s := range bs.cfg.InitialCluster {
@@ -191,8 +192,9 @@ func (bs *bootstrap) initialMembers() []string {
 	return list
 }
 
-// dataLossAdvice returns what the operator can do if this member has lost its data. A majority of
-// the members must agree to a replacement, so the advice depends on which of them have data.
+// dataLossAdvice returns instructions for the operator of a member that has lost its data.
+// Replacing a member needs a quorum, so the instructions depend on how many other members still
+// have data.
 func (bs *bootstrap) dataLossAdvice(others []Server, responses []*peerpb.HistoryResponse) string {
 	all, have := []string{bs.cfg.MemberID}, []string{}
 	for i, resp := range responses {

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// A member that bootstraps a cluster alone has nobody to ask. Its data folder may be lost, or its
-// volume may not be mounted, so it may have been part of a cluster before. The other members of
-// that cluster still dial it. So it waits a moment for them.
+// A member that bootstraps a single-member cluster has no peers to ask whether it is really new.
+// Its data folder may be empty only because a volume is lost or not mounted. In that case its
+// former peers still dial it, so it waits briefly for them before it bootstraps.
 
-// checkSingle returns an error if a cluster has this member already. While that is not known yet,
-// waiting says what the member waits for.
+// checkSingle guards the bootstrap of a single-member cluster. It returns an error if this member
+// already belongs to a cluster. waiting is non-empty until Config.AloneAfter has elapsed.
 func (bs *bootstrap) checkSingle(ctx context.Context) (waiting string, err error) {
 	if bs.cfg.AloneAfter == 0 {
 		return "", nil

@@ -8,10 +8,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 )
 
-// catchUpInterval is how often a member that has started checks whether it has caught up.
+// catchUpInterval is how often a newly started member checks whether it has caught up.
 const catchUpInterval = 100 * time.Millisecond
 
-// catchUp detects when a member that has started has caught up with the metasrv leader.
+// catchUp detects when a newly started member has caught up with the metasrv leader.
 type catchUp struct {
 	id      string
 	applied *fsm.Applied
@@ -25,8 +25,8 @@ type catchUp struct {
 // isDone reports whether the member has caught up once since its start.
 func (cu *catchUp) isDone() bool { return cu.done.Load() }
 
-// run sets done once this member has caught up. Its goal is the index of the metasrv leader's state
-// at the first response after the start.
+// run sets done once this member leads, or has reached the applied index that the metasrv leader
+// first reported to it.
 func (cu *catchUp) run(ctx context.Context) {
 	ticker := time.NewTicker(catchUpInterval)
 	defer ticker.Stop()
@@ -47,8 +47,8 @@ func (cu *catchUp) run(ctx context.Context) {
 	}
 }
 
-// askLeaderIndex returns the index of the metasrv leader's state. It returns 0 if no other member
-// leads, or if the metasrv leader doesn't respond.
+// askLeaderIndex returns the applied index of the metasrv leader. It returns 0 if no other member
+// leads, or if the leader doesn't respond.
 func (cu *catchUp) askLeaderIndex(ctx context.Context) uint64 {
 	addr, leader := cu.group.raft.LeaderWithID()
 	if leader == "" || string(leader) == cu.id {

@@ -16,32 +16,35 @@ import (
 )
 
 // Raft keeps the commit index only in memory, and the checkpoint may be 40 seconds old. So a
-// restarted member would not know that its latest entries are committed. The file "committed" has
-// positions of committed entries: see conflict.go for their use. The file is never synced. Each
-// position stays true forever, so an old or missing file only means that the member knows less.
+// restarted member would not know that its latest entries are committed. The file "committed"
+// therefore records the index and term of committed entries, for the checks in conflict.go. It is
+// never synced: entries stay committed forever, so a stale or missing file only weakens the checks.
 
 const (
-	// maxCommitted is the number of positions that are kept, two for each term.
+	// maxCommitted is the maximum length of a committedList, which holds up to two entries per
+	// term.
 	maxCommitted = 64
-	// committedInterval is the minimum time between two writes of the file.
+	// committedInterval is the minimum time between two writes of the file "committed".
 	committedInterval = 5 * time.Millisecond
-	// committedBytes is the size of the file: the nonce of the folder, the positions, a checksum.
+	// committedBytes is the size of the file "committed": the data folder's nonce, the (index,
+	// term) pairs, and a checksum.
 	committedBytes = 8 + 16*maxCommitted + 4
 )
 
-// logPosition names an entry of the log.
+// logPosition identifies a log entry by its index and term.
 type logPosition struct{ index, term uint64 }
 
-// contradicts reports whether two entries can't be in one log, in which terms never fall.
+// contradicts reports whether p and q can't belong to the same log, given that terms never decrease
+// along a log.
 func (p logPosition) contradicts(q logPosition) bool {
 	return p.index <= q.index && p.term > q.term || q.index <= p.index && q.term > p.term
 }
 
-// committedList has the first and the last committed entry of the latest terms, in order. It is
-// never changed.
+// committedList holds the first and last committed entry of each recent term, in log order. It is
+// immutable.
 type committedList []logPosition
 
-// with returns the list with a later position.
+// with returns a copy of l that ends with p. It returns l if p is not after the last entry.
 func (l committedList) with(p logPosition) committedList {
 	if p.index <= l.last().index {
 		return l
@@ -68,8 +71,8 @@ func (l committedList) encode(nonce uint64) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 }
 
-// decodeCommitted returns the positions in a file. It returns none if the file is damaged, or
-// belongs to another folder.
+// decodeCommitted parses b, the content of the file "committed". It returns nil if b is damaged or
+// has the nonce of another data folder.
 func decodeCommitted(b []byte, nonce uint64) (l committedList) {
 	if len(b) != committedBytes || binary.BigEndian.Uint64(b) != nonce ||
 		crc32.ChecksumIEEE(b[:committedBytes-4]) != binary.BigEndian.Uint32(b[committedBytes-4:]) {
@@ -83,7 +86,7 @@ func decodeCommitted(b []byte, nonce uint64) (l committedList) {
 
 func (cg *commitGuard) path() string { return filepath.Join(cg.dataDir, committedName) }
 
-// load reads the file. It must be called before raft starts.
+// load reads the file "committed". It must be called before raft starts.
 func (cg *commitGuard) load() {
 	content, _ := os.ReadFile(cg.path()) // earlier releases don't write the file
 	list := decodeCommitted(content, cg.file.Nonce)
@@ -91,20 +94,20 @@ func (cg *commitGuard) load() {
 	cg.snapshotIndex.Store(cg.applied.Index())
 }
 
-// knownCommitted returns the positions in the file, and the position of the state.
+// knownCommitted returns the recorded committed entries and the last applied entry.
 func (cg *commitGuard) knownCommitted() (committedList, logPosition) {
 	pos := cg.applied.Position()
 	return *cg.positions.Load(), logPosition{pos.Index, pos.Term}
 }
 
-// run writes the file whenever entries were executed, until ctx ends.
+// run updates the file "committed" as entries are applied, until ctx is done.
 func (cg *commitGuard) run(ctx context.Context) {
 	file, err := os.OpenFile(cg.path(), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		cg.log.Warn("after a restart, this member won't know which of its latest entries are committed", "error", err)
 		return
 	}
-	defer func() { _ = file.Close() }() // the file may be lost anyway
+	defer func() { _ = file.Close() }() // the file is best effort
 	for ended := false; !ended; sleep(ctx, committedInterval) {
 		list := *cg.positions.Load()
 		ended = cg.applied.AwaitPosition(ctx, func(p *machine.Position) bool { return p.Index > list.last().index }) != nil || ctx.Err() != nil
@@ -118,8 +121,8 @@ func (cg *commitGuard) run(ctx context.Context) {
 	}
 }
 
-// withTermStart adds the first entry of the term of p to a list, and the entry before it, as far as
-// the log has them.
+// withTermStart returns l extended by the last entry before p's term and the first entry of p's
+// term, as far as the log still contains them.
 func (cg *commitGuard) withTermStart(l committedList, p logPosition) committedList {
 	termAt := func(index uint64) uint64 {
 		var entry raft.Log

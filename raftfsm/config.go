@@ -16,7 +16,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// ClusterState says whether a member without data bootstraps a cluster or waits to be added to one.
+// ClusterState selects whether a member without data bootstraps a cluster or waits to be added to
+// one.
 type ClusterState string
 
 // The values of ClusterState.
@@ -28,9 +29,9 @@ const (
 	ClusterExisting ClusterState = "existing"
 )
 
-// ErrClusterStateNeeded says that the member has no data, and that InitialClusterState is not set.
-// Bootstrapping a cluster is never the default: after a loss of data, it would discard commands
-// that the other members have acknowledged.
+// ErrClusterStateNeeded is returned if the member has no data and InitialClusterState is not set.
+// Bootstrapping is never the default: after a data loss, it would discard commands that the other
+// members have acknowledged.
 var ErrClusterStateNeeded = errors.New("this member has no data: choose whether it bootstraps a new cluster or waits to be added to an existing one")
 
 // Server is the id and the address of a member in the raft configuration.
@@ -41,12 +42,13 @@ type Server struct {
 
 // Config describes one member.
 type Config struct {
-	// MemberID names the member forever. InitialCluster must contain it if the cluster is new.
+	// MemberID is the permanent id of the member. InitialCluster must contain it if the cluster is
+	// new.
 	MemberID string
 	// DataDir is the folder of the log and the checkpoint. Open creates it.
 	DataDir string
-	// RaftAddr is the address to listen on for other members. Member has the address that they
-	// dial.
+	// RaftAddr is the address to listen on for other members. The advertised address is
+	// Member.RaftAddr.
 	RaftAddr string
 	// Member is the record that this member publishes about itself. Open sets its id and its
 	// command version.
@@ -56,27 +58,27 @@ type Config struct {
 	// InitialClusterState must be set if the member has no data. Otherwise Open returns
 	// ErrClusterStateNeeded.
 	InitialClusterState ClusterState
-	// AloneAfter is how long a member that bootstraps a cluster alone waits for members of a
-	// cluster that still know it. 0 means that it bootstraps the cluster at once.
+	// AloneAfter delays the bootstrap of a single-member cluster, so that former peers can reveal
+	// that this member already belongs to a cluster. 0 means no delay.
 	AloneAfter time.Duration
-	// Appliers execute the commands. No other member may share them, because they may reuse the
-	// memory of one command for the next.
+	// Appliers execute the commands. They must not be shared between members, because an applier
+	// may reuse its buffers across commands.
 	Appliers []state.Applier
-	// Duties runs in its own goroutine while this member is the metasrv leader. Its context ends
-	// when the leadership is lost. It is called again in the next term, but not before the previous
-	// call has returned. An error ends the node.
+	// Duties runs in its own goroutine while this member is the metasrv leader. Its context is
+	// cancelled when the leadership is lost. It is called once per term, and calls never overlap.
+	// An error stops the Node.
 	Duties func(ctx context.Context, l Leadership) error
-	// AnswerPeer, if set, responds to requests of other members that are not about raft. It returns
-	// nil for a request that it doesn't know.
+	// AnswerPeer, if set, handles non-raft requests from other members. It returns nil for an
+	// unknown request type.
 	AnswerPeer func(*peerpb.Request) *peerpb.Response
-	// NotReady, if set, returns why clients should use another member, or "" if this one is ready.
-	// The metasrv leader asks each voter for it.
+	// NotReady, if set, returns why clients should use another member, or "" if this member is
+	// ready. The metasrv leader collects the result from each voter.
 	NotReady func() string
-	// Notices, if set, returns this member's warnings for an operator. The metasrv leader asks each
-	// voter for it, too.
+	// Notices, if set, returns this member's warnings for an operator. The metasrv leader collects
+	// them from each voter.
 	Notices func() []string
-	// Report, if set, adds to the report that the metasrv leader gets: the problems of this member,
-	// and what it knows about nodes. It must not block.
+	// Report, if set, adds this member's problems and its observations of nodes to the status
+	// report for the metasrv leader. It must not block.
 	Report func(*peerpb.MemberReport)
 	// LeaderPriority ranks this member as a candidate for the leadership. The metasrv leader hands
 	// over to an eligible voter with a higher priority. With 0, the member leads only if no other
@@ -90,25 +92,24 @@ type Config struct {
 	// LogStore is the storage format of the log. The default is logstore.Bolt. Open returns a
 	// logstore.KindError if the data folder has a log in another format.
 	LogStore logstore.Kind
-	// SessionTTL is how long a session is remembered after its last use. A new cluster starts with
-	// this value. From then on, the cluster's replicated configuration counts. The default is
-	// DefaultSessionTTL.
+	// SessionTTL is how long an idle client session is kept. It only initializes a new cluster;
+	// afterwards the replicated cluster setting applies. The default is DefaultSessionTTL.
 	SessionTTL time.Duration
-	// MinFreeDisk is the free space in bytes on the disk of the data folder below which writes are
-	// refused. 0 means no limit.
+	// MinFreeDisk is the minimum free disk space for the data folder, in bytes. Below it, writes
+	// are refused. 0 means no limit.
 	MinFreeDisk uint64
 	// Disk, if set, is called for each write to the log and to the checkpoint. It must call write,
 	// and may wait before and after that. Tests use it to simulate slow disks.
 	Disk func(write func() error) error
-	// LogDisk, if set, is called for each call to the log. It must call do or return another error.
-	// Tests use it to simulate disks that refuse some writes or read slowly.
+	// LogDisk, if set, intercepts each call to the log store. It must either call do or return an
+	// error. Tests use it to simulate failing writes and slow reads.
 	LogDisk func(call logstore.Call, do func() error) error
 	// LogSynced, if set, is called after each write of log entries. took is how long the write and
 	// its sync took.
 	LogSynced func(took time.Duration)
 	// LogCacheBytes limits the memory for the latest log entries. Default 16 MiB.
 	LogCacheBytes int
-	// CommandVersion is the highest command version that the member knows. The default is the
+	// CommandVersion is the highest command version that the member supports. The default is the
 	// version of this build. Tests use it to simulate other releases.
 	CommandVersion uint32
 
@@ -120,7 +121,7 @@ type Config struct {
 	wal logstore.WALOptions
 }
 
-// Timing holds the intervals of the node.
+// Timing holds the timeouts and intervals of a Node.
 type Timing struct {
 	// Heartbeat is how long a follower waits for the metasrv leader before it starts an election.
 	Heartbeat time.Duration
@@ -128,28 +129,28 @@ type Timing struct {
 	Election time.Duration
 	// LeaderLease is how long a metasrv leader keeps the leadership without contact to a majority.
 	LeaderLease time.Duration
-	// PeerTimeout limits one exchange with another member.
+	// PeerTimeout is the timeout of one request to another member.
 	PeerTimeout time.Duration
-	// Fresh is how often a member measures the staleness of its state if there are no linearizable
-	// reads. Stale reads report this age. 0 means never.
+	// Fresh is how often a member measures its staleness while it serves no linearizable reads.
+	// Stale reads report that staleness. 0 means never.
 	Fresh time.Duration
-	// Flush is how long a change may wait until it is in the checkpoint on disk. It is durable in
-	// the log before.
+	// Flush is the maximum delay before a change is written to the checkpoint. Meanwhile the log
+	// keeps the change durable.
 	Flush time.Duration
-	// FlushBytes and FlushReplay limit the entries that a killed member executes again at its next
-	// start. The checkpoint is written at once when the entries that it lacks reach FlushBytes, or
-	// when their execution took FlushReplay of processor time. FlushReplay of 0 means no limit.
+	// FlushBytes and FlushReplay bound the log replay after a crash. A checkpoint is written early
+	// once the entries since the last one total FlushBytes, or took FlushReplay of CPU time to
+	// apply. A FlushReplay of 0 means no limit.
 	FlushBytes  int
 	FlushReplay time.Duration
 	// Compare is how often members compare the hashes of their states.
 	Compare time.Duration
-	// DiskTimeout is how long a call to the disk may take. After that the member stops, so that the
-	// other members go on without it. 0 means no limit. A flush may take longer, depending on its
-	// size.
+	// DiskTimeout is the timeout of a disk operation. When it expires, the member stops, so that
+	// the cluster continues without it. 0 means no limit. A checkpoint write gets extra time
+	// according to its size.
 	DiskTimeout time.Duration
 }
 
-// DefaultTiming returns the intervals for members in one region on disks of usual speed.
+// DefaultTiming returns a Timing for members in one geographic region with ordinary disks.
 func DefaultTiming() Timing {
 	return Timing{
 		Heartbeat:   300 * time.Millisecond,
@@ -218,7 +219,7 @@ func (c *Config) setDefaults() {
 // writeDirectly is the default of Config.Disk. It writes without delay.
 func writeDirectly(write func() error) error { return write() }
 
-// Validate returns an error that names the first field at fault.
+// Validate returns an error for the first invalid field.
 func (c *Config) Validate() error {
 	switch {
 	case c.MemberID == "":
@@ -239,10 +240,10 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// InitialClusterError says why a member without data can't bootstrap the cluster that
-// Config.InitialCluster describes.
+// InitialClusterError reports that Config.InitialCluster is invalid for bootstrapping a cluster.
 type InitialClusterError struct {
-	// Problem is a sentence without its subject, which is the list of initial members.
+	// Problem describes the mistake, such as `names member "a" twice`. Callers prefix it with the
+	// name of the field or flag.
 	Problem string
 }
 
@@ -252,7 +253,7 @@ func initialClusterError(format string, args ...any) error {
 	return &InitialClusterError{Problem: fmt.Sprintf(format, args...)}
 }
 
-// validateInitialCluster returns a InitialClusterError if this member can't bootstrap the cluster
+// validateInitialCluster returns an InitialClusterError if this member can't bootstrap the cluster
 // that InitialCluster describes.
 func (c *Config) validateInitialCluster() error {
 	ids, addrs := map[string]bool{}, map[string]bool{}

@@ -15,14 +15,15 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
-// A member whose disk is rolled back to an older disk image forgets entries that it has
-// acknowledged. It can then help to elect a metasrv leader that lacks committed entries. Raft can't
-// notice that, and would replace these entries on the members that still have them. So a member
-// compares what a leader sends with the entries that it knows to be committed. If they conflict, it
-// refuses that leader, keeps its log, and stays running to say so. An operator decides which
-// history counts.
+// A member whose disk is rolled back to an older image loses entries that it has acknowledged. Its
+// vote can elect a metasrv leader that lacks committed entries. Raft can't detect this, and would
+// overwrite those entries on the remaining members.
+//
+// So each member compares a leader's entries with its own committed entries. On a conflict it
+// rejects the leader, keeps its log, and stays up to report the problem. An operator decides which
+// log to keep.
 
-// conflict says that the metasrv leader of a term lacks entries that are committed.
+// conflict records that the metasrv leader of the given term lacks committed entries.
 type conflict struct {
 	term uint64
 	// committed is the last index that this member knew to be committed.
@@ -42,10 +43,11 @@ type commitGuard struct {
 	group   *raftGroup
 	peers   *peerClient
 
-	// positions has the content of the file "committed".
+	// positions is the in-memory copy of the file "committed": the index and term of recent
+	// committed entries.
 	positions atomic.Pointer[committedList]
-	// snapshotIndex is the index of the latest snapshot or checkpoint that was loaded. Up to it,
-	// the log may still have entries that were never committed.
+	// snapshotIndex is the index of the last loaded snapshot or checkpoint. Log entries up to this
+	// index are not trusted, because they may never have been committed.
 	snapshotIndex atomic.Uint64
 	// conflict is set after a metasrv leader has contradicted a committed entry.
 	conflict atomic.Pointer[conflict]
@@ -54,13 +56,14 @@ type commitGuard struct {
 // conflictError implements Node.Conflict.
 func (cg *commitGuard) conflictError() error {
 	c := cg.conflict.Load()
-	if c == nil || cg.applied.Index() > c.committed { // a later leader had the entries
+	if c == nil || cg.applied.Index() > c.committed { // resolved: a later leader had the committed entries
 		return nil
 	}
 	return c.err
 }
 
-// checkLeaderLog returns an error if a request of a metasrv leader must not reach raft.
+// checkLeaderLog returns an error if rpc, sent by a metasrv leader, contradicts committed entries.
+// Such a request must not reach raft.
 func (cg *commitGuard) checkLeaderLog(rpc raft.RPC) error {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -79,8 +82,8 @@ func (cg *commitGuard) checkLeaderLog(rpc raft.RPC) error {
 	return nil
 }
 
-// checkPositions returns an error if entries in the log of the leader of a term contradict
-// committed entries, or have done so before.
+// checkPositions returns an error if positions, taken from the leader's log, contradict committed
+// entries. Once rejected, a leader stays rejected for the whole term.
 func (cg *commitGuard) checkPositions(leader string, term uint64, positions []logPosition) error {
 	if c := cg.conflict.Load(); c != nil && c.term == term {
 		return c.err
@@ -95,9 +98,9 @@ func (cg *commitGuard) checkPositions(leader string, term uint64, positions []lo
 	return cg.refuseLeader(leader, term, positions[i])
 }
 
-// checkCommands returns an error if a leader sends another command for the position of a committed
-// entry. A member that is set back also forgets its vote, so a term may have had two leaders. Raft
-// would treat the two entries as equal.
+// checkCommands returns an error if an entry in req has the index and term of a committed entry,
+// but different data. Raft would treat the two as equal. This can happen because a rolled-back
+// member forgets its vote, so that one term gets two leaders.
 func (cg *commitGuard) checkCommands(req *raft.AppendEntriesRequest) error {
 	committed := cg.lastCommitted()
 	for _, sent := range req.Entries {
@@ -120,8 +123,8 @@ func (cg *commitGuard) lastCommitted() uint64 {
 	return max(list.last().index, applied.index)
 }
 
-// refuseLeader records that the leader of a term has an entry that conflicts with committed ones.
-// It returns the error for the leader, or nil if raft refuses the leader anyway.
+// refuseLeader records that the given entry of leader conflicts with committed entries. It returns
+// the error to send to the leader, or nil if raft rejects the term as stale anyway.
 func (cg *commitGuard) refuseLeader(leader string, term uint64, entry logPosition) error {
 	select {
 	case <-cg.life.started:
@@ -141,9 +144,9 @@ func (cg *commitGuard) refuseLeader(leader string, term uint64, entry logPositio
 	return c.err
 }
 
-// checkSnapshotSender returns an error if the metasrv leader must not replace the state of this
-// member by a snapshot at an index. A snapshot doesn't show which entries it contains, so the
-// leader is asked.
+// checkSnapshotSender returns an error if installing the metasrv leader's snapshot at index could
+// lose committed entries. A snapshot doesn't list its entries, so checkSnapshotSender fetches the
+// leader's committedList.
 func (cg *commitGuard) checkSnapshotSender(index uint64) error {
 	cg.snapshotIndex.Store(max(index, cg.snapshotIndex.Load()))
 	if list, applied := cg.knownCommitted(); len(list) == 0 && applied.index == 0 {

@@ -14,19 +14,18 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// A metasrv leader with a full disk refuses writes, so it hands the leadership over to a member
-// that can accept them. That requires a majority that has space without this member, because this
-// member may be unable to store its vote for the next leader. Without such a majority it stays the
-// leader and serves reads, because an election would change nothing.
+// A metasrv leader with a full disk refuses writes, so it hands over to a member with free space.
+// It may be unable to persist its own vote, so the other voters with free space must form a quorum.
+// If they don't, an election would not help, and it stays the leader to serve reads.
 
-// fullChecksBeforeTransfer is the number of checks in a row that must find the disk full. By then
-// the other members know whether their disks are full, too.
+// fullChecksBeforeTransfer is the number of consecutive checks that must find the disk full before
+// the leader hands over. The delay lets the other members detect whether their disks are full too.
 const fullChecksBeforeTransfer = 3
 
-// autoTransferTimeout limits one attempt to hand over.
+// autoTransferTimeout is the timeout of one automatic leadership transfer.
 const autoTransferTimeout = 10 * time.Second
 
-// diskWatch stops this member's leadership when its disk is full.
+// diskWatch gives up this member's leadership when its disk is full.
 type diskWatch struct {
 	dataDir            string
 	log                *slog.Logger
@@ -41,11 +40,12 @@ type diskWatch struct {
 	peers              *peerClient
 	leader             *leaderState
 
-	// abandon ends the wait for the entry that is in progress.
+	// abandon signals the proposer to stop waiting for the in-flight log entry.
 	abandon chan struct{}
 }
 
-// transferWhenFull hands the leadership over while the disk is full, until ctx ends.
+// transferWhenFull tries to hand over the leadership whenever the disk is full. It runs until ctx
+// is done.
 func (dw *diskWatch) transferWhenFull(ctx context.Context) {
 	ticker := time.NewTicker(disk.MeasureInterval)
 	defer ticker.Stop()
@@ -68,7 +68,7 @@ func (dw *diskWatch) transferOnce(ctx context.Context) {
 		return
 	}
 	if dw.disk.Measure(time.Now()); dw.disk.Level() == disk.Enough {
-		return // all members got space at the same time
+		return // the local disk has free space again too
 	}
 	dw.log.Warn("the disk is full, so this member hands the metasrv leadership over to a member with free space", "data_dir", dw.dataDir)
 	bounded, cancel := context.WithTimeout(ctx, autoTransferTimeout)
@@ -90,9 +90,9 @@ func (dw *diskWatch) majorityHasSpace(ctx context.Context) bool {
 	return able > len(voters)/2
 }
 
-// stepDownWhenRefused ends the leadership of this member whenever its disk has refused an entry
-// that the others may have written. It runs until ctx ends. This member executes nothing until its
-// disk has space again.
+// stepDownWhenRefused steps down whenever a full disk rejects an entry that may already be
+// replicated. This member can't apply entries until space is freed, so it must not lead. It runs
+// until ctx is done.
 func (dw *diskWatch) stepDownWhenRefused(ctx context.Context) {
 	for {
 		select {
@@ -109,7 +109,8 @@ func (dw *diskWatch) stepDownWhenRefused(ctx context.Context) {
 	}
 }
 
-// stepDown proposes another entry. Raft steps down when it can't write that entry.
+// stepDown forces raft to step down by proposing an empty entry, which raft fails to write to the
+// full disk.
 func (dw *diskWatch) stepDown(ctx context.Context) {
 	for dw.group.raft.State() == raft.Leader && ctx.Err() == nil {
 		// The entry has no commands, so it does no harm if the disk has space again.
@@ -123,9 +124,9 @@ func (dw *diskWatch) stepDown(ctx context.Context) {
 	}
 }
 
-// compactWhileRefused drops log entries that the checkpoint contains, until the refused entry is
-// written. That may free the space for the entry. Raft's own compaction doesn't help, because it
-// waits for the execution of that entry.
+// compactWhileRefused tries to free disk space by dropping checkpointed log entries, until the
+// entry that the full disk rejected is written. Raft's own compaction can't do this, because it
+// waits for that entry to be applied.
 func (dw *diskWatch) compactWhileRefused(ctx context.Context) {
 	for dw.store.IsWriting() && ctx.Err() == nil && dw.life.err() == nil {
 		_ = dw.checkpoints.FlushTo(dw.applied.Index())
@@ -136,9 +137,10 @@ func (dw *diskWatch) compactWhileRefused(ctx context.Context) {
 		if err == nil && err2 == nil && 0 < first && first <= last {
 			_ = dw.store.DeleteRange(first, last)
 		}
-		sleep(ctx, 3*disk.MeasureInterval) // a refused write here delays the entry, too: leave it time for its next attempt
+		sleep(ctx, 3*disk.MeasureInterval) // a failed compaction blocks the entry's retries, so pause
 	}
 }
 
-// abandoned receives a value when the disk has refused an entry. The proposer then stops waiting.
+// abandoned returns a channel that is signalled when the disk has rejected the in-flight entry, so
+// that the proposer can stop waiting.
 func (dw *diskWatch) abandoned() <-chan struct{} { return dw.abandon }

@@ -11,19 +11,21 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// The only member of a cluster needs nobody's vote. So a copy of its data folder would run as the
-// same cluster beside it. A copy looks like a member that has moved, so such a member asks the
-// address that it has left. If the original responds at the start, the copy doesn't start. If the
-// original comes back later, both report it, because neither knows which one has the right writes.
+// A single-member cluster needs no other votes, so a process started on a copy of its data folder
+// would run as a second instance of the cluster. Such a copy looks like a member whose address has
+// changed. So a member with a new address probes its previous address, and refuses to start if the
+// original responds. If the original returns later, both processes only report the problem, because
+// neither can decide which has the right data.
 
 const (
-	// duplicateCheckInterval is the time between two checks of the address that a member has left.
+	// duplicateCheckInterval is how often a member probes its previous address for a duplicate
+	// process.
 	duplicateCheckInterval = 10 * time.Second
 	// duplicateTTL is how long a duplicate process is reported after the last contact.
 	duplicateTTL = 3 * duplicateCheckInterval
 )
 
-// duplicateProcess is another process of this member.
+// duplicateProcess describes another process that runs with this member's identity.
 type duplicateProcess struct {
 	raftAddr string
 	seen     time.Time
@@ -44,7 +46,7 @@ type duplicateCheck struct {
 	latest    atomic.Pointer[duplicateProcess]
 }
 
-// checkOriginal returns an error if another process of this member runs at an address.
+// checkOriginal returns an error if a process with this member's identity is running at addr.
 func (dc *duplicateCheck) checkOriginal(addr string) error {
 	if !dc.probe(dc.life.ctx, addr, nil) {
 		return nil
@@ -55,8 +57,8 @@ func (dc *duplicateCheck) checkOriginal(addr string) error {
 		dc.id, dc.self.identity().Cluster, addr, dc.dataDir, dc.self.raftAddr())
 }
 
-// probe reports whether another process of this member responds at an address. If own is set, that
-// process learns of this one.
+// probe reports whether a process with this member's identity responds at addr. If own is not nil,
+// it is sent along, so that the other process detects the duplicate too.
 func (dc *duplicateCheck) probe(ctx context.Context, addr string, own *peerpb.Process) bool {
 	defer dc.peers.client.Forget(addr)
 	response, _ := dc.peers.client.Ask(ctx, addr, &peerpb.Request{Request: &peerpb.Request_History{
@@ -66,13 +68,14 @@ func (dc *duplicateCheck) probe(ctx context.Context, addr string, own *peerpb.Pr
 	return h != nil && dc.isDuplicate(h.GetMemberId(), &peerpb.Process{Id: h.GetProcess(), ClusterId: h.GetClusterId(), Incarnation: h.GetIncarnation()})
 }
 
-// isDuplicate reports whether p, which runs as the member id, is a second process of this member.
+// isDuplicate reports whether p is a second process with this member's identity. id is the member
+// id of p.
 func (dc *duplicateCheck) isDuplicate(id string, p *peerpb.Process) bool {
 	return id == dc.id && p.GetId() != dc.processID && p.GetClusterId() != 0 &&
 		dc.self.identity() == peernet.Identity{Cluster: p.GetClusterId(), Incarnation: p.GetIncarnation()}
 }
 
-// run probes this member's previous address for a duplicate process, until ctx ends.
+// run probes this member's previous address for a duplicate process, until ctx is done.
 func (dc *duplicateCheck) run(ctx context.Context) {
 	var left string
 	dc.file.view(func(f *memberFile) { left = f.PreviousAddr })
@@ -84,7 +87,7 @@ func (dc *duplicateCheck) run(ctx context.Context) {
 	}
 }
 
-// record records that another process of this member runs at an address.
+// record stores addr as the address of a duplicate process, and logs the first detection.
 func (dc *duplicateCheck) record(addr string) {
 	if dc.duplicateAddr() == "" {
 		dc.log.Error("a copy of this member runs as the same cluster: stop one of the two", "raft_addr_of_copy", addr)

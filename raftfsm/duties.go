@@ -14,21 +14,19 @@ import (
 )
 
 const (
-	// DefaultSessionTTL is how long a session is remembered after its last use, unless the cluster
-	// was configured otherwise. Clients open a new session when they need one. So the time must
-	// only be longer than the retries of one request.
+	// DefaultSessionTTL is the default time for which an idle client session is kept. It only needs
+	// to outlast the retries of one request, because clients open a new session on demand.
 	DefaultSessionTTL = 10 * time.Minute
-	// expiryBatch limits the number of sessions that one command forgets.
+	// expiryBatch is the maximum number of sessions that one command expires.
 	expiryBatch = 256
-	// expiryChecks is how often sessions are checked in the time that a session lives. The time
-	// between two checks stays within the two limits below.
+	// expiryChecks is the number of checks for expired sessions per session TTL. The resulting
+	// interval is clamped to [minExpiryInterval, maxExpiryInterval].
 	expiryChecks      = 8
 	minExpiryInterval = 20 * time.Millisecond
 	maxExpiryInterval = 30 * time.Second
 )
 
-// leaderDuties has the loops of the metasrv leader that expire sessions and raise the cluster
-// version.
+// leaderDuties runs the leader-only loops that expire sessions and raise the cluster version.
 type leaderDuties struct {
 	commandVersion uint32
 	sessionTTL     time.Duration
@@ -38,7 +36,7 @@ type leaderDuties struct {
 	versions       *versionGate
 }
 
-// expireSessions forgets unused sessions until the term ends.
+// expireSessions periodically deletes idle client sessions until the leadership term ends.
 func (ld *leaderDuties) expireSessions(ctx context.Context, l Leadership) {
 	for wait := minExpiryInterval; ; {
 		select {
@@ -68,12 +66,12 @@ func (ld *leaderDuties) expireSessions(ctx context.Context, l Leadership) {
 	}
 }
 
-// dutyRetryDelay is the pause after a refused duty. The reason for the refusal, such as a full
-// disk, may last for hours.
+// dutyRetryDelay is how long a leader-only loop waits after a failed proposal. It prevents busy
+// retries, since a cause such as a full disk may last for hours.
 const dutyRetryDelay = time.Second
 
-// execute executes a command that was planned in the term, and reports whether it succeeded. After
-// a failure, it logs the reason and returns after dutyRetryDelay.
+// execute proposes command, valid only in l's term, and reports whether it succeeded. On failure it
+// logs the error and waits dutyRetryDelay.
 func (ld *leaderDuties) execute(ctx context.Context, l Leadership, kind storagepb.CommandKind, command proto.Message) bool {
 	_, err := ld.propose(ctx, state.Proposal{Kind: kind, Payload: command, PlannedTerm: l.Term})
 	if err != nil && ctx.Err() == nil {
@@ -86,8 +84,8 @@ func (ld *leaderDuties) execute(ctx context.Context, l Leadership, kind storagep
 // versionInterval is how often the metasrv leader checks whether the cluster version can rise.
 const versionInterval = 100 * time.Millisecond
 
-// raiseVersion raises the cluster version to the highest version that all members know, until the
-// term ends.
+// raiseVersion raises the cluster version to the highest version that all members support. It runs
+// at most until the leadership term ends.
 func (ld *leaderDuties) raiseVersion(ctx context.Context, l Leadership) {
 	ticker := time.NewTicker(versionInterval)
 	defer ticker.Stop()

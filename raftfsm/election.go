@@ -11,13 +11,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// A member stores its vote on disk before it sends the vote, which takes several syncs. On a slow
-// disk that may take longer than an election. Then every election would end before its votes
-// arrive, although the disks are fast enough for a metasrv leader. So while there is no leader,
-// elections get twice the time that the last vote took.
+// A member persists its vote before sending it, which takes several fsyncs. On a slow but usable
+// disk this can exceed the election timeout, so that every election would fail. While there is no
+// leader, the election timeout is therefore raised to twice the latency of the last vote.
 
-// maxElectionFactor limits the time of an election, as a multiple of the configured time. Followers
-// with even slower disks could not keep the metasrv leader that they elect.
+// maxElectionFactor caps the adaptive election timeout, as a multiple of the configured timeout.
+// With even slower disks, an elected leader could not stay in office anyway.
 const maxElectionFactor = 8
 
 // elections adapts the election timeout to slow disks, and starts an election at once when the
@@ -33,7 +32,7 @@ type elections struct {
 	steering *steering
 }
 
-// observeVote adapts the time of elections to the time that another member needed for its vote.
+// observeVote adapts the election timeout to took, the latency of another member's vote.
 func (el *elections) observeVote(took time.Duration) {
 	usual := el.timing.Election
 	if took > usual {
@@ -47,8 +46,8 @@ func (el *elections) observeVote(took time.Duration) {
 	})
 }
 
-// resetTimeout restores the configured time of elections after an election was won. It runs until
-// ctx ends.
+// resetTimeout restores the configured election timeout whenever there is a leader. It runs until
+// ctx is done.
 func (el *elections) resetTimeout(ctx context.Context) {
 	for ctx.Err() == nil {
 		if _, leader := el.group.raft.LeaderWithID(); leader != "" && el.group.raft.ReloadableConfig().ElectionTimeout != el.timing.Election {

@@ -10,23 +10,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// If the process of the metasrv leader ends, its operating system closes the connections to it and
-// refuses new ones. A follower that sees both starts an election at once. Otherwise the election
-// would wait for missing heartbeats. That takes up to three times Timing.Heartbeat, because members
-// that had contact to a leader refuse their vote for that time. If the whole machine is gone,
-// nothing refuses connections, and raft's own timeouts detect that.
+// When the metasrv leader's process exits, its operating system closes its connections and refuses
+// new ones. A follower that observes both starts an election immediately. Waiting for missed
+// heartbeats would take up to three times Timing.Heartbeat, because members withhold votes that
+// long after leader contact. If the whole machine fails, nothing refuses connections, and raft's
+// normal timeouts apply.
 //
-// Raft has no call that starts an election. But a leader hands over to a follower with a message
-// that makes the follower start an election (TimeoutNow). The other members then vote although they
-// have heard of a leader. Followers campaign one after the other, in the order of their ids,
-// because simultaneous candidates split the votes. An unnecessary election does no harm except for
-// a pause.
+// Raft has no API to start an election, so the follower sends itself TimeoutNow, the message of a
+// leadership transfer. In such an election, members vote despite recent leader contact. Followers
+// campaign in the order of their ids to avoid split votes. An unnecessary election only causes a
+// short pause.
 
-// raftProtocol is the version of raft's messages that this build speaks.
+// raftProtocol is the raft protocol version that this build uses.
 const raftProtocol = raft.ProtocolVersionMax
 
-// campaignOnLeaderExit starts an election whenever the process of the metasrv leader has ended. It
-// runs until ctx ends.
+// campaignOnLeaderExit starts an election whenever the metasrv leader's process has exited. It runs
+// until ctx is done.
 func (el *elections) campaignOnLeaderExit(ctx context.Context) {
 	for {
 		select {
@@ -47,8 +46,8 @@ func (el *elections) campaignOnLeaderExit(ctx context.Context) {
 	}
 }
 
-// isLeaderGone waits for a time that grows with campaignRank. Then it reports whether a metasrv
-// leader is gone and has no successor.
+// isLeaderGone reports whether the process of leader id has exited and no successor is elected. It
+// first waits according to campaignRank, so that followers campaign one at a time.
 func (el *elections) isLeaderGone(ctx context.Context, addr raft.ServerAddress, id raft.ServerID) bool {
 	rank := el.campaignRank(id)
 	if id == "" || rank < 0 || el.steering.leaderPriority() == 0 || !el.refusesConnections(ctx, addr) {
@@ -60,15 +59,15 @@ func (el *elections) isLeaderGone(ctx context.Context, addr raft.ServerAddress, 
 		return false
 	case <-time.After(quiet + time.Duration(rank)*el.timing.Heartbeat/2):
 	}
-	// There is no leader if the candidate before this member was not elected, for example because
-	// it lacked entries.
+	// Campaign also if the leader id is empty: an earlier candidate has lost, for example because
+	// its log was behind.
 	_, now := el.group.raft.LeaderWithID()
 	return (now == id || now == "") && el.group.raft.State() == raft.Follower && time.Since(el.group.raft.LastContact()) >= quiet &&
 		el.disk.Refusing() == nil && el.refusesConnections(ctx, addr)
 }
 
-// campaignRank returns the position of this member among the voters without the metasrv leader,
-// sorted by id. It returns -1 if this member is not among them.
+// campaignRank returns this member's index in the sorted ids of all voters except leader. It
+// returns -1 if this member is not among them.
 func (el *elections) campaignRank(leader raft.ServerID) int {
 	var ids []string
 	for _, v := range el.group.voters() {
@@ -80,8 +79,8 @@ func (el *elections) campaignRank(leader raft.ServerID) int {
 	return slices.Index(ids, el.id)
 }
 
-// refusesConnections reports whether the operating system at an address refuses connections,
-// because no process listens there. A missing response is not a refusal.
+// refusesConnections reports whether dialling addr fails with ECONNREFUSED, which means that no
+// process listens there. A timeout doesn't count.
 func (el *elections) refusesConnections(ctx context.Context, addr raft.ServerAddress) bool {
 	ctx, cancel := context.WithTimeout(ctx, el.timing.Heartbeat/4)
 	defer cancel()

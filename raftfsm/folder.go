@@ -14,7 +14,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
-// The names in a data folder. Packages logstore and checkpoint name their own files.
+// File names in a data folder. Packages logstore and checkpoint define the names of their own
+// files.
 const (
 	memberFileName = "member.json"
 	committedName  = "committed"
@@ -24,12 +25,12 @@ const (
 // replaces all of it.
 var fileNames = []string{checkpoint.FileName, logstore.BoltName, logstore.WALName, memberFileName, checkpoint.InstallName, checkpoint.CompactName, committedName}
 
-// markerNames are the names by which a folder with data of a member is recognized. Other programs
-// have a folder "wal", too.
+// markerNames are the files and folders that identify a member's data folder. "wal" is left out,
+// because other programs use that name too.
 var markerNames = []string{memberFileName, logstore.BoltName, checkpoint.FileName, restoringFolder, recoveringFolder}
 
-// HasMember reports whether a data folder has files of a member, even if some of them are missing.
-// It returns true if that can't be found out.
+// HasMember reports whether dir contains any file of a member. It also returns true if dir can't be
+// inspected.
 func HasMember(dir string) bool {
 	return slices.ContainsFunc(markerNames, func(name string) bool {
 		_, err := os.Lstat(filepath.Join(dir, name))
@@ -72,15 +73,15 @@ func describeFileType(mode fs.FileMode) string {
 	return "a special file (" + mode.Type().String() + ")"
 }
 
-// A data folder contains one of these folders until a restore or a recovery has moved all files to
-// their places.
+// Staging folders inside the data folder. Each exists only until its restore or recovery has moved
+// all files into place.
 const (
 	restoringFolder  = "restoring"
 	recoveringFolder = "recovering"
 )
 
-// lockRestoreFolder creates a folder for the files of a restore. It empties the folder of an
-// interrupted restore. While the returned file is open, other processes can't lock the folder.
+// lockRestoreFolder creates and locks the staging folder of a restore, and removes any files of an
+// interrupted restore from it. Closing the returned file releases the lock.
 func lockRestoreFolder(path string) (*os.File, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, err
@@ -89,7 +90,7 @@ func lockRestoreFolder(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Some network drives can't lock folders.
+	// Ignore errors other than EWOULDBLOCK, because some network file systems can't lock folders.
 	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 		return nil, errors.Join(fmt.Errorf("another restore is running in %s", filepath.Dir(path)), dir.Close())
 	}
@@ -103,14 +104,14 @@ func lockRestoreFolder(path string) (*os.File, error) {
 	return dir, nil
 }
 
-// recoveryTempFolder is the folder in which a recovery prepares its files before it moves any of
-// them to their places.
+// recoveryTempFolder is the folder in which a recovery writes its new files before moving them into
+// place.
 const recoveryTempFolder = recoveringFolder + ".part"
 
-// removeLeftovers removes unfinished files of an earlier process: a partly written checkpoint, and
-// the files of an interrupted recovery. The originals stay in place until a single rename, so
-// nothing needs the unfinished files. They are removed first, because opening the other files may
-// take space. If another process has locked the log, removeLeftovers removes nothing.
+// removeLeftovers removes the temporary files of an interrupted snapshot install, compaction or
+// recovery. That is safe, because the originals stay in place until an atomic rename. Call it
+// before opening the other files, which may need the disk space. It does nothing if another process
+// has locked the log.
 func removeLeftovers(dir string) error {
 	kind, there, err := logstore.Find(dir)
 	if err != nil || !there {
@@ -134,8 +135,8 @@ func removeLeftovers(dir string) error {
 	return errors.Join(os.RemoveAll(filepath.Join(dir, checkpoint.InstallName)), os.RemoveAll(filepath.Join(dir, checkpoint.CompactName)), os.RemoveAll(filepath.Join(dir, recoveryTempFolder)))
 }
 
-// checkNoPendingRestore returns an error if a restore or a recovery was interrupted. Then files may
-// be missing, or may belong to different incarnations of the cluster.
+// checkNoPendingRestore returns an error if a restore or a recovery in dir was interrupted, because
+// the files may be incomplete or a mix of old and new.
 func checkNoPendingRestore(dir string) error {
 	restoring, swapped := filepath.Join(dir, restoringFolder), filepath.Join(dir, recoveringFolder)
 	switch there, err := exists(restoring); {
@@ -151,7 +152,8 @@ func checkNoPendingRestore(dir string) error {
 		"back into %s, and replace the files that have the same names. Then remove %s, and run metasrv recover again", swapped, dir, swapped)
 }
 
-// swapFiles moves the files in dir to kept, and the files in ready to dir.
+// swapFiles moves the member's files from dir to backupDir, and replaces them with the files in
+// newDir.
 func swapFiles(dir, ready, kept string) error {
 	from := filepath.Join(dir, recoveringFolder)
 	if err := os.Mkdir(kept, 0o700); err != nil {
@@ -166,8 +168,8 @@ func swapFiles(dir, ready, kept string) error {
 	return moveIn(dir, from)
 }
 
-// moveIn moves the files from a subfolder of dir to dir, and removes the subfolder. Until it is
-// removed, checkNoPendingRestore returns an error.
+// moveIn moves the member's files from the staging folder into dir, and removes the staging folder.
+// checkNoPendingRestore fails as long as that folder exists.
 func moveIn(dir, from string) error {
 	if err := moveFiles(from, dir); err != nil {
 		return err
@@ -175,7 +177,7 @@ func moveIn(dir, from string) error {
 	return errors.Join(os.Remove(from), disk.SyncDir(dir))
 }
 
-// moveFiles moves the files of a member. When it returns, they are durable in their new folder.
+// moveFiles moves a member's files from one folder to another, and syncs the destination.
 func moveFiles(from, to string) error {
 	for _, name := range fileNames {
 		err := os.Rename(filepath.Join(from, name), filepath.Join(to, name))

@@ -24,7 +24,8 @@ type handshake struct {
 	group     *raftGroup
 	bootstrap *bootstrap
 
-	// claim is the last handshake of another cluster that lists this member as one of its own.
+	// claim is the latest handshake from a different cluster that also lists this member in its
+	// raft configuration.
 	claim atomic.Pointer[foreignClaim]
 }
 
@@ -33,7 +34,7 @@ func (hs *handshake) header() peernet.Handshake {
 	return peernet.Handshake{Identity: hs.self.identity(), Addr: hs.self.raftAddr()}
 }
 
-// headerFor returns the handshake for a connection to another member.
+// headerFor returns the handshake for a connection to the member with the given id.
 func (hs *handshake) headerFor(id string) peernet.Handshake {
 	g := hs.header()
 	if !hs.mayPredateRecipient(id) {
@@ -42,8 +43,9 @@ func (hs *handshake) headerFor(id string) peernet.Handshake {
 	return g
 }
 
-// mayPredateRecipient reports whether a member that is being added may run an earlier release,
-// which dials the address in the handshake to join. Such a member has no vote.
+// mayPredateRecipient reports whether member id may be a joining non-voter whose release doesn't
+// understand Handshake.To. Such a release joins by dialling the address in the handshake, so it
+// must be able to parse it.
 func (hs *handshake) mayPredateRecipient(id string) bool {
 	select {
 	case <-hs.life.started:
@@ -54,14 +56,13 @@ func (hs *handshake) mayPredateRecipient(id string) bool {
 	return record.GetCommandVersion() < recipientSinceVersion && hs.group.isNonvoter(raft.ServerID(id))
 }
 
-// admit returns an error if the member that dials must not send raft messages to this member. There
-// are three reasons:
+// admit validates the handshake of an incoming raft connection. It returns an error in three cases:
 //
-//   - It looks for another member, because a name resolves to the wrong address. Raft would count
-//     the vote of this member twice, or a candidate's own vote.
-//   - It is part of another cluster, or of another incarnation of this cluster.
-//   - This member has not been admitted yet. It may have lost its data, and must not vote again
-//     then. Raft can't tell it from a new member.
+//   - The dialler expects a different member, for example because of stale DNS. Raft could count
+//     one member's vote twice.
+//   - The dialler belongs to a different cluster, or to a different incarnation of this cluster.
+//   - This member has not joined a cluster yet. It may be a former voter that has lost its data,
+//     which must not vote again.
 func (hs *handshake) admit(g peernet.Handshake) error {
 	own := hs.self.identity()
 	if own.Cluster != 0 && g.Cluster != 0 && own != g.Identity {
@@ -84,13 +85,15 @@ func (hs *handshake) admit(g peernet.Handshake) error {
 // claimTTL is how long a foreignClaim is reported after the last handshake of the other cluster.
 const claimTTL = 30 * time.Second
 
-// foreignClaim is a handshake of another cluster that dials this member as one of its own.
+// foreignClaim is a handshake from a different cluster that also lists this member in its raft
+// configuration.
 type foreignClaim struct {
 	peernet.Handshake
 	at time.Time
 }
 
-// recordClaim records a handshake of another cluster. It logs the first handshake of a series.
+// recordClaim records a handshake from a different cluster. It logs an error unless the same
+// cluster has connected within claimTTL.
 func (hs *handshake) recordClaim(g peernet.Handshake) {
 	before := hs.claim.Swap(&foreignClaim{g, time.Now()})
 	if before == nil || before.Cluster != g.Cluster || time.Since(before.at) >= claimTTL {
@@ -98,8 +101,8 @@ func (hs *handshake) recordClaim(g peernet.Handshake) {
 	}
 }
 
-// claimedBy says which other cluster dials this member as one of its own, and what to do. It
-// returns "" if there is none.
+// claimedBy returns a message for the operator if a different cluster also treats this member as
+// its own. Otherwise it returns "".
 func (hs *handshake) claimedBy() string {
 	c := hs.claim.Load()
 	if c == nil || time.Since(c.at) >= claimTTL {

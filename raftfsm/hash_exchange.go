@@ -24,8 +24,8 @@ type hashExchange struct {
 	commitGuard *commitGuard
 }
 
-// run regularly compares this member's states with the states of the others, until ctx
-// ends.
+// run periodically compares this member's state hashes with the other members' hashes, until ctx is
+// done.
 func (hx *hashExchange) run(ctx context.Context) {
 	for {
 		hx.compareOnce(ctx)
@@ -39,12 +39,12 @@ func (hx *hashExchange) run(ctx context.Context) {
 
 func (hx *hashExchange) compareOnce(ctx context.Context) {
 	servers := hx.group.configuration().Servers
-	if len(servers) < 2 || hx.commitGuard.conflictError() != nil { // a member with a conflict must stay, to report it
+	if len(servers) < 2 || hx.commitGuard.conflictError() != nil { // a hash mismatch must not stop a member that reports a log conflict
 		hx.checker.Reset()
 		return
 	}
-	// Ask the others first. By the time that this member looks at its own hashes, it may have
-	// reached the indexes of the others.
+	// Fetch the remote hashes before reading the local ones, so that this member has more time to
+	// reach the same log indexes.
 	others := hx.askHashes(ctx, servers)
 	self := statecheck.Report{Member: hx.cfg.MemberID, Build: hx.build(), Hashes: hx.fsm.Hashes()}
 	voters := 0
@@ -62,14 +62,14 @@ func (hx *hashExchange) compareOnce(ctx context.Context) {
 	}
 }
 
-// Hashes has the hashes of a member's states.
+// Hashes holds a member's state hashes at recent log indexes.
 type Hashes struct {
-	// Index is the index of the current state. Hash is its hash.
+	// Index is the applied index. Hash is the state hash at that index.
 	Index, Hash uint64
-	// Earlier has the hashes of earlier states, by index.
+	// Earlier maps earlier log indexes to their state hashes.
 	Earlier map[uint64]uint64
-	// Build names the program. Only members that run the same program are sure to have the same
-	// hashes.
+	// Build identifies the member's release and command version. Hashes are only guaranteed to
+	// match between equal builds.
 	Build string
 }
 
@@ -108,8 +108,7 @@ func (hx *hashExchange) askHashes(ctx context.Context, servers []raft.Server) []
 	return reports
 }
 
-// askHash asks a member for the hashes of its states. It returns the zero value if the member
-// doesn't respond.
+// askHash fetches the state hashes of s. It returns the zero value if s doesn't respond.
 func (hx *hashExchange) askHash(ctx context.Context, s raft.Server) statecheck.Report {
 	request := hx.self.withRecipient(string(s.ID), &peerpb.Request{Request: &peerpb.Request_Hashes{Hashes: &peerpb.HashesRequest{}}})
 	response, err := hx.peers.client.Ask(ctx, string(s.Address), request)
@@ -123,7 +122,7 @@ func (hx *hashExchange) askHash(ctx context.Context, s raft.Server) statecheck.R
 	return report
 }
 
-// serve returns the hashes of this member's states to another member.
+// serve returns the response to another member's request for state hashes.
 func (hx *hashExchange) serve() *peerpb.Response {
 	response := &peerpb.HashesResponse{Build: hx.build()}
 	for _, h := range hx.fsm.Hashes() {
@@ -132,8 +131,8 @@ func (hx *hashExchange) serve() *peerpb.Response {
 	return &peerpb.Response{Hashes: response}
 }
 
-// build names the program that this member runs. Another program may keep different records for the
-// same commands.
+// build returns this member's release and command version. Different builds may store different
+// records for the same commands, so their hashes can differ.
 func (hx *hashExchange) build() string {
 	return fmt.Sprintf("%s/%d", hx.cfg.Member.GetVersion(), hx.cfg.CommandVersion)
 }

@@ -10,23 +10,22 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// largeCommands admits as many large commands of clients as the next entry can hold. The others
-// wait outside the queue. So if the disks are slow,
+// largeCommands is admission control for large client commands. It queues only as many as fit into
+// the next log entry, and blocks the rest. With slow disks, this has three benefits:
 //
-//   - small commands wait only for the next entries, and not for all large commands;
-//   - a command whose caller has given up is not written, because it would take the place of a
-//     command whose caller still waits;
-//   - callers learn in time that there are too many large commands.
+//   - Small commands don't wait behind a backlog of large ones.
+//   - Commands whose callers time out while blocked are never written.
+//   - Callers get ErrOverloaded before their deadline.
 type largeCommands struct{ budget *semaphore.Semaphore }
 
 const (
-	// largeCommandBytes is the size in bytes at which a command is large.
+	// largeCommandBytes is the minimum size of a command that counts as large.
 	largeCommandBytes = 64 << 10
-	// largeBudgetBytes is the size in bytes of the large commands that wait for the next entry. The
-	// entry has some more bytes for small commands.
+	// largeBudgetBytes is the maximum total size of the large commands queued for the next log
+	// entry. The rest of the entry is reserved for small commands.
 	largeBudgetBytes = maxBatchBytes - 512<<10
-	// largeTimeout limits the wait of a large command. It also waits for at most half of the
-	// caller's time, so that the other half is left for the write.
+	// largeTimeout is the longest that a large command waits for admission. The wait is also capped
+	// at half of the time to the caller's deadline, to leave time for the write.
 	largeTimeout = 5 * time.Second
 )
 
@@ -34,9 +33,9 @@ func newLargeCommands() largeCommands {
 	return largeCommands{semaphore.New(semaphore.Limits{Capacity: largeBudgetBytes, Timeout: largeTimeout})}
 }
 
-// acquire waits until a command fits into the budget. It returns the bytes to pass to release,
-// which is 0 for small commands, for duties of the metasrv leader, and for audit records. If the
-// wait is too long, acquire returns ErrOverloaded.
+// acquire waits until a command of size bytes fits into the budget, or returns ErrOverloaded on
+// timeout. It returns the amount to pass to release. Small commands, the leader's internal commands
+// and audit records are exempt and return 0.
 func (l largeCommands) acquire(ctx context.Context, proposal *state.Proposal, size int) (int64, error) {
 	if size < largeCommandBytes || proposal.PlannedTerm != 0 || proposal.Kind == storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS {
 		return 0, nil
@@ -48,7 +47,7 @@ func (l largeCommands) acquire(ctx context.Context, proposal *state.Proposal, si
 	return bytes, nil
 }
 
-// release frees the bytes of commands that no longer wait for an entry.
+// release returns bytes to the budget when their commands leave the queue.
 func (l largeCommands) release(bytes int64) {
 	if bytes > 0 {
 		l.budget.Release(bytes)

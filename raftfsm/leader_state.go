@@ -26,7 +26,7 @@ type leaderState struct {
 
 	// term is this member's term as the metasrv leader, or nil.
 	term atomic.Pointer[Leadership]
-	// mu guards changed, which is closed and replaced when such a term begins.
+	// mu guards changed, which is closed and replaced each time this member takes over as leader.
 	mu      sync.Mutex
 	changed chan struct{}
 }
@@ -55,7 +55,7 @@ func (ls *leaderState) await(ctx context.Context) error {
 		if ls.group.raft.State() != raft.Leader {
 			return metasrv.ErrNotLeader.With("member %s is not the metasrv leader", ls.id)
 		}
-		if err := ls.monitor.majorityFull(disk.Out); err != nil { // LeaderEstablished needs space too
+		if err := ls.monitor.majorityFull(disk.Out); err != nil { // don't wait: the takeover needs disk space too
 			return err
 		}
 		select {
@@ -67,7 +67,7 @@ func (ls *leaderState) await(ctx context.Context) error {
 	}
 }
 
-// beginTerm publishes a term, and wakes the callers that wait for it.
+// beginTerm publishes l as the current leadership, and wakes the callers of await.
 func (ls *leaderState) beginTerm(l Leadership) {
 	ls.term.Store(&l)
 	ls.mu.Lock()
@@ -82,7 +82,7 @@ func (ls *leaderState) isLeader() bool { return ls.term.Load() != nil }
 // endTerm records that this member's term is over.
 func (ls *leaderState) endTerm() { ls.term.Store(nil) }
 
-// proposeEmpty proposes an entry without commands. The channel gets the response of raft.
+// proposeEmpty proposes an entry without commands. The returned channel receives the result.
 func (ls *leaderState) proposeEmpty() <-chan error {
 	if err := ls.monitor.checkEntrySpace(); err != nil {
 		resp := make(chan error, 1)

@@ -16,15 +16,17 @@ import (
 // Leadership is one term of this member as the metasrv leader.
 type Leadership struct {
 	Term uint64
-	// Now returns the leader time. That is the time of the last entry before the term, plus the
-	// monotonic time since this member took over. It doesn't depend on the wall clock.
+	// Now returns the leader time, a cluster clock that is independent of wall clocks. It is the
+	// timestamp of the last entry before this term, plus the monotonic time since the takeover.
 	Now func() state.LeaderTime
 }
 
-// takeOverRetryDelay is the time between two attempts to take over.
+// takeOverRetryDelay is how long a newly elected leader waits before it retries the first entry of
+// its term.
 const takeOverRetryDelay = 100 * time.Millisecond
 
-// establishTimeout limits the wait for raft's queue, but not the wait for the commit.
+// establishTimeout is the timeout for enqueueing the first entry of a term in raft. It doesn't
+// cover the commit.
 const establishTimeout = 5 * time.Second
 
 // runLeadership starts and ends terms as metasrv leader when raft reports a change.
@@ -49,8 +51,8 @@ func (n *Node) runLeadership(ctx context.Context, notify <-chan bool) {
 	}
 }
 
-// lead starts a term as metasrv leader. The returned function ends the term, and waits until its
-// duties have ended.
+// lead starts a term as metasrv leader. The returned function cancels the leader-only loops and
+// waits for them to return.
 func (n *Node) lead(ctx context.Context) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -76,15 +78,14 @@ func (n *Node) lead(ctx context.Context) (end func()) {
 		n.log.Info("no longer metasrv leader", "term", l.Term)
 	}()
 	return func() {
-		n.leader.endTerm() // at once: the duties take a moment to end
+		n.leader.endTerm() // stop acting as leader without waiting for the loops to exit
 		cancel()
 		<-done
 	}
 }
 
-// takeOver establishes the term. It tries until it succeeds or the term is over. It must not give
-// up earlier: raft still treats this member as the leader, so the cluster would have no working
-// leader.
+// takeOver retries establishTerm until it succeeds or the term is over. Giving up earlier would
+// leave the cluster without a working leader, because this member remains the raft leader.
 func (n *Node) takeOver(ctx context.Context) (Leadership, bool) {
 	for {
 		l, err := n.establishTerm(ctx)
@@ -135,7 +136,7 @@ func (n *Node) establishTerm(ctx context.Context) (Leadership, error) {
 		}
 		base, since := n.fsm.Applied.Position().Now, time.Now()
 		if broken.Has("clock") {
-			base += state.LeaderTime(time.Hour.Milliseconds()) // the wall clock of this member may be wrong by that much
+			base += state.LeaderTime(time.Hour.Milliseconds()) // injected bug: simulate a skewed wall clock
 		}
 		return Leadership{Term: term, Now: func() state.LeaderTime {
 			return base + state.LeaderTime(time.Since(since).Milliseconds())
@@ -143,7 +144,7 @@ func (n *Node) establishTerm(ctx context.Context) (Leadership, error) {
 	}
 }
 
-// sleep returns after d, or when ctx ends.
+// sleep returns after d, or when ctx is done.
 func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
@@ -155,18 +156,18 @@ func sleep(ctx context.Context, d time.Duration) {
 // not the metasrv leader, or has not taken over yet.
 func (n *Node) Leadership() (Leadership, bool) { return n.leader.current() }
 
-// Resign hands the leadership over if this member is the metasrv leader. It returns when this
-// member knows that its successor has taken over, or when there is no successor in time. The member
-// then follows, so it can tell clients which member leads.
+// Resign hands the leadership over if this member is the metasrv leader. It waits until the
+// successor has taken over, so that this member can redirect clients to it. It gives up after a
+// timeout.
 func (n *Node) Resign(ctx context.Context) { n.transfer.resignAndWait(ctx) }
 
 // SetLeaderPriority changes Config.LeaderPriority while the member runs.
 func (n *Node) SetLeaderPriority(priority uint32) { n.steering.setPriority(priority) }
 
-// TransferLeadership makes another voter the metasrv leader, and returns the id of the new leader.
-// If id is empty, it chooses the best successor. The new leader may be another member than
-// requested, if the members elected it at the same moment. TransferLeadership returns
-// ErrNotTransferred if the leadership stayed here or came back, or if no member has it yet.
+// TransferLeadership makes the voter id the metasrv leader, or the best successor if id is empty.
+// It returns the id of the new leader, which may differ from id after a concurrent election. It
+// returns ErrNotTransferred if this member is still or again the leader, or if there is no leader
+// yet.
 func (n *Node) TransferLeadership(ctx context.Context, id string) (string, error) {
 	return n.members.transferLeadership(ctx, id)
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// lifecycle tracks whether a member has started, failed or closed, and its goroutines.
+// lifecycle tracks a member's goroutines and whether the member has started, failed or closed.
 type lifecycle struct {
 	log *slog.Logger
 
-	// started is closed when raft runs. Other members may send requests before that.
+	// started is closed once raft is running. Requests from other members can arrive earlier.
 	started chan struct{}
-	// ctx ends when the member closes.
+	// ctx is cancelled when the member closes.
 	ctx    context.Context
 	cancel context.CancelFunc
-	// down ends when raft has stopped or the member has failed. Raft completes no future after
-	// that.
+	// down is cancelled when raft has stopped or the member has failed. Pending raft futures never
+	// complete after that.
 	down    context.Context
 	setDown context.CancelFunc
 	// raftCallers tracks the goroutines that send requests to raft, and wg tracks all others.
@@ -39,7 +39,7 @@ func newLifecycle(log *slog.Logger) *lifecycle {
 	return lc
 }
 
-// awaitFuture waits until a future completes, ctx ends or raft has stopped, whichever is first.
+// awaitFuture waits until future completes, ctx is done or raft has stopped, whichever is first.
 func (lc *lifecycle) awaitFuture(ctx context.Context, future raft.Future) error {
 	select {
 	case err := <-lc.futureDone(future):
@@ -57,7 +57,7 @@ type funcFuture func() error
 // Error calls the function and returns its error.
 func (c funcFuture) Error() error { return c() }
 
-// futureDone returns a channel that gets the error of a future.
+// futureDone returns a channel that receives the result of future when it completes.
 func (lc *lifecycle) futureDone(future raft.Future) <-chan error {
 	done := make(chan error, 1)
 	lc.futures.begin()
@@ -68,12 +68,12 @@ func (lc *lifecycle) futureDone(future raft.Future) <-chan error {
 	return done
 }
 
-// drainTimeout limits how long a closing node waits for pending futures. A metasrv leader that
-// reaches no majority gives up within LeaderLease.
+// drainTimeout is how long a closing Node waits for pending raft futures. It is ample, because a
+// leader without a quorum fails its futures within Timing.LeaderLease.
 const drainTimeout = 2 * time.Second
 
-// drainFutures waits until all futures have completed, but at most for drainTimeout. It must be
-// called before raft stops, because raft may then never complete them.
+// drainFutures waits up to drainTimeout for all pending raft futures. Call it before raft stops,
+// because a stopped raft may never complete them.
 func (lc *lifecycle) drainFutures() {
 	responded := make(chan struct{})
 	go func() {
@@ -122,7 +122,7 @@ func (f *pendingFutures) wait() {
 	}
 }
 
-// fail records why the member can't go on. The process must end.
+// fail records err as the member's fatal error. The process must then exit.
 func (lc *lifecycle) fail(err error) {
 	lc.failOnce.Do(func() {
 		lc.failure = err

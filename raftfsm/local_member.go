@@ -14,7 +14,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// localMember knows the identity of this member: its cluster, its record and its address.
+// localMember holds the identity of this member: its cluster, its member record and its address.
 type localMember struct {
 	cfg     *Config
 	applied *fsm.Applied
@@ -24,7 +24,8 @@ type localMember struct {
 	listenAddr string
 	// cachedIdentity is nil until the member belongs to a cluster.
 	cachedIdentity atomic.Pointer[peernet.Identity]
-	// ownRecord is Config.Member with the address that acceptAddress has accepted, or nil.
+	// ownRecord, if not nil, overrides Config.Member. It contains the raft address that
+	// acceptAddress has adopted.
 	ownRecord atomic.Pointer[storagepb.MemberRecord]
 }
 
@@ -36,10 +37,9 @@ func (lm *localMember) record() *storagepb.MemberRecord {
 // raftAddr returns the address at which the other members dial this one.
 func (lm *localMember) raftAddr() string { return lm.record().GetRaftAddr() }
 
-// acceptAddress checks the address at which the cluster knows this member. It reports whether that
-// address is this member's own. If it is, the member advertises it from now on. The address may
-// differ from the configured address. If an earlier release has bootstrapped the cluster, the
-// cluster has an IP address where the member was given a host name.
+// acceptAddress reports whether addr, the address that the cluster has stored for this member,
+// refers to this member. If so, the member starts advertising it. It can differ from the configured
+// address, because earlier releases stored the resolved IP address in place of a host name.
 func (lm *localMember) acceptAddress(known string) bool {
 	if known == lm.raftAddr() {
 		return true
@@ -55,7 +55,7 @@ func (lm *localMember) acceptAddress(known string) bool {
 	return true
 }
 
-// replaceAdvice returns what the operator can do if a member has lost its data.
+// replaceAdvice returns instructions for the operator of a member that has lost its data.
 func replaceAdvice(id, raftAddr string) string {
 	return fmt.Sprintf("Put its latest data folder back, not an older copy. If that folder is lost, replace the member: metactl member remove %s; then %s", id, joinAdvice(raftAddr))
 }
@@ -66,16 +66,15 @@ func joinAdvice(raftAddr string) string {
 		raftAddr)
 }
 
-// errDataLost returns the error for a member that has taken part in the cluster and has lost its
-// data. howTo says what the operator can do.
+// errDataLost returns the error for a member that was part of the cluster and has lost its data.
+// reporter is the member that detected it, and advice is appended for the operator.
 func (lm *localMember) errDataLost(reporter, howTo string) error {
 	return fmt.Errorf("%s is empty, but member %s says that member %s has taken part in the cluster. So its data is lost, and it must not vote again. %s",
 		lm.cfg.DataDir, reporter, lm.cfg.MemberID, howTo)
 }
 
-// identity returns the cluster that this member is part of, and which incarnation of the cluster.
-// The result is cached once it is known, because a running member never changes to another cluster
-// or incarnation.
+// identity returns the id and incarnation of this member's cluster. The result is cached once
+// known, because neither changes while the member runs.
 func (lm *localMember) identity() peernet.Identity {
 	if settled := lm.cachedIdentity.Load(); settled != nil {
 		return *settled
@@ -100,9 +99,9 @@ func (lm *localMember) withRecipient(to string, request *peerpb.Request) *peerpb
 	return request
 }
 
-// checkRecipient returns an error if a request is not for this member. Responses of another cluster
-// would mislead the sender: it would use the term to confirm its leadership, the index for a
-// barrier, and the hashes to check its state.
+// checkRecipient returns an error if r is addressed to a different member or cluster. Responding
+// would be unsafe, because the sender trusts the response for leadership checks, read indexes and
+// state hashes.
 func (lm *localMember) checkRecipient(r *peerpb.Request) error {
 	if r.GetTo() != "" && r.GetTo() != lm.cfg.MemberID {
 		return fmt.Errorf("this is member %s, not %s", lm.cfg.MemberID, r.GetTo())

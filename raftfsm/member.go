@@ -14,42 +14,45 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// publishInterval is how often a member checks whether the cluster knows its addresses.
+// publishInterval is how often a member checks that its record in the replicated state is up to
+// date.
 const publishInterval = 500 * time.Millisecond
 
-// Member is a member of the cluster.
+// Member describes a member of the cluster: its addresses, role and health.
 type Member struct {
-	// Record is the record that the member has published. Before that, it has only the member's id
-	// and raft address.
+	// Record is the member's published record. Until the member has published one, only the id and
+	// raft address are set.
 	Record *storagepb.MemberRecord
 	Voter  bool
 	Leader bool
-	// Silent is how long the member has not responded to the metasrv leader, or 0 if it responds.
-	// Only the metasrv leader knows it.
+	// Silent is how long the member has been unresponsive, or 0 if it responds. It is only set on
+	// the metasrv leader.
 	Silent time.Duration
-	// DiskFull says that another member refuses writes because of its disk space. NotReady is why
-	// clients should not use that member, or empty. Only the metasrv leader knows them.
+	// DiskFull is true if the member refuses writes for lack of disk space. NotReady is why clients
+	// should avoid the member, or empty. Both are only set on the metasrv leader, for other
+	// members.
 	DiskFull bool
 	NotReady string
-	// Notices are another member's warnings for an operator. Only the metasrv leader knows them.
+	// Notices are the member's warnings for an operator. They are only set on the metasrv leader,
+	// for other members.
 	Notices []string
-	// Report is the latest report of another member. It is nil if the member is silent, or runs an
-	// earlier release. It must not be modified. Only the metasrv leader knows it.
+	// Report is the member's latest status report, or nil if the member is unresponsive or runs an
+	// earlier release. It is only set on the metasrv leader, for other members. It must not be
+	// modified.
 	Report *peerpb.MemberReport
-	// SlowWrites is how long the member's writes take if its disk is clearly slower than the
-	// others, or else 0. Only the metasrv leader knows it.
+	// SlowWrites is the member's write latency if its disk is much slower than the other members'
+	// disks, or else 0. It is only set on the metasrv leader.
 	SlowWrites time.Duration
 }
 
-// publishOwnRecord keeps the record of this member in the replicated state. So every member can
-// tell clients where the metasrv leader is.
+// publishOwnRecord keeps this member's addresses and version up to date in the replicated state.
+// Members use these records to redirect clients to the metasrv leader.
 func (ms *membership) publishOwnRecord(ctx context.Context) {
 	ticker := time.NewTicker(publishInterval)
 	defer ticker.Stop()
-	// A metasrv leader of an earlier version stores only a part of the record, so the stored record
-	// never equals own. before and accepted prevent that this member sends its record again and
-	// again. They are the stored record and the term at the last request that a metasrv leader
-	// accepted.
+	// Remember the stored record and the term of the last accepted request, to avoid resending
+	// forever. A leader of an earlier release drops unknown fields, so the stored record may never
+	// match.
 	var before *storagepb.MemberRecord
 	accepted := uint64(0)
 	for {
@@ -79,8 +82,8 @@ func (ms *membership) publishOwnRecord(ctx context.Context) {
 	}
 }
 
-// acceptRecord stores the record that another member publishes about itself. It omits fields that
-// this version doesn't know.
+// acceptRecord validates and stores the record that another member publishes about itself. It drops
+// unknown fields.
 func (ms *membership) acceptRecord(ctx context.Context, member *storagepb.MemberRecord) error {
 	known := &storagepb.MemberRecord{
 		Id: member.GetId(), RaftAddr: member.GetRaftAddr(), GrpcAddr: member.GetGrpcAddr(),
@@ -96,8 +99,8 @@ func (ms *membership) acceptRecord(ctx context.Context, member *storagepb.Member
 	return ms.storeRecord(ctx, known, 0)
 }
 
-// storeRecord stores the record of a member. term is the term in which that was decided, or 0 for
-// any.
+// storeRecord proposes the given member record. If term is not 0, the proposal is only valid in
+// that term.
 func (ms *membership) storeRecord(ctx context.Context, member *storagepb.MemberRecord, term uint64) error {
 	_, err := ms.propose(ctx, state.Proposal{
 		Kind:        storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER,

@@ -20,26 +20,25 @@ type memberFile struct {
 	// mu guards the fields that change while the member runs.
 	mu sync.Mutex
 
-	// Nonce is a random number that identifies this folder. A folder that replaces it has another
-	// nonce. Nonce doesn't change once the member is open.
+	// Nonce is a random id of this data folder, used to detect that a folder was replaced. It
+	// doesn't change once the member is open.
 	Nonce uint64 `json:"nonce,string"`
-	// InitialNonces has the nonces of all initial members, by id. It is set when this member
+	// InitialNonces maps the id of each initial member to its Nonce. It is set when this member
 	// bootstraps the cluster.
 	InitialNonces map[string]uint64 `json:"founders,omitempty"`
 	// ClusterID and Incarnation identify the cluster that the member has bootstrapped or joined.
 	ClusterID   uint64 `json:"cluster_id,string,omitempty"`
 	Incarnation uint64 `json:"incarnation,string,omitempty"`
-	// Moved has the members to which an operator has given new addresses while this member was
-	// stopped.
+	// Moved holds the new raft addresses that an operator assigned while this member was stopped.
 	Moved movedMembers `json:"moved,omitempty"`
-	// PreviousAddr is the raft address that the member had before it moved as the only one of its
+	// PreviousAddr is this member's former raft address, if the address changed in a single-member
 	// cluster.
 	PreviousAddr string `json:"left,omitempty"`
-	// EndReason says why the member must not run again.
+	// EndReason, if not empty, is why the member must never start again, such as its removal.
 	EndReason string `json:"ended,omitempty"`
 }
 
-// openMemberFile reads the file, or creates it if there is none.
+// openMemberFile reads member.json in dir, or creates it if it is missing.
 func openMemberFile(dir string) (*memberFile, error) {
 	f := &memberFile{path: filepath.Join(dir, memberFileName)}
 	content, err := os.ReadFile(f.path)
@@ -56,7 +55,7 @@ func openMemberFile(dir string) (*memberFile, error) {
 	return f, nil
 }
 
-// save replaces the file. It is durable when save returns.
+// save writes f to disk atomically and durably.
 func (f *memberFile) save() error {
 	content, err := json.MarshalIndent(f, "", "  ")
 	if err != nil {
@@ -77,7 +76,7 @@ func (f *memberFile) save() error {
 	return disk.SyncDir(filepath.Dir(f.path))
 }
 
-// edit changes the fields, and saves the file.
+// edit calls change with f.mu held, and saves the result.
 func (f *memberFile) edit(change func(*memberFile)) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -85,7 +84,7 @@ func (f *memberFile) edit(change func(*memberFile)) error {
 	return f.save()
 }
 
-// view calls read while no edit is in progress.
+// view calls read with f.mu held.
 func (f *memberFile) view(read func(*memberFile)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

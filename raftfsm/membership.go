@@ -16,13 +16,13 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/machine"
 )
 
-// Change binds a membership change to the configuration that it was decided on.
+// Change holds the options of a membership change.
 type Change struct {
-	// At is the index of that configuration, or 0 for any. If the current configuration has another
-	// index, the change fails with ErrConfigurationChanged.
+	// At is the expected log index of the current raft configuration, or 0 to skip the check. On a
+	// mismatch, the change fails with ErrConfigurationChanged.
 	At uint64
-	// Promote is only for AddMember. It has the metasrv leader promote the member as soon as the
-	// member has caught up.
+	// Promote makes the metasrv leader promote the new member to a voter once it has caught up.
+	// Only AddMember uses it.
 	Promote bool
 }
 
@@ -44,10 +44,10 @@ type membership struct {
 	versions  *versionGate
 	transfer  *leaderTransfer
 
-	// changing is a lock. It holds a value during a membership change or a leadership transfer.
+	// changing is a channel-based mutex, held during a membership change or a leadership transfer.
 	changing chan struct{}
-	// unexpectedJoin is the last join request of a member that the cluster does not expect at its
-	// address.
+	// unexpectedJoin is the last join request from a member that was not added, or was added with a
+	// different address.
 	unexpectedJoin atomic.Pointer[peerpb.JoinRequest]
 }
 
@@ -140,8 +140,9 @@ func (ms *membership) setAddress(s raft.Server, addr string, prev uint64) raft.I
 	return ms.group.raft.AddNonvoter(s.ID, raft.ServerAddress(addr), prev, configureTimeout)
 }
 
-// handOver transfers the leadership to another member, because a metasrv leader doesn't make a
-// change to itself. The returned error says what the next metasrv leader does.
+// handOver transfers the leadership when a membership change targets the leader itself. On success
+// it returns ErrNotLeader, so that the caller retries at the new leader. action describes the
+// change in that error.
 func (ms *membership) handOver(ctx context.Context, c *membershipTx, change Change, next string) error {
 	if err := c.checkIndex(change); err != nil {
 		return err

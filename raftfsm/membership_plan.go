@@ -16,7 +16,8 @@ import (
 // planInterval is the time between two checks of the MemberPlan.
 const planInterval = 500 * time.Millisecond
 
-// editPlan changes the plan of the members. It proposes nothing if the plan stays the same.
+// editPlan applies edit to a copy of the MemberPlan (pending promotions and lost voters), and
+// proposes the result if it differs.
 func (c *membershipTx) editPlan(ctx context.Context, edit func(*storagepb.MemberPlan)) error {
 	before := machine.Plan(c.members.applied)
 	plan := proto.CloneOf(before)
@@ -28,7 +29,8 @@ func (c *membershipTx) editPlan(ctx context.Context, edit func(*storagepb.Member
 	return err
 }
 
-// planPromotion has the metasrv leader promote a member when it has caught up.
+// planPromotion records that the metasrv leader should promote member id once that member has
+// caught up.
 func (c *membershipTx) planPromotion(ctx context.Context, id string) error {
 	return c.editPlan(ctx, func(plan *storagepb.MemberPlan) {
 		if !slices.Contains(plan.Promote, id) {
@@ -37,14 +39,14 @@ func (c *membershipTx) planPromotion(ctx context.Context, id string) error {
 	})
 }
 
-// followPlan promotes the members of the plan, and removes finished items from the plan, until ctx
-// ends.
+// followPlan carries out the pending promotions in the MemberPlan and removes completed items from
+// it, until ctx is done.
 func (ms *membership) followPlan(ctx context.Context) {
 	for sleep(ctx, planInterval); ctx.Err() == nil; sleep(ctx, planInterval) {
 		plan := machine.Plan(ms.applied)
 		for _, id := range plan.GetPromote() {
-			// A promotion keeps other changes waiting, so it begins only for a member that is
-			// ready.
+			// Only try members that are ready, because a promotion blocks other membership changes
+			// while it waits.
 			if r := ms.monitor.reportOf(raft.ServerID(id)); r.isReady() && !r.voter {
 				ms.promotePlanned(ctx, id)
 			}
@@ -79,8 +81,8 @@ func (ms *membership) prunePlan(ctx context.Context) error {
 	return c.editPlan(ctx, func(plan *storagepb.MemberPlan) { remainingPlan(plan, c.servers) })
 }
 
-// remainingPlan removes the items of a plan that a configuration already fulfils, and returns the
-// plan.
+// remainingPlan removes from plan the items that the raft configuration c already satisfies, and
+// returns plan.
 func remainingPlan(plan *storagepb.MemberPlan, c raft.Configuration) *storagepb.MemberPlan {
 	plan.Promote = slices.DeleteFunc(plan.Promote, func(id string) bool {
 		s, member := findServer(c, id)
@@ -92,8 +94,8 @@ func remainingPlan(plan *storagepb.MemberPlan, c raft.Configuration) *storagepb.
 	return plan
 }
 
-// missingVoters returns how many voters the cluster lacks since a restore or a recovery, which
-// leave one voter.
+// missingVoters returns how many voters c still needs to reach the cluster's size before the last
+// restore or recovery. Both operations leave a single voter.
 func missingVoters(plan *storagepb.MemberPlan, c raft.Configuration) int {
 	missing := 1 + len(plan.GetLost())
 	for _, s := range c.Servers {

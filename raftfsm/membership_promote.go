@@ -42,12 +42,12 @@ func (ms *membership) promote(ctx context.Context, id string, change Change) (ui
 	})
 }
 
-// awaitCaughtUp returns nil as soon as the state of a non-voter has every entry that was committed
-// at the call. The member's record must be published, too. If the member loses its data later, the
-// record shows the others that it had data.
+// awaitCaughtUp waits until the non-voter s has applied all entries committed before the call, and
+// has published its member record. The record is required so that the cluster can later detect if s
+// loses its data.
 func (ms *membership) awaitCaughtUp(ctx context.Context, s raft.Server) error {
 	timeout := promoteTimeout
-	if deadline, ok := ctx.Deadline(); ok { // the response must come before the caller has given up
+	if deadline, ok := ctx.Deadline(); ok { // leave time to respond before the caller's deadline
 		timeout = min(timeout, time.Until(deadline)/2)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -56,7 +56,7 @@ func (ms *membership) awaitCaughtUp(ctx context.Context, s raft.Server) error {
 	var last *peerpb.HistoryResponse
 	for {
 		resp := ms.peers.askHistory(ctx, string(s.Address))
-		if ctx.Err() == nil { // otherwise the end of the wait has interrupted the request
+		if ctx.Err() == nil { // ignore a request that the timeout interrupted
 			last = resp
 		}
 		_, published := ms.group.publishedMember(string(s.ID))
@@ -83,8 +83,8 @@ func (ms *membership) awaitCaughtUp(ctx context.Context, s raft.Server) error {
 	}
 }
 
-// errNotCaughtUp returns an error that says how far a member is behind. last is its last response,
-// or nil.
+// errNotCaughtUp returns an error that reports how far s is behind the log index goal. last is its
+// last response, or nil.
 func errNotCaughtUp(s raft.Server, last *peerpb.HistoryResponse, goal uint64) error {
 	if last == nil {
 		return metasrv.ErrMemberNotCaughtUp.With("member %s does not answer at its raft address %s. Start it, or correct the address "+

@@ -12,7 +12,8 @@ import (
 
 // A membership change must leave a majority of voters that respond and have disk space.
 
-// checkQuorumWithout returns an error if the cluster could not go on without a voter.
+// checkQuorumWithout returns ErrQuorumAtRisk if removing the given voter would lose the quorum, or
+// leave too few voters to tolerate a failure.
 func (ms *membership) checkQuorumWithout(ctx context.Context, c *membershipTx, without raft.Server, allowed Removal) error {
 	var remaining []Server
 	for _, s := range c.servers.Servers {
@@ -44,8 +45,8 @@ func (ms *membership) checkQuorumWithout(ctx context.Context, c *membershipTx, w
 		"Writes would stop. Start the silent members again, or remove one of them first", without.ID, len(remaining), need, live, strings.Join(silent, ", "))
 }
 
-// checkSpaceWithout returns an error if fewer than need of the other voters have disk space. Then
-// writes would stop without the voter.
+// checkSpaceWithout returns ErrQuorumAtRisk if removing the given voter would leave less than a
+// quorum of voters with free disk space.
 func (ms *membership) checkSpaceWithout(ctx context.Context, without raft.Server, need int) error {
 	voters := ms.group.voters()
 	responses := ms.peers.askMembers(ctx, voters, false)

@@ -12,16 +12,16 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Removal says which checks the removal of a member skips.
+// Removal selects the safety checks that RemoveMember skips.
 type Removal struct {
 	// Force skips the check whether enough of the remaining voters respond and have disk space.
 	Force bool
-	// Shrink allows the removal of a working voter although fewer than minVoters remain.
+	// Shrink allows removing a healthy voter even if that leaves fewer than three voters.
 	Shrink bool
 }
 
-// minVoters is the smallest number of voters that can lose one voter and go on. Fewer voters remain
-// only if an operator has allowed it, or if the removed voter is lost already
+// minVoters is the smallest number of voters that tolerates one failure. A removal may only go
+// below it with Removal.Shrink, or if the removed voter is already unreachable
 // (hashicorp/consul#5922).
 const minVoters = 3
 
@@ -34,7 +34,7 @@ func (ms *membership) remove(ctx context.Context, id string, allowed Removal, ch
 	defer unlock()
 	s, err := c.member(id)
 	if err != nil {
-		if slices.Contains(machine.Plan(ms.applied).GetLost(), id) { // the cluster is to go on without a replacement
+		if slices.Contains(machine.Plan(ms.applied).GetLost(), id) { // stop expecting a replacement for this lost voter
 			return c.index, c.editPlan(ctx, func(plan *storagepb.MemberPlan) {
 				plan.Lost = slices.DeleteFunc(plan.Lost, func(lost string) bool { return lost == id })
 			})
@@ -63,16 +63,16 @@ func (ms *membership) remove(ctx context.Context, id string, allowed Removal, ch
 		return 0, err
 	}
 	if err := ms.recordRemoval(ctx, id, string(s.Address), 0); err != nil {
-		// The member is removed anyway, and the metasrv leader writes the record later.
+		// Only log the error, because the removal has succeeded and recordPendingRemovals writes
+		// the record later.
 		ms.log.Warn("a member was removed, but its removal is not recorded yet", "removed", id, "error", err)
 	}
 	return index, nil
 }
 
-// remove removes a member from raft's configuration. The caller records the removal afterwards. If
-// this member stops before that, the next metasrv leader finds the record of the removed member,
-// and records its removal. So remove first stores a record of a voter that has not published one.
-// Without it, a new member could get the id of a member that has voted.
+// remove removes s from the raft configuration. The caller must then call recordRemoval, so that
+// the id is never reused. If the leader crashes in between, the next leader detects the removal by
+// the leftover member record. So remove first stores a member record for a voter that has none.
 func (c *membershipTx) remove(ctx context.Context, s raft.Server, change Change) (uint64, error) {
 	if err := c.checkIndex(change); err != nil {
 		return 0, err
@@ -88,8 +88,8 @@ func (c *membershipTx) remove(ctx context.Context, s raft.Server, change Change)
 	})
 }
 
-// recordPendingRemovals records removals that are not recorded yet. A removal lacks its record if
-// the metasrv leader ended between the two steps.
+// recordPendingRemovals completes removals that a metasrv leader made in the raft configuration but
+// failed to record in the state.
 func (ms *membership) recordPendingRemovals(ctx context.Context, l Leadership) {
 	// Read the records before the configuration. A member publishes its record after it was added.
 	// So if the configuration lacks a member that has a record, the member was removed.
@@ -106,8 +106,8 @@ func (ms *membership) recordPendingRemovals(ctx context.Context, l Leadership) {
 	}
 }
 
-// recordRemoval records that a member was removed. term is the term in which that was decided, or 0
-// for any.
+// recordRemoval stores a tombstone for the removed member id. If term is not 0, the proposal is
+// only valid in that term.
 func (ms *membership) recordRemoval(ctx context.Context, id, raftAddr string, term uint64) error {
 	_, err := ms.propose(ctx, state.Proposal{
 		Kind:        storagepb.CommandKind_COMMAND_KIND_REMOVE_MEMBER,

@@ -14,9 +14,11 @@ import (
 )
 
 const (
-	// configureTimeout limits the wait for raft's queue, but not the wait for the commit.
+	// configureTimeout is the timeout for enqueueing a membership change in raft. It doesn't cover
+	// the commit.
 	configureTimeout = 5 * time.Second
-	// refusedPollInterval is how often awaitChange checks whether the disk has refused the entry.
+	// refusedPollInterval is how often awaitChange checks whether a full disk is blocking the
+	// change's log entry.
 	refusedPollInterval = 50 * time.Millisecond
 )
 
@@ -28,8 +30,8 @@ type membershipTx struct {
 	index   uint64
 }
 
-// begin begins a membership change, and returns a function that ends it. Only the metasrv
-// leader makes these changes, one at a time.
+// begin acquires the membership lock, and returns a membershipTx and the function that releases the
+// lock. It fails unless this member is the metasrv leader.
 func (ms *membership) begin(ctx context.Context) (*membershipTx, func(), error) {
 	if err := ms.leader.await(ctx); err != nil {
 		return nil, nil, err
@@ -44,8 +46,8 @@ func (ms *membership) begin(ctx context.Context) (*membershipTx, func(), error) 
 		unlock()
 		return nil, nil, err
 	}
-	// Use the applied configuration, because raft doesn't tell the index of its latest one. If
-	// another change is in progress, raft refuses a change that is bound to this index.
+	// Use the applied configuration, because raft doesn't expose the index of its latest one. That
+	// is safe: raft rejects a change that is based on an outdated index.
 	servers, index := ms.applied.Configuration()
 	return &membershipTx{members: ms, servers: ms.overrides.current().applyTo(servers), index: index}, unlock, nil
 }
@@ -57,8 +59,8 @@ func (c *membershipTx) member(id string) (raft.Server, error) {
 	return raft.Server{}, metasrv.ErrMemberNotFound.With("there is no member %q", id)
 }
 
-// checkAddressFree returns an error if another member has the address, or if it is the address of a
-// gRPC or HTTP port.
+// checkAddressFree returns an error if server.RaftAddr is another member's raft address, or any
+// member's gRPC or HTTP address.
 func (c *membershipTx) checkAddressFree(server Server) error {
 	for _, s := range c.servers.Servers {
 		if string(s.Address) == server.RaftAddr && string(s.ID) != server.ID {
@@ -84,7 +86,8 @@ func (c *membershipTx) checkAddressFree(server Server) error {
 	return nil
 }
 
-// checkIndex returns ErrConfigurationChanged if a change was decided on another configuration.
+// checkIndex returns ErrConfigurationChanged if change.At is set and differs from the index of the
+// current configuration.
 func (c *membershipTx) checkIndex(change Change) error {
 	if change.At == 0 || change.At == c.index {
 		return nil
@@ -93,8 +96,8 @@ func (c *membershipTx) checkIndex(change Change) error {
 		c.index, change.At)
 }
 
-// checkSpace returns ErrDiskFull if this member, or a majority, has no space for the entry of a
-// change.
+// checkSpace returns ErrDiskFull unless this member and a quorum have the disk space to log a
+// membership change.
 func (c *membershipTx) checkSpace() error {
 	if err := c.members.disk.Full(disk.Out); err != nil {
 		return err
@@ -124,8 +127,8 @@ func (c *membershipTx) commit(ctx context.Context, change Change, start func(pre
 	return future.Index(), nil
 }
 
-// awaitChange waits until a membership change is made. It returns earlier if the disk has refused
-// the entry. This member then steps down, and raft responds only once there is space.
+// awaitChange waits for the future of a membership change. It returns early if the local disk is
+// too full for the entry, because the future would block until space is freed.
 func (ms *membership) awaitChange(ctx context.Context, future raft.Future) error {
 	resp := ms.life.futureDone(future)
 	ticker := time.NewTicker(refusedPollInterval)

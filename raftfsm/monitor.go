@@ -13,7 +13,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// maxMissedPolls is the number of failed polls in a row after which a voter counts as silent.
+// maxMissedPolls is the number of consecutive failed polls after which a member counts as
+// unresponsive.
 const maxMissedPolls = 3
 
 // memberReport is the status that a member reported last.
@@ -21,24 +22,24 @@ type memberReport struct {
 	id        string
 	voter     bool
 	diskLevel disk.Level
-	// missed is the number of checks in a row that the member has not responded.
+	// missed is the number of consecutive polls that the member has not responded to.
 	missed int
 	// notReady is why clients should not use the member.
 	notReady string
 	// notices are the member's warnings for an operator.
 	notices []string
-	// hasSpareSpace says that the member has disk space to spare.
+	// hasSpareSpace is true if the member's free disk space exceeds the minimum by a safety margin.
 	hasSpareSpace bool
-	// responded says that the member has responded at all. report is nil if it runs an earlier
-	// release.
+	// responded is true once the member has responded to this member as leader. report is nil for
+	// members of an earlier release.
 	responded bool
 	report    *peerpb.MemberReport
 }
 
-// isReady reports whether the member has just responded that it is ready.
+// isReady reports whether the member responded to the latest poll and reported itself ready.
 func (r memberReport) isReady() bool { return r.responded && r.missed == 0 && r.notReady == "" }
 
-// current returns the member's report, or nil if the member is silent.
+// current returns the member's last report, or nil if the member is unresponsive.
 func (r memberReport) current() *peerpb.MemberReport {
 	if r.missed >= maxMissedPolls {
 		return nil
@@ -46,7 +47,7 @@ func (r memberReport) current() *peerpb.MemberReport {
 	return r.report
 }
 
-// memberMonitor polls the other members for their health and disk space. It has no data while
+// memberMonitor polls the other members for their health and disk space. It is idle and empty while
 // another member leads.
 type memberMonitor struct {
 	id     string
@@ -56,14 +57,14 @@ type memberMonitor struct {
 	group  *raftGroup
 	peers  *peerClient
 
-	// reports has the last reports of the other members. It is nil unless this member leads.
+	// reports holds the latest status of each other member. It is nil unless this member leads.
 	reports atomic.Pointer[map[raft.ServerID]memberReport]
 	// shortage is nil while a majority of the voters has enough disk space.
 	shortage   atomic.Pointer[diskShortage]
 	heartbeats heartbeatFailures
 }
 
-// reportOf returns the last report of another member. It is empty if there is none.
+// reportOf returns the latest status of member id, or the zero value.
 func (mm *memberMonitor) reportOf(id raft.ServerID) memberReport {
 	if latest := mm.reports.Load(); latest != nil {
 		return (*latest)[id]
@@ -71,8 +72,8 @@ func (mm *memberMonitor) reportOf(id raft.ServerID) memberReport {
 	return memberReport{}
 }
 
-// run asks the members for their reports while this member leads, or knows no metasrv
-// leader. It runs until ctx ends.
+// run polls the other members while this member leads or there is no known leader. It runs until
+// ctx is done.
 func (mm *memberMonitor) run(ctx context.Context) {
 	ticker := time.NewTicker(disk.MeasureInterval)
 	defer ticker.Stop()
@@ -99,14 +100,15 @@ func (mm *memberMonitor) run(ctx context.Context) {
 	}
 }
 
-// poll asks the members for their reports. Only the metasrv leader asks non-voters. A member that
-// doesn't respond keeps its last report.
+// poll fetches the status of the voters, and on the metasrv leader also of the non-voters. An
+// unresponsive member keeps its previous status.
 func (mm *memberMonitor) poll(ctx context.Context, known map[raft.ServerID]*memberReport) []memberReport {
 	asked, leads := mm.group.voters(), mm.group.raft.State() == raft.Leader
 	if leads {
 		asked = mm.group.configuration().Servers
 	}
-	// Without a leader, the members aren't ready. A new leader must not remember that.
+	// Request readiness only while leading. During an election no member is ready, and that stale
+	// result would mislead this member once it is elected.
 	responses := mm.peers.askMembers(ctx, asked, leads)
 	var reports []memberReport
 	for _, s := range asked {
@@ -160,8 +162,8 @@ func (mm *memberMonitor) silentFor(id raft.ServerID) time.Duration {
 // observeRaft subscribes to raft's heartbeat failures.
 func (mm *memberMonitor) observeRaft() { mm.heartbeats.watch(mm.group.raft) }
 
-// checkEntrySpace returns ErrDiskFull if there may be no space for an entry. A metasrv leader that
-// can't write an entry loses its leadership.
+// checkEntrySpace returns ErrDiskFull if disk space is low on this member or on too many voters.
+// Check it before proposing, because a leader that fails to write an entry loses its leadership.
 func (mm *memberMonitor) checkEntrySpace() error {
 	if err := mm.disk.Full(disk.Low); err != nil {
 		return err

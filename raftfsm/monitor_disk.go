@@ -11,18 +11,17 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// A metasrv leader can't commit an entry before a majority has stored it. A candidate can't win an
-// election before a majority has stored its votes. If the disks of too many members are full, both
-// wait for space, and nobody would know why. So the reports of the voters include their disk space.
+// Commits and elections both need disk writes on a quorum, so they stall if too many disks are
+// full. Voters report their free space so that such a stall can be explained in an error.
 
-// diskShortage says that no majority has enough space, and why.
+// diskShortage describes a situation in which fewer than a quorum of voters have enough disk space.
 type diskShortage struct {
 	level disk.Level
 	cause string
 }
 
-// majorityFull returns ErrDiskFull if the disk space of a majority is at level from or worse, and
-// nil otherwise.
+// majorityFull returns ErrDiskFull if the cluster-wide disk shortage is at the given level or
+// worse.
 func (mm *memberMonitor) majorityFull(from disk.Level) error {
 	s := mm.shortage.Load()
 	if s == nil || s.level < from {
@@ -31,11 +30,11 @@ func (mm *memberMonitor) majorityFull(from disk.Level) error {
 	return metasrv.ErrDiskFull.With("writes and elections need free disk space on a majority of the members, but %s. Free some space there; no restart is needed", s.cause)
 }
 
-// shortageOf returns the shortage of a majority, or nil if a majority has space. Silent members
-// alone are no shortage: if no disk is full, the problem is something else.
+// shortageOf returns a diskShortage if fewer than a quorum of the voters in reports respond and
+// have enough space. It returns nil if no disk is full, even if many voters are unresponsive.
 func shortageOf(reports []memberReport) *diskShortage {
 	var causes, silent []string
-	with := map[disk.Level]int{} // the number of voters that respond, by their level
+	with := map[disk.Level]int{} // responsive voters per disk level
 	for _, v := range reports {
 		if v.missed >= maxMissedPolls {
 			silent = append(silent, fmt.Sprintf("member %s does not answer", v.id))
@@ -78,9 +77,9 @@ func diskLevelOf(resp *peerpb.TermResponse) disk.Level {
 	return disk.Enough
 }
 
-// requireSpace returns ErrDiskFull if this member's disk, or the disks of a majority, have no space
-// for a proposal. Commands of clients are refused first. The last space is for duties, and for the
-// records that members publish about themselves.
+// requireSpace returns ErrDiskFull unless this member and a quorum have disk space for proposal.
+// Client commands are refused at disk.Low. The leader's internal commands and member records are
+// accepted until disk.Out.
 func (mm *memberMonitor) requireSpace(proposal state.Proposal) error {
 	from := disk.Low
 	if proposal.PlannedTerm != 0 || proposal.Kind == storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER {

@@ -11,11 +11,11 @@ import (
 // leads.
 type heartbeatFailures struct {
 	mu sync.Mutex
-	// lastContact has the time of the last response of each such member.
+	// lastContact maps each unresponsive member to the time of its last response.
 	lastContact map[raft.ServerID]time.Time
 }
 
-// watch observes the heartbeats of raft until raft ends.
+// watch registers an observer for the failed and resumed heartbeats of r.
 func (s *heartbeatFailures) watch(r *raft.Raft) {
 	r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		s.observe(o.Data)
@@ -23,13 +23,14 @@ func (s *heartbeatFailures) watch(r *raft.Raft) {
 	}))
 }
 
-// observe is called by raft's goroutines, so it must not block.
+// observe updates lastContact from a raft observation. Raft's goroutines call it, so it must not
+// block.
 func (s *heartbeatFailures) observe(data any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch o := data.(type) {
 	case raft.RaftState:
-		s.lastContact = nil // another member may lead, or have led
+		s.lastContact = nil // a role change makes the contact times stale
 	case raft.FailedHeartbeatObservation:
 		if s.lastContact == nil {
 			s.lastContact = make(map[raft.ServerID]time.Time)

@@ -9,21 +9,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The addresses of members are in raft's configuration, which only a majority can change. If most
-// members get new addresses at the same time, no majority finds each other. Then an operator tells
-// each member where the others are (package offline). The member writes that to its member
-// file, not to the log, so the logs still agree. It dials the new addresses. The next metasrv
-// leader changes the configuration, and the members remove the addresses from their files.
+// Member addresses are part of the raft configuration, so changing them needs a quorum. If most
+// addresses change at once, no quorum can form. In that case an operator gives each stopped member
+// the new addresses (package offline).
+//
+// Members store these overrides in member.json, so that their logs stay identical, and use them for
+// dialling. The next metasrv leader updates the raft configuration, and the members delete the
+// overrides.
 
-// movedMember is a member whose address differs from its addresses in the log.
+// movedMember maps a member's outdated addresses in the raft log to its new address.
 type movedMember struct {
-	// From has the addresses in the log. There may be several: the configurations in a log may
-	// differ, and the latest one may be reverted.
+	// From lists the outdated addresses. There can be several, because the log may contain several
+	// configurations, and the latest may still be rolled back.
 	From []string `json:"from"`
 	To   string   `json:"to"`
 }
 
-// movedMembers has the moved members by id. It is never modified.
+// movedMembers maps member ids to their address overrides. It is immutable.
 type movedMembers map[string]movedMember
 
 // addressOf returns the address at which to dial a member. configured is the member's address in
@@ -35,7 +37,7 @@ func (m movedMembers) addressOf(id raft.ServerID, configured raft.ServerAddress)
 	return configured
 }
 
-// applyTo returns a configuration with the addresses at which to dial its members.
+// applyTo returns c with the address overrides applied. It doesn't modify c.
 func (m movedMembers) applyTo(c raft.Configuration) raft.Configuration {
 	if len(m) == 0 {
 		return c
@@ -47,7 +49,8 @@ func (m movedMembers) applyTo(c raft.Configuration) raft.Configuration {
 	return c
 }
 
-// remaining returns the moved members for which a configuration still has an old address.
+// remaining returns the overrides that are still needed, because c contains the member's old
+// address.
 func (m movedMembers) remaining(c raft.Configuration) movedMembers {
 	left := maps.Clone(m)
 	maps.DeleteFunc(left, func(id string, moved movedMember) bool {
@@ -57,16 +60,16 @@ func (m movedMembers) remaining(c raft.Configuration) movedMembers {
 	return left
 }
 
-// addressOverrides has the new addresses of moved members, until raft's configuration has them.
+// addressOverrides holds members' new raft addresses until the raft configuration is updated.
 type addressOverrides struct {
 	file *memberFile
 
-	// moved is a copy of file.Moved for readers. mu is held while members are removed from it.
+	// moved is a copy of file.Moved for lock-free reads. mu serializes removals from it.
 	moved atomic.Pointer[movedMembers]
 	mu    sync.Mutex
 }
 
-// current returns the members that are not at their addresses in the configuration.
+// current returns the address overrides in effect.
 func (ao *addressOverrides) current() movedMembers {
 	if moved := ao.moved.Load(); moved != nil {
 		return *moved
@@ -74,7 +77,8 @@ func (ao *addressOverrides) current() movedMembers {
 	return nil
 }
 
-// setOwnMove records that the only member of a cluster has moved away from an address.
+// setOwnMove persists the address override and the previous address of the sole member of a
+// cluster.
 func (ao *addressOverrides) setOwnMove(moved movedMembers, from string) error {
 	if err := ao.file.edit(func(f *memberFile) { f.Moved, f.PreviousAddr = moved, from }); err != nil {
 		return err
@@ -83,8 +87,8 @@ func (ao *addressOverrides) setOwnMove(moved movedMembers, from string) error {
 	return nil
 }
 
-// forgetMove forgets that a member has moved, if the member is at one of its old addresses after
-// all. The configuration can't show that, because it has had this address all the time.
+// forgetMove removes the override for s if s has returned to one of its old addresses. That needs
+// an explicit call, because the raft configuration doesn't change in this case.
 func (ao *addressOverrides) forgetMove(s Server) error {
 	return ao.retain(func(m movedMembers) movedMembers {
 		left := maps.Clone(m)
@@ -95,7 +99,7 @@ func (ao *addressOverrides) forgetMove(s Server) error {
 	})
 }
 
-// retain forgets all moved members that keep doesn't return.
+// retain replaces the overrides with the subset that keep returns, and persists it.
 func (ao *addressOverrides) retain(keep func(movedMembers) movedMembers) error {
 	ao.mu.Lock()
 	defer ao.mu.Unlock()

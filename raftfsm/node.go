@@ -16,21 +16,21 @@ import (
 // minMessageTimeout is the lowest value of messageTimeout.
 const minMessageTimeout = 10 * time.Second
 
-// messageTimeout returns how long a member may take to store a message. That is at least as long as
-// its disk may take. Otherwise raft would send the same entries again while they are being written.
+// messageTimeout returns the timeout of a raft RPC. It covers the receiver's disk timeout, so that
+// raft doesn't resend entries that are still being written.
 func (t Timing) messageTimeout() time.Duration {
 	return max(minMessageTimeout, t.DiskTimeout+disk.WriteTime(transport.MaxAppendBytes))
 }
 
 // Node is one member of the cluster. It starts and stops its components, proposes commands, and
-// passes other calls on. Each component owns its state and its locks.
+// delegates all other calls. Each component owns its state and its locks.
 type Node struct {
 	cfg       Config
 	log       *slog.Logger
 	closeOnce sync.Once
 	closeErr  error
 
-	// Components that most others use.
+	// Shared components.
 	life      *lifecycle
 	storage   *storage
 	fsm       *fsm.FSM
@@ -41,7 +41,7 @@ type Node struct {
 	monitor   *memberMonitor
 	leader    *leaderState
 
-	// Writes, reads, and checks of the state.
+	// Components for writes, reads and consistency checks.
 	proposer    *proposer
 	stateCheck  *statecheck.Checker
 	commitGuard *commitGuard
@@ -68,8 +68,9 @@ type Node struct {
 	relocation   *relocation
 }
 
-// Open starts a member on its data folder, which it creates if needed. A member with data takes
-// part in the cluster when Open returns. A new member may still wait for its cluster then.
+// Open starts a member on its data folder, which it creates if needed. An existing member is
+// running raft when Open returns. A new member may still be bootstrapping or joining in the
+// background.
 func Open(cfg Config) (*Node, error) {
 	cfg.setDefaults()
 	if err := cfg.Validate(); err != nil {

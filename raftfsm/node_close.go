@@ -31,15 +31,15 @@ func (n *Node) disconnectOnFailure() {
 	}
 }
 
-// failedCloseTimeout is how long a failed member may take to close. Calls to a disk that hangs
-// never return.
+// failedCloseTimeout is how long a failed member may take to close. The limit is needed because
+// calls to a hung disk never return.
 const failedCloseTimeout = 2 * time.Second
 
-// release closes everything that open has opened. If the member has failed, release gives up after
-// failedCloseTimeout, and the end of the process does the rest.
+// release closes everything that open has opened. If the member has failed, it gives up after
+// failedCloseTimeout and leaves the cleanup to the process exit.
 func (n *Node) release() error {
-	// The calls that close the files may hang, too. They need a new context for the watchdog,
-	// because n.life.ctx has ended.
+	// Restart the disk watchdog, because closing files can hang too. It needs a new context, since
+	// n.life.ctx is cancelled.
 	ctx, cancel := context.WithCancel(context.Background())
 	var watching sync.WaitGroup
 	watching.Go(func() { n.storage.watchdog.Run(ctx) })
@@ -67,7 +67,7 @@ func (n *Node) releaseAll() error {
 	if n.group != nil && n.group.raft != nil {
 		n.life.drainFutures()
 		stopped := n.group.raft.Shutdown()
-		// Without these two calls, raft would wait for members that don't respond.
+		// Abort pending RPCs, or raft's shutdown would wait for unresponsive members.
 		n.group.trans.Release()
 		n.group.mux.Shut()
 		errs = append(errs, stopped.Error())

@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/machine"
 )
 
-// Members returns the members of the cluster, as this member knows them, sorted by id.
+// Members returns this member's view of the cluster's members, sorted by id.
 func (n *Node) Members() []Member {
 	_, leader := n.group.raft.LeaderWithID()
 	var members []Member
@@ -31,9 +31,8 @@ func (n *Node) Members() []Member {
 	return members
 }
 
-// Leader returns the metasrv leader, as this member knows it, or false if there is none. The leader
-// publishes its client address when it takes over. Until this member has applied that, the record
-// lacks the address.
+// Leader returns the record of the metasrv leader, or false if no leader is known. The client
+// address may be missing until this member has applied the leader's first entry.
 func (n *Node) Leader() (*storagepb.MemberRecord, bool) {
 	addr, id := n.group.raft.LeaderWithID()
 	if id == "" {
@@ -45,11 +44,12 @@ func (n *Node) Leader() (*storagepb.MemberRecord, bool) {
 // ClusterID returns the id of the cluster, or 0 while this member doesn't know it.
 func (n *Node) ClusterID() uint64 { return machine.ClusterID(&n.fsm.Applied) }
 
-// ConfigurationIndex returns the index of the members' configuration that this member has applied.
+// ConfigurationIndex returns the log index of the last raft configuration that this member has
+// applied.
 func (n *Node) ConfigurationIndex() uint64 { return n.group.configurationIndex() }
 
-// AddMember adds a member as a non-voter, and returns the index of the configuration with it. It
-// changes nothing if the member is there already.
+// AddMember adds server as a non-voter, and returns the log index of the new raft configuration.
+// Adding an existing member again changes nothing.
 //
 // It returns ErrMemberRemoved if the id was used before, and ErrMemberExists if another member has
 // the id or the address. It returns ErrInvalidArgument if the wrong member responds at the address.
@@ -59,23 +59,23 @@ func (n *Node) AddMember(ctx context.Context, server Server, change Change) (uin
 	return n.members.add(ctx, server, change)
 }
 
-// UpdateMember changes the address at which the other members dial a member.
+// UpdateMember sets the raft address of the member server.ID to server.RaftAddr.
 func (n *Node) UpdateMember(ctx context.Context, server Server, change Change) (uint64, error) {
 	return n.members.update(ctx, server, change)
 }
 
-// PromoteMember makes a non-voter a voter if it has caught up. Otherwise it returns
-// ErrMemberNotCaughtUp, which says how far the member is behind.
+// PromoteMember promotes the non-voter id to a voter if it has caught up. Otherwise it returns
+// ErrMemberNotCaughtUp, which reports the member's lag.
 func (n *Node) PromoteMember(ctx context.Context, id string, change Change) (uint64, error) {
 	return n.members.promote(ctx, id, change)
 }
 
-// RemoveMember removes a member forever. A metasrv leader doesn't remove itself: it hands the
-// leadership over and returns ErrNotLeader, so that the next metasrv leader can remove it.
+// RemoveMember permanently removes the member id. A metasrv leader doesn't remove itself: it hands
+// the leadership over and returns ErrNotLeader, so that the caller retries at the new leader.
 //
-// RemoveMember returns ErrQuorumAtRisk if no majority of the remaining voters is reachable and has
-// disk space. It returns the same error if the cluster would fall below minVoters. Removal can
-// allow both. The last voter is never removed.
+// RemoveMember returns ErrQuorumAtRisk unless a majority of the remaining voters is reachable and
+// has disk space. It returns the same error if the cluster would shrink below three voters. The
+// Removal options skip these checks. The last voter is never removed.
 func (n *Node) RemoveMember(ctx context.Context, id string, allowed Removal, change Change) (uint64, error) {
 	return n.members.remove(ctx, id, allowed, change)
 }

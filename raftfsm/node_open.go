@@ -49,8 +49,7 @@ func (n *Node) open() error {
 	n.group.trans.SetCheck(n.commitGuard.checkLeaderLog)
 	n.group.trans.TimeoutNowLimit = n.cfg.Timing.Election / 2
 	n.life.wg.Go(n.disconnectOnFailure)
-	// The channel is buffered, because raft waits until the channel has taken a change of
-	// leadership.
+	// Buffer the channel, because raft blocks while it sends a leadership change.
 	notify := make(chan bool, 64)
 	if err := n.startRaft(n.raftConfig(logger, notify)); err != nil {
 		return err
@@ -62,7 +61,7 @@ func (n *Node) open() error {
 	return nil
 }
 
-// startLoops starts the background goroutines. notify has raft's changes of leadership.
+// startLoops starts the background goroutines. notify delivers raft's leadership changes.
 func (n *Node) startLoops(notify <-chan bool) {
 	ctx, raftCallers, others := n.life.ctx, &n.life.raftCallers, &n.life.wg
 	raftCallers.Go(func() { n.runLeadership(ctx, notify) })
@@ -131,8 +130,8 @@ func (n *Node) startRaft(c *raft.Config) error {
 	return n.bootstrap.start(n.life.ctx)
 }
 
-// newRaft starts raft in a goroutine. If the log can't be read, the goroutine ends without a
-// result. See logstore.RaftLog.
+// newRaft calls raft.NewRaft in a separate goroutine, because logstore.RaftLog exits the calling
+// goroutine if the log can't be read.
 func (n *Node) newRaft(c *raft.Config, snapshots raft.SnapshotStore) (r *raft.Raft, err error) {
 	log := logstore.ForRaft(n.storage.store)
 	n.group.logCache = logstore.NewCache(log, n.cfg.LogCacheBytes)

@@ -10,16 +10,15 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// View returns the state of this member, however old it is.
+// View returns this member's current state, which may be arbitrarily stale.
 func (n *Node) View() state.View { return n.fsm.Applied.Load().View }
 
-// Glance calls use with the current state, between two entries. It is for frequent reads: after
-// View the machine copies each page before it changes the page, and after Glance it doesn't.
-// Entries wait for use, so use must end within microseconds. It must not keep any part of the
-// state.
+// Glance calls fn with the current state. It suits frequent small reads, because it avoids the
+// copy-on-write cost of View. fn blocks the apply loop, so it must return within microseconds. It
+// must not retain any part of the state.
 func (n *Node) Glance(use func(state.View)) { n.fsm.Applied.Peek(use) }
 
-// WaitRevision waits until the state of this member has reached a revision, and returns the state.
+// WaitRevision waits until this member has applied the given revision, and returns the state.
 func (n *Node) WaitRevision(ctx context.Context, revision uint64) (state.View, error) {
 	a, err := n.fsm.Applied.Wait(ctx, func(p *machine.Position) bool { return p.Revision >= revision })
 	if err != nil {
@@ -28,24 +27,25 @@ func (n *Node) WaitRevision(ctx context.Context, revision uint64) (state.View, e
 	return a.View, nil
 }
 
-// Read returns the changes of whole revisions, see state.Feed.
+// Read implements state.Feed. It returns changes, grouped by revision, starting at the given
+// revision.
 func (n *Node) Read(ctx context.Context, from uint64) ([]state.Revision, error) {
 	return n.fsm.Feed.Read(ctx, from)
 }
 
-// Remembered returns the oldest revision in the feed, and the memory that the feed uses in bytes.
+// Remembered returns the oldest revision in the change feed, and the feed's memory use in bytes.
 func (n *Node) Remembered() (oldest uint64, bytes int) { return n.fsm.Feed.Remembered() }
 
 // Snapshot returns the current state of this member, for a backup.
 func (n *Node) Snapshot() snapshot.Snapshot { return checkpoint.SnapshotOf(n.fsm.Applied.Load()) }
 
-// Barrier returns a state that contains every command acknowledged before the call. It serves the
-// decisions of the metasrv leader. Other members return ErrNotLeader. Reads use ReadBarrier.
+// Barrier returns a state that contains every command acknowledged before the call. It is for
+// decisions of the metasrv leader, and returns ErrNotLeader on other members. Reads use
+// ReadBarrier.
 //
-// Barrier reads the commit index and confirms that there was no newer leader at the time of the
-// call. Then it waits until the state has reached the index. This wait always ends. Only raft's
-// no-op entries never reach the state, and they stand at the beginning of a term. LeaderEstablished
-// comes after them, and it is applied before Barrier reads the commit index.
+// Barrier reads the commit index, confirms the leadership with a quorum, and waits until that index
+// is applied. Raft's no-op entries are never applied, but they can't stall the wait. They only
+// occur before the term's LeaderEstablished entry, which is applied before Barrier reads the index.
 func (n *Node) Barrier(ctx context.Context) (state.View, error) {
 	if err := n.readIndex.confirmAsLeader(ctx); err != nil {
 		return nil, err
@@ -53,14 +53,13 @@ func (n *Node) Barrier(ctx context.Context) (state.View, error) {
 	return n.View(), nil
 }
 
-// ReadBarrier returns a state that contains every command acknowledged before the call, on any
-// member. A follower asks the metasrv leader for the read index, and waits until its own state has
-// reached it. It asks after the call has begun, so a pause of either member can't make the response
-// too old.
+// ReadBarrier returns a state that contains every command acknowledged before the call. It works on
+// any member. A follower fetches the read index from the metasrv leader and waits until it has
+// applied that index. The request is sent after the call begins, so a process pause can't cause a
+// stale read.
 //
-// ReadBarrier returns ErrNotReady if the metasrv leader could not be asked, or could not confirm
-// that it still leads. It returns ErrNotLeader if this member knows no metasrv leader, or has just
-// lost the leadership itself.
+// ReadBarrier returns ErrNotReady if the leader is unreachable or can't confirm its leadership. It
+// returns ErrNotLeader if no leader is known, or if this member has just lost the leadership.
 func (n *Node) ReadBarrier(ctx context.Context) (state.View, error) {
 	if err := n.readIndex.confirm(ctx); err != nil {
 		return nil, err
@@ -68,7 +67,7 @@ func (n *Node) ReadBarrier(ctx context.Context) (state.View, error) {
 	return n.View(), nil
 }
 
-// Age returns an upper bound for the staleness of any state that View returns after the call. The
-// state contains every command that was acknowledged longer ago than that. Age returns false if
-// this member has reached no metasrv leader since it started.
+// Age returns an upper bound for the staleness of this member's state: a later View contains all
+// commands acknowledged more than that long ago. Age returns false if this member has not reached a
+// metasrv leader since it started.
 func (n *Node) Age() (time.Duration, bool) { return n.readIndex.staleness() }

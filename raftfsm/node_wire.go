@@ -8,12 +8,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// No component has a pointer to the Node. Each one refers only to components that are created
-// before it. Two calls go the other way, as functions.
+// These callback types let components call two Node methods without a pointer to the Node.
+// Otherwise, each component only references components that are created before it.
 type (
-	// proposeFunc is Node.Propose.
+	// proposeFunc is the signature of Node.Propose.
 	proposeFunc func(context.Context, state.Proposal) (state.Result, error)
-	// transferFunc is Node.TransferLeadership.
+	// transferFunc is the signature of Node.TransferLeadership.
 	transferFunc func(ctx context.Context, id string) (string, error)
 )
 

@@ -10,10 +10,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// The history request of the peer protocol asks a member for its cluster, and for its knowledge of
-// the sender. Bootstrap and membership changes use it. Members without a cluster respond, too.
+// A HistoryRequest asks a member which cluster it belongs to, and whether the sender is or was a
+// member there. Bootstrap and membership changes use it. Members that have no cluster yet respond
+// too.
 
-// peerClient sends the requests to other members that are not raft messages.
+// peerClient sends non-raft requests to other members.
 type peerClient struct {
 	id             string
 	initialCluster []Server
@@ -24,8 +25,8 @@ type peerClient struct {
 	client *peernet.Client
 }
 
-// askHistories asks all servers at the same time. The responses are in the order of the servers. A
-// response is nil if a server didn't respond.
+// askHistories sends a HistoryRequest to all servers concurrently. The result is in the order of
+// servers, with nil for each server that didn't respond.
 func (pc *peerClient) askHistories(ctx context.Context, servers []Server) []*peerpb.HistoryResponse {
 	responses := make([]*peerpb.HistoryResponse, len(servers))
 	var asked sync.WaitGroup
@@ -41,12 +42,13 @@ func (pc *peerClient) askHistories(ctx context.Context, servers []Server) []*pee
 	return responses
 }
 
-// isWrongMember reports whether a response is not from the server that was asked.
+// isWrongMember reports whether resp came from a different member or cluster than expected.
 func (pc *peerClient) isWrongMember(asked Server, resp *peerpb.HistoryResponse) bool {
 	return asked.ID != "" && asked.ID != resp.GetMemberId() || pc.self.isOtherCluster(resp.GetClusterId())
 }
 
-// askHistory asks the member at an address for its history. It returns nil if there is no response.
+// askHistory asks the member at addr for its cluster and its view of the membership. It returns nil
+// if there is no response.
 func (pc *peerClient) askHistory(ctx context.Context, addr string) *peerpb.HistoryResponse {
 	response, err := pc.client.Ask(ctx, addr, &peerpb.Request{
 		Request: &peerpb.Request_History{History: &peerpb.HistoryRequest{MemberId: pc.id, Nonce: pc.file.Nonce, RaftAddr: pc.self.raftAddr()}},
@@ -57,9 +59,9 @@ func (pc *peerClient) askHistory(ctx context.Context, addr string) *peerpb.Histo
 	return response.GetHistory()
 }
 
-// askMembers asks the other members in a list at once for their term. Their responses include their
-// disk space, and with readiness also whether they are ready, their notices and their reports. The
-// result omits members that don't respond.
+// askMembers concurrently fetches the term and disk space of the given members, except this one. If
+// readiness is set, it also fetches their readiness, notices and reports. Unresponsive members are
+// omitted.
 func (pc *peerClient) askMembers(ctx context.Context, members []raft.Server, readiness bool) map[raft.ServerID]*peerpb.TermResponse {
 	others, _ := othersToAsk(members, pc.id)
 	type result struct {

@@ -20,8 +20,8 @@ func (n *Node) servePeer(conn net.Conn) { peernet.Serve(n.life.ctx, conn, n.hand
 // handlePeerRequest responds to a request of another member.
 func (n *Node) handlePeerRequest(ctx context.Context, request *peerpb.Request) *peerpb.Response {
 	if r := request.GetHistory(); r != nil {
-		// Serve this request even while raft doesn't run yet: members that start together ask each
-		// other.
+		// Serve this request even before raft runs, because members that start together need each
+		// other's responses to finish starting.
 		return &peerpb.Response{History: n.handleHistory(r)}
 	}
 	select {
@@ -74,18 +74,18 @@ func (n *Node) handlePeerRequest(ctx context.Context, request *peerpb.Request) *
 	return &peerpb.Response{Error: unknownRequest}
 }
 
-// unknownRequest is the response of all releases to a request of a later release.
+// unknownRequest is the error text for an unsupported request type. It is the same in all releases.
 const unknownRequest = "this version of metasrv does not know the request"
 
-// loadHistoryTimeout limits a request for histories of loads. Their response may take long on a
-// slow link.
+// loadHistoryTimeout is the timeout for copying the load history from another member. The response
+// is large and can take long on a slow link.
 const loadHistoryTimeout = 20 * time.Second
 
-// AskMember sends a request to another member, whose Config.AnswerPeer responds to it.
+// AskMember sends request to the member id, where Config.AnswerPeer handles it.
 func (n *Node) AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error) {
 	timeout := n.cfg.Timing.PeerTimeout
 	if request.GetLoads().GetCopyAfter() != nil {
-		timeout = max(timeout, loadHistoryTimeout) // the member has just responded to another request
+		timeout = max(timeout, loadHistoryTimeout) // safe to wait longer: the member has just responded
 	}
 	for _, s := range n.group.configuration().Servers {
 		if string(s.ID) == id && id != n.cfg.MemberID {
@@ -95,9 +95,9 @@ func (n *Node) AskMember(ctx context.Context, id string, request *peerpb.Request
 	return nil, fmt.Errorf("this member knows no other member %q", id)
 }
 
-// handleJoin says whether a member without data may take part. Only the metasrv leader may say yes,
-// and only after a barrier. Other members may not know yet that the cluster has promoted the member
-// that asks. It may have voted since its promotion, and then lost its data.
+// handleJoin decides whether a member without data may join. Only the metasrv leader approves, and
+// only after a read barrier. A stale state could miss that the requester was already promoted, and
+// so may have voted before losing its data.
 func (n *Node) handleJoin(ctx context.Context, r *peerpb.JoinRequest) *peerpb.JoinResponse {
 	own := n.self.identity()
 	response := &peerpb.JoinResponse{
@@ -132,7 +132,8 @@ func (n *Node) handleJoin(ctx context.Context, r *peerpb.JoinRequest) *peerpb.Jo
 	return response
 }
 
-// handleHistory returns the history of this member to another member.
+// handleHistory responds with this member's cluster, its view of the membership, and whether the
+// sender is or was a member.
 func (n *Node) handleHistory(r *peerpb.HistoryRequest) *peerpb.HistoryResponse {
 	own := n.self.identity()
 	response := &peerpb.HistoryResponse{MemberId: n.cfg.MemberID, ClusterId: own.Cluster, Incarnation: own.Incarnation, Process: n.duplicates.processID, Committed: n.commitGuard.committedPositions()}

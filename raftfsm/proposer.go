@@ -17,8 +17,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Limits of a batch, which becomes one entry, and of the queue of batches. No batch is larger than
-// the largest command alone.
+// Size limits for a command, for a batch (one log entry), and for the queue of batches. A batch has
+// the same byte limit as a single command.
 const (
 	maxBatchCommands = 4096
 	maxBatchBytes    = maxCommandBytes
@@ -26,17 +26,17 @@ const (
 	maxCommandBytes  = 4 << 20
 )
 
-// enqueueTimeout limits the wait for raft's queue, but not the wait for the commit.
+// enqueueTimeout is the timeout for enqueueing an entry in raft. It doesn't cover the commit.
 const enqueueTimeout = 5 * time.Second
 
-// batch has the commands of the requests that share an entry.
+// batch is a group of commands that are committed as one log entry.
 type batch struct {
 	// entry is the encoding of the commands, see state.Prepared.
 	entry    []byte
 	commands int
-	// large is the number of bytes that the batch holds in largeCommands.
+	// large is the number of bytes that this batch has acquired from the budget for large commands.
 	large int64
-	// done is closed when the batch is executed or has failed. All its requests wait for that.
+	// done is closed when the batch is applied or has failed. All requests in the batch wait on it.
 	done chan struct{}
 	// stages, outcome and err are set before done is closed.
 	stages  writeStages
@@ -47,10 +47,10 @@ type batch struct {
 // proposer combines the commands of concurrent requests in one entry (group commit). Only one entry
 // is in progress at a time, and the next batch grows meanwhile. An idle member adds no delay.
 type proposer struct {
-	// mu guards the fields up to closed, and delay.target.
+	// mu guards the fields from queue to closed, and delay.target.
 	mu    sync.Mutex
 	queue []*batch
-	// bytes and waiting are the size and the number of the commands in the queue.
+	// bytes is the total size of the queued commands, and waiting is their number.
 	bytes, waiting int
 	// batchCapacity is the initial capacity of a new batch, in bytes.
 	batchCapacity int
@@ -66,11 +66,11 @@ func newProposer() *proposer {
 	return &proposer{wake: make(chan struct{}, 1), delay: batchDelay{reached: make(chan struct{}, 1)}, large: newLargeCommands()}
 }
 
-// add encodes a command and appends it to the open batch. It returns the batch and the command's
-// position in it. A large command may have to wait first.
+// add encodes proposal and appends it to the newest batch. It returns the batch and the command's
+// index in it. A large command may block until it fits the budget.
 func (p *proposer) add(ctx context.Context, proposal *state.Proposal) (*batch, int, error) {
-	// Refuse a command that another build could not decode. It would stop every member, and again
-	// after each restart.
+	// Reject a command that another build could not decode, because once in the log it would stop
+	// every member at each replay.
 	command, err := state.Prepare(proposal)
 	if err != nil {
 		return nil, 0, metasrv.ErrInvalidArgument.With("%s: %v", proposal.Kind, err)
@@ -127,12 +127,12 @@ func (p *proposer) next() *batch {
 	p.waiting -= b.commands
 	p.bytes -= len(b.entry) - state.EntryHeaderBytes
 	p.large.release(b.large)
-	// Allow for a little more than in this batch.
+	// Preallocate the next batch 25% larger than this one.
 	p.batchCapacity = min(len(b.entry)*5/4, delayEndBytes)
 	return b
 }
 
-// run passes batches to commit until ctx ends. Then it refuses the remaining batches.
+// run passes batches to commit until ctx is done, and then fails the batches that are still queued.
 func (p *proposer) run(ctx context.Context, commit func(*batch)) {
 	for ctx.Err() == nil {
 		b := p.next()
@@ -159,8 +159,8 @@ func (p *proposer) run(ctx context.Context, commit func(*batch)) {
 	}
 }
 
-// Propose executes a command through the log and returns the result of the command. If ctx has a
-// span, the stages of the write become spans below it.
+// Propose replicates and applies a command, and returns its result. If ctx carries a trace span,
+// each stage of the write is recorded as a child span.
 func (n *Node) Propose(ctx context.Context, proposal state.Proposal) (state.Result, error) {
 	if trace.SpanFromContext(ctx).IsRecording() {
 		return n.proposeTraced(ctx, &proposal)
@@ -172,8 +172,8 @@ func (n *Node) Propose(ctx context.Context, proposal state.Proposal) (state.Resu
 	return b.outcome.Result(position)
 }
 
-// propose executes a command in a batch. It returns the batch and the command's position in it.
-// After an error, the batch is nil unless the batch itself has failed.
+// propose adds proposal to a batch and waits until it is applied. It returns the batch and the
+// command's index in it. On error the batch is nil, unless the whole batch failed.
 func (n *Node) propose(ctx context.Context, proposal *state.Proposal) (*batch, int, error) {
 	if err := n.leader.await(ctx); err != nil {
 		return nil, 0, err
@@ -205,8 +205,8 @@ func (n *Node) propose(ctx context.Context, proposal *state.Proposal) (*batch, i
 	}
 }
 
-// requireFlushed returns ErrOverloaded for commands of clients while the checkpoint lags too far
-// behind. Duties go on.
+// requireFlushed returns ErrOverloaded for client commands while the checkpoint lags too far
+// behind. The leader's internal commands are exempt.
 func (n *Node) requireFlushed(proposal state.Proposal) error {
 	if proposal.PlannedTerm != 0 || !n.fsm.Checkpoints.Overloaded() {
 		return nil
@@ -223,7 +223,7 @@ func (n *Node) commit(b *batch) {
 		return
 	}
 	select {
-	case <-n.diskWatch.abandoned(): // the signal was meant for an earlier entry
+	case <-n.diskWatch.abandoned(): // discard a stale signal for an earlier entry
 	default:
 	}
 	future := n.group.raft.Apply(state.FinishEntry(b.entry, n.fsm.Applied.Position().Version, l.Term, l.Now()), enqueueTimeout)
@@ -248,8 +248,8 @@ func (n *Node) commit(b *batch) {
 	}
 }
 
-// awaitEntry waits until an entry is executed, or until it is clear that the entry can't be
-// executed for now.
+// awaitEntry waits until the entry of future is applied. It returns early if the disk is full or
+// raft has stopped.
 func (n *Node) awaitEntry(future raft.Future) error {
 	select {
 	case err := <-n.life.futureDone(future):
@@ -261,24 +261,24 @@ func (n *Node) awaitEntry(future raft.Future) error {
 	}
 }
 
-// proposeError converts an error of raft to an error that says whether the command may still be
-// executed.
+// proposeError maps a raft error to a metasrv error that distinguishes a definite failure from an
+// unknown outcome.
 func proposeError(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return metasrv.ErrNotLeader.With("%v", err)
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return metasrv.ErrOverloaded.With("raft accepts no more entries at the moment: %v", err)
-	case errors.Is(err, metasrv.ErrDiskFull): // this member's log has refused the entry, so no other member has it
+	case errors.Is(err, metasrv.ErrDiskFull): // a definite failure: the entry was never logged or replicated
 		return err
 	}
-	// After other errors the entry may be in the log of a majority. Examples are ErrLeadershipLost,
-	// ErrRaftShutdown and ErrAbortedByRestore.
+	// The outcome is unknown for all other errors, such as ErrLeadershipLost or ErrRaftShutdown,
+	// because a majority may have stored the entry.
 	return metasrv.ErrOutcomeUnknown.With("%v", err)
 }
 
-// errNotWrittenHere returns the error for an entry that the disk of this member has refused. It
-// contains ErrDiskFull as text only: the error itself would mean that no member has the entry.
+// errNotWrittenHere returns the error for an entry that didn't fit on the local disk but may be
+// replicated. It must not wrap ErrDiskFull, because callers treat that error as a definite failure.
 func errNotWrittenHere(space *disk.Space) error {
 	return errors.New("other members may have written the request, but this metasrv leader has not: " + space.FullError().Error())
 }

@@ -18,26 +18,27 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/transport"
 )
 
-// raftGroup has the raft instance with its transport, and reads raft's configuration of members.
+// raftGroup holds the raft instance and its transport, and provides helpers to read the raft
+// configuration.
 type raftGroup struct {
 	log       *slog.Logger
 	applied   *fsm.Applied
 	store     *logstore.Store
 	overrides *addressOverrides
 
-	// Node.open sets the fields up to logger. Handlers of other members' requests must not use raft
-	// before lifecycle.started is closed.
+	// Node.open sets the fields from raft to logger. Peer request handlers must not use raft until
+	// lifecycle.started is closed.
 	raft  *raft.Raft
 	mux   *peernet.Mux
 	trans *transport.Transport
-	// logCache is a cache in front of store. Raft reads and writes the log through both.
+	// logCache is a write-through cache between raft and store.
 	logCache *logstore.Cache
 	logger   *raftlog.Logger
 	// reloadMu is held while raft's settings are reloaded.
 	reloadMu sync.Mutex
 }
 
-// reload changes the part of raft's configuration that may change while raft runs.
+// reload applies change to raft's runtime settings (raft.ReloadableConfig).
 func (rg *raftGroup) reload(change func(*raft.ReloadableConfig)) {
 	rg.reloadMu.Lock()
 	defer rg.reloadMu.Unlock()
@@ -58,8 +59,8 @@ func (rg *raftGroup) configurationIndex() uint64 {
 	return index
 }
 
-// replicatesTo reports whether this member leads in the given term, and whether id is a member of
-// the cluster.
+// replicatesTo reports whether this member is the leader of term and id is in its raft
+// configuration.
 func (rg *raftGroup) replicatesTo(id raft.ServerID, term uint64) bool {
 	if rg.raft.State() != raft.Leader || rg.raft.CurrentTerm() != term {
 		return false
@@ -72,18 +73,17 @@ func (rg *raftGroup) isNonvoter(id raft.ServerID) bool {
 	return slices.ContainsFunc(rg.configuration().Servers, func(s raft.Server) bool { return s.ID == id && !isVoter(s) })
 }
 
-// commitIndex returns the last committed index that is on this member's disk. No client or member
-// was told of a later one.
+// commitIndex returns raft's commit index, capped at the last entry on the local disk. Later
+// entries have not been reported as committed to any client or member.
 func (rg *raftGroup) commitIndex() uint64 { return rg.store.Durable(rg.raft.CommitIndex()) }
 
-// configuration returns raft's latest configuration, with the addresses at which this member dials
-// the others.
+// configuration returns raft's latest configuration, with the address overrides applied.
 func (rg *raftGroup) configuration() raft.Configuration {
 	return rg.overrides.current().applyTo(rg.raft.GetConfiguration().Configuration())
 }
 
-// memberRecord returns the record that a member has published. Before that, the record has only the
-// member's id and raft address.
+// memberRecord returns the published record of server. If there is none, it returns a record with
+// only the id and raft address.
 func (rg *raftGroup) memberRecord(server raft.Server) *storagepb.MemberRecord {
 	if record, ok := rg.publishedMember(string(server.ID)); ok {
 		return record

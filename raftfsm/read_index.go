@@ -29,16 +29,18 @@ type readIndex struct {
 	leader      *leaderState
 	commitGuard *commitGuard
 
-	// A metasrv leader confirms its leadership in leaderRounds, over voterLinks.
+	// leaderRounds batches the leader's quorum checks. voterLinks holds the connections for them.
 	leaderRounds readRounds
 	voterLinks   voterLinks
-	// A follower gets the read index in followerRounds, over leaderLink.
+	// followerRounds batches a follower's read index requests. leaderLink is the connection for
+	// them.
 	followerRounds readRounds
 	leaderLink     peernet.Link
 	fresh          freshness
 }
 
-// confirm waits like ReadBarrier, but creates no view, which would take time.
+// confirm waits until this member has applied all commands acknowledged before the call. It is
+// Node.ReadBarrier without the cost of creating a view.
 func (ri *readIndex) confirm(ctx context.Context) error {
 	switch {
 	case ri.leader.isLeader() || ri.group.raft.State() == raft.Leader:
@@ -56,7 +58,7 @@ func (ri *readIndex) confirmAsLeader(ctx context.Context) error {
 	return ri.await(ctx, ri.leaderRounds.join(ri.runLeaderRound))
 }
 
-// await waits until a round has ended and the state has reached its index.
+// await waits until r has completed and its read index is applied.
 func (ri *readIndex) await(ctx context.Context, r *readRound) error {
 	select {
 	case <-r.done:
@@ -73,7 +75,7 @@ func (ri *readIndex) await(ctx context.Context, r *readRound) error {
 	return nil
 }
 
-// readRound is one request for a read index. All callers that waited when it began share it.
+// readRound is one read index request, shared by all readers that were waiting when it started.
 type readRound struct {
 	done chan struct{}
 	// The other fields may be read once done is closed.
@@ -87,12 +89,12 @@ type readRounds struct {
 	mu      sync.Mutex
 	running bool
 	next    *readRound
-	// ended means that no further round begins.
+	// ended is set by close. No new rounds are accepted afterwards.
 	ended bool
 	wg    sync.WaitGroup
 }
 
-// join returns a round that begins after the call.
+// join returns the next round that has not started yet, and schedules it if necessary.
 func (rs *readRounds) join(exchange func(*readRound)) *readRound {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -112,7 +114,7 @@ func (rs *readRounds) join(exchange func(*readRound)) *readRound {
 	return r
 }
 
-// close refuses further rounds, and waits for the rounds that were joined.
+// close rejects new rounds and waits for the pending ones to finish.
 func (rs *readRounds) close() {
 	rs.mu.Lock()
 	rs.ended = true
@@ -154,9 +156,9 @@ func (ri *readIndex) runLeaderRound(r *readRound) {
 	}
 }
 
-// runFollowerRound runs a round on a follower.
+// runFollowerRound fetches the read index for r from the metasrv leader.
 func (ri *readIndex) runFollowerRound(r *readRound) {
-	if err := ri.commitGuard.conflictError(); err != nil { // an index of the leader's log means nothing here
+	if err := ri.commitGuard.conflictError(); err != nil { // the logs have diverged, so the leader's index is meaningless
 		r.err = metasrv.ErrNotReady.With("%v", err)
 		return
 	}
@@ -179,19 +181,18 @@ func (ri *readIndex) runFollowerRound(r *readRound) {
 	ri.markFresh(r)
 }
 
-// markFresh records that the state was current at the start of a round, if the read index is
-// applied already. await may not do that: the round may serve only other members, or its callers
-// may have given up.
+// markFresh records that the state was up to date when r began, if r's read index is already
+// applied. This covers rounds that no local reader waits for, because they serve followers or their
+// readers gave up.
 func (ri *readIndex) markFresh(r *readRound) {
 	if ri.applied.Index() >= r.index {
 		ri.fresh.record(&r.began)
 	}
 }
 
-// serveFollower responds to a follower that asks for the read index. It waits while this member
-// takes over as metasrv leader, because its commit index may be old until then. The follower gives
-// up after PeerTimeout. serveFollower ends earlier, so that the follower learns why there is no
-// index.
+// serveFollower handles a follower's read index request. It waits for a takeover in progress,
+// because a new leader's commit index may be stale. It times out before the follower does, so that
+// the follower receives the reason for a failure.
 func (ri *readIndex) serveFollower(ctx context.Context) *peerpb.Response {
 	ctx, cancel := context.WithTimeout(ctx, ri.timing.PeerTimeout*3/4)
 	defer cancel()

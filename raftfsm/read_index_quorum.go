@@ -11,22 +11,23 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// fastConfirmTimeout limits confirmWithFastest. After the timeout, all voters are asked.
+// fastConfirmTimeout is the timeout of confirmWithFastest, after which the leader falls back to
+// asking all voters.
 const fastConfirmTimeout = 50 * time.Millisecond
 
 // voterLinks are the connections over which a metasrv leader asks the voters for their terms. Only
 // the goroutine of readIndex.leaderRounds uses them.
 type voterLinks struct {
 	links map[raft.ServerID]*peernet.Link
-	// order has the voters that formed the majority in the last confirmWithAll, the fastest first.
-	// Asking only these voters is cheapest.
+	// order lists the voters that formed the quorum in the last confirmWithAll, fastest first.
+	// Later checks try only these voters, to save messages.
 	order []raft.ServerID
 }
 
-// confirmLeadership returns nil if a majority of the voters reports no newer term. A newer leader
-// would have moved a majority to its term. So there was no newer leader at the time of the call.
-// raft.VerifyLeader is not sufficient, because it counts responses to earlier messages. Only the
-// goroutine of readIndex.leaderRounds calls confirmLeadership.
+// confirmLeadership returns nil if a quorum of voters reports no term higher than term. That proves
+// that no newer leader existed at the time of the call. raft.VerifyLeader is not sufficient,
+// because it also counts responses to earlier messages. Only the goroutine of
+// readIndex.leaderRounds may call confirmLeadership.
 func (ri *readIndex) confirmLeadership(ctx context.Context, term uint64) error {
 	if ri.group.raft.State() != raft.Leader || ri.group.raft.CurrentTerm() != term {
 		return metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", ri.id, term)
@@ -38,9 +39,8 @@ func (ri *readIndex) confirmLeadership(ctx context.Context, term uint64) error {
 	return ri.confirmWithAll(ctx, others, need, term)
 }
 
-// othersToAsk returns the voters other than this member. need is how many of them are needed for a
-// majority of all voters. This member counts towards the majority if it votes. It may not vote if
-// it is about to be removed.
+// othersToAsk returns the voters except self, and how many of them are needed for a quorum. self
+// counts towards the quorum only if it is in voters, which may not hold during its removal.
 func othersToAsk(voters []raft.Server, self string) (others []raft.Server, need int) {
 	need = len(voters)/2 + 1
 	for _, s := range voters {
@@ -53,8 +53,8 @@ func othersToAsk(voters []raft.Server, self string) (others []raft.Server, need 
 	return others, need
 }
 
-// confirmWithFastest asks only as many voters as are needed, over open connections. If it returns
-// false, the leadership is unconfirmed: one of the voters is slow, gone or in a newer term.
+// confirmWithFastest tries to confirm the leadership with a minimal quorum of the fastest voters,
+// over persistent connections. It returns false if any of them is slow, down or in a newer term.
 func (ri *readIndex) confirmWithFastest(ctx context.Context, voters []raft.Server, need int, term uint64) bool {
 	asked := ri.fastestFirst(voters)[:need]
 	deadline := time.Now().Add(min(fastConfirmTimeout, ri.timing.PeerTimeout))
@@ -65,8 +65,8 @@ func (ri *readIndex) confirmWithFastest(ctx context.Context, voters []raft.Serve
 		}
 		sent++
 	}
-	// Read every response that is on its way. Otherwise the next leadership check would take it for
-	// the response to its own request.
+	// Read all outstanding responses, even after a failure, so that the next check doesn't mistake
+	// them for its own.
 	agreed := 0
 	for _, v := range asked[:sent] {
 		response, err := ri.voterLinks.link(ri.peers.client, v.ID).Receive()
@@ -89,7 +89,8 @@ func (ri *readIndex) fastestFirst(voters []raft.Server) []raft.Server {
 	return voters
 }
 
-// confirmWithAll asks all other voters at once. need of them must agree.
+// confirmWithAll queries all the given voters concurrently, and succeeds once the needed number of
+// them has confirmed term.
 func (ri *readIndex) confirmWithAll(ctx context.Context, voters []raft.Server, need int, term uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, ri.timing.PeerTimeout)
 	defer cancel()

@@ -13,7 +13,7 @@ type freshness struct {
 	confirmedAt atomic.Pointer[clock.Instant]
 }
 
-// record records that the state contains every command that was acknowledged before a moment.
+// record notes that the state contains every command acknowledged before the given instant.
 func (f *freshness) record(at *clock.Instant) {
 	for {
 		old := f.confirmedAt.Load()
@@ -35,8 +35,8 @@ func (f *freshness) age(now clock.Instant) (time.Duration, bool) {
 // staleness implements Node.Age.
 func (ri *readIndex) staleness() (time.Duration, bool) { return ri.fresh.age(clock.Now()) }
 
-// refresh regularly finds out how current the state is. So the age of stale reads stays small even
-// if there are no linearizable reads.
+// refresh periodically runs a read barrier, so that the staleness reported by Node.Age stays low
+// even without linearizable reads.
 func (ri *readIndex) refresh(ctx context.Context) {
 	interval := ri.timing.Fresh
 	if interval == 0 {
@@ -47,7 +47,7 @@ func (ri *readIndex) refresh(ctx context.Context) {
 	for {
 		if age, known := ri.staleness(); !known || age >= interval/2 {
 			bounded, cancel := context.WithTimeout(ctx, interval)
-			_ = ri.confirm(bounded) // confirm records the moment; without a response the age grows
+			_ = ri.confirm(bounded) // on failure, the reported staleness just grows
 			cancel()
 		}
 		select {

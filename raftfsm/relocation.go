@@ -13,11 +13,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 )
 
-// movedInterval is how often a member checks whether the configuration has the new addresses.
+// movedInterval is how often a member checks whether its address overrides have reached the raft
+// configuration.
 const movedInterval = time.Second
 
-// relocation checks this member's address at the start, and commits the new addresses of moved
-// members to raft's configuration.
+// relocation handles changed raft addresses. It validates this member's address at startup, and
+// commits address overrides to the raft configuration.
 type relocation struct {
 	id         string
 	dataDir    string
@@ -36,8 +37,9 @@ type relocation struct {
 	duplicates *duplicateCheck
 }
 
-// moveSingle records that the only member of a cluster has moved away from its configured address.
-// Members that are added later dial the address in the configuration.
+// moveSingle adds an address override when the sole member of a cluster starts at a new address.
+// The raft configuration must be corrected, because members added later dial the address stored
+// there.
 func (rl *relocation) moveSingle(from string) error {
 	if err := rl.duplicates.checkOriginal(from); err != nil {
 		return err
@@ -51,10 +53,10 @@ func (rl *relocation) moveSingle(from string) error {
 	return rl.overrides.setOwnMove(moved, from)
 }
 
-// run writes the new addresses of moved members to the configuration, and then forgets
-// these members.
+// run commits the address overrides to the raft configuration and deletes them. It returns when
+// none are left.
 func (rl *relocation) run(ctx context.Context) {
-	silent := make(map[string]bool) // members whose silence was logged already
+	silent := make(map[string]bool) // members already logged as unresponsive
 	for len(rl.overrides.current()) > 0 && ctx.Err() == nil {
 		if _, leads := rl.leader.current(); leads {
 			rl.commitAddresses(ctx, silent)
@@ -66,9 +68,9 @@ func (rl *relocation) run(ctx context.Context) {
 	}
 }
 
-// pruneOverrides forgets the moved members whose new addresses, or later ones, are committed. It
-// does nothing until this member has caught up. Before that, its state may have an earlier
-// configuration, or none.
+// pruneOverrides deletes the address overrides that the applied configuration has made obsolete. It
+// does nothing until this member has caught up, because its configuration may be stale or missing
+// before that.
 func (rl *relocation) pruneOverrides() error {
 	if !rl.catchUp.isDone() {
 		return nil
@@ -77,9 +79,9 @@ func (rl *relocation) pruneOverrides() error {
 	return rl.overrides.retain(func(m movedMembers) movedMembers { return m.remaining(configuration) })
 }
 
-// commitAddresses changes the configuration for each moved member that responds at its new address.
-// The change fails while the configuration has that address for another member, which must be
-// changed first. Only the metasrv leader calls commitAddresses.
+// commitAddresses updates the raft configuration for each member that responds at its new address.
+// An update fails, and is retried later, while another member is still configured with that
+// address. Only the metasrv leader calls it.
 func (rl *relocation) commitAddresses(ctx context.Context, silent map[string]bool) {
 	for id, moved := range rl.overrides.current() {
 		if id != rl.id && rl.peers.askHistory(ctx, moved.To).GetMemberId() != id {
@@ -116,8 +118,8 @@ func (rl *relocation) commitAddress(ctx context.Context, id string, moved movedM
 	return err
 }
 
-// checkAddress returns an error if the other members dial this member at another address than it
-// advertises.
+// checkAddress returns an error if this member's advertised address differs from its address in the
+// cluster's raft configuration.
 func (rl *relocation) checkAddress() error {
 	configuration := rl.group.configuration()
 	own, found := findServer(configuration, rl.id)
@@ -131,7 +133,7 @@ func (rl *relocation) checkAddress() error {
 	responded := false
 	for _, resp := range rl.peers.askHistories(rl.life.ctx, others) {
 		if resp.GetClusterId() != rl.self.identity().Cluster || resp.GetMemberId() == rl.id {
-			continue // no response, another cluster, or this member itself at another one's old address
+			continue // no response, a different cluster, or a response from this member itself
 		}
 		if resp.GetRaftAddr() == rl.self.raftAddr() {
 			return nil // the address was changed while this member was down
@@ -146,8 +148,8 @@ func (rl *relocation) checkAddress() error {
 		own.ID, own.Address, rl.self.raftAddr(), own.ID, rl.self.raftAddr())
 }
 
-// errPeersUnreachable returns the error for a member with a new address that finds none of the
-// others. known is its address in the configuration.
+// errPeersUnreachable returns the error for a member that has a new address and can't reach any
+// peer. configuredAddr is its address in the raft configuration.
 func (rl *relocation) errPeersUnreachable(known string, others []Server) error {
 	at, all := make([]string, len(others)), []string{rl.id + "=" + rl.self.raftAddr()}
 	for i, s := range others {

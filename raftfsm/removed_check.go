@@ -16,7 +16,8 @@ import (
 // cluster. A removed member has to ask, because it gets no more raft messages.
 const removedCheckInterval = 2 * time.Second
 
-// EndedError says why a member must not run again: its cluster goes on without it.
+// EndedError means that the member must never run again, because it was removed or its cluster was
+// restored without it.
 type EndedError string
 
 func (e EndedError) Error() string { return string(e) }
@@ -33,13 +34,14 @@ type removedCheck struct {
 	members   *membership
 	bootstrap *bootstrap
 
-	// strangers and reportedAddrs are results of the latest check, or nil.
+	// strangers and reportedAddrs hold the latest values for the PeerStatus fields of the same
+	// names, or nil.
 	strangers     atomic.Pointer[[]Stranger]
 	reportedAddrs atomic.Pointer[[]string]
 }
 
-// run stops this member when the cluster goes on without it. On the metasrv leader, it also makes
-// sure that the ids of removed members are recorded.
+// run periodically checks whether this member was removed, and stops it if so. On the metasrv
+// leader, it also calls recordPendingRemovals.
 func (rc *removedCheck) run(ctx context.Context) {
 	ticker := time.NewTicker(removedCheckInterval)
 	defer ticker.Stop()
@@ -65,7 +67,8 @@ func (rc *removedCheck) run(ctx context.Context) {
 	}
 }
 
-// check returns an error if another member says that the cluster goes on without this one.
+// check returns an EndedError if a peer reports that this member was removed, or that the cluster
+// was restored without it.
 func (rc *removedCheck) check(ctx context.Context) error {
 	peers := rc.bootstrap.knownPeers()
 	var strangers []Stranger
@@ -92,11 +95,12 @@ func (rc *removedCheck) check(ctx context.Context) error {
 	return nil
 }
 
-// Stranger is a process that responds at the raft address of another member.
+// Stranger describes an unexpected process that responds at a member's raft address.
 type Stranger struct {
-	// At is the member that should respond.
+	// At is the member that was expected at the address.
 	At Server
-	// ID is the member id of the process. Cluster is its cluster if that is another one, or else 0.
+	// ID is the member id that the process reported. Cluster is its cluster id, or 0 unless that
+	// differs from this member's.
 	ID      string
 	Cluster uint64
 }

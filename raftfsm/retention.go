@@ -10,11 +10,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
-// Raft limits its log by the number of entries. Under load, an entry has the commands of hundreds
-// of clients, and at other times the command of one. So logRetention adjusts the number to the size
-// of the entries, and the size of the log stays limited.
+// Raft limits its log by entry count, but an entry can hold one command or hundreds. To bound the
+// log's size in bytes, logRetention adapts the count to the average entry size.
 
-// retentionPeriod is the time between two adjustments.
+// retentionPeriod is how often the number of retained log entries is adjusted.
 const retentionPeriod = 5 * time.Second
 
 // logRetention limits the size of the raft log.
@@ -24,7 +23,7 @@ type logRetention struct {
 	group  *raftGroup
 }
 
-// run adjusts how many entries stay in the log, until ctx ends.
+// run adapts the number of retained log entries to their average size, until ctx is done.
 func (lr *logRetention) run(ctx context.Context) {
 	if lr.limits.Bytes == 0 {
 		return
@@ -52,7 +51,7 @@ func (lr *logRetention) run(ctx context.Context) {
 		}
 		usual = (3*usual + size) / 4
 		maxEntries, threshold := lr.limits.ForSize(usual)
-		if maxEntries < trailing/4*5 && maxEntries > trailing/5*4 { // almost the current number
+		if maxEntries < trailing/4*5 && maxEntries > trailing/5*4 { // ignore small changes
 			continue
 		}
 		trailing = maxEntries

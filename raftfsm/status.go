@@ -21,52 +21,54 @@ type Status struct {
 	// State is the state of raft: Leader, Follower, Candidate, Shutdown.
 	State     string
 	ClusterID uint64
-	// ClusterVersion is the command version that every member knows. CommandVersion is the highest
-	// version that this member knows.
+	// ClusterVersion is the command version that all members support. CommandVersion is the highest
+	// version that this member supports.
 	ClusterVersion, CommandVersion uint32
-	// ComparedIndex is the latest index at which this member had the same state as another one, or
-	// 0.
+	// ComparedIndex is the latest log index at which this member's state hash matched another
+	// member's, or 0.
 	ComparedIndex uint64
-	// Split says how the members' states differ if no majority agrees on one. Writes are refused
-	// then.
+	// Split describes how the members' states differ if no state has a majority. Writes are refused
+	// while it is not empty.
 	Split string
 	// CaughtUp means that this member has caught up with the metasrv leader once since its start.
 	CaughtUp bool
-	// Incarnation is the incarnation of the cluster, 0 for the first one.
+	// Incarnation is a random id that changes with each restore or recovery of the cluster. It is 0
+	// before the first one.
 	Incarnation uint64
-	// Generation counts the incarnations of the cluster before this one.
+	// Generation is the number of times that the cluster was restored or recovered.
 	Generation uint64
-	// RestoredAtMs is the result of state.RestoredAt.
+	// RestoredAtMs is the time of the last restore or recovery in Unix milliseconds, or 0. See
+	// state.RestoredAt.
 	RestoredAtMs uint64
-	// Quarantined means that the state was restored or recovered, and that nobody has confirmed it
-	// yet.
+	// Quarantined is true after a restore or recovery, until an operator confirms the state.
 	Quarantined bool
-	// Waiting says what a member without data waits for. Otherwise it is empty.
+	// Waiting describes what a new member is waiting for to bootstrap or join. Otherwise it is
+	// empty.
 	Waiting string
-	// ClaimedBy says which other cluster dials this member as one of its own, and what to do. It is
-	// empty if there is none.
+	// ClaimedBy is a message for the operator if a different cluster also treats this member as its
+	// own. Otherwise it is empty.
 	ClaimedBy string
-	// Conflict is the result of Node.Conflict.
+	// Conflict is not nil if the metasrv leader lacks committed entries. See Node.Conflict.
 	Conflict error
-	// Process is a random number of this process. Twin is the raft address of another process of
-	// this member, which runs on a copy of its data folder, or empty.
+	// Process is a random id of this process. Twin is the raft address of a duplicate process that
+	// runs on a copy of this member's data folder, or empty.
 	Process uint64
 	Twin    string
-	// LeaderPriority is Config.LeaderPriority.
+	// LeaderPriority is the current value of Config.LeaderPriority.
 	LeaderPriority uint32
-	// MissingVoters is how many voters the cluster lacks since it was restored or recovered.
+	// MissingVoters is how many voters must be added to reach the cluster's size before the last
+	// restore or recovery.
 	MissingVoters int
-	// ConfigurationIndex changes with every change of the members.
+	// ConfigurationIndex is the log index of the last applied membership change.
 	ConfigurationIndex uint64
-	// DiskFreeBytes is the free space on the disk of the data folder. DiskFull says why writes are
-	// refused if this member, or a majority of the members, has too little free space. Otherwise it
-	// is nil.
+	// DiskFreeBytes is the free space on the data folder's disk. DiskFull is the error that writes
+	// return while this member or the quorum lacks disk space, or nil.
 	DiskFreeBytes uint64
 	DiskFull      error
-	// DiskOut means that nothing can be written. A follower then falls behind.
+	// DiskOut is true if the disk is too full for any write, so that a follower falls behind.
 	DiskOut bool
-	// FeedBytes is the size of the changes that are remembered for watches. LogCacheEntries is the
-	// number of log entries in the cache, and LogCacheBytes is their size.
+	// FeedBytes is the size of the changes that are buffered for watches. LogCacheBytes and
+	// LogCacheEntries are the size and number of the cached log entries.
 	FeedBytes, LogCacheBytes, LogCacheEntries int
 	// LastContact is the time of the last message from the metasrv leader. It is zero on the
 	// metasrv leader itself.
@@ -108,16 +110,16 @@ func (n *Node) Status() Status {
 	return s
 }
 
-// PeerStatus says where a member finds the other members, and which of them it can't talk to.
+// PeerStatus describes the addresses of the other members and any problems in connecting to them.
 type PeerStatus struct {
-	// Strangers are the processes that this member reaches instead of other members. They must not
-	// be modified.
+	// Strangers are unexpected processes that respond at other members' addresses. The slice must
+	// not be modified.
 	Strangers []Stranger
-	// Peers are the other members, at their addresses in the raft configuration. A published record
-	// may have an older address. A member without a cluster knows only addresses, and no ids.
+	// Peers are the other members, with their addresses from the raft configuration, which may be
+	// newer than their published records. The ids are empty until this member has joined a cluster.
 	Peers []Server
-	// ReportedAddrs are the raft addresses of all members, according to the members that have a
-	// newer state. They must not be modified.
+	// ReportedAddrs are the raft addresses of all members, as reported by peers that are ahead of
+	// this member. The slice must not be modified.
 	ReportedAddrs []string
 	// TLSFailures are the members that this member can't talk to because of TLS.
 	TLSFailures []TLSFailure
@@ -140,16 +142,16 @@ func valueOf[T any](p *T) (value T) {
 }
 
 // Conflict returns an error if the metasrv leader lacks entries that this member knows to be
-// committed. The member follows no leader and serves no linearizable reads then.
+// committed. During a conflict, the member rejects that leader and serves no linearizable reads.
 func (n *Node) Conflict() error { return n.commitGuard.conflictError() }
 
 // Hashes returns the hashes of the current state and of some earlier states.
 func (n *Node) Hashes() Hashes { return n.hashes.local() }
 
-// Split says how the members' states differ if no majority agrees on one. Otherwise it returns "".
+// Split describes how the members' states differ if no state has a majority. Otherwise it returns
+// "".
 func (n *Node) Split() string { return n.stateCheck.Split() }
 
-// Shortage returns ErrDiskFull if no majority has space left. Only the metasrv leader finds that
-// out, and members that know no metasrv leader. The shortage may be the reason why there is no
-// leader.
+// Shortage returns ErrDiskFull if fewer than a quorum of voters have disk space left, which can
+// also prevent elections. It always returns nil on a follower that has a leader.
 func (n *Node) Shortage() error { return n.monitor.majorityFull(disk.Out) }

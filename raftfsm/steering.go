@@ -13,35 +13,36 @@ import (
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 )
 
-// Raft keeps a leader as long as it reaches a majority. But each commit waits for the leader's own
-// disk, and an operator may prefer some members. So the metasrv leader compares itself with the
-// others once a second, and hands over to a member that is clearly better.
+// Raft keeps any leader that reaches a quorum. But a slow disk on the leader delays every commit,
+// and an operator may prefer certain members. So the metasrv leader compares itself with the other
+// members every second, and hands over to a clearly better one.
 //
-// The leadership doesn't flap. A disk counts as slow only compared with much faster disks, a member
-// must have been eligible for a while, and a member that has yielded the leadership doesn't get the
-// leadership back soon. That matters if leading itself makes a disk slow, as a backup may.
+// Three rules prevent flapping. A disk only counts as slow relative to much faster disks. A
+// successor must have been eligible for some time. A member that has yielded the leadership has a
+// cooldown, which matters if leading itself slows a disk, for example through backups.
 
-// DefaultLeaderPriority is the priority of a member that sets none, or that runs an earlier
-// release.
+// DefaultLeaderPriority is the default of Config.LeaderPriority. It also applies to members of
+// releases without priorities.
 const DefaultLeaderPriority = 1
 
 const (
 	steerPeriod = time.Second
-	// slowAfter is how long a disk must look slow before it counts as slow.
+	// slowAfter is how long high write latency must persist before a disk counts as slow.
 	slowAfter = 3 * time.Second
-	// eligibleAfter is how long a member must have been eligible in this term before it gets the
-	// leadership because of its priority. A leader with priority 0 waits only for
-	// eligibleAfterLastResort.
+	// eligibleAfter is how long a member with a higher priority must stay eligible in this term
+	// before it is made leader. eligibleAfterLastResort applies if the current leader has priority
+	// 0.
 	eligibleAfter, eligibleAfterLastResort = 10 * time.Second, time.Second
 	// steerRetryDelay is the pause after a failed attempt to hand over, because an attempt may
 	// stall writes.
 	steerRetryDelay = 5 * time.Second
-	// yieldCooldown is how long a member reports that it has yielded the leadership.
+	// yieldCooldown is how long a member is avoided as leader after it gave up the leadership for
+	// being slow or unreachable.
 	yieldCooldown = 5 * time.Minute
-	// probePeriod is the time between two empty entries that show whether a disk is still slow.
+	// probePeriod is how often the leader proposes an empty entry to measure a slow disk again.
 	probePeriod = 10 * time.Second
-	// lastResortDelay is how long a member with priority 0 lets the others start an election first,
-	// in multiples of Timing.Heartbeat. Raft makes a follower wait for up to three of them.
+	// lastResortDelay is how long a member with priority 0 waits before it campaigns, in multiples
+	// of Timing.Heartbeat. Other followers campaign within three, so they go first.
 	lastResortDelay = 6
 )
 
@@ -51,13 +52,13 @@ type candidate struct {
 	voter    bool
 	priority uint32
 	writes   writeTimes
-	// eligible says that the member responds, votes, is ready, has disk space, and is reached by
-	// nodes.
+	// eligible is true if the member is a responsive, ready voter with spare disk space that
+	// datanodes and frontends can reach.
 	eligible bool
-	// yielded says that the member has recently yielded the leadership.
+	// yielded is true if the member recently gave up the leadership for being slow or unreachable.
 	yielded bool
-	// eligibleSince and slowSince are the times since which the member has been eligible, and since
-	// which its disk has looked slow. Each is zero while its condition is false.
+	// eligibleSince is when the member became eligible, and slowSince is when its disk became slow.
+	// Each is zero while its condition is false.
 	eligibleSince, slowSince time.Time
 }
 
@@ -67,11 +68,11 @@ func hasLasted(since, now time.Time, minimum time.Duration) bool {
 
 func (c *candidate) isSlow(now time.Time) bool { return hasLasted(c.slowSince, now, slowAfter) }
 
-// candidates has all members. The first one is the metasrv leader.
+// candidates lists all members as possible leaders. Element 0 is the current metasrv leader.
 type candidates []candidate
 
-// evaluate sets eligibleSince and slowSince, continuing from the previous evaluation. suspect
-// reports whether the latest write of a disk was slow, although the disk doesn't count as slow yet.
+// evaluate sets eligibleSince and slowSince of each candidate, carrying over the times in previous.
+// suspect is true if a disk's latest write was slow but the disk doesn't count as slow yet.
 func (all candidates) evaluate(before candidates, now time.Time) (suspect bool) {
 	since := func(holds bool, was time.Time) time.Time {
 		switch {
@@ -95,7 +96,7 @@ func (all candidates) evaluate(before candidates, now time.Time) (suspect bool) 
 	return suspect
 }
 
-// writesExcept returns the writes of the voters without one member, and the size of a majority.
+// writesExcept returns the write latencies of all voters except id, and the quorum size.
 func (all candidates) writesExcept(id string) (others []writeTimes, majority int) {
 	voters := 0
 	for _, c := range all {
@@ -159,15 +160,16 @@ type steering struct {
 
 	// opened is when the member started.
 	opened time.Time
-	// priority is Config.LeaderPriority.
+	// priority is the current value of Config.LeaderPriority.
 	priority atomic.Uint32
-	// yieldedAt is when this member last gave up the leadership because of its own fault, or nil.
+	// yieldedAt is when this member last gave up the leadership for being slow or unreachable, or
+	// nil.
 	yieldedAt atomic.Pointer[time.Time]
 	// latest is the result of the last evaluation. It is nil unless this member leads.
 	latest atomic.Pointer[candidates]
 }
 
-// run hands the leadership over whenever another member is clearly better, until ctx ends.
+// run hands the leadership over whenever another member is clearly better, until ctx is done.
 func (sr *steering) run(ctx context.Context) {
 	defer sr.latest.Store(nil)
 	var all candidates
@@ -182,7 +184,8 @@ func (sr *steering) run(ctx context.Context) {
 			sr.yieldTo(ctx, id, why, all[0].isSlow(now))
 			continue
 		}
-		// Without writes, a disk would keep its last write times forever.
+		// Probe slow or suspect disks with an empty entry, because an idle cluster produces no new
+		// latency samples.
 		stale := now.Sub(probed) >= probePeriod && slices.ContainsFunc(all, func(c candidate) bool { return c.isSlow(now) })
 		if (suspect || stale) && (probe == nil || len(probe) > 0) {
 			probe, probed = sr.leader.proposeEmpty(), now
@@ -190,7 +193,8 @@ func (sr *steering) run(ctx context.Context) {
 	}
 }
 
-// yieldTo hands the leadership over to a member. atFault says that this member is at fault.
+// yieldTo hands the leadership over to member id. If startCooldown is set, this member is avoided
+// as leader for yieldCooldown.
 func (sr *steering) yieldTo(ctx context.Context, id, why string, atFault bool) {
 	if atFault {
 		sr.markYielded()
@@ -204,7 +208,7 @@ func (sr *steering) yieldTo(ctx context.Context, id, why string, atFault bool) {
 	}
 }
 
-// listCandidates builds the candidates from the latest reports.
+// listCandidates returns all members as leader candidates, based on their latest status reports.
 func (sr *steering) listCandidates() candidates {
 	all := candidates{candidateOf(sr.id, sr.ownReport())}
 	all[0].voter = true
@@ -236,7 +240,7 @@ func priorityOf(r *peerpb.MemberReport) uint32 {
 	return r.GetLeaderPriority()
 }
 
-// ownReport returns what this member tells the metasrv leader about itself.
+// ownReport returns this member's status report for the metasrv leader.
 func (sr *steering) ownReport() *peerpb.MemberReport {
 	r := &peerpb.MemberReport{LeaderPriority: sr.priority.Load()}
 	for _, took := range sr.writes.latest() {
@@ -255,8 +259,8 @@ func (sr *steering) ownReport() *peerpb.MemberReport {
 
 func (sr *steering) markYielded() { sr.yieldedAt.Store(new(time.Now())) }
 
-// slowDisk returns how long the writes of a member take if its disk is clearly slower than the
-// others, or else 0. Only the metasrv leader knows it.
+// slowDisk returns the write latency of member id if its disk counts as slow, or else 0. It always
+// returns 0 on a follower.
 func (sr *steering) slowDisk(id raft.ServerID) time.Duration {
 	if all := sr.latest.Load(); all != nil {
 		for _, c := range *all {

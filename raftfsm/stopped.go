@@ -22,8 +22,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Stopped is a member that doesn't run. Its methods read and replace the files in the data folder.
-// Package offline decides when.
+// Stopped gives offline access to the data folder of a member that is not running. Package offline
+// builds its restore and recovery commands on it.
 type Stopped struct {
 	MemberID string
 	// RaftAddr is the address at which other members will dial the member.
@@ -31,7 +31,7 @@ type Stopped struct {
 	// DataDir is the data folder of the member.
 	DataDir  string
 	Appliers []state.Applier
-	// LogStore is the log format of a member that gets a new data folder.
+	// LogStore is the log format to use when a new data folder is created.
 	LogStore logstore.Kind
 }
 
@@ -41,29 +41,29 @@ type Saved struct {
 	state *checkpoint.State
 }
 
-// Found describes the data that an offline command has found, before it changes anything.
+// Found summarizes the state that a restore or a recovery starts from.
 type Found struct {
 	ClusterID, Generation uint64
-	// Index, Term and Revision are the position of the state.
+	// Index, Term and Revision identify the last entry that the state includes.
 	Index, Term, Revision uint64
 	// Keys is the number of keys in the state.
 	Keys int
-	// Replayed is the number of log entries after the checkpoint. The state includes all of them,
-	// even if no majority has stored some of them.
+	// Replayed is the number of log entries that were replayed on top of the checkpoint. Some of
+	// them may never have been committed.
 	Replayed uint64
-	// LastAt is when the last of these entries was written, by the clock of its metasrv leader. It
-	// is zero if that is not known.
+	// LastAt is when the last replayed entry was appended, by its leader's clock. It is zero if
+	// unknown.
 	LastAt time.Time
-	// Members are the members that the cluster had before the command.
+	// Members are the members of the cluster before the restore or recovery.
 	Members []Member
-	// LogStore is the log format of the member, which must be started with it.
+	// LogStore is the member's log format. The member must be restarted with the same format.
 	LogStore logstore.Kind
-	// Warnings are for the person who restores or recovers the state. The package that knows the
-	// meaning of the state adds them.
+	// Warnings are messages for the operator of the restore or recovery. Callers that interpret the
+	// state add them.
 	Warnings []string
 }
 
-// ReadSnapshot returns the state in a snapshot.
+// ReadSnapshot decodes and verifies the snapshot in r.
 func ReadSnapshot(r io.Reader) (*Saved, error) {
 	a, err := checkpoint.ReadSnapshot(r)
 	if err != nil {
@@ -72,25 +72,27 @@ func ReadSnapshot(r io.Reader) (*Saved, error) {
 	return &Saved{summarize(a), a}, nil
 }
 
-// Lost returns an empty state with a cluster id, for a cluster whose data is lost.
+// Lost returns an empty state with the given cluster id, for rebuilding a cluster whose data is
+// lost.
 func Lost(clusterID uint64) *Saved {
 	a := &checkpoint.State{View: machine.Lost(clusterID)}
 	return &Saved{summarize(a), a}
 }
 
-// Create restores a saved state as a new cluster with one member. The data folder must be absent or
-// empty. opts needs Origin, KeepIDs and Adopters.
+// Create restores a saved state as a new single-member cluster. The data folder must be absent or
+// empty. The caller sets Origin, KeepIDs and Adopters in opts.
 func (o Stopped) Create(from *Saved, opts machine.RestoreOptions) error {
 	if err := o.MustBeEmpty(); err != nil {
 		return err
 	}
-	// The folder itself must stay, because it may be a mount point or a link.
+	// Stage the files in a subfolder. The data folder itself can't be replaced by a rename, because
+	// it may be a mount point or a symlink.
 	tempDir := filepath.Join(o.DataDir, restoringFolder)
 	claimed, err := lockRestoreFolder(tempDir)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = claimed.Close() }() // nothing is written through it
+	defer func() { _ = claimed.Close() }() // releases the lock
 	if err := o.writeIncarnation(tempDir, from.state, opts); err != nil {
 		return errors.Join(err, os.RemoveAll(tempDir))
 	}
@@ -100,8 +102,8 @@ func (o Stopped) Create(from *Saved, opts machine.RestoreOptions) error {
 	return errors.Join(moveIn(o.DataDir, tempDir), disk.SyncDir(filepath.Dir(filepath.Clean(o.DataDir))))
 }
 
-// MustBeEmpty returns an error if the data folder is not empty. It accepts the entries of a new
-// volume and of an interrupted restore.
+// MustBeEmpty returns an error if the data folder is not empty. It ignores lost+found and the
+// staging folder of an interrupted restore.
 func (o Stopped) MustBeEmpty() error {
 	dir := o.DataDir
 	entries, err := os.ReadDir(dir)
@@ -121,10 +123,12 @@ func (o Stopped) MustBeEmpty() error {
 	return err
 }
 
-// Replace is like Create, but for a member with data. It moves the old files to the folder kept.
+// Replace is like Create, but for a member with data. It moves the old files to a subfolder and
+// returns the subfolder's path.
 func (o Stopped) Replace(from *Saved, opts machine.RestoreOptions) (kept string, err error) {
 	o.LogStore = from.LogStore
-	// Remove the files of an interrupted call. That call had not moved any file yet.
+	// Remove the temporary files of an interrupted Replace. That is safe, because they only exist
+	// before any original is moved.
 	tempDir := filepath.Join(o.DataDir, recoveryTempFolder)
 	if err := os.RemoveAll(tempDir); err != nil {
 		return "", err
@@ -152,11 +156,11 @@ func (o Stopped) logKind() (logstore.Kind, error) {
 	return kind, err
 }
 
-// withStorage calls do with the open files of the member.
+// withStorage opens the member's files, calls fn, and closes them.
 func (o Stopped) withStorage(do func(*storage) error) (err error) {
 	cfg := Config{MemberID: o.MemberID, DataDir: o.DataDir, Appliers: o.Appliers, LogStore: o.LogStore, Member: &storagepb.MemberRecord{RaftAddr: o.RaftAddr}}
 	cfg.setDefaults()
-	cfg.Timing.FlushBytes = math.MaxInt / 2 // no entry waits for a flush, because nobody flushes here
+	cfg.Timing.FlushBytes = math.MaxInt / 2 // disable backpressure, because no checkpoints are written offline
 	st := &storage{cfg: &cfg, log: cfg.Logger, life: newLifecycle(cfg.Logger)}
 	defer st.life.cancel()
 	defer func() { err = errors.Join(err, st.close(true)) }()
@@ -166,9 +170,9 @@ func (o Stopped) withStorage(do func(*storage) error) (err error) {
 	return do(st)
 }
 
-// Read returns the state of the member after all entries in its log. The new incarnation of the
-// cluster must begin after everything that the member has seen. So the position of the state is
-// raised to the end of the log and to the member's term. Found has the original position.
+// Read returns the member's state after replaying its whole log. It raises the state's index and
+// term to the member's last log index and current term, so that the recovered cluster starts after
+// both. Saved.Found reports the original values.
 func (o Stopped) Read() (saved *Saved, err error) {
 	if o.LogStore, err = o.logKind(); err != nil {
 		return nil, err
@@ -213,7 +217,7 @@ func (st *storage) replay() (a *checkpoint.State, found Found, err error) {
 	return &checkpoint.State{View: a.View.At(pos), Configuration: a.Configuration, ConfigurationIndex: a.ConfigurationIndex}, found, nil
 }
 
-// replayEntry reads an entry of the log and executes it.
+// replayEntry reads the log entry at index into entry and applies it.
 func (st *storage) replayEntry(index uint64, entry *raft.Log) error {
 	if err := st.store.GetLog(index, entry); err != nil {
 		return err
@@ -243,8 +247,8 @@ func summarize(a *checkpoint.State) Found {
 	return found
 }
 
-// writeIncarnation writes the data folder for the first member of a new incarnation. It sets the
-// remaining fields of opts.
+// writeIncarnation writes the files of a restored single-member cluster to dir. It fills in the new
+// incarnation id, the member, the former voters and the time in opts.
 func (o Stopped) writeIncarnation(dir string, from *checkpoint.State, opts machine.RestoreOptions) error {
 	opts.Incarnation, opts.Member = randomID(), o.MemberID
 	for _, s := range from.Configuration.Servers {
@@ -252,8 +256,8 @@ func (o Stopped) writeIncarnation(dir string, from *checkpoint.State, opts machi
 			opts.Voters = append(opts.Voters, string(s.ID))
 		}
 	}
-	// Ids continue from the wall time, so wait for the next tick before returning. Otherwise a
-	// restore that follows at once would continue from the same numbers.
+	// A restore derives its new id counters from the wall clock. Wait for the next tick before
+	// returning, so that an immediate second restore doesn't reuse the same ids.
 	const tick = time.Second / time.Duration(state.TableIDs)
 	now := time.Now()
 	defer time.Sleep(time.Until(now.Truncate(tick).Add(tick)))
@@ -286,7 +290,7 @@ func (o Stopped) writeIncarnation(dir string, from *checkpoint.State, opts machi
 	return errors.Join(file.save(), disk.SyncDir(filepath.Dir(dir)))
 }
 
-// writeTerm creates a log without entries, for a member that has seen a term.
+// writeTerm creates an empty log in dir, with term as raft's current term.
 func (o Stopped) writeTerm(dir string, term uint64) error {
 	store, err := logstore.Open(dir, logstore.Config{Kind: cmp.Or(o.LogStore, logstore.Bolt), Fail: func(error) {}, Logger: hclog.NewNullLogger()})
 	if err != nil {

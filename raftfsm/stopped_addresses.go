@@ -7,14 +7,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// AddressChange is a member with its address before and after SetAddresses.
+// AddressChange holds a member's id and its old and new raft addresses.
 type AddressChange struct {
 	ID, From, To string
 }
 
-// SetAddresses tells the member where it reaches the members of its cluster from its next start on.
-// Neither the log nor the state is changed: see moved.go. change gets the members of the cluster,
-// as this member knows them, and returns their new addresses.
+// SetAddresses stores new raft addresses for the cluster's members, effective at this member's next
+// start. The callback receives the current members and returns their new addresses. Neither the log
+// nor the state is modified: see moved.go.
 func (o Stopped) SetAddresses(change func(known []Server) ([]AddressChange, error)) (err error) {
 	if o.LogStore, err = o.logKind(); err != nil {
 		return err
@@ -42,8 +42,8 @@ func (o Stopped) SetAddresses(change func(known []Server) ([]AddressChange, erro
 	})
 }
 
-// loggedConfigurations returns the configuration of the checkpoint, and the configurations in the
-// log after it.
+// loggedConfigurations returns the raft configuration in the checkpoint, followed by all later ones
+// in the log.
 func (st *storage) loggedConfigurations() ([]raft.Configuration, error) {
 	known := []raft.Configuration{st.fsm.Applied.Load().Configuration}
 	last, err := st.store.LastIndex()
@@ -65,8 +65,7 @@ func (st *storage) loggedConfigurations() ([]raft.Configuration, error) {
 	return known, nil
 }
 
-// addressesOf returns the addresses that configurations have for a member, without the address
-// except.
+// addressesOf returns the distinct addresses of member id in configs, other than excludedAddr.
 func addressesOf(known []raft.Configuration, id, except string) []string {
 	var addrs []string
 	for _, c := range known {

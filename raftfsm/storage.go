@@ -16,8 +16,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/raftlog"
 )
 
-// storage has the open files of a member: the member file, the log, and the FSM with its
-// checkpoint. Offline commands use it without a Node.
+// storage holds a member's open files: member.json, the log, and the FSM with its checkpoint.
+// Offline commands use it without a Node.
 type storage struct {
 	cfg  *Config
 	log  *slog.Logger
@@ -26,7 +26,7 @@ type storage struct {
 	// watchdog and disk are nil for offline commands.
 	watchdog *disk.Watchdog
 	disk     *disk.Space
-	// open sets file, store and fsm.
+	// These fields are set by the open method.
 	file  *memberFile
 	store *logstore.Store
 	fsm   *fsm.FSM
@@ -76,7 +76,8 @@ func (st *storage) open() error {
 	if err := store.Reconcile(from.Index(), from.View.Position().Term); err != nil {
 		return errors.Join(err, file.Close())
 	}
-	// The files must be durable before the member promises anything.
+	// Sync the folders, so that new files are durable before the member votes or acknowledges
+	// entries.
 	if err := errors.Join(disk.SyncDir(st.cfg.DataDir), disk.SyncDir(filepath.Dir(st.cfg.DataDir))); err != nil {
 		return errors.Join(err, file.Close())
 	}
@@ -104,7 +105,7 @@ func (st *storage) openLog() (*logstore.Store, error) {
 	return logstore.Open(st.cfg.DataDir, c)
 }
 
-// recordWrite records a write of entries to this member's disk.
+// recordWrite records the timing of a log write, for traces, metrics and slow disk detection.
 func (st *storage) recordWrite(w logstore.Write) {
 	st.lastWrite.Store(&w)
 	st.writes.record(w)
@@ -118,7 +119,7 @@ func (st *storage) recordWrite(w logstore.Write) {
 func checkLogNotEmpty(logPath, imagePath string) error {
 	log, err := os.Stat(logPath)
 	if err != nil || log.Size() > 0 {
-		return nil // Reconcile finds a missing log by the index of the checkpoint
+		return nil // Store.Reconcile detects a missing log
 	}
 	if _, err := os.Stat(imagePath); err != nil {
 		return nil // the member stopped while it created its files
@@ -126,7 +127,8 @@ func checkLogNotEmpty(logPath, imagePath string) error {
 	return disk.Damaged(logPath, "it is empty")
 }
 
-// readMemberFile reads the member file, and checks whether the member may go on.
+// readMemberFile reads member.json. It returns an error if the member was removed or has lost its
+// log.
 func (st *storage) readMemberFile() error {
 	_, hadLog, err := logstore.Find(st.cfg.DataDir)
 	if err != nil {
@@ -149,9 +151,9 @@ func exists(path string) (bool, error) {
 	return err == nil, err
 }
 
-// claimLog returns an error if the log belongs to another folder. Such a log has the votes of
-// another member, or of this member in another incarnation. If member.json was lost, the folder
-// takes the nonce in its log.
+// claimLog returns an error if the log's nonce differs from the nonce in member.json. Such a log
+// comes from another data folder and holds the wrong votes. If member.json was lost and recreated,
+// it adopts the log's nonce.
 func (st *storage) claimLog() error {
 	owner, err := st.store.Claim(st.file.Nonce)
 	switch {

@@ -8,11 +8,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// TLSFailure is another member that this member reaches, but can't talk to because of TLS.
+// TLSFailure describes a member that is reachable, but whose connections fail with a TLS error.
 type TLSFailure struct {
-	// Member has no id if this member knows only its address.
+	// Member is the remote member. Its ID is empty if only the address is known.
 	Member Server
-	// Err names the certificate, and what is wrong with it.
+	// Err is the TLS error, which identifies the certificate and its problem.
 	Err error
 }
 
@@ -31,7 +31,7 @@ func (pc *peerClient) tlsFailures(peers []Server) (failures []TLSFailure) {
 	return failures
 }
 
-// tlsError returns why the latest request to an address has failed because of TLS, or nil.
+// tlsError returns the TLS error of the latest request to addr, or nil.
 func (pc *peerClient) tlsError(addr string) error {
 	err := pc.client.TLSError(addr)
 	if errors.Is(err, peernet.ErrNeedsTLS) {

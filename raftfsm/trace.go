@@ -15,14 +15,14 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// writeStages has the times at which an entry of this metasrv leader reached the stages of a write.
-// The fields of stages that it did not reach are zero.
+// writeStages holds the timestamps of each stage of a proposed entry, for tracing. Stages that were
+// not reached are zero.
 type writeStages struct {
 	entry fsm.EntryTimes
-	// begun is when raft got the entry.
+	// begun is when the entry was submitted to raft.
 	begun time.Time
-	// write is the write to this member's own disk. It is zero if the member has written another
-	// entry since.
+	// write is the timing of the local disk write. It is zero if a later write had already replaced
+	// that measurement.
 	write logstore.Write
 }
 
@@ -57,14 +57,14 @@ func (n *Node) proposeTraced(ctx context.Context, proposal *state.Proposal) (res
 	return b.outcome.Result(position)
 }
 
-// stage is a part of a write.
+// stage is a named time interval of a write, which becomes a trace span.
 type stage struct {
 	name     string
 	from, to time.Time
 }
 
-// since returns the stages of a write that was proposed at a time. The disk of this member and the
-// other members write the entry at the same time.
+// since returns the stages of a write that was proposed at the given time. The local disk write
+// overlaps with replication.
 func (s *writeStages) since(proposed time.Time) []stage {
 	return []stage{
 		{"raft.wait", proposed, s.begun},
@@ -74,8 +74,8 @@ func (s *writeStages) since(proposed time.Time) []stage {
 	}
 }
 
-// reasonOf returns the name of an error. Its message may contain names and keys of clients, which
-// don't belong in a trace.
+// reasonOf returns the reason code of err. Traces must not contain the error message, because it
+// may include client names and keys.
 func reasonOf(err error) string {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		return e.Reason

@@ -14,8 +14,8 @@ import (
 const (
 	// transferPollInterval is the time between two checks of a leadership transfer.
 	transferPollInterval = 20 * time.Millisecond
-	// successorTimeout limits the wait for another metasrv leader after this member has handed
-	// over. The members elect one within seconds or, without a majority, perhaps never.
+	// successorTimeout is how long a member waits for a new leader after handing over. An election
+	// takes seconds at most, but may never finish without a quorum.
 	successorTimeout = 10 * time.Second
 )
 
@@ -34,21 +34,21 @@ type leaderTransfer struct {
 	steering *steering
 }
 
-// handOver hands the leadership over. It returns when the duties of this member's term have
-// ended.
+// handOver transfers the leadership to member id, or to the best voter if id is empty. It returns
+// once this member has stopped acting as leader.
 func (lt *leaderTransfer) handOver(ctx context.Context, c *membershipTx, id string) error {
 	term := lt.group.raft.CurrentTerm()
 	if err := lt.toMember(ctx, c, id); err != nil {
 		return err
 	}
-	// The duties end a moment later than raft's leadership.
+	// Wait for leaderState too, because it is updated shortly after raft steps down.
 	for l, leads := lt.leader.current(); leads && l.Term <= term && ctx.Err() == nil; l, leads = lt.leader.current() {
 		sleep(ctx, transferPollInterval)
 	}
 	return nil
 }
 
-// toMember hands the leadership over to the member with an id, or to any voter if id is empty.
+// toMember transfers the leadership to member id, or to the best voter if id is empty.
 func (lt *leaderTransfer) toMember(ctx context.Context, c *membershipTx, id string) error {
 	if id == "" {
 		return lt.toBestVoter(ctx)
@@ -72,9 +72,9 @@ func (lt *leaderTransfer) errNotTransferred(cause error) error {
 	return metasrv.ErrNotTransferred.With("member %s is still the metasrv leader: %v", lt.id, cause)
 }
 
-// awaitSuccessor returns the id of the next metasrv leader, after this member has handed over its
-// leadership of a term. This member may be elected again, if the target fails at that moment or its
-// votes are lost.
+// awaitSuccessor waits for the next metasrv leader after this member has handed over in term, and
+// returns its id. It fails if this member is re-elected, which happens if the target crashes or
+// loses the election.
 func (lt *leaderTransfer) awaitSuccessor(ctx context.Context, term uint64) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
 	defer cancel()
@@ -111,15 +111,15 @@ func (lt *leaderTransfer) resignAndWait(ctx context.Context) {
 	}
 }
 
-// hasSuccessor reports whether another member has taken over as the metasrv leader: the first
-// command of its term is in the state.
+// hasSuccessor reports whether another member leads and this member has applied the first entry of
+// the new term.
 func (lt *leaderTransfer) hasSuccessor() bool {
 	_, leader := lt.group.raft.LeaderWithID()
 	return leader != "" && string(leader) != lt.id && lt.applied.Position().Term >= lt.group.raft.CurrentTerm()
 }
 
-// resign hands the leadership over if this member is the metasrv leader. So the cluster need not
-// wait for an election.
+// resign hands the leadership over if this member leads, so that the cluster need not wait for an
+// election timeout.
 func (lt *leaderTransfer) resign(ctx context.Context) {
 	if ctx.Err() != nil || lt.life.err() != nil || lt.group.raft.State() != raft.Leader || len(lt.group.voters()) < 2 {
 		return

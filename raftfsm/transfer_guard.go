@@ -11,23 +11,24 @@ import (
 )
 
 const (
-	// transferSlack is the time that a transfer may take in addition to the election timeouts.
+	// transferSlack is the grace period, beyond two election timeouts, before a leadership transfer
+	// counts as stuck.
 	transferSlack = 5 * time.Second
-	// guardPollInterval is the time between two checks whether raft still refuses writes.
+	// guardPollInterval is how often transferGuard checks whether a leadership transfer still
+	// blocks writes.
 	guardPollInterval = 100 * time.Millisecond
 )
 
-// transferGuard ends a metasrv leader if raft refuses its writes because of a leadership transfer
-// that never ends. An interrupted transfer stays marked as under way, even in a later term
-// (hashicorp/raft#696, not fixed in v1.7.3). Any other transfer takes two election timeouts at
-// most. Clients may write rarely, so after a refusal the guard itself proposes entries until raft
-// accepts one.
+// transferGuard stops the member if a stuck leadership transfer blocks its writes. Raft can leave
+// an interrupted transfer marked as in progress, even in later terms (hashicorp/raft#696, not fixed
+// in v1.7.3). A normal transfer takes at most two election timeouts. Client writes may be rare, so
+// after a rejected write the guard probes with empty entries.
 type transferGuard struct {
 	limit time.Duration
-	// propose proposes an entry without commands. The channel gets the response of raft.
+	// propose proposes an entry without commands. The returned channel receives the result.
 	propose func() <-chan error
 	fail    func(error)
-	// wake receives a value after a refusal.
+	// wake is signalled when raft rejects a write because of a leadership transfer.
 	wake chan struct{}
 
 	mu           sync.Mutex
@@ -38,7 +39,8 @@ func newTransferGuard(election time.Duration, propose func() <-chan error, fail 
 	return &transferGuard{limit: 2*election + transferSlack, propose: propose, fail: fail, wake: make(chan struct{}, 1)}
 }
 
-// record records the response of raft to an entry.
+// record tracks how long raft has been returning ErrLeadershipTransferInProgress. err is the result
+// of a proposal.
 func (g *transferGuard) record(err error, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -65,7 +67,8 @@ func (g *transferGuard) refusedFor() time.Duration {
 	return time.Since(g.refusedSince)
 }
 
-// run checks after each refusal whether raft accepts entries again. It ends with ctx.
+// run probes raft after each rejected write, and stops the member if writes stay blocked too long.
+// It returns when ctx is done.
 func (g *transferGuard) run(ctx context.Context) {
 	for {
 		select {

@@ -9,11 +9,11 @@ import (
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 )
 
-// transferRequestTimeout limits a transfer that another member has asked for.
+// transferRequestTimeout is the timeout of a leadership transfer that a follower has requested.
 const transferRequestTimeout = readyTimeout + successorTimeout
 
-// RequestTransfer is like TransferLeadership, but works on any member. A follower asks the metasrv
-// leader through the raft port, so it works while clients don't reach the leader.
+// RequestTransfer is like TransferLeadership, but works on any member. A follower forwards the
+// request over the raft port, so it works even if clients can't reach the leader.
 func (n *Node) RequestTransfer(ctx context.Context, id string) (string, error) {
 	term := n.group.raft.CurrentTerm()
 	addr, leader := n.group.raft.LeaderWithID()
@@ -34,7 +34,7 @@ func (n *Node) RequestTransfer(ctx context.Context, id string) (string, error) {
 	}
 }
 
-// handleTransfer hands the leadership over for another member.
+// handleTransfer performs a leadership transfer that a follower has requested.
 func (n *Node) handleTransfer(ctx context.Context, r *peerpb.TransferRequest) *peerpb.TransferResponse {
 	ctx, cancel := context.WithTimeout(ctx, transferRequestTimeout)
 	defer cancel()

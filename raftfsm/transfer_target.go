@@ -16,23 +16,23 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// Raft refuses all writes during a leadership transfer. It waits until the target has stored the
-// rest of the log, then for the response to one more message. If the target is slow or down, a
-// second transfer to it can block raft until the target responds, or forever (hashicorp/raft#696).
-// Without a named target, raft chooses the first of the members with the longest log by its own
-// count, even if that member is down.
+// Raft refuses all writes during a leadership transfer, until the target has caught up and
+// responded to TimeoutNow. A repeated transfer to a slow or dead target can block raft indefinitely
+// (hashicorp/raft#696). And raft's default target is the first member with the longest log, even if
+// that member is down.
 //
-// So this package chooses the target. Raft begins the transfer only after the target has shown that
-// it stores entries fast enough. Writes go on until then.
+// So this package chooses the target, and only starts the transfer after the target has proved that
+// it stores entries quickly. Writes continue until then.
 
 const (
-	// readyTimeout is how long the target of a transfer may take to store the log of this member.
+	// readyTimeout is how long the target of a leadership transfer may take to catch up.
 	readyTimeout = 3 * time.Second
-	// readyPollInterval is the time between two checks of its progress.
+	// readyPollInterval is how often the leader checks whether the transfer target has caught up.
 	readyPollInterval = 2 * time.Millisecond
 )
 
-// toBestVoter hands the leadership over to the first successor that accepts it.
+// toBestVoter tries to transfer the leadership to each possible successor, best first, until a
+// transfer succeeds.
 func (lt *leaderTransfer) toBestVoter(ctx context.Context) error {
 	voters := lt.group.voters()
 	if others, _ := othersToAsk(voters, lt.id); len(others) == 0 {
@@ -58,10 +58,9 @@ func (lt *leaderTransfer) toBestVoter(ctx context.Context) error {
 	return lt.errNotTransferred(errors.New(strings.Join(failures, "; ")))
 }
 
-// successors returns the voters that may become the metasrv leader, according to their responses.
-// The voter with the highest priority comes first, then the one that has applied most. Voters with
-// a penalty come last. Voters whose disk is nearly full are left out, unless all disks are nearly
-// full.
+// successors returns the voters that can take over, best first: by lowest penalty, then highest
+// priority, then highest applied index. Voters whose disk is nearly full are only included if there
+// is no alternative.
 func (lt *leaderTransfer) successors(voters []raft.Server, responses map[raft.ServerID]*peerpb.TermResponse) []raft.Server {
 	able := func(has func(*peerpb.TermResponse) bool) (able []raft.Server) {
 		for _, s := range voters {
@@ -83,7 +82,7 @@ func (lt *leaderTransfer) successors(voters []raft.Server, responses map[raft.Se
 	return chosen
 }
 
-// penalty ranks the problems of a voter as a leader. It returns 0 if there are none.
+// penalty rates how unsuitable the voter id is as leader. 0 means no problems, and higher is worse.
 func (lt *leaderTransfer) penalty(id raft.ServerID, resp *peerpb.TermResponse) int {
 	p, r := lt.group.trans.Progress(id), resp.GetReport()
 	switch {
@@ -99,8 +98,8 @@ func (lt *leaderTransfer) penalty(id raft.ServerID, resp *peerpb.TermResponse) i
 	return 0
 }
 
-// try hands the leadership over to a member once that member is ready. It also returns nil
-// if another member has become the metasrv leader meanwhile.
+// try transfers the leadership to the given server once that server has caught up. It also returns
+// nil if this member has lost the leadership meanwhile.
 func (lt *leaderTransfer) try(ctx context.Context, to raft.Server) error {
 	err := lt.awaitReady(ctx, to.ID)
 	if err == nil {
@@ -112,16 +111,15 @@ func (lt *leaderTransfer) try(ctx context.Context, to raft.Server) error {
 	return err
 }
 
-// awaitReady returns nil once a member has stored the log of this member. The member must also have
-// just stored entries in less time than an election timeout. A slower member could not win an
-// election in time.
+// awaitReady waits until member id has replicated this member's log. It fails if the member needs
+// more than an election timeout to store entries, because it could not win an election.
 func (lt *leaderTransfer) awaitReady(ctx context.Context, id raft.ServerID) error {
 	goal, before := lt.group.raft.LastIndex(), lt.group.trans.Progress(id).Sent
 	began, limit := time.Now(), lt.timing.Election
 	var proposed <-chan error
 	writable := lt.monitor.checkEntrySpace() == nil
 	if writable {
-		proposed = lt.leader.proposeEmpty() // otherwise there may be no entry to store
+		proposed = lt.leader.proposeEmpty() // give the target an entry, to measure its latency
 	}
 	for {
 		p := lt.group.trans.Progress(id)
@@ -131,13 +129,14 @@ func (lt *leaderTransfer) awaitReady(ctx context.Context, id raft.ServerID) erro
 			return fmt.Errorf("member %s needs more than %s to store entries, so it can't take over. Check its disk and network, or choose another member", id, limit)
 		case p.Stored.Last >= goal && (shown || !writable):
 			return nil
-		case time.Since(began) > readyTimeout+2*lt.writes.latest().longest(): // an entry is sent after the previous write
+		case time.Since(began) > readyTimeout+2*lt.writes.latest().longest(): // allow for a slow local disk
 			return fmt.Errorf("member %s has stored only entry %d of %d. Try again when it has caught up", id, p.Stored.Last, goal)
 		}
 		select {
 		case err := <-proposed:
 			proposed = nil
-			// The previous transfer has not ended yet, or raft waits for the disk of this member.
+			// Retry temporary errors: the previous transfer is still finishing, or raft is blocked
+			// on the local disk.
 			if errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout) {
 				sleep(ctx, transferPollInterval)
 				proposed = lt.leader.proposeEmpty()

@@ -11,22 +11,21 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Every build knows the command versions up to its own version, which its member publishes. The
-// replicated cluster version is the highest version that all members know. It only rises, and every
-// entry carries it. A command of a later version is refused before it reaches the log. So members
-// can be upgraded one after the other. Until the last member is upgraded, each one can go back to
-// its earlier build.
+// Each member publishes the highest command version that its build supports. The replicated cluster
+// version is the highest version that all members support. It never decreases, and every entry
+// carries it. Commands that need a higher version are rejected before they reach the log. This
+// allows rolling upgrades, and rollbacks until the last member is upgraded.
 
-// versionGate refuses commands and members that don't fit the cluster version.
+// versionGate rejects commands that are too new, and members that are too old, for the cluster
+// version.
 type versionGate struct {
 	commandVersion uint32
 	fsm            *fsm.FSM
 	group          *raftGroup
 }
 
-// commonVersion returns the highest command version that every member of the raft configuration
-// knows, by the records that they have published. A member without a record counts as knowing only
-// the first version.
+// commonVersion returns the highest command version that all members support, according to their
+// published records. A member without a record is assumed to support only the first version.
 func (vg *versionGate) commonVersion() uint32 {
 	version := vg.commandVersion
 	for _, server := range vg.group.configuration().Servers {
@@ -36,9 +35,9 @@ func (vg *versionGate) commonVersion() uint32 {
 	return version
 }
 
-// checkProposal returns ErrClusterVersion if a member doesn't know a kind of command yet, or
-// something in its payload. It returns ErrNotReady if the cluster version is about to rise: in the
-// first moments of a cluster, or after the last upgrade.
+// checkProposal returns ErrClusterVersion if p needs a command version that some member doesn't
+// support. It returns ErrNotReady if the cluster version just hasn't been raised yet, as right
+// after a bootstrap or an upgrade.
 func (vg *versionGate) checkProposal(p *state.Proposal) error {
 	kind := p.Kind
 	current, since := vg.fsm.Applied.Position().Version, vg.fsm.RequiredVersion(p)
@@ -56,8 +55,8 @@ func (vg *versionGate) checkProposal(p *state.Proposal) error {
 		"that knows it. Upgrade %s", kind, since, current, strings.Join(below, ", "))
 }
 
-// membersBelow returns the members that don't know a version. silent is the part of an error
-// message that names the members that have not published their version yet.
+// membersBelow describes the members that don't support version. unpublishedSuffix is a suffix for
+// an error message, and lists the members that have not published their version yet.
 func (vg *versionGate) membersBelow(version uint32) (below []string, silent string) {
 	var names []string
 	for _, server := range vg.group.configuration().Servers {
@@ -75,7 +74,7 @@ func (vg *versionGate) membersBelow(version uint32) (below []string, silent stri
 	return below, silent
 }
 
-// checkVersion returns an error if this build is too old for a cluster version.
+// checkVersion returns an error if this build is too old for the given cluster version.
 func (c *Config) checkVersion(cluster uint32) error {
 	if cluster <= c.CommandVersion {
 		return nil
@@ -84,7 +83,7 @@ func (c *Config) checkVersion(cluster uint32) error {
 		&machine.TooOldError{Need: cluster, Known: c.CommandVersion})
 }
 
-// checkMember returns an error if a member that publishes its record is too old for the cluster.
+// checkMember returns an error if the command version of member is lower than the cluster version.
 func (vg *versionGate) checkMember(member *storagepb.MemberRecord) error {
 	current := vg.fsm.Applied.Position().Version
 	if known := machine.CommandVersion(member); known < current {

@@ -9,21 +9,22 @@ import (
 )
 
 const (
-	// writeSamples is the number of writes that show the speed of a disk.
+	// writeSamples is the number of recent log writes by which a disk's speed is judged.
 	writeSamples = 3
-	// A disk is clearly slower than others if each of these writes took slowWrite, and slowFactor
-	// times as long as theirs.
+	// A disk is slow if each sampled write took at least slowWrite, and at least slowFactor times
+	// as long as on the other voters.
 	slowWrite  = 100 * time.Millisecond
 	slowFactor = 4
-	// writeSampleBytes is the size above which the time of a write is scaled down. A member that
-	// catches up makes larger writes than the others.
+	// writeSampleBytes is the size to which the latency of larger writes is normalized. Otherwise a
+	// member that catches up with large writes would appear slow.
 	writeSampleBytes = 1 << 20
 )
 
-// writeTimes has the times of the latest writes to a log. The newest is last. It is never changed.
+// writeTimes holds the latencies of the most recent log writes, oldest first. It is immutable.
 type writeTimes []time.Duration
 
-// writeTimer has the writeTimes of this member. Writes to the log don't overlap.
+// writeTimer records the latencies of this member's recent log writes. It needs no lock, because
+// log writes never overlap.
 type writeTimer struct{ times atomic.Pointer[writeTimes] }
 
 func (t *writeTimer) record(w logstore.Write) {
@@ -40,7 +41,7 @@ func (t *writeTimer) latest() writeTimes {
 	return nil
 }
 
-// longest returns the longest time, or 0 if there is none.
+// longest returns the highest latency, or 0 if there are no samples.
 func (times writeTimes) longest() time.Duration { return slices.Max(append(writeTimes{0}, times...)) }
 
 // median returns the median time. times must not be empty.
@@ -48,9 +49,9 @@ func (times writeTimes) median() time.Duration {
 	return slices.Sorted(slices.Values(times))[len(times)/2]
 }
 
-// isSlow reports whether a write that took so long is clearly slower than the writes of the other
-// voters. It compares with the slowest member of the fastest majority among them, because each
-// commit waits for a majority.
+// isSlow reports whether the write latency took is much higher than on the other voters. The
+// baseline is the latency at which those voters could commit: the slowest median in their fastest
+// quorum.
 func isSlow(took time.Duration, others []writeTimes, majority int) bool {
 	var medians []time.Duration
 	for _, times := range others {

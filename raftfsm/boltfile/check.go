@@ -25,17 +25,17 @@ const (
 	nodeFlag    = 1
 	freeFlag    = 0x10
 	noFreelist  = 1<<64 - 1
-	firstTx     = 2 // the first transaction after bbolt has created the file
+	firstTx     = 2 // id of the first transaction after the file's creation
 	isBucket    = 1
 	minPage     = 1 << 10
 	maxPage     = 1 << 24
 	metaStart   = pageHead
 )
 
-// Check returns ErrDamaged if a file is not a valid bbolt file. All reachable pages must be inside
-// the file, of a known kind, in order, and reached once. A file with content must have the given
-// buckets. A missing or empty file is fine, because bbolt creates it. Check removes a file that
-// bbolt had not finished creating.
+// Check returns disk.ErrDamaged if path is not a valid bbolt file. Every reachable page must lie
+// inside the file, have a known type and sorted keys, and be referenced once. A file with content
+// must contain the given buckets. A missing or empty file is valid, because bbolt initializes it.
+// Check removes a file that bbolt had not finished creating.
 func Check(path string, buckets ...string) error {
 	err := readMapped(path, func(data []byte) error {
 		if isUnfinished(data) {
@@ -52,7 +52,7 @@ func Check(path string, buckets ...string) error {
 	return err
 }
 
-// readMapped calls check with the bytes of a file, unless the file is empty.
+// readMapped memory-maps the file at path and passes its content to check. It skips an empty file.
 func readMapped(path string, check func(data []byte) error) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -71,8 +71,8 @@ func readMapped(path string, check func(data []byte) error) error {
 	return disk.Guarded(path, func() error { return check(data) })
 }
 
-// isUnfinished reports whether a power cut interrupted the creation of a file. A new file has four
-// pages, and some of them are missing. Such a file has had no transaction.
+// isUnfinished reports whether data is a bbolt file whose creation was interrupted by a power cut.
+// Such a file lacks some of its four initial pages and contains no transaction.
 func isUnfinished(data []byte) bool {
 	size, n := uint64(os.Getpagesize()), uint64(len(data))
 	if n%size != 0 || n > 4*size {
@@ -100,7 +100,7 @@ type meta struct {
 	root, freelist, pages, sequence uint64
 }
 
-// checker checks the pages of a file.
+// checker validates the page structure of a bbolt file.
 type checker struct {
 	data []byte
 	meta
@@ -136,14 +136,15 @@ func (c *checker) run(buckets []string) error {
 	return nil
 }
 
-// findMeta reads both meta pages. Each lies within one sector, so a power cut can't damage it. If
-// one is damaged, bbolt would use the other one, and silently lose the last transaction.
+// findMeta sets c.meta to the newer of the two meta pages. It fails if either is damaged, because
+// bbolt would fall back to the other and could silently lose the last transaction. A power cut
+// can't cause such damage, since each meta page lies within one sector.
 func (c *checker) findMeta() error {
 	for size := uint64(minPage); size <= maxPage && 2*size <= uint64(len(c.data)); size *= 2 {
 		first, err0 := metaAt(c.data, 0)
 		second, err1 := metaAt(c.data, size)
 		if err0 == nil && first.pageSize != size || err1 == nil && second.pageSize != size || err0 != nil && err1 != nil {
-			continue // the page size differs
+			continue // try the next page size
 		}
 		if err := errors.Join(err0, err1); err != nil {
 			return fmt.Errorf("one of its two meta pages can't be read (%w), and that page may be the newer one", err)
@@ -174,8 +175,8 @@ func metaAt(data []byte, page uint64) (meta, error) {
 	return meta{pageSize: u32(8), root: u64(16), freelist: u64(32), pages: u64(40), sequence: u64(48)}, nil
 }
 
-// page returns the bytes of a page with its overflow, its kind, and the number of its elements.
-// Each page may be reached once.
+// page returns the bytes of page id including its overflow pages, its type flags, and its element
+// count. It fails if the page was already visited.
 func (c *checker) page(id uint64) (data []byte, flags, count int, err error) {
 	if id < 2 || id >= c.pages {
 		return nil, 0, 0, fmt.Errorf("page %d is outside the file of %d pages", id, c.pages)
@@ -204,8 +205,8 @@ func (c *checker) bucket(root uint64, depth int, names *[]string) error {
 	return c.tree(root, nil, nil, depth, names)
 }
 
-// tree checks a page and the pages below it. Their keys must be at least low and less than high,
-// unless these are nil.
+// tree checks the subtree rooted at page id. Its keys must be in [low, high). A nil bound means no
+// limit.
 func (c *checker) tree(id uint64, low, high []byte, depth int, names *[]string) error {
 	if depth > maxDepth {
 		return fmt.Errorf("page %d is %d levels below the root, which is too deep", id, depth)
@@ -280,8 +281,8 @@ func (c *checker) leaf(id uint64, data []byte, count int, low, high []byte, dept
 	return nil
 }
 
-// element checks an element of a leaf: a value, a bucket with its own pages, or a bucket inside a
-// value.
+// element checks one element of a leaf page: a value, a bucket with its own pages, or an inline
+// bucket.
 func (c *checker) element(flags uint32, key, value []byte, depth int, names *[]string) error {
 	switch {
 	case flags == 0:
@@ -304,7 +305,8 @@ func (c *checker) element(flags uint32, key, value []byte, depth int, names *[]s
 	return c.leaf(0, inner, int(binary.NativeEndian.Uint16(inner[10:])), nil, nil, depth+1, nil)
 }
 
-// slicePage returns size bytes of a page. They begin pos bytes after from.
+// slicePage returns size bytes of data, starting at offset from+pos. It fails if they extend beyond
+// the page.
 func slicePage(data []byte, from int, pos, size uint32) ([]byte, error) {
 	start := uint64(from) + uint64(pos)
 	end := start + uint64(size)

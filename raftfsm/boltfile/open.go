@@ -16,8 +16,8 @@ import (
 // openTimeout limits the wait for a file that another process has locked.
 const openTimeout = time.Second
 
-// addressSpace is the address space that is reserved for each file: 16 GB, or 1 MB in a process
-// that has only 4 GB.
+// addressSpace is the virtual address space that is reserved for each file: 16 GB, or 1 MB on
+// 32-bit platforms.
 const addressSpace = 1 << (20 + 14*(strconv.IntSize/64))
 
 // Options returns the options for a file that may become large.
@@ -27,14 +27,15 @@ func Options() *bbolt.Options {
 		// bbolt rebuilds the free list when it opens the file, so commits need not write it.
 		NoFreelistSync: true,
 		FreelistType:   bbolt.FreelistMapType,
-		// This is address space, not memory. To enlarge the mapping, bbolt waits for all open
-		// transactions, and copies the pages of the current one to the heap. That can take half of
-		// the time of a flush.
+		// Reserve a large mapping (address space, not memory), because growing it can take half of
+		// a flush. bbolt would wait for all open transactions and copy the current transaction's
+		// pages to the heap.
 		InitialMmapSize: addressSpace,
 	}
 }
 
-// Open checks a file and opens it. If the file has content, it must have the given buckets.
+// Open validates the bbolt file at path and opens it. A file with content must contain the given
+// buckets.
 func Open(path string, buckets ...string) (*bbolt.DB, error) {
 	if err := Check(path, buckets...); err != nil {
 		return nil, err
@@ -43,7 +44,8 @@ func Open(path string, buckets ...string) (*bbolt.DB, error) {
 	return db, OpenError(path, err)
 }
 
-// OpenError explains why a file of the data folder can't be opened.
+// OpenError converts err, which opening path returned, into an error that explains the cause to an
+// operator.
 func OpenError(path string, err error) error {
 	switch {
 	case err == nil, errors.Is(err, disk.ErrDamaged):

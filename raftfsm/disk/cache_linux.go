@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// DropCache removes a synced file from the memory of the system. So the next reader sees what the
-// disk has.
+// DropCache evicts f, which must be synced, from the page cache, so that the next read comes from
+// the disk.
 func DropCache(f *os.File) {
 	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
 }

@@ -1,10 +1,9 @@
-// Package disk watches the disk of a data folder for a member: how much space is free, whether
-// calls return, and what a failed call means.
+// Package disk monitors the disk of a member's data folder and classifies I/O errors.
 //
-//   - Space measures the free space, and says which writes it allows.
-//   - Watchdog stops the member if a call to the disk does not return.
-//   - ErrDamaged marks files that hold something other than what the member wrote.
+//   - Space measures the free space and determines which writes are allowed.
+//   - Watchdog stops the member if a disk operation hangs.
+//   - ErrDamaged marks corrupted files.
 //
-// The package knows no file formats, and it neither reads nor writes the member's files. It does
-// not decide who leads: the other members' disks count for that too.
+// The package neither reads nor writes the member's files. Leadership decisions are left to the
+// caller, because they also depend on the other members' disks.
 package disk

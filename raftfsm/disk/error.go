@@ -9,20 +9,22 @@ import (
 	"syscall"
 )
 
-// ErrDamaged is the error for a file that holds something other than what was written to it.
+// ErrDamaged is the error for a corrupted file.
 var ErrDamaged = errors.New("damaged")
 
-// ReplaceMember tells an operator what to do if a member can't use its data any more.
+// ReplaceMember is the advice for an operator when a member's data is unusable.
 const ReplaceMember = "replace this member: run metactl member remove for it, and add a new member with a new id and an empty data folder"
 
-// Damaged returns an ErrDamaged for a file. The text tells an operator what to do.
+// Damaged returns an error that wraps ErrDamaged for the file at path. Its message includes advice
+// for the operator.
 func Damaged(path, format string, args ...any) error {
 	return fmt.Errorf("%s is %w: %s. The other members have its data, so %s. Keep the old data folder until the new member votes",
 		path, ErrDamaged, fmt.Sprintf(format, args...), ReplaceMember)
 }
 
-// Guarded runs a call that reads a mapped file. bbolt panics if it finds something impossible, and
-// the runtime panics if the disk can't supply a page. Guarded returns ErrDamaged in both cases.
+// Guarded runs call, which reads the memory-mapped file at path, and converts a panic into
+// ErrDamaged. bbolt panics on corrupted data, and the runtime panics if a mapped page can't be
+// read.
 func Guarded(path string, call func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -33,10 +35,11 @@ func Guarded(path string, call func() error) (err error) {
 	return call()
 }
 
-// IsFull reports whether a write failed for lack of space and changed nothing, so it may be
-// retried. After a failed sync the content of the file is unknown, whatever the reason, and nothing
-// is retried. bbolt reports a failed write as a PathError, and a failure to grow the file as text.
-// For a failed fdatasync, bbolt returns the plain error.
+// IsFull reports whether err means that a write failed for lack of space and can safely be retried.
+// A failed sync never qualifies, because it leaves the file's content unknown.
+//
+// bbolt returns a PathError for a failed write, plain text for a failed resize, and the bare errno
+// for a failed fdatasync.
 func IsFull(err error) bool {
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		return pathErr.Op != "sync" && NoSpace(pathErr.Err)
@@ -45,10 +48,11 @@ func IsFull(err error) bool {
 	return err != nil && strings.Contains(err.Error(), growing) && SaysNoSpace(err)
 }
 
-// SaysNoSpace is like NoSpace, but it also accepts an error that was turned into text.
+// SaysNoSpace is like NoSpace, but searches the error message, so it also matches errors that were
+// formatted without wrapping.
 func SaysNoSpace(err error) bool {
 	return err != nil && (strings.Contains(err.Error(), syscall.ENOSPC.Error()) || strings.Contains(err.Error(), syscall.EDQUOT.Error()))
 }
 
-// NoSpace reports whether an error says that a disk or a quota is full.
+// NoSpace reports whether err is ENOSPC (disk full) or EDQUOT (quota exceeded).
 func NoSpace(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }

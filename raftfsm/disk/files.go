@@ -16,18 +16,18 @@ func SyncDir(path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// AllZero reports whether all bytes are zero. It compares each byte with the next, which is faster
-// than a loop: raft waits while megabytes are checked.
+// AllZero reports whether all bytes of b are zero. It compares b with itself shifted by one byte,
+// which is faster than a loop. Speed matters because raft blocks while megabytes are checked.
 func AllZero(b []byte) bool {
 	return len(b) == 0 || b[0] == 0 && bytes.Equal(b[1:], b[:len(b)-1])
 }
 
-// SlowestRate is the lowest rate, in bytes per second, of a disk that works. A slower disk counts
-// as one that hangs.
+// SlowestRate is the minimum throughput of a healthy disk, in bytes per second. A slower disk is
+// treated as hung.
 const SlowestRate = 4 << 20
 
-// WriteTime returns how long a disk may take to write a number of bytes.
+// WriteTime returns how long it takes to write the given number of bytes at SlowestRate.
 func WriteTime(bytes int64) time.Duration {
-	// The product of bytes and a second would overflow from 9 GB on.
+	// Divide first, because bytes * time.Second would overflow at about 9 GB.
 	return time.Duration(bytes) * (time.Second / SlowestRate)
 }

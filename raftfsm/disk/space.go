@@ -14,13 +14,14 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// Level says which writes the free space allows. A higher level allows less.
+// Level is the severity of a disk space shortage. A higher level allows fewer writes.
 type Level int32
 
 const (
 	// Enough allows all writes.
 	Enough Level = iota
-	// Low refuses writes of clients. Duties and takeovers use the space that is reserved for them.
+	// Low refuses client writes. The metasrv leader's internal writes may still use the reserved
+	// space.
 	Low
 	// Out refuses all proposals. A metasrv leader keeps its leadership and serves reads.
 	Out
@@ -29,19 +30,19 @@ const (
 const (
 	// MeasureInterval is the time between two measurements of the free space.
 	MeasureInterval = time.Second
-	// reserveDivisor is the part of the floor, one eighth, that is reserved for writes at the level
-	// Low.
+	// reserveDivisor sets the boundary between Low and Out: the level is Out below Space.floor /
+	// reserveDivisor free bytes.
 	reserveDivisor = 8
-	// minRecoveryBytes is the free space in bytes that ends a shortage after a refused write, even
-	// without a floor.
+	// minRecoveryBytes is the free space needed to accept writes again after the file system has
+	// rejected one. It applies even if no minimum is configured.
 	minRecoveryBytes = 1 << 20
 )
 
-// Space measures the free space of a data folder. Set its fields before Run. A nil Space always has
-// enough.
+// Space monitors the free disk space of a data folder. Set its fields before Run. A nil Space
+// always reports the level Enough.
 type Space struct {
 	member, dir string
-	// floor is the free space in bytes below which writes of clients are refused, 0 for none.
+	// floor is the free space in bytes below which client writes are refused. 0 means no limit.
 	floor atomic.Uint64
 	// Free returns the free space of a folder in bytes. Default FreeSpace.
 	Free func(dir string) (uint64, error)
@@ -53,9 +54,8 @@ type Space struct {
 	freeBytes atomic.Uint64
 
 	mu sync.Mutex
-	// refusedAt is the time of the last write that the file system refused. It is zero once there
-	// is space again. A file system may refuse writes although statfs shows free space, for example
-	// beyond a quota.
+	// refusedAt is when a write last failed for lack of space, or zero once space is available
+	// again. Writes can fail although statfs shows free space, for example because of a quota.
 	refusedAt time.Time
 	// measureFailed is set if the last measurement failed.
 	measureFailed bool
@@ -70,10 +70,11 @@ func NewSpace(member, dir string, floor uint64, log *slog.Logger) *Space {
 	return d
 }
 
-// SetFloor changes the free space below which writes are refused, from the next measurement on.
+// SetFloor sets the free space in bytes below which client writes are refused. It takes effect at
+// the next measurement.
 func (d *Space) SetFloor(floor uint64) { d.floor.Store(floor) }
 
-// FreeSpace returns the space in bytes that users may still fill on the file system of a folder.
+// FreeSpace returns the bytes available to unprivileged users on the file system of dir.
 func FreeSpace(dir string) (uint64, error) {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(dir, &st); err != nil {
@@ -91,7 +92,7 @@ func Same(path, other string) (bool, error) {
 	return a.Dev == b.Dev, nil
 }
 
-// Run measures the free space regularly until ctx ends.
+// Run measures the free space periodically until ctx is done.
 func (d *Space) Run(ctx context.Context) {
 	ticker := time.NewTicker(MeasureInterval)
 	defer ticker.Stop()
@@ -109,8 +110,7 @@ func (d *Space) Run(ctx context.Context) {
 func (d *Space) Measure(now time.Time) {
 	free, err := d.Free(d.dir)
 	if errors.Is(err, fs.ErrNotExist) && d.Gone != nil {
-		// The open files have no names any more. What the member writes to them is lost when it
-		// ends.
+		// Report this as fatal, because writes to unlinked files are lost when the process exits.
 		d.Gone(fmt.Errorf("the data folder %s was removed or renamed while member %s was running. Put it back if you can, and start the member again: %w",
 			d.dir, d.member, err))
 		return
@@ -139,7 +139,7 @@ func (d *Space) Measure(now time.Time) {
 	d.refusedAt = time.Time{}
 }
 
-// RanOut records that the file system has refused a write.
+// RanOut records that a write has failed for lack of space, and sets the level to Out.
 func (d *Space) RanOut() {
 	if d == nil {
 		return
@@ -178,26 +178,26 @@ func (d *Space) Level() Level {
 // FreeBytes returns the free space at the last measurement.
 func (d *Space) FreeBytes() uint64 { return d.freeBytes.Load() }
 
-// Ample reports whether the free space exceeds the floor by a margin. A metasrv leader with ample
-// space will not have to hand over soon.
+// Ample reports whether the free space exceeds the configured minimum by a safety margin. A metasrv
+// leader with that margin won't soon have to hand over for a full disk.
 func (d *Space) Ample() bool {
 	floor := d.floor.Load()
 	return d.Level() == Enough && d.freeBytes.Load() >= floor+floor/reserveDivisor
 }
 
-// Has reports whether all writes are allowed, and a number of bytes was free at the last
-// measurement.
+// Has reports whether the level is Enough and at least the given number of bytes was free at the
+// last measurement.
 func (d *Space) Has(free uint64) bool {
 	return d == nil || d.Level() == Enough && d.freeBytes.Load() >= free
 }
 
-// Fits reports whether a file of a size can be written, even if that uses the reserve. A nil Space
-// accepts any size.
+// Fits reports whether a file of the given size can be written, even if that uses the reserved
+// space. A nil Space accepts any size.
 func (d *Space) Fits(bytes int64) bool {
 	return d == nil || d.Level() != Out && d.FreeBytes() > uint64(max(0, bytes))
 }
 
-// Out reports whether all proposals are refused.
+// Out reports whether the level is Out, at which all proposals are refused.
 func (d *Space) Out() bool { return d.Level() == Out }
 
 // Refusing returns ErrDiskFull while the file system itself refuses writes.
@@ -221,9 +221,10 @@ func (d *Space) Full(from Level) error {
 	return nil
 }
 
-// FullError returns ErrDiskFull with the free space, and what to do.
+// FullError returns an ErrDiskFull whose message contains the free space and advice for the
+// operator.
 func (d *Space) FullError() *metasrv.Error {
-	if d == nil { // the member starts
+	if d == nil { // called during startup
 		return metasrv.ErrDiskFull.With("the disk of the data folder is full. Free some space there, then start the member again")
 	}
 	if free := d.freeBytes.Load(); free >= max(d.floor.Load(), minRecoveryBytes) {

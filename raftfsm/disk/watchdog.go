@@ -7,16 +7,15 @@ import (
 	"time"
 )
 
-// watchdogTicks is the number of checks within the limit of a call.
+// watchdogTicks is the number of times that the watchdog checks pending calls per timeout period.
 const watchdogTicks = 8
 
-// Watchdog stops the member when a call to the disk does not return. A metasrv leader whose disk
-// hangs still sends heartbeats, so the other members would never elect a new one
-// (hashicorp/raft#503, not fixed in v1.7.3). The watchdog returns no error to the caller, because
-// the write may still happen later.
+// Watchdog stops the member when a disk operation hangs. A metasrv leader with a hung disk still
+// sends heartbeats, so it would never be replaced (hashicorp/raft#503, not fixed in v1.7.3). The
+// blocked caller gets no error, because its write may still complete.
 //
-// The watchdog counts its own ticks instead of time. So a process that was paused during a call
-// does not seem to have a slow disk.
+// The watchdog counts ticks, not elapsed time, so that a paused process is not mistaken for a slow
+// disk.
 type Watchdog struct {
 	limit time.Duration
 	fail  func(error)
@@ -26,7 +25,7 @@ type Watchdog struct {
 	calls map[*Call]struct{}
 }
 
-// Call is a call to the disk that has not returned yet.
+// Call is a pending disk operation that a Watchdog monitors.
 type Call struct {
 	watchdog *Watchdog
 	what     string
@@ -34,13 +33,13 @@ type Call struct {
 	due      uint64
 }
 
-// NewWatchdog returns a watchdog that calls fail if a call takes longer than limit. With a limit of
-// 0 it never does.
+// NewWatchdog returns a watchdog that calls fail if a disk operation takes longer than limit. A
+// limit of 0 disables the watchdog.
 func NewWatchdog(limit time.Duration, fail func(error)) *Watchdog {
 	return &Watchdog{limit: limit, fail: fail, calls: make(map[*Call]struct{})}
 }
 
-// Run checks the calls until ctx ends.
+// Run checks for overdue disk operations until ctx is done.
 func (w *Watchdog) Run(ctx context.Context) {
 	if w.limit <= 0 {
 		return
@@ -70,8 +69,8 @@ func (w *Watchdog) tick() {
 	}
 }
 
-// Begin starts to watch a call. The caller ends that with End. extra is the time that the call may
-// take in addition to the limit, because of its size.
+// Begin starts monitoring a disk operation. The caller must call End when the operation returns.
+// extra extends the timeout for a large operation.
 func (w *Watchdog) Begin(what string, extra time.Duration) *Call {
 	if w == nil || w.limit <= 0 {
 		return nil

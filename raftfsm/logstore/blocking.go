@@ -1,6 +1,6 @@
 package logstore
 
-// block records that raft's main goroutine waits for a write. The caller must call end after the
+// block marks raft's main goroutine as blocked on a disk write. The caller must call end after the
 // write.
 func (s *Store) block() (end func()) {
 	s.blocking.Store(true)

@@ -7,9 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// DefaultCacheBytes is the default limit of a Cache. The cache should have the entries that
-// slightly lagging followers need, and the entries that are about to be executed. The limit is in
-// bytes, because the size of an entry varies from a hundred bytes to some megabytes.
+// DefaultCacheBytes is the default size of a Cache. It should cover the unapplied entries and the
+// entries that slightly lagging followers need. The limit is in bytes, because entries range from a
+// hundred bytes to megabytes.
 const DefaultCacheBytes = 16 << 20
 
 // Cache keeps the latest entries of a log in memory, so that raft does not read from the disk what
@@ -19,13 +19,13 @@ type Cache struct {
 	limit int
 
 	mu sync.RWMutex
-	// recent has entries of consecutive indexes, oldest first. The entries before head are dropped.
+	// recent[head:] holds the cached entries, with consecutive indexes, oldest first.
 	recent []raft.Log
 	head   int
 	bytes  int
 }
 
-// NewCache returns an empty cache for a log. limit is its size in bytes.
+// NewCache returns an empty Cache in front of log. limit is its capacity in bytes.
 func NewCache(log raft.LogStore, limit int) *Cache {
 	return &Cache{LogStore: log, limit: limit}
 }
@@ -49,7 +49,7 @@ func (c *Cache) get(index uint64, log *raft.Log) bool {
 	return true
 }
 
-// at returns the entry with an index, or nil if it is not in memory.
+// at returns the cached entry with the given index, or nil.
 func (c *Cache) at(index uint64) *raft.Log {
 	kept := c.recent[c.head:]
 	if len(kept) == 0 || index < kept[0].Index || index > kept[len(kept)-1].Index {
@@ -73,7 +73,8 @@ func (c *Cache) StoreLogs(logs []*raft.Log) error {
 		if n := len(c.recent); n > 0 && c.recent[n-1].Index+1 != log.Index {
 			c.drop()
 		}
-		// This is a copy, because raft's own entry is part of a future that also holds the results.
+		// Store a copy, because raft's entry is part of a future, and a pointer would keep the
+		// future's results in memory.
 		c.recent = append(c.recent, *log)
 		c.bytes += logBytes(log)
 	}
@@ -81,7 +82,8 @@ func (c *Cache) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// trim drops the oldest entries while the cache exceeds its limit. It rarely moves the others.
+// trim evicts the oldest entries while the cache exceeds its limit. It compacts the slice only once
+// more than half of it is unused.
 func (c *Cache) trim() {
 	for c.bytes > c.limit && c.head < len(c.recent) {
 		c.bytes -= logBytes(&c.recent[c.head])
@@ -95,14 +97,15 @@ func (c *Cache) trim() {
 	}
 }
 
-// DeleteRange drops entries at one end of the log.
+// DeleteRange deletes the entries from first to last, which must be a prefix or a suffix of the
+// log.
 func (c *Cache) DeleteRange(first, last uint64) error {
 	c.forget(first, last)
 	return c.LogStore.DeleteRange(first, last)
 }
 
-// forget empties the cache if it has an entry of the range. Entries that the checkpoint has are
-// usually no longer in memory.
+// forget empties the whole cache if it overlaps [first, last]. That is rare, because log compaction
+// usually deletes entries that are already evicted.
 func (c *Cache) forget(first, last uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,5 +132,5 @@ func (c *Cache) IsMonotonic() bool {
 	return ok && log.IsMonotonic()
 }
 
-// logBytes returns the memory that an entry takes.
+// logBytes estimates the memory size of a log entry.
 func logBytes(log *raft.Log) int { return cap(log.Data) + cap(log.Extensions) + 128 }

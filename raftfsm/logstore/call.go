@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Call is a call to the log on the disk.
+// Call describes one disk operation of the log store, for test hooks.
 type Call struct {
 	Kind CallKind
 	// Entries are the entries to write.
@@ -21,8 +21,8 @@ type Call struct {
 // CallKind is the kind of a Call.
 type CallKind int
 
-// These are the kinds of calls. If a call writes several entries, its kind is the first one that
-// matches an entry.
+// The values of CallKind. A write with mixed entry types has the first kind in this list that
+// applies.
 const (
 	WriteConfiguration CallKind = iota
 	WriteNoop
@@ -33,14 +33,14 @@ const (
 	ReadEntry
 )
 
-// hookedDB passes the calls to a log through disk.
+// hookedDB is a DB that runs its operations through a test hook.
 type hookedDB struct {
 	DB
 	disk func(call Call, do func() error) error
 }
 
-// Hook returns a function for Config.Wrap that passes each call to the log through disk. Tests use
-// it to simulate disks.
+// Hook returns a value for Config.Wrap that runs each log operation through the given function.
+// Tests use it to simulate disks.
 func Hook(disk func(call Call, do func() error) error) func(DB) DB {
 	return func(db DB) DB { return hookedDB{db, disk} }
 }
@@ -69,7 +69,7 @@ func (l hookedDB) DeleteRange(first, last uint64) error {
 func (l hookedDB) Set(key, value []byte) error {
 	call := Call{Kind: WriteVote}
 	if bytes.Equal(key, KeyCurrentTerm) {
-		call.Kind, call.Term = WriteTerm, binary.BigEndian.Uint64(value) // a checksum follows
+		call.Kind, call.Term = WriteTerm, binary.BigEndian.Uint64(value) // the term is the first 8 bytes, before the checksum
 	}
 	return l.disk(call, func() error { return l.DB.Set(key, value) })
 }

@@ -1,17 +1,13 @@
-// Package logstore keeps the raft log of a member, and the values that raft stores beside it: the
-// term and the vote.
+// Package logstore stores a member's raft log, term and vote.
 //
-// A Store is raft's log store and stable store. It has two formats: Bolt is one file of
-// raft-boltdb, WAL is a folder of raft-wal segments. The Store refuses what would lose acknowledged
-// data:
+// A Store is raft's log store and stable store. It has two formats: Bolt is one raft-boltdb file,
+// and WAL is a folder of raft-wal segments. The Store protects acknowledged data:
 //
-//   - It returns no entry or value that differs from what was written.
-//   - It drops no entry that the checkpoint on disk lacks, or that a pin holds for another member.
-//   - It lets no metasrv leader truncate an entry that this member has executed.
-//   - It retries no write after a failure, except for lack of space.
+//   - It verifies the checksum of each entry and value, and stops the member on a mismatch.
+//   - It only compacts entries that are checkpointed and not pinned for a lagging member.
+//   - It stops the member if a metasrv leader tries to truncate an applied entry.
+//   - It stops the member after a failed write, unless the cause is a full disk.
 //
-// In the first, third and fourth case it also stops the member. DESIGN.md has the reasons.
-//
-// The package does not know what entries mean, who the members are, or who leads. It has no timers:
-// its user says when to shorten the log.
+// DESIGN.md explains why. The package treats entries as opaque, and leaves membership, leadership
+// and the timing of compactions to its caller.
 package logstore

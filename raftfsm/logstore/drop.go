@@ -6,22 +6,22 @@ import (
 	"time"
 )
 
-// errRefused is the error for entries that the log does not drop.
+// errRefused is returned by DeleteRange for entries that must stay in the log.
 var errRefused = errors.New("refused")
 
-// dropStep is the number of entries that are dropped at a time from the front of the log. Appends
-// wait meanwhile. With raft-boltdb and entries of 10 KB, a step takes less than 0.1 s, and 100,000
-// entries at once would take 9 s.
+// dropStep is the number of entries that log compaction deletes at a time. It is small because
+// deletion blocks appends. With raft-boltdb and 10 KB entries, one step takes under 0.1 s, whereas
+// 100,000 entries take 9 s.
 const dropStep = 1024
 
-// dropTimeout returns how long a disk may take to drop entries, in addition to the limit of any
-// call.
+// dropTimeout returns the extra time that the disk watchdog allows for deleting the given number of
+// entries.
 func dropTimeout(entries uint64) time.Duration {
 	return time.Duration(entries) * time.Millisecond
 }
 
-// DeleteRange drops entries at one end of the log. At the front, these are entries that the
-// checkpoint has. At the end, these are entries that a new metasrv leader truncates.
+// DeleteRange deletes either a prefix of the log that the checkpoint covers (compaction), or a
+// suffix that a new metasrv leader overwrites (truncation).
 func (s *Store) DeleteRange(first, last uint64) error {
 	if err := s.awaitBeforeDrop(last); err != nil {
 		return err
@@ -40,8 +40,8 @@ func (s *Store) DeleteRange(first, last uint64) error {
 	}
 	if !s.reset.Load() {
 		if first <= applied {
-			// Raft calculates the front from the previous length of the log. If the end was dropped
-			// meanwhile, this front may be the whole log.
+			// This may be a compaction whose range raft computed before a concurrent truncation, so
+			// that it covers the whole log. In that case, refuse without stopping the member.
 			if wasTruncated || s.truncated.Load() || s.truncations.Load() != truncations {
 				return fmt.Errorf("%w to drop the entries %d to %d: the entries of the metasrv leader are not stored after them yet", errRefused, first, last)
 			}
@@ -53,7 +53,8 @@ func (s *Store) DeleteRange(first, last uint64) error {
 	return s.writeOrWaitSized("a write", dropTimeout(end-min(first, end)+1), func() error { return s.drop(first, last) })
 }
 
-// dropFront drops entries that the checkpoint has, unless a pin keeps them.
+// dropFront deletes a prefix of the log that the checkpoint covers. It stops at entries that are
+// pinned for a lagging member.
 func (s *Store) dropFront(first, last uint64) error {
 	if flushed, _ := s.kept(); last > flushed {
 		return fmt.Errorf("%w to drop the entries %d to %d: the checkpoint has only the entries up to %d", errRefused, first, last, flushed)
@@ -61,7 +62,7 @@ func (s *Store) dropFront(first, last uint64) error {
 	for first <= last {
 		end := min(last, s.pins.Before(), first+dropStep-1)
 		if end < first {
-			return nil // raft asks again
+			return nil // the rest is pinned; a later compaction deletes it
 		}
 		if err := s.writeSized("a write", dropTimeout(dropStep), func() error { return s.drop(first, end) }); err != nil {
 			return err
@@ -69,23 +70,23 @@ func (s *Store) dropFront(first, last uint64) error {
 		first = end + 1
 		select {
 		case <-s.stop:
-			return nil // the next process drops the rest
+			return nil // the rest is deleted after the restart
 		default:
 		}
 	}
 	return nil
 }
 
-// drop removes entries from the files.
+// drop deletes the entries from first to last from the underlying DB.
 func (s *Store) drop(first, last uint64) error {
 	s.dropping.Lock()
 	defer s.dropping.Unlock()
 	return s.db.DeleteRange(first, last)
 }
 
-// failTruncatedApplied stops the member, because the metasrv leader truncates entries that this
-// member has executed. Raft truncates only entries that no majority had. So other members have lost
-// acknowledged entries, and this member must not continue with a different state.
+// failTruncatedApplied stops the member when the metasrv leader tries to truncate entries that this
+// member has applied. Raft never truncates committed entries, so other members must have lost
+// acknowledged data. Continuing would make the states diverge.
 func (s *Store) failTruncatedApplied(first, applied uint64) error {
 	err := fmt.Errorf("the metasrv leader replaces the entries from %d on, but this member has executed up to %d. "+
 		"Either other members have lost entries that they had acknowledged, or they belong to another cluster. Keep all data folders, and find out which members have the right data",
@@ -94,14 +95,13 @@ func (s *Store) failTruncatedApplied(first, applied uint64) error {
 	return err
 }
 
-// ExpectReset allows raft to empty the log once, after an install. If the log is not empty then,
-// raft may ask for the same snapshot again and again (hashicorp/raft#697).
+// ExpectReset allows raft to empty the log once, after a snapshot install. With entries left in the
+// log, raft may request the same snapshot forever (hashicorp/raft#697).
 func (s *Store) ExpectReset() { s.reset.Store(true) }
 
-// failLogBeyondSnapshot stops the member if its log goes on after the installed snapshot. Raft
-// would drop the whole log, but still use its old end. It would ask for the same snapshot again,
-// vote by the old end, or store entries after a gap. The next start makes the log and the state
-// fit, see Reconcile.
+// failLogBeyondSnapshot stops the member when its log extends beyond an installed snapshot. Raft
+// would delete the whole log but keep using the old last index. That causes repeated snapshots,
+// wrong votes or gaps in the log. Reconcile repairs the log at the next start.
 func (s *Store) failLogBeyondSnapshot(end, applied uint64) error {
 	err := fmt.Errorf("a snapshot up to entry %d was installed, but the log has entries up to %d, and raft can't go on from there without a restart. "+
 		"This member stops. Start it again", applied, end)

@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// Kind is the format of a log. The log of a data folder keeps its format.
+// Kind is the storage format of a log. It can't be changed for an existing data folder.
 type Kind string
 
 const (
@@ -22,7 +22,7 @@ const (
 	WAL Kind = "wal"
 )
 
-// KindError is the error for a data folder whose log has another format than Config.Kind.
+// KindError is returned if the format of the existing log differs from Config.Kind.
 type KindError struct {
 	Dir         string
 	Have, Asked Kind
@@ -33,7 +33,7 @@ func (e *KindError) Error() string {
 		e.Dir, e.Have, e.Asked, e.Have, disk.ReplaceMember)
 }
 
-// checkKind returns a KindError if a data folder has a log of another kind.
+// checkKind returns a KindError if dir contains a log that is not of the given kind.
 func checkKind(dir string, asked Kind) error {
 	for _, have := range []Kind{Bolt, WAL} {
 		_, err := os.Stat(LockPath(dir, have))

@@ -8,11 +8,12 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// keyOwner is the key for the nonce of the data folder. The member file has the same nonce.
+// keyOwner is the stable store key for the random id (nonce) of the data folder that owns the log.
+// member.json holds the same nonce.
 var keyOwner = []byte("metasrv.Owner")
 
-// Claim returns the nonce of the data folder that the log belongs to. If the log has no nonce,
-// Claim stores the given nonce. New logs have none, and neither have logs of older versions.
+// Claim returns the random id (nonce) of the data folder that owns the log. If the log has none,
+// because it is new or from an older release, Claim stores and returns owner.
 func (s *Store) Claim(owner uint64) (uint64, error) {
 	have, err := s.GetUint64(keyOwner)
 	if !errors.Is(err, raftboltdb.ErrKeyNotFound) {
@@ -20,7 +21,7 @@ func (s *Store) Claim(owner uint64) (uint64, error) {
 	}
 	err = s.Set(keyOwner, uint64Bytes(owner))
 	if errors.Is(err, metasrv.ErrDiskFull) {
-		err = nil // the next start stores it
+		err = nil // the nonce is stored at the next start
 	}
 	return owner, err
 }

@@ -12,68 +12,70 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/internal/broken"
 )
 
-// A metasrv leader writes an entry to its own log while the others write it to theirs (Ongaro,
-// "Consensus: Bridging Theory and Practice", 10.2.1). Raft sends an entry, and counts it as written
-// here, once StoreLogs has returned. So StoreLogs returns at once for the leader's commands and
-// membership changes. Steps that need the entry on this disk wait for the write:
+// A metasrv leader writes an entry to its own log in parallel with replicating it (Ongaro,
+// "Consensus: Bridging Theory and Practice", 10.2.1). Raft only replicates an entry after StoreLogs
+// has returned. So for the leader's commands and membership changes, StoreLogs returns immediately
+// and writes in the background. These steps wait for the write:
 //
-//   - executing the entry, and so every response to its proposer: see AwaitDurable;
-//   - telling others how far the log is committed: see Durable;
-//   - every later write, such as a term or a vote. So the entries of a metasrv leader are on its
-//     disk before it sends messages in another term.
+//   - applying the entry, and so responding to its proposer: see AwaitDurable;
+//   - sending the commit index to other members: see Durable;
+//   - every later write, such as a term or a vote. So a leader's entries are durable before it
+//     sends messages in another term.
 //
-// The no-op at the beginning of a term is written before StoreLogs returns. It commits the entries
-// of earlier terms, which are executed once they are on the disk themselves.
+// The no-op at the start of a term is written synchronously. It commits the entries of earlier
+// terms, which are applied once they are durable themselves.
 //
-// A disk may refuse an entry although it seems to have space, for example because of a quota. Raft
-// then steps down, and the write is retried until it succeeds. Only in this case are a term and a
-// vote stored before the entry, because the member must hear the next metasrv leader. This is safe.
-// Raft decides the vote by the log in memory. The next metasrv leader commits nothing before
-// entries of its own term are on a majority of disks. On this member, those entries are written
-// after the refused one.
+// A background write can fail for lack of space despite the free space check, for example because
+// of a quota. Raft then steps down, and the write is retried until it succeeds. Only in this case
+// may a term or a vote overtake the entry, so that the member can follow the next leader. This is
+// safe for two reasons. Raft bases its vote on the log in memory. And the next leader commits
+// nothing until a quorum stores an entry of its term, which this member writes after the blocked
+// entry.
 //
-// A membership change is always written this way, even without free space. Raft v1.7.3 does not
-// notice that its entry was refused (appendConfigurationEntry). It would act on the change in a
-// later term although no log has the entry.
+// A membership change is always written in the background, even on a full disk. Raft v1.7.3 ignores
+// a failed write of such an entry (appendConfigurationEntry), and would later act on a change that
+// is in no log.
 
-// parallelMinFreeBytes is the free space in bytes that parallel writes need. It is more than the
-// member writes between two measurements of the free space.
+// parallelMinFreeBytes is the free disk space below which the leader stops writing entries in
+// parallel with replication. It exceeds what a member can write between two measurements of the
+// free space.
 const parallelMinFreeBytes = 256 << 20
 
-// parallelWrite is a write that raft does not wait for. There is at most one at a time.
+// parallelWrite is a background write of the leader's entries, which runs in parallel with their
+// replication. There is at most one at a time.
 type parallelWrite struct {
 	// entries are the entries to write, and first is the index of the first one.
 	entries []*raft.Log
 	first   uint64
 	// refused is closed if the disk has no space for the entries.
 	refused chan struct{}
-	// done is closed when the write has ended. Then err is its result.
+	// done is closed when the write has finished and err is set.
 	done chan struct{}
 	err  error
 }
 
 func (w *parallelWrite) last() uint64 { return w.first + uint64(len(w.entries)) - 1 }
 
-// mayStoreInParallel reports whether raft may go on before the entries are on the disk.
+// mayStoreInParallel reports whether StoreLogs may return before logs are durable.
 func (s *Store) mayStoreInParallel(logs []*raft.Log) bool {
 	return s.IsLeading() && !s.parallelDisabled.Load() && s.disk.Has(parallelMinFreeBytes) &&
 		!slices.ContainsFunc(logs, func(log *raft.Log) bool { return log.Type != raft.LogCommand })
 }
 
-// changesMembers reports whether a metasrv leader stores a membership change. Raft always writes
-// such an entry alone.
+// changesMembers reports whether this member leads and logs is a membership change. Checking
+// logs[0] is enough, because raft never batches such entries.
 func (s *Store) changesMembers(logs []*raft.Log) bool {
 	return s.IsLeading() && logs[0].Type == raft.LogConfiguration && !broken.Has("configuration")
 }
 
-// IsLeading reports whether raft stores entries as the metasrv leader.
+// IsLeading reports whether this member is the raft leader.
 func (s *Store) IsLeading() bool {
 	leads := s.leads.Load()
 	return leads != nil && (*leads)()
 }
 
-// storeInParallel begins to append entries. If an earlier write was refused and waits for space,
-// the new entries follow it.
+// storeInParallel starts appending logs in the background. If an earlier write is still waiting for
+// disk space, logs are queued behind it.
 func (s *Store) storeInParallel(logs []*raft.Log) {
 	own := withChecksums(logs)
 	w := &parallelWrite{entries: own, first: logs[0].Index, refused: make(chan struct{}), done: make(chan struct{})}
@@ -112,13 +114,15 @@ func (s *Store) storeInParallel(logs []*raft.Log) {
 	}()
 }
 
-// IsWriting reports whether raft counts entries as written that are not on the disk yet.
+// IsWriting reports whether a background write is pending: StoreLogs has returned, but its entries
+// are not durable yet.
 func (s *Store) IsWriting() bool { return s.parallel.Load() != nil }
 
-// Refusals returns a channel that receives a value when the disk refuses a parallel write.
+// Refusals returns a channel that is signalled when a background write of entries fails for lack of
+// space.
 func (s *Store) Refusals() <-chan struct{} { return s.stepDown }
 
-// IsRefused reports whether a parallel write waits for disk space.
+// IsRefused reports whether a background write of entries is waiting for disk space.
 func (s *Store) IsRefused() bool {
 	w := s.parallel.Load()
 	if w == nil {
@@ -132,20 +136,20 @@ func (s *Store) IsRefused() bool {
 	}
 }
 
-// getUnwritten returns an entry that is not on the disk yet. It returns false for other entries.
-// Raft reads the entry to send it to other members. If that read waited for the disk, a deposed
-// leader would go on sending heartbeats.
+// getUnwritten copies the entry at index from the pending background write into log, and reports
+// whether it was found. Replication must not block on the disk for such an entry, or a deposed
+// leader would keep sending heartbeats.
 func (s *Store) getUnwritten(index uint64, log *raft.Log) bool {
 	w := s.parallel.Load()
 	if w == nil || index < w.first || index > w.last() {
 		return false
 	}
 	*log = *w.entries[index-w.first]
-	log.Extensions = nil // the checksum
+	log.Extensions = nil // strip the checksum
 	return true
 }
 
-// Durable returns index, or the index of the last entry on the disk if that is lower.
+// Durable returns index, capped at the last entry that is on disk.
 func (s *Store) Durable(index uint64) uint64 {
 	if w := s.parallel.Load(); w != nil && index >= w.first {
 		return w.first - 1
@@ -153,8 +157,8 @@ func (s *Store) Durable(index uint64) uint64 {
 	return index
 }
 
-// AwaitDurable waits until an entry that raft has stored is on the disk. After an error, this
-// process can't know whether the entry is there.
+// AwaitDurable waits until the entry at index is on disk. After an error, it is unknown whether the
+// entry was written.
 func (s *Store) AwaitDurable(index uint64) error {
 	w := s.parallel.Load()
 	if w == nil || index < w.first {
@@ -164,8 +168,8 @@ func (s *Store) AwaitDurable(index uint64) error {
 	return w.err
 }
 
-// awaitPendingWrite waits until the next write may begin. It returns ErrDiskFull if the previous
-// write waits for space.
+// awaitPendingWrite waits for the pending background write, if any. It returns ErrDiskFull if that
+// write is waiting for disk space.
 func (s *Store) awaitPendingWrite() error {
 	w := s.parallel.Load()
 	if w == nil {
@@ -177,16 +181,16 @@ func (s *Store) awaitPendingWrite() error {
 	case <-w.refused:
 	}
 	select {
-	case <-w.done: // it has found space meanwhile
+	case <-w.done: // the write has finished meanwhile
 		return w.err
 	default:
 		return s.disk.FullError()
 	}
 }
 
-// awaitBeforeDrop is like awaitPendingWrite, for a call that drops entries up to last. It need not
-// wait if these entries are all on the disk. After an install, it waits until the previous write
-// has found space, because raft goes on even if the log was not emptied.
+// awaitBeforeDrop waits for the pending background write before entries up to last are deleted,
+// unless they are already durable. After a snapshot install it even waits for disk space, because
+// raft would ignore an error and continue with the old log.
 func (s *Store) awaitBeforeDrop(last uint64) error {
 	switch {
 	case s.Durable(last+1) == last+1: // the entries are on the disk
@@ -197,8 +201,8 @@ func (s *Store) awaitBeforeDrop(last uint64) error {
 	return s.awaitPendingWrite()
 }
 
-// awaitBeforeSet is like awaitPendingWrite, for a value of raft. Values are stored even while
-// entries wait for space.
+// awaitBeforeSet waits for the pending background write before a term or vote is stored. It ignores
+// ErrDiskFull, because terms and votes may overtake entries that wait for disk space.
 func (s *Store) awaitBeforeSet() error {
 	if err := s.awaitPendingWrite(); !errors.Is(err, metasrv.ErrDiskFull) {
 		return err

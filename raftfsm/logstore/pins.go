@@ -12,47 +12,48 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// A member that has received a snapshot continues with the log. If the log no longer has the
-// entries after the snapshot, the member needs another snapshot. Under load that could repeat
-// forever (hashicorp/consul#9609). So each such member pins the log until it has caught up.
+// After installing a snapshot, a member catches up from the leader's log. If those entries have
+// been compacted, it needs another snapshot, and under load this can repeat forever
+// (hashicorp/consul#9609). So the leader pins the entries until the member has caught up.
 
-// pinTimeout is how long a pin lasts if its member accepts no entries.
+// pinTimeout is how long log entries stay pinned for a member that makes no progress.
 const pinTimeout = time.Minute
 
-// Pins keep entries in the log of a metasrv leader that other members need.
+// Pins protects the metasrv leader's log entries from compaction while recipients of a snapshot
+// still need them.
 type Pins struct {
-	// maxBytes is the limit for the bytes of new entries that a pin keeps. Other members must not
-	// fill this disk.
+	// maxBytes is how far the log may grow before a pin is released, so that a slow member can't
+	// fill the leader's disk.
 	maxBytes uint64
-	// written returns the size of all entries so far.
+	// written returns the cumulative size of all log entries, in bytes.
 	written func() uint64
 	disk    *disk.Space
 
-	hasPins atomic.Bool // held has pins; read without mu
+	hasPins atomic.Bool // whether any pin exists; read without mu
 	mu      sync.Mutex
 	held    map[raft.ServerID]*Pin
 }
 
-// Pin keeps an entry and all later ones for one member. The member has the entry at index, but raft
-// compares it before it appends the next one.
+// Pin protects the entries from index on from compaction, for one member. The entry at index is
+// included because raft needs its term to send the next entry.
 type Pin struct {
 	index uint64
-	// written is the size of all entries when the snapshot was taken.
+	// written is the value of Pins.Written when the pin was created.
 	written uint64
-	// transferring is set during the transfer of the snapshot. After the transfer, since is the
-	// time when the member last accepted entries.
+	// transferring is set while the snapshot is being sent. lastProgress is when the member last
+	// acknowledged the snapshot or new entries.
 	transferring bool
 	since        time.Time
 }
 
-// NewPins returns pins that keep at most maxBytes of new entries each. written returns the size of
-// all entries so far. It may be nil.
+// NewPins returns an empty set of pins. A pin is released once the log has grown by maxBytes.
+// written, which may be nil, returns the cumulative size of all entries.
 func NewPins(maxBytes uint64, written func() uint64, disk *disk.Space) *Pins {
 	return &Pins{maxBytes: cmp.Or(maxBytes, DefaultRetention().Bytes), written: written, disk: disk, held: make(map[raft.ServerID]*Pin)}
 }
 
-// BeginTransfer records that this member sends another member a snapshot at an index. It returns
-// the pin that keeps the later entries in the log.
+// BeginTransfer pins the log from index on, before a snapshot at that index is sent to member id.
+// Pass the result to EndTransfer.
 func (p *Pins) BeginTransfer(id raft.ServerID, index uint64) *Pin {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -62,7 +63,7 @@ func (p *Pins) BeginTransfer(id raft.ServerID, index uint64) *Pin {
 	return held
 }
 
-// Written returns the size of all entries so far.
+// Written returns the cumulative size of all log entries, in bytes.
 func (p *Pins) Written() uint64 {
 	if p.written == nil {
 		return 0
@@ -70,8 +71,9 @@ func (p *Pins) Written() uint64 {
 	return p.written()
 }
 
-// IsUrgent reports whether a transfer must end soon, because new entries have used a quarter of the
-// pin's limit. Another quarter is for the rest of the transfer, and half is for catching up.
+// IsUrgent reports whether the snapshot transfer to id must speed up, because the log has grown by
+// a quarter of the pin's limit. That leaves a quarter for the rest of the transfer, and half for
+// catching up.
 func (p *Pins) IsUrgent(id raft.ServerID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -79,9 +81,8 @@ func (p *Pins) IsUrgent(id raft.ServerID) bool {
 	return held != nil && p.Written()-held.written > p.maxBytes/4
 }
 
-// EndTransfer records the end of a transfer, and whether the receiver has the state. If not, it
-// needs a later state. This metasrv leader may have begun another transfer in its next term
-// already. That transfer has its own pin.
+// EndTransfer records the end of a snapshot transfer to id. It releases pin unless the snapshot was
+// installed. It does nothing if a newer transfer, started in a later term, has replaced pin.
 func (p *Pins) EndTransfer(id raft.ServerID, held *Pin, has bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,7 +95,8 @@ func (p *Pins) EndTransfer(id raft.ServerID, held *Pin, has bool) {
 	}
 }
 
-// Acknowledged records that a member has the log up to an index.
+// Acknowledged advances the pin of member id to index, and releases the pin once index reaches
+// committed.
 func (p *Pins) Acknowledged(id raft.ServerID, index, committed uint64) {
 	if !p.hasPins.Load() {
 		return
@@ -117,8 +119,8 @@ func (p *Pins) drop(id raft.ServerID) {
 	p.hasPins.Store(len(p.held) > 0)
 }
 
-// Before returns the last index that may be dropped. It removes pins if the disk is full, and pins
-// that keep too many bytes or whose member is silent.
+// Before returns the highest log index that no pin protects from compaction. It first releases pins
+// that are over their size limit or have timed out, and all pins if the disk is full.
 func (p *Pins) Before() uint64 {
 	if p == nil || !p.hasPins.Load() {
 		return math.MaxUint64

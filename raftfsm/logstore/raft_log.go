@@ -9,15 +9,15 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// RaftLog is the log for a running raft. If the log can't be read or written, raft would panic, or
-// break its promises. So RaftLog ends the calling goroutine instead. The member has failed by then
-// and says why, and the deferred calls of the goroutine end its leadership.
+// RaftLog wraps a Store for use by raft. On a fatal I/O error raft would panic or violate its
+// guarantees, so RaftLog calls runtime.Goexit and never returns the error. The Store has already
+// reported the failure, and raft's deferred calls give up the leadership.
 type RaftLog struct{ *Store }
 
-// ForRaft returns the log for a running raft.
+// ForRaft wraps s for use by raft.
 func ForRaft(s *Store) RaftLog { return RaftLog{s} }
 
-// orExit returns an error that raft can handle. It ends the goroutine for any other error.
+// orExit returns err if raft can handle it. Otherwise it exits the calling goroutine.
 func (l RaftLog) orExit(err error) error {
 	if l.bootstrapping.Load() || err == nil || isExpected(err) || errors.Is(err, metasrv.ErrDiskFull) || errors.Is(err, errRefused) {
 		return err

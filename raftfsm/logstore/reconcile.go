@@ -8,9 +8,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// Reconcile checks that the log and the checkpoint of a starting member belong together. index and
-// term are the position of the checkpoint. Raft starts there, and replays the later entries of the
-// log. If no entry continues the checkpoint, Reconcile empties the log.
+// Reconcile checks at startup that the log is consistent with the checkpoint, whose last entry has
+// the given index and term. Raft replays the log from there. Reconcile empties a log that ends
+// before that entry or conflicts with it.
 func (s *Store) Reconcile(index, term uint64) error {
 	current, err := s.GetUint64(KeyCurrentTerm)
 	if err != nil {
@@ -34,7 +34,8 @@ func (s *Store) Reconcile(index, term uint64) error {
 		return fmt.Errorf("the log begins at entry %d, but the checkpoint ends at entry %d. Entries are missing, perhaps because state.db was removed or replaced, so "+
 			disk.ReplaceMember, first, index)
 	case last < index:
-		// The member stopped after it had installed a snapshot, and before it emptied its log.
+		// Empty the stale log. The member stopped after a snapshot install, before raft could do
+		// so.
 		return s.db.DeleteRange(first, last)
 	}
 	diverges, err := s.diverges(first, index, term)
@@ -47,10 +48,9 @@ func (s *Store) Reconcile(index, term uint64) error {
 	return s.checkTerm(last)
 }
 
-// diverges reports whether the log has another entry than the checkpoint at the index of the
-// checkpoint. This too happens if the member stopped between an install and the emptying of its
-// log. The checkpoint has only committed entries. So the entry in the log, and all later ones, were
-// never committed.
+// diverges reports whether the log entry at the checkpoint's index has a different term than the
+// checkpoint. That happens if the member stopped right after a snapshot install. The checkpoint is
+// committed, so the conflicting entry and all later ones were not.
 func (s *Store) diverges(first, index, term uint64) (bool, error) {
 	if index < first {
 		return false, nil
@@ -62,8 +62,8 @@ func (s *Store) diverges(first, index, term uint64) (bool, error) {
 	return entry.Term != term, nil
 }
 
-// checkTerm returns an error if the last entry has a later term than the member. Then the member
-// has lost its term, and its vote too.
+// checkTerm returns an error if the last entry's term is higher than the stored current term. That
+// means the stored term and vote were lost.
 func (s *Store) checkTerm(last uint64) error {
 	var entry raft.Log
 	if err := s.GetLog(last, &entry); err != nil {

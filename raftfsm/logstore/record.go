@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The log stores a checksum with each entry, in raft.Log.Extensions. It consists of the version of
-// the check (1), and the CRC32C of index, term, type and data. The check is added when the entry is
-// stored, and removed when it is read. So other members never see it.
+// castagnoli is the CRC32C table for entry checksums. A checksum is stored in raft.Log.Extensions:
+// a version byte (1), then the CRC32C of index, term, type and data. It is added on write and
+// stripped on read, so it is never replicated.
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -43,8 +43,8 @@ func recordSum(log *raft.Log) uint32 {
 	return crc32.Update(crc32.Checksum(head[:], castagnoli), castagnoli, log.Data)
 }
 
-// stripChecksum verifies and removes the checksum of an entry. Entries of older versions have no
-// checksum. They are refused if mustHave is set.
+// stripChecksum verifies and removes the checksum of log. A missing checksum, as in entries from
+// older releases, is only an error if required is set.
 func stripChecksum(log *raft.Log, index uint64, mustHave bool) error {
 	check := log.Extensions
 	log.Extensions = nil
@@ -62,8 +62,7 @@ func stripChecksum(log *raft.Log, index uint64, mustHave bool) error {
 	return nil
 }
 
-// valueWithChecksum returns a value of raft, such as its term, followed by a CRC32C of key and
-// value.
+// valueWithChecksum returns value followed by a CRC32C of key and value, for raft's stable store.
 func valueWithChecksum(key, value []byte) []byte {
 	out := append(make([]byte, 0, len(value)+crc32.Size), value...)
 	return binary.BigEndian.AppendUint32(out, valueSum(key, value))

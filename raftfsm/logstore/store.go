@@ -18,14 +18,15 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// DB stores the entries of the log, and the values of raft (term and vote).
+// DB is a storage backend for log entries and for raft's term and vote.
 type DB interface {
 	raft.LogStore
 	raft.StableStore
 	io.Closer
 }
 
-// Store is the log of a member. It guards a DB, see the documentation of the package.
+// Store is the raft log of a member. It wraps a DB with the safety checks that the package
+// documentation lists.
 type Store struct {
 	db   DB
 	path string
@@ -38,33 +39,32 @@ type Store struct {
 	// wrapWrite is Config.Write, and synced is Config.Synced.
 	wrapWrite func(write func() error) error
 	synced    func(Write)
-	// pins keep the entries for members that receive a snapshot. nil keeps none.
+	// pins protects entries from compaction for members that receive a snapshot. It may be nil.
 	pins *Pins
 	// stop is closed when the member closes.
 	stop <-chan struct{}
 	// checkedFrom is the index of the first entry that must have a checksum.
 	checkedFrom uint64
-	// reset is set after a snapshot has replaced the state. Raft then empties the log before it
-	// stores the next entry.
+	// reset is set after a snapshot install. It allows raft to empty the log before storing the
+	// next entry.
 	reset atomic.Bool
-	// truncated is set after entries at the end were dropped, until the metasrv leader's entries
-	// replace them. Meanwhile raft counts the dropped entries as present. So writing the new ones
-	// must not fail for lack of space.
+	// truncated is set between a truncation of the log's end and the next append. That append must
+	// wait for disk space and not fail, because raft still counts the deleted entries as present.
 	truncated atomic.Bool
 	// truncations counts how often truncated was set.
 	truncations atomic.Int64
-	// leads reports whether raft stores entries as the metasrv leader. It is nil while raft starts.
+	// leads reports whether this member is the raft leader. It is nil while raft starts.
 	leads atomic.Pointer[func() bool]
-	// bootstrapping is set while raft bootstraps the cluster. Meanwhile raft returns every error to
-	// its caller.
+	// bootstrapping is set while raft bootstraps the cluster. RaftLog returns all errors during
+	// that time, because raft passes them on safely.
 	bootstrapping atomic.Bool
-	// parallel is the write that raft does not wait for, see parallel.go. It is nil if there is
-	// none.
+	// parallel is the pending background write of the leader's entries, or nil. See parallel.go.
 	parallel atomic.Pointer[parallelWrite]
-	// parallelDisabled is set once a parallel write has found no space. From then on raft waits
-	// forevery write, until the process ends.
+	// parallelDisabled is set once a background write has failed for lack of space. Commands are
+	// then written synchronously until the process exits.
 	parallelDisabled atomic.Bool
-	// stepDown receives a value when the disk refuses a parallel write.
+	// stepDown is signalled when a background write fails for lack of space, so that the leader
+	// steps down.
 	stepDown chan struct{}
 	// blocking is set while raft's main goroutine waits for the disk to write received entries.
 	// blocked receives a value when such a write begins.
@@ -72,16 +72,15 @@ type Store struct {
 	blocked  chan struct{}
 	// dropping is held while entries are dropped, and while retryGet reads an entry.
 	dropping disk.Lock
-	// recordEnd records the end of the log. It is nil for a DB that notices by itself if its end is
-	// missing.
+	// recordEnd persists the last log index, so that lost entries are detected at startup. It is
+	// nil for a DB that detects such a loss itself.
 	recordEnd func() error
 }
 
-// ErrStopping is the error for a call that was not made, because the member closes.
+// ErrStopping is returned for an operation that was abandoned because the member is shutting down.
 var ErrStopping = errors.New("this member is stopping")
 
-// writeTimeout returns how long a disk may take to write entries, in addition to the limit of any
-// call.
+// writeTimeout returns the extra time that the disk watchdog allows for writing logs.
 func writeTimeout(logs []*raft.Log) time.Duration {
 	return disk.WriteTime(int64(dataBytes(logs)))
 }
@@ -93,7 +92,7 @@ func dataBytes(logs []*raft.Log) (bytes int) {
 	return bytes
 }
 
-// Write is a write of entries to the disk, with its sync.
+// Write describes a completed write and sync of log entries.
 type Write struct {
 	// First and Last are the indexes of the first and the last entry.
 	First, Last uint64
@@ -103,14 +102,14 @@ type Write struct {
 	Bytes int
 }
 
-// Config says how a member opens and uses its log.
+// Config holds the options for Open.
 type Config struct {
 	Kind Kind
-	// Fail is called if the member can't continue.
+	// Fail is called on a fatal error, to stop the member.
 	Fail   func(error)
 	Logger hclog.Logger
-	// Watchdog, Space and Write apply to calls after Open. Watchdog watches all calls to the disk.
-	// Space records that the disk is full. Write makes each write. Each may be nil.
+	// Watchdog detects hung disk operations, Space is notified when the disk is full, and Write
+	// wraps each write. Each may be nil. They are not used during Open.
 	Watchdog *disk.Watchdog
 	Space    *disk.Space
 	Write    func(write func() error) error
@@ -150,7 +149,7 @@ func Open(dir string, c Config) (s *Store, err error) {
 	return s, nil
 }
 
-// openBolt opens a log in one file.
+// openBolt opens the raft-boltdb log at path.
 func openBolt(path string, fail func(error)) (*Store, error) {
 	if err := boltfile.Check(path, "logs", "conf"); err != nil {
 		return nil, err
@@ -162,7 +161,7 @@ func openBolt(path string, fail func(error)) (*Store, error) {
 	return newStore(db, path, fail)
 }
 
-// newStore returns the Store for a DB. If that fails, newStore closes the DB.
+// newStore wraps db in a Store. It closes db on error.
 func newStore(db DB, path string, fail func(error)) (*Store, error) {
 	s := &Store{
 		db: db, path: path, fail: fail, wrapWrite: func(write func() error) error { return write() }, kept: func() (uint64, uint64) { return 0, 0 },
@@ -177,20 +176,21 @@ func newStore(db DB, path string, fail func(error)) (*Store, error) {
 // Path returns the file or the folder of the log.
 func (s *Store) Path() string { return s.path }
 
-// SetKept sets the function for Kept. Call it before raft starts.
+// SetKept sets the callback that returns the checkpoint index and the applied index. Call it before
+// raft starts.
 func (s *Store) SetKept(kept func() (flushed, applied uint64)) { s.kept = kept }
 
-// SetPins sets the pins that Pins returns. Call it before raft starts.
+// SetPins sets the Pins that protect entries from compaction. Call it before raft starts.
 func (s *Store) SetPins(p *Pins) { s.pins = p }
 
-// Pins returns the pins of other members.
+// Pins returns the pins that protect entries from compaction for lagging members.
 func (s *Store) Pins() *Pins { return s.pins }
 
-// SetLeads sets the function that reports whether raft stores entries as the metasrv leader.
+// SetLeads sets the callback that reports whether this member is the raft leader.
 func (s *Store) SetLeads(leads func() bool) { s.leads.Store(&leads) }
 
-// SetBootstrapping says whether raft is bootstrapping the cluster. Meanwhile raft returns every
-// error to its caller.
+// SetBootstrapping marks whether raft is bootstrapping the cluster. RaftLog returns all errors
+// during that time, because raft passes them on safely.
 func (s *Store) SetBootstrapping(bootstrapping bool) { s.bootstrapping.Store(bootstrapping) }
 
 // Refusing returns ErrDiskFull while the file system refuses writes.
@@ -208,7 +208,8 @@ func (s *Store) Close() error {
 	return s.db.Close()
 }
 
-// read makes a call that changes nothing. A failure stops the member.
+// read runs the read-only operation call under the disk watchdog. An unexpected error stops the
+// member.
 func (s *Store) read(call func() error) error {
 	c := s.watchdog.Begin("a read of "+s.path, 0)
 	err := disk.Guarded(s.path, call)
@@ -223,12 +224,12 @@ func (s *Store) read(call func() error) error {
 	return err
 }
 
-// write makes a call that changes the files. If it returns ErrDiskFull, nothing has changed and the
-// call may be retried. Any other failure stops the member, because the content of the disk is
-// unknown.
+// write runs the write operation call under the disk watchdog. After ErrDiskFull, nothing has
+// changed and call may be retried. Any other failure stops the member, because the content of the
+// disk is unknown.
 func (s *Store) write(what string, call func() error) error { return s.writeSized(what, 0, call) }
 
-// writeSized is like write, for a call that may take extra time because of its size.
+// writeSized is like write, but extends the watchdog timeout by extra.
 func (s *Store) writeSized(what string, extra time.Duration, call func() error) error {
 	c := s.watchdog.Begin(what+" to "+s.path, extra)
 	err := s.wrapWrite(func() error { return disk.Guarded(s.path, call) })
@@ -247,12 +248,13 @@ func (s *Store) writeSized(what string, extra time.Duration, call func() error) 
 	return err
 }
 
-// writeOrWait is like write, but it waits for space. Raft can't go on without such a write.
+// writeOrWait is like write, but on a full disk it waits for space and retries. It is for writes
+// whose failure raft can't handle.
 func (s *Store) writeOrWait(what string, call func() error) error {
 	return s.writeOrWaitSized(what, 0, call)
 }
 
-// writeOrWaitSized is like writeOrWait, for a call that may take extra time because of its size.
+// writeOrWaitSized is like writeOrWait, but extends the watchdog timeout by extra.
 func (s *Store) writeOrWaitSized(what string, extra time.Duration, call func() error) error {
 	for {
 		err := s.writeSized(what, extra, call)
@@ -265,8 +267,8 @@ func (s *Store) writeOrWaitSized(what string, extra time.Duration, call func() e
 	}
 }
 
-// NoteEnd records the end of the log, so that the next start notices missing entries. If the disk
-// is full, the next start notices fewer of them.
+// NoteEnd persists the last log index, so that lost entries are detected at the next start. On a
+// full disk it keeps the older index, which only weakens the check.
 func (s *Store) NoteEnd() {
 	if s.recordEnd != nil {
 		_ = s.write("a write", s.recordEnd)
@@ -318,8 +320,8 @@ func (s *Store) GetLog(index uint64, log *raft.Log) error {
 	})
 }
 
-// retryGet reads an entry that was not found. An undamaged log has no gaps, but its end may have
-// been replaced since the first read. So retryGet reads again while nothing can be dropped.
+// retryGet reads the entry at index again after ErrLogNotFound, this time with deletions locked
+// out. This distinguishes a concurrent truncation from a gap in a damaged log.
 func (s *Store) retryGet(index uint64, log *raft.Log) error {
 	if _, _, inside, err := s.spans(index); err != nil || !inside {
 		return cmp.Or(err, raft.ErrLogNotFound)
@@ -353,18 +355,18 @@ func (s *Store) spans(index uint64) (first, last uint64, inside bool, err error)
 func (s *Store) StoreLogs(logs []*raft.Log) error {
 	err, change := s.awaitPendingWrite(), s.changesMembers(logs)
 	if change && errors.Is(err, metasrv.ErrDiskFull) {
-		err = nil // the change is written after the entries that wait for space
+		err = nil // queue the membership change behind the blocked write
 	}
 	if err != nil {
 		return err
 	}
 	if change || s.mayStoreInParallel(logs) {
 		s.storeInParallel(logs)
-		return nil // the no-op at the beginning of the term has cleared the flags below
+		return nil // the term's first entry has already cleared the flags below
 	}
 	do := s.writeSized
 	if s.truncated.Load() {
-		do = s.writeOrWaitSized // may wait for space, so this member counts as silent
+		do = s.writeOrWaitSized // not marked as blocking: heartbeats must fail while it waits for space
 	} else {
 		defer s.block()()
 	}
@@ -390,8 +392,8 @@ func (s *Store) append(entries []*raft.Log) error {
 // StoreLog appends an entry.
 func (s *Store) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// isExpected reports whether an error of a DB is a normal result, such as a missing entry. A closed
-// DB is no failure either, because the member is closing.
+// isExpected reports whether err is a normal result of a DB call: a missing entry or key, or a DB
+// that was closed during shutdown.
 func isExpected(err error) bool {
 	return errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, raftboltdb.ErrKeyNotFound) || errors.Is(err, berrors.ErrDatabaseNotOpen)
 }

@@ -10,19 +10,19 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// These are the keys of the values that raft stores beside the log. A wrong value could make a
-// member vote twice in a term. So each value has a checksum, and none may be missing.
+// The keys of raft's stable store. A wrong value could make a member vote twice in a term, so each
+// value has a checksum and must be present.
 var (
 	KeyCurrentTerm  = []byte("CurrentTerm")
 	KeyLastVoteTerm = []byte("LastVoteTerm")
 	keyLastVoteCand = []byte("LastVoteCand")
-	// keyCheckedFrom is the key for Store.checkedFrom. Once it is stored, all other values have
-	// checksums.
+	// keyCheckedFrom is the key for Store.checkedFrom. Its presence also means that all other
+	// values in the stable store have checksums.
 	keyCheckedFrom = []byte("metasrv.CheckedFrom")
 )
 
-// prepareValues stores the initial values of a new log. It adds checksums to the values of a log
-// from an older version.
+// prepareValues initializes the term and vote of a new log. For a log from an older release, it
+// adds checksums to them.
 func (s *Store) prepareValues() error {
 	from, err := s.GetUint64(keyCheckedFrom)
 	if err == nil {
@@ -75,14 +75,14 @@ func (s *Store) rawValue(key []byte) (value []byte, err error) {
 	err = s.read(func() error {
 		value, err = s.db.Get(key)
 		if err != nil && err.Error() == raftboltdb.ErrKeyNotFound.Error() {
-			return raftboltdb.ErrKeyNotFound // each DB has its own error, which raft compares as text
+			return raftboltdb.ErrKeyNotFound // normalize the backend's "not found" error
 		}
 		return err
 	})
 	return value, err
 }
 
-// Get returns a value of raft's stable store.
+// Get returns the value of key in raft's stable store.
 func (s *Store) Get(key []byte) ([]byte, error) {
 	stored, err := s.rawValue(key)
 	if err != nil {
@@ -97,7 +97,7 @@ func (s *Store) Get(key []byte) ([]byte, error) {
 	return value, nil
 }
 
-// GetUint64 returns a number of raft's stable store.
+// GetUint64 returns the integer value of key in raft's stable store.
 func (s *Store) GetUint64(key []byte) (uint64, error) {
 	value, err := s.Get(key)
 	if err != nil {
@@ -119,9 +119,9 @@ func (s *Store) Set(key, value []byte) error {
 	return s.write("a write", func() error { return s.db.Set(key, valueWithChecksum(key, value)) })
 }
 
-// SetUint64 stores a number of raft's stable store. It waits for space, because raft can't go on
-// without its term. When raft starts or bootstraps a cluster, it stores a term that is already
-// stored. SetUint64 then writes nothing, because raft panics if a write fails.
+// SetUint64 stores an integer in raft's stable store. It waits for disk space, because raft panics
+// if it can't store its term. It skips an unchanged term, which raft rewrites at startup and
+// bootstrap, so that this write can't fail.
 func (s *Store) SetUint64(key []byte, value uint64) error {
 	if err := s.awaitBeforeSet(); err != nil {
 		return err
@@ -139,10 +139,10 @@ func (s *Store) SetUint64(key []byte, value uint64) error {
 	return s.writeOrWait("a write", func() error { return s.db.Set(key, valueWithChecksum(key, uint64Bytes(value))) })
 }
 
-// forgetVote removes the candidate of the last vote. Raft stores the term of a vote before its
-// candidate. If the second write is missing, the new term would be stored with the previous
-// candidate. Raft would take that for its vote, and repeat it without comparing the logs. Without a
-// candidate, raft votes for nobody in that term.
+// forgetVote clears the stored candidate before the term of a new vote is written. Raft writes the
+// term first, so a crash could pair the new term with the old candidate. Raft would grant that
+// candidate its vote without comparing logs. With no stored candidate, raft votes for nobody in
+// that term.
 func (s *Store) forgetVote() error {
 	candidate, err := s.Get(keyLastVoteCand)
 	switch {

@@ -9,43 +9,42 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// raft-wal ends a log at the first byte of its last segment that it can't read, because a crash may
-// have interrupted a write there. So one wrong bit could silently remove all later entries,
-// although they were acknowledged.
+// raft-wal treats the first unreadable byte of the last segment as a torn write, and truncates the
+// log there. So one flipped bit could silently discard acknowledged entries.
 //
-// An interrupted write can only affect the last batch, because the next batch begins after the
-// previous one is on the disk. So the log is damaged if a whole batch follows the unreadable byte,
-// or if the log ends before a recorded entry. Damage to the last batch looks like an interrupted
-// write until its entries are recorded.
+// Only the last batch can be torn, because each batch is synced before the next begins. So the log
+// is damaged if a complete batch follows the unreadable byte, or if the log ends before the
+// persisted last index. Damage to the last batch is only detected once that index covers the batch.
 //
-// Earlier segments are complete. Their entries have checksums, see stripChecksum.
+// Earlier segments are sealed, and protected by entry checksums (see stripChecksum).
 
-// A segment of raft-wal consists of frames, which begin at multiples of eight bytes. The head of a
-// frame has a type, three zeros, and the length of the content. The last frame of a batch has the
-// checksum of the batch instead of a length.
+// Header sizes of a raft-wal segment file and of its frames, in bytes. Frames are 8-byte aligned. A
+// frame header holds a type, three zero bytes and the content length. In the commit frame that ends
+// a batch, the batch's checksum replaces the length.
 const (
 	walFileHead  = 32
 	walFrameHead = 8
 )
 
-// walTail is the content of the last segment. The log appends entries to it.
+// walTail is the result of scanning the last (active) segment of a WAL.
 type walTail struct {
-	// entries is the number of entries in whole batches, and end is the byte after the last of
-	// these batches.
+	// entries is the number of entries in complete batches. end is the offset after the last
+	// complete batch.
 	entries uint64
 	end     int
-	// indexStart is the first byte of the segment's index. It is 0 if the segment is not full.
+	// indexStart is the offset of the segment's index, or 0 if the segment is not sealed.
 	indexStart uint64
-	// torn is the number of bytes after end.
+	// torn is the number of bytes written after the last complete batch.
 	torn int
-	// hasLostBatch is set if these bytes have a whole batch.
+	// hasLostBatch is set if a complete batch follows unreadable bytes, which indicates corruption
+	// and not a torn write.
 	hasLostBatch bool
 }
 
-// readTail reads a segment.
+// readTail scans the segment in data up to its last complete batch.
 func readTail(data []byte) walTail {
-	var t, next walTail   // next is t with the current batch
-	offset := walFileHead // the first batch includes the head of the file
+	var t, next walTail   // next also includes the batch being scanned
+	offset := walFileHead // the first batch's checksum covers the file header
 frames:
 	for offset+walFrameHead <= len(data) {
 		kind, n := walFrame(data[offset:])
@@ -92,10 +91,10 @@ func walFrame(b []byte) (kind uint8, n uint32) {
 	return b[0], binary.LittleEndian.Uint32(b[4:])
 }
 
-// hasBatch reports whether data has a whole batch anywhere: bytes that begin with the frame of an
-// entry and end with their checksum.
+// hasBatch reports whether data contains a complete batch at any offset: a run of bytes from an
+// entry frame to a commit frame with a matching checksum.
 func hasBatch(data []byte) bool {
-	// state[i] is the state of a checksum over the first 8*i bytes that began with 0.
+	// state[i] is the CRC register after the first 8*i bytes, starting from 0.
 	state := make([]uint32, len(data)/8+1)
 	for i := range state[1:] {
 		state[i+1] = crcForward(state[i], data[8*i:8*i+8])
@@ -106,8 +105,8 @@ func hasBatch(data []byte) bool {
 		if kind != segment.FrameCommit {
 			continue
 		}
-		// A checksum is linear. The bytes from s to p have the checksum sum if ^sum^state[p], led
-		// back over as many zeros, is ^state[s].
+		// Use the linearity of the CRC to test each start s in constant time. data[8*s:8*p] has the
+		// checksum sum if rewinding want over 8*(p-s) zero bytes gives ^state[s].
 		want := ^sum ^ state[p]
 		for s := p - 1; s >= 0 && budget > 0; s, budget = s-1, budget-1 {
 			want = crcBack(want)
@@ -121,7 +120,8 @@ func hasBatch(data []byte) bool {
 	return false
 }
 
-// maxWALSearch limits the search in a log whose values look like ends of batches.
+// maxWALSearch caps the steps of hasBatch, whose search is quadratic if many stored values look
+// like commit frames.
 const maxWALSearch = 1 << 28
 
 func crcForward(state uint32, b []byte) uint32 {
@@ -131,7 +131,7 @@ func crcForward(state uint32, b []byte) uint32 {
 	return state
 }
 
-// crcBack returns the state that eight zero bytes turn into the given state.
+// crcBack rewinds the CRC register state over eight zero bytes.
 func crcBack(state uint32) uint32 {
 	for range 8 {
 		i := crcLast[state>>24]
@@ -140,8 +140,7 @@ func crcBack(state uint32) uint32 {
 	return state
 }
 
-// crcLast has, for each highest byte, the index of the table entry that begins with it. No two
-// entries begin with the same byte.
+// crcLast maps the top byte of each CRC table entry, which is unique, to the entry's index.
 var crcLast = func() (last [256]uint8) {
 	for i, entry := range castagnoli {
 		last[entry>>24] = uint8(i)

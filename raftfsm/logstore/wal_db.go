@@ -25,13 +25,13 @@ const walSegmentBytes = 64 << 20
 type WALOptions struct {
 	SegmentBytes int
 	logger       hclog.Logger
-	// Files and AroundMeta let tests watch and refuse writes: Files to the segments, AroundMeta to
-	// the list of segments.
+	// Files and AroundMeta let tests observe writes and inject errors. Files wraps the segment
+	// files, and AroundMeta wraps writes to the metadata file.
 	Files      func(types.VFS) types.VFS
 	AroundMeta func(write func() error) error
 }
 
-// openWAL opens a log in a folder of segments.
+// openWAL opens or creates the raft-wal log in dir.
 func openWAL(dir string, o WALOptions, fail func(error)) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -47,33 +47,34 @@ func openWAL(dir string, o WALOptions, fail func(error)) (*Store, error) {
 	return log, err
 }
 
-// walDB is a DB that uses raft-wal. After a failed write, the memory of raft-wal differs from its
-// files. It would write after the remains of the failed write, take a segment for full whose index
-// is missing, or append to a full one. So walDB reopens the log before the next write.
+// walDB is a DB backed by raft-wal. It reopens the log after a failed write, because raft-wal's
+// in-memory state then disagrees with its files. raft-wal could append after a torn write, treat a
+// segment without an index as sealed, or append to a sealed segment.
 type walDB struct {
 	dir     string
 	options WALOptions
 	files   types.VFS
 	meta    *walMeta
 
-	// writing is held during a write, and while the log is reopened. Raft drops old entries in
-	// another goroutine than it appends new ones. If one of them fails, the other must not use the
-	// open log either.
+	// writing serializes writes and reopening. Raft compacts and appends in different goroutines,
+	// and after either fails, neither may write until the log is reopened.
 	writing disk.Lock
 	// reopening counts the goroutines that reopen the log.
 	reopening sync.WaitGroup
 
-	// log may be read with writing or mu. It changes while both are held.
+	// Reading the field log requires writing or mu. Replacing it requires both.
 	mu  sync.RWMutex
 	log *wal.WAL
 
-	// endMu is held while entries are dropped, and while the end of the log is recorded.
+	// endMu serializes DeleteRange with persisting the last log index.
 	endMu sync.Mutex
 
 	failureMu sync.Mutex
-	// stale is set if a write found no space. The log must be reopened before the next write.
+	// stale is set after a write has failed for lack of space. The log must be reopened before the
+	// next write.
 	stale bool
-	// failure is any other error of a write. No write is tried after it.
+	// failure is the first write error that was not caused by a full disk. It blocks all further
+	// writes.
 	failure error
 }
 
@@ -113,7 +114,8 @@ func (w *walDB) open() (log *wal.WAL, err error) {
 	if err != nil {
 		return nil, err
 	}
-	// If the previous process ended early, the folder may list files that a power cut would remove.
+	// Sync the folder, because a crashed process may have created files whose directory entries are
+	// not durable yet.
 	if err := disk.SyncDir(w.dir); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
@@ -137,8 +139,8 @@ func (w *walDB) state() (stale bool, failure error) {
 	return w.stale, w.failure
 }
 
-// reopen reopens the log if it is stale. Until that succeeds, reads use the old one. The caller
-// holds w.writing.
+// reopen reopens the log if a write has failed for lack of space. Reads use the old handle until
+// that succeeds. The caller must hold w.writing.
 func (w *walDB) reopen() error {
 	if stale, failure := w.state(); !stale || failure != nil {
 		return failure
@@ -158,9 +160,9 @@ func (w *walDB) reopen() error {
 	return old.Close()
 }
 
-// reopenSoon reopens the log in the background. That takes up to a few tenths of a second. If the
-// next write did it, raft could not respond to heartbeats meanwhile. If it fails, the next write
-// tries again or returns the reason.
+// reopenSoon reopens the log in the background. Reopening can take a few hundred milliseconds, so
+// leaving it to the next write would stall raft's heartbeats. On failure, the next write retries or
+// returns the error.
 func (w *walDB) reopenSoon() {
 	w.reopening.Go(func() {
 		w.writing.Lock()
@@ -169,7 +171,7 @@ func (w *walDB) reopenSoon() {
 	})
 }
 
-// write makes a call that changes the log.
+// write runs the write operation call, after reopening the log if necessary.
 func (w *walDB) write(call func(*wal.WAL) error) error {
 	w.writing.Lock()
 	defer w.writing.Unlock()
@@ -182,7 +184,8 @@ func (w *walDB) write(call func(*wal.WAL) error) error {
 			return nil
 		}
 		if errors.Is(err, wal.ErrSealed) {
-			// The segment is full, and there is no next one. The reason is recorded.
+			// ErrSealed means that raft-wal failed to create the next segment. Handle the
+			// underlying error, which recordFailure has stored.
 			switch stale, failure := w.state(); {
 			case failure != nil:
 				return failure
@@ -203,10 +206,11 @@ func (w *walDB) StoreLogs(logs []*raft.Log) error {
 	if err := w.write(func(log *wal.WAL) error { return log.StoreLogs(logs) }); err != nil || len(logs) == 0 {
 		return err
 	}
-	// The first write to a segment is recorded. So a used segment is never taken for a new one.
+	// Persist the last index after the first write to a segment, so that a segment that loses its
+	// content is not mistaken for a new one.
 	list, recordedEnd := w.meta.current()
 	if n := len(list.Segments); n > 0 && recordedEnd < list.Segments[n-1].BaseIndex {
-		if err := w.recordEnd(); err != nil && !disk.IsFull(err) { // a later write records it
+		if err := w.recordEnd(); err != nil && !disk.IsFull(err) { // on a full disk, a later write retries
 			return err
 		}
 	}
@@ -216,7 +220,8 @@ func (w *walDB) StoreLogs(logs []*raft.Log) error {
 // StoreLog appends an entry.
 func (w *walDB) StoreLog(log *raft.Log) error { return w.StoreLogs([]*raft.Log{log}) }
 
-// DeleteRange drops entries at one end of the log.
+// DeleteRange deletes the entries from first to last, which must be a prefix or a suffix of the
+// log.
 func (w *walDB) DeleteRange(first, last uint64) error {
 	w.endMu.Lock()
 	defer w.endMu.Unlock()
@@ -231,7 +236,7 @@ func (w *walDB) DeleteRange(first, last uint64) error {
 			return err
 		}
 		switch {
-		case last < end: // at the front
+		case last < end: // deleting a prefix leaves the last index unchanged
 		case first <= begin:
 			w.meta.setCeiling(0)
 		default:
@@ -241,7 +246,7 @@ func (w *walDB) DeleteRange(first, last uint64) error {
 	})
 }
 
-// recordEnd records the end of the log, so that the next start notices missing entries.
+// recordEnd persists the last log index, so that lost entries are detected at the next start.
 func (w *walDB) recordEnd() error {
 	w.endMu.Lock()
 	defer w.endMu.Unlock()
@@ -274,8 +279,8 @@ func (w *walDB) GetLog(index uint64, log *raft.Log) error {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	for {
-		// raft-wal v0.4.2 closes dropped segments once no reader uses them. A reader that is about
-		// to use a segment may find it closed. The next read uses the segments that are left.
+		// Retry on ErrClosed, because raft-wal v0.4.2 can close a deleted segment just before a
+		// reader uses it. The retry sees only the remaining segments.
 		if err := w.log.GetLog(index, log); !errors.Is(err, os.ErrClosed) {
 			return err
 		}
@@ -294,13 +299,13 @@ func (w *walDB) Get(key []byte) ([]byte, error) {
 	return value, err
 }
 
-// SetUint64 is not used, because the values of a Store have checksums.
+// SetUint64 is unsupported, because Store writes integers through Set to add a checksum.
 func (w *walDB) SetUint64([]byte, uint64) error { return errors.ErrUnsupported }
 
-// GetUint64 is not used.
+// GetUint64 is unsupported, because Store reads integers through Get to verify their checksum.
 func (w *walDB) GetUint64([]byte) (uint64, error) { return 0, errors.ErrUnsupported }
 
-// Close records the end of the log, and closes it.
+// Close persists the last log index and closes the log.
 func (w *walDB) Close() error {
 	w.reopening.Wait()
 	var err error

@@ -15,13 +15,13 @@ import (
 // walFiles creates and opens the segment files.
 type walFiles struct {
 	types.VFS
-	// failed receives the error if a segment can't be created. raft-wal only logs this error when
-	// the previous segment is full.
+	// failed is called if a segment can't be created. It is needed because raft-wal only logs such
+	// errors during segment rotation.
 	failed func(error)
 }
 
-// Create creates a segment, and syncs the folder. If the disk has no space for a full segment, the
-// file takes its space as it is written.
+// Create creates a segment and syncs the folder. If there is no space to preallocate the segment,
+// it creates a sparse file.
 func (f *walFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	file, err := f.create(dir, name, size)
 	if err != nil && f.failed != nil {
@@ -48,7 +48,7 @@ func (f *walFiles) create(dir, name string, size uint64) (types.WritableFile, er
 	return nil, err
 }
 
-// createEmpty creates a file that has a size but takes no space.
+// createEmpty creates a sparse file of the given size.
 func (f *walFiles) createEmpty(dir, name string, size uint64) (types.WritableFile, error) {
 	path := filepath.Join(dir, name)
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -64,8 +64,8 @@ func (f *walFiles) createEmpty(dir, name string, size uint64) (types.WritableFil
 	return f.OpenWriter(dir, name)
 }
 
-// OpenWriter opens the segment that entries are appended to. When raft-wal opens the log, it reads
-// the whole segment.
+// OpenWriter opens the active segment. It adds read-ahead, because raft-wal scans the whole segment
+// when it opens the log.
 func (f *walFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 	file, err := f.VFS.OpenWriter(dir, name)
 	if err != nil {
@@ -77,16 +77,16 @@ func (f *walFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 // readStep is the number of bytes that are read ahead.
 const readStep = 256 << 10
 
-// walReadAhead reads a file in large steps until the first write. raft-wal reads the few bytes of
-// each frame separately. Without walReadAhead, that takes a second for a segment of small entries.
+// walReadAhead buffers reads of a segment until the first write. raft-wal reads each frame header
+// separately, so an unbuffered scan of many small entries takes a second.
 type walReadAhead struct {
 	types.WritableFile
 
 	mu sync.Mutex
-	// chunk has the bytes of the file that begin at from.
+	// chunk is the read-ahead buffer. It starts at chunkOffset in the file.
 	chunk []byte
 	from  int64
-	// fresh is set until the first write.
+	// fresh is true until the first write, which disables read-ahead.
 	fresh bool
 }
 
@@ -98,7 +98,8 @@ func (r *walReadAhead) ReadAt(p []byte, at int64) (int, error) {
 	return r.WritableFile.ReadAt(p, at)
 }
 
-// readAhead fills p from the chunk. It returns false if it can't.
+// readAhead fills p from the read-ahead buffer, refilling the buffer if needed. It returns false if
+// the caller must read the file directly.
 func (r *walReadAhead) readAhead(p []byte, at int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -109,7 +110,7 @@ func (r *walReadAhead) readAhead(p []byte, at int64) bool {
 		if r.chunk == nil {
 			r.chunk = make([]byte, readStep)
 		}
-		n, _ := r.WritableFile.ReadAt(r.chunk[:readStep], at) // the direct read returns the error
+		n, _ := r.WritableFile.ReadAt(r.chunk[:readStep], at) // on error, ReadAt falls back to a direct read
 		r.chunk, r.from = r.chunk[:n], at
 		if n < len(p) {
 			return false

@@ -20,34 +20,34 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// These are the keys of the list of segments, of its checksum, and of the last entry that the log
-// is known to have. Early versions stored only the list.
+// The keys in the WAL's metadata file: the segment list, its checksum, and the persisted last log
+// index. Early releases stored only the segment list.
 var (
 	walListKey = []byte(metadb.MetaKey)
 	walSumKey  = []byte("metasrv.Sum")
 	walEndKey  = []byte("metasrv.Noted")
 )
 
-// walMeta is the file in which raft-wal stores the list of segments and the values of raft. It adds
-// a checksum and the recorded end of the log.
+// walMeta is raft-wal's metadata store, which holds the segment list and raft's term and vote. It
+// also stores a checksum and the last log index, to detect damage.
 type walMeta struct {
 	db *bbolt.DB
-	// failed receives each error of a write to the list. raft-wal only logs this error when a
-	// segment is full.
+	// failed is called if the segment list can't be written. It is needed because raft-wal only
+	// logs such errors during segment rotation.
 	failed func(error)
-	// wrapWrite makes each write in tests. It is nil otherwise.
+	// wrapWrite, if not nil, wraps each write. Only tests set it.
 	wrapWrite func(write func() error) error
 
 	mu sync.Mutex
-	// list is the list on the disk. recordedEnd is the index of the last entry that the log is
-	// known to have.
+	// list is the persisted segment list. recordedEnd is the persisted last log index; a shorter
+	// log is damaged.
 	list        types.PersistentState
 	recordedEnd uint64
-	// ceiling limits recordedEnd in the next lists, because later entries are about to be dropped.
+	// ceiling caps the last index that CommitState persists while the log is being truncated.
 	ceiling uint64
 }
 
-// openWALMeta opens the list of a folder, or creates an empty one.
+// openWALMeta opens or creates the WAL's metadata file in dir.
 func openWALMeta(dir string) (*walMeta, error) {
 	path := filepath.Join(dir, metadb.FileName)
 	if err := boltfile.Check(path, metadb.MetaBucket, metadb.StableBucket); err != nil {
@@ -55,7 +55,7 @@ func openWALMeta(dir string) (*walMeta, error) {
 	}
 	switch info, err := os.Stat(path); {
 	case err == nil && info.Size() == 0:
-		return nil, disk.Damaged(path, "it is empty") // a new file gets its name when it has its buckets
+		return nil, disk.Damaged(path, "it is empty") // raft-wal creates the file atomically, so it is never empty
 	case errors.Is(err, fs.ErrNotExist):
 		made := &metadb.BoltMetaDB{}
 		if _, err := made.Load(dir); err != nil { // creates the file
@@ -78,7 +78,7 @@ func openWALMeta(dir string) (*walMeta, error) {
 	return m, nil
 }
 
-// read loads the list and checks it.
+// read loads the segment list and the persisted last index, and verifies their checksums.
 func (m *walMeta) read(tx *bbolt.Tx) error {
 	path := m.db.Path()
 	bucket := tx.Bucket([]byte(metadb.MetaBucket))
@@ -131,7 +131,7 @@ func (m *walMeta) CommitState(list types.PersistentState) error {
 	return err
 }
 
-// recordEnd records that the log has all entries up to an index.
+// recordEnd persists index as the last log index, unless a higher one is stored.
 func (m *walMeta) recordEnd(index uint64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -141,7 +141,7 @@ func (m *walMeta) recordEnd(index uint64) error {
 	return m.commit(m.list, index)
 }
 
-// commit stores a list. The caller holds m.mu.
+// commit persists the segment list and the last log index. The caller must hold m.mu.
 func (m *walMeta) commit(list types.PersistentState, recordedEnd uint64) error {
 	encoded, err := json.Marshal(list)
 	if err != nil {
@@ -159,15 +159,14 @@ func (m *walMeta) commit(list types.PersistentState, recordedEnd uint64) error {
 	return err
 }
 
-// setCeiling limits the end of the log that the next lists record. math.MaxUint64 removes the
-// limit.
+// setCeiling caps the last log index that CommitState persists. math.MaxUint64 removes the cap.
 func (m *walMeta) setCeiling(ceiling uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.ceiling = ceiling
 }
 
-// current returns the list of segments, and the recorded end of the log.
+// current returns the persisted segment list and last log index.
 func (m *walMeta) current() (types.PersistentState, uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

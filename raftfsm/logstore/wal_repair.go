@@ -20,19 +20,16 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// raft-wal relies on files that a crash or damage may have changed. So this file checks and repairs
-// them before raft-wal opens the log:
+// raft-wal doesn't handle all effects of crashes and corruption, so this file checks and repairs
+// the files before raft-wal opens them:
 //
-//   - A segment that is missing or too short is refused. raft-wal would create it again, or end the
-//     log there.
-//   - A log that ends before a recorded entry is refused.
-//   - The remains of an interrupted write are overwritten with zeros. raft-wal would overwrite only
-//     some of them if the next batch is shorter. It would read the rest as the end of the log, and
-//     would not check the last whole batch.
-//   - A crash may come after a segment has become full, and before the list has the next one. Then
-//     the next segment is listed. raft-wal would refuse every write.
+//   - A missing or truncated segment is an error. raft-wal would recreate it or end the log there.
+//   - A log that ends before the persisted last index is an error.
+//   - The remains of a torn write are zeroed. A shorter next batch would leave some of them.
+//     raft-wal would read those as the end of the log, and skip verifying the last complete batch.
+//   - A segment rotation that a crash interrupted is completed. raft-wal would refuse every write.
 
-// requireWALMeta returns an error if there are segments, but no list of segments.
+// requireWALMeta returns an error if dir contains segments but no metadata file.
 func requireWALMeta(dir string) error {
 	_, err := os.Stat(filepath.Join(dir, metadb.FileName))
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -49,7 +46,7 @@ func requireNoSegments(dir, otherwise string) error {
 	return err
 }
 
-// repairWAL checks the files of a log, and repairs what a crash has left.
+// repairWAL validates the WAL files in dir and repairs the effects of a crash.
 func repairWAL(dir string, files types.VFS, meta *walMeta) error {
 	list, recordedEnd := meta.current()
 	last := len(list.Segments) - 1
@@ -97,7 +94,7 @@ func (m *walRepairer) repair(list types.PersistentState) error {
 	switch {
 	case missing:
 		return m.create(info)
-	case size < int64(info.SizeLimit): // the member stopped while it created the segment, which has no entries
+	case size < int64(info.SizeLimit): // a crash interrupted the creation of this empty segment
 		if err := m.files.Delete(m.dir, segment.FileName(info)); err != nil {
 			return err
 		}
@@ -141,7 +138,8 @@ func (m *walRepairer) create(info types.SegmentInfo) error {
 	return file.Close()
 }
 
-// wipe overwrites a part of a segment with zeros. It writes only where there are other bytes.
+// wipe zeroes n bytes of the named segment, starting at the given offset. It skips chunks that are
+// already zero.
 func (m *walRepairer) wipe(name string, from int64, n int) error {
 	file, err := m.files.OpenWriter(m.dir, name)
 	if err != nil {
@@ -162,7 +160,7 @@ func (m *walRepairer) wipe(name string, from int64, n int) error {
 	return errors.Join(err, file.Close())
 }
 
-// withNextSegment returns a list in which the last segment is full, followed by a new one.
+// withNextSegment returns a copy of list with the last segment sealed and a new segment appended.
 func withNextSegment(list types.PersistentState, tail walTail) types.PersistentState {
 	list.Segments = slices.Clone(list.Segments)
 	ended := &list.Segments[len(list.Segments)-1]
@@ -188,8 +186,8 @@ func loadTail(path string) (tail walTail, size int64, err error) {
 	if err != nil || info.Size() == 0 {
 		return walTail{}, 0, err
 	}
-	// The file itself is not mapped. If a file system is full, some can't supply a page that takes
-	// no space yet.
+	// Read into anonymous memory and don't map the file, because on some full file systems,
+	// accessing a mapped hole faults.
 	data, err := syscall.Mmap(-1, 0, int(info.Size()), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 	if err != nil {
 		return walTail{}, 0, fmt.Errorf("read %s: %w", path, err)
@@ -202,9 +200,8 @@ func loadTail(path string) (tail walTail, size int64, err error) {
 	return readTail(data[:written]), info.Size(), nil
 }
 
-// readWritten reads a file into data, which has only zeros. It skips chunks of zeros, so they take
-// no memory. It also skips the parts that were never written, which are most of a new segment. It
-// returns the length without the zeros at the end, or a bit more.
+// readWritten reads file into the zeroed buffer data. It skips holes and all-zero chunks, so that
+// their pages are never allocated. It returns the end offset of the last non-zero chunk.
 func readWritten(file *os.File, data []byte) (written int, err error) {
 	chunk := make([]byte, readStep)
 	for at, end := int64(0), int64(0); at < int64(len(data)); {
@@ -225,8 +222,8 @@ func readWritten(file *os.File, data []byte) (written int, err error) {
 	return written, nil
 }
 
-// nextData returns the next part of a file that was written. If the file system does not say which
-// parts were written, it returns the rest of the file.
+// nextData returns the next range of file that is not a hole, starting at offset from. Without
+// SEEK_DATA support, it returns the rest of the file.
 func nextData(file *os.File, from, size int64) (begin, end int64) {
 	begin, err := file.Seek(from, unix.SEEK_DATA)
 	if errors.Is(err, syscall.ENXIO) {
@@ -241,8 +238,8 @@ func nextData(file *os.File, from, size int64) (begin, end int64) {
 	return begin, min(end, size)
 }
 
-// checkSealed checks the length and the index of a full segment. raft-wal finds entries by the
-// index. The entries have their own checksums, which are checked when they are read.
+// checkSealed validates the length and the offset index of a sealed segment. It skips the entries,
+// because their checksums are verified on each read.
 func checkSealed(path string, info types.SegmentInfo) error {
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -267,7 +264,7 @@ func checkSealed(path string, info types.SegmentInfo) error {
 	return nil
 }
 
-// checkIndex reads the index of a full segment, and the end of its batch.
+// checkIndex validates the offset index of a sealed segment, and the commit frame that follows it.
 func checkIndex(from io.Reader, start, entries uint64) error {
 	head := make([]byte, walFrameHead)
 	if _, err := io.ReadFull(from, head); err != nil {

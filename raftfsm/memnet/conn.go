@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// windowBytes limits the data in transit in one direction of a connection. Above it, writes wait.
+// windowBytes is the flow control window of a connection, per direction. Writes block while this
+// much data is unread.
 const windowBytes = 1 << 20
 
 var errReset error = syscall.ECONNRESET
@@ -26,8 +27,7 @@ type conn struct {
 func (c *conn) Read(p []byte) (int, error)  { return c.in.read(p) }
 func (c *conn) Write(p []byte) (int, error) { return c.out.write(p) }
 
-// Close ends both directions. The other end still receives the data that was sent before, and then
-// EOF.
+// Close closes both directions. The peer still receives the data sent so far, followed by EOF.
 func (c *conn) Close() error {
 	c.once.Do(func() {
 		c.net.mu.Lock()
@@ -77,7 +77,7 @@ type pipe struct {
 	closed, readerClosed, broken bool
 }
 
-// chunk has the data of one write. The last chunk of a stream has no data.
+// chunk holds the data of one write and its arrival time. A chunk with nil data marks EOF.
 type chunk struct {
 	data []byte
 	due  time.Time
@@ -85,8 +85,8 @@ type chunk struct {
 
 func newPipe(n *Net, l *link) *pipe { return &pipe{net: n, link: l, changed: make(chan struct{})} }
 
-// wake wakes the reader and the writer. The caller of wake and of the following methods must hold
-// Net.mu. Only read and write lock it themselves.
+// wake wakes the blocked reader and writer. Like all pipe methods except read and write, it
+// requires Net.mu to be held.
 func (p *pipe) wake() {
 	close(p.changed)
 	p.changed = make(chan struct{})
@@ -152,7 +152,7 @@ func (p *pipe) read(b []byte) (int, error) {
 // take copies data from the first chunk to b.
 func (p *pipe) take(head *chunk, b []byte) (int, error) {
 	if head.data == nil {
-		return 0, io.EOF // and again at each further read
+		return 0, io.EOF // the EOF chunk stays queued for later reads
 	}
 	count := copy(b, head.data)
 	head.data = head.data[count:]
@@ -186,7 +186,7 @@ func (p *pipe) write(b []byte) (int, error) {
 	}
 }
 
-// wait waits until something changes, or until the time until. It releases Net.mu meanwhile.
+// wait blocks until the pipe changes or the given time is reached. It releases Net.mu meanwhile.
 func (p *pipe) wait(until, now time.Time) {
 	changed := p.changed
 	p.net.mu.Unlock()

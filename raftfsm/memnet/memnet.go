@@ -1,11 +1,9 @@
 // Package memnet simulates a network between hosts in one process, for tests. Its links can be
-// slow, held or cut. It also works in a testing/synctest bubble, where sockets of the operating
-// system can't be used.
+// delayed, paused or disconnected. Unlike real sockets, it works in a testing/synctest bubble.
 //
-// The name of a host is the part of its addresses before the colon. Each direction between two
-// hosts is a separate link. Data on a held link arrives when the link is released, as after a loss
-// of packets or after a paused process. Cut breaks all connections of a host. Refuse breaks the
-// connections between two hosts.
+// A host's name is the part of its addresses before the colon. Each direction between two hosts is
+// a separate link. Hold buffers a link's data until Release, to simulate packet loss or a paused
+// process. Cut breaks all connections of a host. Refuse breaks the connections between two hosts.
 package memnet
 
 import (
@@ -19,7 +17,7 @@ import (
 	"time"
 )
 
-// Net connects hosts by name. The zero value is ready.
+// Net is an in-memory network of named hosts. The zero value is ready to use.
 type Net struct {
 	mu        sync.Mutex
 	listeners map[string]*listener
@@ -42,11 +40,11 @@ func hostOf(addr string) string {
 	return host
 }
 
-// Host returns the network for the host with an address. After Crash, call it again for the
+// Host returns the network interface of the host in addr. After Crash, call it again for the
 // restarted host.
 func (n *Net) Host(addr string) *Host { return &Host{net: n, name: hostOf(addr)} }
 
-// Cut breaks all connections of a host and lets it open no others until Heal.
+// Cut isolates the host in addr: it resets the host's connections and blocks new ones until Heal.
 func (n *Net) Cut(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -82,11 +80,11 @@ func (n *Net) Crash(h *Host) {
 	n.notify()
 }
 
-// Hold holds the data that one host sends to another until Release. The other direction still
-// works.
+// Hold pauses the delivery of data from one host to another until Release. The reverse direction is
+// unaffected.
 func (n *Net) Hold(from, to string) { n.change(from, to, func(l *link) { l.held = true }) }
 
-// Release delivers the held data.
+// Release undoes Hold and delivers the buffered data.
 func (n *Net) Release(from, to string) { n.change(from, to, func(l *link) { l.held = false }) }
 
 // Refuse breaks the connections between two hosts and refuses new ones at once, like a firewall
@@ -105,7 +103,7 @@ func (n *Net) Refuse(one, other string) {
 // Accept undoes Refuse.
 func (n *Net) Accept(one, other string) { n.change(one, other, func(l *link) { l.refused = false }) }
 
-// Delay sets the delay of data that one host sends to another from now on.
+// Delay sets the latency of future writes from one host to another.
 func (n *Net) Delay(from, to string, by time.Duration) {
 	n.change(from, to, func(l *link) { l.delay = by })
 }
@@ -156,7 +154,7 @@ func (n *Net) notify() {
 	}
 }
 
-// wait returns a channel that is closed at the next change. n.mu is held.
+// wait returns a channel that is closed when a link or host next changes. n.mu is held.
 func (n *Net) wait() <-chan struct{} {
 	if n.changed == nil {
 		n.changed = make(chan struct{})
@@ -164,14 +162,14 @@ func (n *Net) wait() <-chan struct{} {
 	return n.changed
 }
 
-// Host is the network as one host sees it.
+// Host is one host's interface to a Net.
 type Host struct {
 	net  *Net
 	name string
 	dead bool // guarded by Net.mu
 }
 
-// Listen accepts connections to the host. addr must be its own.
+// Listen listens on addr, whose host part must be the name of h.
 func (h *Host) Listen(addr string) (net.Listener, error) {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
@@ -193,7 +191,8 @@ func (h *Host) Listen(addr string) (net.Listener, error) {
 
 var errUnreachable = errors.New("host is unreachable")
 
-// Dial connects to another host. It waits while a link between the two hosts is held.
+// Dial connects to addr. It blocks while Net.Hold has paused either direction between the two
+// hosts.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	unreachable := &net.OpError{Op: "dial", Net: "mem", Addr: address(addr), Err: errUnreachable}
 	n, to := h.net, hostOf(addr)

@@ -15,18 +15,20 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// dialBackTimeout limits the check whether a member serves with a certificate.
+// dialBackTimeout is the timeout for dialling the members to check whether one of them presents a
+// given certificate.
 const dialBackTimeout = 2 * time.Second
 
-// Allowed has the names that identify the certificates of members. A certificate needs one of them.
+// Allowed is an allowlist of certificate CNs and URIs. A member's certificate must match at least
+// one of them.
 type Allowed struct {
-	// CommonNames are common names of subjects.
+	// CommonNames are the allowed subject common names (CNs).
 	CommonNames []string
 	// URIs are subject alternative names, such as SPIFFE IDs.
 	URIs []string
 }
 
-// IsZero reports whether there are no names.
+// IsZero reports whether the allowlist is empty.
 func (a Allowed) IsZero() bool { return len(a.CommonNames)+len(a.URIs) == 0 }
 
 func (a Allowed) has(cert *x509.Certificate) bool {
@@ -34,7 +36,8 @@ func (a Allowed) has(cert *x509.Certificate) bool {
 		slices.ContainsFunc(cert.URIs, func(u *url.URL) bool { return slices.Contains(a.URIs, u.String()) })
 }
 
-// Allow sets the names that later incoming connections need. Without names, the role decides.
+// Allow sets the allowlist of certificate CNs and URIs for new incoming connections. If it is
+// empty, members are identified by the role in their certificates.
 func (t *TLS) Allow(names Allowed) {
 	if names.IsZero() {
 		t.allowed.Store(nil)
@@ -43,17 +46,18 @@ func (t *TLS) Allow(names Allowed) {
 	t.allowed.Store(&names)
 }
 
-// IdentifiesMembers reports whether t tells members from other owners of a certificate of its CA.
+// IdentifiesMembers reports whether t can distinguish members from other holders of certificates
+// from the same CA. That requires an allowlist, or the member role in t's own certificate.
 func (t *TLS) IdentifiesMembers() bool {
 	own := t.Certs.Certificate()
 	return t.allowed.Load() != nil || own != nil && certs.RoleOf(own) == certs.RoleMember
 }
 
-// checkMember returns an error for a verified certificate that is not the certificate of a member.
-// Clients, datanodes and unrelated workloads may have certificates of the same CA.
+// checkMember returns an error unless the verified certificate cert belongs to a member. The same
+// CA may also sign certificates for clients, datanodes and unrelated workloads.
 //
-// A cluster may have certificates with and without the role, for example while they are replaced.
-// So a certificate without a role also passes if a member's raft address serves with it.
+// A certificate without a role is accepted if a known member presents it on its raft port. This
+// allows a mix of certificates with and without roles, for example during a rotation.
 func (t *TLS) checkMember(cert *x509.Certificate) error {
 	name := certs.NameOf(cert)
 	if !certs.ForServers(cert) {
@@ -72,8 +76,8 @@ func (t *TLS) checkMember(cert *x509.Certificate) error {
 		"or a name in --peer-cert-allowed-cn or --peer-cert-allowed-uri", name, certs.RolePrefix, certs.RoleMember)
 }
 
-// servedByMember reports whether the raft address of a member presents a certificate. It dials only
-// the hosts for which the certificate is valid. It dials them together, because one may hang.
+// servedByMember reports whether any member presents cert on its raft port. It only dials hosts for
+// which cert is valid, and does so concurrently because a dial may hang.
 func (t *TLS) servedByMember(cert *x509.Certificate) bool {
 	addrs := t.memberAddrs.Load()
 	if addrs == nil {
@@ -98,7 +102,7 @@ func (t *TLS) servedByMember(cert *x509.Certificate) bool {
 	return served.Load()
 }
 
-// certificateAt returns the verified certificate of the server at an address, or nil.
+// certificateAt returns the verified certificate of the server at addr, or nil.
 func (t *TLS) certificateAt(ctx context.Context, addr string) *x509.Certificate {
 	conn, err := t.Dial(ctx, addr)
 	if err != nil {

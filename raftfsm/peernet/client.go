@@ -24,13 +24,14 @@ import (
 
 const (
 	maxMessage = 1 << 20
-	// maxResponse limits the responses that Client reads. The loads of a table may need 1.2 MB.
+	// maxResponse is the maximum size of a response that Client accepts. It must fit the load data
+	// of one table, which can reach 1.2 MB.
 	maxResponse = 4 << 20
-	// idleTimeout is how long a connection may be silent.
+	// idleTimeout is how long the server keeps an idle connection open.
 	idleTimeout = 2 * time.Minute
 )
 
-// Client sends requests to other members. It keeps idle connections.
+// Client sends requests to other members. It pools idle connections.
 type Client struct {
 	dial    func(ctx context.Context, addr string) (net.Conn, error)
 	timeout time.Duration
@@ -38,7 +39,7 @@ type Client struct {
 	mu     sync.Mutex
 	idle   map[string][]net.Conn
 	closed bool
-	// tlsFailures has the addresses whose latest request has failed because of TLS.
+	// tlsFailures holds, by address, the error of the latest request if it was a TLS error.
 	tlsFailures map[string]tlsFailure
 }
 
@@ -47,7 +48,7 @@ type tlsFailure struct {
 	at  time.Time
 }
 
-// tlsFailureAge is how long a failure counts if later requests only time out.
+// tlsFailureAge is how long TLSError keeps reporting a TLS failure.
 const tlsFailureAge = 10 * time.Second
 
 const maxIdle = 2
@@ -57,13 +58,13 @@ func NewClient(dial func(ctx context.Context, addr string) (net.Conn, error), ti
 	return &Client{dial: dial, timeout: timeout, idle: make(map[string][]net.Conn), tlsFailures: make(map[string]tlsFailure)}
 }
 
-// Ask sends a request to the member at a raft address, and returns the response. If the member
-// refuses the request, Ask returns an error.
+// Ask sends request to the member at the raft address addr and returns the response. An error
+// response is returned as an error.
 func (c *Client) Ask(ctx context.Context, addr string, request *peerpb.Request) (*peerpb.Response, error) {
 	return c.AskWithin(ctx, c.timeout, addr, request)
 }
 
-// AskWithin is Ask with another timeout.
+// AskWithin is like Ask, but uses the given timeout.
 func (c *Client) AskWithin(ctx context.Context, timeout time.Duration, addr string, request *peerpb.Request) (*peerpb.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -86,7 +87,7 @@ func (c *Client) AskWithin(ctx context.Context, timeout time.Duration, addr stri
 	return response, err
 }
 
-// TLSError returns the error of the latest request to an address if it has failed because of TLS.
+// TLSError returns the error of the latest request to addr if it was a recent TLS failure.
 // Otherwise it returns nil.
 func (c *Client) TLSError(addr string) error {
 	c.mu.Lock()
@@ -97,8 +98,8 @@ func (c *Client) TLSError(addr string) error {
 	return nil
 }
 
-// send returns the response to a request. If an idle connection is broken, send repeats the request
-// on a new one. So requests must be idempotent.
+// send sends request to addr and returns the response. It retries on a new connection if a pooled
+// one is broken, so requests must be idempotent.
 func (c *Client) send(ctx context.Context, addr string, request *peerpb.Request) (*peerpb.Response, error) {
 	if conn := c.takeIdle(addr); conn != nil {
 		if response, err := c.exchange(ctx, addr, conn, request); err == nil || ctx.Err() != nil {
@@ -126,8 +127,8 @@ func (c *Client) exchange(ctx context.Context, addr string, conn net.Conn, reque
 		return nil, errors.Join(err, context.Cause(ctx))
 	}
 	if response.GetError() != "" {
-		// The refusal may come from another member, because a host name led to an old address. Only
-		// a new connection resolves the name again.
+		// Don't reuse the connection: a stale DNS record may have led to the wrong member, and only
+		// a new dial resolves the name again.
 		_ = conn.Close()
 		return response, nil
 	}
@@ -157,8 +158,7 @@ func (c *Client) putIdle(addr string, conn net.Conn) {
 	c.idle[addr] = append(c.idle[addr], conn)
 }
 
-// Forget closes the idle connections to an address, because another member than expected has
-// responded there.
+// Forget closes the idle connections to addr. Call it when the wrong member has responded there.
 func (c *Client) Forget(addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -181,11 +181,11 @@ func (c *Client) Close() {
 	clear(c.idle)
 }
 
-// Serve responds to the requests on a connection until it ends.
+// Serve calls handle for each request on conn, until conn fails, is closed or times out.
 func Serve(ctx context.Context, conn net.Conn, handle func(context.Context, *peerpb.Request) *peerpb.Response) {
 	r, w := messageReader{r: bufio.NewReader(conn)}, messageWriter{}
 	for {
-		// A member that asks again later opens a new connection.
+		// Let idle connections time out. The client reconnects when it needs to.
 		_ = conn.SetDeadline(time.Now().Add(idleTimeout))
 		request := &peerpb.Request{}
 		if r.read(request) != nil {
@@ -197,7 +197,7 @@ func Serve(ctx context.Context, conn net.Conn, handle func(context.Context, *pee
 	}
 }
 
-// messageWriter writes messages. It reuses its buffer.
+// messageWriter writes length-prefixed protobuf messages, reusing its buffer.
 type messageWriter struct{ buf []byte }
 
 func (w *messageWriter) write(to io.Writer, m proto.Message) error {
@@ -211,10 +211,11 @@ func (w *messageWriter) write(to io.Writer, m proto.Message) error {
 	return err
 }
 
-// messageReader reads messages. It reuses its buffer, because unmarshalling copies the content.
+// messageReader reads length-prefixed protobuf messages. It can reuse its buffer, because
+// unmarshalling copies the content.
 type messageReader struct {
 	r *bufio.Reader
-	// limit is the highest length of a message. 0 means maxMessage.
+	// limit is the maximum message size in bytes. 0 means maxMessage.
 	limit  uint32
 	header [4]byte
 	body   []byte

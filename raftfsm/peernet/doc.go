@@ -1,15 +1,14 @@
 // Package peernet connects the members of a cluster.
 //
-// Each member has one port, which a Mux shares between two protocols. The first byte of a
-// connection names its protocol:
+// Each member has one port, on which a Mux serves two protocols. The first byte of a connection
+// selects the protocol:
 //
-//   - The protocol of raft. Such a connection begins with a Handshake, which a Gate admits or
-//     refuses.
-//   - The peer protocol, in which members send each other requests that are not raft messages.
-//     Client and Link send them, and Serve handles them.
+//   - Raft RPCs. The connection begins with a Handshake, which a Gate accepts or rejects.
+//   - The peer protocol, for all other requests between members. Client and Link send the requests,
+//     and Serve handles them.
 //
-// A Network connects members. TLS is a Network that encrypts.
+// A Network provides the connections. TLS is a Network that encrypts them.
 //
-// The package limits how long a peer may be silent within a message. It does not decide which
-// members may connect, and it does not know what the messages mean.
+// The package times out connections that stall within a message. It leaves membership and the
+// meaning of messages to its caller.
 package peernet

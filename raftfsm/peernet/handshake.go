@@ -6,23 +6,24 @@ import (
 	"strings"
 )
 
-// Identity names one incarnation of one cluster. The zero value is the identity of a member without
-// a cluster.
+// Identity identifies a cluster and its incarnation, which changes with each restore or recovery.
+// The zero value means no cluster.
 type Identity struct{ Cluster, Incarnation uint64 }
 
-// Handshake is the beginning of a raft connection, after the byte protocolRaft. Raft itself knows
-// no clusters, and would accept the log of any member with a higher term.
+// Handshake is the first message on a raft connection, and identifies the dialler's cluster. Raft
+// has no cluster ids, so without it a member would accept a foreign leader with a higher term.
 type Handshake struct {
 	Identity
 	// Addr is the raft address of the member that dials.
 	Addr string
-	// To is the id of the member that should respond. It is empty if that member may run a release
-	// that does not know the field.
+	// To is the id of the intended recipient. It is empty if the recipient may run a release
+	// without this field.
 	To string
 }
 
-// Encode returns the bytes of a handshake. It appends To to the address. Earlier releases don't
-// know To. That does no harm, because a member that belongs to a cluster only logs the address.
+// Encode returns the wire format of g. To is appended to Addr after a NUL byte. Earlier releases
+// treat it as part of the address, which is harmless because established members only log the
+// address.
 func (g Handshake) Encode() []byte {
 	b := binary.BigEndian.AppendUint64([]byte{protocolRaft}, g.Cluster)
 	b = binary.BigEndian.AppendUint64(b, g.Incarnation)
@@ -33,7 +34,7 @@ func (g Handshake) Encode() []byte {
 	return append(append(b, byte(len(addr))), addr...)
 }
 
-// readHandshake reads a handshake after the byte of the protocol.
+// readHandshake reads a Handshake from r. The protocol byte must already have been read.
 func readHandshake(r io.Reader) (Handshake, error) {
 	var fixed [17]byte
 	if _, err := io.ReadFull(r, fixed[:]); err != nil {

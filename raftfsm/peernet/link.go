@@ -10,27 +10,27 @@ import (
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 )
 
-// Link sends another member thousands of requests per second. It keeps its connection and needs no
-// goroutine. It is not safe for concurrent use.
+// Link is a dedicated connection to one member, for high request rates. It starts no goroutines,
+// and is not safe for concurrent use.
 type Link struct {
 	Client *Client
 	addr   string
 	conn   net.Conn
 	r      messageReader
 	w      messageWriter
-	// release stops waiting for the end of the context that the connection was opened with.
+	// release unregisters the context.AfterFunc that closes conn.
 	release func() bool
 }
 
-// Ask sends a request and returns the response. If the other member refuses the request, Ask
-// returns an error. The connection ends with the context of the call that opened it, so all calls
-// must use the same context.
+// Ask sends request to addr and returns the response. An error response is returned as an error.
+// All calls must pass the same ctx, because the connection closes when the context that opened it
+// is done.
 func (l *Link) Ask(ctx context.Context, addr string, timeout time.Duration, request *peerpb.Request) (*peerpb.Response, error) {
 	deadline := time.Now().Add(timeout)
 	kept := l.conn != nil
 	response, err := l.exchange(ctx, addr, deadline, request)
 	if err != nil && l.conn == nil && kept && ctx.Err() == nil && time.Now().Before(deadline) {
-		return l.exchange(ctx, addr, deadline, request) // the kept connection was broken
+		return l.exchange(ctx, addr, deadline, request) // retry, because the reused connection was broken
 	}
 	return response, err
 }
@@ -62,8 +62,8 @@ func (l *Link) Send(ctx context.Context, addr string, deadline time.Time, reques
 	return err
 }
 
-// Receive returns the response to the last request. After any failure it closes the connection,
-// because a late response must not respond to a later request.
+// Receive returns the response to the last request. It closes the connection on any failure, so
+// that a late response can't be matched with a later request.
 func (l *Link) Receive() (*peerpb.Response, error) {
 	response := &peerpb.Response{}
 	if err := l.r.read(response); err != nil {
@@ -71,7 +71,7 @@ func (l *Link) Receive() (*peerpb.Response, error) {
 		return nil, err
 	}
 	if response.Error != "" {
-		l.Close() // another member may have responded: see Client.exchange
+		l.Close() // the wrong member may have responded: see Client.exchange
 		return nil, errors.New(response.Error)
 	}
 	return response, nil

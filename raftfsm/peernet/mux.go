@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The first byte of a connection names its protocol. Both protocols share one port, so members can
-// send each other requests before they know any other address.
+// The first byte of a connection selects its protocol. Both protocols share one port, so the raft
+// address is enough to send a member any request.
 const (
 	protocolRaft byte = 'R'
 	protocolPeer byte = 'P'
@@ -21,46 +21,47 @@ const (
 
 const (
 	preambleTimeout = 5 * time.Second
-	// maxConns limits the accepted connections. maxUnidentified limits the accepted connections
-	// whose protocol is not known yet. Each other member needs only a few connections. Connections
-	// above a limit are closed at once.
+	// maxConns limits all accepted connections, and maxUnidentified limits those that have not sent
+	// their protocol byte yet. Excess connections are closed immediately. Each peer needs only a
+	// few.
 	maxConns        = 1024
 	maxUnidentified = 128
 )
 
-// Mux shares the raft port between raft and the peer protocol.
+// Mux multiplexes raft RPCs and other member-to-member requests (the peer protocol) on one port.
 type Mux struct {
 	network   Network
 	listener  net.Listener
 	advertise raft.ServerAddress
 	peer      func(net.Conn)
 	gate      Gate
-	// raft has the connections for Accept.
+	// raft delivers incoming raft connections to Accept.
 	raft chan net.Conn
-	// closed ends when the Mux closes. That also ends all attempts to dial.
+	// closed is cancelled when the Mux closes, which also aborts pending dials.
 	closed    context.Context
 	end       context.CancelFunc
 	closeOnce sync.Once
 	closeErr  error
 	wg        sync.WaitGroup
-	// accepted and dialled have the open connections. unidentified counts the accepted connections
-	// whose protocol is not known yet.
+	// mu guards the sets of open connections, and the count of accepted connections that have not
+	// sent their protocol byte yet.
 	mu                sync.Mutex
 	accepted, dialled map[net.Conn]struct{}
 	unidentified      int
-	// lost receives a value when a dialled connection, or an accepted raft connection, has ended.
+	// lost is signalled when an outgoing connection or an incoming raft connection is closed.
 	lost chan struct{}
 }
 
-// Gate says how raft connections begin, and which of them are admitted.
+// Gate holds the callbacks that create outgoing and validate incoming handshakes of raft
+// connections.
 type Gate struct {
-	// Greet returns the handshake for the member with an id.
+	// Greet returns the handshake to send to the member with the given id.
 	Greet func(id string) Handshake
 	Admit func(Handshake) error
 }
 
-// NewMux accepts connections on listener. It calls peer for connections of the peer protocol.
-// Accept returns the raft connections that the gate admits. advertise is the address that other
+// NewMux starts accepting connections on listener. It passes peer protocol connections to
+// servePeer, and the raft connections that g admits to Accept. advertise is the address that other
 // members dial.
 func NewMux(network Network, listener net.Listener, advertise string, peer func(net.Conn), g Gate) *Mux {
 	m := &Mux{
@@ -81,7 +82,7 @@ func (m *Mux) accept() {
 			m.wg.Go(func() { m.dispatch(conn) })
 		case m.isClosed():
 			return
-		default: // such as too many open files
+		default: // back off on temporary errors, such as too many open files
 			select {
 			case <-time.After(50 * time.Millisecond):
 			case <-m.closed.Done():
@@ -113,8 +114,8 @@ func (m *Mux) dispatch(conn net.Conn) {
 	}
 }
 
-// readProtocol returns the protocol of an accepted connection. It returns an error if the protocol
-// is unknown, or if the gate refuses the member.
+// readProtocol reads the protocol byte from conn, and for raft also the handshake. It fails if the
+// protocol is unknown or Gate.Admit rejects the handshake.
 func (m *Mux) readProtocol(conn net.Conn) (byte, error) {
 	defer m.markIdentified()
 	_ = conn.SetReadDeadline(time.Now().Add(preambleTimeout))
@@ -149,8 +150,8 @@ func (m *Mux) trackAccepted(conn net.Conn) bool {
 	return true
 }
 
-// markIdentified records that the protocol of an accepted connection is known, or that it was not
-// named in time.
+// markIdentified decrements m.unidentified once reading a connection's protocol byte has succeeded
+// or failed.
 func (m *Mux) markIdentified() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -169,7 +170,7 @@ func (m *Mux) trackDialled(conn net.Conn) bool {
 	return true
 }
 
-// drop closes a connection and removes it from the records.
+// drop closes conn and stops tracking it.
 func (m *Mux) drop(conn net.Conn) {
 	m.mu.Lock()
 	delete(m.accepted, conn)
@@ -178,13 +179,13 @@ func (m *Mux) drop(conn net.Conn) {
 	_ = conn.Close()
 }
 
-// trackedConn is a connection that Shut closes.
+// trackedConn is a connection that is registered with a Mux, so that Mux.Shut can close it.
 type trackedConn struct {
 	net.Conn
 	mux *Mux
 }
 
-// Close closes the connection.
+// Close closes the connection and signals Mux.Lost.
 func (c *trackedConn) Close() error {
 	c.mux.drop(c.Conn)
 	select {
@@ -211,13 +212,13 @@ func (m *Mux) Accept() (net.Conn, error) {
 // Addr returns the address that other members dial.
 func (m *Mux) Addr() net.Addr { return memberAddr(m.advertise) }
 
-// Target returns an address for Dial that names the member too. No other member at the address will
-// respond.
+// Target combines id and addr into an address for Mux.Dial. The id lets a different member at addr
+// reject the connection.
 func Target(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(string(id) + "=" + string(addr))
 }
 
-// Dial opens a raft connection to a Target.
+// Dial opens a raft connection. The address must be a result of Target.
 func (m *Mux) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -258,14 +259,14 @@ func (m *Mux) dial(ctx context.Context, addr string, hello []byte) (net.Conn, er
 	return conn, nil
 }
 
-// Lost returns a channel that receives a value when a dialled connection, or an accepted raft
-// connection, has ended.
+// Lost returns a channel that is signalled when an outgoing connection or an incoming raft
+// connection is closed.
 func (m *Mux) Lost() <-chan struct{} { return m.lost }
 
 // ListenAddr returns the address of the listener.
 func (m *Mux) ListenAddr() net.Addr { return m.listener.Addr() }
 
-// Accepted returns the number of open connections that were accepted.
+// Accepted returns the number of open incoming connections.
 func (m *Mux) Accepted() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -5,7 +5,7 @@ import (
 	"net"
 )
 
-// Network connects members.
+// Network abstracts listening and dialling for connections between members.
 type Network interface {
 	// Listen accepts connections of other members.
 	Listen(addr string) (net.Listener, error)
@@ -13,7 +13,7 @@ type Network interface {
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// TCP is the network of the operating system.
+// TCP is a Network of plain TCP connections.
 type TCP struct{}
 
 // Listen listens on a TCP address.

@@ -7,22 +7,21 @@ import (
 	"time"
 )
 
-// Raft limits the time of a whole exchange. By default, a snapshot may take a second per 26 KB,
-// which is hours for a large one. Raft does not limit how long the receiver waits for the rest of a
-// message. A member that receives a snapshot does nothing else, and does not vote. So this file
-// limits the silence within a message at both ends. The limit for the response to a snapshot
-// depends on its size.
+// Stall timeouts for both ends of a raft connection. Raft only has a deadline for a whole RPC, by
+// default one second per 26 KB of a snapshot, which can be hours. Its receiver has no deadline at
+// all, and can't vote while it receives a snapshot. So these timeouts limit the time without
+// progress within a message. The timeout for the response to a snapshot still depends on its size.
 
 const (
-	// ReceiveStall is how long a member waits for the next bytes of a message, or until the other
-	// end accepts its response.
+	// ReceiveStall is the receiver's timeout for each read within a raft request, and for each
+	// write of the response.
 	ReceiveStall = 5 * time.Second
-	// SendStall is how long a member waits until the receiver accepts more of a message. The
-	// receiver may be busy with its disk.
+	// SendStall is the sender's timeout for each write of a raft request. It allows for a receiver
+	// that is busy with its disk.
 	SendStall = 10 * time.Second
-	// InstallWait is the extra time for a snapshot, and for its receiver to accept more of it. The
-	// receiver makes seven calls to the disk, and fails only if one of them takes its disk timeout.
-	// A sender that gave up earlier would send the next snapshot.
+	// InstallWait is added to the write and response timeouts when a snapshot is sent. An install
+	// makes seven disk calls, each of which may take up to the disk timeout. A sender that gave up
+	// earlier would needlessly send another snapshot.
 	InstallWait = time.Minute
 	// rpcInstallSnapshot is the first byte of raft's request to install a snapshot.
 	rpcInstallSnapshot = 2
@@ -31,15 +30,14 @@ const (
 // clientConn is the end of a raft connection that sends requests and reads responses.
 type clientConn struct {
 	net.Conn
-	// timeout limits the wait for the response. stall limits the wait until the receiver accepts
-	// more of the request.
+	// timeout is the timeout for reading the response. stall is the timeout for each write of the
+	// request.
 	timeout, stall time.Duration
 	// firstWrite is set until the first part of a request is written.
 	firstWrite bool
 }
 
-// SetDeadline is called by raft before each exchange. The time until the deadline becomes the limit
-// for the response.
+// SetDeadline converts t into the timeout for reading the response. Raft calls it before each RPC.
 func (c *clientConn) SetDeadline(t time.Time) error {
 	c.timeout, c.stall, c.firstWrite = time.Until(t), SendStall, true
 	return nil
@@ -76,8 +74,8 @@ type serverConn struct {
 	inRequest, hasDeadline bool
 }
 
-// Read returns the next bytes of a request. It closes the connection if the sender is silent within
-// a request.
+// Read reads the next bytes of a request. It closes the connection if the sender stalls
+// mid-request.
 func (c *serverConn) Read(p []byte) (int, error) {
 	if c.inRequest || c.hasDeadline {
 		var by time.Time
@@ -92,7 +90,7 @@ func (c *serverConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	c.inRequest = c.inRequest || n > 0
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		_ = c.Close() // raft would read on
+		_ = c.Close() // otherwise raft would keep reading
 	}
 	return n, err
 }

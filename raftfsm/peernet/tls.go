@@ -17,11 +17,11 @@ import (
 
 // TLS is a Network whose connections are encrypted.
 type TLS struct {
-	// Network has the connections that are encrypted.
+	// Network is the underlying unencrypted network.
 	Network
 	Certs *certs.Store
-	// AllowPlaintext accepts members that don't encrypt, and dials them without encryption. It is
-	// for a running cluster that is switched to TLS member by member.
+	// AllowPlaintext permits unencrypted connections from and to members without TLS. It is for a
+	// rolling migration to TLS.
 	AllowPlaintext bool
 	Logger         *slog.Logger
 
@@ -32,8 +32,9 @@ type TLS struct {
 	lastLogged atomic.Int64
 }
 
-// SetMemberAddrs sets the function that returns the raft addresses of the other members. A
-// certificate without a role is accepted if one of these addresses serves with it.
+// SetMemberAddrs sets the callback that returns the other members' raft addresses. An incoming
+// certificate without a role is accepted if the server at one of these addresses presents the same
+// certificate.
 func (t *TLS) SetMemberAddrs(addrs func(context.Context) []string) { t.memberAddrs.Store(&addrs) }
 
 // Listen accepts connections of other members. The handshake happens when a connection is first
@@ -62,14 +63,14 @@ func (t *TLS) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return conn, err
 }
 
-// errNoMember marks a failed handshake that may have nothing to do with TLS. A proxy closes
-// connections in the same way if its member is down.
+// errNoMember marks a failed TLS handshake where a plaintext probe failed too. The member may
+// simply be down behind a proxy that closes the connection.
 var errNoMember = errors.New("no member answers there without TLS either")
 
-// probeTimeout limits a probe.
+// probeTimeout is the timeout for checking whether a member responds at an address.
 const probeTimeout = 2 * time.Second
 
-// probe sends a request that every member responds, on a new connection.
+// probe checks whether a member responds at addr, by sending a HistoryRequest on a new connection.
 func probe(ctx context.Context, network Network, addr string) error {
 	c := NewClient(func(ctx context.Context, addr string) (net.Conn, error) { return DialPeer(ctx, network, addr) }, probeTimeout)
 	defer c.Close()
@@ -77,7 +78,8 @@ func probe(ctx context.Context, network Network, addr string) error {
 	return err
 }
 
-// Probe returns why a new connection to a member fails because of TLS, or nil.
+// Probe opens a new connection to addr and returns the error if it fails because of TLS. Otherwise
+// it returns nil.
 func (t *TLS) Probe(ctx context.Context, addr string) error {
 	if err := probe(ctx, t, addr); isTLSFailure(err) {
 		return err
@@ -85,7 +87,8 @@ func (t *TLS) Probe(ctx context.Context, addr string) error {
 	return nil
 }
 
-// isTLSFailure is like Distrusted, but false if the member may be down.
+// isTLSFailure reports whether err is certainly a TLS problem. Unlike Distrusted, it excludes
+// failures where the member may just be down.
 func isTLSFailure(err error) bool { return Distrusted(err) && !errors.Is(err, errNoMember) }
 
 func (t *TLS) config() *tls.Config {
@@ -96,11 +99,11 @@ func (t *TLS) config() *tls.Config {
 	return config
 }
 
-// ErrNeedsTLS is the response to a member that does not encrypt.
+// ErrNeedsTLS is the error sent to a member that connects without TLS.
 var ErrNeedsTLS = errors.New("this member needs TLS: use --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
 
-// Distrusted reports whether a request failed because one side needs TLS or does not accept the
-// certificate of the other side. Then the other member runs, although it gave no response.
+// Distrusted reports whether err means that one side requires TLS or has rejected the other's
+// certificate. Such an error indicates that the remote member is running.
 func Distrusted(err error) bool {
 	if _, failed := errors.AsType[*certs.HandshakeError](err); failed || errors.Is(err, ErrNeedsTLS) {
 		return true
@@ -109,14 +112,14 @@ func Distrusted(err error) bool {
 }
 
 const (
-	// refusalTimeout is how long a refused member may take to read the response.
+	// refusalTimeout is how long a rejected plaintext connection stays open to deliver ErrNeedsTLS.
 	refusalTimeout = time.Second
 	// refusalLogInterval is the time between two log lines about refused connections.
 	refusalLogInterval = 10 * time.Second
 )
 
-// refuse responds to a member that does not encrypt. Without a response, that member could not know
-// why its connections end.
+// refuse sends ErrNeedsTLS on a plaintext connection, so that the remote member can report why it
+// was rejected.
 func (t *TLS) refuse(plain net.Conn) error {
 	if now, last := time.Now().UnixNano(), t.lastLogged.Load(); now-last > int64(refusalLogInterval) && t.lastLogged.CompareAndSwap(last, now) {
 		t.Logger.Warn("refused a member that has no TLS. To accept such members while the cluster is switched to TLS, use --allow-plaintext",
@@ -126,7 +129,8 @@ func (t *TLS) refuse(plain net.Conn) error {
 	var protocol [1]byte
 	if _, err := plain.Read(protocol[:]); err == nil && protocol[0] == protocolPeer {
 		_ = (&messageWriter{}).write(plain, &peerpb.Response{Error: ErrNeedsTLS.Error()})
-		// If the connection were closed before the request is read, the response could be lost.
+		// Drain the request, because closing a connection with unread data could discard the
+		// response.
 		_, _ = io.Copy(io.Discard, plain)
 	}
 	return certs.ErrPlaintext

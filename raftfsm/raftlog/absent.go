@@ -11,11 +11,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// absentLogInterval is the shortest time between two lines about absent members.
+// absentLogInterval is the minimum time between two "waiting for other members" log lines.
 const absentLogInterval = 5 * time.Second
 
-// absentMembers are the members that did not respond to a request for their vote, before this
-// member has seen a metasrv leader. They probably have not been started yet, which is no error.
+// absentMembers tracks the members that fail to respond to vote requests before the first leader is
+// seen. They have probably not started yet, so this is not logged as an error.
 type absentMembers struct {
 	mu       sync.Mutex
 	leader   bool // this member has seen a metasrv leader
@@ -23,7 +23,7 @@ type absentMembers struct {
 	loggedAt time.Time
 }
 
-// leaderSeen records that there is a metasrv leader. From then on, members that don't respond are
+// leaderSeen records that a metasrv leader exists. Afterwards, failed vote requests are logged as
 // errors.
 func (m *absentMembers) leaderSeen() {
 	m.mu.Lock()
@@ -31,17 +31,16 @@ func (m *absentMembers) leaderSeen() {
 	m.leader = true
 }
 
-// recentlyLogged reports whether the log has recently named absent members, and there was no
-// metasrv leader yet.
+// recentlyLogged reports whether "waiting for other members" was logged recently and no leader has
+// been seen yet.
 func (m *absentMembers) recentlyLogged(now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return !m.leader && !m.loggedAt.IsZero() && now.Sub(m.loggedAt) < 2*absentLogInterval
 }
 
-// add records a failed request for a vote, from the arguments of raft's log line. waiting reports
-// whether there was no metasrv leader yet. text names the absent members if it is time for a line
-// about them.
+// add records a failed vote request, given the arguments of raft's log line. text lists the absent
+// members if a summary line is due. waiting is true if no leader has been seen yet.
 func (m *absentMembers) add(args []any, now time.Time) (text string, waiting bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -55,7 +54,8 @@ func (m *absentMembers) add(args []any, now time.Time) (text string, waiting boo
 		}
 		_, again := m.names[server.ID]
 		m.names[server.ID] = fmt.Sprintf("%s at %s", server.ID, server.Address)
-		// If one member was asked twice, all were asked.
+		// Wait for a member's second failure before logging, because by then a full round of vote
+		// requests has been sent.
 		if again && now.Sub(m.loggedAt) >= absentLogInterval {
 			text = strings.Join(slices.Sorted(maps.Values(m.names)), ", ")
 			m.loggedAt = now
@@ -65,8 +65,8 @@ func (m *absentMembers) add(args []any, now time.Time) (text string, waiting boo
 	return text, true
 }
 
-// hadNoLeader reports whether an election begins without a previous leader, from the arguments of
-// raft's log line.
+// hadNoLeader reports whether args, from raft's log line about a heartbeat timeout, show that there
+// was no previous leader.
 func hadNoLeader(args []any) bool {
 	for i := 0; i+1 < len(args); i += 2 {
 		if args[i] == "last-leader-id" {

@@ -1,5 +1,5 @@
-// Package raftlog writes the log lines of raft to slog.
+// Package raftlog adapts raft's logging to slog.
 //
 // Raft repeats many lines several times a second, and reports expected events as errors. Logger
-// lowers the level of such lines. It drops none.
+// lowers the level of such lines, but never drops them.
 package raftlog

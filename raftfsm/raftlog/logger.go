@@ -25,8 +25,8 @@ type Logger struct {
 	log  *slog.Logger
 	name string
 	args []any
-	// stopping is set when the member closes or has failed. From then on raft reports the ends of
-	// its own connections as errors.
+	// stopping is set when the member closes or has failed. It demotes all lines to debug, because
+	// raft logs the closing of its connections as errors.
 	stopping *atomic.Bool
 	absent   *absentMembers
 	repeats  *repeatFilter
@@ -40,7 +40,7 @@ func New(l *slog.Logger) *Logger {
 	}
 }
 
-// Stop gives all further lines the level debug. Call it when the member closes or has failed.
+// Stop demotes all further lines to debug level. Call it when the member closes or has failed.
 func (l *Logger) Stop() { l.stopping.Store(true) }
 
 var levels = map[hclog.Level]slog.Level{
@@ -51,7 +51,7 @@ var levels = map[hclog.Level]slog.Level{
 	hclog.Error: slog.LevelError,
 }
 
-// Log writes a line.
+// Log logs msg at level, or at a lower level if the line is expected or repeated.
 func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 	to, known := levels[level]
 	switch {
@@ -90,8 +90,8 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 	l.log.Log(context.Background(), to, "raft: "+msg, args...)
 }
 
-// isDistrusted reports whether a log line is about a member that runs, although one of the two
-// members does not accept the certificate of the other.
+// isDistrusted reports whether args contain a TLS error, which shows that the remote member is
+// running.
 func isDistrusted(args []any) bool {
 	return slices.ContainsFunc(args, func(arg any) bool {
 		err, is := arg.(error)
@@ -99,8 +99,8 @@ func isDistrusted(args []any) bool {
 	})
 }
 
-// isNotSent reports whether a log line is about a message that this member did not send because it
-// is no longer the leader.
+// isNotSent reports whether args contain the error for an RPC that was dropped because this member
+// lost the leadership.
 func isNotSent(args []any) bool {
 	return slices.ContainsFunc(args, func(arg any) bool {
 		err, is := arg.(error)
@@ -108,13 +108,13 @@ func isNotSent(args []any) bool {
 	})
 }
 
-// electionRound has the messages of raft in each round of an election that can't succeed. There are
-// several rounds per second.
+// electionRound lists the messages that raft logs in each failed election round, several times per
+// second.
 var electionRound = []string{
 	"entering candidate state", "pre-vote campaign failed, waiting for election timeout", "Election timeout reached, restarting election",
 }
 
-// Trace writes a line below debug.
+// Trace logs msg at a level below debug.
 func (l *Logger) Trace(msg string, args ...any) { l.Log(hclog.Trace, msg, args...) }
 
 // Debug writes a debug line.
@@ -148,7 +148,7 @@ func (l *Logger) IsWarn() bool { return l.enabled(hclog.Warn) }
 // IsError reports whether errors are written.
 func (l *Logger) IsError() bool { return l.enabled(hclog.Error) }
 
-// ImpliedArgs returns the arguments of every line.
+// ImpliedArgs returns the key-value pairs that were added by With.
 func (l *Logger) ImpliedArgs() []any { return l.args }
 
 // With returns a logger that adds arguments to every line.
@@ -162,7 +162,7 @@ func (l *Logger) With(args ...any) hclog.Logger {
 // Name returns the logger's name.
 func (l *Logger) Name() string { return l.name }
 
-// Named returns the logger under a longer name.
+// Named returns a copy of l with name appended to its name.
 func (l *Logger) Named(name string) hclog.Logger {
 	if l.name != "" {
 		name = l.name + "." + name
@@ -170,12 +170,12 @@ func (l *Logger) Named(name string) hclog.Logger {
 	return l.ResetNamed(name)
 }
 
-// ResetNamed returns the logger under another name.
+// ResetNamed returns a copy of l with the given name.
 func (l *Logger) ResetNamed(name string) hclog.Logger {
 	return &Logger{log: l.log, name: name, stopping: l.stopping, absent: l.absent, repeats: l.repeats, args: l.args}
 }
 
-// SetLevel does nothing, because slog's handler decides.
+// SetLevel does nothing, because the slog handler controls the level.
 func (l *Logger) SetLevel(hclog.Level) {}
 
 // GetLevel returns the lowest level that is written.
@@ -188,7 +188,7 @@ func (l *Logger) GetLevel() hclog.Level {
 	return hclog.Error
 }
 
-// StandardLogger returns a logger of the standard library that writes to this one.
+// StandardLogger returns a log.Logger that writes to l's handler at info level.
 func (l *Logger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
 	return slog.NewLogLogger(l.log.Handler(), slog.LevelInfo)
 }

@@ -8,18 +8,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// repeatLogInterval is the shortest time between two lines with the same message about the same
-// member. While a member is away, raft retries several times a second.
+// repeatLogInterval is the period in which repeats of a log message about the same member are
+// demoted. Raft retries an unreachable member several times a second.
 const repeatLogInterval = 10 * time.Second
 
-// repeatFilter has the lines of the last seconds.
+// repeatFilter detects log lines that repeat within repeatLogInterval.
 type repeatFilter struct {
 	mu       sync.Mutex
 	loggedAt map[string]time.Time
 }
 
-// isRepeat records a line. It reports whether a line with this message about this member was
-// written recently.
+// isRepeat reports whether msg was recently logged for the member in args. If not, it records the
+// line.
 func (r *repeatFilter) isRepeat(msg string, args []any, now time.Time) bool {
 	about := msg
 	for _, arg := range args {

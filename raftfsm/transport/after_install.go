@@ -9,20 +9,20 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
-// The log of a member begins after the snapshot that the member has installed. Raft v1.7.3 makes
-// two mistakes in this case, so this file checks two kinds of requests before raft gets them:
+// After a snapshot install, a member's log starts after the snapshot. This file works around two
+// related bugs in raft v1.7.3:
 //
-//   - Raft refuses entries whose predecessor is only in the snapshot, not in the log (raft.go,
-//     appendEntries). The metasrv leader then goes back through its own log, one entry per request,
-//     and sends another snapshot. One failed write after an install causes this, and so does one
-//     lost response. skipAppliedPrev makes raft accept the entries.
-//   - Raft installs a snapshot that arrives late, and drops all later entries from its log. This
-//     member has acknowledged these entries, and a majority may need them (raft.go,
-//     installSnapshot). hasSnapshot recognizes a snapshot that this member does not need.
+//   - Raft rejects entries whose predecessor is only in the snapshot (raft.go, appendEntries). The
+//     leader then backtracks one entry per request, and finally sends another snapshot. A single
+//     failed write or lost response after an install triggers this. skipAppliedPrev makes raft
+//     accept the entries.
+//   - Raft installs a delayed snapshot and deletes all later log entries (raft.go,
+//     installSnapshot), although a commit may depend on them. hasSnapshot detects such redundant
+//     snapshots.
 
-// skipAppliedPrev rewrites a request whose previous entry this member has executed and dropped from
-// its log. Executed entries are committed, so the log of every later metasrv leader has the same
-// entries up to there. Raft need not compare the previous entry.
+// skipAppliedPrev disables raft's log matching check for req if its PrevLogEntry is already applied
+// and compacted on this member. That is safe, because applied entries are committed and so match
+// every later leader's log.
 func skipAppliedPrev(log *logstore.Store, req *raft.AppendEntriesRequest) {
 	_, applied := log.Kept()
 	if req.PrevLogEntry == 0 || req.PrevLogEntry > applied {
@@ -37,8 +37,8 @@ func skipAppliedPrev(log *logstore.Store, req *raft.AppendEntriesRequest) {
 	req.Entries = slices.DeleteFunc(req.Entries, func(entry *raft.Log) bool { return entry.Index < begin })
 }
 
-// hasSnapshot reports whether the state or the log of this member already has everything that a
-// snapshot has.
+// hasSnapshot reports whether the snapshot in req is redundant, because this member's state or log
+// already includes its last entry.
 func hasSnapshot(log *logstore.Store, req *raft.InstallSnapshotRequest) bool {
 	if _, applied := log.Kept(); req.LastLogIndex <= applied {
 		return true

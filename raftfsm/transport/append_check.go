@@ -9,32 +9,30 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/internal/broken"
 )
 
-// Raft v1.7.3 makes two mistakes when a metasrv leader replicates its log. Both can lose
-// acknowledged writes or execute writes that nobody has committed. The sender corrects its
-// requests. The receiver checks them too, because the sender may run an older build during an
-// upgrade.
+// This file works around two replication bugs in raft v1.7.3. Both can lose acknowledged writes or
+// apply uncommitted ones. The sender corrects its requests. The receiver checks them too, because
+// the sender may run an older build during an upgrade.
 //
 //   - A follower commits up to the leader's commit index or the end of its own log, whichever is
-//     lower (raft.go, appendEntries). After the entries of the request, the follower's log may
-//     still have entries of an earlier leader. limitCommit lowers the commit index to the last
-//     entry that the request covers.
-//   - A leader reads the entries of a request one by one (replication.go, setNewLogs). A newer
-//     leader may replace the log meanwhile, and the request then mixes two logs. A member enters
-//     the newer term before its log changes. So a request is sound if the member is still in the
-//     request's term after reading all entries.
+//     lower (raft.go, appendEntries). But beyond the request's entries, its log may hold stale
+//     entries of an earlier leader. limitCommit caps the commit index at the request's last entry.
+//   - A leader reads the entries of a request one by one (replication.go, setNewLogs). If a newer
+//     leader overwrites the log meanwhile, the request mixes two logs. The term always changes
+//     before the log, so the sender checks that its term is unchanged after reading all entries.
 
-// ErrTermOver is the error for a request of a term that this member has left.
+// ErrTermOver is returned for an outgoing request whose term is older than this member's current
+// term.
 var ErrTermOver = errors.New("not sent, because this member has entered a newer term")
 
-// limitCommit lowers the commit index of a request to the last entry that the request covers.
+// limitCommit caps the commit index in req at the last entry that req covers.
 func limitCommit(req *raft.AppendEntriesRequest) {
 	if !broken.Has("commit") {
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 	}
 }
 
-// checkAppend corrects a received request to append entries. It returns an error if the entries
-// can't come from one log: there, terms never fall or exceed the term of the leader. Other requests
+// checkAppend validates an incoming AppendEntries request and caps its commit index. Indexes must
+// be consecutive, and terms must neither decrease nor exceed the leader's term. Other request types
 // pass unchanged.
 func checkAppend(rpc raft.RPC) error {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)

@@ -1,9 +1,9 @@
-// Package transport carries the messages of raft between members, and corrects what hashicorp/raft
-// v1.7.3 does wrong with them.
+// Package transport carries raft RPCs between members, and works around bugs in hashicorp/raft
+// v1.7.3.
 //
-// Transport is raft's transport. The sender corrects each message. It limits replication to members
-// that are down, slow or new, so that they don't disturb the others. The member that receives a
-// message checks it before raft gets it, because the sender may run an earlier build.
+// The sender corrects each request. It also throttles replication to members that are down, slow or
+// new, so that they don't disturb the cluster. The receiver validates each request before passing
+// it to raft, because the sender may run an earlier build.
 //
-// The package does not decide who leads or who the members are. It asks its user for that.
+// The package learns about leadership and membership through callbacks.
 package transport

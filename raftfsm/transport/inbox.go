@@ -14,47 +14,45 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// inbox holds the requests of other members until raft's main goroutine takes them. It checks
-// each request. It refuses a request that has waited so long that the sender has given up.
+// inbox validates incoming RPCs and queues them for raft's main goroutine. It rejects an RPC once
+// the sender has timed out.
 //
-// Raft v1.7.3 lets such requests wait forever. While its main goroutine waits for disk space, each
-// retry of another member would keep one more connection and its buffers. In the stop this member
-// would accept no connections.
+// Raft v1.7.3 would queue such RPCs forever. While it waits for disk space, each retry would hold
+// one more connection and its buffers, until no more connections are accepted.
 //
-// Raft's main goroutine also writes received entries to the disk. With a slow disk that can take
-// longer than an election timeout. Meanwhile the inbox responds to the heartbeats of the metasrv
-// leader, which would otherwise lose its leadership because its cluster is busy. The member can't
-// change its term or its vote during the write, so the response is what raft would say.
+// The inbox also responds to heartbeats while raft's main goroutine is writing entries. Otherwise a
+// write slower than the election timeout could make the leader step down. This is safe, because the
+// term and vote can't change during the write.
 type inbox struct {
-	// from delivers the requests as they arrive. out passes them to raft.
+	// incoming delivers RPCs from the network. toRaft passes them on to raft.
 	from <-chan raft.RPC
 	out  chan raft.RPC
 	// timeout is how long the sender of a request waits for the response, unless it sends a
 	// snapshot.
 	timeout time.Duration
 	closed  <-chan struct{}
-	// log is the log of this member. isOver reports whether this member has left a term.
+	// log is this member's raft log. isOver reports whether term is older than the current term.
 	log    *logstore.Store
 	isOver func(term uint64) bool
-	// isCurrent reports whether this member is in a term.
+	// isCurrent reports whether term is this member's current term.
 	isCurrent func(term uint64) bool
-	// check is the function of Transport.SetCheck, or nil.
+	// check is the request validator set by Transport.SetCheck, or nil.
 	check atomic.Pointer[func(raft.RPC) error]
 	// responders counts the goroutines that respond to requests to install a snapshot.
 	responders *sync.WaitGroup
 }
 
-// errBusy is the response to a request that raft did not take in time.
+// errBusy is the response to an RPC that timed out while queued for raft.
 var errBusy = errors.New("this member is busy, because its disk is slow or full")
 
-// waitingRPC is a request that raft has not taken yet.
+// waitingRPC is an incoming RPC that is queued for raft.
 type waitingRPC struct {
 	rpc raft.RPC
 	// deadline is when the sender gives up.
 	deadline time.Time
 }
 
-// run passes the requests to raft in the order of their arrival, until closed is closed.
+// run passes incoming RPCs to raft in arrival order, until the transport closes.
 func (in *inbox) run() {
 	var waiting []waitingRPC
 	for {
@@ -98,7 +96,7 @@ func (in *inbox) run() {
 	}
 }
 
-// timeoutFor returns the shortest time that the sender of a request waits for the response.
+// timeoutFor returns how long rpc may stay queued, based on the sender's timeout.
 func (in *inbox) timeoutFor(rpc raft.RPC) time.Duration {
 	if rpc.Reader != nil {
 		return in.timeout + peernet.InstallWait
@@ -109,12 +107,12 @@ func (in *inbox) timeoutFor(rpc raft.RPC) time.Duration {
 	return in.timeout
 }
 
-// maxTimeoutNowAge is how long a request to take over the leadership may wait. Its sender gives up
-// the transfer earlier, and a late election would only disturb it.
+// maxTimeoutNowAge is how long a TimeoutNow request may stay queued. After that, the leader has
+// abandoned the transfer, and an election would only disrupt it.
 const maxTimeoutNowAge = time.Second
 
-// intercept corrects a request, or responds to it if raft must not get it. It returns true in the
-// second case.
+// intercept validates and corrects rpc. If rpc is invalid or redundant, intercept responds in place
+// of raft and returns true.
 func (in *inbox) intercept(rpc raft.RPC) bool {
 	err := checkAppend(rpc)
 	if check := in.check.Load(); check != nil && err == nil {
@@ -154,9 +152,9 @@ func (in *inbox) respond(rpc raft.RPC, response any, err error) {
 		rpc.Respond(response, err)
 		return
 	}
-	// The next request on this connection follows the snapshot, so all of the snapshot must be
-	// read. Before a refusal, wait until the sender has given up. Otherwise it would send the rest
-	// of a large state for nothing, and again at each retry.
+	// Drain the snapshot, because the next request on this connection follows it. When rejecting,
+	// first stall so that the sender times out, or each retry would transfer a large snapshot for
+	// nothing.
 	in.responders.Go(func() {
 		if err != nil {
 			select {

@@ -9,20 +9,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A new member uses all cores and the whole disk to store and execute the log. Where members share
-// a machine or a disk, clients of the other members wait meanwhile. Nothing depends on the new
-// member before it votes. So until then it receives entries at a limited rate, but always faster
-// than new entries come.
+// A new member that catches up at full speed saturates its CPU and disk, which slows down members
+// on the same machine. A non-voter is not needed for commits, so replication to it is rate-limited.
+// The limit always exceeds the current write rate, so it still catches up.
 
 const (
-	// nonvoterRate is the rate, in bytes of entries per second, for a non-voter. It is about a
-	// third of what a core can store and execute.
+	// nonvoterRate is the base rate limit for replicating entries to a non-voter, in bytes per
+	// second. It is about a third of what one core can store and apply.
 	nonvoterRate = 4 << 20
-	// snapshotRate is the rate for a snapshot, in bytes per second. It is higher, because the
-	// member only stores the snapshot.
+	// snapshotRate is the rate limit for sending a snapshot to a non-voter, in bytes per second. It
+	// exceeds nonvoterRate, because a snapshot is only stored, not executed.
 	snapshotRate = 16 << 20
-	// maxPaceDelay limits the wait after one message. The rest of a longer wait is dropped, because
-	// the next messages may be small.
+	// maxPaceDelay caps the rate limiter's delay after one message. The excess is not carried over,
+	// because the following messages may be small.
 	maxPaceDelay = time.Second
 	// snapshotChunkBytes is the number of bytes of a snapshot that are sent at a time.
 	snapshotChunkBytes = 256 << 10
@@ -30,17 +29,18 @@ const (
 
 // pacer limits the rate of replication to non-voters.
 type pacer struct {
-	// written returns the size of all entries so far.
+	// written returns the cumulative size of all log entries, in bytes.
 	written func() uint64
-	// isUrgent reports whether the transfer of a snapshot to a member must stop soon.
+	// isUrgent reports whether the snapshot for a member must bypass the rate limit, because too
+	// much log is being retained for it.
 	isUrgent func(raft.ServerID) bool
-	// wanted reports whether this member is still the metasrv leader of a term, and the member id
-	// is still in the cluster.
+	// wanted reports whether this member is still the leader of term and id is still in the
+	// cluster.
 	wanted func(id raft.ServerID, term uint64) bool
 	closed <-chan struct{}
 
 	mu sync.Mutex
-	// nonvoter reports whether a member has no vote. While it is nil, no member is slowed.
+	// nonvoter reports whether a member is a non-voter. If it is nil, no rate limit applies.
 	nonvoter func(raft.ServerID) bool
 	peers    map[raft.ServerID]*pacedMember
 }
@@ -58,17 +58,19 @@ func (p *pacer) isNonvoter(id raft.ServerID) bool {
 	return nonvoter != nil && nonvoter(id)
 }
 
-// pacedMember is the state of one member.
+// pacedMember is the rate limiter's state for one non-voter.
 type pacedMember struct {
 	// due is the time at which the next message may be sent.
 	due time.Time
-	// at is the time of the last response, and written is the size of all entries at that time.
+	// respondedAt is the time of the last response. written is the cumulative size of all log
+	// entries at that time.
 	at      time.Time
 	written uint64
 }
 
-// sent is called when a member has stored a full message, so it probably lacks more entries. It
-// returns when the next message may be sent. began is the time at which the message was sent.
+// sent blocks until the rate limit allows the next message to member id. It is called after a
+// maximum-length batch of entries, which suggests that the member is catching up. began is when the
+// batch was sent.
 func (p *pacer) sent(id raft.ServerID, entries []*raft.Log, began time.Time) {
 	if !p.isNonvoter(id) {
 		return
@@ -80,7 +82,8 @@ func (p *pacer) sent(id raft.ServerID, entries []*raft.Log, began time.Time) {
 	p.wait(p.next(id, bytes, began, time.Now()))
 }
 
-// next records a message with a number of bytes, and returns the wait before the next one.
+// next charges bytes against the rate limit of member id, and returns the delay before the next
+// message.
 func (p *pacer) next(id raft.ServerID, bytes int, began, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -89,7 +92,7 @@ func (p *pacer) next(id raft.ServerID, bytes int, began, now time.Time) time.Dur
 		written = p.written()
 	}
 	s := p.peers[id]
-	if s == nil || began.Sub(s.at) > 2*maxPaceDelay { // the member got no entries for a while
+	if s == nil || began.Sub(s.at) > 2*maxPaceDelay { // reset the limiter after an idle period
 		s = &pacedMember{at: began, written: written}
 		if p.peers == nil {
 			p.peers = make(map[raft.ServerID]*pacedMember)
@@ -102,7 +105,7 @@ func (p *pacer) next(id raft.ServerID, bytes int, began, now time.Time) time.Dur
 	}
 	s.at, s.written = now, written
 	if s.due.Before(began) {
-		s.due = began // a slow member gets no credit for later
+		s.due = began // unused time doesn't accumulate into a burst
 	}
 	s.due = s.due.Add(time.Duration(float64(bytes) / rate * float64(time.Second)))
 	if latest := now.Add(maxPaceDelay); s.due.After(latest) {
@@ -123,7 +126,7 @@ func (p *pacer) wait(d time.Duration) {
 	}
 }
 
-// snapshot returns a reader for a snapshot that is sent to a member in a term.
+// snapshot returns the snapshot reader r, rate-limited if the recipient id is a non-voter.
 func (p *pacer) snapshot(id raft.ServerID, term uint64, r io.Reader) io.Reader {
 	if !p.isNonvoter(id) {
 		return r
@@ -131,11 +134,11 @@ func (p *pacer) snapshot(id raft.ServerID, term uint64, r io.Reader) io.Reader {
 	return &pacedReader{pace: p, id: id, term: term, r: r, due: time.Now()}
 }
 
-// errTransferObsolete ends the transfer of a snapshot. Raft would complete the transfer, and its
-// receiver hears no other member meanwhile.
+// errTransferObsolete aborts a snapshot transfer that has become useless. Raft would finish it, and
+// the receiver can't handle other RPCs meanwhile.
 var errTransferObsolete = errors.New("the snapshot was not sent completely, because this member no longer leads in the same term, or the receiver has left the cluster")
 
-// pacedReader reads at most at snapshotRate, unless the transfer must end soon.
+// pacedReader limits reads of a snapshot to snapshotRate, unless pacer.isUrgent lifts the limit.
 type pacedReader struct {
 	pace *pacer
 	id   raft.ServerID
@@ -150,7 +153,7 @@ func (r *pacedReader) Read(b []byte) (int, error) {
 		return 0, errTransferObsolete
 	}
 	if now := time.Now(); r.due.Before(now) || r.pace.isUrgent(r.id) {
-		r.due = now // a slow member gets no credit for later
+		r.due = now // unused time doesn't accumulate into a burst
 	}
 	r.pace.wait(time.Until(r.due))
 	n, err := r.r.Read(b[:min(len(b), snapshotChunkBytes)])

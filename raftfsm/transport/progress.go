@@ -7,30 +7,29 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// progressTracker records how fast the other members write the log. It measures the messages with
-// entries that raft sends them.
+// progressTracker tracks the replication progress and AppendEntries latency of each follower.
 type progressTracker struct {
 	mu      sync.Mutex
 	members map[raft.ServerID]Progress
 }
 
-// Progress is the progress of one member.
+// Progress is the replication progress and latency of one follower.
 type Progress struct {
-	// Sent counts the messages. pending is when the latest message was sent, zero once it has a
-	// response.
+	// Sent counts the AppendEntries requests that carried entries. pending is when the latest one
+	// was sent, or zero once it has completed.
 	Sent    uint64
 	pending time.Time
-	// Stored is the latest message whose entries the member has stored. Took is how long the
-	// response took.
+	// Stored is the latest request that the follower has acknowledged. Took is its round-trip time.
 	Stored Message
 	Took   time.Duration
 }
 
-// Message is a message with entries. The zero value is a message without entries.
+// Message identifies one AppendEntries request. The zero value stands for a request without
+// entries, which is not tracked.
 type Message struct {
 	Number uint64
 	at     time.Time
-	// Last is the index of its last entry.
+	// Last is the log index of the last entry in the request.
 	Last uint64
 }
 
@@ -38,7 +37,7 @@ func newProgressTracker() *progressTracker {
 	return &progressTracker{members: make(map[raft.ServerID]Progress)}
 }
 
-// begin records that a message is sent to a member.
+// begin records that req is being sent to member id. Pass the result to end.
 func (p *progressTracker) begin(id raft.ServerID, req *raft.AppendEntriesRequest) Message {
 	if len(req.Entries) == 0 {
 		return Message{}
@@ -52,7 +51,8 @@ func (p *progressTracker) begin(id raft.ServerID, req *raft.AppendEntriesRequest
 	return Message{Number: m.Sent, at: m.pending, Last: req.PrevLogEntry + uint64(len(req.Entries))}
 }
 
-// end records that a message has ended, and whether the member has stored its entries.
+// end records that a request has completed. stored is true if member id has acknowledged its
+// entries.
 func (p *progressTracker) end(id raft.ServerID, message Message, stored bool) {
 	if message.Number == 0 {
 		return
@@ -63,21 +63,20 @@ func (p *progressTracker) end(id raft.ServerID, message Message, stored bool) {
 	if stored && message.Number > m.Stored.Number {
 		m.Stored, m.Took = message, time.Since(message.at)
 	}
-	if message.Number == m.Sent { // otherwise a message of an earlier term has ended late
+	if message.Number == m.Sent { // ignore a late response to an older request
 		m.pending = time.Time{}
 	}
 	p.members[id] = m
 }
 
-// of returns the progress of a member.
+// of returns the replication progress of member id.
 func (p *progressTracker) of(id raft.ServerID) Progress {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.members[id]
 }
 
-// PendingFor returns how long the latest message has waited for its response, 0 if it has a
-// response.
+// PendingFor returns how long the latest request has been in flight, or 0 if it has completed.
 func (m Progress) PendingFor() time.Duration {
 	if m.pending.IsZero() {
 		return 0

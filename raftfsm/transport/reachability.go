@@ -7,19 +7,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// After each failed message to a member, raft waits longer before it sends the next entries, up to
-// ten seconds. It does not notice that the member is back, although it sends heartbeats all the
-// time. So after a failure, the next message with entries waits here for a response to a heartbeat.
-// Raft counts one failure, and the member gets the entries as soon as it is back.
+// Raft backs off for up to ten seconds after failed AppendEntries calls, and successful heartbeats
+// don't reset the backoff. So after one failure, the transport blocks the next call until a
+// heartbeat succeeds. The backoff stays short, and a returning member receives entries immediately.
 
-// reachPollInterval is the time between two checks whether a waiting message is still needed.
+// reachPollInterval is how often a request that waits for an unreachable member checks whether it
+// is still needed.
 const reachPollInterval = 500 * time.Millisecond
 
-// reachability knows which members don't respond.
+// reachability tracks unreachable members, and lets senders wait for their return.
 type reachability struct {
 	mu          sync.Mutex
 	unreachable map[raft.ServerID]chan struct{} // closed when the member responds
-	// wanted reports whether a member still needs the entries of a term.
+	// wanted reports whether this member is still the leader of term and id is still in the
+	// cluster.
 	wanted func(id raft.ServerID, term uint64) bool
 	closed chan struct{}
 	once   sync.Once
@@ -36,7 +37,7 @@ func (r *reachability) setWanted(wanted func(id raft.ServerID, term uint64) bool
 	r.wanted = wanted
 }
 
-// isWanted reports whether a member still needs the messages of a term.
+// isWanted reports whether this member is still the leader of term and id is still in the cluster.
 func (r *reachability) isWanted(id raft.ServerID, term uint64) bool {
 	r.mu.Lock()
 	wanted := r.wanted
@@ -44,7 +45,7 @@ func (r *reachability) isWanted(id raft.ServerID, term uint64) bool {
 	return wanted(id, term)
 }
 
-// record records the result of a message.
+// record marks member id as reachable if err is nil, and as unreachable otherwise.
 func (r *reachability) record(id raft.ServerID, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -58,7 +59,8 @@ func (r *reachability) record(id raft.ServerID, err error) {
 	}
 }
 
-// await waits until a member responds, or no longer needs the entries of the term.
+// await blocks while member id is unreachable. It returns early if the member is removed, term is
+// over or the transport closes.
 func (r *reachability) await(id raft.ServerID, term uint64) {
 	r.mu.Lock()
 	back, away := r.unreachable[id]

@@ -18,22 +18,21 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// These are the limits for raft's messages.
+// Size limits for an AppendEntries request.
 const (
-	// MaxAppend is the highest number of entries in a message.
+	// MaxAppend is the maximum number of entries per request.
 	MaxAppend = 32
-	// MaxAppendBytes is the highest size of these entries, unless there is only one. The disk of a
-	// member counts as hanging if it takes too long to store a message.
+	// MaxAppendBytes is the maximum total size of the entries in a request, unless there is only
+	// one entry. It keeps the receiver's write short enough not to count as a hung disk.
 	MaxAppendBytes = 8 << 20
 )
 
-// Transport adds to the network transport of raft. Entries wait for members that are down
-// (reachability) and are paced, and the log keeps the entries that a member still needs (pins).
-// Both ends check requests (append_check.go), and received requests don't wait forever (inbox).
-// Heartbeats take no fast path of raft: it would handle AppendEntries outside its main goroutine,
-// and logs could differ (hashicorp/raft#695, not fixed in v1.7.3).
+// Transport wraps raft.NetworkTransport. Set its fields before raft starts.
 //
-// Set its fields before raft starts.
+// It holds back entries for unreachable members, rate-limits non-voters, and pins log entries for
+// recipients of snapshots. It validates requests at both ends (append_check.go), and times out
+// queued requests (inbox.go). It disables raft's heartbeat fast path, which runs outside raft's
+// main goroutine and can make logs diverge (hashicorp/raft#695, not fixed in v1.7.3).
 type Transport struct {
 	*raft.NetworkTransport
 	log      *logstore.Store
@@ -41,39 +40,40 @@ type Transport struct {
 	progress *progressTracker
 	pace     *pacer
 	inbox    *inbox
-	// receiving counts the goroutine of the inbox.
+	// receiving tracks the goroutine that runs inbox.run.
 	receiving sync.WaitGroup
 	// term returns the current term of raft. It is nil while raft starts.
 	term atomic.Pointer[func() uint64]
-	// voted receives the time that a member took for its vote. It is nil while raft starts.
+	// voted is called with the latency of each completed vote request. It is nil while raft starts.
 	voted atomic.Pointer[func(time.Duration)]
 	// detachedCalls tracks the goroutines of requests that raft has abandoned.
 	detachedCalls sync.WaitGroup
-	// Locate returns the current address of a member whose address in raft's configuration is addr.
-	// nil returns addr.
+	// Locate, if set, maps addr from the raft configuration to the address at which to dial member
+	// id.
 	Locate func(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress
-	// Own returns the address at which other members dial this one. nil returns the address of the
-	// listener.
+	// Own, if set, returns this member's advertised raft address. The default is the listener's
+	// address.
 	Own func() string
-	// Defers reports whether this member lets the others start an election first. It may be nil.
+	// Defers, if set, reports whether this member should hold off campaigning so that other members
+	// go first.
 	Defers func() bool
-	// TimeoutNowLimit limits the last step of a transfer. Raft refuses all writes until that step
-	// has ended.
+	// TimeoutNowLimit is the timeout of the TimeoutNow RPC, the last step of a leadership transfer.
+	// Raft refuses all writes until that RPC returns.
 	TimeoutNowLimit time.Duration
-	// BeforeTimeoutNow lets tests delay the last step of a transfer.
+	// BeforeTimeoutNow, if set, is called before each TimeoutNow RPC. Tests use it to delay a
+	// leadership transfer.
 	BeforeTimeoutNow func()
 }
 
-// New returns the transport of a member on its connections. timeout is how long another member may
-// take to store a message.
+// New returns a Transport that communicates over layer. timeout is the RPC timeout, which must
+// cover the receiver's disk write.
 func New(layer raft.StreamLayer, timeout time.Duration, log *logstore.Store, logger hclog.Logger) *Transport {
 	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:  layer,
 		MaxPool: maxPool,
-		// With one request in flight, raft uses no pipeline. A pipeline can stop forever after a
-		// follower has refused an append (hashicorp/raft#612, not fixed in v1.7.3):
-		// pipelineReplicate sends once more while nobody reads the responses. With group commit,
-		// this setting costs nothing measurable.
+		// Disable pipelining, because it can deadlock after a follower rejects an append
+		// (hashicorp/raft#612, not fixed in v1.7.3): pipelineReplicate sends again while nobody
+		// reads the responses. With group commit, this costs nothing measurable.
 		MaxRPCsInFlight: 1,
 		Timeout:         timeout,
 		Logger:          logger,
@@ -90,7 +90,7 @@ func New(layer raft.StreamLayer, timeout time.Duration, log *logstore.Store, log
 	return t
 }
 
-// target returns the target for Mux.Dial.
+// target returns the address to pass to peernet.Mux.Dial for member id, after applying Locate.
 func (t *Transport) target(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 	if t.Locate != nil {
 		addr = t.Locate(id, addr)
@@ -98,8 +98,9 @@ func (t *Transport) target(id raft.ServerID, addr raft.ServerAddress) raft.Serve
 	return peernet.Target(id, addr)
 }
 
-// EncodePeer returns the address that raft names in its requests, which is always the member's own.
-// Followers ask the metasrv leader at that address. It may have changed since raft was started.
+// EncodePeer encodes the sender address for raft's requests. It substitutes this member's current
+// address, because followers use it to contact the leader and it may have changed since raft
+// started.
 func (t *Transport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
 	if t.Own != nil {
 		addr = raft.ServerAddress(t.Own())
@@ -107,29 +108,29 @@ func (t *Transport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte
 	return t.NetworkTransport.EncodePeer(id, addr)
 }
 
-// Consumer returns the channel from which raft takes the requests of other members.
+// Consumer returns the channel from which raft receives incoming RPCs.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.inbox.out }
 
-// isCurrent reports whether this member is still in a term.
+// isCurrent reports whether term is this member's current term.
 func (t *Transport) isCurrent(term uint64) bool {
 	now := t.term.Load()
 	return broken.Has("mixed") || now != nil && (*now)() == term
 }
 
-// isOver reports whether this member has left a term. It returns true while the current term is
-// unknown.
+// isOver reports whether term is older than this member's current term. It returns true while the
+// current term is unknown.
 func (t *Transport) isOver(term uint64) bool {
 	now := t.term.Load()
 	return now == nil || (*now)() > term
 }
 
-// ErrDeposed is the error for a heartbeat of a member that is no longer the metasrv leader.
+// ErrDeposed is returned for an outgoing heartbeat after this member has lost the leadership.
 var ErrDeposed = errors.New("this member is not the metasrv leader")
 
 // AppendEntries sends entries or a heartbeat to another member.
 func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	// Raft ends the heartbeats to a member only after it has finished reading and sending entries
-	// for that member. Until then the member would refuse its vote to other candidates.
+	// Drop the heartbeats of a deposed leader, because they make followers reject other candidates.
+	// Raft itself keeps sending them until its replication goroutine has finished.
 	if isHeartbeat(req) && !t.log.IsLeading() {
 		return ErrDeposed
 	}
@@ -143,7 +144,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 			return ErrTermOver
 		}
 	}
-	// Raft counts entries as written that are not on this disk yet, see logstore/parallel.go.
+	// Cap the commit index at the last entry on the local disk, because raft treats background
+	// writes as durable (see logstore/parallel.go).
 	committed := t.log.Durable(req.LeaderCommitIndex)
 	req.LeaderCommitIndex = committed
 	limitCommit(req)
@@ -160,8 +162,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	return err
 }
 
-// limitBytes shortens the entries of a request to MaxAppendBytes, but leaves at least one. Raft
-// sends the rest in the next request: it goes on after the last entry in req.
+// limitBytes truncates req.Entries to MaxAppendBytes, keeping at least one entry. Raft resumes
+// after the last entry in req, so the rest follows in the next request.
 func limitBytes(req *raft.AppendEntriesRequest) {
 	bytes := 0
 	for i, entry := range req.Entries {
@@ -172,8 +174,8 @@ func limitBytes(req *raft.AppendEntriesRequest) {
 	}
 }
 
-// InstallSnapshot streams the state to another member. The log keeps all later entries until that
-// member has the state.
+// InstallSnapshot streams a snapshot to member id. It pins the log entries after the snapshot, so
+// that the member can catch up afterwards.
 func (t *Transport) InstallSnapshot(
 	id raft.ServerID, addr raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
@@ -183,7 +185,7 @@ func (t *Transport) InstallSnapshot(
 	return err
 }
 
-// Close closes the transport, and ends all waits for other members.
+// Close closes the transport and unblocks all calls that wait for other members.
 func (t *Transport) Close() error {
 	t.reach.close()
 	err := t.NetworkTransport.Close()
@@ -194,14 +196,14 @@ func (t *Transport) Close() error {
 // SetHeartbeatHandler does nothing, so raft's main goroutine handles heartbeats.
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// RequestPreVote asks another member whether it would vote for this one. A member that can't write
-// does not ask. It could not take over, and would only prevent another member from doing so.
+// RequestPreVote asks member id whether it would vote for this member. It fails locally if the disk
+// is full, because this member could not lead and would only block other candidates.
 func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if err := t.log.Refusing(); err != nil {
 		return err
 	}
 	if t.Defers != nil && t.Defers() {
-		return nil // the response is a refusal
+		return nil // the empty resp counts as a rejected pre-vote
 	}
 	return onLiveConn(func() error { return t.NetworkTransport.RequestPreVote(id, t.target(id, addr), req, resp) })
 }
@@ -219,12 +221,12 @@ func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *
 	return err
 }
 
-// maxPool is how many connections to a member raft keeps for later requests.
+// maxPool is the number of idle connections that raft pools per member.
 const maxPool = 3
 
-// onLiveConn repeats a request while its connection turns out to be closed. Raft keeps connections
-// to a member that has restarted since. If a candidate lost its first requests on them, it would
-// have to wait for the next election.
+// onLiveConn calls request, and retries if it fails on a closed connection. Pooled connections go
+// stale when a member restarts, and a vote request lost that way would cost a whole election
+// timeout.
 func onLiveConn(request func() error) error {
 	err := request()
 	for range maxPool {
@@ -254,24 +256,24 @@ func (t *Transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *r
 // SetTerm sets the function that returns the current term of raft.
 func (t *Transport) SetTerm(term func() uint64) { t.term.Store(&term) }
 
-// SetCheck sets a function that gets each received request before raft. If it returns an error, the
-// request is refused. Call SetCheck before raft starts.
+// SetCheck sets a validator that runs on each incoming RPC before raft sees it. An error rejects
+// the RPC. Call SetCheck before raft starts.
 func (t *Transport) SetCheck(check func(raft.RPC) error) { t.inbox.check.Store(&check) }
 
-// SetVoted sets the function that receives the time that a member took for its vote.
+// SetVoted sets the callback that receives the latency of each completed vote request.
 func (t *Transport) SetVoted(voted func(time.Duration)) { t.voted.Store(&voted) }
 
-// SetMembers sets two functions. wanted reports whether a member still needs the entries of a term,
-// and nonvoter whether a member has no vote.
+// SetMembers sets the membership callbacks. The first reports whether this member still replicates
+// to id in term, and the second whether a member is a non-voter.
 func (t *Transport) SetMembers(wanted func(id raft.ServerID, term uint64) bool, nonvoter func(raft.ServerID) bool) {
 	t.reach.setWanted(wanted)
 	t.pace.setNonvoter(nonvoter)
 }
 
-// Progress returns how fast a member writes the log.
+// Progress returns the replication progress and latency of member id.
 func (t *Transport) Progress(id raft.ServerID) Progress { return t.progress.of(id) }
 
-// Release ends all waits for members that don't respond.
+// Release unblocks all calls that wait for unreachable members, so that raft can shut down.
 func (t *Transport) Release() { t.reach.close() }
 
 // Wait waits for the goroutines of requests that raft has abandoned.

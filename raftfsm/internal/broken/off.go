@@ -1,8 +1,8 @@
 //go:build !broken
 
-// Package broken puts faults into test builds on purpose. The tests in cmd/metasrv/sim show with
-// such builds that their checks find the faults. Only builds with the tag broken have faults.
+// Package broken injects deliberate bugs into builds with the tag "broken". The tests in
+// cmd/metasrv/sim use such builds to prove that their checks detect the bugs.
 package broken
 
-// Has reports whether this build has a fault.
+// Has reports whether the named bug is injected. It is always false in normal builds.
 func Has(string) bool { return false }

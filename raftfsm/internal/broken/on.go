@@ -1,10 +1,10 @@
 //go:build broken
 
-// Package broken puts faults into test builds on purpose. The environment variable METASRV_BROKEN
-// names the fault. Only cmd/metasrv/sim may run such a build, never a cluster.
+// Package broken injects deliberate bugs into test builds. The environment variable METASRV_BROKEN
+// selects the bug. Only cmd/metasrv/sim may run such a build, never a real cluster.
 package broken
 
 import "os"
 
-// Has reports whether this build has a fault.
+// Has reports whether METASRV_BROKEN selects the given fault.
 func Has(fault string) bool { return os.Getenv("METASRV_BROKEN") == fault }

@@ -37,8 +37,8 @@ var (
 	metaSumKey  = []byte("image.crc32c")
 )
 
-// File is the durable form of the state. It is a bbolt file that always contains the state at one
-// index, together with that index.
+// File is an open checkpoint: a bbolt file that holds the state as of one log index, and that
+// index.
 type File struct {
 	db *bbolt.DB
 }
@@ -55,8 +55,8 @@ func Open(path string) (*File, error) {
 	return &File{db: db}, nil
 }
 
-// createBuckets creates the buckets of a new checkpoint. It writes nothing to an existing
-// checkpoint, which must open on a full disk.
+// createBuckets creates the buckets of a new checkpoint. It skips the write if they exist, so that
+// an existing checkpoint opens even on a full disk.
 func createBuckets(db *bbolt.DB) error {
 	ready := false
 	err := db.View(func(tx *bbolt.Tx) error {
@@ -104,7 +104,7 @@ func (f *File) Load() (*State, error) {
 	return a, nil
 }
 
-// view runs a read transaction. It reports data that can't be read as damage.
+// view runs fn in a read transaction. It returns disk.ErrDamaged if the data is unreadable.
 func (f *File) view(fn func(*bbolt.Tx) error) error {
 	path := f.db.Path()
 	return disk.Guarded(path, func() error { return f.db.View(fn) })
@@ -120,7 +120,7 @@ func readMeta(tx *bbolt.Tx) (*storagepb.ImageMeta, error) {
 		}
 		return &storagepb.ImageMeta{}, nil
 	}
-	// Checkpoints of older versions have no checksum.
+	// Accept a missing checksum, because older releases didn't write one.
 	if sum != nil && !bytes.Equal(sum, metaSum(encoded)) {
 		return nil, disk.Damaged(path, "the checksum of its meta record is wrong")
 	}
@@ -137,9 +137,9 @@ func metaSum(encoded []byte) []byte {
 	return binary.BigEndian.AppendUint32(nil, crc32.Checksum(encoded, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// Write changes the checkpoint from the state of the last write to the given state. keys are the
-// keys that have changed between the two states. Nothing else is written. The checkpoint is durable
-// when write returns. After an error it is unchanged, unless the sync failed.
+// Write updates the checkpoint to the given state. It writes only keys, which must list all keys
+// changed since the last Write. On success the checkpoint is durable. After an error it is
+// unchanged, unless the sync failed.
 func (f *File) Write(a *State, keys []string) error {
 	slices.Sort(keys)
 	return disk.Guarded(f.db.Path(), func() error {
@@ -147,7 +147,7 @@ func (f *File) Write(a *State, keys []string) error {
 		if err != nil {
 			return err
 		}
-		// db.Update doesn't fit here: after a panic it would read the whole file again, in its own
+		// Roll back by hand, because after a panic db.Update would rescan the whole file in another
 		// goroutine.
 		defer func() { _ = tx.Rollback() }()
 		b := tx.Bucket(stateBucket)
@@ -185,7 +185,7 @@ func (f *File) Close() error { return f.db.Close() }
 // Path returns the path of the file.
 func (f *File) Path() string { return f.db.Path() }
 
-// GrowthStep returns the number of bytes by which the file grows at once.
+// GrowthStep returns the increment, in bytes, by which bbolt grows the file.
 func (f *File) GrowthStep() int64 { return int64(f.db.AllocSize) }
 
 // Meta returns the meta record, or an empty record if nothing was written yet.
@@ -197,8 +197,8 @@ func (f *File) Meta() (meta *storagepb.ImageMeta, err error) {
 	return meta, err
 }
 
-// Replace closes a checkpoint, replaces it by the file at the path next, and opens that file. After
-// an error it is unknown which of the two files is in place.
+// Replace closes old, renames the file at next over it, and opens the result. After an error it is
+// unknown which of the two files is in place.
 func Replace(old *File, next string) (*File, error) {
 	path := old.db.Path()
 	if err := old.Close(); err != nil {

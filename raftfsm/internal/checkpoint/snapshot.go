@@ -10,7 +10,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
-// SnapshotOf returns a state in the format for backups and other members.
+// SnapshotOf returns the given state as a snapshot, for a backup or for a lagging member.
 func SnapshotOf(a *State) snapshot.Snapshot {
 	meta := a.meta()
 	meta.Keys = uint64(a.View.Len())
@@ -20,7 +20,7 @@ func SnapshotOf(a *State) snapshot.Snapshot {
 	return snapshot.Snapshot{Meta: meta, Pairs: a.View.Ascend("", "")}
 }
 
-// ReadSnapshot returns the state in a snapshot.
+// ReadSnapshot decodes the snapshot in r and verifies its hash.
 func ReadSnapshot(r io.Reader) (*State, error) {
 	var meta *storagepb.ImageMeta
 	var err error
@@ -48,7 +48,7 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 	return a, nil
 }
 
-// Create writes a state to a new checkpoint. watched makes the calls to the disk.
+// Create writes the given state to a new checkpoint at path. Its commits run through diskCall.
 func Create(path string, a *State, watched DiskCall) error {
 	file, err := Open(path)
 	if err != nil {
@@ -66,22 +66,21 @@ func Create(path string, a *State, watched DiskCall) error {
 	return errors.Join(err, file.Close())
 }
 
-// DiskCall runs a call to the disk that reads or writes a number of bytes. It may enforce a
-// timeout. what describes the call in errors.
+// DiskCall wraps a disk operation, for example to enforce a timeout. what describes the operation
+// in errors, and bytes is the amount that it reads or writes.
 type DiskCall func(what string, bytes int64, call func() error) error
 
-// Unwatched is the DiskCall of offline commands. It has no time limit, because a person waits for
-// the command.
+// Unwatched is a DiskCall without a timeout. It is for offline commands, which the operator can
+// interrupt.
 func Unwatched(_ string, _ int64, call func() error) error { return call() }
 
-// installBatch is the number of bytes after which an install commits a transaction.
+// installBatch is the number of snapshot bytes that are written per bbolt transaction.
 const installBatch = 16 << 20
 
-// Fill writes a streamed snapshot to an empty file. It writes the meta record last, after it has
-// verified the checksum. So a partly received checkpoint is never taken for a complete one.
+// Fill writes the snapshot in r to f, which must be empty. It writes the meta record last, after
+// verifying the checksum, so a partial checkpoint is never mistaken for a complete one.
 //
-// watched makes the calls to the disk. Reads of r are not among these calls, because they wait for
-// the sender.
+// Commits run through diskCall. Reads from r don't, because their duration depends on the sender.
 func (f *File) Fill(r io.Reader, checkMeta func(*storagepb.ImageMeta) error, watched DiskCall) error {
 	var meta *storagepb.ImageMeta
 	tx, err := f.db.Begin(true)
@@ -97,7 +96,7 @@ func (f *File) Fill(r io.Reader, checkMeta func(*storagepb.ImageMeta) error, wat
 	put := func(key, value []byte) error {
 		hash.Add(key, value)
 		b := tx.Bucket(stateBucket)
-		b.FillPercent = 0.9 // keys come in order
+		b.FillPercent = 0.9 // pack pages densely, because keys arrive sorted
 		if err := b.Put(key, value); err != nil {
 			return err
 		}
@@ -121,7 +120,7 @@ func (f *File) Fill(r io.Reader, checkMeta func(*storagepb.ImageMeta) error, wat
 	if err := machine.CheckHash(meta, hash.At(machine.PositionOf(meta))); err != nil {
 		return fmt.Errorf("the data of the snapshot does not match its description: %w", err)
 	}
-	meta.Keys, meta.ClusterId, meta.ClusterIncarnation, meta.ClusterVersion = 0, 0, 0, 0 // a checkpoint has none of these fields
+	meta.Keys, meta.ClusterId, meta.ClusterIncarnation, meta.ClusterVersion = 0, 0, 0, 0 // only snapshots use these fields
 	if err := putMeta(tx, meta); err != nil {
 		return err
 	}

@@ -8,10 +8,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
-// State is the complete state of the member at one position of the raft log.
+// State is the complete state of the member at one log index.
 type State struct {
 	View *machine.View
-	// Configuration is the last raft configuration at or before the position.
+	// Configuration is the raft configuration in effect at that log index.
 	Configuration      raft.Configuration
 	ConfigurationIndex uint64
 }
@@ -19,7 +19,7 @@ type State struct {
 // Index returns the index of the last entry that the state contains.
 func (s *State) Index() uint64 { return s.View.Position().Index }
 
-// meta returns the description of the state for checkpoints and snapshots.
+// meta returns the meta record that describes s in checkpoints and snapshots.
 func (s *State) meta() *storagepb.ImageMeta {
 	pos := s.View.Position()
 	return &storagepb.ImageMeta{

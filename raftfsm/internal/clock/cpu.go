@@ -5,9 +5,8 @@ import (
 	"time"
 )
 
-// MeasureCPU measures the processor time that the caller uses until it calls end. Elapsed time
-// would be several times longer on a busy machine, because it includes the time that other work
-// takes.
+// MeasureCPU measures the CPU time of the calling goroutine until it calls end. Unlike elapsed
+// time, the result doesn't grow when the machine is busy.
 func MeasureCPU() (end func() time.Duration) {
 	runtime.LockOSThread() // threadClock counts the time of one thread
 	began := threadClock()

@@ -10,7 +10,7 @@ import (
 func threadClock() time.Duration {
 	var now unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &now); err != nil {
-		panic("raftfsm: CLOCK_THREAD_CPUTIME_ID: " + err.Error()) // every Linux that Go runs on has it
+		panic("raftfsm: CLOCK_THREAD_CPUTIME_ID: " + err.Error()) // all supported Linux versions have this clock
 	}
 	return time.Duration(now.Nano())
 }

@@ -6,7 +6,7 @@ import "time"
 
 var processStart = time.Now()
 
-// threadClock returns the time since the start of the process, because this system doesn't tell the
-// time of a thread. That is more than the thread has used, so checkpoints are due earlier on a busy
-// machine.
+// threadClock returns the time since the process started, because per-thread CPU time is
+// unavailable on this platform. This overestimates CPU time, so a busy machine writes checkpoints
+// earlier.
 func threadClock() time.Duration { return time.Since(processStart) }

@@ -2,11 +2,11 @@ package clock
 
 import "time"
 
-// Instant is a point in time. Go's monotonic clock stands still while the machine is suspended. So
-// an Instant also has the total time for which the machine was suspended since it started.
+// Instant is a timestamp that also records how long the machine has been suspended since boot. Go's
+// monotonic clock alone would miss that time.
 type Instant struct {
 	time.Time
-	// The total time of suspension is between these two values.
+	// MinSuspended and MaxSuspended are bounds for the total time suspended since boot.
 	MinSuspended, MaxSuspended time.Duration
 }
 
@@ -17,9 +17,8 @@ func Now() Instant {
 	return m
 }
 
-// Since returns an upper bound for the time since an earlier instant. It also considers the
-// wall clock, because some pauses show in no other clock. An example is a virtual machine that was
-// stopped from outside.
+// Since returns an upper bound for the time from earlier to m. It also checks the wall clock, which
+// is the only clock to show some pauses, such as a frozen virtual machine.
 func (m Instant) Since(earlier Instant) time.Duration {
 	awake := m.Sub(earlier.Time)
 	return max(awake+max(0, m.MaxSuspended-earlier.MinSuspended), m.Round(0).Sub(earlier.Round(0)))

@@ -1,5 +1,4 @@
-// Package disktest simulates disks for tests of the files of a member: power cuts, damage, and
-// disks in memory.
+// Package disktest simulates power cuts, file corruption and in-memory disks for storage tests.
 package disktest
 
 import (
@@ -16,7 +15,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// Seed returns the random numbers of a test, from the seed of seed.One.
+// Seed returns a random number generator for t, seeded by seed.One.
 func Seed(t *testing.T) *rand.Rand {
 	t.Helper()
 	return rand.New(rand.NewPCG(seed.One(t), 1))
@@ -34,8 +33,8 @@ func Repeated(n int) int {
 	return n
 }
 
-// MemoryDir returns a folder in memory, in which a sync takes no time. If the machine has no such
-// file system, or only a small one as containers do, MemoryDir returns a folder on disk.
+// MemoryDir returns a temporary folder in /dev/shm, where syncs are free. It falls back to a folder
+// on disk if /dev/shm is missing or small, as in containers.
 func MemoryDir(t *testing.T) string {
 	t.Helper()
 	const memory, needed = "/dev/shm", 2 << 30
@@ -50,7 +49,8 @@ func MemoryDir(t *testing.T) string {
 	return dir
 }
 
-// CopyFolder copies a folder to a new one, for example as a killed process leaves it.
+// CopyFolder copies the given folder to a temporary folder and returns its path. Tests use it to
+// capture the files as a crash would leave them.
 func CopyFolder(t *testing.T, from string) string {
 	t.Helper()
 	to := t.TempDir()
@@ -60,7 +60,8 @@ func CopyFolder(t *testing.T, from string) string {
 	return to
 }
 
-// File is the content of a file that ends in zeros, as files of bbolt do.
+// File is an in-memory copy of a file: Data, padded with zeros up to Size. bbolt files end in many
+// zeros.
 type File struct {
 	Data []byte
 	Size int64
@@ -92,7 +93,7 @@ func ReadFile(t *testing.T, path string) File {
 	}
 }
 
-// Write writes the file.
+// Write creates a file at path with the content of s.
 func (s File) Write(t *testing.T, path string) {
 	t.Helper()
 	if err := errors.Join(os.WriteFile(path, s.Data, 0o600), os.Truncate(path, s.Size)); err != nil {
@@ -100,7 +101,7 @@ func (s File) Write(t *testing.T, path string) {
 	}
 }
 
-// Damage changes a file at random. It returns the new content, and says what it did.
+// Damage returns a randomly corrupted copy of file, and a description of the corruption.
 func Damage(file File, random *rand.Rand) (File, string) {
 	data := bytes.Clone(file.Data)
 	at := random.IntN(len(data))
@@ -131,10 +132,11 @@ const (
 	sectorBytes = 512
 )
 
-// PowerCut returns a possible content of a bbolt file if the power fails during a transaction,
-// which changes the file from one synced content to the next. bbolt writes its pages, syncs, writes
-// the meta page, and syncs again. So there are two cases: some sectors of the pages are written and
-// the meta page is the old one, or all pages are written and the meta page may be the new one.
+// PowerCut returns a random content that a bbolt file could have after a power cut during a
+// transaction. from and to are the contents before and after the transaction.
+//
+// bbolt writes the data pages, syncs, writes the meta page, and syncs again. So the meta page can
+// only be new if all data pages are complete.
 func PowerCut(random *rand.Rand, from, to File) File {
 	length := (max(len(from.Data), len(to.Data)) + sectorBytes - 1) / sectorBytes * sectorBytes
 	before, after := make([]byte, length), make([]byte, length)

@@ -11,9 +11,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// SmallDisk creates a file system of some bytes and returns its folder. The folder is reachable
-// only by an open file descriptor. So the file system disappears with the process, even if the
-// process is killed. The test is skipped if it may not mount file systems.
+// SmallDisk mounts a tmpfs of size bytes and returns its path. Only an open file descriptor keeps
+// the mount alive, so it disappears even if the process is killed. The test is skipped if mounting
+// is not permitted.
 func SmallDisk(t *testing.T, size int) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -28,7 +28,8 @@ func SmallDisk(t *testing.T, size int) string {
 	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), root.Fd())
 }
 
-// Fill uses all space of a folder except for some bytes. The returned function frees the space.
+// Fill fills the file system of dir until only leave bytes are free. The returned function frees
+// the space.
 func Fill(t *testing.T, dir string, leave int) (empty func()) {
 	t.Helper()
 	path := filepath.Join(dir, "ballast")

@@ -14,11 +14,13 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// WALDisk watches the writes to the folder of a raft-wal log, and knows what a power cut may leave.
+// WALDisk intercepts the file operations of a raft-wal log and tracks unsynced writes, to simulate
+// power cuts.
 type WALDisk struct {
 	t   *testing.T
 	dir string
-	// onCall receives, for each call to the disk, what a power cut during that call may leave.
+	// onCall is called for each disk operation, with the state that a power cut during the
+	// operation would act on.
 	onCall func(WALCut)
 
 	types.VFS
@@ -26,14 +28,14 @@ type WALDisk struct {
 	files map[string]segmentState
 }
 
-// WALCut is what a power cut may leave of a log.
+// WALCut holds the synced and unsynced data of a log at the moment of a simulated power cut.
 type WALCut struct {
 	Call     string
 	files    map[string]segmentState
 	from, to File // the list of segments before and after the call
 }
 
-// segmentState is what a power cut may leave of a segment.
+// segmentState holds the synced content and the unsynced writes of one segment file.
 type segmentState struct {
 	synced     []byte
 	syncedSize int64
@@ -47,7 +49,7 @@ type segmentWrite struct {
 	data []byte
 }
 
-// NewWALDisk returns a disk for the log in a folder, which may have segments already.
+// NewWALDisk returns a WALDisk for the log in dir, which may already contain segments.
 func NewWALDisk(t *testing.T, dir string, taken func(WALCut)) *WALDisk {
 	d := &WALDisk{t: t, dir: dir, onCall: taken, files: map[string]segmentState{}}
 	paths, err := filepath.Glob(filepath.Join(dir, "*.wal"))
@@ -61,13 +63,14 @@ func NewWALDisk(t *testing.T, dir string, taken func(WALCut)) *WALDisk {
 	return d
 }
 
-// Watch puts the disk in front of the files of a log.
+// Watch returns a VFS that records each operation and forwards it to files.
 func (d *WALDisk) Watch(files types.VFS) types.VFS {
 	d.VFS = files
 	return d
 }
 
-// Now returns what a power cut between two writes to the log leaves. call names the moment.
+// Now captures the log's files for a simulated power cut between two operations. call is a label
+// for the result.
 func (d *WALDisk) Now(call string) WALCut {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -75,8 +78,8 @@ func (d *WALDisk) Now(call string) WALCut {
 	return WALCut{call, maps.Clone(d.files), list, list}
 }
 
-// recordCall makes a call to the disk that changes a file. cut is what a power cut during the call
-// leaves of the file, and after is the file after the call.
+// recordCall runs call, which modifies the segment file name, and reports it to onCall. during and
+// after are the states of the segment during and after the call.
 func (d *WALDisk) recordCall(what, name string, cut, after segmentState, call func() error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -93,7 +96,8 @@ func (d *WALDisk) recordCall(what, name string, cut, after segmentState, call fu
 
 func (d *WALDisk) list() File { return ReadFile(d.t, filepath.Join(d.dir, metadb.FileName)) }
 
-// AroundMeta makes a write to the list of segments.
+// AroundMeta runs write, which updates the segment metadata file, and reports it as a possible
+// point of a power cut.
 func (d *WALDisk) AroundMeta(write func() error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -155,7 +159,8 @@ func (f *watchedFile) Sync() error {
 	return f.disk.recordCall("sync", f.name, file, after, f.WritableFile.Sync)
 }
 
-// content returns the content of a segment if only some sectors were written since the last sync.
+// content returns the segment's content after a power cut. written selects the unsynced sectors
+// that reached the disk.
 func (f segmentState) content(written func(sector int64) bool) []byte {
 	content := bytes.Clone(f.synced)
 	for _, w := range f.writes {
@@ -175,7 +180,8 @@ func (f segmentState) content(written func(sector int64) bool) []byte {
 	return content
 }
 
-// Write creates the files that a power cut may leave.
+// Write creates the log's files in dir as a power cut could leave them, dropping unsynced data at
+// random.
 func (c WALCut) Write(t *testing.T, dir string, random *rand.Rand) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -186,7 +192,7 @@ func (c WALCut) Write(t *testing.T, dir string, random *rand.Rand) {
 		if f.mayVanish && random.IntN(2) == 0 {
 			continue
 		}
-		part := []int{0, 1, 2, 2, 7, 8}[random.IntN(6)] // eighths of the sectors
+		part := []int{0, 1, 2, 2, 7, 8}[random.IntN(6)] // probability, in eighths, that a sector was written
 		content := f.content(func(int64) bool { return random.IntN(8) < part })
 		size := f.size
 		if random.IntN(4) == 0 {

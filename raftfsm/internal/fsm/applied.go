@@ -12,20 +12,19 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Applied has the state after the last entry, for readers.
+// Applied gives readers access to the state after the last applied entry.
 //
-// A view shares the tree with the machine. Once a view was taken, the machine copies every page
-// before it writes to the page. With thousands of random writes a second, that is a fifth of the
-// work of a member. So a view is taken only if somebody reads.
+// A view is a copy-on-write snapshot: after one is created, the machine must copy each page before
+// modifying it. At thousands of random writes a second, that is a fifth of a member's work. So
+// views are only created when there are readers.
 //
-// While there are many reads, every entry publishes a view, and readers get it without waiting. If
-// reads are rare, the reader takes the view itself. It then waits for the entry that is being
-// executed, which takes a millisecond or two.
+// If reads are frequent, a view is published after every entry, and readers never wait. If reads
+// are rare, the reader creates the view, and waits a millisecond or two for the current entry.
 type Applied struct {
 	fsm *FSM
-	// lastView is the latest state with a view. It may be older than pos.
+	// lastView is the most recent snapshot of the state. It may lag behind pos.
 	lastView atomic.Pointer[checkpoint.State]
-	// pos is the position of the machine.
+	// pos holds the index, term and revision of the last applied entry.
 	pos atomic.Pointer[machine.Position]
 	// reads counts the reads since the last entry, up to publishThreshold.
 	reads atomic.Uint32
@@ -34,12 +33,12 @@ type Applied struct {
 	changed chan struct{}
 }
 
-// publishThreshold is the number of reads between two entries that makes the second entry publish
-// its state.
+// publishThreshold is the number of reads since the previous entry at which applying an entry
+// eagerly creates a view.
 const publishThreshold = 2
 
-// Load returns the state after the last entry that was executed before the call. The caller must
-// not hold FSM.mu. A caller that holds it uses latest.
+// Load returns a state that includes all entries applied before the call. The caller must not hold
+// FSM.mu; see loadLocked.
 func (p *Applied) Load() *checkpoint.State {
 	if p.reads.Load() < publishThreshold {
 		p.reads.Add(1)
@@ -53,7 +52,7 @@ func (p *Applied) Load() *checkpoint.State {
 	return p.latest()
 }
 
-// latest returns the current state. FSM.mu is held.
+// latest is like Load, but the caller must hold FSM.mu.
 func (p *Applied) latest() *checkpoint.State {
 	was := p.lastView.Load()
 	if was.Index() == p.Index() {
@@ -64,20 +63,21 @@ func (p *Applied) latest() *checkpoint.State {
 	return a
 }
 
-// Get returns the current value of a key without taking a view.
+// Get returns the current value of key, without the cost of a copy-on-write view.
 func (p *Applied) Get(key string) ([]byte, bool) {
 	p.fsm.mu.Lock()
 	defer p.fsm.mu.Unlock()
 	return p.fsm.machine.Get(key)
 }
 
-// Position returns the position of the state that Load returns, without taking a view.
+// Position returns the index, term and revision of the last applied entry. It is cheaper than Load.
 func (p *Applied) Position() *machine.Position { return p.pos.Load() }
 
 // Index returns the index of the last entry that was executed.
 func (p *Applied) Index() uint64 { return p.pos.Load().Index }
 
-// advance sets the position after an entry. FSM.mu is held.
+// advance publishes pos after an entry was applied, and a new view too if reads are frequent. The
+// caller must hold FSM.mu.
 func (p *Applied) advance(pos machine.Position) {
 	if p.reads.Swap(0) >= publishThreshold {
 		was := p.lastView.Load()
@@ -103,16 +103,16 @@ func (p *Applied) setPosition(pos *machine.Position) {
 	}
 }
 
-// Peek calls use with the current state, between two entries, without taking a view. Entries wait
-// for use, so use must end within microseconds. It must not keep any part of the state.
+// Peek calls fn with the current state, without the cost of a copy-on-write view. fn blocks the
+// apply loop, so it must return within microseconds. It must not retain any part of the state.
 func (p *Applied) Peek(use func(state.View)) {
 	p.fsm.mu.Lock()
 	defer p.fsm.mu.Unlock()
 	use(p.fsm.machine)
 }
 
-// Wait waits until the position fulfils the condition, and returns the state at that position or a
-// later one.
+// Wait blocks until reached returns true for the last applied entry, and returns a state that
+// includes that entry.
 func (p *Applied) Wait(ctx context.Context, reached func(*machine.Position) bool) (*checkpoint.State, error) {
 	if err := p.AwaitPosition(ctx, reached); err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (p *Applied) Wait(ctx context.Context, reached func(*machine.Position) bool
 	return p.Load(), nil
 }
 
-// AwaitPosition waits until the position fulfils the condition.
+// AwaitPosition blocks until reached returns true for the last applied entry, or ctx is done.
 func (p *Applied) AwaitPosition(ctx context.Context, reached func(*machine.Position) bool) error {
 	for {
 		if reached(p.Position()) {
@@ -143,8 +143,8 @@ func (p *Applied) AwaitPosition(ctx context.Context, reached func(*machine.Posit
 	}
 }
 
-// Configuration returns the raft configuration that was applied last, and its index. It takes no
-// view and no lock.
+// Configuration returns the last applied raft configuration and its log index. It is cheap and
+// lock-free.
 func (p *Applied) Configuration() (raft.Configuration, uint64) {
 	s := p.lastView.Load()
 	return s.Configuration, s.ConfigurationIndex

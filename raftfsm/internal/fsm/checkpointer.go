@@ -17,12 +17,12 @@ import (
 var errStopped = errors.New("the checkpointer has stopped")
 
 // Checkpointer writes the state to state.db in the background, one checkpoint at a time. A
-// checkpoint is due after some time, after some volume of entries, and after a burst of writes. The
-// log provides durability. Checkpoints limit how much of the log must be kept, and replayed at a
-// start.
+// checkpoint is triggered by elapsed time, by the volume of entries, or by the end of a write
+// burst. Durability comes from the log. Checkpoints only limit how much log must be kept and
+// replayed at startup.
 type Checkpointer struct {
 	fsm *FSM
-	// limits says when a checkpoint is due.
+	// limits holds the thresholds that trigger a checkpoint.
 	limits   Limits
 	fail     func(error)
 	log      *slog.Logger
@@ -38,20 +38,20 @@ type Checkpointer struct {
 	// mu is held while a checkpoint is written.
 	mu   disk.Lock
 	file *checkpoint.File
-	// peak is the size of the largest state that the checkpoint has had, in bytes.
+	// peak is the largest measured size of the state since the last compaction, in bytes.
 	peak  int64
 	gauge sizeGauge
-	// err is the reason why a checkpoint failed, if it leaves unknown what is on the disk. Then no
-	// further checkpoint is written: a failed sync may have lost pages, and no later checkpoint has
-	// the keys of the failed one. A full disk doesn't set err.
+	// err is set by a failed write that leaves the file's content unknown; a full disk doesn't set
+	// it. It stops all further checkpoints, because they are incremental and would not rewrite the
+	// lost keys.
 	err error
 	// failed is closed when err is set.
 	failed chan struct{}
-	// flushed is the index of the checkpoint. size is the size of the checkpoint on disk, in bytes.
+	// flushed is the log index of the checkpoint on disk. size is its file size in bytes.
 	flushed atomic.Uint64
 	size    atomic.Int64
 
-	// unflushedBytes is the size in bytes of the entries that the checkpoint lacks.
+	// unflushedBytes is the total size of the entries applied since the last checkpoint.
 	unflushedBytes atomic.Int64
 	wake           chan struct{}
 	stop           chan struct{}
@@ -59,7 +59,7 @@ type Checkpointer struct {
 	// refuseClients is set when unflushedBytes reaches OverloadBytes, and holdEntries when it
 	// reaches holdBytes. The next checkpoint resets both.
 	refuseClients, holdEntries atomic.Bool
-	// resume is closed and replaced when a checkpoint is taken. Then waiting entries may go on.
+	// resume is closed and replaced when a checkpoint starts, to wake the callers of throttle.
 	resumeMu sync.Mutex
 	resume   chan struct{}
 }
@@ -117,18 +117,16 @@ func (cp *Checkpointer) run() {
 	}
 }
 
-// OverloadBytes returns how many bytes of entries the checkpoint may lack before the metasrv leader
-// refuses the writes of clients. Clients may retry them later. The limit is larger than one
-// checkpoint, because entries that arrive while a checkpoint is written wait for the next
-// checkpoint.
+// OverloadBytes returns the size of unflushed entries at which the metasrv leader refuses client
+// writes with a retryable error. It exceeds FlushBytes, to leave room for entries that arrive while
+// a checkpoint is written.
 func (cp *Checkpointer) OverloadBytes() int { return cp.limits.FlushBytes + cp.limits.FlushBytes/2 }
 
-// holdBytes returns how many bytes of entries the checkpoint may lack before further entries wait,
-// on any member.
+// holdBytes returns the size of unflushed entries at which a member pauses applying entries.
 func (cp *Checkpointer) holdBytes() int { return 2 * cp.limits.FlushBytes }
 
-// setUnflushed records the entries since the last checkpoint, and wakes the checkpointer at a
-// limit.
+// setUnflushed records the backlog since the last checkpoint. If the backlog exceeds the limits, it
+// triggers a checkpoint and backpressure.
 func (cp *Checkpointer) setUnflushed(u unflushed) {
 	cp.unflushedBytes.Store(int64(u.bytes))
 	if !u.exceeds(cp.limits) {
@@ -144,9 +142,9 @@ func (cp *Checkpointer) setUnflushed(u unflushed) {
 	}
 }
 
-// throttle waits while holdEntries is set. It is called before entries are executed, and so limits
-// the memory of unflushed changes. Between OverloadBytes and holdBytes, only commands of duties are
-// accepted.
+// throttle blocks while holdEntries is set. Apply calls it before each entry, to bound the memory
+// of unflushed changes. Between OverloadBytes and holdBytes, only the leader's internal commands
+// are accepted.
 func (cp *Checkpointer) throttle() {
 	for cp.holdEntries.Load() {
 		cp.resumeMu.Lock()
@@ -157,16 +155,16 @@ func (cp *Checkpointer) throttle() {
 		}
 		select {
 		case <-resume:
-		case <-cp.failed: // no further checkpoint is taken, and the member is about to end
+		case <-cp.failed: // no more checkpoints follow, and the member is stopping
 			return
-		case <-cp.closing: // cp.stop would be too late: it is closed after raft has ended, and raft waits for this entry
+		case <-cp.closing: // not cp.stop: it closes after raft stops, and raft waits for this entry
 			return
 		}
 	}
 }
 
-// Flush writes one checkpoint. If it returns ErrDiskFull, the file is unchanged, and the next
-// checkpoint has the keys of this one. Any other error is final.
+// Flush writes one checkpoint. After ErrDiskFull, the file is unchanged and the dirty keys carry
+// over to the next Flush. Any other error is permanent.
 func (cp *Checkpointer) Flush() error {
 	wrote, err := cp.writeCheckpoint()
 	if wrote && cp.afterCheckpoint != nil {
@@ -175,7 +173,7 @@ func (cp *Checkpointer) Flush() error {
 	return err
 }
 
-// writeCheckpoint writes one checkpoint, and reports whether it wrote one.
+// writeCheckpoint writes a checkpoint unless the file is up to date, and reports whether it did.
 func (cp *Checkpointer) writeCheckpoint() (bool, error) {
 	cp.mu.Lock()
 	defer cp.mu.Unlock()
@@ -200,8 +198,8 @@ func (cp *Checkpointer) writeCheckpoint() (bool, error) {
 	return true, cp.err
 }
 
-// checkpointToWrite returns the checkpoint itself. In a build with the fault "cut", it returns a
-// checkpoint with the right index, but with the values of the current state.
+// checkpointToWrite returns s, except in test builds with the injected bug "cut". There it returns
+// the current values labelled with the older index of s.
 func (cp *Checkpointer) checkpointToWrite(s *checkpoint.State) *checkpoint.State {
 	if !broken.Has("cut") {
 		return s
@@ -232,8 +230,8 @@ func (cp *Checkpointer) write(a *checkpoint.State, keys []string, work unflushed
 	return cp.err
 }
 
-// flushTimeout returns how much longer than other calls to the disk a flush may take. It allows for
-// the bytes of the entries and one page for each key.
+// flushTimeout returns the extra time that the watchdog allows a checkpoint write: enough for the
+// given bytes plus one page per key.
 func flushTimeout(keys, bytes int) time.Duration {
 	const pageBytes = 4 << 10
 	return disk.WriteTime(int64(keys*pageBytes + bytes))
@@ -249,7 +247,7 @@ func (cp *Checkpointer) resumeEntries() {
 	cp.resume = make(chan struct{})
 }
 
-// FlushTo writes checkpoints until the file has reached an index.
+// FlushTo writes checkpoints until the file includes the entry at index.
 func (cp *Checkpointer) FlushTo(index uint64) error {
 	for cp.flushed.Load() < index {
 		select {
@@ -284,7 +282,8 @@ func (cp *Checkpointer) replace(swap func(old *checkpoint.File) (*checkpoint.Fil
 	return nil
 }
 
-// Close ends the loop, writes a last checkpoint unless the member has failed, and closes the file.
+// Close stops the background goroutine, writes a final checkpoint unless the member has failed, and
+// closes the file.
 func (cp *Checkpointer) Close(failed bool) error {
 	close(cp.stop)
 	cp.stopped.Wait()
@@ -293,7 +292,7 @@ func (cp *Checkpointer) Close(failed bool) error {
 		err = cp.Flush()
 	}
 	if errors.Is(err, metasrv.ErrDiskFull) {
-		err = nil // the log has the entries that the checkpoint lacks
+		err = nil // safe: the unflushed entries are still in the log
 	}
 	cp.mu.Lock()
 	defer cp.mu.Unlock()

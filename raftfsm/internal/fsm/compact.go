@@ -12,26 +12,26 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// bbolt uses free pages again, but never shrinks its file. So the file is rewritten when the state
-// has shrunk to less than half. Under steady writes, a file may have four times the size of its
-// state: pages are half full, and a checkpoint may copy all of them. So the size of the file alone
-// is no reason, or the file would be rewritten again and again.
+// bbolt reuses free pages but never shrinks its file, so the file is rewritten when the state falls
+// below half of its peak size. The file size alone would trigger repeated compactions. Under steady
+// writes the file can be four times as large as the state, because pages are half full and a
+// checkpoint may copy them all.
 
 const (
-	// minCompactionBytes is the minimum space in bytes that a compaction must give back.
+	// minCompactionBytes is the minimum space that a compaction must reclaim to be worthwhile.
 	minCompactionBytes = 4 << 20
-	// pairOverhead is the space that bbolt needs for a key and a value, beside their bytes.
+	// pairOverhead is bbolt's overhead per key-value pair, in bytes.
 	pairOverhead = 16
-	// steadyFactor is the size of the file under steady writes, as a multiple of its state.
+	// steadyFactor is the ratio of file size to state size under steady writes.
 	steadyFactor = 4
-	// The size of the state is measured again when 1/measureDivisor of its keys have been written,
-	// or after measurePeriod. So a small checkpoint doesn't cost a scan of a large state.
+	// Measuring the state's size needs a full scan. So it is only repeated after 1/measureDivisor
+	// of the keys were written, or after measurePeriod.
 	measureDivisor, measurePeriod = 100, time.Minute
 )
 
 // sizeGauge measures the size of the state, and limits how often that happens.
 type sizeGauge struct {
-	// The next measurement is due when keysLeft more keys were written, or at the time at.
+	// The next measurement is due after keysLeft more keys are written, or at dueAt.
 	keysLeft int
 	at       time.Time
 }
@@ -42,7 +42,7 @@ func (g *sizeGauge) due(keys int, now time.Time) bool {
 	return g.keysLeft <= 0 || !now.Before(g.at)
 }
 
-// measure returns the space in bytes that a state needs.
+// measure returns the number of bytes that v needs in bbolt, and schedules the next measurement.
 func (g *sizeGauge) measure(v state.View, now time.Time) (used int64) {
 	keys := 0
 	for key, value := range v.Ascend("", "") {
@@ -58,7 +58,7 @@ func (g *sizeGauge) measure(v state.View, now time.Time) (used int64) {
 // held.
 func (cp *Checkpointer) compactIfShrunk(a *checkpoint.State, written int) error {
 	size := cp.file.Size()
-	spare := size - cp.file.GrowthStep() // bbolt grows even a new file by so much
+	spare := size - cp.file.GrowthStep() // even a compacted file may have this much slack
 	if spare <= minCompactionBytes || !cp.gauge.due(written, time.Now()) {
 		return nil
 	}
@@ -69,7 +69,7 @@ func (cp *Checkpointer) compactIfShrunk(a *checkpoint.State, written int) error 
 	}
 	path := cp.file.Path()
 	next := filepath.Join(filepath.Dir(path), checkpoint.CompactName)
-	cp.peak = used // after a failure too, or each checkpoint would try again
+	cp.peak = used // set even on failure, so that not every checkpoint retries
 	if err := checkpoint.Create(next, a, cp.watchedUnlessClosing); err != nil {
 		cp.log.Warn("the state's file could not be compacted, so it keeps its size", "file", path, "error", errors.Join(err, os.Remove(next)))
 		return nil

@@ -11,19 +11,19 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Config has what an FSM needs from its member.
+// Config holds the settings and dependencies of an FSM.
 type Config struct {
 	// Dir is the data folder.
 	Dir      string
 	Appliers []state.Applier
-	// CommandVersion is the highest command version that the member knows. CheckVersion returns an
-	// error for a cluster version that the member doesn't know.
+	// CommandVersion is the highest command version that the member supports. CheckVersion returns
+	// an error for an unsupported cluster version.
 	CommandVersion uint32
 	CheckVersion   func(cluster uint32) error
 	Log            raft.LogStore
 	Limits         Limits
 	Logger         *slog.Logger
-	// Fail is called when the member can't go on.
+	// Fail is called on a fatal error, to stop the member.
 	Fail func(error)
 	// Closing is closed as soon as the member begins to close.
 	Closing  <-chan struct{}
@@ -36,7 +36,7 @@ type Config struct {
 	BeforeInstallCall func(what string)
 }
 
-// Limits says when a checkpoint is due. raftfsm.Timing documents the fields.
+// Limits holds the thresholds that trigger a checkpoint. raftfsm.Timing documents the fields.
 type Limits struct {
 	Flush       time.Duration
 	FlushBytes  int
@@ -61,7 +61,8 @@ func New(c Config, file *checkpoint.File, from *checkpoint.State) *FSM {
 type RaftHooks struct {
 	// AwaitDurable waits until an entry is on this member's disk.
 	AwaitDurable func(index uint64) error
-	// CheckSender returns an error if the metasrv leader must not replace the state by a snapshot.
+	// CheckSender is called before a snapshot at index is received from the metasrv leader. An
+	// error rejects the snapshot.
 	CheckSender func(index uint64) error
 	// Installed is called when a snapshot has replaced the state.
 	Installed func()

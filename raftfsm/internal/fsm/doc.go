@@ -1,8 +1,8 @@
 // Package fsm connects the state machine of package machine to raft and to the disk.
 //
-// FSM executes committed entries. Applied shows the resulting state to readers. Checkpointer writes
-// the state to the disk in the background. The snapshot store sends the state to lagging members,
-// and installs a state that this member receives. The package doesn't know who leads.
+// FSM applies committed entries. Applied exposes the resulting state to readers. Checkpointer
+// writes the state to disk in the background. The snapshot store sends snapshots to lagging members
+// and installs received ones. The package is independent of leadership.
 //
-// The lock of the Checkpointer is taken before the lock of the FSM.
+// Lock order: Checkpointer.mu before FSM.mu.
 package fsm

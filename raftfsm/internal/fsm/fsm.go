@@ -23,16 +23,16 @@ const feedBytes = 64 << 20
 // FSM executes the committed entries of raft, one after the other, and publishes the state after
 // each entry.
 type FSM struct {
-	// mu is held while an entry is executed, so that a checkpoint falls between two entries. It
-	// guards the fields up to failed.
+	// mu guards the fields from machine to failed. It is held while an entry is applied, so that a
+	// checkpoint never sees half an entry.
 	mu      sync.Mutex
 	machine *machine.Machine
-	// dirty has the keys that changed since the last checkpoint. unflushed measures the entries
-	// that were executed since then.
+	// dirty is the set of keys changed since the last checkpoint. unflushed is the size and CPU
+	// time of the entries applied since that checkpoint.
 	dirty     map[string]struct{}
 	unflushed unflushed
 	hashes    statecheck.Ring
-	// failed means that no further entry is executed.
+	// failed is set after a fatal error. No further entries are applied.
 	failed bool
 
 	// entryBytes is the size of all entries that were executed.
@@ -52,7 +52,7 @@ type FSM struct {
 	fail      func(error)
 }
 
-// newFSM returns an fsm that continues from a state. It calls fail when the member can't go on.
+// newFSM returns an FSM that starts from the given state. It calls fail on a fatal error.
 func newFSM(from *checkpoint.State, appliers []state.Applier, logs raft.LogStore, fail func(error)) *FSM {
 	f := &FSM{
 		machine: machine.New(appliers...),
@@ -77,11 +77,11 @@ type Result struct {
 	Err     error
 }
 
-// EntryTimes says when an entry was committed and executed on this member.
+// EntryTimes records when an entry was committed and executed on this member.
 type EntryTimes struct {
 	Index uint64
-	// Committed is when raft knew that a majority has the entry. Raft counts the leader's own disk
-	// as if its write had ended at once.
+	// Committed is when raft reported the entry as committed. The leader's own disk write may still
+	// have been in progress.
 	Committed time.Time
 	// Executing and Executed are the beginning and the end of the execution.
 	Executing, Executed time.Time
@@ -146,16 +146,16 @@ func (f *FSM) StoreConfiguration(index uint64, configuration raft.Configuration)
 	f.Applied.store(&checkpoint.State{View: f.machine.View(), Configuration: configuration, ConfigurationIndex: index})
 }
 
-// halt stops the execution of entries, because this member's state would differ from the state of
-// the others. f.mu is held.
+// halt stops applying entries and reports err as fatal, because continuing would diverge from the
+// other members. The caller must hold f.mu.
 func (f *FSM) halt(err error) {
 	f.failed = true
 	f.fail(err)
 }
 
-// takeDirty returns the current state, the keys that have changed since the last checkpoint, and
-// the measure of the entries that were executed since then. All three belong to the same index, so
-// a checkpoint that is written from them is the state at exactly that index.
+// takeDirty returns the current state, and returns and resets the dirty keys and the backlog since
+// the last checkpoint. It reads all three atomically, so a checkpoint written from them matches
+// exactly one log index.
 func (f *FSM) takeDirty() (*checkpoint.State, []string, unflushed) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -170,8 +170,8 @@ func (f *FSM) takeDirty() (*checkpoint.State, []string, unflushed) {
 	return f.Applied.latest(), keys, work
 }
 
-// restoreDirty adds the keys of a checkpoint that could not be written to the keys of the next
-// checkpoint.
+// restoreDirty undoes takeDirty after a failed checkpoint, so that the next checkpoint writes the
+// keys.
 func (f *FSM) restoreDirty(keys []string, work unflushed) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -182,20 +182,20 @@ func (f *FSM) restoreDirty(keys []string, work unflushed) {
 	f.Checkpoints.setUnflushed(f.unflushed)
 }
 
-// Snapshot lets raft drop log entries that the checkpoint has. It copies no data. Persist waits
-// until the checkpoint has all entries that are applied now.
+// Snapshot implements raft.FSM, so that raft can compact the log. It copies no data: Persist on the
+// result just advances the checkpoint to the current applied index.
 func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	installs := f.installs.Load()
 	return &localSnapshot{index: f.Applied.Index(), fsm: f, installs: installs}, nil
 }
 
-// Restore replaces the state by the one that the snapshot store has received and verified. No
-// checkpoint is written meanwhile. The dirty keys are forgotten, because they belong to the old
+// Restore replaces the state with the snapshot that the snapshot store has received and verified.
+// Checkpoints are blocked meanwhile. The dirty keys are discarded, because they belong to the old
 // state.
 func (f *FSM) Restore(source io.ReadCloser) error {
 	_ = source.Close()
 	if err := f.snapshots.checkReceived(); err != nil {
-		return err // nothing has changed, and the metasrv leader sends another one
+		return err // not fatal: the state is unchanged, and the leader resends
 	}
 	err := f.Checkpoints.replace(func(old *checkpoint.File) (*checkpoint.File, uint64, error) {
 		file, a, err := f.snapshots.install(old)
@@ -223,21 +223,23 @@ func (f *FSM) Restore(source io.ReadCloser) error {
 	return err
 }
 
-// localSnapshot is the checkpoint on disk, once it has times an index.
+// localSnapshot is a raft.FSMSnapshot without data. It stands for the checkpoint on disk, once that
+// has reached index.
 type localSnapshot struct {
 	index uint64
 	fsm   *FSM
-	// installs is the number of installed snapshots before the index was read.
+	// installs is the value of FSM.installs just before index was read. Persist uses it to detect a
+	// concurrent snapshot install.
 	installs uint64
 }
 
 var errReplaced = errors.New("a snapshot has replaced the state")
 
-// Persist waits until the checkpoint on disk has times the index. It fails if a snapshot was
-// installed since the call of Snapshot. Otherwise raft would take this lower index for the index of
-// its latest snapshot. It would refuse the next entries of the metasrv leader, and would be sent
-// snapshots without end. An install between the two calls is likely, because raft waits there until
-// a running install has ended.
+// Persist waits until the checkpoint on disk has reached s.index.
+//
+// It fails if a snapshot was installed after FSM.Snapshot, which is likely because raft waits for a
+// running install between the two calls. Otherwise raft would record the stale s.index as its
+// latest snapshot, reject the leader's next entries, and be sent snapshots forever.
 func (s *localSnapshot) Persist(raft.SnapshotSink) error {
 	if err := s.fsm.Checkpoints.FlushTo(s.index); err != nil {
 		return err
@@ -248,10 +250,11 @@ func (s *localSnapshot) Persist(raft.SnapshotSink) error {
 	return nil
 }
 
-// Release does nothing: the checkpoint stays.
+// Release implements raft.FSMSnapshot. There is nothing to release.
 func (s *localSnapshot) Release() {}
 
-// Hashes returns the hashes of the latest states and of the current state, in no particular order.
+// Hashes returns the state hashes at recent log indexes, including the applied index, in no
+// particular order.
 func (f *FSM) Hashes() []statecheck.Hash {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
 )
 
-// receive writes a snapshot to the install file. It removes the file if the snapshot is not
-// complete.
+// receive writes the snapshot in r to install.db. It removes the file if the snapshot is
+// incomplete.
 func (s *snapshotStore) receive(r io.Reader) error {
 	file, err := s.createInstall()
 	if err == nil {
@@ -41,7 +41,7 @@ func (s *snapshotStore) createInstall() (file *checkpoint.File, err error) {
 	return file, err
 }
 
-// removeInstall removes the install file if there is one.
+// removeInstall removes install.db, the file of a received snapshot, if it exists.
 func (s *snapshotStore) removeInstall() error {
 	path := s.installPath()
 	err := s.watched("the removal of "+path, sizeOf(path), func() error { return os.Remove(path) })
@@ -51,8 +51,8 @@ func (s *snapshotStore) removeInstall() error {
 	return err
 }
 
-// watched runs a disk call under the watchdog, with a timeout that grows with bytes. If the call
-// doesn't return in time, the member stops, because everything else waits for the call, even votes.
+// watched runs a disk operation under the watchdog, with a timeout that grows with bytes. A timeout
+// stops the member, because a hung snapshot install blocks all of raft, even voting.
 func (s *snapshotStore) watched(what string, bytes int64, call func() error) error {
 	return s.checkpointer.watched(what, bytes, func() error {
 		if s.beforeInstallCall != nil {
@@ -71,9 +71,8 @@ func sizeOf(path string) int64 {
 	return info.Size()
 }
 
-// checkMeta refuses the snapshot of a cluster whose version this build doesn't know, before its
-// pairs are read. Then the member must stop. Otherwise the metasrv leader would send the snapshot
-// again and again.
+// checkMeta rejects a snapshot with an unsupported cluster version before its data is read. It also
+// stops the member, because the metasrv leader would resend the snapshot forever.
 func (s *snapshotStore) checkMeta(meta *storagepb.ImageMeta) error {
 	if s.checkVersion == nil {
 		return nil

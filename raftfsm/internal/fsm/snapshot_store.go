@@ -24,9 +24,10 @@ type snapshotStore struct {
 	fsm          *FSM
 	checkpointer *Checkpointer
 	dir          string
-	// checkVersion returns an error for cluster versions that this build doesn't know.
+	// checkVersion returns an error for cluster versions that this build doesn't support.
 	checkVersion func(cluster uint32) error
-	// checkSender returns an error if the metasrv leader must not replace the state.
+	// checkSender is called before a snapshot at index is received from the metasrv leader. An
+	// error rejects the snapshot.
 	checkSender func(index uint64) error
 	log         *slog.Logger
 	// beforeInstallCall lets tests simulate a disk that hangs.
@@ -67,8 +68,8 @@ func raftMeta(id string, meta *storagepb.ImageMeta, size int64) *raft.SnapshotMe
 	}
 }
 
-// Open returns the state for another member. For a received snapshot, it returns the meta data but
-// no content. Raft goes on from the snapshot's index, and FSM.Restore installs the received file.
+// Open streams the current state as a snapshot for another member. For the id of a received
+// snapshot it returns only the metadata, because FSM.Restore installs the received file directly.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if id == installSnapshotID {
 		meta, err := s.receivedMeta()
@@ -79,7 +80,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 	snap := checkpoint.SnapshotOf(s.fsm.Applied.Load())
 	r, w := io.Pipe()
-	go func() { w.CloseWithError(snap.Write(w)) }() // ends when the reader is closed
+	go func() { w.CloseWithError(snap.Write(w)) }() // exits when the reader is closed
 	return raftMeta(id, snap.Meta, snap.Size()), r, nil
 }
 

@@ -1,6 +1,6 @@
 package fsm
 
-// The methods in this file are for the tests of whole members in package raftfsm.
+// The methods in this file exist only for the integration tests in package raftfsm.
 
 // Pause blocks checkpoints like a slow disk, until resume is called.
 func (cp *Checkpointer) Pause() (resume func()) {
@@ -18,11 +18,12 @@ func (cp *Checkpointer) SetFlushBytes(bytes int) {
 // HoldEntries delays the execution of entries until the next checkpoint.
 func (cp *Checkpointer) HoldEntries() { cp.holdEntries.Store(true) }
 
-// HoldsEntries reports whether entries wait for the next checkpoint.
+// HoldsEntries reports whether applying entries is paused until the next checkpoint.
 func (cp *Checkpointer) HoldsEntries() bool { return cp.holdEntries.Load() }
 
 // Installs returns the number of snapshots that have replaced the state.
 func (f *FSM) Installs() uint64 { return f.installs.Load() }
 
-// ResetLoads reports whether Load was called since the last entry or the last reset.
+// ResetLoads resets the count of Load calls, and reports whether there were any since the last
+// entry or reset.
 func (p *Applied) ResetLoads() bool { return p.reads.Swap(0) > 0 }

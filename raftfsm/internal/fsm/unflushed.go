@@ -2,12 +2,12 @@ package fsm
 
 import "time"
 
-// unflushed measures the entries since the last checkpoint. A killed member executes them again at
-// its next start.
+// unflushed holds the size and CPU time of the entries applied since the last checkpoint. These
+// entries are replayed after a crash.
 type unflushed struct {
 	// bytes is the size of the entries.
 	bytes int
-	// cpuTime is the processor time that it took to execute them.
+	// cpuTime is the CPU time spent applying the entries.
 	cpuTime time.Duration
 }
 
@@ -20,35 +20,34 @@ func (u unflushed) plus(v unflushed) unflushed {
 const flushCheckInterval = time.Second
 
 const (
-	// burstBytes is the smallest burst of writes that is flushed at its end. A smaller one waits
-	// for the interval.
+	// burstBytes is the minimum size of a write burst whose end triggers a checkpoint. Smaller
+	// bursts wait for the periodic checkpoint.
 	burstBytes = 4 << 20
-	// burstEndRatio defines the end of a burst. A burst is over when less than a 50th of the bytes
-	// that the checkpoint lacks has arrived since the last check. Under a steady load, that takes
-	// 50 checks, and the default interval ends before.
+	// burstEndRatio defines the end of a write burst: less than 1/burstEndRatio of the unflushed
+	// bytes arrived since the last check. A steady load would need 50 checks to meet this
+	// condition, which is longer than the default flush interval.
 	burstEndRatio = 50
 )
 
-// exceeds reports whether a checkpoint is due because of the size or the execution time of the
-// entries, however recent the last checkpoint is.
+// exceeds reports whether the size or CPU time in u has reached a limit that triggers an immediate
+// checkpoint.
 func (u unflushed) exceeds(t Limits) bool {
 	return u.bytes >= t.FlushBytes || t.FlushReplay > 0 && u.cpuTime >= t.FlushReplay
 }
 
-// flushSchedule decides when a checkpoint is due by time, whatever its size. Each checkpoint writes
-// all keys that have changed, so checkpoints should be rare during a long burst. After the burst,
-// the keys that it changed most often change no more. Then a checkpoint is due, so that a member
-// that is killed later has little to execute again.
+// flushSchedule triggers a checkpoint periodically and at the end of a write burst. During a burst,
+// frequent checkpoints would keep rewriting the same hot keys. A checkpoint right after the burst
+// keeps the replay after a crash short.
 type flushSchedule struct {
 	interval time.Duration
 	// lastDue is when a checkpoint was last due.
 	lastDue time.Time
-	// lastBytes is the number of bytes that the checkpoint lacked at the last check.
+	// lastBytes is the number of unflushed bytes at the previous check.
 	lastBytes int
 }
 
-// due reports whether a checkpoint is due. pending is the number of bytes that the checkpoint
-// lacks. due is called at each check.
+// due reports whether to write a checkpoint. It is called on every tick, with the number of
+// unflushed bytes in pending.
 func (p *flushSchedule) due(pending int, now time.Time) bool {
 	came := pending - p.lastBytes
 	p.lastBytes = pending
@@ -60,6 +59,6 @@ func (p *flushSchedule) due(pending int, now time.Time) bool {
 	return true
 }
 
-// retrySoon records that the disk has no space for the checkpoint that was due. The checkpoint is
-// due again at each check.
+// retrySoon makes a checkpoint due at the next check. It is called when a full disk has prevented
+// one.
 func (p *flushSchedule) retrySoon() { p.lastDue = time.Time{} }

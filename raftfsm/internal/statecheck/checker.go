@@ -1,9 +1,9 @@
 // Package statecheck detects members whose states have diverged.
 //
-// Members that have executed the same entries have the same state, unless their hardware or metasrv
-// has a fault. Each member compares its own state hashes with the hashes of all others. A member
-// that a majority contradicts must stop, because it would serve wrong data. If no majority agrees
-// (a split), the right state is unknown. Then the cluster refuses writes, but serves reads.
+// Members that have applied the same entries have the same state, barring hardware faults and bugs.
+// Each member compares its state hashes with the other members' hashes. A member that disagrees
+// with a majority must stop, because it would serve wrong data. If no hash has a majority (a
+// split), the correct state is unknown, so the cluster refuses writes but serves reads.
 //
 // The caller fetches the hashes of the other members.
 package statecheck
@@ -17,8 +17,8 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// Checker keeps the result of a member's comparisons. One goroutine calls Compare and Reset. Any
-// goroutine may call the other methods.
+// Checker compares state hashes across members and keeps the latest result. Only one goroutine may
+// call Compare and Reset. The other methods are safe for concurrent use.
 type Checker struct {
 	log *slog.Logger
 	// split is nil unless the states differ and no majority agrees on one.
@@ -26,7 +26,8 @@ type Checker struct {
 	comparedIndex atomic.Uint64
 }
 
-// NewChecker returns a Checker that logs the beginning and the end of each split.
+// NewChecker returns a Checker that logs when the members' states diverge without a majority, and
+// when they agree again.
 func NewChecker(log *slog.Logger) *Checker { return &Checker{log: log} }
 
 // Compare compares this member with the others. voters is the number of all voters, including
@@ -43,13 +44,15 @@ func (c *Checker) Compare(self Report, others []Report, voters int) error {
 	return nil
 }
 
-// Reset ends a split, for a member that can't compare itself with others.
+// Reset clears any recorded divergence. It is called when this member can't compare its state with
+// other members.
 func (c *Checker) Reset() { c.setSplit(nil) }
 
 // ComparedIndex returns the latest index at which another member had the same state, or 0.
 func (c *Checker) ComparedIndex() uint64 { return c.comparedIndex.Load() }
 
-// Split says how the members' states differ if no majority agrees on one. Otherwise it returns "".
+// Split describes how the members' states differ if no state has a majority. Otherwise it returns
+// "".
 func (c *Checker) Split() string {
 	if s := c.split.Load(); s != nil {
 		return s.cause
@@ -57,7 +60,7 @@ func (c *Checker) Split() string {
 	return ""
 }
 
-// setSplit refuses writes if s is not nil, and allows them otherwise.
+// setSplit stores s and logs the transition. Writes are refused while s is not nil.
 func (c *Checker) setSplit(s *split) {
 	was := c.split.Swap(s)
 	switch {
@@ -69,9 +72,9 @@ func (c *Checker) setSplit(s *split) {
 	}
 }
 
-// RequireAgreement returns ErrStatesDiffer while nobody can tell which member has the right state.
-// It still allows changes of the members' records, because an operator repairs the cluster by
-// removing and adding members.
+// RequireAgreement returns ErrStatesDiffer while the members' states differ and none has a
+// majority. Membership commands are exempt, because an operator repairs the cluster by removing and
+// adding members.
 func (c *Checker) RequireAgreement(kind storagepb.CommandKind) error {
 	split := c.Split()
 	if split == "" || kind == storagepb.CommandKind_COMMAND_KIND_REMOVE_MEMBER || kind == storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER {

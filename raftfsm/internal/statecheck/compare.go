@@ -8,38 +8,38 @@ import (
 	"strings"
 )
 
-// Report has the state hashes of one member.
+// Report holds the state hashes of one member.
 type Report struct {
 	Member string
 	Voter  bool
-	// Build names the program. Only members that run the same program are compared.
+	// Build identifies the member's release. Only members with the same build are compared.
 	Build  string
 	Hashes []Hash
 }
 
 // comparison is the result of comparing the hashes of all members.
 type comparison struct {
-	// outvoted is not empty if a majority of the voters agrees on another state than this member
-	// has.
+	// outvoted describes the mismatch if a majority of the voters agrees on a hash other than this
+	// member's. Otherwise it is empty.
 	outvoted string
 	// split is not nil if members differ and no majority of the voters agrees on one state.
 	split *split
-	// compared is the latest index at which this member agreed with another one, or 0.
+	// compared is the highest log index at which this member's hash matched another member's, or 0.
 	compared uint64
-	// agreed is the latest index at which a majority of the voters has the same state, or 0.
+	// agreed is the highest log index at which a majority of the voters has the same hash, or 0.
 	agreed uint64
 }
 
-// split means that the states of members differ, and that no majority agrees on one.
+// split records that the members' states differ and no state has a majority.
 type split struct {
 	cause string
-	// at is the latest index at which the states differed.
+	// at is the highest log index at which the states differed.
 	at uint64
 }
 
-// splitAfter returns the split that remains after a comparison. was is the split before it. A split
-// ends when a majority agrees at its index or at a later one. It remains if too few members
-// respond, or if they share only earlier states.
+// splitAfter returns the divergence that remains after c, given the previous divergence. A
+// divergence is only resolved when a majority agrees at the same or a later log index. So it
+// persists while too few members respond.
 func (c comparison) splitAfter(was *split, voters int) *split {
 	switch {
 	case voters < 2:
@@ -54,13 +54,12 @@ func (c comparison) splitAfter(was *split, voters int) *split {
 	return was
 }
 
-// compare compares this member's states with the states of other members that run the same program.
-// voters is the number of all voters in the cluster, including voters that didn't respond.
+// compare compares this member's state hashes with the hashes of other members with the same build.
+// voters counts all voters in the cluster, including unresponsive ones.
 //
-// This member is wrong if a majority has another hash at any index. That holds even if the states
-// are equal again later, because this member may have given responses from the wrong state. compare
-// looks for a split only after the latest index at which a majority agrees. If states have become
-// equal again, nobody needs to decide between them.
+// This member is outvoted if a majority has a different hash at any index. That holds even if the
+// states converge later, because it may have served wrong data meanwhile. A divergence without a
+// majority is ignored if a majority agrees at a later index.
 func compare(self Report, others []Report, voters int) comparison {
 	var c comparison
 	own := slices.SortedFunc(slices.Values(self.Hashes), func(a, b Hash) int {
@@ -88,11 +87,12 @@ func compare(self Report, others []Report, voters int) comparison {
 	return c
 }
 
-// tally has the hashes of the state at one index.
+// tally groups the members by their state hash at one log index.
 type tally struct {
-	// votersWith lists the voters by the hash that they have. membersWith does so for all members.
+	// votersWith maps each hash to the voters that reported it. membersWith also includes
+	// non-voters.
 	votersWith, membersWith map[uint64][]string
-	// others is the number of other members that have a hash for the index.
+	// others is the number of other members that reported a hash at this log index.
 	others int
 }
 

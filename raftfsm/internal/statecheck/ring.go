@@ -3,28 +3,28 @@ package statecheck
 import "slices"
 
 const (
-	// HashInterval is the distance, in raft indexes, between two states whose hashes are kept. It
-	// may differ between builds, because only members that run the same build are compared.
+	// HashInterval is the number of log entries between two recorded state hashes. It may change
+	// between builds, because only members with the same build are compared.
 	HashInterval = 256
 	// keptHashes is the number of hashes that a member keeps. A member that lags by fewer than
 	// keptHashes*HashInterval entries can be compared.
 	keptHashes = 128
 )
 
-// Ring holds the hashes of the latest states, one forevery HashInterval-th index. Some of raft's
-// own entries never reach the state. If there is such an entry at the index, the next entry that
-// reaches the state takes its place. It is the same entry on every member.
+// Ring is a ring buffer of recent state hashes, one for every HashInterval log entries. If the
+// entry at such an index is internal to raft, the hash is taken after the next applied entry. That
+// entry is the same on every member.
 type Ring struct {
-	// Once hashes is full, the next hash replaces the oldest one, which is at next.
+	// next is the index of the oldest element, which is overwritten once hashes is full.
 	hashes []Hash
 	next   int
 }
 
-// Hash is the hash of the state at an index.
+// Hash is the hash of the state at one log index.
 type Hash struct{ Index, Sum uint64 }
 
-// Record is called when the state has gone from one index to another. It records the hash if there
-// is a multiple of HashInterval between them.
+// Record stores the result of hash if the log indexes (from, to] include a multiple of
+// HashInterval. It is called after each applied entry.
 func (r *Ring) Record(from, to uint64, hash func() uint64) {
 	if from/HashInterval == to/HashInterval {
 		return
@@ -38,7 +38,7 @@ func (r *Ring) Record(from, to uint64, hash func() uint64) {
 	r.next = (r.next + 1) % keptHashes
 }
 
-// Clear removes all hashes, because the state was replaced.
+// Clear removes all hashes. It is called when a snapshot replaces the state.
 func (r *Ring) Clear() { *r = Ring{} }
 
 // All returns a copy of the hashes, in no particular order.
