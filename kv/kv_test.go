@@ -28,7 +28,7 @@ const (
 	batchPut      = storagepb.CommandKind_COMMAND_KIND_BATCH_PUT
 	batchDelete   = storagepb.CommandKind_COMMAND_KIND_BATCH_DELETE
 	moveValue     = storagepb.CommandKind_COMMAND_KIND_MOVE_VALUE
-	applyTxn      = storagepb.CommandKind_COMMAND_KIND_TXN
+	txn           = storagepb.CommandKind_COMMAND_KIND_TXN
 )
 
 // neighbours stores keys of other packages next to the keys of kv. No range may include them.

@@ -49,7 +49,7 @@ func exists(key string, want bool) *metasrvpb.Compare {
 }
 
 func runTxn(n *memory.Node, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
-	r, err := n.Propose(context.Background(), state.Proposal{Kind: applyTxn, Payload: cmd})
+	r, err := n.Propose(context.Background(), state.Proposal{Kind: txn, Payload: cmd})
 	if err != nil {
 		return nil, err
 	}

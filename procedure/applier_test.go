@@ -140,17 +140,17 @@ func TestStep(t *testing.T) {
 	addition := func(epoch uint64) *storagepb.RegionChange {
 		return &storagepb.RegionChange{LeaderEpoch: epoch, Change: &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{}}}
 	}
-	c.want(c.step(id, 2, getUnfinished, addition(5)), metasrv.ErrProcedureChanged)
-	c.want(c.step(id, 1, getUnfinished, addition(4)), metasrv.ErrRegionChanged)
+	c.want(c.step(id, 2, running, addition(5)), metasrv.ErrProcedureChanged)
+	c.want(c.step(id, 1, running, addition(4)), metasrv.ErrRegionChanged)
 	if r := c.get(id); r.Version != 1 || r.Step != atAdd || c.value("changed") != "" {
 		t.Errorf("after refusals: %v", r)
 	}
-	c.want(c.step(id, 1, getUnfinished, addition(5)), nil)
+	c.want(c.step(id, 1, running, addition(5)), nil)
 	if r := c.get(id); r.Version != 2 || r.Step != atCatchUp || r.TargetReplicaId != 33 || r.StepTimeoutMs != 9 || c.value("changed") == "" {
 		t.Errorf("after the step: %v", r)
 	}
-	c.want(c.step(id, 1, getUnfinished, addition(5)), metasrv.ErrProcedureChanged)
-	c.want(c.step(99, 1, getUnfinished, nil), metasrv.ErrProcedureNotFound)
+	c.want(c.step(id, 1, running, addition(5)), metasrv.ErrProcedureChanged)
+	c.want(c.step(99, 1, running, nil), metasrv.ErrProcedureNotFound)
 	c.want(c.step(id, 2, done, nil), nil)
 	c.want(c.step(id, 3, done, nil), metasrv.ErrProcedureEnded)
 	c.want(c.cancel(id), metasrv.ErrProcedureEnded)
@@ -220,15 +220,15 @@ func TestCancelParts(t *testing.T) {
 		s.ParentId = drain
 		return s
 	}
-	first, late, holderID := c.mustCreate(part(1)), c.mustCreate(part(2)), c.mustCreate(specOf(3))
+	first, late, other := c.mustCreate(part(1)), c.mustCreate(part(2)), c.mustCreate(specOf(3))
 	if _, err := c.propose(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, &storagepb.StepProcedure{
-		Id: late, Version: 1, State: getUnfinished, Step: atPromotion,
+		Id: late, Version: 1, State: running, Step: atPromotion,
 	}); err != nil {
 		t.Fatal(err)
 	}
 	c.want(c.cancel(late), metasrv.ErrProcedureEnded)
 	c.want(c.cancel(drain), nil)
-	for id, want := range map[uint64]metasrvpb.ProcedureState{drain: rollingBack, first: rollingBack, late: getUnfinished, holderID: getUnfinished} {
+	for id, want := range map[uint64]metasrvpb.ProcedureState{drain: rollingBack, first: rollingBack, late: running, other: running} {
 		if r := c.get(id); r.State != want || want == rollingBack && (!r.Cancelled || r.Error != "why not" || r.Step != atUndo) {
 			t.Errorf("procedure %d is %v", id, r)
 		}

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	getUnfinished = metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING
-	rollingBack   = metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK
-	done          = metasrvpb.ProcedureState_PROCEDURE_STATE_DONE
-	failed        = metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED
-	cancelled     = metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED
+	running     = metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING
+	rollingBack = metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK
+	done        = metasrvpb.ProcedureState_PROCEDURE_STATE_DONE
+	failed      = metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED
+	cancelled   = metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED
 
 	migrate  = metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION
 	transfer = metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER
@@ -77,9 +77,9 @@ func (s *seen) view() procedure.View {
 		Serves: func(r *storagepb.ReplicaRecord) bool {
 			return s.nodes[metasrv.NodeID(r.NodeId)].Live && !s.absent[r.ReplicaId]
 		},
-		Prefer: func(eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
+		Prefer: func(able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
 			draining := func(r *storagepb.ReplicaRecord) bool { return s.nodes[metasrv.NodeID(r.NodeId)].Draining }
-			return slices.MinFunc(eligible, func(a, b *storagepb.ReplicaRecord) int {
+			return slices.MinFunc(able, func(a, b *storagepb.ReplicaRecord) int {
 				return map[bool]int{true: 1}[draining(a)] - map[bool]int{true: 1}[draining(b)]
 			})
 		},
@@ -120,7 +120,7 @@ func describe(d procedure.Decision) string {
 		}
 	}
 	switch name := strings.TrimPrefix(d.Step.State.String(), "PROCEDURE_STATE_"); d.Step.State {
-	case getUnfinished:
+	case running:
 		s = append(s, strings.TrimPrefix(d.Step.Step.String(), "PROCEDURE_STEP_"))
 	default:
 		s = append(s, name)
@@ -223,7 +223,7 @@ func TestPlan(t *testing.T) {
 			for _, f := range test.see {
 				f(s)
 			}
-			d := procedure.Plan(record(test.kind, getUnfinished, test.step), s.view())
+			d := procedure.Plan(record(test.kind, running, test.step), s.view())
 			if got := describe(d); got != test.want {
 				t.Errorf("decided %s\nwant    %s", got, test.want)
 			}
@@ -301,7 +301,7 @@ func TestUndo(t *testing.T) {
 func TestLimits(t *testing.T) {
 	s := view()
 	s.region.Demoting = true
-	r := record(migrate, getUnfinished, atDemotion)
+	r := record(migrate, running, atDemotion)
 	s.now = state.LeaderTime(r.StepSinceMs + r.StepTimeoutMs)
 	if d := procedure.Plan(r, s.view()); d.Step != nil {
 		t.Errorf("at the end of its time: %s", describe(d))
@@ -317,13 +317,13 @@ func TestLimits(t *testing.T) {
 	}
 	s = view()
 	s.leads(2)
-	r = record(migrate, getUnfinished, atDemotion)
+	r = record(migrate, running, atDemotion)
 	r.Attempts = 10
 	if d := procedure.Plan(r, s.view()); d.Step.State != rollingBack {
 		t.Errorf("after 10 attempts: %s", describe(d))
 	}
-	r = record(migrate, getUnfinished, atAdd)
-	if d := procedure.Refused(r, s.view(), metasrv.ErrNodeKeepsNoLease.With("no")); d.Step.State != getUnfinished || d.Step.Step != atAdd || d.Step.Error != "no" {
+	r = record(migrate, running, atAdd)
+	if d := procedure.Refused(r, s.view(), metasrv.ErrNodeKeepsNoLease.With("no")); d.Step.State != running || d.Step.Step != atAdd || d.Step.Error != "no" {
 		t.Errorf("a refusal: %s", describe(d))
 	}
 	r.Attempts = 10
@@ -340,7 +340,7 @@ func TestLimits(t *testing.T) {
 // Plan must not modify its arguments.
 func TestPlanChangesNothing(t *testing.T) {
 	for _, step := range []metasrvpb.ProcedureStep{atAdd, atCatchUp, atDemote, atDemotion, atPromotion, atRemove} {
-		s, r := view(), record(migrate, getUnfinished, step)
+		s, r := view(), record(migrate, running, step)
 		region, before := proto.CloneOf(s.region), proto.CloneOf(r)
 		procedure.Plan(r, s.view())
 		if !proto.Equal(region, s.region) || !proto.Equal(before, r) {

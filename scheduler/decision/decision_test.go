@@ -341,33 +341,33 @@ func TestReview(t *testing.T) {
 func TestProcedure(t *testing.T) {
 	c := newCluster(t)
 	c.record(newDecision(admitted), newDecision(proposed), newDecision(admitted))
-	field := func(procedure, id uint64) *storagepb.ProcedureRecord {
+	of := func(procedure, id uint64) *storagepb.ProcedureRecord {
 		return &storagepb.ProcedureRecord{Id: procedure, Spec: &storagepb.ProcedureSpec{DecisionId: id}, StartedWallMs: 5, EndedWallMs: 6}
 	}
-	c.want(c.procedure(beginKind, field(1, 1)), nil)
+	c.want(c.procedure(beginKind, of(1, 1)), nil)
 	if d := c.get(1); d.State != running || d.ProcedureId != 1 || d.StartedAtMs != 5 {
 		t.Errorf("after the procedure began: %v", d)
 	}
-	c.want(c.procedure(beginKind, field(2, 1)), metasrv.ErrDecisionNotAdmitted)
-	c.want(c.procedure(beginKind, field(2, 2)), metasrv.ErrDecisionNotAdmitted)
-	c.want(c.procedure(beginKind, field(2, 9)), metasrv.ErrDecisionNotFound)
-	end := field(1, 1)
+	c.want(c.procedure(beginKind, of(2, 1)), metasrv.ErrDecisionNotAdmitted)
+	c.want(c.procedure(beginKind, of(2, 2)), metasrv.ErrDecisionNotAdmitted)
+	c.want(c.procedure(beginKind, of(2, 9)), metasrv.ErrDecisionNotFound)
+	end := of(1, 1)
 	end.State = metasrvpb.ProcedureState_PROCEDURE_STATE_DONE
 	c.want(c.procedure(endKind, end), nil)
-	c.want(c.procedure(endKind, field(1, 9)), nil) // forgotten
+	c.want(c.procedure(endKind, of(1, 9)), nil) // forgotten
 	if d := c.get(1); d.State != done || d.EndedAtMs != 6 {
 		t.Errorf("after the procedure ended: %v", d)
 	}
-	c.want(c.procedure(beginKind, field(3, 3)), nil)
-	end = field(3, 3)
+	c.want(c.procedure(beginKind, of(3, 3)), nil)
+	end = of(3, 3)
 	end.State, end.Error = metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED, strings.Repeat("é", 5000)
 	c.want(c.procedure(endKind, end), nil)
 	if d := c.get(3); d.State != failed || !strings.HasPrefix(d.Note, "éé") || len(d.Note) > decision.MaxTextBytes+10 {
 		t.Errorf("after the procedure failed: %v", d)
 	}
 	c.record(newDecision(admitted))
-	c.want(c.procedure(beginKind, field(4, 4)), nil)
-	end = field(4, 4)
+	c.want(c.procedure(beginKind, of(4, 4)), nil)
+	end = of(4, 4)
 	end.State, end.Cancelled, end.Error = metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED, true, "not now"
 	c.want(c.procedure(endKind, end), nil)
 	if d := c.get(4); d.State != rejected || d.Note != "not now" || d.EndedAtMs != 6 {
