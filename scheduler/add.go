@@ -50,7 +50,7 @@ var ErrBusy = errors.New("the best datanodes are busy")
 // metasrv.ErrNodesNotHeard if a new metasrv leader is still waiting for heartbeats.
 func (p Policy) Add(nodes []NodeLoad, a Addition) (Assignment, error) {
 	s := newCandidateSearch(nodes, a.Rules)
-	chosen, err := s.best(a)
+	chosen, err := s.bestCandidates(a)
 	if err != nil {
 		return Assignment{}, err
 	}
@@ -65,14 +65,15 @@ func (p Policy) Add(nodes []NodeLoad, a Addition) (Assignment, error) {
 	}
 	used := make([]int, d.count())
 	for _, position := range s.region.Replicas {
-		(&location{domains: d.appendDomains(nil, position)}).addTo(used, 1)
+		(&location{domains: d.appendDomains(nil, position)}).addToDomainCounts(used, 1)
 	}
 	best := slices.MinFunc(t.nodes, func(x, y *node) int { return t.compare(used, x, y) })
 	return Assignment{Node: best.load.ID, Incarnation: best.load.Incarnation}, nil
 }
 
-// best returns the nodes that can accept the new replica now with the fewest constraint violations.
-func (s *candidateSearch) best(a Addition) ([]candidate, error) {
+// bestCandidates returns the nodes that can accept the new replica now with the fewest constraint
+// violations.
+func (s *candidateSearch) bestCandidates(a Addition) ([]candidate, error) {
 	s.region.Size, s.region.Reserved = float64(a.Bytes), placement.Throughput{RCUs: float64(a.ReservedRCUs), WCUs: float64(a.ReservedWCUs)}
 	empty := placement.Region{Rules: s.region.Rules}
 	barredLeader := func(position int) placement.Constraints {
@@ -90,7 +91,7 @@ func (s *candidateSearch) best(a Addition) ([]candidate, error) {
 	all, found := s.candidates(hard, false, func(n *NodeLoad) bool { return slices.Contains(a.Have, n.ID) })
 	if !slices.ContainsFunc(s.region.Replicas, func(position int) bool { return barredLeader(position) == 0 }) {
 		for i := range all {
-			all[i].violates |= barredLeader(all[i].position) // no other replica may lead, so prefer a node that may
+			all[i].violates |= barredLeader(all[i].nodeIndex) // no other replica may lead, so prefer a node that may
 		}
 	}
 	if len(all) > 0 {

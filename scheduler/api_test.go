@@ -21,7 +21,7 @@ var (
 		Place(nodes []scheduler.NodeLoad, req scheduler.Request) ([][]scheduler.Assignment, error)
 	} = scheduler.Policy{}
 	_ interface {
-		Choose(led metasrv.NodeID, among []metasrv.NodeID) int
+		Choose(previousLeader metasrv.NodeID, candidates []metasrv.NodeID) int
 	} = (*elector)(nil)
 
 	_ = scheduler.Addition{Have: []metasrv.NodeID{1}, Leaves: 2, Table: map[metasrv.NodeID]int{1: 1}, Rotation: 1}

@@ -17,11 +17,11 @@ func (n *NodeLoad) Placement() placement.Node {
 	}
 	reserved := placement.Throughput{RCUs: float64(n.ReservedRCUs), WCUs: float64(n.ReservedWCUs)}
 	used := reserved
-	if n.reads() > used.RCUs { // false for NaN
-		used.RCUs = n.reads()
+	if n.expectedReads() > used.RCUs { // false for NaN
+		used.RCUs = n.expectedReads()
 	}
-	if n.writes() > used.WCUs {
-		used.WCUs = n.writes()
+	if n.expectedWrites() > used.WCUs {
+		used.WCUs = n.expectedWrites()
 	}
 	return placement.Node{
 		Labels: labels, Draining: n.Draining,
@@ -48,8 +48,8 @@ func Constraints(nodes []NodeLoad, rules []placement.Rule) (*placement.Cluster, 
 // candidate is a live datanode that could get a replica.
 type candidate struct {
 	*NodeLoad
-	// position is the node's index in candidateSearch.nodes.
-	position int
+	// nodeIndex is the node's index in candidateSearch.nodes.
+	nodeIndex int
 	// violates is the set of constraints that a replica on this node would violate.
 	violates placement.Constraints
 }
@@ -73,8 +73,8 @@ func newCandidateSearch(nodes []NodeLoad, rules []placement.Rule) *candidateSear
 	return s
 }
 
-func (s *candidateSearch) domains() domains {
-	return domains{levels: s.cluster.Levels(s.region.Rules), stride: 2 * len(s.nodes)}
+func (s *candidateSearch) domains() domainIndex {
+	return domainIndex{levels: s.cluster.Levels(s.region.Rules), stride: 2 * len(s.nodes)}
 }
 
 // candidates returns the datanodes that violate none of the constraints in hard, sorted by id. It
@@ -86,7 +86,7 @@ func (s *candidateSearch) candidates(hard placement.Constraints, allowLegacy boo
 		if n.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND || n.Grouped || skip != nil && skip(n) || !c.countLive(n) {
 			continue
 		}
-		o := candidate{NodeLoad: n, position: i, violates: s.cluster.Check(&s.region, placement.Add(i)).Violates}
+		o := candidate{NodeLoad: n, nodeIndex: i, violates: s.cluster.Check(&s.region, placement.Add(i)).Violates}
 		switch barred := o.violates & hard; {
 		case n.Legacy && !allowLegacy:
 			c.legacy++

@@ -17,18 +17,18 @@ type location struct {
 	group int
 }
 
-// domains maps each registered node to its failure domain at each level.
-type domains struct {
+// domainIndex maps each registered node to its failure domain at each level.
+type domainIndex struct {
 	levels [][]int
 	// stride is the number of domain ids reserved for each level.
 	stride int
 }
 
 // count returns an exclusive upper bound for the failure domain ids.
-func (d domains) count() int { return len(d.levels) * d.stride }
+func (d domainIndex) count() int { return len(d.levels) * d.stride }
 
 // appendDomains appends the given node's failure domain ids to list, one per level.
-func (d domains) appendDomains(list []int, position int) []int {
+func (d domainIndex) appendDomains(list []int, position int) []int {
 	for i, level := range d.levels {
 		list = append(list, i*d.stride+level[position])
 	}
@@ -46,8 +46,8 @@ func (p *location) compare(other *location, used []int) int {
 	return 0
 }
 
-// addTo adds replicas to used[d] for each failure domain d of p.
-func (p *location) addTo(used []int, replicas int) {
+// addToDomainCounts adds replicas to used[d] for each failure domain d of p.
+func (p *location) addToDomainCounts(used []int, replicas int) {
 	for _, d := range p.domains {
 		used[d] += replicas
 	}
@@ -59,12 +59,12 @@ func (p *location) addTo(used []int, replicas int) {
 func assignGroups(nodes []*node, domains int) int {
 	sizes := make([]int, domains)
 	for _, n := range nodes {
-		n.addTo(sizes, 1)
+		n.addToDomainCounts(sizes, 1)
 	}
 	groups := map[string]int{}
 	var key []byte
 	for _, n := range nodes {
-		key = binary.AppendVarint(binary.AppendVarint(key[:0], int64(n.zone)), int64(n.barredLeader))
+		key = binary.AppendVarint(binary.AppendVarint(key[:0], int64(n.zone)), int64(n.leaderRulePenalty))
 		for _, d := range n.domains {
 			if sizes[d] == 1 {
 				d = -1

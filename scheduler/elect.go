@@ -12,8 +12,8 @@ import (
 // the regions of a failed node are spread over all eligible nodes.
 type Elector struct {
 	nodes map[metasrv.NodeID]*node
-	// average is the average number of regions that a node leads, at least 1.
-	average int64
+	// meanLeaders is the average number of regions that a node leads, at least 1.
+	meanLeaders int64
 }
 
 // NewElector returns an Elector for the registered nodes.
@@ -35,14 +35,14 @@ func NewElector(nodes []NodeLoad) *Elector {
 	}
 	computeWeights(list)
 	computeLoads(list)
-	e.average = max(1, leaders/int64(len(list)))
+	e.meanLeaders = max(1, leaders/int64(len(list)))
 	return e
 }
 
 // Choose returns the index of the candidate that should lead a region next, or -1 if none can. It
 // is ChooseBy without placement rules.
-func (e *Elector) Choose(led metasrv.NodeID, among []metasrv.NodeID) int {
-	return e.ChooseBy(nil, led, among)
+func (e *Elector) Choose(previousLeader metasrv.NodeID, candidates []metasrv.NodeID) int {
+	return e.ChooseBy(nil, previousLeader, candidates)
 }
 
 // ChooseBy returns the index of the candidate that should lead a region next, or -1 if none can.
@@ -53,10 +53,10 @@ func (e *Elector) Choose(led metasrv.NodeID, among []metasrv.NodeID) int {
 //   - rules: the placement rules should allow a leader on the node
 //   - failure domain: the node should share neither host, rack nor zone with previousLeader
 //   - cost: the node should lead few regions for its capacity, and have a low load
-func (e *Elector) ChooseBy(rules []placement.Rule, led metasrv.NodeID, among []metasrv.NodeID) int {
-	best, from := -1, e.nodes[led]
-	var found rank
-	for i, id := range among {
+func (e *Elector) ChooseBy(rules []placement.Rule, previousLeader metasrv.NodeID, candidates []metasrv.NodeID) int {
+	best, from := -1, e.nodes[previousLeader]
+	var found leaderRank
+	for i, id := range candidates {
 		n := e.nodes[id]
 		if n == nil || !canLead(n.load.State) {
 			continue
@@ -66,7 +66,7 @@ func (e *Elector) ChooseBy(rules []placement.Rule, led metasrv.NodeID, among []m
 		}
 	}
 	if best >= 0 {
-		e.nodes[among[best]].leaders++
+		e.nodes[candidates[best]].leaders++
 	}
 	return best
 }
@@ -77,8 +77,9 @@ func canLead(s metasrvpb.NodeState) bool {
 	return s == metasrvpb.NodeState_NODE_STATE_LIVE || s == metasrvpb.NodeState_NODE_STATE_SUSPECT
 }
 
-// rank is the sort key of a node that could lead a region. The node with the lowest rank is chosen.
-type rank struct {
+// leaderRank is the sort key of a node that could lead a region. The node with the lowest rank is
+// chosen.
+type leaderRank struct {
 	penalty int
 	// violates is the set of placement rules that a leader on this node would violate.
 	violates placement.Constraints
@@ -89,17 +90,17 @@ type rank struct {
 	id           metasrv.NodeID
 }
 
-func (e *Elector) rank(n, from *node, rules []placement.Rule) rank {
+func (e *Elector) rank(n, from *node, rules []placement.Rule) leaderRank {
 	var violates placement.Constraints
 	if len(rules) > 0 {
 		c, region := Constraints([]NodeLoad{*n.load}, rules)
 		violates = c.Check(&region, placement.Add(0)).Violates & placement.AllRules
 	}
-	return rank{
+	return leaderRank{
 		violates:     violates,
 		penalty:      healthPenalty(n.load),
 		sharedDomain: sharedDomain(n, from),
-		cost:         int64(n.leaders)*unit*unit/(n.model.weight*e.average) + n.model.load,
+		cost:         int64(n.leaders)*fixedOne*fixedOne/(n.inputs.weight*e.meanLeaders) + n.inputs.load,
 		id:           n.load.ID,
 	}
 }
@@ -118,7 +119,7 @@ func healthPenalty(n *NodeLoad) int {
 	return 0
 }
 
-func (r rank) compare(o rank) int {
+func (r leaderRank) compare(o leaderRank) int {
 	return cmp.Or(cmp.Compare(r.penalty, o.penalty), cmp.Compare(r.violates, o.violates),
 		cmp.Compare(r.sharedDomain, o.sharedDomain), cmp.Compare(r.cost, o.cost), cmp.Compare(r.id, o.id))
 }

@@ -22,7 +22,7 @@ func TestElectorPrefers(t *testing.T) {
 	in := func(s metasrvpb.NodeState) func(*scheduler.NodeLoad) {
 		return func(n *scheduler.NodeLoad) { n.State = s }
 	}
-	led := live(9, func(n *scheduler.NodeLoad) {
+	previousLeader := live(9, func(n *scheduler.NodeLoad) {
 		n.State = metasrvpb.NodeState_NODE_STATE_DOWN
 		n.Zone, n.Rack, n.Host = "a", "a1", "h1"
 	})
@@ -46,15 +46,15 @@ func TestElectorPrefers(t *testing.T) {
 			live(2, func(n *scheduler.NodeLoad) { n.Leaders, n.CPUCores = 4, 8 }),
 		}, 1},
 	} {
-		e := scheduler.NewElector(append([]scheduler.NodeLoad{led}, c.nodes...))
+		e := scheduler.NewElector(append([]scheduler.NodeLoad{previousLeader}, c.nodes...))
 		if name == "what it can serve counts" {
 			e = scheduler.NewElector(c.nodes) // a capacity counts only if all nodes report it
 		}
-		var among []metasrv.NodeID
+		var candidates []metasrv.NodeID
 		for _, n := range c.nodes {
-			among = append(among, n.ID)
+			candidates = append(candidates, n.ID)
 		}
-		if got := e.Choose(9, among); got != c.want {
+		if got := e.Choose(9, candidates); got != c.want {
 			t.Errorf("%s: chose %d, want %d", name, got, c.want)
 		}
 	}
@@ -64,18 +64,18 @@ func TestElectorPrefers(t *testing.T) {
 // leads the fewest regions.
 func TestElectorSpreads(t *testing.T) {
 	nodes := []scheduler.NodeLoad{{ID: 9, Leaders: 300, State: metasrvpb.NodeState_NODE_STATE_DOWN}}
-	var among []metasrv.NodeID
+	var candidates []metasrv.NodeID
 	for id := metasrv.NodeID(1); id <= 4; id++ {
 		nodes = append(nodes, scheduler.NodeLoad{ID: id, Leaders: 300, State: metasrvpb.NodeState_NODE_STATE_LIVE})
-		among = append(among, id)
+		candidates = append(candidates, id)
 	}
 	e, chosen := scheduler.NewElector(nodes), map[int]int{}
 	for range 300 {
-		chosen[e.Choose(9, among)]++
+		chosen[e.Choose(9, candidates)]++
 	}
-	for i := range among {
+	for i := range candidates {
 		if chosen[i] != 75 {
-			t.Errorf("node %d gets %d of 300 regions, want 75", among[i], chosen[i])
+			t.Errorf("node %d gets %d of 300 regions, want 75", candidates[i], chosen[i])
 		}
 	}
 }

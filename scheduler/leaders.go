@@ -23,7 +23,7 @@ func (t *tablePlacement) chooseLeaders() {
 		setLeader(region, best)
 		region[0].leaders++
 	}
-	h := t.holders()
+	h := t.newLeaderSearch()
 	for improved := true; improved; {
 		improved = false
 		for _, from := range h.nodes {
@@ -34,38 +34,38 @@ func (t *tablePlacement) chooseLeaders() {
 	}
 }
 
-// holders is the search state for balancing a table's leaders. It covers only the nodes that host a
-// replica of the table. Its slices are indexed by node.holder.
-type holders struct {
+// leaderSearch is the search state for balancing a table's leaders. It covers only the nodes that
+// host a replica of the table. Its slices are indexed by node.searchIndex.
+type leaderSearch struct {
 	nodes []*node
-	// led lists, for each node, the indexes of the regions that it leads.
-	led [][]int
-	// reached holds the edge by which the breadth-first search reached each node. searches numbers
-	// the searches, so that reached never needs clearing.
-	reached  []chainStep
-	searches int
+	// ledRegions lists, for each node, the indexes of the regions that it leads.
+	ledRegions [][]int
+	// reachedVia holds the edge by which the breadth-first search reached each node. searchID
+	// numbers the searches, so that reachedVia never needs clearing.
+	reachedVia []chainStep
+	searchID   int
 }
 
 // chainStep is one leader transfer on an augmenting path.
 type chainStep struct {
-	by     *node // the node that gives up the leadership
-	region int
-	search int
+	from     *node // the node that gives up the leadership
+	region   int
+	searchID int
 }
 
-func (t *tablePlacement) holders() *holders {
-	h := &holders{}
+func (t *tablePlacement) newLeaderSearch() *leaderSearch {
+	h := &leaderSearch{}
 	for _, region := range t.regions {
 		h.nodes = append(h.nodes, region...)
 	}
 	slices.SortFunc(h.nodes, func(a, b *node) int { return a.index - b.index })
 	h.nodes = slices.Compact(h.nodes)
 	for i, n := range h.nodes {
-		n.holder = i
+		n.searchIndex = i
 	}
-	h.led, h.reached = make([][]int, len(h.nodes)), make([]chainStep, len(h.nodes))
+	h.ledRegions, h.reachedVia = make([][]int, len(h.nodes)), make([]chainStep, len(h.nodes))
 	for i, region := range t.regions {
-		h.led[region[0].holder] = append(h.led[region[0].holder], i)
+		h.ledRegions[region[0].searchIndex] = append(h.ledRegions[region[0].searchIndex], i)
 	}
 	return h
 }
@@ -76,26 +76,26 @@ func (n *node) leaderCost(leaders int) int64 {
 	const tableFirst, rulesFirst = 1 << 20, 1 << 50
 	table := int64(2*leaders+1) * tableFirst
 	cluster := int64(min(2*(leaders+n.load.Leaders)+1, tableFirst))
-	return int64(n.barredLeader)*rulesFirst + (table+cluster)*unit/n.model.weight
+	return int64(n.leaderRulePenalty)*rulesFirst + (table+cluster)*fixedOne/n.inputs.weight
 }
 
 // shiftLeader moves one leadership from the given node to the cheapest node reachable by a chain of
 // transfers. It returns false if no chain reduces the cost.
-func (t *tablePlacement) shiftLeader(from *node, h *holders) bool {
+func (t *tablePlacement) shiftLeader(from *node, h *leaderSearch) bool {
 	cost := from.leaderCost(from.leaders - 1)
 	if !slices.ContainsFunc(h.nodes, func(n *node) bool { return n.leaderCost(n.leaders) < cost }) {
 		return false
 	}
-	h.searches++
-	h.reached[from.holder].search = h.searches
+	h.searchID++
+	h.reachedVia[from.searchIndex].searchID = h.searchID
 	best, bestCost := (*node)(nil), cost
 	for queue := []*node{from}; len(queue) > 0; queue = queue[1:] {
-		for _, i := range h.led[queue[0].holder] {
+		for _, i := range h.ledRegions[queue[0].searchIndex] {
 			for _, n := range t.regions[i][1:] {
-				if h.reached[n.holder].search == h.searches {
+				if h.reachedVia[n.searchIndex].searchID == h.searchID {
 					continue
 				}
-				h.reached[n.holder] = chainStep{by: queue[0], region: i, search: h.searches}
+				h.reachedVia[n.searchIndex] = chainStep{from: queue[0], region: i, searchID: h.searchID}
 				queue = append(queue, n)
 				if cost := n.leaderCost(n.leaders); cost < bestCost {
 					best, bestCost = n, cost
@@ -109,12 +109,12 @@ func (t *tablePlacement) shiftLeader(from *node, h *holders) bool {
 	best.leaders++
 	from.leaders--
 	for n := best; n != from; {
-		s := h.reached[n.holder]
+		s := h.reachedVia[n.searchIndex]
 		setLeader(t.regions[s.region], slices.Index(t.regions[s.region], n))
-		h.led[n.holder] = append(h.led[n.holder], s.region)
-		i := slices.Index(h.led[s.by.holder], s.region)
-		h.led[s.by.holder] = slices.Delete(h.led[s.by.holder], i, i+1)
-		n = s.by
+		h.ledRegions[n.searchIndex] = append(h.ledRegions[n.searchIndex], s.region)
+		i := slices.Index(h.ledRegions[s.from.searchIndex], s.region)
+		h.ledRegions[s.from.searchIndex] = slices.Delete(h.ledRegions[s.from.searchIndex], i, i+1)
+		n = s.from
 	}
 	return true
 }

@@ -63,8 +63,10 @@ type NodeLoad struct {
 	DiskUsed, DiskBytes     uint64
 }
 
-// diskUse returns the used share of the disk in thousandths, or 0 if it is unknown.
-func (n *NodeLoad) diskUse() int64 { return share(float64(n.DiskUsed), float64(n.DiskBytes)) }
+// diskUsedPermille returns the used share of the disk in thousandths, or 0 if it is unknown.
+func (n *NodeLoad) diskUsedPermille() int64 {
+	return usedPermille(float64(n.DiskUsed), float64(n.DiskBytes))
+}
 
 // failurePenalty is a sort key: 1 for a node that recently failed to execute instructions, and
 // otherwise 0.

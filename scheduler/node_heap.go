@@ -5,8 +5,8 @@ import "container/heap"
 // nodeHeap is a min-heap of nodes in the same failure domains, ordered by score and then by rank.
 type nodeHeap []*node
 
-// groupHeaps builds one nodeHeap for each value of node.group.
-func groupHeaps(nodes []*node, groups int) []nodeHeap {
+// newGroupHeaps builds one nodeHeap for each value of node.group.
+func newGroupHeaps(nodes []*node, groups int) []nodeHeap {
 	all, sizes := make([]nodeHeap, groups), make([]int, groups)
 	for _, n := range nodes {
 		sizes[n.group]++

@@ -91,8 +91,8 @@ func (p Policy) Place(nodes []NodeLoad, req Request) ([][]Assignment, error) {
 	return t.assignments(), nil
 }
 
-// describeNeed formats the number of datanodes that a region needs, for an error message.
-func describeNeed(replicas int) string {
+// describeRequiredNodes formats the number of datanodes that a region needs, for an error message.
+func describeRequiredNodes(replicas int) string {
 	if replicas == 1 {
 		return "a region needs a datanode"
 	}
@@ -115,63 +115,63 @@ func eligibleNodes(s *candidateSearch, req Request) ([]candidate, int, error) {
 	switch {
 	case usable >= replicas:
 	case usable+found.unknown >= replicas:
-		return nil, 0, metasrv.ErrNodesNotHeard.With("%s, and the metasrv leader is new: %s", describeNeed(replicas), &found)
+		return nil, 0, metasrv.ErrNodesNotHeard.With("%s, and the metasrv leader is new: %s", describeRequiredNodes(replicas), &found)
 	case found.live == 0:
 		return nil, 0, metasrv.ErrNoLiveDatanode.With("no live datanode: %s", &found)
 	default:
-		return nil, 0, metasrv.ErrTooFewDatanodes.With("%s, %d can be chosen: %s", describeNeed(replicas), usable, &found)
+		return nil, 0, metasrv.ErrTooFewDatanodes.With("%s, %d can be chosen: %s", describeRequiredNodes(replicas), usable, &found)
 	}
 	var lastResort []candidate
-	fit := slices.DeleteFunc(all, func(o candidate) bool {
+	preferred := slices.DeleteFunc(all, func(o candidate) bool {
 		if o.isLastResort() {
 			lastResort = append(lastResort, o)
 		}
 		return o.isLastResort()
 	})
-	if len(fit) < replicas {
+	if len(preferred) < replicas {
 		slices.SortStableFunc(lastResort, func(a, b candidate) int {
-			return cmp.Or(cmp.Compare(a.failurePenalty(), b.failurePenalty()), cmp.Compare(a.diskUse(), b.diskUse()))
+			return cmp.Or(cmp.Compare(a.failurePenalty(), b.failurePenalty()), cmp.Compare(a.diskUsedPermille(), b.diskUsedPermille()))
 		})
-		missing := replicas - len(fit)
-		fit, lastResort = append(fit, lastResort[:missing]...), lastResort[missing:]
-		sortByID(fit)
+		missing := replicas - len(preferred)
+		preferred, lastResort = append(preferred, lastResort[:missing]...), lastResort[missing:]
+		sortByID(preferred)
 	}
-	if req.reserves() {
-		fit, err := eligibleForReservation(fit, lastResort, found, req, replicas)
-		return fit, replicas, err
+	if req.reservesThroughput() {
+		preferred, err := eligibleForReservation(preferred, lastResort, found, req, replicas)
+		return preferred, replicas, err
 	}
-	return fit, replicas, nil
+	return preferred, replicas, nil
 }
 
 // tablePlacement is the working state for placing the replicas of a new table.
 type tablePlacement struct {
-	policy   Policy
-	nodes    []*node
-	zones    []int // replicas of this table in each zone
-	domains  domains
-	groups   int
-	regions  [][]*node
-	replicas int
+	policy         Policy
+	nodes          []*node
+	replicasByZone []int // replicas of this table in each zone
+	domains        domainIndex
+	groupCount     int
+	regions        [][]*node
+	replicas       int
 }
 
 // node is the working state of an eligible datanode during placement.
 type node struct {
-	load      *NodeLoad
-	rank      int // tie-break order among equally good nodes
-	index     int
-	holder    int // index among the nodes with replicas of this table
-	location      // failure domains
-	zoneSize  int
-	model     scoreInputs
-	replicas  int // replicas of this table
-	freeSlots int // how many more replicas of this table fit into the capacity
-	leaders   int // leaders of this table
-	// barredLeader is 1 if a placement rule forbids leaders on the node, and otherwise 0.
-	barredLeader int
-	score        int64 // the policy's score for one more replica; the lowest is the best
+	load        *NodeLoad
+	rank        int // tie-break order among equally good nodes
+	index       int
+	searchIndex int // index among the nodes with replicas of this table
+	location        // failure domains
+	zoneSize    int
+	inputs      scoreInputs
+	replicas    int // replicas of this table
+	freeSlots   int // how many more replicas of this table fit into the capacity
+	leaders     int // leaders of this table
+	// leaderRulePenalty is 1 if a placement rule forbids leaders on the node, and otherwise 0.
+	leaderRulePenalty int
+	score             int64 // the policy's score for one more replica; the lowest is the best
 }
 
-func newTablePlacement(p Policy, d domains, chosen []candidate, req Request, replicas int) *tablePlacement {
+func newTablePlacement(p Policy, d domainIndex, chosen []candidate, req Request, replicas int) *tablePlacement {
 	t := &tablePlacement{policy: p, replicas: replicas, regions: make([][]*node, req.Regions), nodes: make([]*node, len(chosen)), domains: d}
 	first := int(req.Rotation % uint64(len(chosen)))
 	candidates, in := make([]node, len(chosen)), make([]int, 0, len(chosen)*len(d.levels))
@@ -183,20 +183,20 @@ func newTablePlacement(p Policy, d domains, chosen []candidate, req Request, rep
 			zone, zones[o.Zone], sizes = len(sizes), len(sizes), append(sizes, 0)
 		}
 		sizes[zone]++
-		in = d.appendDomains(in[len(in):], o.position)
+		in = d.appendDomains(in[len(in):], o.nodeIndex)
 		candidates[i] = node{
 			load: o.NodeLoad, index: i, rank: (i - first + len(chosen)) % len(chosen), location: location{domains: in, zone: zone}, freeSlots: req.freeSlots(o.NodeLoad),
 		}
 		if o.violates.Has(placement.LeaderRules) {
-			candidates[i].barredLeader = 1
+			candidates[i].leaderRulePenalty = 1
 		}
 		t.nodes[i] = &candidates[i]
 	}
-	t.zones, t.groups = make([]int, len(sizes)), assignGroups(t.nodes, d.count())
+	t.replicasByZone, t.groupCount = make([]int, len(sizes)), assignGroups(t.nodes, d.count())
 	for _, n := range t.nodes {
 		n.zoneSize = sizes[n.zone]
 	}
-	computeModels(t.nodes, req.Regions*replicas)
+	computeScoreInputs(t.nodes, req.Regions*replicas)
 	for _, n := range t.nodes {
 		n.score = p.score(n)
 	}
@@ -209,7 +209,7 @@ func newTablePlacement(p Policy, d domains, chosen []candidate, req Request, rep
 // Nodes are ranked by the failure domains that the region already uses, then by the policy's score,
 // and then by the table's replicas per zone. Heaps keep this fast for thousands of nodes.
 func (t *tablePlacement) placeReplicas() bool {
-	groups := groupHeaps(t.nodes, t.groups)
+	groups := newGroupHeaps(t.nodes, t.groupCount)
 	used := make([]int, t.domains.count()) // replicas of the region in each domain
 	chosen := make([]*node, len(t.regions)*t.replicas)
 	for i := range t.regions {
@@ -217,7 +217,7 @@ func (t *tablePlacement) placeReplicas() bool {
 		for j := range region {
 			best := -1
 			for g, r := range groups {
-				if len(r) > 0 && (best < 0 || t.compareFor(j, used, r[0], groups[best][0]) < 0) {
+				if len(r) > 0 && (best < 0 || t.compareForReplica(j, used, r[0], groups[best][0]) < 0) {
 					best = g
 				}
 			}
@@ -230,7 +230,7 @@ func (t *tablePlacement) placeReplicas() bool {
 		}
 		// Push the nodes back only after the region is complete, so that it can't use a node twice.
 		for _, n := range region {
-			n.addTo(used, -1)
+			n.addToDomainCounts(used, -1)
 			n.score = t.policy.score(n)
 			if n.freeSlots > 0 {
 				groups[n.group].add(n)
@@ -246,15 +246,15 @@ func (t *tablePlacement) placeReplicas() bool {
 func (t *tablePlacement) assign(n *node, used []int) {
 	n.replicas++
 	n.freeSlots--
-	t.zones[n.zone]++
-	n.addTo(used, 1)
+	t.replicasByZone[n.zone]++
+	n.addToDomainCounts(used, 1)
 }
 
-// compareFor orders a and b as hosts for the replica with the given index, best first. For index 0,
-// it prefers nodes that are allowed to lead.
-func (t *tablePlacement) compareFor(replica int, used []int, a, b *node) int {
-	if replica == 0 && a.barredLeader != b.barredLeader {
-		return a.barredLeader - b.barredLeader
+// compareForReplica orders a and b as hosts for the replica with the given index, best first. For
+// index 0, it prefers nodes that are allowed to lead.
+func (t *tablePlacement) compareForReplica(replica int, used []int, a, b *node) int {
+	if replica == 0 && a.leaderRulePenalty != b.leaderRulePenalty {
+		return a.leaderRulePenalty - b.leaderRulePenalty
 	}
 	return t.compare(used, a, b)
 }
@@ -269,7 +269,7 @@ func (t *tablePlacement) compare(used []int, a, b *node) int {
 	// Break ties by the zone's replicas per node, to keep the zones balanced. Otherwise one zone
 	// could fall behind, and later regions, which must span zones, would pile up replicas in the
 	// other zones.
-	if c := cmp.Compare(t.zones[a.zone]*b.zoneSize, t.zones[b.zone]*a.zoneSize); c != 0 {
+	if c := cmp.Compare(t.replicasByZone[a.zone]*b.zoneSize, t.replicasByZone[b.zone]*a.zoneSize); c != 0 {
 		return c
 	}
 	return cmp.Compare(a.rank, b.rank)

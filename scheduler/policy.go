@@ -58,9 +58,9 @@ func PolicyNames() []string {
 // Name returns the policy's name.
 func (p Policy) Name() string { return p.name }
 
-// unit is 1.0 in this package's fixed-point arithmetic. Unlike floats, integers sum to the same
+// fixedOne is 1.0 in this package's fixed-point arithmetic. Unlike floats, integers sum to the same
 // result in any order, and make scores easy to verify by hand.
-const unit = 1000
+const fixedOne = 1000
 
 // scoreInputs holds the inputs of a node's placement score, in thousandths.
 type scoreInputs struct {
@@ -84,34 +84,34 @@ type scoreInputs struct {
 // With these weights, a new, empty node receives at most about 1.5 times its fair share of a table.
 // A busy node receives less than its share, and no replicas of a small table.
 func (n *node) defaultScore() int64 {
-	table := 2 * int64(n.replicas) * unit * unit / n.model.fairShare
-	return table + n.model.replicaDensity + 2*n.model.load
+	table := 2 * int64(n.replicas) * fixedOne * fixedOne / n.inputs.fairShare
+	return table + n.inputs.replicaDensity + 2*n.inputs.load
 }
 
-func (n *node) loadScore() int64 { return n.model.load + int64(n.replicas)*n.model.replicaLoad }
+func (n *node) loadScore() int64 { return n.inputs.load + int64(n.replicas)*n.inputs.replicaLoad }
 
-// computeModels fills in the scoreInputs of nodes. total is the number of replicas to place.
-func computeModels(nodes []*node, total int) {
+// computeScoreInputs fills in the scoreInputs of nodes. total is the number of replicas to place.
+func computeScoreInputs(nodes []*node, total int) {
 	computeWeights(nodes)
 	computeLoads(nodes)
 	var weights, replicas, load int64
 	for _, n := range nodes {
-		weights += n.model.weight
+		weights += n.inputs.weight
 		replicas += int64(n.load.Replicas)
-		load += n.model.load
+		load += n.inputs.load
 	}
 	// Cap the estimated load per replica at a tenth of a node, because with few replicas most of
 	// the measured load is unrelated to them.
-	step := min(max(unit/50, load/max(1, replicas)), unit/minReplicasPerNode)
+	step := min(max(fixedOne/50, load/max(1, replicas)), fixedOne/minReplicasPerNode)
 	if replicas == 0 {
-		step = unit / 50
+		step = fixedOne / 50
 	}
 	for _, n := range nodes {
-		m := &n.model
-		m.fairShare = max(unit, int64(total)*unit*m.weight/weights)
-		m.replicaLoad = step * unit / m.weight
+		m := &n.inputs
+		m.fairShare = max(fixedOne, int64(total)*fixedOne*m.weight/weights)
+		m.replicaLoad = step * fixedOne / m.weight
 		if replicas > 0 {
-			m.replicaDensity = min(3*unit, int64(n.load.Replicas)*unit*weights/(replicas*m.weight))
+			m.replicaDensity = min(3*fixedOne, int64(n.load.Replicas)*fixedOne*weights/(replicas*m.weight))
 		}
 	}
 }
@@ -142,15 +142,15 @@ func computeWeights(nodes []*node) {
 		}
 		known++
 		for _, n := range nodes {
-			n.model.weight += int64(capacity(n.load) / total * float64(len(nodes)) * unit)
+			n.inputs.weight += int64(capacity(n.load) / total * float64(len(nodes)) * fixedOne)
 		}
 	}
 	for _, n := range nodes {
 		if known == 0 {
-			n.model.weight = unit
+			n.inputs.weight = fixedOne
 			continue
 		}
-		n.model.weight = min(max(n.model.weight/known, unit/4), 4*unit)
+		n.inputs.weight = min(max(n.inputs.weight/known, fixedOne/4), 4*fixedOne)
 	}
 }
 
@@ -169,7 +169,7 @@ func computeLoads(nodes []*node) {
 	}
 	counted := int64(0)
 	peaks := make([]int64, len(nodes))
-	for _, d := range dimensions {
+	for _, d := range resources {
 		if !capacityKnownForAll(nodes, d.usage) {
 			continue
 		}
@@ -181,26 +181,26 @@ func computeLoads(nodes []*node) {
 			if d.reserved != nil {
 				used = max(used, d.reserved(n.load))
 			}
-			s := share(used, capacity)
-			n.model.load += s
+			s := usedPermille(used, capacity)
+			n.inputs.load += s
 			peaks[i] = max(peaks[i], s)
 		}
 	}
 	for i, n := range nodes {
-		n.model.load = (n.model.load/counted + peaks[i]) / 2
+		n.inputs.load = (n.inputs.load/counted + peaks[i]) / 2
 		if n.load.Measured {
-			sum += n.model.load
+			sum += n.inputs.load
 		}
 	}
 	for _, n := range nodes {
 		if !n.load.Measured {
-			n.model.load = sum / measured
+			n.inputs.load = sum / measured
 		}
 	}
 }
 
-// dimension describes how to measure one resource of a node, such as CPU or disk space.
-type dimension struct {
+// resource describes how to measure one resource of a node, such as CPU or disk space.
+type resource struct {
 	usage func(*NodeLoad) (used, capacity float64)
 	// growsWithReplicas reports whether a new replica raises the usage of this resource right away.
 	growsWithReplicas bool
@@ -209,29 +209,30 @@ type dimension struct {
 	reserved func(*NodeLoad) float64
 }
 
-var dimensions = []dimension{
+var resources = []resource{
 	{usage: func(l *NodeLoad) (float64, float64) { return l.CPU, 1 }, growsWithReplicas: true},
 	{
-		usage:    func(l *NodeLoad) (float64, float64) { return l.reads(), float64(l.RCUsPerSecond) },
+		usage:    func(l *NodeLoad) (float64, float64) { return l.expectedReads(), float64(l.RCUsPerSecond) },
 		reserved: func(l *NodeLoad) float64 { return float64(l.ReservedRCUs) }, growsWithReplicas: true,
 	},
 	{
-		usage:    func(l *NodeLoad) (float64, float64) { return l.writes(), float64(l.WCUsPerSecond) },
+		usage:    func(l *NodeLoad) (float64, float64) { return l.expectedWrites(), float64(l.WCUsPerSecond) },
 		reserved: func(l *NodeLoad) float64 { return float64(l.ReservedWCUs) }, growsWithReplicas: true,
 	},
 	{usage: func(l *NodeLoad) (float64, float64) { return float64(l.MemoryUsed), float64(l.MemoryBytes) }},
 	{usage: func(l *NodeLoad) (float64, float64) { return float64(l.DiskUsed), float64(l.DiskBytes) }},
 }
 
-// reads returns the node's forecast read rate, or its current rate if there is no forecast.
-func (n *NodeLoad) reads() float64 {
+// expectedReads returns the node's forecast read rate, or its current rate if there is no forecast.
+func (n *NodeLoad) expectedReads() float64 {
 	if n.ExpectedRCUs > 0 {
 		return n.ExpectedRCUs
 	}
 	return n.RCUs
 }
 
-func (n *NodeLoad) writes() float64 {
+// expectedWrites is like expectedReads, for the write rate.
+func (n *NodeLoad) expectedWrites() float64 {
 	if n.ExpectedWCUs > 0 {
 		return n.ExpectedWCUs
 	}
@@ -245,7 +246,7 @@ const minReplicasPerNode = 10
 
 // meanReplicaLoad returns the mean usage of resource d per replica, or 0 unless d.growsWithReplicas
 // is set.
-func (d *dimension) meanReplicaLoad(nodes []*node) float64 {
+func (d *resource) meanReplicaLoad(nodes []*node) float64 {
 	if !d.growsWithReplicas {
 		return 0
 	}
@@ -270,12 +271,12 @@ func capacityKnownForAll(nodes []*node, dimension func(*NodeLoad) (used, capacit
 	return true
 }
 
-// share returns used/capacity in thousandths, at most 2000. It returns 0 if a number is missing or
-// invalid.
-func share(used, capacity float64) int64 {
-	s := used / capacity * unit
+// usedPermille returns used/capacity in thousandths, at most 2000. It returns 0 if a number is
+// missing or invalid.
+func usedPermille(used, capacity float64) int64 {
+	s := used / capacity * fixedOne
 	if capacity <= 0 || math.IsNaN(s) || s < 0 {
 		return 0
 	}
-	return int64(min(s, 2*unit))
+	return int64(min(s, 2*fixedOne))
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// reserves reports whether the table reserves throughput.
-func (r *Request) reserves() bool { return r.ReservedRCUs > 0 || r.ReservedWCUs > 0 }
+// reservesThroughput reports whether the table reserves throughput.
+func (r *Request) reservesThroughput() bool { return r.ReservedRCUs > 0 || r.ReservedWCUs > 0 }
 
-// capacityKnown reports whether n's capacity is known for each dimension (reads or writes) that r
+// isCapacityKnown reports whether n's capacity is known for each dimension (reads or writes) that r
 // reserves.
-func (r *Request) capacityKnown(n *NodeLoad) bool {
+func (r *Request) isCapacityKnown(n *NodeLoad) bool {
 	return (r.ReservedRCUs == 0 || n.RCUsPerSecond > 0) && (r.ReservedWCUs == 0 || n.WCUsPerSecond > 0)
 }
 
@@ -35,10 +35,12 @@ func (r *Request) freeSlots(n *NodeLoad) int {
 
 // freeRCUs and freeWCUs return the capacity that a table can still reserve on the node. It is 0 if
 // the node doesn't report its capacity.
-func (n *NodeLoad) freeRCUs() uint64 { return freeCapacity(n.RCUsPerSecond, n.ReservedRCUs, n.reads()) }
+func (n *NodeLoad) freeRCUs() uint64 {
+	return freeCapacity(n.RCUsPerSecond, n.ReservedRCUs, n.expectedReads())
+}
 
 func (n *NodeLoad) freeWCUs() uint64 {
-	return freeCapacity(n.WCUsPerSecond, n.ReservedWCUs, n.writes())
+	return freeCapacity(n.WCUsPerSecond, n.ReservedWCUs, n.expectedWrites())
 }
 
 func freeCapacity(capacity, reserved uint64, load float64) uint64 {
@@ -56,12 +58,12 @@ func freeCapacity(capacity, reserved uint64, load float64) uint64 {
 // If necessary, it falls back to lastResort, and then to nodes of unknown capacity. The latter
 // can't guarantee the reservation, but are allowed for compatibility with older clients and
 // datanodes.
-func eligibleForReservation(fit, lastResort []candidate, found nodeCounts, req Request, replicas int) ([]candidate, error) {
-	all := slices.Concat(fit, lastResort)
+func eligibleForReservation(preferred, lastResort []candidate, found nodeCounts, req Request, replicas int) ([]candidate, error) {
+	all := slices.Concat(preferred, lastResort)
 	sortByID(all)
-	unreported := func(o candidate) bool { return !req.capacityKnown(o.NodeLoad) }
+	unreported := func(o candidate) bool { return !req.isCapacityKnown(o.NodeLoad) }
 	for _, nodes := range [][]candidate{
-		slices.DeleteFunc(slices.Clone(fit), unreported), slices.DeleteFunc(slices.Clone(all), unreported), fit, all,
+		slices.DeleteFunc(slices.Clone(preferred), unreported), slices.DeleteFunc(slices.Clone(all), unreported), preferred, all,
 	} {
 		// Cap each node's slots at the number of regions, because a node hosts at most one replica
 		// per region.
@@ -134,21 +136,21 @@ func pluralize(n int, what string) string {
 // It keeps two heaps per node group. ample holds the nodes with a free slot for every remaining
 // region, which can never run out. scarce holds the other nodes, ordered by free slots.
 func (t *tablePlacement) placeByFreeCapacity() {
-	ample, scarce := make([]nodeHeap, t.groups), make([]freeSlotsHeap, t.groups)
+	ample, scarce := make([]nodeHeap, t.groupCount), make([]freeSlotsHeap, t.groupCount)
 	for _, n := range t.nodes {
 		heap.Push(&scarce[n.group], n)
 	}
 	used := make([]int, t.domains.count())
 	for i := range t.regions {
-		left := len(t.regions) - i
+		regionsLeft := len(t.regions) - i
 		for g := range scarce {
-			for s := &scarce[g]; s.Len() > 0 && s.nodeHeap[0].freeSlots >= left; {
+			for s := &scarce[g]; s.Len() > 0 && s.nodeHeap[0].freeSlots >= regionsLeft; {
 				ample[g].add(s.popBest())
 			}
 		}
 		for range t.replicas {
-			best := t.bestByFreeCapacity(used, left, ample, scarce)
-			if best.freeSlots >= left {
+			best := t.bestByFreeCapacity(used, regionsLeft, ample, scarce)
+			if best.freeSlots >= regionsLeft {
 				ample[best.group].popBest()
 			} else {
 				scarce[best.group].popBest()
@@ -158,7 +160,7 @@ func (t *tablePlacement) placeByFreeCapacity() {
 		}
 		// Push the nodes back only after the region is complete, so that it can't use a node twice.
 		for _, n := range t.regions[i] {
-			n.addTo(used, -1)
+			n.addToDomainCounts(used, -1)
 			n.score = t.policy.score(n)
 			heap.Push(&scarce[n.group], n)
 		}
@@ -167,7 +169,7 @@ func (t *tablePlacement) placeByFreeCapacity() {
 
 // bestByFreeCapacity returns the best node at the top of any heap, preferring more free slots.
 // regionsLeft is the number of regions still to place.
-func (t *tablePlacement) bestByFreeCapacity(used []int, left int, ample []nodeHeap, scarce []freeSlotsHeap) (best *node) {
+func (t *tablePlacement) bestByFreeCapacity(used []int, regionsLeft int, ample []nodeHeap, scarce []freeSlotsHeap) (best *node) {
 	for g := range ample {
 		nodes := ample[g]
 		if len(nodes) == 0 {
@@ -177,7 +179,7 @@ func (t *tablePlacement) bestByFreeCapacity(used []int, left int, ample []nodeHe
 			continue
 		}
 		n := nodes[0]
-		if best == nil || cmp.Or(cmp.Compare(min(best.freeSlots, left), min(n.freeSlots, left)), t.compare(used, n, best)) < 0 {
+		if best == nil || cmp.Or(cmp.Compare(min(best.freeSlots, regionsLeft), min(n.freeSlots, regionsLeft)), t.compare(used, n, best)) < 0 {
 			best = n
 		}
 	}

@@ -159,11 +159,11 @@ func byFreeCapacitySlowly(t *tablePlacement) {
 	used := make([]int, t.domains.count())
 	for i := range t.regions {
 		clear(used)
-		left := len(t.regions) - i
+		regionsLeft := len(t.regions) - i
 		nodes := slices.Clone(t.nodes)
 		for range t.replicas {
 			best := slices.MinFunc(nodes, func(a, b *node) int {
-				return cmp.Or(cmp.Compare(min(b.freeSlots, left), min(a.freeSlots, left)), t.compare(used, a, b))
+				return cmp.Or(cmp.Compare(min(b.freeSlots, regionsLeft), min(a.freeSlots, regionsLeft)), t.compare(used, a, b))
 			})
 			nodes = slices.DeleteFunc(nodes, func(n *node) bool { return n == best })
 			t.assign(best, used)

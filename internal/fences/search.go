@@ -21,7 +21,7 @@ var searchedFences = []fence{
 	{
 		name: "replicas from after the backup are adopted",
 		file: "scheduler/restore/region.go", with: "leader := ranked[0]",
-		without: "leader := ranked[0]; if old := configOf(c.backup); old != nil && memberOf(old, leader.id()) == nil { return c.backup }",
+		without: "leader := ranked[0]; if old := configOf(c.backup); old != nil && findReplicaConfig(old, leader.id()) == nil { return c.backup }",
 	},
 	{
 		name: "a replica on an unmounted disk stays in sync until its successor leads",

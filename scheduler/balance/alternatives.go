@@ -5,7 +5,7 @@ package balance
 func (m *moveCandidate) alternatives(moves []*moveCandidate, t *leaderCandidate) (list []Alternative) {
 	for _, o := range moves {
 		if o != nil {
-			list = append(list, o.alternative(o.gainPerPrice()/m.gainPerPrice()))
+			list = append(list, o.toAlternative(o.gainPerPrice()/m.gainPerPrice()))
 		}
 	}
 	if t != nil {
@@ -19,9 +19,9 @@ func (t *leaderCandidate) alternatives(m *moveCandidate) []Alternative {
 	if m == nil {
 		return nil
 	}
-	return []Alternative{m.alternative(m.gain / t.gain)}
+	return []Alternative{m.toAlternative(m.gain / t.gain)}
 }
 
-func (m *moveCandidate) alternative(worth float32) Alternative {
+func (m *moveCandidate) toAlternative(worth float32) Alternative {
 	return Alternative{Op: Move, Region: m.region, From: m.from, To: m.to, Worth: float64(worth)}
 }

@@ -21,12 +21,12 @@ func (p *plan) balanceDisks() {
 	known = slices.DeleteFunc(known, func(n int) bool { return p.nodes[n].copies > 0 })
 	slices.SortStableFunc(known, func(a, b int) int { return cmp.Compare(share(a), share(b)) })
 	average, tries := used/max(size, 1), 0
-	for _, to := range known[:min(focusNodes, len(known))] {
+	for _, to := range known[:min(focusNodesPerEnd, len(known))] {
 		for _, from := range slices.Backward(known) {
 			gap := share(from) - share(to)
 			// maxMB is the amount of data that makes both disks equally full.
 			maxMB := gap / (1/p.nodes[from].disk.size + 1/p.nodes[to].disk.size)
-			if share(from) <= average || share(to) >= average || gap <= diskTolerance*average || tries == 2*focusNodes {
+			if share(from) <= average || share(to) >= average || gap <= diskTolerance*average || tries == 2*focusNodesPerEnd {
 				break
 			}
 			if p.nodes[from].copies > 0 || maxMB < minImbalanceMB {
@@ -35,8 +35,8 @@ func (p *plan) balanceDisks() {
 			tries++
 			if t := p.largestColdReplica(from, to, maxMB); t.found {
 				mb := p.cluster.Regions[t.region].MB
-				p.deferred = p.deferred || mb < smallReplica*p.nodes[from].disk.used
-				p.decideMove(&t, PolicyBalance, fmt.Sprintf("the disk of node %d is %.1f %% full, and that of node %d %.1f %%; the replica has %.0f MB and little load",
+				p.deferred = p.deferred || mb < smallReplicaFraction*p.nodes[from].disk.used
+				p.addMoveDecision(&t, PolicyBalance, fmt.Sprintf("the disk of node %d is %.1f %% full, and that of node %d %.1f %%; the replica has %.0f MB and little load",
 					p.nodeID(from), 100*share(from), p.nodeID(to), 100*share(to), mb))
 				break
 			}
@@ -46,19 +46,19 @@ func (p *plan) balanceDisks() {
 
 // largestColdReplica returns the largest cold replica of at most maxMB that can move between two
 // nodes.
-func (p *plan) largestColdReplica(from, to int, maxMB float64) (best target) {
+func (p *plan) largestColdReplica(from, to int, maxMB float64) (best correctiveMove) {
 	largest := 0.0
 	// hot is the load per MB above which a replica isn't cold.
-	hot := coldLoad * float64(forecastMean(&p.evenUtilisation)*p.nodes[from].capacity/p.meanMB)
+	hot := coldLoadRatio * float64(forecastMean(&p.evenUtilisation)*p.nodes[from].capacity/p.meanMB)
 	for i := range p.cluster.Regions {
 		r := &p.cluster.Regions[i]
 		k := slices.Index(r.Replicas, from)
-		if k < 0 || p.busy[i] || r.MB <= largest || r.MB > maxMB || p.inMoveCooldown(r, k) || p.needsRepair(r) || !p.mayMoveTo(r, from, to) {
+		if k < 0 || p.frozenRegions[i] || r.MB <= largest || r.MB > maxMB || p.inMoveCooldown(r, k) || p.needsRepair(r) || !p.mayMoveTo(r, from, to) {
 			continue
 		}
-		l := p.deltaOf(r, k)
+		l := p.replicaLoadDelta(r, k)
 		if p.idle || float64(forecastMean(&l.load)) <= hot*r.MB && p.shiftCost(from, to, &l) <= p.movePrice(r)/2 {
-			best, largest = target{found: true, region: i, from: from, to: to}, r.MB
+			best, largest = correctiveMove{found: true, region: i, from: from, to: to}, r.MB
 		}
 	}
 	return best

@@ -6,8 +6,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// constraints converts the nodes and rules of c to a placement.Cluster, which checks constraints.
-func (c *Cluster) constraints() *placement.Cluster {
+// toPlacementCluster converts the nodes and rules of c to a placement.Cluster, which checks
+// constraints.
+func (c *Cluster) toPlacementCluster() *placement.Cluster {
 	nodes := make([]placement.Node, len(c.Nodes))
 	for i, n := range c.Nodes {
 		nodes[i] = placement.Node{Labels: n.Labels, Available: n.Live, Disk: n.DiskMB, DiskUsed: n.DiskUsedMB, Capacity: n.Throughput}
@@ -15,8 +16,8 @@ func (c *Cluster) constraints() *placement.Cluster {
 	return placement.New(nodes, c.Rules)
 }
 
-// forPlacement converts r to a placement.Region whose Load is the load of the given replica.
-func (r *Region) forPlacement(replica int) placement.Region {
+// toPlacementRegion converts r to a placement.Region whose Load is the load of the given replica.
+func (r *Region) toPlacementRegion(replica int) placement.Region {
 	now := r.History.Current()
 	return placement.Region{
 		Rules: r.Rules, Replicas: r.Replicas, Size: r.MB, Reserved: r.Reserved,
@@ -27,23 +28,23 @@ func (r *Region) forPlacement(replica int) placement.Region {
 // addThroughput adds the reserved and used throughput of a replica to a node. With sign -1, it
 // subtracts them.
 func (p *plan) addThroughput(r *Region, replica, node int, sign float64) {
-	n, placed := &p.constraints.Nodes[node], r.forPlacement(replica)
+	n, placed := &p.constraints.Nodes[node], r.toPlacementRegion(replica)
 	n.Reserved, n.Used = n.Reserved.Plus(sign, r.Reserved), n.Used.Plus(sign, r.Reserved.Max(placed.Load))
 }
 
 // checkMove returns the constraints that a replica move would violate or fix.
 func (p *plan) checkMove(r *Region, from, to int) placement.Effect {
-	placed := r.forPlacement(slices.Index(r.Replicas, from))
+	placed := r.toPlacementRegion(slices.Index(r.Replicas, from))
 	return p.constraints.Check(&placed, placement.Move(from, to))
 }
 
-// checkLead returns the constraints that a leader transfer would violate or fix.
-func (p *plan) checkLead(r *Region, to int) placement.Effect {
+// checkLeaderTransfer returns the constraints that a leader transfer would violate or fix.
+func (p *plan) checkLeaderTransfer(r *Region, to int) placement.Effect {
 	return p.constraints.Check(&placement.Region{Rules: r.Rules, Replicas: r.Replicas}, placement.Lead(to))
 }
 
-// opened reports whether the given node has opened its replica of r.
-func (r *Region) opened(node int) bool {
+// isOpenOn reports whether the given node has opened its replica of r.
+func (r *Region) isOpenOn(node int) bool {
 	return r.Unopened == 0 || r.Unopened&(1<<slices.Index(r.Replicas, node)) == 0
 }
 

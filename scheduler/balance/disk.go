@@ -8,26 +8,27 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// disk tracks a node's disk space during planning. All sizes are in MB.
-type disk struct {
+// diskUsage tracks a node's disk space during planning. All sizes are in MB.
+type diskUsage struct {
 	size, used float64
 	// incoming and outgoing are the sizes of the replicas that are moving to and from the node.
 	incoming, outgoing float64
 }
 
 // usedAfterMoves returns the used space after all planned moves.
-func (d *disk) usedAfterMoves() float64 { return d.used + d.incoming - d.outgoing }
+func (d *diskUsage) usedAfterMoves() float64 { return d.used + d.incoming - d.outgoing }
 
-// excess returns how many MB above the fullDisk threshold remain after all planned moves, or 0.
-func (d *disk) excess() float64 {
+// excessMB returns how many MB above the fullDiskThreshold threshold remain after all planned
+// moves, or 0.
+func (d *diskUsage) excessMB() float64 {
 	if d.size <= 0 {
 		return 0
 	}
-	return max(0, d.usedAfterMoves()-fullDisk*d.size)
+	return max(0, d.usedAfterMoves()-fullDiskThreshold*d.size)
 }
 
 // usedFraction returns the used fraction of the disk, or 0 if it is unknown.
-func (d *disk) usedFraction() float64 {
+func (d *diskUsage) usedFraction() float64 {
 	if d.size <= 0 {
 		return 0
 	}
@@ -51,7 +52,7 @@ func (p *plan) relieveFullDisks() {
 	}
 	var full []int
 	for i := range p.nodes {
-		if p.cluster.Nodes[i].Live && p.nodes[i].disk.excess() > 0 {
+		if p.cluster.Nodes[i].Live && p.nodes[i].disk.excessMB() > 0 {
 			full = append(full, i)
 		}
 	}
@@ -62,39 +63,39 @@ func (p *plan) relieveFullDisks() {
 	regions := make([][]int, len(p.nodes)) // the regions that can move, by node
 	for i := range p.cluster.Regions {
 		r := &p.cluster.Regions[i]
-		if p.busy[i] || r.MB <= 0 || p.needsRepair(r) {
+		if p.frozenRegions[i] || r.MB <= 0 || p.needsRepair(r) {
 			continue
 		}
 		for _, n := range r.Replicas {
-			if p.nodes[n].disk.excess() > 0 {
+			if p.nodes[n].disk.excessMB() > 0 {
 				regions[n] = append(regions[n], i)
 			}
 		}
 	}
 	for _, n := range full {
-		p.relieveNode(n, regions[n])
+		p.freeDiskSpace(n, regions[n])
 	}
 }
 
-// relieveNode moves replicas off node n until its disk usage falls to fullDisk or the limit of
-// concurrent copies is reached. It tries the largest replicas first, because they free the space
-// with the fewest copies.
-func (p *plan) relieveNode(n int, regions []int) {
+// freeDiskSpace moves replicas off node n until its disk usage falls to fullDiskThreshold or the
+// limit of concurrent copies is reached. It tries the largest replicas first, because they free the
+// space with the fewest copies.
+func (p *plan) freeDiskSpace(n int, regions []int) {
 	slices.SortStableFunc(regions, func(a, b int) int { return cmp.Compare(p.cluster.Regions[b].MB, p.cluster.Regions[a].MB) })
-	d, waits := &p.nodes[n].disk, false
-	for d.excess() > 0 && !waits {
-		regions = slices.DeleteFunc(regions, func(i int) bool { return p.busy[i] })
+	d, throttled := &p.nodes[n].disk, false
+	for d.excessMB() > 0 && !throttled {
+		regions = slices.DeleteFunc(regions, func(i int) bool { return p.frozenRegions[i] })
 		some := regions[:min(maxCandidates, len(regions))]
 		if len(some) == 0 {
 			p.problems = append(p.problems, Problem{PolicyRelief, fmt.Sprintf(
-				"the disk of node %d is %.0f %% full, above %.0f %%, and no replica can move to another node", p.nodeID(n), 100*d.usedFraction(), 100*fullDisk)})
+				"the disk of node %d is %.0f %% full, above %.0f %%, and no replica can move to another node", p.nodeID(n), 100*d.usedFraction(), 100*fullDiskThreshold)})
 			return
 		}
-		best := target{}
+		best := correctiveMove{}
 		for _, i := range some {
-			t, later := p.bestTarget(i, n, func(_ int, v placement.Effect, _ *loadDelta) bool { return v.Violates == 0 })
-			waits = waits || later
-			if t.better(&best) {
+			t, later := p.bestCorrectiveMove(i, n, func(_ int, v placement.Effect, _ *loadDelta) bool { return v.Violates == 0 })
+			throttled = throttled || later
+			if t.isBetterThan(&best) {
 				best = t
 			}
 		}
@@ -102,10 +103,10 @@ func (p *plan) relieveNode(n int, regions []int) {
 			regions = regions[len(some):]
 			continue
 		}
-		waits = false
-		p.decideMove(&best, PolicyRelief, fmt.Sprintf(
+		throttled = false
+		p.addMoveDecision(&best, PolicyRelief, fmt.Sprintf(
 			"the disk of node %d is %.0f %% full, above %.0f %%; the disk of node %d is %.0f %% full; the replica has %.0f MB",
-			p.nodeID(n), 100*d.usedFraction(), 100*fullDisk, p.nodeID(best.to), 100*p.nodes[best.to].disk.usedFraction(), p.cluster.Regions[best.region].MB))
+			p.nodeID(n), 100*d.usedFraction(), 100*fullDiskThreshold, p.nodeID(best.to), 100*p.nodes[best.to].disk.usedFraction(), p.cluster.Regions[best.region].MB))
 	}
-	p.deferred = p.deferred || waits
+	p.deferred = p.deferred || throttled
 }

@@ -2,18 +2,19 @@ package balance
 
 import "fmt"
 
-// tooSlow reports whether n is so much slower than the other nodes that it should lead no regions.
-func (n *Node) tooSlow() bool { return n.Speed > 0 && n.Speed <= minLeaderSpeed }
+// isTooSlowToLead reports whether n is so much slower than the other nodes that it should lead no
+// regions.
+func (n *Node) isTooSlowToLead() bool { return n.Speed > 0 && n.Speed <= minLeaderSpeed }
 
 // countLeaders increments the leader count of the node that leads r. It also splits one unit of
-// fairLeaders among the nodes that could lead r, in proportion to their capacity.
+// fairLeaderShare among the nodes that could lead r, in proportion to their capacity.
 func (p *plan) countLeaders(r *Region) {
 	if len(r.Replicas) == 0 {
 		return
 	}
 	p.nodes[r.Replicas[0]].leaders++
 	weight := func(n int) float32 {
-		if node := &p.cluster.Nodes[n]; !node.Live || node.tooSlow() || len(r.Rules) > 0 && p.checkLead(r, n).Violates != 0 {
+		if node := &p.cluster.Nodes[n]; !node.Live || node.isTooSlowToLead() || len(r.Rules) > 0 && p.checkLeaderTransfer(r, n).Violates != 0 {
 			return 0
 		}
 		return max(p.nodes[n].capacity, 1e-9)
@@ -23,53 +24,53 @@ func (p *plan) countLeaders(r *Region) {
 		sum += weight(n)
 	}
 	if sum == 0 {
-		p.nodes[r.Replicas[0]].fairLeaders++
+		p.nodes[r.Replicas[0]].fairLeaderShare++
 		return
 	}
 	for _, n := range r.Replicas {
-		p.nodes[n].fairLeaders += float64(weight(n) / sum)
+		p.nodes[n].fairLeaderShare += float64(weight(n) / sum)
 	}
 }
 
 // leaderSurplus returns the node's leader count minus its fair share.
-func (n *node) leaderSurplus() float64 { return float64(n.leaders) - n.fairLeaders }
+func (n *node) leaderSurplus() float64 { return float64(n.leaders) - n.fairLeaderShare }
 
-// spreadLeaders evens out the leader counts, as far as the load allows. Even counts matter because
-// leaders have unmeasured overhead, and because a node failure should affect few leaders.
+// balanceLeaderCounts evens out the leader counts, as far as the load allows. Even counts matter
+// because leaders have unmeasured overhead, and because a node failure should affect few leaders.
 //
 // Transfers that also balance the load are planned first. Large imbalances are fixed before small
 // ones, so that no leader is transferred twice.
-func (p *plan) spreadLeaders() {
-	for _, maxCost := range []float32{0, p.leadPrice() / 2} {
+func (p *plan) balanceLeaderCounts() {
+	for _, maxCost := range []float32{0, p.leaderTransferPrice() / 2} {
 		for _, gap := range []float64{2, 1} {
 			for i := range p.cluster.Regions {
-				p.spreadLeader(i, gap, maxCost)
+				p.transferSurplusLeader(i, gap, maxCost)
 			}
 		}
 	}
 }
 
-// spreadLeader transfers the region's leadership to the follower with the lowest leader surplus.
-// The surpluses of the two nodes must differ by more than gap, and the objective function may rise
-// by at most maxCost.
-func (p *plan) spreadLeader(region int, gap float64, maxCost float32) {
+// transferSurplusLeader transfers the region's leadership to the follower with the lowest leader
+// surplus. The surpluses of the two nodes must differ by more than gap, and the objective function
+// may rise by at most maxCost.
+func (p *plan) transferSurplusLeader(region int, gap float64, maxCost float32) {
 	r := &p.cluster.Regions[region]
-	if p.busy[region] || len(r.Replicas) < 2 {
+	if p.frozenRegions[region] || len(r.Replicas) < 2 {
 		return
 	}
 	from, to := r.Replicas[0], -1
-	leader, slow := &p.nodes[from], p.cluster.Nodes[from].tooSlow()
-	gap = max(gap, leaderTolerance*leader.fairLeaders) + 0.01 // allow for rounding errors
+	leader, slow := &p.nodes[from], p.cluster.Nodes[from].isTooSlowToLead()
+	gap = max(gap, leaderTolerance*leader.fairLeaderShare) + 0.01 // allow for rounding errors
 	for _, n := range r.Replicas[1:] {
 		// Leave the leaders of regions with read load to load balancing, unless the follower's node
 		// has just recovered.
 		returned := p.cluster.Nodes[n].Returned
 		byLoad := !p.idle && (returned == 0 || p.now-returned > p.limits.LeadRest) && r.History.Current().Read > 0
 		switch difference := leader.leaderSurplus() - p.nodes[n].leaderSurplus(); {
-		case !slow && (difference <= gap || byLoad && difference <= 1.5*leader.fairLeaders):
+		case !slow && (difference <= gap || byLoad && difference <= 1.5*leader.fairLeaderShare):
 		case p.inLeaderCooldown(r, n), !p.mayLead(r, n):
 		case !p.mayTransfer(from, n, maxTransfers):
-			p.deferred = p.deferred || p.nodes[from].countTransfers+p.nodes[n].countTransfers > 0
+			p.deferred = p.deferred || p.nodes[from].leaderCountTransfers+p.nodes[n].leaderCountTransfers > 0
 		case to < 0 || p.nodes[n].leaderSurplus() < p.nodes[to].leaderSurplus():
 			to = n
 		}
@@ -77,25 +78,25 @@ func (p *plan) spreadLeader(region int, gap float64, maxCost float32) {
 	if to < 0 || p.needsRepair(r) {
 		return
 	}
-	t := p.transferOf(region, to)
+	t := p.transferCandidate(region, to)
 	var why string
 	switch {
 	case slow && !p.wouldOverload(to, &t.delta):
 		why = fmt.Sprintf("node %d has only %.0f %% of the speed of the others, so it gives up its leaders", p.nodeID(from), 100*p.cluster.Nodes[from].Speed)
 	case !slow && (p.idle || p.shiftCost(from, to, &t.delta) <= maxCost):
 		why = fmt.Sprintf("node %d leads %d regions and node %d leads %d, and their even parts are %.0f and %.0f",
-			p.nodeID(from), leader.leaders, p.nodeID(to), p.nodes[to].leaders, leader.fairLeaders, p.nodes[to].fairLeaders)
+			p.nodeID(from), leader.leaders, p.nodeID(to), p.nodes[to].leaders, leader.fairLeaderShare, p.nodes[to].fairLeaderShare)
 	default:
 		return
 	}
-	p.nodes[from].countTransfers++
-	p.nodes[to].countTransfers++
-	p.decideTransfer(&t, PolicyBalance, why)
+	p.nodes[from].leaderCountTransfers++
+	p.nodes[to].leaderCountTransfers++
+	p.addTransferDecision(&t, PolicyBalance, why)
 }
 
 // mayLead reports whether balancing may transfer r's leadership to the given node.
 func (p *plan) mayLead(r *Region, node int) bool {
-	return !p.cluster.Nodes[node].tooSlow() && r.opened(node) && p.checkLead(r, node).Violates == 0
+	return !p.cluster.Nodes[node].isTooSlowToLead() && r.isOpenOn(node) && p.checkLeaderTransfer(r, node).Violates == 0
 }
 
 // mayTransfer reports whether both nodes have fewer than limit leader transfers in this plan.

@@ -3,21 +3,22 @@ package balance
 import "github.com/metasrv/metasrv/scheduler/load"
 
 const (
-	// tablePoints is the number of buckets in the per-table load sketch at the end of a vector.
-	tablePoints = 16
-	points      = load.Points + tablePoints
+	// tableSketchBuckets is the number of buckets in the per-table load sketch at the end of a
+	// vector.
+	tableSketchBuckets = 16
+	loadVectorLen      = load.Points + tableSketchBuckets
 )
 
-// vector holds one load value per time point of a load.Outlook, followed by a count sketch of the
-// load per table.
+// loadVector holds one load value per time point of a load.Outlook, followed by a count sketch of
+// the load per table.
 //
 // The sketch makes the balancer spread each table over the nodes, because a table's regions often
 // become busy together. Each table hashes to one bucket and a sign, so collisions cancel out on
 // average. Nodes with equal sketches therefore have about equal shares of each table.
-type vector = [points]float32
+type loadVector = [loadVectorLen]float32
 
 // replicaLoad returns the load that a replica puts on its node.
-func (c *Cluster) replicaLoad(r *Region, replica int, o *load.Outlook) vector {
+func (c *Cluster) replicaLoad(r *Region, replica int, o *load.Outlook) loadVector {
 	writes := 1 - c.LeadWeight/float64(len(r.Replicas))
 	if replica == 0 {
 		writes += c.LeadWeight
@@ -26,11 +27,11 @@ func (c *Cluster) replicaLoad(r *Region, replica int, o *load.Outlook) vector {
 }
 
 // forecastMean returns the mean of the forecast part of v, which covers the next two hours.
-func forecastMean(v *vector) float32 { return mean(v[load.Points-load.Ahead : load.Points]) }
+func forecastMean(v *loadVector) float32 { return mean(v[load.Points-load.Ahead : load.Points]) }
 
 // weightedLoad returns the load of a region, with its writes and reads multiplied by the given
 // factors.
-func (r *Region) weightedLoad(o *load.Outlook, writes, reads float32) (v vector) {
+func (r *Region) weightedLoad(o *load.Outlook, writes, reads float32) (v loadVector) {
 	sum := float32(0)
 	for k := range &o.Write {
 		v[k] = writes*o.Write[k] + reads*o.Read[k]
@@ -41,7 +42,7 @@ func (r *Region) weightedLoad(o *load.Outlook, writes, reads float32) (v vector)
 	if hash>>63 == 0 {
 		sum = -sum
 	}
-	v[load.Points+hash>>32%tablePoints] = sum / load.Points
+	v[load.Points+hash>>32%tableSketchBuckets] = sum / load.Points
 	return v
 }
 
@@ -51,25 +52,25 @@ type node struct {
 	capacity float32
 	// copies is the number of running and planned replica copies from or to the node.
 	copies int
-	// transfers is the number of planned leader transfers from or to the node. countTransfers
+	// transfers is the number of planned leader transfers from or to the node. leaderCountTransfers
 	// counts only the transfers that even out leader counts.
-	transfers, countTransfers int
-	// leaders is the number of regions that the node leads, and fairLeaders is its fair share.
-	leaders     int
-	fairLeaders float64
+	transfers, leaderCountTransfers int
+	// leaders is the number of regions that the node leads, and fairLeaderShare is its fair share.
+	leaders         int
+	fairLeaderShare float64
 	// heavyReplicas is the number of the node's replicas whose load is too high for any node.
 	heavyReplicas int
-	disk          disk
+	disk          diskUsage
 	// load is the expected load.
-	load vector
+	load loadVector
 	// deviation is the expected utilisation minus the cluster's mean. peak is the highest expected
 	// utilisation.
-	deviation vector
+	deviation loadVector
 	peak      float32
 }
 
-// update recomputes deviation and peak after n.load has changed.
-func (n *node) update(even *vector) {
+// updateDeviation recomputes deviation and peak after n.load has changed.
+func (n *node) updateDeviation(even *loadVector) {
 	if n.peak = 0; n.capacity == 0 {
 		return
 	}
@@ -84,15 +85,15 @@ func (n *node) update(even *vector) {
 // loadDelta is the load that a change shifts from one node to another. Negative loads go the other
 // way.
 type loadDelta struct {
-	load vector
-	// peak is the maximum load over time (at least 0), and low is the minimum (at most 0).
-	peak, low float32
+	load loadVector
+	// peak is the maximum load over time (at least 0), and trough is the minimum (at most 0).
+	peak, trough float32
 }
 
-func newLoadDelta(l *vector) loadDelta {
+func newLoadDelta(l *loadVector) loadDelta {
 	p := loadDelta{load: *l}
 	for _, x := range l[:load.Points] {
-		p.peak, p.low = max(p.peak, x), min(p.low, x)
+		p.peak, p.trough = max(p.peak, x), min(p.trough, x)
 	}
 	return p
 }
@@ -101,9 +102,9 @@ func newLoadDelta(l *vector) loadDelta {
 // load.
 type objective struct {
 	// evenUtilisation is the utilisation of each node if the load were even.
-	evenUtilisation vector
+	evenUtilisation loadVector
 	// weight is the factor for the squared deviation in each element of a vector.
-	weight vector
+	weight loadVector
 }
 
 // cost returns the increase of the objective function when load p is added to node n (sign 1) or
@@ -115,7 +116,7 @@ func (o *objective) cost(n *node, p *loadDelta, sign float32) float32 {
 		change := p.load[i] * scale
 		sum += w * change * (change + 2*n.deviation[i])
 	}
-	if n.peak+max(scale*p.peak, scale*p.low) <= overloadThreshold {
+	if n.peak+max(scale*p.peak, scale*p.trough) <= overloadThreshold {
 		return sum
 	}
 	for i, w := range o.weight[:load.Points] {

@@ -9,8 +9,8 @@ import (
 // speedTolerance is the largest difference in speed that is ignored.
 const speedTolerance = 0.05
 
-// speed returns the factor by which the node's capacity is scaled.
-func (n *Node) speed() float64 {
+// capacityFactor returns the factor by which the node's capacity is scaled.
+func (n *Node) capacityFactor() float64 {
 	if n.Speed <= 0 || math.Abs(n.Speed-1) <= speedTolerance {
 		return 1
 	}
@@ -21,7 +21,7 @@ func (n *Node) speed() float64 {
 // complete.
 func (p *plan) computeNodeLoads() {
 	for i, n := range p.cluster.Nodes {
-		p.nodes[i] = node{live: n.Live && n.Capacity > 0, capacity: float32(n.Capacity * n.speed()), disk: disk{size: n.DiskMB, used: n.DiskUsedMB}}
+		p.nodes[i] = node{live: n.Live && n.Capacity > 0, capacity: float32(n.Capacity * n.capacityFactor()), disk: diskUsage{size: n.DiskMB, used: n.DiskUsedMB}}
 		if n.Live {
 			p.maxCapacity = max(p.maxCapacity, float32(n.Capacity))
 		}
@@ -30,7 +30,7 @@ func (p *plan) computeNodeLoads() {
 		if d.Op == Split {
 			continue // split advice moves no load
 		}
-		p.busy[d.Region] = true
+		p.frozenRegions[d.Region] = true
 		for _, n := range d.copyNodes(&p.cluster.Regions[d.Region]) {
 			p.nodes[n].copies++
 		}
@@ -39,9 +39,9 @@ func (p *plan) computeNodeLoads() {
 		p.addRegionLoad(&later)
 	}
 	for i := range p.cluster.Regions {
-		if !p.busy[i] {
+		if !p.frozenRegions[i] {
 			p.addRegionLoad(&p.cluster.Regions[i])
-			p.busy[i] = p.cluster.Regions[i].Fixed
+			p.frozenRegions[i] = p.cluster.Regions[i].Fixed
 		}
 	}
 }
@@ -58,7 +58,7 @@ func (p *plan) addRegionLoad(r *Region) {
 		for k, l := range &v {
 			to[k] += l
 		}
-		p.recordHeavy(r, n, &v)
+		p.recordHeavyReplica(r, n, &v)
 		p.addThroughput(r, i, n, 1)
 	}
 	p.countLeaders(r)
@@ -98,7 +98,7 @@ func (p *plan) initObjective() {
 	}
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		n.update(&p.evenUtilisation)
+		n.updateDeviation(&p.evenUtilisation)
 		p.idle = p.idle && (!n.live || max(mean(n.load[:load.Points]), forecastMean(&n.load)) < idleUtilisation*n.capacity)
 	}
 }

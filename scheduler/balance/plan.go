@@ -17,22 +17,23 @@ type plan struct {
 	nodes   []node
 	// meanReplicas and meanMB are the replica count and the data size of an average live node.
 	meanReplicas, meanMB float32
-	// busy marks the regions that this plan must not change any further.
-	busy []bool
-	// focus lists the nodes that load balancing considers: the most and the least loaded nodes.
-	focus     []int
-	moves     []*moveCandidate
-	transfers []*leaderCandidate
+	// frozenRegions marks the regions that this plan must not change any further.
+	frozenRegions []bool
+	// focusNodes lists the nodes that load balancing considers: the most and the least loaded
+	// nodes.
+	focusNodes []int
+	moves      []*moveCandidate
+	transfers  []*leaderCandidate
 	// constraints is the placement checker. Its node usage reflects the decisions planned so far.
 	constraints *placement.Cluster
-	// heavy contains the regions whose load is too high for any node. maxCapacity is the largest
-	// capacity of a live node.
-	heavy       map[*Region]heavyReplica
-	maxCapacity float32
+	// heavyRegions contains the regions whose load is too high for any node. maxCapacity is the
+	// largest capacity of a live node.
+	heavyRegions map[*Region]heavyReplica
+	maxCapacity  float32
 	// idle means that all nodes have too little load for load balancing.
 	idle bool
-	// costs is a reusable buffer for the costs of one move.
-	costs []float32
+	// costBuffer is a reusable buffer for the costs of one move.
+	costBuffer []float32
 
 	decisions []Decision
 	// deferred reports that some changes were postponed until the planned changes complete.
@@ -50,15 +51,15 @@ func Plan(now int64, c *Cluster) (decisions []Decision, deferred bool) {
 // scores the candidates for load balancing.
 func newPlan(now int64, c *Cluster) *plan {
 	p := &plan{
-		now: now, cluster: c, limits: c.Limits.withDefaults(), constraints: c.constraints(), heavy: map[*Region]heavyReplica{},
-		nodes: make([]node, len(c.Nodes)), busy: make([]bool, len(c.Regions)),
+		now: now, cluster: c, limits: c.Limits.withDefaults(), constraints: c.toPlacementCluster(), heavyRegions: map[*Region]heavyReplica{},
+		nodes: make([]node, len(c.Nodes)), frozenRegions: make([]bool, len(c.Regions)),
 	}
 	p.computeNodeLoads()
 	p.initObjective()
 	p.relieveFullDisks()
 	p.fixViolations()
 	p.adviseSplits(true)
-	p.chooseFocus()
+	p.chooseFocusNodes()
 	if !c.IgnoreLoad && !p.idle {
 		p.listCandidates()
 	}
@@ -70,7 +71,7 @@ func (p *plan) decide() (decisions []Decision, deferred bool) {
 	p.balanceLoad()
 	p.adviseSplits(false)
 	p.moves, p.transfers = nil, nil
-	p.spreadLeaders()
+	p.balanceLeaderCounts()
 	if !p.cluster.IgnoreLoad && !p.deferred {
 		p.balanceDisks()
 	}
@@ -81,46 +82,46 @@ func (p *plan) decide() (decisions []Decision, deferred bool) {
 // positive net gain.
 func (p *plan) balanceLoad() {
 	for {
-		moves, waits := p.bestMoves()
-		p.deferred = p.deferred || waits
+		moves, throttled := p.bestMoves()
+		p.deferred = p.deferred || throttled
 		m, t := moves[0], p.bestTransfer()
 		switch {
 		case m != nil && (t == nil || m.gain >= transferPreference*t.gain):
 			d := Decision{Op: Move, Region: m.region, From: m.from, To: m.to, Others: m.alternatives(moves[1:], t)}
-			p.addDecision(p.explain(d, &m.delta), &m.delta)
+			p.addDecision(p.withReason(d, &m.delta), &m.delta)
 		case t != nil:
 			d := Decision{Op: Lead, Region: t.region, From: t.from, To: t.to, Others: t.alternatives(m)}
-			p.addDecision(p.explain(d, &t.delta), &t.delta)
+			p.addDecision(p.withReason(d, &t.delta), &t.delta)
 		default:
 			return
 		}
 	}
 }
 
-// chooseFocus sets p.focus to the most and the least loaded nodes.
-func (p *plan) chooseFocus() {
+// chooseFocusNodes sets p.focusNodes to the most and the least loaded nodes.
+func (p *plan) chooseFocusNodes() {
 	above := make([]float32, len(p.nodes))
 	for i := range p.nodes {
 		if !p.nodes[i].live {
 			continue
 		}
-		p.focus = append(p.focus, i)
+		p.focusNodes = append(p.focusNodes, i)
 		for k, w := range &p.weight {
 			above[i] += w * p.evenUtilisation[k] * p.nodes[i].deviation[k]
 		}
 	}
-	if len(p.focus) > 2*focusNodes {
-		slices.SortStableFunc(p.focus, func(a, b int) int { return cmp.Compare(above[a], above[b]) })
-		p.focus = slices.Delete(p.focus, focusNodes, len(p.focus)-focusNodes)
+	if len(p.focusNodes) > 2*focusNodesPerEnd {
+		slices.SortStableFunc(p.focusNodes, func(a, b int) int { return cmp.Compare(above[a], above[b]) })
+		p.focusNodes = slices.Delete(p.focusNodes, focusNodesPerEnd, len(p.focusNodes)-focusNodesPerEnd)
 	}
-	p.costs = make([]float32, len(p.focus))
+	p.costBuffer = make([]float32, len(p.focusNodes))
 }
 
 // addDecision adds d to the plan, and shifts its load from d.From to d.To. It then updates the
 // gains of the remaining candidates.
 func (p *plan) addDecision(d Decision, load *loadDelta) {
 	r, from, to := &p.cluster.Regions[d.Region], d.From, d.To
-	p.decisions, p.busy[d.Region] = append(p.decisions, d), true
+	p.decisions, p.frozenRegions[d.Region] = append(p.decisions, d), true
 	if r.Replicas[0] == from {
 		p.nodes[from].leaders--
 		p.nodes[to].leaders++
@@ -131,8 +132,8 @@ func (p *plan) addDecision(d Decision, load *loadDelta) {
 	} else {
 		p.nodes[from].copies++
 		p.nodes[to].copies++
-		p.nodes[from].fairLeaders -= 1 / float64(len(r.Replicas))
-		p.nodes[to].fairLeaders += 1 / float64(len(r.Replicas))
+		p.nodes[from].fairLeaderShare -= 1 / float64(len(r.Replicas))
+		p.nodes[to].fairLeaderShare += 1 / float64(len(r.Replicas))
 		p.reserveDisk(d.Region, from, to)
 		p.addThroughput(r, slices.Index(r.Replicas, from), from, -1)
 		p.addThroughput(r, slices.Index(r.Replicas, from), to, 1)
@@ -141,8 +142,8 @@ func (p *plan) addDecision(d Decision, load *loadDelta) {
 		p.nodes[from].load[k] -= l
 		p.nodes[to].load[k] += l
 	}
-	p.nodes[from].update(&p.evenUtilisation)
-	p.nodes[to].update(&p.evenUtilisation)
+	p.nodes[from].updateDeviation(&p.evenUtilisation)
+	p.nodes[to].updateDeviation(&p.evenUtilisation)
 	for _, m := range p.moves {
 		m.updateGain(p, from, to)
 	}

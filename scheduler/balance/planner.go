@@ -12,16 +12,16 @@ type Planner struct {
 	hasPlanned bool
 	// plannedAt is when the last plan was made, and interval is the time until the next one.
 	plannedAt, interval int64
-	last                *Assessment
+	lastAssessment      *Assessment
 }
 
 // Problems returns what the last plan could not fix, such as placement rules that can't be
 // followed.
 func (p *Planner) Problems() []Problem {
-	if p.last == nil {
+	if p.lastAssessment == nil {
 		return nil
 	}
-	return p.last.plan.problems
+	return p.lastAssessment.plan.problems
 }
 
 // Hot reports whether the node is live and so highly utilised that it should shed load within
@@ -29,7 +29,9 @@ func (p *Planner) Problems() []Problem {
 func (n *Node) Hot() bool { return n.Live && max(n.Utilisation, n.Recent) > hotUtilisation }
 
 // Full reports whether the disk of the node is so full that replicas have to leave it.
-func (n *Node) Full() bool { return n.Live && n.DiskMB > 0 && n.DiskUsedMB > fullDisk*n.DiskMB }
+func (n *Node) Full() bool {
+	return n.Live && n.DiskMB > 0 && n.DiskUsedMB > fullDiskThreshold*n.DiskMB
+}
 
 // Due reports whether Decide would plan now. Callers use it to avoid building an expensive Cluster
 // snapshot that Decide would ignore.
@@ -47,9 +49,9 @@ func (p *Planner) Decide(now int64, c *Cluster) []Decision {
 	}
 	plan := newPlan(now, c)
 	decisions, deferred := plan.decide()
-	p.hasPlanned, p.plannedAt, p.last = true, now, plan.assessment()
+	p.hasPlanned, p.plannedAt, p.lastAssessment = true, now, plan.assessment()
 	// Plan again right after the next update of the load histories.
-	p.interval = p.scaleInterval(period) - max(0, now-p.scaleInterval(historyDelay))%p.scaleInterval(period)
+	p.interval = p.scaleInterval(defaultPeriod) - max(0, now-p.scaleInterval(historyDelay))%p.scaleInterval(defaultPeriod)
 	if deferred {
 		p.Hasten()
 	}
@@ -63,7 +65,7 @@ func (p *Planner) Correct(now int64, c *Cluster) (decisions []Decision, deferred
 	unloaded.IgnoreLoad = true
 	plan := newPlan(now, &unloaded)
 	decisions, deferred = plan.decide()
-	p.last = plan.assessment()
+	p.lastAssessment = plan.assessment()
 	return decisions, deferred
 }
 
@@ -76,5 +78,5 @@ func (p *Planner) scaleInterval(seconds int64) int64 {
 	if p.Period == 0 {
 		return seconds
 	}
-	return p.Period * seconds / period
+	return p.Period * seconds / defaultPeriod
 }

@@ -16,7 +16,7 @@ type Rating struct {
 type Assessment struct{ plan plan }
 
 // Assessment returns the assessment of the last plan, or nil if there was none.
-func (p *Planner) Assessment() *Assessment { return p.last }
+func (p *Planner) Assessment() *Assessment { return p.lastAssessment }
 
 // Idle reports whether the nodes have too little load for load balancing.
 func (a *Assessment) Idle() bool { return a.plan.idle }
@@ -28,7 +28,7 @@ func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
 	plan := a.plan
 	cluster := *a.plan.cluster
 	cluster.Regions, plan.cluster = []Region{r}, &cluster
-	plan.busy, plan.costs = make([]bool, 1), make([]float32, len(plan.focus))
+	plan.frozenRegions, plan.costBuffer = make([]bool, 1), make([]float32, len(plan.focusNodes))
 	for _, n := range r.Replicas {
 		if !plan.nodes[n].live {
 			return best, false
@@ -43,13 +43,13 @@ func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
 	}
 	for k, n := range r.Replicas {
 		m := plan.newMove(0, k, &o)
-		for i, to := range plan.focus {
+		for i, to := range plan.focusNodes {
 			if plan.mayMoveTo(&r, n, to) {
-				consider(Rating{Op: Move, From: n, To: to, Gain: float64((m.relief - m.costs[i]) / m.price)})
+				consider(Rating{Op: Move, From: n, To: to, Gain: float64((m.sourceGain - m.targetCosts[i]) / m.price)})
 			}
 		}
 		if k > 0 && plan.mayLead(&r, n) {
-			t, price := plan.newTransfer(0, n, &o), plan.leadPrice()
+			t, price := plan.newTransfer(0, n, &o), plan.leaderTransferPrice()
 			consider(Rating{Op: Lead, From: t.from, To: t.to, Gain: float64((t.gain + price) / price)})
 		}
 	}
@@ -60,7 +60,7 @@ func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
 // regions.
 func (p *plan) assessment() *Assessment {
 	return &Assessment{plan{
-		objective: p.objective, nodes: p.nodes, meanReplicas: p.meanReplicas, meanMB: p.meanMB, focus: p.focus,
+		objective: p.objective, nodes: p.nodes, meanReplicas: p.meanReplicas, meanMB: p.meanMB, focusNodes: p.focusNodes,
 		cluster: &Cluster{Nodes: p.cluster.Nodes, WriteWeight: p.cluster.WriteWeight, LeadWeight: p.cluster.LeadWeight},
 		limits:  p.limits, constraints: p.constraints, problems: p.problems, idle: p.idle,
 	}}

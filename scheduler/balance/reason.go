@@ -8,9 +8,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// explain returns d with its reason and expected utilisation filled in. Call it before addDecision,
-// which changes the node loads.
-func (p *plan) explain(d Decision, l *loadDelta) Decision {
+// withReason returns d with its reason and expected utilisation filled in. Call it before
+// addDecision, which changes the node loads.
+func (p *plan) withReason(d Decision, l *loadDelta) Decision {
 	d = p.withUtilisation(d, l)
 	gives, gets, before, after := d.From, d.To, d.Before, d.After
 	if forecastMean(&l.load) < 0 { // followers serve the reads, so the new leader loses load
@@ -21,12 +21,12 @@ func (p *plan) explain(d Decision, l *loadDelta) Decision {
 	fmt.Fprintf(&b, "in the next 2 hours node %d is expected at %.0f %%, node %d at %.0f %%, the mean at %.0f %%",
 		p.nodeID(gives), 100*before.From, p.nodeID(gets), 100*before.To, 100*before.Mean)
 	for _, n := range []int{gives, gets} {
-		if speed := p.cluster.Nodes[n].speed(); speed < 1 {
+		if speed := p.cluster.Nodes[n].capacityFactor(); speed < 1 {
 			fmt.Fprintf(&b, "; node %d has only %.0f %% of its capacity", p.nodeID(n), 100*speed)
 		}
 	}
 	fmt.Fprintf(&b, "; this takes %.1f %% from node %d and lowers the spread from %.4f to %.4f; best of %d changes",
-		100*(before.From-after.From), p.nodeID(gives), before.Spread, after.Spread, len(p.moves)*(len(p.focus)-1)+len(p.transfers))
+		100*(before.From-after.From), p.nodeID(gives), before.Spread, after.Spread, len(p.moves)*(len(p.focusNodes)-1)+len(p.transfers))
 	d.Why = b.String()
 	return d
 }
@@ -46,7 +46,7 @@ func (p *plan) utilisationAfter(d Decision, l *loadDelta) Use {
 	from, to := &p.nodes[d.From], &p.nodes[d.To]
 	return Use{
 		From: float64((forecastMean(&from.load) - forecastMean(&l.load)) / from.capacity), To: float64((forecastMean(&to.load) + forecastMean(&l.load)) / to.capacity),
-		Mean: float64(forecastMean(&p.evenUtilisation)), Spread: p.spread(l, d.From, d.To),
+		Mean: float64(forecastMean(&p.evenUtilisation)), Spread: p.spreadAfterShift(l, d.From, d.To),
 	}
 }
 
@@ -58,9 +58,9 @@ func mean(values []float32) float32 {
 	return sum / float32(len(values))
 }
 
-// spread returns the expected coefficient of variation of node utilisation after load l has shifted
-// between the given nodes.
-func (p *plan) spread(l *loadDelta, from, to int) float64 {
+// spreadAfterShift returns the expected coefficient of variation of node utilisation after load l
+// has shifted between the given nodes.
+func (p *plan) spreadAfterShift(l *loadDelta, from, to int) float64 {
 	sum, live := 0.0, 0.0
 	for i := range p.nodes {
 		n := &p.nodes[i]

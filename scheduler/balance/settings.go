@@ -4,7 +4,7 @@ import "github.com/metasrv/metasrv/scheduler/placement"
 
 // Planning intervals, in seconds.
 const (
-	period = 600
+	defaultPeriod = 600
 	// hotPeriod is the planning interval while any node's utilisation is above hotUtilisation.
 	hotPeriod      = 180
 	hotUtilisation = 0.85
@@ -32,22 +32,22 @@ const (
 	// idleUtilisation is the utilisation below which a node counts as idle. Load balancing is off
 	// while all nodes are idle.
 	idleUtilisation = 0.05
-	// focusNodes limits load balancing to this many nodes at each end of the ranking by load.
-	focusNodes = 16
-	// maxCandidates is the maximum number of candidate moves per node in plan.focus. The same limit
-	// applies to leader transfers.
+	// focusNodesPerEnd limits load balancing to this many nodes at each end of the ranking by load.
+	focusNodesPerEnd = 16
+	// maxCandidates is the maximum number of candidate moves per node in plan.focusNodes. The same
+	// limit applies to leader transfers.
 	maxCandidates = 64
-	// fullDisk is the disk usage above which a node gets no replicas, and some of its replicas move
-	// away.
-	fullDisk = placement.NearlyFull
+	// fullDiskThreshold is the disk usage above which a node gets no replicas, and some of its
+	// replicas move away.
+	fullDiskThreshold = placement.NearlyFull
 	// Disk balancing starts when the usage of two disks differs by more than diskTolerance times
 	// the mean, and at least minImbalanceMB can move. A replica is cold if its load per MB is at
-	// most coldLoad times the mean. Moving a replica smaller than smallReplica times the used space
-	// triggers the next plan early.
-	diskTolerance  = 0.15
-	minImbalanceMB = 500
-	coldLoad       = 0.25
-	smallReplica   = 0.002
+	// most coldLoadRatio times the mean. Moving a replica smaller than smallReplicaFraction times
+	// the used space triggers the next plan early.
+	diskTolerance        = 0.15
+	minImbalanceMB       = 500
+	coldLoadRatio        = 0.25
+	smallReplicaFraction = 0.002
 	// splitThreshold is the load above which a region should be split, as a fraction of the largest
 	// node's capacity.
 	splitThreshold = 0.8
@@ -74,12 +74,12 @@ const (
 	// normalised so that moving all replicas of an average node costs movePrice + dataPrice.
 	movePrice = 0.0455
 	dataPrice = 0.0528
-	// leadPrice is the equivalent of movePrice for leader transfers.
-	leadPrice = 0.026
+	// leaderTransferPrice is the equivalent of movePrice for leader transfers.
+	leaderTransferPrice = 0.026
 	// transferPreference favours leader transfers, because they often make a move unnecessary. A
 	// move is chosen only if it gains at least this many times as much as the best transfer.
 	transferPreference = 1.3
-	// usedDiskPrice steers mandatory moves towards emptier disks. A completely full target disk
+	// diskUsagePenalty steers mandatory moves towards emptier disks. A completely full target disk
 	// costs as much as a load 30% above the mean.
-	usedDiskPrice = 0.1
+	diskUsagePenalty = 0.1
 )

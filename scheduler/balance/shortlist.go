@@ -9,12 +9,12 @@ import (
 // shortlist collects the top maxCandidates changes per node, by gain. It trims itself as it grows,
 // to bound its memory.
 type shortlist[T any] struct {
-	changes []candidate[T]
+	changes []shortlistEntry[T]
 	// minGain is, for each node, the gain that a change must exceed to enter the list.
 	minGain []float32
 }
 
-type candidate[T any] struct {
+type shortlistEntry[T any] struct {
 	node   int
 	gain   float32
 	change *T
@@ -32,16 +32,16 @@ func newShortlist[T any](nodes int) *shortlist[T] {
 func (s *shortlist[T]) admits(node int, gain float32) bool { return gain > s.minGain[node] }
 
 func (s *shortlist[T]) add(node int, gain float32, change *T) {
-	if s.changes = append(s.changes, candidate[T]{node, gain, change}); len(s.changes) >= 4*focusNodes*maxCandidates {
+	if s.changes = append(s.changes, shortlistEntry[T]{node, gain, change}); len(s.changes) >= 4*focusNodesPerEnd*maxCandidates {
 		s.trim()
 	}
 }
 
 // trim sorts the changes by descending gain, and keeps at most maxCandidates per node.
 func (s *shortlist[T]) trim() {
-	slices.SortStableFunc(s.changes, func(a, b candidate[T]) int { return cmp.Compare(b.gain, a.gain) })
+	slices.SortStableFunc(s.changes, func(a, b shortlistEntry[T]) int { return cmp.Compare(b.gain, a.gain) })
 	chosen := make([]int, len(s.minGain))
-	s.changes = slices.DeleteFunc(s.changes, func(c candidate[T]) bool {
+	s.changes = slices.DeleteFunc(s.changes, func(c shortlistEntry[T]) bool {
 		if chosen[c.node]++; chosen[c.node] == maxCandidates {
 			s.minGain[c.node] = c.gain
 		}

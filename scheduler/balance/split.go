@@ -13,23 +13,23 @@ type heavyReplica struct {
 	load float32
 }
 
-// recordHeavy adds r to p.heavy if l, the load of its replica on the given node, is too high for
-// any node. Only the busiest replica of each region is kept.
-func (p *plan) recordHeavy(r *Region, node int, l *vector) {
+// recordHeavyReplica adds r to p.heavyRegions if l, the load of its replica on the given node, is
+// too high for any node. Only the busiest replica of each region is kept.
+func (p *plan) recordHeavyReplica(r *Region, node int, l *loadVector) {
 	if !p.cluster.Splits || p.cluster.IgnoreLoad || forecastMean(l) <= splitThreshold*p.maxCapacity {
 		return
 	}
 	p.nodes[node].heavyReplicas++
-	if forecastMean(l) > p.heavy[r].load {
-		p.heavy[r] = heavyReplica{node: node, load: forecastMean(l)}
+	if forecastMean(l) > p.heavyRegions[r].load {
+		p.heavyRegions[r] = heavyReplica{node: node, load: forecastMean(l)}
 	}
 }
 
-// adviseSplits adds split advice for the regions in p.heavy, and excludes them from load balancing.
-// If skipColocated is true, it skips heavy regions that share a node, so that load balancing can
-// still separate them.
-func (p *plan) adviseSplits(alone bool) {
-	if len(p.heavy) == 0 {
+// adviseSplits adds split advice for the regions in p.heavyRegions, and excludes them from load
+// balancing. If skipColocated is true, it skips heavy regions that share a node, so that load
+// balancing can still separate them.
+func (p *plan) adviseSplits(skipColocated bool) {
+	if len(p.heavyRegions) == 0 {
 		return
 	}
 	shared := func(node int) bool { return p.nodes[node].heavyReplicas > 1 }
@@ -38,18 +38,18 @@ func (p *plan) adviseSplits(alone bool) {
 		advised[d.Region] = advised[d.Region] || d.Op == Split
 	}
 	for i := range p.cluster.Regions {
-		h, is := p.heavy[&p.cluster.Regions[i]]
-		if !is || p.busy[i] || alone && slices.ContainsFunc(p.cluster.Regions[i].Replicas, shared) {
+		h, is := p.heavyRegions[&p.cluster.Regions[i]]
+		if !is || p.frozenRegions[i] || skipColocated && slices.ContainsFunc(p.cluster.Regions[i].Replicas, shared) {
 			continue
 		}
-		p.busy[i] = true
+		p.frozenRegions[i] = true
 		if !advised[i] {
-			p.decisions = append(p.decisions, h.advice(i, p.maxCapacity))
+			p.decisions = append(p.decisions, h.splitAdvice(i, p.maxCapacity))
 		}
 	}
 }
 
-func (h *heavyReplica) advice(region int, largest float32) Decision {
+func (h *heavyReplica) splitAdvice(region int, largest float32) Decision {
 	parts := max(2, math.Ceil(float64(h.load/(splitThreshold*largest))))
 	return Decision{
 		Policy: PolicySplit, Op: Split, Region: region, From: h.node, To: h.node,

@@ -16,8 +16,8 @@ type Problem struct {
 	Why string
 }
 
-// target is a possible replica move that frees disk space or fixes a placement violation.
-type target struct {
+// correctiveMove is a possible replica move that frees disk space or fixes a placement violation.
+type correctiveMove struct {
 	found    bool
 	from, to int
 	// region is an index into Cluster.Regions.
@@ -28,40 +28,41 @@ type target struct {
 	cost float32
 }
 
-// better reports whether t is preferable to other. It compares the violations fixed, then the
+// isBetterThan reports whether t is preferable to other. It compares the violations fixed, then the
 // violations added, and then the cost.
-func (t *target) better(than *target) bool {
-	if !t.found || !than.found {
+func (t *correctiveMove) isBetterThan(other *correctiveMove) bool {
+	if !t.found || !other.found {
 		return t.found
 	}
 	return cmp.Or(
-		cmp.Compare(t.effect.Corrects, than.effect.Corrects), cmp.Compare(than.effect.Violates, t.effect.Violates),
-		cmp.Compare(than.cost, t.cost),
+		cmp.Compare(t.effect.Corrects, other.effect.Corrects), cmp.Compare(other.effect.Violates, t.effect.Violates),
+		cmp.Compare(other.cost, t.cost),
 	) > 0
 }
 
-// bestTarget returns the best move for the region's replica on the given node, among the moves that
-// pass filter. waits reports whether the limit of concurrent copies blocked any of these moves.
-func (p *plan) bestTarget(region, from int, wanted func(to int, v placement.Effect, l *loadDelta) bool) (best target, waits bool) {
+// bestCorrectiveMove returns the best move for the region's replica on the given node, among the
+// moves that pass filter. throttled reports whether the limit of concurrent copies blocked any of
+// these moves.
+func (p *plan) bestCorrectiveMove(region, from int, filter func(to int, v placement.Effect, l *loadDelta) bool) (best correctiveMove, throttled bool) {
 	r := &p.cluster.Regions[region]
-	l := p.deltaOf(r, slices.Index(r.Replicas, from))
+	l := p.replicaLoadDelta(r, slices.Index(r.Replicas, from))
 	for to := range p.nodes {
 		if !p.acceptsReplica(r, to) {
 			continue
 		}
-		t := target{found: true, region: region, from: from, to: to, effect: p.checkMove(r, from, to)}
-		if !t.effect.Allowed() || !wanted(to, t.effect, &l) {
+		t := correctiveMove{found: true, region: region, from: from, to: to, effect: p.checkMove(r, from, to)}
+		if !t.effect.Allowed() || !filter(to, t.effect, &l) {
 			continue
 		}
 		if !p.mayCopy(from, to) {
-			waits = true
+			throttled = true
 			continue
 		}
-		if t.cost = usedDiskPrice*float32(p.nodes[to].disk.usedFraction()) + p.shiftCost(from, to, &l); t.better(&best) {
+		if t.cost = diskUsagePenalty*float32(p.nodes[to].disk.usedFraction()) + p.shiftCost(from, to, &l); t.isBetterThan(&best) {
 			best = t
 		}
 	}
-	return best, waits
+	return best, throttled
 }
 
 // mayCopy reports whether both nodes are below their limit of concurrent replica copies.
@@ -88,24 +89,24 @@ func (p *plan) wouldOverload(node int, l *loadDelta) bool {
 	return n.live && (forecastMean(&n.load)+forecastMean(&l.load))/n.capacity > overloadThreshold && forecastMean(&n.deviation) > 0
 }
 
-// deltaOf returns the load that moving the given replica of r would shift to another node.
-func (p *plan) deltaOf(r *Region, replica int) loadDelta {
+// replicaLoadDelta returns the load that moving the given replica of r would shift to another node.
+func (p *plan) replicaLoadDelta(r *Region, replica int) loadDelta {
 	var o load.Outlook
 	r.History.Outlook(p.now, &o)
 	v := p.cluster.replicaLoad(r, replica, &o)
 	return newLoadDelta(&v)
 }
 
-// decideMove records the replica move t as a decision of the plan.
-func (p *plan) decideMove(t *target, policy, why string) {
+// addMoveDecision records the replica move t as a decision of the plan.
+func (p *plan) addMoveDecision(t *correctiveMove, policy, why string) {
 	r := &p.cluster.Regions[t.region]
-	l := p.deltaOf(r, slices.Index(r.Replicas, t.from))
+	l := p.replicaLoadDelta(r, slices.Index(r.Replicas, t.from))
 	d := Decision{Policy: policy, Op: Move, Region: t.region, From: t.from, To: t.to, Why: why}
 	p.addDecision(p.withUtilisation(d, &l), &l)
 }
 
-// decideTransfer records the leader transfer t as a decision of the plan.
-func (p *plan) decideTransfer(t *leaderCandidate, policy, why string) {
+// addTransferDecision records the leader transfer t as a decision of the plan.
+func (p *plan) addTransferDecision(t *leaderCandidate, policy, why string) {
 	d := Decision{Policy: policy, Op: Lead, Region: t.region, From: t.from, To: t.to, Why: why}
 	p.addDecision(p.withUtilisation(d, &t.delta), &t.delta)
 }

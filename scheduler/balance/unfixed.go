@@ -18,7 +18,7 @@ type unfixedViolations struct {
 type unmetRule struct {
 	*Rule
 	regions int
-	why     string
+	reason  string
 	// obstacle caches the reason why the rule is unsatisfiable. The fields table and replicas are
 	// the cache key.
 	obstacle        string
@@ -48,7 +48,7 @@ func (u *unfixedViolations) add(c *placement.Cluster, r *placement.Region, table
 		}
 		if rule.obstacle != "" || violated != 0 && c.ViolatedRule(r, i) != 0 {
 			rule.regions++
-			rule.why = cmp.Or(rule.why, rule.obstacle)
+			rule.reason = cmp.Or(rule.reason, rule.obstacle)
 		}
 	}
 }
@@ -63,7 +63,7 @@ func (u *unfixedViolations) problems() (all []Problem) {
 		}
 	}
 	for _, r := range u.rules {
-		why := cmp.Or(r.why, "the datanodes that it allows lack capacity, have a replica already, or break another rule")
+		why := cmp.Or(r.reason, "the datanodes that it allows lack capacity, have a replica already, or break another rule")
 		add(r.regions, fmt.Sprintf("can't follow the rule %q: %s", r.Name, why))
 	}
 	add(u.overbooked, "can't leave an overbooked datanode: no other datanode has enough capacity left")

@@ -8,9 +8,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// maxTargets limits how many replica and destination pairs one plan evaluates to fix violations.
-// The remaining regions are left to later plans.
-const maxTargets = 1 << 20
+// maxEvaluatedMoves limits how many replica and destination pairs one plan evaluates to fix
+// violations. The remaining regions are left to later plans.
+const maxEvaluatedMoves = 1 << 20
 
 // fixViolations plans moves and leader transfers for the regions that violate placement rules,
 // failure domains or reservations.
@@ -19,23 +19,23 @@ func (p *plan) fixViolations() {
 		return
 	}
 	regions, first, targets := len(p.cluster.Regions), 0, 0
-	if regions > maxTargets/max(1, len(p.nodes)) {
+	if regions > maxEvaluatedMoves/max(1, len(p.nodes)) {
 		first = int(p.now / deferredPeriod * 7919 % int64(regions))
 	}
 	left := newUnfixedViolations(p.cluster.Rules)
 	for k := range regions {
 		i := (first + k) % regions
 		r := &p.cluster.Regions[i]
-		if p.busy[i] || len(r.Replicas) == 0 || p.needsRepair(r) {
+		if p.frozenRegions[i] || len(r.Replicas) == 0 || p.needsRepair(r) {
 			continue
 		}
-		placed := r.forPlacement(0)
+		placed := r.toPlacementRegion(0)
 		violated := p.constraints.Violated(&placed)
 		if r.Manual != 0 && p.now-r.Manual <= p.limits.MoveRest {
 			violated &^= placement.Domains
 		}
 		if violated != 0 {
-			if targets > maxTargets {
+			if targets > maxEvaluatedMoves {
 				p.deferred = true
 				continue
 			}
@@ -54,54 +54,54 @@ func (p *plan) fixViolations() {
 func (p *plan) fixLeader(region int) bool {
 	r := &p.cluster.Regions[region]
 	followers := slices.DeleteFunc(slices.Clone(r.Replicas[1:]), func(n int) bool {
-		v := p.checkLead(r, n)
+		v := p.checkLeaderTransfer(r, n)
 		return v.Violates != 0 || v.Corrects == 0
 	})
 	if len(followers) == 0 {
 		return false
 	}
-	if followers = slices.DeleteFunc(followers, func(n int) bool { return !r.opened(n) }); len(followers) == 0 {
-		p.busy[region], p.deferred = true, true
+	if followers = slices.DeleteFunc(followers, func(n int) bool { return !r.isOpenOn(n) }); len(followers) == 0 {
+		p.frozenRegions[region], p.deferred = true, true
 		return true
 	}
 	from, to := r.Replicas[0], slices.MinFunc(followers, func(a, b int) int {
 		return cmp.Or(cmp.Compare(p.nodes[a].peak, p.nodes[b].peak), cmp.Compare(p.nodes[a].leaders, p.nodes[b].leaders))
 	})
 	if !p.mayTransfer(from, to, maxTransfers) {
-		p.busy[region], p.deferred = true, true
+		p.frozenRegions[region], p.deferred = true, true
 		return true
 	}
-	t := p.transferOf(region, to)
-	p.decideTransfer(&t, PolicyRules, p.fixReason(&target{region: region, from: from, to: to, effect: p.checkLead(r, to)}))
+	t := p.transferCandidate(region, to)
+	p.addTransferDecision(&t, PolicyRules, p.describeFix(&correctiveMove{region: region, from: from, to: to, effect: p.checkLeaderTransfer(r, to)}))
 	return true
 }
 
 // fixReplicas plans a replica move that fixes one of the violated constraints. It returns false if
 // no move helps. A move that only improves failure domains must not overload its destination.
 func (p *plan) fixReplicas(region int, violated placement.Constraints) bool {
-	best, waits := target{}, false
+	best, throttled := correctiveMove{}, false
 	for _, n := range p.cluster.Regions[region].Replicas {
-		t, later := p.bestTarget(region, n, func(to int, v placement.Effect, l *loadDelta) bool {
+		t, later := p.bestCorrectiveMove(region, n, func(to int, v placement.Effect, l *loadDelta) bool {
 			corrects := v.Corrects & violated
 			return corrects&^placement.Domains != 0 || corrects != 0 && !p.cluster.Nodes[to].OnProbation && !p.wouldOverload(to, l)
 		})
-		waits = waits || later
-		if t.better(&best) {
+		throttled = throttled || later
+		if t.isBetterThan(&best) {
 			best = t
 		}
 	}
 	switch {
 	case best.found:
-		p.decideMove(&best, PolicyRules, p.fixReason(&best))
-	case waits:
-		p.busy[region], p.deferred = true, true // block other moves until the fix can start
+		p.addMoveDecision(&best, PolicyRules, p.describeFix(&best))
+	case throttled:
+		p.frozenRegions[region], p.deferred = true, true // block other moves until the fix can start
 	}
-	return best.found || waits
+	return best.found || throttled
 }
 
-// fixReason returns the human-readable reason for t: the violation that it fixes.
-func (p *plan) fixReason(t *target) string {
-	placed, from, to := p.cluster.Regions[t.region].forPlacement(0), p.nodeID(t.from), p.nodeID(t.to)
+// describeFix returns the human-readable reason for t: the violation that it fixes.
+func (p *plan) describeFix(t *correctiveMove) string {
+	placed, from, to := p.cluster.Regions[t.region].toPlacementRegion(0), p.nodeID(t.from), p.nodeID(t.to)
 	for _, i := range placed.Rules {
 		switch rule, corrects := &p.cluster.Rules[i], p.constraints.ViolatedRule(&placed, i)&t.effect.Corrects; {
 		case corrects == 0:

@@ -16,7 +16,7 @@ import (
 func (t *Term) createDefaults(ctx context.Context) bool {
 	var loggedAt time.Time
 	for {
-		err := t.createMissing(ctx)
+		err := t.tryCreateDefaults(ctx)
 		if err == nil || ctx.Err() != nil {
 			return err == nil
 		}
@@ -30,8 +30,8 @@ func (t *Term) createDefaults(ctx context.Context) bool {
 	}
 }
 
-func (t *Term) createMissing(ctx context.Context) error {
-	if err := t.recordSettings(ctx); err != nil {
+func (t *Term) tryCreateDefaults(ctx context.Context) error {
+	if err := t.storeInitialSettings(ctx); err != nil {
 		return err
 	}
 	view, now := t.View(), time.Now().UnixMilli()

@@ -55,7 +55,7 @@ func (t *Term) Paused(v state.View) string {
 		return h.Reason
 	}
 	if t != nil {
-		if storm := t.storm.Load(); storm != nil {
+		if storm := t.stormReason.Load(); storm != nil {
 			return *storm
 		}
 	}
@@ -66,8 +66,8 @@ func (t *Term) Paused(v state.View) string {
 // heartbeats at once. Paused reports the recorded reason.
 func (t *Term) SetStorm(h Halt) {
 	if h.Kind != HaltStorm {
-		t.storm.Store(nil)
+		t.stormReason.Store(nil)
 		return
 	}
-	t.storm.Store(&h.Reason)
+	t.stormReason.Store(&h.Reason)
 }

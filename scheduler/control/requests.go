@@ -2,8 +2,8 @@ package control
 
 import "sync"
 
-// requests tracks the in-flight requests of a term, so that Term.End can wait for them.
-type requests struct {
+// inFlightRequests tracks the in-flight requests of a term, so that Term.End can wait for them.
+type inFlightRequests struct {
 	mu      sync.Mutex
 	ended   bool
 	running sync.WaitGroup

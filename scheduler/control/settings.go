@@ -12,12 +12,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// settingsPeriod is the polling interval for the cluster settings.
-const settingsPeriod = 100 * time.Millisecond
+// settingsPollInterval is the polling interval for the cluster settings.
+const settingsPollInterval = 100 * time.Millisecond
 
-// configuredSince is the first cluster version that stores cluster settings in the replicated
+// minVersionForSettings is the first cluster version that stores cluster settings in the replicated
 // state.
-const configuredSince = 2
+const minVersionForSettings = 2
 
 // Flags holds this member's command line flags for heartbeats, repairs and load balancing.
 type Flags struct {
@@ -30,12 +30,12 @@ type Flags struct {
 
 // Settings holds the cluster settings for leases and repairs, which the metasrv leader caches.
 type Settings struct {
-	// Lease is the duration of new leases. longest is the maximum duration of any lease that may
-	// still be valid, or 0 if none is longer than Lease.
-	Lease, longest time.Duration
-	// changes is the number of times that Lease has been changed.
-	changes     uint64
-	RepairAfter time.Duration
+	// Lease is the duration of new leases. longestLease is the maximum duration of any lease that
+	// may still be valid, or 0 if none is longer than Lease.
+	Lease, longestLease time.Duration
+	// leaseChanges is the number of times that Lease has been changed.
+	leaseChanges uint64
+	RepairAfter  time.Duration
 	// Recorded reports whether the settings are stored in the replicated state. If not, the metasrv
 	// leader's flags apply.
 	Recorded bool
@@ -53,8 +53,8 @@ func (f Flags) Settings(v state.View) (Settings, error) {
 // SettingsOf converts c to Settings, using f as the defaults for missing values.
 func (f Flags) SettingsOf(c *storagepb.ClusterConfig) Settings {
 	s := Settings{
-		Lease: milliseconds(c.LeaseMs), longest: milliseconds(c.LongestLeaseMs), changes: c.LeaseChanges,
-		RepairAfter: milliseconds(c.GetRepairAfterMs()), Recorded: c.LeaseMs > 0 && c.RepairAfterMs != nil,
+		Lease: fromMilliseconds(c.LeaseMs), longestLease: fromMilliseconds(c.LongestLeaseMs), leaseChanges: c.LeaseChanges,
+		RepairAfter: fromMilliseconds(c.GetRepairAfterMs()), Recorded: c.LeaseMs > 0 && c.RepairAfterMs != nil,
 	}
 	if c.LeaseMs == 0 {
 		s.Lease = f.Beats.Lease
@@ -65,7 +65,7 @@ func (f Flags) SettingsOf(c *storagepb.ClusterConfig) Settings {
 	return s
 }
 
-func milliseconds(ms uint64) time.Duration {
+func fromMilliseconds(ms uint64) time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
@@ -78,7 +78,7 @@ func InMilliseconds(d time.Duration) uint64 {
 // at s.Lease/MinBeats, because writes stop if a lease expires between two heartbeats.
 func (f Flags) trackerConfig(s Settings) heartbeat.Config {
 	cfg := f.Beats
-	cfg.Lease, cfg.Longest = s.Lease, s.longest
+	cfg.Lease, cfg.Longest = s.Lease, s.longestLease
 	cfg.Interval = max(time.Millisecond, min(cfg.Interval, s.Lease/MinBeats))
 	return cfg
 }
@@ -117,32 +117,32 @@ func (f Flags) CheckRepairAfter(ms uint64) error {
 	return nil
 }
 
-// recordSettings stores this member's flags as the cluster settings, unless settings are already
-// stored. It does nothing below cluster version configuredSince, because older members can't apply
-// the command.
-func (t *Term) recordSettings(ctx context.Context) error {
+// storeInitialSettings stores this member's flags as the cluster settings, unless settings are
+// already stored. It does nothing below cluster version minVersionForSettings, because older
+// members can't apply the command.
+func (t *Term) storeInitialSettings(ctx context.Context) error {
 	view := t.View()
 	s, err := t.flags.Settings(view)
-	if err != nil || s.Recorded || view.ClusterVersion() < configuredSince {
+	if err != nil || s.Recorded || view.ClusterVersion() < minVersionForSettings {
 		return err
 	}
-	return t.configure(ctx, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_Found{Found: &storagepb.FoundConfig{
+	return t.proposeConfigChange(ctx, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_Found{Found: &storagepb.FoundConfig{
 		LeaseMs: InMilliseconds(t.flags.Beats.Lease), RepairAfterMs: InMilliseconds(t.flags.RepairAfter),
 	}}})
 }
 
-func (t *Term) configure(ctx context.Context, command *storagepb.ConfigureCluster) error {
+func (t *Term) proposeConfigChange(ctx context.Context, command *storagepb.ConfigureCluster) error {
 	if err := t.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, command); err != nil {
 		return fmt.Errorf("configure the cluster: %w", err)
 	}
 	return nil
 }
 
-// followSettings polls the cluster settings and applies changes until ctx is cancelled. After the
+// pollSettings polls the cluster settings and applies changes until ctx is cancelled. After the
 // lease duration is reduced, it also records in the state when all older, longer leases have
 // expired.
-func (t *Term) followSettings(ctx context.Context) {
-	ticker := time.NewTicker(settingsPeriod)
+func (t *Term) pollSettings(ctx context.Context) {
+	ticker := time.NewTicker(settingsPollInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -160,14 +160,14 @@ func (t *Term) followSettings(ctx context.Context) {
 		switch {
 		case err != nil:
 		case now != t.Settings():
-			t.Tracker.SetLease(now.Lease, now.longest)
+			t.Tracker.SetLease(now.Lease, now.longestLease)
 			t.settings.Store(&now)
-			t.Log.Info("settings of the cluster count now", "lease", now.Lease, "longest_lease", now.longest, "repair_after", now.RepairAfter)
-		case !now.Recorded && version >= configuredSince:
-			err = t.recordSettings(ctx)
-		case now.longest > 0 && t.Tracker.OnlyCurrentLeases():
-			err = t.configure(ctx, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_SettleLease{
-				SettleLease: &storagepb.SettleLease{LeaseChanges: now.changes},
+			t.Log.Info("settings of the cluster count now", "lease", now.Lease, "longest_lease", now.longestLease, "repair_after", now.RepairAfter)
+		case !now.Recorded && version >= minVersionForSettings:
+			err = t.storeInitialSettings(ctx)
+		case now.longestLease > 0 && t.Tracker.OnlyCurrentLeases():
+			err = t.proposeConfigChange(ctx, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_SettleLease{
+				SettleLease: &storagepb.SettleLease{LeaseChanges: now.leaseChanges},
 			}})
 		}
 		if err != nil && ctx.Err() == nil {

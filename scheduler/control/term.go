@@ -60,11 +60,11 @@ type Term struct {
 	// forecast. It is optional, and must not be set after the loops start.
 	Expected func(metasrv.NodeID) (load.Load, bool)
 
-	ctx      context.Context
-	flags    Flags
-	settings atomic.Pointer[Settings]
-	storm    atomic.Pointer[string]
-	requests requests
+	ctx         context.Context
+	flags       Flags
+	settings    atomic.Pointer[Settings]
+	stormReason atomic.Pointer[string]
+	requests    inFlightRequests
 }
 
 // Begin initialises a term that lasts until ctx is cancelled. It creates the cluster settings, the
@@ -105,7 +105,7 @@ func (t *Term) Expect(loads []scheduler.NodeLoad) {
 // of them to return.
 func (t *Term) Run(ctx context.Context, loops ...func(context.Context)) {
 	var all sync.WaitGroup
-	for _, loop := range append([]func(context.Context){t.detectPauses, t.dispatch, t.followSettings}, loops...) {
+	for _, loop := range append([]func(context.Context){t.detectPauses, t.runDispatcher, t.pollSettings}, loops...) {
 		all.Go(func() { loop(ctx) })
 	}
 	all.Wait()
@@ -162,9 +162,9 @@ func (t *Term) detectPauses(ctx context.Context) {
 	}
 }
 
-// dispatch runs the Dispatcher, which pushes state changes to the nodes, and restarts it after
+// runDispatcher runs the Dispatcher, which pushes state changes to the nodes, and restarts it after
 // errors.
-func (t *Term) dispatch(ctx context.Context) {
+func (t *Term) runDispatcher(ctx context.Context) {
 	for {
 		err := t.Dispatcher.Run(ctx)
 		if err == nil {

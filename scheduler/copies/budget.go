@@ -61,11 +61,11 @@ func (b *Budget) WaitToRepair(nodes ...metasrv.NodeID) string {
 	return b.waitReason(b.bytesLeft < 0 && b.total > 0, nodes)
 }
 
-func (b *Budget) waitReason(spent bool, nodes []metasrv.NodeID) string {
+func (b *Budget) waitReason(bandwidthExhausted bool, nodes []metasrv.NodeID) string {
 	switch {
 	case b.limits.Copies > 0 && b.total >= int(b.limits.Copies):
 		return fmt.Sprintf("%d copies are under way in the cluster, which is the limit", b.limits.Copies)
-	case spent:
+	case bandwidthExhausted:
 		return fmt.Sprintf("copies may transfer %d bytes a second, and have used that up", b.limits.CopyBytesPerSecond)
 	}
 	for _, node := range nodes {
@@ -78,9 +78,9 @@ func (b *Budget) waitReason(spent bool, nodes []metasrv.NodeID) string {
 
 // Busy returns the nodes that have reached their limit of concurrent copies, sorted by id. Nodes
 // for which isUnreliable returns true are limited to one incoming copy.
-func (b *Budget) Busy(unsure func(metasrv.NodeID) bool) (nodes []metasrv.NodeID) {
+func (b *Budget) Busy(isUnreliable func(metasrv.NodeID) bool) (nodes []metasrv.NodeID) {
 	for node, n := range b.byNode {
-		if n >= int(b.limits.CopiesPerNode) || n > b.bySource[node] && unsure(node) {
+		if n >= int(b.limits.CopiesPerNode) || n > b.bySource[node] && isUnreliable(node) {
 			nodes = append(nodes, node)
 		}
 	}
@@ -90,7 +90,7 @@ func (b *Budget) Busy(unsure func(metasrv.NodeID) bool) (nodes []metasrv.NodeID)
 
 // Bandwidths divides the bandwidth limit among the source nodes, in bytes per second. newSourceRate
 // applies to any other node that starts a copy before the next call. 0 means unlimited.
-func (b *Budget) Bandwidths() (bySource map[metasrv.NodeID]uint64, others uint64) {
+func (b *Budget) Bandwidths() (bySource map[metasrv.NodeID]uint64, newSourceRate uint64) {
 	limit := b.limits.CopyBytesPerSecond
 	if limit == 0 {
 		return nil, 0

@@ -25,8 +25,8 @@ func TestLimitsOfCopies(t *testing.T) {
 	wantWait(t, b.WaitToRepair(3, 4), "")
 	b.Add(3, 4, 0)
 	wantWait(t, b.WaitToRepair(5, 6), "in the cluster")
-	if shares, others := b.Bandwidths(); shares[1] != 45 || shares[3] != 45 || others != 30 {
-		t.Errorf("bandwidths: %v, %d", shares, others)
+	if shares, newSourceRate := b.Bandwidths(); shares[1] != 45 || shares[3] != 45 || newSourceRate != 30 {
+		t.Errorf("bandwidths: %v, %d", shares, newSourceRate)
 	}
 }
 

@@ -39,14 +39,14 @@ func (l *Loop) Reserve(ctx context.Context, id metasrv.TableID, schema *metasrvp
 		return nil, err
 	}
 	before, after := reserved.ForEach(len(route.Regions)), wanted.ForEach(len(route.Regions))
-	more := catalog.Throughput{RCUs: max(before.RCUs, after.RCUs) - before.RCUs, WCUs: max(before.WCUs, after.WCUs) - before.WCUs}
+	extra := catalog.Throughput{RCUs: max(before.RCUs, after.RCUs) - before.RCUs, WCUs: max(before.WCUs, after.WCUs) - before.WCUs}
 	count := observed.Counts{}
 	for _, region := range route.Regions {
 		for _, r := range region.Replicas {
-			count.Add(observed.Counts{r.NodeId: {Reserved: more}})
+			count.Add(observed.Counts{r.NodeId: {Reserved: extra}})
 		}
 	}
-	return l.placer.place(ctx, view, l.Term, func(c *candidates) (observed.Counts, error) {
+	return l.placer.place(ctx, view, l.Term, func(c *candidateCache) (observed.Counts, error) {
 		for i := range c.loads {
 			if err := checkExtraReservation(&c.loads[i], count[uint64(c.loads[i].ID)].Reserved); err != nil {
 				return nil, err
@@ -59,16 +59,16 @@ func (l *Loop) Reserve(ctx context.Context, id metasrv.TableID, schema *metasrvp
 // checkExtraReservation returns ErrTooFewDatanodes if the additional reservation would exceed n's
 // capacity. It ignores n's current load, which already includes the table's own load. A node of
 // unknown capacity always passes, although it can't guarantee the reservation.
-func checkExtraReservation(n *scheduler.NodeLoad, more catalog.Throughput) error {
+func checkExtraReservation(n *scheduler.NodeLoad, extra catalog.Throughput) error {
 	for _, kind := range []struct {
-		unit                     string
-		more, reserved, capacity uint64
+		unit                      string
+		extra, reserved, capacity uint64
 	}{
-		{"RCU", more.RCUs, n.ReservedRCUs, n.RCUsPerSecond}, {"WCU", more.WCUs, n.ReservedWCUs, n.WCUsPerSecond},
+		{"RCU", extra.RCUs, n.ReservedRCUs, n.RCUsPerSecond}, {"WCU", extra.WCUs, n.ReservedWCUs, n.WCUsPerSecond},
 	} {
-		if kind.more > 0 && kind.capacity > 0 && kind.reserved+kind.more > kind.capacity {
+		if kind.extra > 0 && kind.capacity > 0 && kind.reserved+kind.extra > kind.capacity {
 			return metasrv.ErrTooFewDatanodes.With("node %d has not enough capacity left: the table needs %d %s/s more there, and %d of %d are free",
-				n.ID, kind.more, kind.unit, kind.capacity-min(kind.capacity, kind.reserved), kind.capacity)
+				n.ID, kind.extra, kind.unit, kind.capacity-min(kind.capacity, kind.reserved), kind.capacity)
 		}
 	}
 	return nil

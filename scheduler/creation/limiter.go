@@ -11,8 +11,8 @@ import (
 const (
 	// The limit leaves ample headroom: a creation is committed within a second, so 1,000 busy
 	// frontends have only a few thousand pending.
-	maxCreations     = 50_000
-	maxCreationBytes = 128 << 20
+	maxPendingCreations = 50_000
+	maxCreationBytes    = 128 << 20
 )
 
 // limiter bounds the number and total size of pending table creations. Loop.Run periodically
@@ -29,9 +29,9 @@ func (r *limiter) admit(size int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	tables, bytes := r.counted.Tables+r.admitted.Tables, r.counted.Bytes+r.admitted.Bytes
-	if tables >= maxCreations || bytes+size > maxCreationBytes {
+	if tables >= maxPendingCreations || bytes+size > maxCreationBytes {
 		return metasrv.ErrTooManyCreations.With("%d tables with %d KiB are being created, at most %d tables with %d KiB can be at once: "+
-			"commit or abort them, else each ends at its creation timeout", tables, bytes>>10, maxCreations, maxCreationBytes>>10)
+			"commit or abort them, else each ends at its creation timeout", tables, bytes>>10, maxPendingCreations, maxCreationBytes>>10)
 	}
 	r.admitted.Tables++
 	r.admitted.Bytes += size

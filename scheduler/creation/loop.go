@@ -15,9 +15,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// abortPeriod is the interval between scans for abandoned table creations. It bounds the delay of
-// an abort.
-const abortPeriod = 200 * time.Millisecond
+// abortScanInterval is the interval between scans for abandoned table creations. It bounds the
+// delay of an abort.
+const abortScanInterval = 200 * time.Millisecond
 
 // Loop plans table creations during one leader term, and aborts abandoned creations.
 type Loop struct {
@@ -31,7 +31,7 @@ func New(t *control.Term, p *Placer) *Loop { return &Loop{Term: t, placer: p} }
 
 // Run aborts abandoned table creations until ctx is cancelled.
 func (l *Loop) Run(ctx context.Context) {
-	ticker := time.NewTicker(abortPeriod)
+	ticker := time.NewTicker(abortScanInterval)
 	defer ticker.Stop()
 	var creations router.Creations
 	var counted time.Time
@@ -43,7 +43,7 @@ func (l *Loop) Run(ctx context.Context) {
 		}
 		if now := time.Now(); now.Sub(counted) >= observed.ArrivalPeriod {
 			counted = now
-			l.updateCounter(ctx)
+			l.refreshReplicaCounts(ctx)
 		}
 		l.limiter.beginCount()
 		pending := false
@@ -54,7 +54,7 @@ func (l *Loop) Run(ctx context.Context) {
 		}
 		view := l.View()
 		aborts, err := creations.PlanAborts(view, l.Now(), func(id metasrv.NodeID, i metasrv.Incarnation) (bool, string) {
-			return l.isGone(view, id, i)
+			return l.isNodeGone(view, id, i)
 		})
 		if err != nil {
 			l.Log.Error("creations could not be checked", "error", err)
@@ -70,9 +70,9 @@ func (l *Loop) Run(ctx context.Context) {
 	}
 }
 
-// updateCounter brings the replica counter l.Placed up to date. Call it once per
+// refreshReplicaCounts brings the replica counter l.Placed up to date. Call it once per
 // observed.ArrivalPeriod, so that the counter can estimate when replicas were added to nodes.
-func (l *Loop) updateCounter(ctx context.Context) {
+func (l *Loop) refreshReplicaCounts(ctx context.Context) {
 	revision := uint64(0)
 	l.Node.Glance(func(v state.View) { revision = v.Revision() })
 	err := l.Placed.Use(ctx, revision, func(observed.Counts, observed.Arrived, uint64) error { return nil })
@@ -94,9 +94,9 @@ func (l *Loop) abort(ctx context.Context, a router.Abort) {
 	}
 }
 
-// isGone reports whether the given node process is down, unregistered or replaced by a restart. It
-// also returns the reason.
-func (l *Loop) isGone(view state.View, id metasrv.NodeID, incarnation metasrv.Incarnation) (bool, string) {
+// isNodeGone reports whether the given node process is down, unregistered or replaced by a restart.
+// It also returns the reason.
+func (l *Loop) isNodeGone(view state.View, id metasrv.NodeID, incarnation metasrv.Incarnation) (bool, string) {
 	status, err := l.Tracker.Node(view, id, time.Now())
 	switch {
 	case errors.Is(err, metasrv.ErrNodeNotFound):

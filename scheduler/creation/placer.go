@@ -26,17 +26,18 @@ const (
 // Placer chooses the nodes of new tables. It tracks planned replicas that are not in the routes
 // yet, so that concurrent creations don't all choose the same nodes.
 type Placer struct {
-	placed *observed.Counter
-	node   state.Viewer
+	replicaCounter *observed.Counter
+	node           state.Viewer
 
 	mu sync.Mutex
 	// reserved holds the replicas and throughput set aside for in-flight table creations and schema
 	// changes.
 	reserved   observed.Counts
-	candidates *candidates
-	// executed is the revision of the last applied table creation. Replica counts must be read at
-	// this revision or later, because that table's replicas have been removed from reserved.
-	executed uint64
+	candidates *candidateCache
+	// appliedRevision is the revision of the last applied table creation. Replica counts must be
+	// read at this revision or later, because that table's replicas have been removed from
+	// reserved.
+	appliedRevision uint64
 	// rotation counts the placements. It supplies scheduler.Request.Rotation, which varies
 	// tie-breaks.
 	rotation atomic.Uint64
@@ -44,14 +45,14 @@ type Placer struct {
 
 // NewPlacer returns a Placer. A member uses the same Placer in all its terms.
 func NewPlacer(placed *observed.Counter, node state.Viewer) *Placer {
-	return &Placer{placed: placed, node: node, reserved: observed.Counts{}}
+	return &Placer{replicaCounter: placed, node: node, reserved: observed.Counts{}}
 }
 
 // place calls choose with the candidate nodes, and reserves the replicas and throughput that choose
 // returns. The caller must call done with the revision of the applied command, or with 0 if it
 // failed.
 func (p *Placer) place(
-	ctx context.Context, v state.View, t *control.Term, choose func(*candidates) (observed.Counts, error),
+	ctx context.Context, v state.View, t *control.Term, choose func(*candidateCache) (observed.Counts, error),
 ) (done func(revision uint64), err error) {
 	promised, err := observed.Promised(v)
 	if err != nil {
@@ -60,7 +61,7 @@ func (p *Placer) place(
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var chosen observed.Counts
-	err = p.placed.Use(ctx, max(v.Revision(), p.executed), func(counted observed.Counts, arrived observed.Arrived, nodesRevision uint64) error {
+	err = p.replicaCounter.Use(ctx, max(v.Revision(), p.appliedRevision), func(counted observed.Counts, arrived observed.Arrived, nodesRevision uint64) error {
 		cached, err := p.refreshCandidates(t, counted, promised, arrived, nodesRevision)
 		if err != nil {
 			return err
@@ -83,7 +84,7 @@ func (p *Placer) place(
 	return func(revision uint64) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.executed = max(p.executed, revision)
+		p.appliedRevision = max(p.appliedRevision, revision)
 		p.reserved.Remove(chosen)
 	}, nil
 }
@@ -108,8 +109,8 @@ func (p *Placer) refreshCandidates(t *control.Term, counted, promised observed.C
 	return cached, nil
 }
 
-// countOf totals the chosen replicas, leaders and reserved throughput by node.
-func countOf(chosen [][]scheduler.Assignment, each catalog.Throughput) observed.Counts {
+// countByNode totals the chosen replicas, leaders and reserved throughput by node.
+func countByNode(chosen [][]scheduler.Assignment, perReplica catalog.Throughput) observed.Counts {
 	count := observed.Counts{}
 	for _, replicas := range chosen {
 		for i, a := range replicas {
@@ -118,15 +119,15 @@ func countOf(chosen [][]scheduler.Assignment, each catalog.Throughput) observed.
 			if i == 0 {
 				n.Leaders++
 			}
-			n.Reserved = n.Reserved.Plus(each)
+			n.Reserved = n.Reserved.Plus(perReplica)
 			count[uint64(a.Node)] = n
 		}
 	}
 	return count
 }
 
-// candidates is a cached list of the registered nodes, with the data that placement needs.
-type candidates struct {
+// candidateCache is a cached list of the registered nodes, with the data that placement needs.
+type candidateCache struct {
 	statuses []heartbeat.NodeStatus
 	// loads is parallel to statuses. Its replica counts are refreshed for each placement.
 	loads []scheduler.NodeLoad
@@ -140,14 +141,14 @@ type candidates struct {
 
 // gatherCandidates collects the registered nodes in view, with their load forecasts and the replica
 // counts in counted.
-func gatherCandidates(view state.View, t *control.Term, counted observed.Counts, nodesRevision uint64, now time.Time) (*candidates, error) {
+func gatherCandidates(view state.View, t *control.Term, counted observed.Counts, nodesRevision uint64, now time.Time) (*candidateCache, error) {
 	statuses, err := t.Tracker.Nodes(view, now)
 	if err != nil {
 		return nil, err
 	}
 	loads := counted.Loads(statuses)
 	t.Expect(loads)
-	return &candidates{
+	return &candidateCache{
 		statuses: statuses, loads: loads, tracker: t.Tracker, nodesRevision: nodesRevision,
 		expires: now.Add(min(time.Duration(len(statuses))*cacheTTLPerNode, maxCacheTTL)),
 	}, nil
@@ -155,12 +156,12 @@ func gatherCandidates(view state.View, t *control.Term, counted observed.Counts,
 
 // isValid reports whether c is non-nil and unexpired, and neither the tracker nor any node record
 // has changed.
-func (c *candidates) isValid(t *heartbeat.Tracker, nodesRevision uint64, now time.Time) bool {
+func (c *candidateCache) isValid(t *heartbeat.Tracker, nodesRevision uint64, now time.Time) bool {
 	return c != nil && c.tracker == t && c.nodesRevision == nodesRevision && now.Before(c.expires)
 }
 
-// without returns the candidates without the given nodes.
-func (c *candidates) without(nodes []uint64) ([]heartbeat.NodeStatus, []scheduler.NodeLoad) {
+// excludeNodes returns the candidates without the given nodes.
+func (c *candidateCache) excludeNodes(nodes []uint64) ([]heartbeat.NodeStatus, []scheduler.NodeLoad) {
 	if len(nodes) == 0 {
 		return c.statuses, c.loads
 	}

@@ -41,10 +41,10 @@ func plan(t *testing.T, c *clustertest.Cluster, l *Loop, name string) (*storagep
 }
 
 // candidates returns the candidates that the placer passes to a placement.
-func (l *Loop) candidates(t *testing.T) *candidates {
+func (l *Loop) candidates(t *testing.T) *candidateCache {
 	t.Helper()
-	var found *candidates
-	done, err := l.placer.place(t.Context(), l.View(), l.Term, func(c *candidates) (observed.Counts, error) {
+	var found *candidateCache
+	done, err := l.placer.place(t.Context(), l.View(), l.Term, func(c *candidateCache) (observed.Counts, error) {
 		found = c
 		return nil, nil
 	})
@@ -90,8 +90,8 @@ func TestRefusalIsOfTheCurrentNodes(t *testing.T) {
 	start(t, 2, func(t *testing.T, _ *clustertest.Cluster, l *Loop) {
 		cached := l.candidates(t)
 		missing := errors.New("a node is missing")
-		var asked []*candidates
-		_, err := l.placer.place(t.Context(), l.View(), l.Term, func(c *candidates) (observed.Counts, error) {
+		var asked []*candidateCache
+		_, err := l.placer.place(t.Context(), l.View(), l.Term, func(c *candidateCache) (observed.Counts, error) {
 			asked = append(asked, c)
 			return nil, missing
 		})
@@ -131,7 +131,7 @@ func TestCreationsUnderWayCount(t *testing.T) {
 // them again.
 func TestUnfinishedCreationsAreBounded(t *testing.T) {
 	start(t, 1, func(t *testing.T, c *clustertest.Cluster, l *Loop) {
-		for name, full := range map[string]router.Unfinished{"tables": {Tables: maxCreations}, "bytes": {Bytes: maxCreationBytes}} {
+		for name, full := range map[string]router.Unfinished{"tables": {Tables: maxPendingCreations}, "bytes": {Bytes: maxCreationBytes}} {
 			l.limiter.beginCount()
 			l.limiter.endCount(full)
 			if _, _, err := plan(t, c, l, "t"); !errors.Is(err, metasrv.ErrTooManyCreations) {

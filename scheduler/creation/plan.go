@@ -48,20 +48,20 @@ func (l *Loop) Plan(
 	if err != nil {
 		return nil, nil, err
 	}
-	each := reserved.ForEach(len(regions))
+	perReplica := reserved.ForEach(len(regions))
 	settings, err := decision.SettingsOf(view)
 	if err != nil {
 		return nil, nil, err
 	}
 	rules := placement.Rules(settings.Rules).Of(catalog.NameOf(req.GetTableName()))
 	var placed [][]scheduler.Assignment
-	done, err = l.placer.place(ctx, view, l.Term, func(c *candidates) (_ observed.Counts, err error) {
-		statuses, loads := c.without(unreachable)
+	done, err = l.placer.place(ctx, view, l.Term, func(c *candidateCache) (_ observed.Counts, err error) {
+		statuses, loads := c.excludeNodes(unreachable)
 		placed, err = placeTable(view, req.GetGroup(), statuses, loads, scheduler.Request{
 			Regions: len(regions), Replicas: int(req.GetReplicas()), Rotation: l.placer.rotation.Add(1), AllowLegacy: legacy,
-			ReservedRCUs: each.RCUs, ReservedWCUs: each.WCUs,
+			ReservedRCUs: perReplica.RCUs, ReservedWCUs: perReplica.WCUs,
 		}.WithRules(rules))
-		return countOf(placed, each), err
+		return countByNode(placed, perReplica), err
 	})
 	if err != nil && len(unreachable) > 0 {
 		err = fmt.Errorf("%w (left out, because the caller can't reach them: %s)", err, strings.Trim(fmt.Sprint(unreachable), "[]"))
@@ -69,7 +69,7 @@ func (l *Loop) Plan(
 	if err != nil {
 		return nil, nil, fmt.Errorf("place table %s: %w", catalog.NameOf(req.GetTableName()), err)
 	}
-	command = createCommand(req, regions, placed, legacy)
+	command = newCreateTableCommand(req, regions, placed, legacy)
 	command.UncleanFailover = req.GetUncleanFailover()
 	if view.ClusterVersion() >= router.ChangesSince {
 		command.Replicas = req.GetReplicas() // older members don't know this field
@@ -83,8 +83,8 @@ func (l *Loop) Plan(
 	return command, done, nil
 }
 
-// createCommand returns the command that creates a table with the placed regions.
-func createCommand(
+// newCreateTableCommand returns the command that creates a table with the placed regions.
+func newCreateTableCommand(
 	req *metasrvpb.CreateRequest, regions []*storagepb.PlannedRegion, placed [][]scheduler.Assignment, legacy bool,
 ) *storagepb.CreateTable {
 	command := &storagepb.CreateTable{
@@ -92,7 +92,7 @@ func createCommand(
 		Schema:            req.GetSchema(),
 		PartitionRule:     req.GetPartitionRule(),
 		TableInfo:         req.GetTableInfo(),
-		CreationToken:     newToken(),
+		CreationToken:     newCreationToken(),
 		CreationTimeoutMs: req.GetCreationTimeoutMs(),
 		WallTimeMs:        time.Now().UnixMilli(),
 		Commit:            legacy,
@@ -115,8 +115,8 @@ func createCommand(
 	return command
 }
 
-// newToken returns a random, non-zero token that identifies a table creation.
-func newToken() uint64 {
+// newCreationToken returns a random, non-zero token that identifies a table creation.
+func newCreationToken() uint64 {
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // never fails
 	return binary.BigEndian.Uint64(b[:]) | 1

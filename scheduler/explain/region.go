@@ -30,14 +30,14 @@ type Region struct {
 	Stays []string
 }
 
-// history holds the recorded decisions and completed procedures of a region.
-type history struct {
+// regionHistory holds the recorded decisions and completed procedures of a region.
+type regionHistory struct {
 	settings  decision.Settings
 	decisions []*metasrvpb.Decision
-	// moved maps a replica id to the procedure that created the replica. led is the last completed
-	// leader transfer.
-	moved map[uint64]*storagepb.ProcedureRecord
-	led   *storagepb.ProcedureRecord
+	// moveByReplica maps a replica id to the procedure that created the replica. lastTransfer is
+	// the last completed leader transfer.
+	moveByReplica map[uint64]*storagepb.ProcedureRecord
+	lastTransfer  *storagepb.ProcedureRecord
 }
 
 // Of explains the placement of the given region. It returns ErrRegionNotFound if the region does
@@ -57,7 +57,7 @@ func Of(v state.View, id metasrv.RegionID, now time.Time) (*Region, error) {
 	}
 	explained := &Region{Decisions: h.decisions, Running: procedure.OfRegion(v, id)}
 	for _, r := range region.GetReplicas() {
-		e := h.explain(r, r.GetReplicaId() == region.GetLeaderReplicaId())
+		e := h.explainReplica(r, r.GetReplicaId() == region.GetLeaderReplicaId())
 		if e.Leader {
 			explained.Replicas = slices.Insert(explained.Replicas, 0, e)
 			continue
@@ -65,13 +65,13 @@ func Of(v state.View, id metasrv.RegionID, now time.Time) (*Region, error) {
 		explained.Replicas = append(explained.Replicas, e)
 	}
 	if explained.Running == 0 {
-		explained.Stays = h.stayReasons(now)
+		explained.Stays = h.reasonsNotMoving(now)
 	}
 	return explained, nil
 }
 
-func historyOf(v state.View, id metasrv.RegionID) (*history, error) {
-	h := &history{moved: map[uint64]*storagepb.ProcedureRecord{}}
+func historyOf(v state.View, id metasrv.RegionID) (*regionHistory, error) {
+	h := &regionHistory{moveByReplica: map[uint64]*storagepb.ProcedureRecord{}}
 	var err error
 	if h.settings, err = decision.SettingsOf(v); err != nil {
 		return nil, err
@@ -92,23 +92,23 @@ func historyOf(v state.View, id metasrv.RegionID) (*history, error) {
 			continue
 		}
 		if p.Spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER {
-			h.led = p
+			h.lastTransfer = p
 		} else if p.TargetReplicaId != 0 {
-			h.moved[p.TargetReplicaId] = p
+			h.moveByReplica[p.TargetReplicaId] = p
 		}
 	}
 	return h, nil
 }
 
-// explain describes how replica r came to be on its node and, for a leader, how it became the
-// leader.
-func (h *history) explain(r *storagepb.ReplicaRecord, leads bool) *metasrvpb.ReplicaExplanation {
+// explainReplica describes how replica r came to be on its node and, for a leader, how it became
+// the leader.
+func (h *regionHistory) explainReplica(r *storagepb.ReplicaRecord, leads bool) *metasrvpb.ReplicaExplanation {
 	e := &metasrvpb.ReplicaExplanation{ReplicaId: r.GetReplicaId(), NodeId: r.GetNodeId(), Leader: leads}
 	if r.GetLearner() {
 		e.Reason = "it is being copied here"
-	} else if p := h.moved[r.GetReplicaId()]; p != nil {
+	} else if p := h.moveByReplica[r.GetReplicaId()]; p != nil {
 		e.Reason, e.SinceMs = "came here by "+h.describeProcedure(p), p.EndedWallMs
-	} else if d := h.lastExecuted(metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, r.GetNodeId()); d != nil {
+	} else if d := h.lastCompletedDecision(metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, r.GetNodeId()); d != nil {
 		e.Reason, e.SinceMs = "came here by "+describeDecision(d), d.EndedAtMs
 	} else {
 		e.Reason = "no move is known: it is here since the table was created, or for longer than metasrv remembers"
@@ -116,27 +116,27 @@ func (h *history) explain(r *storagepb.ReplicaRecord, leads bool) *metasrvpb.Rep
 	if !leads {
 		return e
 	}
-	if h.led != nil && h.led.Spec.GetTargetNodeId() == r.GetNodeId() {
-		e.Reason += "; became the leader by " + h.describeProcedure(h.led)
-	} else if d := h.lastExecuted(metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER, r.GetNodeId()); d != nil {
+	if h.lastTransfer != nil && h.lastTransfer.Spec.GetTargetNodeId() == r.GetNodeId() {
+		e.Reason += "; became the leader by " + h.describeProcedure(h.lastTransfer)
+	} else if d := h.lastCompletedDecision(metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER, r.GetNodeId()); d != nil {
 		e.Reason += "; became the leader by " + describeDecision(d)
 	}
 	return e
 }
 
 // describeProcedure formats the id and reason of p, or of the decision that started p.
-func (h *history) describeProcedure(p *storagepb.ProcedureRecord) string {
+func (h *regionHistory) describeProcedure(p *storagepb.ProcedureRecord) string {
 	i := slices.IndexFunc(h.decisions, func(d *metasrvpb.Decision) bool { return d.DecisionId == p.Spec.GetDecisionId() })
 	switch {
 	case p.Spec.GetDecisionId() != 0 && i >= 0:
 		return describeDecision(h.decisions[i])
 	case p.Spec.GetParentId() != 0:
-		return fmt.Sprintf("procedure %d, a part of procedure %d%s", p.Id, p.Spec.ParentId, reason(p))
+		return fmt.Sprintf("procedure %d, a part of procedure %d%s", p.Id, p.Spec.ParentId, reasonSuffix(p))
 	}
-	return fmt.Sprintf("procedure %d%s", p.Id, reason(p))
+	return fmt.Sprintf("procedure %d%s", p.Id, reasonSuffix(p))
 }
 
-func reason(p *storagepb.ProcedureRecord) string {
+func reasonSuffix(p *storagepb.ProcedureRecord) string {
 	if p.Spec.GetReason() == "" {
 		return ""
 	}
@@ -147,8 +147,9 @@ func describeDecision(d *metasrvpb.Decision) string {
 	return fmt.Sprintf("decision %d (%s)", d.DecisionId, d.Reason)
 }
 
-// lastExecuted returns the latest completed decision with the given kind and target node, or nil.
-func (h *history) lastExecuted(kind metasrvpb.DecisionKind, node uint64) *metasrvpb.Decision {
+// lastCompletedDecision returns the latest completed decision with the given kind and target node,
+// or nil.
+func (h *regionHistory) lastCompletedDecision(kind metasrvpb.DecisionKind, node uint64) *metasrvpb.Decision {
 	for _, d := range h.decisions {
 		if d.Kind == kind && d.ToNodeId == node && d.State == metasrvpb.DecisionState_DECISION_STATE_DONE {
 			return d
@@ -157,8 +158,8 @@ func (h *history) lastExecuted(kind metasrvpb.DecisionKind, node uint64) *metasr
 	return nil
 }
 
-// stayReasons returns the reasons why the region doesn't move.
-func (h *history) stayReasons(now time.Time) []string {
+// reasonsNotMoving returns the reasons why the region doesn't move.
+func (h *regionHistory) reasonsNotMoving(now time.Time) []string {
 	var why []string
 	for _, d := range h.decisions {
 		switch d.State {
@@ -168,7 +169,7 @@ func (h *history) stayReasons(now time.Time) []string {
 			why = append(why, h.waitReason(d, now))
 		}
 	}
-	moved, led := h.lastChanges()
+	moved, led := h.lastChangeTimes()
 	if until := moved.Add(h.settings.MoveRest()); !moved.IsZero() && until.After(now) {
 		why = append(why, "its replicas rest until "+formatTime(until)+" after the last move")
 	}
@@ -191,7 +192,7 @@ func (h *history) stayReasons(now time.Time) []string {
 }
 
 // waitReason explains why the admitted decision d has not started yet.
-func (h *history) waitReason(d *metasrvpb.Decision, now time.Time) string {
+func (h *regionHistory) waitReason(d *metasrvpb.Decision, now time.Time) string {
 	why := "the limits allow it"
 	if wait := h.settings.OpensIn(now); wait > 0 {
 		why = formatTime(now.Add(wait)) + ", when the next time window opens"
@@ -201,19 +202,19 @@ func (h *history) waitReason(d *metasrvpb.Decision, now time.Time) string {
 	return fmt.Sprintf("decision %d waits until %s", d.DecisionId, why)
 }
 
-// lastChanges returns the times of the last replica move and the last leader transfer. A time is
-// zero if no such change is recorded.
-func (h *history) lastChanges() (moved, led time.Time) {
+// lastChangeTimes returns the times of the last replica move and the last leader transfer. A time
+// is zero if no such change is recorded.
+func (h *regionHistory) lastChangeTimes() (moved, led time.Time) {
 	later := func(t *time.Time, ms int64) {
 		if at := time.UnixMilli(ms); ms != 0 && at.After(*t) {
 			*t = at
 		}
 	}
-	for _, p := range h.moved {
+	for _, p := range h.moveByReplica {
 		later(&moved, p.EndedWallMs)
 	}
-	if h.led != nil {
-		later(&led, h.led.EndedWallMs)
+	if h.lastTransfer != nil {
+		later(&led, h.lastTransfer.EndedWallMs)
 	}
 	for _, d := range h.decisions {
 		if d.State != metasrvpb.DecisionState_DECISION_STATE_DONE {

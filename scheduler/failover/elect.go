@@ -15,11 +15,11 @@ import (
 type takeover struct {
 	node   metasrv.NodeID
 	change *storagepb.RegionChange
-	// next is the node of the elected replica.
-	next metasrv.NodeID
-	// until is the expiry of the old leader's last lease, if lease renewal is already blocked for
-	// the region. Otherwise it is zero.
-	until time.Time
+	// newLeaderNode is the node of the elected replica.
+	newLeaderNode metasrv.NodeID
+	// leaseExpiry is the expiry of the old leader's last lease, if lease renewal is already blocked
+	// for the region. Otherwise it is zero.
+	leaseExpiry time.Time
 }
 
 func (t takeover) region() metasrv.RegionID { return metasrv.RegionID(t.change.GetRegionId()) }
@@ -36,13 +36,13 @@ func (f *Loop) elect(ctx context.Context, batch []takeover) (elected int, err er
 	command := &storagepb.ChangeRegions{}
 	var proposed []takeover
 	for _, t := range batch {
-		ends := t.until
+		ends := t.leaseExpiry
 		if ends.IsZero() {
 			ends = f.Tracker.Withhold(t.node, t.region())
 			defer f.releaseAfterElection(ctx, t)
 		}
 		if time.Now().Before(ends) {
-			f.metrics.count(outcomeBack)
+			f.metrics.countOutcome(outcomeNodeRecovered)
 			continue
 		}
 		command.Changes = append(command.Changes, t.change)
@@ -61,7 +61,7 @@ func (f *Loop) elect(ctx context.Context, batch []takeover) (elected int, err er
 			f.recordElection(proposed[i])
 			continue
 		}
-		f.metrics.count(outcomeRefused)
+		f.metrics.countOutcome(outcomeRefused)
 		f.Log.Warn("a region leader was not replaced", "region_id", proposed[i].change.GetRegionId(), "reason", r.GetRefusal().GetMessage())
 	}
 	return elected, nil
@@ -82,10 +82,10 @@ func (f *Loop) recordElection(t takeover) {
 	f.pending.add(t)
 	change := t.change
 	if !change.GetElect().GetUnclean() {
-		f.metrics.count(outcomeElected)
+		f.metrics.countOutcome(outcomeElected)
 		return
 	}
-	f.metrics.count(outcomeUnclean)
+	f.metrics.countOutcome(outcomeUnclean)
 	f.Log.Error("a region is led by a replica that was not in sync, as its table allows: rows that were acknowledged may be lost",
 		"region_id", change.GetRegionId(), "replica_id", change.GetElect().GetReplicaId(), "leader_epoch", change.GetLeaderEpoch()+1)
 }

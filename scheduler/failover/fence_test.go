@@ -163,7 +163,7 @@ func TestElectOnlyWhatIsReported(t *testing.T) {
 		id := c.CreateTable("t", 1, 1, 2)
 		follower := metasrv.ReplicaID(observed.ReplicaOn(c.region(id), 2).GetReplicaId())
 		successor := func() (*storagepb.RegionChange, string) {
-			p, err := c.f.gather(t.Context(), c.View(), time.Now())
+			p, err := c.f.newPlanner(t.Context(), c.View(), time.Now())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -194,7 +194,7 @@ func TestElectComparesAndSets(t *testing.T) {
 		id := c.CreateTable("t", 1, 1, 2, 3)
 		stale, region := c.takeover(id), c.region(id)
 		c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{
-			setInSync(region, []uint64{region.GetLeaderReplicaId(), observed.ReplicaOn(region, 2).GetReplicaId()}),
+			newInSyncChange(region, []uint64{region.GetLeaderReplicaId(), observed.ReplicaOn(region, 2).GetReplicaId()}),
 		}})
 		time.Sleep(heartbeat.HeldFor(c.f.Settings().Lease))
 		if n := c.elect(stale); n != 0 {

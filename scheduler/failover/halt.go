@@ -92,11 +92,11 @@ func (f *Loop) updateHalt(plan *planner) (control.Halt, error) {
 	return p, nil
 }
 
-// publish stores this round's Status, which metrics and the API read.
-func (f *Loop) publish(failed []metasrv.NodeID) {
+// publishStatus stores this round's Status, which metrics and the API read.
+func (f *Loop) publishStatus(failed []metasrv.NodeID) {
 	found := &Status{halt: f.halt, Leaderless: map[string]int{}}
 	for _, node := range failed {
-		led := f.led.count(node)
+		led := f.leaderIndex.regionCount(node)
 		if led == 0 {
 			continue
 		}
@@ -106,7 +106,7 @@ func (f *Loop) publish(failed []metasrv.NodeID) {
 		case f.halt.Kind != "":
 			found.Leaderless[f.halt.Kind] += led
 		case known != nil:
-			for why, n := range known.stuck {
+			for why, n := range known.stuckRegions {
 				found.Leaderless[why] += n
 			}
 		}

@@ -31,7 +31,7 @@ func (c *cluster) silence(t *testing.T) {
 	c.CreateSpreadTable("spread", 1, 2, 3)
 	c.beat(3*time.Second, 1, 2, 3)
 	time.Sleep(time.Minute)
-	if err := c.f.led.advance(t.Context(), c.View()); err != nil {
+	if err := c.f.leaderIndex.advance(t.Context(), c.View()); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -41,7 +41,7 @@ func (c *cluster) silence(t *testing.T) {
 func (c *cluster) checkStorm(t *testing.T, read time.Duration) map[string]int {
 	t.Helper()
 	view := routeReads{c.View(), map[string]int{}, read}
-	p, err := c.f.gather(t.Context(), view, time.Now())
+	p, err := c.f.newPlanner(t.Context(), view, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}

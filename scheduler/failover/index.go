@@ -20,15 +20,15 @@ import (
 // creation, so it is dropped while no node is silent.
 type leaderIndex struct {
 	source observed.Source
-	// counted holds the encoded route of each table at the time it was indexed.
-	counted map[metasrv.TableID][]byte
+	// indexedRoutes holds the encoded route of each table at the time it was indexed.
+	indexedRoutes map[metasrv.TableID][]byte
 	// nodes maps each node to the regions that it leads. It is nil until the index is built.
 	nodes    map[metasrv.NodeID]*ledRegions
 	revision uint64
-	// changed is the set of leader nodes affected by route changes since the last takeChanged. If
-	// recounted is true, all nodes count as affected.
-	changed   map[metasrv.NodeID]struct{}
-	recounted bool
+	// changed is the set of leader nodes affected by route changes since the last takeChangedNodes.
+	// If rebuilt is true, all nodes count as affected.
+	changed map[metasrv.NodeID]struct{}
+	rebuilt bool
 }
 
 // ledRegions counts the regions that one node leads, in total and per table. tables is sorted by
@@ -60,18 +60,18 @@ func (l *ledRegions) add(id metasrv.TableID, regions int) {
 	}
 }
 
-// takeChanged returns and clears the set of leader nodes affected by route changes. all is true if
-// the index was rebuilt, so that any node may be affected.
-func (l *leaderIndex) takeChanged() (changed map[metasrv.NodeID]struct{}, all bool) {
-	changed, all = l.changed, l.recounted
-	l.changed, l.recounted = nil, false
+// takeChangedNodes returns and clears the set of leader nodes affected by route changes. all is
+// true if the index was rebuilt, so that any node may be affected.
+func (l *leaderIndex) takeChangedNodes() (changed map[metasrv.NodeID]struct{}, all bool) {
+	changed, all = l.changed, l.rebuilt
+	l.changed, l.rebuilt = nil, false
 	return changed, all
 }
 
 // advance updates the index to at least the revision of v.
 func (l *leaderIndex) advance(ctx context.Context, v state.View) error {
 	if l.nodes == nil {
-		return l.recount(ctx, v)
+		return l.rebuild(ctx, v)
 	}
 	if l.revision >= v.Revision() {
 		return nil
@@ -81,7 +81,7 @@ func (l *leaderIndex) advance(ctx context.Context, v state.View) error {
 	for revision < v.Revision() {
 		revisions, err := l.source.Read(ctx, revision+1)
 		if errors.Is(err, metasrv.ErrCompacted) {
-			return l.recount(ctx, l.source.View())
+			return l.rebuild(ctx, l.source.View())
 		}
 		if err != nil {
 			return err
@@ -98,7 +98,7 @@ func (l *leaderIndex) advance(ctx context.Context, v state.View) error {
 		current = l.source.View()
 	}
 	for table := range touched {
-		if err := l.set(table, router.PublicRoute(current, table)); err != nil {
+		if err := l.setRoute(table, router.PublicRoute(current, table)); err != nil {
 			l.nodes = nil // force a rebuild after the partial update
 			return err
 		}
@@ -121,26 +121,26 @@ func addChangedTables(touched map[metasrv.TableID]struct{}, changes []state.Chan
 	return nil
 }
 
-// set reindexes a table with the given encoded route. A nil route removes the table.
-func (l *leaderIndex) set(table metasrv.TableID, route []byte) error {
-	err := errors.Join(l.add(table, l.counted[table], -1), l.add(table, route, 1))
+// setRoute reindexes a table with the given encoded route. A nil route removes the table.
+func (l *leaderIndex) setRoute(table metasrv.TableID, route []byte) error {
+	err := errors.Join(l.adjustCounts(table, l.indexedRoutes[table], -1), l.adjustCounts(table, route, 1))
 	if route == nil {
-		delete(l.counted, table)
+		delete(l.indexedRoutes, table)
 	} else {
-		l.counted[table] = route
+		l.indexedRoutes[table] = route
 	}
 	return err
 }
 
-// recount rebuilds the index from all routes. It returns early if ctx is cancelled, so as not to
+// rebuild rebuilds the index from all routes. It returns early if ctx is cancelled, so as not to
 // delay the next term.
-func (l *leaderIndex) recount(ctx context.Context, v state.View) error {
-	l.nodes, l.changed, l.recounted = make(map[metasrv.NodeID]*ledRegions), nil, true
-	l.counted = make(map[metasrv.TableID][]byte)
+func (l *leaderIndex) rebuild(ctx context.Context, v state.View) error {
+	l.nodes, l.changed, l.rebuilt = make(map[metasrv.NodeID]*ledRegions), nil, true
+	l.indexedRoutes = make(map[metasrv.TableID][]byte)
 	for key := range v.Ascend(router.RoutePrefix, router.RouteStop) {
 		table, err := router.TableOfRoute(key)
 		if err = cmp.Or(err, ctx.Err()); err == nil {
-			err = l.set(table, router.PublicRoute(v, table))
+			err = l.setRoute(table, router.PublicRoute(v, table))
 		}
 		if err != nil {
 			l.nodes = nil
@@ -151,15 +151,15 @@ func (l *leaderIndex) recount(ctx context.Context, v state.View) error {
 	return nil
 }
 
-// add adds the region leaders of an encoded route to the index if sign is 1, and removes them if
-// sign is -1. route may be nil.
-func (l *leaderIndex) add(table metasrv.TableID, route []byte, sign int) error {
+// adjustCounts adds the region leaders of an encoded route to the index if sign is 1, and removes
+// them if sign is -1. route may be nil.
+func (l *leaderIndex) adjustCounts(table metasrv.TableID, route []byte, sign int) error {
 	return router.ReplicasIn(route, func(node uint64, leads bool) {
 		if !leads {
 			return
 		}
 		id := metasrv.NodeID(node)
-		if !l.recounted {
+		if !l.rebuilt {
 			if l.changed == nil {
 				l.changed = make(map[metasrv.NodeID]struct{})
 			}
@@ -176,14 +176,14 @@ func (l *leaderIndex) add(table metasrv.TableID, route []byte, sign int) error {
 	})
 }
 
-// forget frees the index. The next call of advance rebuilds it.
-func (l *leaderIndex) forget() { l.nodes, l.changed, l.counted = nil, nil, nil }
+// reset frees the index. The next call of advance rebuilds it.
+func (l *leaderIndex) reset() { l.nodes, l.changed, l.indexedRoutes = nil, nil, nil }
 
-// leads reports whether the given node leads any region.
-func (l *leaderIndex) leads(node metasrv.NodeID) bool { return l.nodes[node] != nil }
+// leadsAnyRegion reports whether the given node leads any region.
+func (l *leaderIndex) leadsAnyRegion(node metasrv.NodeID) bool { return l.nodes[node] != nil }
 
-// count returns how many regions a node leads.
-func (l *leaderIndex) count(node metasrv.NodeID) int {
+// regionCount returns how many regions a node leads.
+func (l *leaderIndex) regionCount(node metasrv.NodeID) int {
 	if by := l.nodes[node]; by != nil {
 		return by.regions
 	}

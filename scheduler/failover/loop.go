@@ -14,10 +14,10 @@ const (
 	// Period is the maximum delay between failover rounds. A round starts sooner if a silent node
 	// is due to be declared failed.
 	Period = 100 * time.Millisecond
-	// planTime limits the planning time per round, to leave CPU time for raft and heartbeats. If
-	// work remains, the next round starts after roundPause.
-	planTime   = 50 * time.Millisecond
-	roundPause = 10 * time.Millisecond
+	// maxPlanningTime limits the planning time per round, to leave CPU time for raft and
+	// heartbeats. If work remains, the next round starts after roundPause.
+	maxPlanningTime = 50 * time.Millisecond
+	roundPause      = 10 * time.Millisecond
 	// fullScanPeriod is the interval between checks of all nodes. These checks run even if no node
 	// has failed.
 	fullScanPeriod = time.Second
@@ -31,14 +31,14 @@ type Loop struct {
 	// status is the result of the latest round, or nil before the first round.
 	status atomic.Pointer[Status]
 
-	led leaderIndex
+	leaderIndex leaderIndex
 	// scans holds the progress of the region scan for each failed node. failed is the set of failed
 	// nodes in the latest round.
 	scans  map[metasrv.NodeID]*failedNode
 	failed map[metasrv.NodeID]struct{}
-	// budget is the planning time allowed per round, normally planTime. planned is the time used in
-	// the current round.
-	budget, planned time.Duration
+	// planningBudget is the planning time allowed per round, normally maxPlanningTime.
+	// planningTimeUsed is the time used in the current round.
+	planningBudget, planningTimeUsed time.Duration
 	// halt is the reason why failover was suspended in the latest round, if it was. nextFullScan is
 	// when all nodes are checked next.
 	halt         control.Halt
@@ -49,24 +49,24 @@ type Loop struct {
 	pending pendingLeaders
 	// successorCache caches whether other nodes could lead the regions of a silent node.
 	successorCache successorCache
-	// waiting holds the regions whose leader is on a live node but must be replaced. Their leases
-	// are not renewed, and the election waits for them to expire.
-	waiting map[metasrv.RegionID]waitingRegion
+	// awaitingLeaseExpiry holds the regions whose leader is on a live node but must be replaced.
+	// Their leases are not renewed, and the election waits for them to expire.
+	awaitingLeaseExpiry map[metasrv.RegionID]withheldRegion
 }
 
 // New returns the failover loop for term t.
 func New(t *control.Term, m *Metrics) *Loop {
 	return &Loop{
-		Term: t, metrics: m, led: leaderIndex{source: t.Node}, scans: make(map[metasrv.NodeID]*failedNode),
-		budget: planTime, termStart: time.Now(),
-		pending: pendingLeaders{}, waiting: make(map[metasrv.RegionID]waitingRegion),
+		Term: t, metrics: m, leaderIndex: leaderIndex{source: t.Node}, scans: make(map[metasrv.NodeID]*failedNode),
+		planningBudget: maxPlanningTime, termStart: time.Now(),
+		pending: pendingLeaders{}, awaitingLeaseExpiry: make(map[metasrv.RegionID]withheldRegion),
 	}
 }
 
 // Run replaces failed region leaders until ctx is cancelled.
 func (f *Loop) Run(ctx context.Context) {
-	f.metrics.begin(f)
-	defer f.metrics.end()
+	f.metrics.beginTerm(f)
+	defer f.metrics.endTerm()
 	for {
 		wait, err := f.round(ctx)
 		if err != nil && ctx.Err() == nil {
@@ -93,7 +93,7 @@ func (f *Loop) round(ctx context.Context) (time.Duration, error) {
 	if !next.IsZero() {
 		wait = min(wait, max(0, next.Sub(now)))
 	}
-	doubtful := len(failed) > 0 || f.mayFail(next, now)
+	doubtful := len(failed) > 0 || f.isFailureImminent(next, now)
 	if !doubtful && now.Before(f.nextFullScan) {
 		return wait, nil // avoid taking a state snapshot, which causes copy-on-write
 	}
@@ -104,15 +104,15 @@ func (f *Loop) round(ctx context.Context) (time.Duration, error) {
 	if len(due) == 0 && now.Before(f.nextFullScan) {
 		return wait, nil
 	}
-	p, err := f.gather(ctx, f.View(), now)
+	p, err := f.newPlanner(ctx, f.View(), now)
 	if err != nil {
 		return 0, err
 	}
 	f.nextFullScan = now.Add(fullScanPeriod)
-	if len(f.waiting) > 0 || len(p.Unled) > 0 {
+	if len(f.awaitingLeaseExpiry) > 0 || len(p.Unled) > 0 {
 		f.nextFullScan = now.Add(Period)
 	}
-	more, err := f.act(ctx, p, due)
+	more, err := f.failOverAndRepair(ctx, p, due)
 	if err != nil {
 		return 0, err
 	}
@@ -122,14 +122,14 @@ func (f *Loop) round(ctx context.Context) (time.Duration, error) {
 	if err := f.updateIndex(ctx, doubtful); err != nil {
 		return 0, err
 	}
-	f.publish(failed)
+	f.publishStatus(failed)
 	return wait, nil
 }
 
-// mayFail reports whether a node may be declared failed so soon that the leader index should be
-// built now. next is the earliest time of a failure. mayFail returns false during the term's first
-// lease period, to leave CPU time for the reconnecting nodes.
-func (f *Loop) mayFail(next, now time.Time) bool {
+// isFailureImminent reports whether a node may be declared failed so soon that the leader index
+// should be built now. next is the earliest time of a failure. isFailureImminent returns false
+// during the term's first lease period, to leave CPU time for the reconnecting nodes.
+func (f *Loop) isFailureImminent(next, now time.Time) bool {
 	return !next.IsZero() && next.Sub(now) <= f.Interval()+2*Period &&
 		now.Sub(f.termStart) > heartbeat.HeldFor(f.Settings().Lease)
 }
@@ -138,23 +138,23 @@ func (f *Loop) mayFail(next, now time.Time) bool {
 // otherwise.
 func (f *Loop) updateIndex(ctx context.Context, needed bool) error {
 	if !needed {
-		f.led.forget()
+		f.leaderIndex.reset()
 		return nil
 	}
-	return f.led.advance(ctx, f.View())
+	return f.leaderIndex.advance(ctx, f.View())
 }
 
-// act replaces the region leaders on the given failed nodes and runs repair, unless failover is
-// halted. more reports that the round's time budget ran out with work remaining.
-func (f *Loop) act(ctx context.Context, p *planner, due []metasrv.NodeID) (more bool, err error) {
+// failOverAndRepair replaces the region leaders on the given failed nodes and runs repair, unless
+// failover is halted. more reports that the round's time budget ran out with work remaining.
+func (f *Loop) failOverAndRepair(ctx context.Context, p *planner, due []metasrv.NodeID) (more bool, err error) {
 	halt, err := f.updateHalt(p)
 	if err != nil || halt.Kind != "" {
-		f.releaseExcept(nil)
+		f.allowLeasesExcept(nil)
 		return false, err
 	}
-	f.planned = 0
+	f.planningTimeUsed = 0
 	for _, node := range due {
-		if more = f.planned >= f.budget; more {
+		if more = f.planningTimeUsed >= f.planningBudget; more {
 			break
 		}
 		if more, err = f.replaceLeaders(ctx, p, node); err != nil {

@@ -11,11 +11,11 @@ import (
 
 // The values of the outcome label of metasrv_failover_regions_total.
 const (
-	outcomeElected = "elected"
-	outcomeUnclean = "elected_unclean"
-	outcomeBack    = "node_came_back"
-	outcomeRefused = "refused"
-	outcomeShrunk  = "left_in_sync_set"
+	outcomeElected       = "elected"
+	outcomeUnclean       = "elected_unclean"
+	outcomeNodeRecovered = "node_came_back"
+	outcomeRefused       = "refused"
+	outcomeInSyncShrunk  = "left_in_sync_set"
 )
 
 // Metrics exports the failover counters, which span all terms, and gauges for the current term.
@@ -55,21 +55,21 @@ func NewMetrics() *Metrics {
 		withheld: prometheus.NewDesc("metasrv_withheld_grants",
 			"Regions that are kept out of every lease, because their leadership is being taken away. On the metasrv leader.", nil, nil),
 	}
-	for _, outcome := range []string{outcomeElected, outcomeUnclean, outcomeBack, outcomeRefused, outcomeShrunk} {
+	for _, outcome := range []string{outcomeElected, outcomeUnclean, outcomeNodeRecovered, outcomeRefused, outcomeInSyncShrunk} {
 		m.elections.WithLabelValues(outcome)
 	}
 	return m
 }
 
-// begin counts a new leader term, and makes f the source of the gauges.
-func (m *Metrics) begin(f *Loop) {
+// beginTerm counts a new leader term, and makes f the source of the gauges.
+func (m *Metrics) beginTerm(f *Loop) {
 	m.terms.Inc()
 	m.loop.Store(f)
 }
 
-func (m *Metrics) end() { m.loop.Store(nil) }
+func (m *Metrics) endTerm() { m.loop.Store(nil) }
 
-func (m *Metrics) count(outcome string) { m.elections.WithLabelValues(outcome).Inc() }
+func (m *Metrics) countOutcome(outcome string) { m.elections.WithLabelValues(outcome).Inc() }
 
 // Describe implements prometheus.Collector.
 func (m *Metrics) Describe(out chan<- *prometheus.Desc) {

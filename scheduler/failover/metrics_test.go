@@ -7,7 +7,7 @@ import (
 
 // Queries of users name the values of the label outcome.
 func TestOutcomesKeepTheirNames(t *testing.T) {
-	got := []string{outcomeElected, outcomeUnclean, outcomeBack, outcomeRefused, outcomeShrunk}
+	got := []string{outcomeElected, outcomeUnclean, outcomeNodeRecovered, outcomeRefused, outcomeInSyncShrunk}
 	if want := []string{"elected", "elected_unclean", "node_came_back", "refused", "left_in_sync_set"}; !slices.Equal(got, want) {
 		t.Errorf("the outcomes are %q, want %q", got, want)
 	}

@@ -28,22 +28,23 @@ type failedNode struct {
 	// until the first scan completes.
 	nextScan time.Time
 	backoff  time.Duration
-	// stuck counts the regions that could not fail over, by reason.
-	stuck map[string]int
-	// waitsFor is the set of other failed nodes whose recovery could let a stuck region fail over.
-	waitsFor map[metasrv.NodeID]struct{}
+	// stuckRegions counts the regions that could not fail over, by reason.
+	stuckRegions map[string]int
+	// awaitedNodes is the set of other failed nodes whose recovery could let a stuck region fail
+	// over.
+	awaitedNodes map[metasrv.NodeID]struct{}
 	// scan is the running scan, or nil.
-	scan *scan
+	scan *regionScan
 }
 
-// scan is the state of one pass over the regions that a failed node led. A pass may span several
-// rounds.
-type scan struct {
-	began     time.Time
-	remaining []metasrv.TableID
-	elected   int
-	stuck     map[string]int
-	waitsFor  map[metasrv.NodeID]struct{}
+// regionScan is the state of one pass over the regions that a failed node led. A pass may span
+// several rounds.
+type regionScan struct {
+	began           time.Time
+	remainingTables []metasrv.TableID
+	elected         int
+	stuckRegions    map[string]int
+	awaitedNodes    map[metasrv.NodeID]struct{}
 	// retrySoon disables the backoff for the next scan, for example because a live node has yet to
 	// report its replica.
 	retrySoon bool
@@ -67,16 +68,16 @@ func (f *Loop) dueForScan(failed []metasrv.NodeID, now time.Time) []metasrv.Node
 			delete(f.scans, node)
 		}
 	}
-	changed, all := f.led.takeChanged()
+	changed, all := f.leaderIndex.takeChangedNodes()
 	for node, k := range f.scans {
 		_, itself := changed[node]
-		if all || itself || slices.ContainsFunc(back, func(id metasrv.NodeID) bool { _, helps := k.waitsFor[id]; return helps }) {
+		if all || itself || slices.ContainsFunc(back, func(id metasrv.NodeID) bool { _, helps := k.awaitedNodes[id]; return helps }) {
 			k.resetBackoff()
 		}
 	}
 	var due []metasrv.NodeID
 	for _, node := range failed {
-		if k := f.scans[node]; f.led.leads(node) && (k == nil || k.scan != nil || !now.Before(k.nextScan)) {
+		if k := f.scans[node]; f.leaderIndex.leadsAnyRegion(node) && (k == nil || k.scan != nil || !now.Before(k.nextScan)) {
 			due = append(due, node)
 		}
 	}
@@ -115,24 +116,24 @@ func (f *Loop) replaceLeaders(ctx context.Context, p *planner, node metasrv.Node
 		if current.Group != "" {
 			why = router.StandstillGroup // the group's next writer will take over the regions
 		}
-		k.stuck = map[string]int{why: f.led.count(node)}
+		k.stuckRegions = map[string]int{why: f.leaderIndex.regionCount(node)}
 		return false, nil
 	}
 	if k.scan == nil {
-		k.scan = &scan{
-			began: p.Now, remaining: f.led.tables(node),
-			stuck: map[string]int{}, waitsFor: map[metasrv.NodeID]struct{}{},
+		k.scan = &regionScan{
+			began: p.Now, remainingTables: f.leaderIndex.tables(node),
+			stuckRegions: map[string]int{}, awaitedNodes: map[metasrv.NodeID]struct{}{},
 		}
 	}
 	s := k.scan
 	var batch []takeover
-	for len(s.remaining) > 0 && f.planned < f.budget {
+	for len(s.remainingTables) > 0 && f.planningTimeUsed < f.planningBudget {
 		began := time.Now()
-		if batch, err = f.successors(p, node, s, batch); err != nil {
+		if batch, err = f.appendTableElections(p, node, s, batch); err != nil {
 			return false, err
 		}
-		s.remaining = s.remaining[1:]
-		f.planned += time.Since(began)
+		s.remainingTables = s.remainingTables[1:]
+		f.planningTimeUsed += time.Since(began)
 		if len(batch) < router.MaxRegionChanges {
 			continue
 		}
@@ -144,17 +145,17 @@ func (f *Loop) replaceLeaders(ctx context.Context, p *planner, node metasrv.Node
 	if err := f.electAll(ctx, s, batch); err != nil {
 		return false, err
 	}
-	if len(s.remaining) > 0 {
+	if len(s.remainingTables) > 0 {
 		return true, nil
 	}
 	f.finishScan(k, node, p.Now)
 	return false, nil
 }
 
-// successors plans an election for each region that node leads in the next table of s, and appends
-// the elections to batch.
-func (f *Loop) successors(p *planner, node metasrv.NodeID, s *scan, batch []takeover) ([]takeover, error) {
-	record, err := router.Outline(p.View, s.remaining[0])
+// appendTableElections plans an election for each region that node leads in the next table of s,
+// and appends the elections to batch.
+func (f *Loop) appendTableElections(p *planner, node metasrv.NodeID, s *regionScan, batch []takeover) ([]takeover, error) {
+	record, err := router.Outline(p.View, s.remainingTables[0])
 	if errors.Is(err, metasrv.ErrTableNotFound) {
 		return batch, nil // only PUBLIC tables are served
 	}
@@ -168,7 +169,7 @@ func (f *Loop) successors(p *planner, node metasrv.NodeID, s *scan, batch []take
 		if t, why, ok := p.successor(record.Route, region); ok {
 			batch = append(batch, t)
 		} else {
-			s.stuck[why]++
+			s.stuckRegions[why]++
 			s.recordAwaitedNodes(p, record.Route, region)
 		}
 	}
@@ -176,15 +177,15 @@ func (f *Loop) successors(p *planner, node metasrv.NodeID, s *scan, batch []take
 }
 
 // recordAwaitedNodes records when to retry a region that could not fail over. Failed nodes with an
-// in-sync follower are added to waitsFor, and any other in-sync follower sets retrySoon.
-func (l *scan) recordAwaitedNodes(p *planner, route *storagepb.RouteRecord, region *storagepb.RegionRecord) {
+// in-sync follower are added to awaitedNodes, and any other in-sync follower sets retrySoon.
+func (l *regionScan) recordAwaitedNodes(p *planner, route *storagepb.RouteRecord, region *storagepb.RegionRecord) {
 	l.retrySoon = l.retrySoon || route.GetUncleanFailover() // unclean failover becomes possible once nodes are declared down
 	for _, r := range region.GetReplicas() {
 		node := metasrv.NodeID(r.GetNodeId())
 		switch {
 		case !r.GetInSync() || r.GetReplicaId() == region.GetLeaderReplicaId():
 		case p.Tracker.HasFailed(node, p.Now):
-			l.waitsFor[node] = struct{}{}
+			l.awaitedNodes[node] = struct{}{}
 		default:
 			l.retrySoon = true
 		}
@@ -192,7 +193,7 @@ func (l *scan) recordAwaitedNodes(p *planner, route *storagepb.RouteRecord, regi
 }
 
 // electAll proposes the elections in batch, in chunks of at most router.MaxRegionChanges.
-func (f *Loop) electAll(ctx context.Context, s *scan, batch []takeover) error {
+func (f *Loop) electAll(ctx context.Context, s *regionScan, batch []takeover) error {
 	for part := range slices.Chunk(batch, router.MaxRegionChanges) {
 		n, err := f.elect(ctx, part)
 		s.elected += n
@@ -210,9 +211,9 @@ func (f *Loop) finishScan(k *failedNode, node metasrv.NodeID, now time.Time) {
 	if s.retrySoon || s.elected > 0 {
 		pause = minRescanBackoff
 	}
-	*k = failedNode{nextScan: now.Add(pause), backoff: pause, stuck: s.stuck, waitsFor: s.waitsFor}
-	if s.elected > 0 || len(s.stuck) > 0 && first {
+	*k = failedNode{nextScan: now.Add(pause), backoff: pause, stuckRegions: s.stuckRegions, awaitedNodes: s.awaitedNodes}
+	if s.elected > 0 || len(s.stuckRegions) > 0 && first {
 		f.Log.Warn("a datanode has failed: others lead its regions, where that is possible", "node_id", uint64(node), "elected", s.elected,
-			"without_leader", max(0, f.led.count(node)-s.elected), "took", time.Since(s.began))
+			"without_leader", max(0, f.leaderIndex.regionCount(node)-s.elected), "took", time.Since(s.began))
 	}
 }

@@ -25,7 +25,7 @@ func startStuck(t *testing.T, test func(t *testing.T, c *cluster)) {
 		if failed, _ := c.f.Tracker.Failed(time.Now()); len(failed) != 2 {
 			t.Fatalf("nodes %v have failed", failed)
 		}
-		if err := c.f.led.advance(t.Context(), c.View()); err != nil {
+		if err := c.f.leaderIndex.advance(t.Context(), c.View()); err != nil {
 			t.Fatal(err)
 		}
 		test(t, c)
@@ -38,11 +38,11 @@ func (c *cluster) scan(now time.Time, failed ...metasrv.NodeID) (due, more bool)
 	if !slices.Contains(c.f.dueForScan(failed, now), 1) {
 		return false, false
 	}
-	p, err := c.f.gather(c.Context(), c.View(), now)
+	p, err := c.f.newPlanner(c.Context(), c.View(), now)
 	if err != nil {
 		c.Fatal(err)
 	}
-	c.f.planned = 0
+	c.f.planningTimeUsed = 0
 	if more, err = c.f.replaceLeaders(c.Context(), p, 1); err != nil {
 		c.Fatal(err)
 	}
@@ -53,20 +53,20 @@ func (c *cluster) scan(now time.Time, failed ...metasrv.NodeID) (due, more bool)
 func TestRoundIsBounded(t *testing.T) {
 	startStuck(t, func(t *testing.T, c *cluster) {
 		now := time.Now()
-		c.f.budget = 0
-		if due, more := c.scan(now, 1, 2); !due || !more || len(c.f.scans[1].scan.remaining) != 4 {
+		c.f.planningBudget = 0
+		if due, more := c.scan(now, 1, 2); !due || !more || len(c.f.scans[1].scan.remainingTables) != 4 {
 			t.Errorf("without time, due %t, more %t", due, more)
 		}
-		c.f.budget = planTime
+		c.f.planningBudget = maxPlanningTime
 		if due, more := c.scan(now, 1, 2); !due || more {
 			t.Errorf("with time, due %t, more %t", due, more)
 		}
-		stuck := 0
-		for _, n := range c.f.scans[1].stuck {
-			stuck += n
+		stuckRegions := 0
+		for _, n := range c.f.scans[1].stuckRegions {
+			stuckRegions += n
 		}
-		if led := c.f.led.count(1); stuck != led || led != 8 {
-			t.Errorf("%d regions can't be led, want all %d", stuck, led)
+		if led := c.f.leaderIndex.regionCount(1); stuckRegions != led || led != 8 {
+			t.Errorf("%d regions can't be led, want all %d", stuckRegions, led)
 		}
 		if due, _ := c.scan(now, 1, 2); due {
 			t.Error("it is scanned again at once")
@@ -111,7 +111,7 @@ func TestStuckRegionsAreScannedSeldom(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := c.f.led.set(table, route); err != nil {
+			if err := c.f.leaderIndex.setRoute(table, route); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -148,8 +148,8 @@ func TestRegionsThatWaitForAReportAreScannedOften(t *testing.T) {
 			if due, more := c.scan(now, 1); !due || more {
 				t.Fatalf("due %t, more %t", due, more)
 			}
-			if k := c.f.scans[1]; k.backoff != minRescanBackoff || len(k.waitsFor) > 0 {
-				t.Errorf("the next scan is in %s and waits for %v", k.backoff, k.waitsFor)
+			if k := c.f.scans[1]; k.backoff != minRescanBackoff || len(k.awaitedNodes) > 0 {
+				t.Errorf("the next scan is in %s and waits for %v", k.backoff, k.awaitedNodes)
 			}
 			now = now.Add(minRescanBackoff)
 		}
@@ -160,22 +160,22 @@ func TestRegionsThatWaitForAReportAreScannedOften(t *testing.T) {
 // not count for the limit of silent nodes.
 func TestTablesThatAreDroppedAreNotLed(t *testing.T) {
 	startStuck(t, func(t *testing.T, c *cluster) {
-		if len(c.f.led.tables(1)) == 0 || !c.f.led.leads(1) {
-			t.Fatalf("led are %v", c.f.led.nodes)
+		if len(c.f.leaderIndex.tables(1)) == 0 || !c.f.leaderIndex.leadsAnyRegion(1) {
+			t.Fatalf("led are %v", c.f.leaderIndex.nodes)
 		}
 		for _, name := range []string{"t0", "t1", "t2", "t3"} {
 			c.MustPropose(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name(name)})
 		}
-		if err := c.f.led.advance(t.Context(), c.View()); err != nil {
+		if err := c.f.leaderIndex.advance(t.Context(), c.View()); err != nil {
 			t.Fatal(err)
 		}
 		counted := leaderIndex{source: c}
-		if err := counted.recount(t.Context(), c.View()); err != nil {
+		if err := counted.rebuild(t.Context(), c.View()); err != nil {
 			t.Fatal(err)
 		}
-		for name, led := range map[string]*leaderIndex{"followed": &c.f.led, "counted": &counted} {
-			if led.leads(1) || led.leads(2) || led.count(1) != 0 || len(led.counted) != 0 {
-				t.Errorf("%s: led are %v, %v", name, led.nodes, led.counted)
+		for name, led := range map[string]*leaderIndex{"followed": &c.f.leaderIndex, "counted": &counted} {
+			if led.leadsAnyRegion(1) || led.leadsAnyRegion(2) || led.regionCount(1) != 0 || len(led.indexedRoutes) != 0 {
+				t.Errorf("%s: led are %v, %v", name, led.nodes, led.indexedRoutes)
 			}
 		}
 		if _, err := c.f.round(t.Context()); err != nil {
@@ -204,7 +204,7 @@ func TestRegionsAreCountedBeforeANodeFails(t *testing.T) {
 			{"all are heard", 2 * lease, time.Hour, false},
 		} {
 			now := c.f.termStart.Add(tc.now)
-			if got := c.f.mayFail(now.Add(tc.next), now); got != tc.expected {
+			if got := c.f.isFailureImminent(now.Add(tc.next), now); got != tc.expected {
 				t.Errorf("%s: %t", tc.name, got)
 			}
 		}
@@ -216,7 +216,7 @@ func TestNewLeaderCountsRegionsLater(t *testing.T) {
 		c.CreateTable("t", 1, 1)
 		c.beat(time.Minute, 1)
 		young, old := New(c.f.Term, NewMetrics()), c.f
-		for !old.led.leads(1) {
+		for !old.leaderIndex.leadsAnyRegion(1) {
 			young.termStart = time.Now()
 			for _, f := range []*Loop{young, old} {
 				if _, err := f.round(t.Context()); err != nil {
@@ -226,7 +226,7 @@ func TestNewLeaderCountsRegionsLater(t *testing.T) {
 			if c.f.Tracker.HasFailed(1, time.Now()) {
 				t.Fatal("the regions of a node were not counted before it failed")
 			}
-			if young.led.leads(1) {
+			if young.leaderIndex.leadsAnyRegion(1) {
 				t.Fatal("they are counted at the beginning of a term too")
 			}
 			time.Sleep(Period / 4)

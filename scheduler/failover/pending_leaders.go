@@ -35,25 +35,25 @@ const (
 type pendingLeaders map[metasrv.RegionID]pendingLeader
 
 type pendingLeader struct {
-	node    metasrv.NodeID
-	replica metasrv.ReplicaID
-	epoch   uint64
-	until   time.Time
+	node     metasrv.NodeID
+	replica  metasrv.ReplicaID
+	epoch    uint64
+	deadline time.Time
 	// leadingSince is the time at which the replica was first seen to lead, or zero.
 	leadingSince time.Time
 }
 
 func (l pendingLeaders) add(t takeover) {
 	l[t.region()] = pendingLeader{
-		node: t.next, replica: metasrv.ReplicaID(t.change.GetElect().GetReplicaId()), epoch: t.change.GetLeaderEpoch() + 1,
-		until: time.Now().Add(pendingLeaderTimeout),
+		node: t.newLeaderNode, replica: metasrv.ReplicaID(t.change.GetElect().GetReplicaId()), epoch: t.change.GetLeaderEpoch() + 1,
+		deadline: time.Now().Add(pendingLeaderTimeout),
 	}
 }
 
 // shrinkAfterElections removes the replicas on failed nodes from a region's in-sync set, once the
 // newly elected leader has started leading.
 func (f *Loop) shrinkAfterElections(ctx context.Context, now time.Time) error {
-	leading := f.leading(now)
+	leading := f.regionsReadyToShrink(now)
 	if len(leading) == 0 {
 		return nil
 	}
@@ -66,7 +66,7 @@ func (f *Loop) shrinkAfterElections(ctx context.Context, now time.Time) error {
 				return err
 			}
 		}
-		change := f.withoutFailed(view, observed.Region(record, id), f.pending[id].epoch, now)
+		change := f.planFailedReplicaRemoval(view, observed.Region(record, id), f.pending[id].epoch, now)
 		if change == nil {
 			delete(f.pending, id)
 			continue
@@ -78,18 +78,19 @@ func (f *Loop) shrinkAfterElections(ctx context.Context, now time.Time) error {
 	if len(command.Changes) == 0 {
 		return nil
 	}
-	return f.shrink(ctx, command)
+	return f.shrinkInSyncSets(ctx, command)
 }
 
-// leading returns the regions in f.pending whose new leader has started leading, sorted by id. It
-// holds a region back for up to tableBatchDelay while other regions of its table are not ready.
-func (f *Loop) leading(now time.Time) []metasrv.RegionID {
+// regionsReadyToShrink returns the regions in f.pending whose new leader has started leading,
+// sorted by id. It holds a region back for up to tableBatchDelay while other regions of its table
+// are not ready.
+func (f *Loop) regionsReadyToShrink(now time.Time) []metasrv.RegionID {
 	var found []metasrv.RegionID
 	waits := map[metasrv.TableID]bool{}
 	for id, l := range f.pending {
 		report, reported := f.Tracker.Region(l.node, id, l.replica)
 		switch {
-		case now.After(l.until), reported && report.LeaderEpoch > l.epoch:
+		case now.After(l.deadline), reported && report.LeaderEpoch > l.epoch:
 			delete(f.pending, id)
 		case !reported || report.LeaderEpoch < l.epoch || !report.Leads():
 			waits[id.Table()] = true
@@ -107,9 +108,10 @@ func (f *Loop) leading(now time.Time) []metasrv.RegionID {
 	})
 }
 
-// withoutFailed returns the change that removes the replicas on failed nodes from region's in-sync
-// set. It returns nil if there is nothing to remove, or if the leader epoch differs from epoch.
-func (f *Loop) withoutFailed(view state.View, region *storagepb.RegionRecord, epoch uint64, now time.Time) *storagepb.RegionChange {
+// planFailedReplicaRemoval returns the change that removes the replicas on failed nodes from
+// region's in-sync set. It returns nil if there is nothing to remove, or if the leader epoch
+// differs from epoch.
+func (f *Loop) planFailedReplicaRemoval(view state.View, region *storagepb.RegionRecord, epoch uint64, now time.Time) *storagepb.RegionChange {
 	if region.GetLeaderEpoch() != epoch {
 		return nil
 	}
@@ -131,11 +133,11 @@ func (f *Loop) withoutFailed(view state.View, region *storagepb.RegionRecord, ep
 	if !leaves {
 		return nil
 	}
-	return setInSync(region, stay)
+	return newInSyncChange(region, stay)
 }
 
-// setInSync returns the change that sets the in-sync set of a region to replicas.
-func setInSync(region *storagepb.RegionRecord, replicas []uint64) *storagepb.RegionChange {
+// newInSyncChange returns the change that sets the in-sync set of a region to replicas.
+func newInSyncChange(region *storagepb.RegionRecord, replicas []uint64) *storagepb.RegionChange {
 	return &storagepb.RegionChange{
 		RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
 		Change: &storagepb.RegionChange_SetInSync{SetInSync: &storagepb.SetInSync{ReplicaIds: replicas}},

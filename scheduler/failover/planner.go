@@ -21,8 +21,8 @@ type planner struct {
 	elector  *scheduler.Elector
 }
 
-// gather collects the node statuses and loads for view, and returns a planner that uses them.
-func (f *Loop) gather(ctx context.Context, view state.View, now time.Time) (*planner, error) {
+// newPlanner collects the node statuses and loads for view, and returns a planner that uses them.
+func (f *Loop) newPlanner(ctx context.Context, view state.View, now time.Time) (*planner, error) {
 	seen := observed.New(view, f.Tracker, nil, now)
 	statuses, err := seen.Nodes()
 	if err != nil {
@@ -51,7 +51,7 @@ func (p *planner) successor(route *storagepb.RouteRecord, region *storagepb.Regi
 	if i < 0 {
 		return takeover{}, router.Standstill(region, p.ElectionCondition(region)), false
 	}
-	return takeover{node: observed.LeaderNode(region), next: among[i], change: &storagepb.RegionChange{
+	return takeover{node: observed.LeaderNode(region), newLeaderNode: among[i], change: &storagepb.RegionChange{
 		RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
 		Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{
 			ReplicaId: s.Candidates[i].GetReplicaId(), FailedReplicaIds: s.Failed, Unclean: s.Unclean,

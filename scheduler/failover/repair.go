@@ -33,30 +33,30 @@ func (f *Loop) repair(ctx context.Context, p *planner) error {
 	for _, id := range f.Tracker.HandedOver() {
 		wanted[id] = true
 	}
-	f.releaseExcept(wanted)
+	f.allowLeasesExcept(wanted)
 	work, err := f.planRepairs(p, slices.Sorted(maps.Keys(wanted)))
 	if err != nil {
 		return err
 	}
-	if len(work.shrink.GetChanges()) > 0 {
-		if err := f.shrink(ctx, work.shrink); err != nil {
+	if len(work.inSyncChanges.GetChanges()) > 0 {
+		if err := f.shrinkInSyncSets(ctx, work.inSyncChanges); err != nil {
 			return err
 		}
 	}
-	return f.replace(ctx, work.replace)
+	return f.electAndRelease(ctx, work.elections)
 }
 
-// repairs holds the in-sync set changes and the elections planned in one round, at most
+// repairPlan holds the in-sync set changes and the elections planned in one round, at most
 // router.MaxRegionChanges of each.
-type repairs struct {
-	shrink  *storagepb.ChangeRegions
-	replace []takeover
+type repairPlan struct {
+	inSyncChanges *storagepb.ChangeRegions
+	elections     []takeover
 }
 
 // planRepairs plans an in-sync set change or an election for each given region that needs one.
 // regions must be sorted by id.
-func (f *Loop) planRepairs(p *planner, regions []metasrv.RegionID) (repairs, error) {
-	w := repairs{shrink: &storagepb.ChangeRegions{}}
+func (f *Loop) planRepairs(p *planner, regions []metasrv.RegionID) (repairPlan, error) {
+	w := repairPlan{inSyncChanges: &storagepb.ChangeRegions{}}
 	var record router.Record
 	for i, id := range regions {
 		if i == 0 || id.Table() != regions[i-1].Table() {
@@ -69,12 +69,12 @@ func (f *Loop) planRepairs(p *planner, regions []metasrv.RegionID) (repairs, err
 		if region == nil {
 			continue // the table is not PUBLIC any more
 		}
-		if change := p.withoutMissing(region); change != nil {
-			w.shrink.Changes = append(w.shrink.Changes, change)
-		} else if t, ok := f.replacement(p, record.Route, region); ok {
-			w.replace = append(w.replace, t)
+		if change := p.planMissingFollowerRemoval(region); change != nil {
+			w.inSyncChanges.Changes = append(w.inSyncChanges.Changes, change)
+		} else if t, ok := f.planLeaderReplacement(p, record.Route, region); ok {
+			w.elections = append(w.elections, t)
 		}
-		if len(w.shrink.Changes) == router.MaxRegionChanges || len(w.replace) == router.MaxRegionChanges {
+		if len(w.inSyncChanges.Changes) == router.MaxRegionChanges || len(w.elections) == router.MaxRegionChanges {
 			f.nextFullScan = p.Now // the next round repairs the rest
 			break
 		}
@@ -82,13 +82,13 @@ func (f *Loop) planRepairs(p *planner, regions []metasrv.RegionID) (repairs, err
 	return w, nil
 }
 
-// withoutMissing returns the change that removes missing followers from region's in-sync set, or
-// nil. The change lets the leader acknowledge writes without them.
+// planMissingFollowerRemoval returns the change that removes missing followers from region's
+// in-sync set, or nil. The change lets the leader acknowledge writes without them.
 //
 // A follower is removed only if the leader is serving and has sent a heartbeat since the follower
 // went missing. Otherwise both nodes may have failed together, and the follower, though not
 // reopened yet, may be the only replica with all rows.
-func (p *planner) withoutMissing(region *storagepb.RegionRecord) *storagepb.RegionChange {
+func (p *planner) planMissingFollowerRemoval(region *storagepb.RegionRecord) *storagepb.RegionChange {
 	if !p.IsLed(region) {
 		return nil
 	}
@@ -105,12 +105,12 @@ func (p *planner) withoutMissing(region *storagepb.RegionRecord) *storagepb.Regi
 	if !leaves {
 		return nil
 	}
-	return setInSync(region, stay)
+	return newInSyncChange(region, stay)
 }
 
-// shrink proposes a command that removes replicas from in-sync sets, and logs and counts the
-// results.
-func (f *Loop) shrink(ctx context.Context, command *storagepb.ChangeRegions) error {
+// shrinkInSyncSets proposes a command that removes replicas from in-sync sets, and logs and counts
+// the results.
+func (f *Loop) shrinkInSyncSets(ctx context.Context, command *storagepb.ChangeRegions) error {
 	result, err := f.changeRegions(ctx, command)
 	if err != nil {
 		return err
@@ -118,11 +118,11 @@ func (f *Loop) shrink(ctx context.Context, command *storagepb.ChangeRegions) err
 	shrunk, refused, reason := 0, 0, ""
 	for _, r := range result.GetResults() {
 		if r.GetRefusal() != nil {
-			f.metrics.count(outcomeRefused)
+			f.metrics.countOutcome(outcomeRefused)
 			refused, reason = refused+1, r.GetRefusal().GetMessage()
 			continue
 		}
-		f.metrics.count(outcomeShrunk)
+		f.metrics.countOutcome(outcomeInSyncShrunk)
 		shrunk++
 	}
 	f.Log.Warn("replicas that can't take part left the in-sync sets of regions", "regions", shrunk,
@@ -130,15 +130,15 @@ func (f *Loop) shrink(ctx context.Context, command *storagepb.ChangeRegions) err
 	return nil
 }
 
-// waitingRegion records the live node whose lease on a region must expire before a new leader is
+// withheldRegion records the live node whose lease on a region must expire before a new leader is
 // elected.
-type waitingRegion struct {
+type withheldRegion struct {
 	node metasrv.NodeID
 }
 
-// replacement plans an election if the region's leader is on a live node but can't serve, and stops
-// renewing its lease. It returns true once all leases for the region have expired.
-func (f *Loop) replacement(p *planner, route *storagepb.RouteRecord, region *storagepb.RegionRecord) (takeover, bool) {
+// planLeaderReplacement plans an election if the region's leader is on a live node but can't serve,
+// and stops renewing its lease. It returns true once all leases for the region have expired.
+func (f *Loop) planLeaderReplacement(p *planner, route *storagepb.RouteRecord, region *storagepb.RegionRecord) (takeover, bool) {
 	id, node := metasrv.RegionID(region.GetRegionId()), observed.LeaderNode(region)
 	leader := observed.Replica(region, region.GetLeaderReplicaId())
 	condition := p.Condition(leader)
@@ -146,21 +146,21 @@ func (f *Loop) replacement(p *planner, route *storagepb.RouteRecord, region *sto
 	if !gone && (condition != router.Reachable || !region.GetDemoting() || procedure.OfRegion(p.View, id) != 0) {
 		return takeover{}, false
 	}
-	t := takeover{node: node, next: node, change: reelectLeader(region)}
+	t := takeover{node: node, newLeaderNode: node, change: reelectLeader(region)}
 	if gone {
 		var ok bool
 		if t, _, ok = p.successor(route, region); !ok {
 			return takeover{}, false
 		}
 	}
-	w, waits := f.waiting[id]
+	w, waits := f.awaitingLeaseExpiry[id]
 	if !waits || w.node != node {
-		f.release(id)
+		f.allowLeases(id)
 		f.Tracker.Withhold(node, id)
-		f.waiting[id] = waitingRegion{node: node}
+		f.awaitingLeaseExpiry[id] = withheldRegion{node: node}
 	}
-	t.until = f.Tracker.WithheldUntil(node, id)
-	return t, !p.Now.Before(t.until)
+	t.leaseExpiry = f.Tracker.WithheldUntil(node, id)
+	return t, !p.Now.Before(t.leaseExpiry)
 }
 
 // reelectLeader returns a change that re-elects the region's current leader, and so cancels a
@@ -172,9 +172,9 @@ func reelectLeader(region *storagepb.RegionRecord) *storagepb.RegionChange {
 	}
 }
 
-// replace proposes the given elections, and then allows leases for their regions again. Lease
-// renewal must already be blocked.
-func (f *Loop) replace(ctx context.Context, due []takeover) error {
+// electAndRelease proposes the given elections, and then allows leases for their regions again.
+// Lease renewal must already be blocked.
+func (f *Loop) electAndRelease(ctx context.Context, due []takeover) error {
 	if len(due) == 0 {
 		return nil
 	}
@@ -183,7 +183,7 @@ func (f *Loop) replace(ctx context.Context, due []takeover) error {
 		return err
 	}
 	for _, t := range due {
-		f.release(t.region())
+		f.allowLeases(t.region())
 	}
 	if elected == 0 {
 		return nil
@@ -192,19 +192,20 @@ func (f *Loop) replace(ctx context.Context, due []takeover) error {
 	return nil
 }
 
-// release allows leases for a region again.
-func (f *Loop) release(id metasrv.RegionID) {
-	if w, ok := f.waiting[id]; ok {
+// allowLeases allows leases for a region again.
+func (f *Loop) allowLeases(id metasrv.RegionID) {
+	if w, ok := f.awaitingLeaseExpiry[id]; ok {
 		f.Tracker.Release(w.node, id)
-		delete(f.waiting, id)
+		delete(f.awaitingLeaseExpiry, id)
 	}
 }
 
-// releaseExcept allows leases again for all regions in f.waiting, except the regions in wanted.
-func (f *Loop) releaseExcept(wanted map[metasrv.RegionID]bool) {
-	for id := range f.waiting {
+// allowLeasesExcept allows leases again for all regions in f.awaitingLeaseExpiry, except the
+// regions in wanted.
+func (f *Loop) allowLeasesExcept(wanted map[metasrv.RegionID]bool) {
+	for id := range f.awaitingLeaseExpiry {
 		if !wanted[id] {
-			f.release(id)
+			f.allowLeases(id)
 		}
 	}
 }

@@ -17,11 +17,11 @@ func TestFollowerStaysInSyncUnlessItsLeaderIsHeardLater(t *testing.T) {
 		c.beat(3*time.Second, 1, 2)
 		shrinks := func() bool {
 			t.Helper()
-			p, err := c.f.gather(t.Context(), c.View(), time.Now())
+			p, err := c.f.newPlanner(t.Context(), c.View(), time.Now())
 			if err != nil {
 				t.Fatal(err)
 			}
-			return p.withoutMissing(c.region(id)) != nil
+			return p.planMissingFollowerRemoval(c.region(id)) != nil
 		}
 		c.nodes[1].Beat()
 		c.nodes[2].OmittedReplicas[metasrv.ReplicaID(observed.ReplicaOn(c.region(id), 2).GetReplicaId())] = true

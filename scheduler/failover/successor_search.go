@@ -16,23 +16,23 @@ const successorCacheTTL = 5 * time.Second
 // successorCache caches the results of canFailOver. All results expire together, so one search
 // renews them.
 type successorCache struct {
-	nodes map[metasrv.NodeID]bool
-	until time.Time
+	nodes     map[metasrv.NodeID]bool
+	expiresAt time.Time
 }
 
 // canFailOver reports whether any region led by the given node has another replica that could take
 // over.
 func (f *Loop) canFailOver(s *successorSearch, node metasrv.NodeID) bool {
-	if !f.led.leads(node) {
+	if !f.leaderIndex.leadsAnyRegion(node) {
 		return false
 	}
-	if !s.planner.Now.Before(f.successorCache.until) {
+	if !s.planner.Now.Before(f.successorCache.expiresAt) {
 		f.successorCache.nodes, s.cacheExpired = map[metasrv.NodeID]bool{}, true
 	}
 	if known, is := f.successorCache.nodes[node]; is {
 		return known
 	}
-	found, err := s.hasSuccessor(node, f.led.tables(node))
+	found, err := s.hasSuccessor(node, f.leaderIndex.tables(node))
 	if err != nil {
 		f.Log.Error("the regions of a silent node could not be checked", "node_id", uint64(node), "error", err)
 		found = true
@@ -41,7 +41,7 @@ func (f *Loop) canFailOver(s *successorSearch, node metasrv.NodeID) bool {
 	if s.cacheExpired {
 		// Start the TTL after the search, so that slow searches can't run back to back and starve
 		// elections.
-		f.successorCache.until = time.Now().Add(successorCacheTTL)
+		f.successorCache.expiresAt = time.Now().Add(successorCacheTTL)
 	}
 	return found
 }
@@ -55,8 +55,8 @@ type successorSearch struct {
 	cacheExpired bool
 	// cluster is a copy of the planner's observation, with node registrations and failures cached
 	// at the start of the search. It is nil before the first table is read.
-	cluster *observed.Cluster
-	read    map[metasrv.TableID]bool
+	cluster       *observed.Cluster
+	visitedTables map[metasrv.TableID]bool
 	// replaceable is the set of nodes found so far to lead a region that could fail over.
 	replaceable map[metasrv.NodeID]bool
 	// route is a decoding buffer, reused for each table.
@@ -69,19 +69,19 @@ func (s *successorSearch) hasSuccessor(node metasrv.NodeID, tables []metasrv.Tab
 	if s.cluster == nil {
 		s.cluster = s.planner.With(s.planner.View)
 		s.cluster.Remember()
-		s.read, s.replaceable = map[metasrv.TableID]bool{}, map[metasrv.NodeID]bool{}
+		s.visitedTables, s.replaceable = map[metasrv.TableID]bool{}, map[metasrv.NodeID]bool{}
 	}
 	for _, table := range tables {
 		if s.replaceable[node] {
 			break
 		}
-		if s.read[table] {
+		if s.visitedTables[table] {
 			continue
 		}
 		if err := s.readTable(table); err != nil {
 			return false, err
 		}
-		s.read[table] = true
+		s.visitedTables[table] = true
 	}
 	return s.replaceable[node], nil
 }

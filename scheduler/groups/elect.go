@@ -9,13 +9,13 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// groupPeriod is the polling interval for groups that need a writer. It bounds the delay of an
-// election.
-const groupPeriod = 50 * time.Millisecond
+// groupPollInterval is the polling interval for groups that need a writer. It bounds the delay of
+// an election.
+const groupPollInterval = 50 * time.Millisecond
 
 // Elect elects a writer for each datanode group that needs one, until ctx is cancelled.
 func Elect(ctx context.Context, t *control.Term) {
-	ticker := time.NewTicker(groupPeriod)
+	ticker := time.NewTicker(groupPollInterval)
 	defer ticker.Stop()
 	elections := heartbeat.NewElections(t.Tracker, t.Node, t.Log)
 	for {

@@ -22,7 +22,7 @@ import (
 func Follow(ctx context.Context, t *control.Term) {
 	f := &routeSyncer{Term: t}
 	for ctx.Err() == nil {
-		err := f.advance(ctx)
+		err := f.readChanges(ctx)
 		if err == nil {
 			err = f.syncLeaders(ctx)
 		}
@@ -42,17 +42,17 @@ type routeSyncer struct {
 	// revision is the last revision reflected in tables. It is 0 before the first scan.
 	revision uint64
 	tables   map[metasrv.TableID]struct{}
-	// due is the set of tables whose region leaders may differ from their groups' writers.
-	due map[metasrv.TableID]struct{}
+	// dirtyTables is the set of tables whose region leaders may differ from their groups' writers.
+	dirtyTables map[metasrv.TableID]struct{}
 }
 
-// advance applies the next state changes to f.tables and f.due. It blocks until there is a change,
-// unless f.due is non-empty.
-func (f *routeSyncer) advance(ctx context.Context) error {
+// readChanges applies the next state changes to f.tables and f.dirtyTables. It blocks until there
+// is a change, unless f.dirtyTables is non-empty.
+func (f *routeSyncer) readChanges(ctx context.Context) error {
 	if f.tables == nil {
 		return f.scanRoutes()
 	}
-	if len(f.due) > 0 {
+	if len(f.dirtyTables) > 0 {
 		return nil
 	}
 	revisions, err := f.Node.Read(ctx, f.revision+1)
@@ -64,9 +64,9 @@ func (f *routeSyncer) advance(ctx context.Context) error {
 	}
 	var anyGroup bool
 	f.Node.Glance(func(v state.View) { anyGroup = heartbeat.AnyGroup(v) })
-	current := sync.OnceValue(f.View)
+	currentView := sync.OnceValue(f.View)
 	for _, r := range revisions {
-		if rescan, err := f.applyChanges(current, anyGroup, r.Changes); err != nil || rescan {
+		if rescan, err := f.applyChanges(currentView, anyGroup, r.Changes); err != nil || rescan {
 			f.tables = nil
 			return err
 		}
@@ -78,27 +78,27 @@ func (f *routeSyncer) advance(ctx context.Context) error {
 // scanRoutes rebuilds f.tables from all routes. It skips the scan if no group exists.
 func (f *routeSyncer) scanRoutes() error {
 	view := f.View()
-	f.tables, f.due = make(map[metasrv.TableID]struct{}), make(map[metasrv.TableID]struct{})
+	f.tables, f.dirtyTables = make(map[metasrv.TableID]struct{}), make(map[metasrv.TableID]struct{})
 	f.revision = view.Revision()
 	if !heartbeat.AnyGroup(view) {
 		return nil
 	}
-	grouped := groupedIn(func() state.View { return view })
+	grouped := newGroupMembershipCheck(func() state.View { return view })
 	return router.Placed(view, func(table metasrv.TableID, nodes []metasrv.NodeID) {
 		if slices.ContainsFunc(nodes, grouped) {
-			f.tables[table], f.due[table] = struct{}{}, struct{}{}
+			f.tables[table], f.dirtyTables[table] = struct{}{}, struct{}{}
 		}
 	})
 }
 
-// groupedIn returns a function that reports whether a node is in a group. The function looks up
-// each node only once.
-func groupedIn(current func() state.View) func(metasrv.NodeID) bool {
+// newGroupMembershipCheck returns a function that reports whether a node is in a group. The
+// function looks up each node only once.
+func newGroupMembershipCheck(currentView func() state.View) func(metasrv.NodeID) bool {
 	known := make(map[metasrv.NodeID]bool)
 	return func(id metasrv.NodeID) bool {
 		in, ok := known[id]
 		if !ok {
-			in = heartbeat.RegistrationIn(heartbeat.Value(current(), id)).Group != ""
+			in = heartbeat.RegistrationIn(heartbeat.Value(currentView(), id)).Group != ""
 			known[id] = in
 		}
 		return in
@@ -108,11 +108,11 @@ func groupedIn(current func() state.View) func(metasrv.NodeID) bool {
 // applyChanges updates the tracked tables for the changes of one revision. It returns true if a
 // node joined or left a group, which requires a rescan of all routes. That rescan makes it safe to
 // ignore table changes while no group exists.
-func (f *routeSyncer) applyChanges(current func() state.View, anyGroup bool, changes []state.Change) (rescan bool, err error) {
+func (f *routeSyncer) applyChanges(currentView func() state.View, anyGroup bool, changes []state.Change) (rescan bool, err error) {
 	for i := range changes {
 		if strings.HasPrefix(changes[i].Key, heartbeat.GroupPrefix) {
 			for table := range f.tables {
-				f.due[table] = struct{}{}
+				f.dirtyTables[table] = struct{}{}
 			}
 		}
 		before, after, ok, err := heartbeat.Changed(&changes[i])
@@ -123,24 +123,24 @@ func (f *routeSyncer) applyChanges(current func() state.View, anyGroup bool, cha
 	if !anyGroup {
 		return false, nil
 	}
-	grouped := groupedIn(current)
-	return false, router.Concerned(current, changes, func(table metasrv.TableID, nodes []metasrv.NodeID) {
+	grouped := newGroupMembershipCheck(currentView)
+	return false, router.Concerned(currentView, changes, func(table metasrv.TableID, nodes []metasrv.NodeID) {
 		if slices.ContainsFunc(nodes, grouped) {
-			f.tables[table], f.due[table] = struct{}{}, struct{}{}
+			f.tables[table], f.dirtyTables[table] = struct{}{}, struct{}{}
 		} else {
 			delete(f.tables, table)
 		}
 	})
 }
 
-// syncLeaders moves the region leaders of the tables in f.due to their groups' writers.
+// syncLeaders moves the region leaders of the tables in f.dirtyTables to their groups' writers.
 func (f *routeSyncer) syncLeaders(ctx context.Context) error {
-	if len(f.due) == 0 {
+	if len(f.dirtyTables) == 0 {
 		return nil
 	}
 	view := f.View()
 	cmd := &storagepb.ChangeRegions{}
-	for table := range f.due {
+	for table := range f.dirtyTables {
 		changes, err := router.WriterChanges(view, heartbeat.Registration, table)
 		if err != nil {
 			return err
@@ -161,8 +161,8 @@ func (f *routeSyncer) syncLeaders(ctx context.Context) error {
 		}
 	}
 	// Rejected changes need no retry here. They conflict with a concurrent region change, which
-	// adds the table to f.due again.
-	clear(f.due)
+	// adds the table to f.dirtyTables again.
+	clear(f.dirtyTables)
 	return nil
 }
 

@@ -41,13 +41,13 @@ func (l *Loop) Run(ctx context.Context) {
 			continue
 		}
 		if expired := l.Renewals.Expire(l.View(), since, l.Now()); len(expired) > 0 {
-			l.remove(ctx, expired)
+			l.removeExpired(ctx, expired)
 		}
 	}
 }
 
-// remove removes expired holders, unless they were renewed in the meantime.
-func (l *Loop) remove(ctx context.Context, expired []*storagepb.HolderUse) {
+// removeExpired removes expired holders, unless they were renewed in the meantime.
+func (l *Loop) removeExpired(ctx context.Context, expired []*storagepb.HolderUse) {
 	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_EXPIRE_HOLDERS, &storagepb.ExpireHolders{Holders: expired})
 	switch {
 	case err == nil:

@@ -14,10 +14,10 @@ import (
 // proposeErr. It keeps live holders from expiring while the raft log rejects client writes. It
 // returns the current state and the holder's record, or proposeErr if the fallback doesn't apply.
 func (l *Loop) Renew(
-	ctx context.Context, barrier state.Barrier, holder uint64, refusal error,
+	ctx context.Context, barrier state.Barrier, holder uint64, proposeErr error,
 ) (state.View, *storagepb.HolderRecord, error) {
-	if !refusesWrites(refusal) || !l.Renewals.Refused(l.View(), holder, l.Now()) {
-		return nil, nil, refusal
+	if !isWriteRejection(proposeErr) || !l.Renewals.Refused(l.View(), holder, l.Now()) {
+		return nil, nil, proposeErr
 	}
 	view, err := barrier.Barrier(ctx)
 	if err != nil {
@@ -27,7 +27,8 @@ func (l *Loop) Renew(
 	return view, record, err
 }
 
-// refusesWrites reports whether err means that the raft log rejects writes, while reads still work.
-func refusesWrites(err error) bool {
+// isWriteRejection reports whether err means that the raft log rejects writes, while reads still
+// work.
+func isWriteRejection(err error) bool {
 	return errors.Is(err, metasrv.ErrDiskFull) || errors.Is(err, metasrv.ErrOverloaded) || errors.Is(err, metasrv.ErrStatesDiffer)
 }

@@ -21,39 +21,40 @@ const repairPriorityPeriod = 3 * RepairPeriod
 
 // copyLimiter holds the replica copy limits' state that Loop.Run and Loop.Execute share.
 type copyLimiter struct {
-	// slot is a cancellable mutex. Hold it from counting the running copies until the new copies
-	// are committed.
-	slot chan struct{}
+	// budgetLock is a cancellable mutex. Hold it from counting the running copies until the new
+	// copies are committed.
+	budgetLock chan struct{}
 
 	mu        sync.Mutex // guards the fields below
 	bandwidth copies.Bandwidth
-	// repairWaited is the last time that the copy budget throttled a repair.
-	repairWaited time.Time
+	// repairThrottledAt is the last time that the copy budget throttled a repair.
+	repairThrottledAt time.Time
 }
 
-// acquire locks c.slot, unless ctx is cancelled first. On success, the caller must call release.
+// acquire locks c.budgetLock, unless ctx is cancelled first. On success, the caller must call
+// release.
 func (c *copyLimiter) acquire(ctx context.Context) (release func(), err error) {
 	select {
-	case c.slot <- struct{}{}:
-		return func() { <-c.slot }, nil
+	case c.budgetLock <- struct{}{}:
+		return func() { <-c.budgetLock }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-func (c *copyLimiter) repairWaits(now time.Time) bool {
+func (c *copyLimiter) isRepairWaiting(now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return now.Sub(c.repairWaited) < repairPriorityPeriod
+	return now.Sub(c.repairThrottledAt) < repairPriorityPeriod
 }
 
-func (c *copyLimiter) noteWaitingRepair(now time.Time) {
+func (c *copyLimiter) recordWaitingRepair(now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.repairWaited = now
+	c.repairThrottledAt = now
 }
 
-func (c *copyLimiter) spend(bytes uint64) {
+func (c *copyLimiter) spendBandwidth(bytes uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.bandwidth.Spend(bytes)
@@ -76,7 +77,7 @@ func (d *Loop) Budget(obs *observed.Cluster, running []*storagepb.ProcedureRecor
 	d.copyLimiter.mu.Lock()
 	b := copies.New(settings.SchedulerSettings, &d.copyLimiter.bandwidth, time.Now())
 	d.copyLimiter.mu.Unlock()
-	b.RepairWaits = d.copyLimiter.repairWaits(obs.Now)
+	b.RepairWaits = d.copyLimiter.isRepairWaiting(obs.Now)
 	for _, r := range running {
 		target := metasrv.NodeID(r.Spec.TargetNodeId)
 		if !procedure.Copies(r) || obs.LacksSource(r) || obs.Node(target).Down {
@@ -97,34 +98,34 @@ func (d *Loop) Budget(obs *observed.Cluster, running []*storagepb.ProcedureRecor
 
 // repairRequest marks a new replica as a repair, which has priority over other copies.
 type repairRequest struct {
-	// copies is the number of complete replicas that the region still has.
-	copies int
+	// healthyReplicas is the number of complete replicas that the region still has.
+	healthyReplicas int
 }
 
 // reserveTarget chooses the node for a new replica of region, and charges the copy to this round's
 // budget and node loads. It fails if the budget is exhausted. replacedNode hosts the replica being
 // replaced, or is 0. repair is nil unless the copy is a repair.
-func (d *Loop) reserveTarget(obs *observation, region *storagepb.RegionRecord, leaves uint64, repair *repairRequest) (uint64, error) {
+func (d *Loop) reserveTarget(obs *observation, region *storagepb.RegionRecord, replacedNode uint64, repair *repairRequest) (uint64, error) {
 	source := observed.LeaderNode(region)
 	why := d.budget.Wait(source)
 	if repair != nil {
 		why = d.budget.WaitToRepair(source)
 	}
-	if why != "" && (repair == nil || obs.repairWaits) {
+	if why != "" && (repair == nil || obs.repairThrottled) {
 		return 0, errors.New(why)
 	}
 	// Choose a node even if the budget is exhausted, because a waiting repair should block other
 	// copies only if it has a possible target.
 	to, err := obs.chooseTarget(region, scheduler.Addition{
-		Leaves: metasrv.NodeID(leaves), LastCopy: repair != nil && repair.copies <= 1,
+		Leaves: metasrv.NodeID(replacedNode), LastCopy: repair != nil && repair.healthyReplicas <= 1,
 		Busy: d.budget.Busy(func(node metasrv.NodeID) bool { // limit nodes that failed recently to one copy
 			status, err := d.Tracker.Node(obs.View, node, obs.Now)
 			return err == nil && status.Unable != ""
 		}),
-	}, d.chosen)
+	}, d.plannedReplicas)
 	if repair != nil && (why != "" && err == nil || errors.Is(err, scheduler.ErrBusy)) {
-		obs.repairWaits, d.budget.RepairWaits = true, true
-		d.copyLimiter.noteWaitingRepair(obs.Now)
+		obs.repairThrottled, d.budget.RepairWaits = true, true
+		d.copyLimiter.recordWaitingRepair(obs.Now)
 	}
 	if err != nil {
 		return 0, err
@@ -132,9 +133,9 @@ func (d *Loop) reserveTarget(obs *observation, region *storagepb.RegionRecord, l
 	if why != "" {
 		return 0, errors.New(why)
 	}
-	reserved, err := obs.reserved(region)
-	d.chosen.Add(observed.Counts{to: {Replicas: 1, Reserved: reserved}})
-	d.budget.Add(source, metasrv.NodeID(to), obs.size(region))
-	d.copyLimiter.spend(obs.size(region))
+	reserved, err := obs.reservedPerReplica(region)
+	d.plannedReplicas.Add(observed.Counts{to: {Replicas: 1, Reserved: reserved}})
+	d.budget.Add(source, metasrv.NodeID(to), obs.regionBytes(region))
+	d.copyLimiter.spendBandwidth(obs.regionBytes(region))
 	return to, err
 }

@@ -31,7 +31,7 @@ func TestWaitingRepairKeepsItsPlace(t *testing.T) {
 			d.budget.Add(1, 2, 0)
 		}
 		obs := d.observe(t.Context(), c.View(), nil)
-		d.repairScan.next, d.repairScan.cursor = obs.Now, behind
+		d.repairScan.nextScanAt, d.repairScan.cursor = obs.Now, behind
 		work, err := d.planRepairs(t.Context(), obs, 0)
 		if err != nil {
 			t.Fatal(err)

@@ -21,10 +21,11 @@ const (
 	progressRetention = time.Hour
 )
 
-// catchUps tracks the catch-up progress of out-of-sync replicas. It is not safe for concurrent use.
-type catchUps map[metasrv.ReplicaID]*catchUp
+// catchUpTracker tracks the catch-up progress of out-of-sync replicas. It is not safe for
+// concurrent use.
+type catchUpTracker map[metasrv.ReplicaID]*catchUpProgress
 
-type catchUp struct {
+type catchUpProgress struct {
 	// checkedAt is the time of the latest call of stalledFor. progressAt is the time of the latest
 	// progress.
 	checkedAt, progressAt time.Time
@@ -34,10 +35,10 @@ type catchUp struct {
 
 // stalledFor records the given replica's latest report, and returns the time since the replica last
 // made progress. reported is false if its node has not reported the replica.
-func (c catchUps) stalledFor(id metasrv.ReplicaID, report heartbeat.RegionReport, reported bool, now time.Time) time.Duration {
+func (c catchUpTracker) stalledFor(id metasrv.ReplicaID, report heartbeat.RegionReport, reported bool, now time.Time) time.Duration {
 	known := c[id]
 	if known == nil {
-		known = &catchUp{progressAt: now}
+		known = &catchUpProgress{progressAt: now}
 		c[id] = known
 	}
 	before, is := known.report, report
@@ -50,7 +51,7 @@ func (c catchUps) stalledFor(id metasrv.ReplicaID, report heartbeat.RegionReport
 }
 
 // prune removes the replicas that were not checked within progressRetention.
-func (c catchUps) prune(now time.Time) {
+func (c catchUpTracker) prune(now time.Time) {
 	for id, known := range c {
 		if now.Sub(known.checkedAt) > progressRetention {
 			delete(c, id)
@@ -64,7 +65,7 @@ func (c catchUps) prune(now time.Time) {
 // isNew marks a replica that a procedure is creating. It fails fast, because the procedure can try
 // another node. Other replicas get the full repair delay, because their node may need minutes to
 // open them or may be out of disk space.
-func (d *Loop) stuckReason(obs *observation, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord, fresh bool) string {
+func (d *Loop) stuckReason(obs *observation, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord, isNew bool) string {
 	id, node := metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId)
 	leader := observed.Replica(region, region.LeaderReplicaId)
 	if r.InSync || !obs.Node(node).Live || leader == nil || !obs.Serves(region, leader) {
@@ -78,10 +79,10 @@ func (d *Loop) stuckReason(obs *observation, region *storagepb.RegionRecord, r *
 	if limit == 0 {
 		limit = defaultStallTimeout
 	}
-	if fresh && !reported {
+	if isNew && !reported {
 		limit = d.Tracker.InstructionTimeout(node, createTimeoutFactor*d.Tracker.Config().DownAfter, obs.Now)
 	}
-	if idle < limit && (!fresh || refusal == "") {
+	if idle < limit && (!isNew || refusal == "") {
 		return ""
 	}
 	why := fmt.Sprintf("node %d doesn't have replica %d", node, id)
@@ -91,9 +92,9 @@ func (d *Loop) stuckReason(obs *observation, region *storagepb.RegionRecord, r *
 	if refusal != "" {
 		why += ": " + refusal
 	}
-	if fresh || reported || refusal != "" {
+	if isNew || reported || refusal != "" {
 		d.Avoid(node, why, obs.Now)
-		if fresh {
+		if isNew {
 			d.Tracker.NoteFailedCreation(node, obs.Now)
 		}
 	} // otherwise the node is healthy: only the replica's files were deleted

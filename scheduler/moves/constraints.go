@@ -10,25 +10,25 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// constraints holds what is needed to check placement changes of one region: the region, the nodes
-// and the rules.
-type constraints struct {
+// placementChecker holds what is needed to check placement changes of one region: the region, the
+// nodes and the rules.
+type placementChecker struct {
 	*placement.Cluster
 	region placement.Region
 	nodes  []scheduler.NodeLoad
 	rules  []placement.Rule
 }
 
-// constraints returns a placement checker for region. It treats a node's reserved throughput as its
-// usage, because the rates in a single heartbeat are too noisy.
-func (s *observation) constraints(region *storagepb.RegionRecord) (c constraints, err error) {
-	if c.nodes, err = s.loads(region, nil); err != nil {
+// newPlacementChecker returns a placement checker for region. It treats a node's reserved
+// throughput as its usage, because the rates in a single heartbeat are too noisy.
+func (s *observation) newPlacementChecker(region *storagepb.RegionRecord) (c placementChecker, err error) {
+	if c.nodes, err = s.nodeLoads(region, nil); err != nil {
 		return c, err
 	}
 	if c.rules, err = s.Rules(metasrv.RegionID(region.RegionId).Table()); err != nil {
 		return c, err
 	}
-	reserved, err := s.reserved(region)
+	reserved, err := s.reservedPerReplica(region)
 	if err != nil {
 		return c, err
 	}
@@ -36,9 +36,9 @@ func (s *observation) constraints(region *storagepb.RegionRecord) (c constraints
 	for i := range c.Nodes {
 		c.Nodes[i].Used = c.Nodes[i].Reserved
 	}
-	c.region.Size, c.region.Reserved = float64(s.size(region)), placement.Throughput{RCUs: float64(reserved.RCUs), WCUs: float64(reserved.WCUs)}
+	c.region.Size, c.region.Reserved = float64(s.regionBytes(region)), placement.Throughput{RCUs: float64(reserved.RCUs), WCUs: float64(reserved.WCUs)}
 	for _, r := range region.Replicas {
-		switch i := c.position(r.NodeId); {
+		switch i := c.nodeIndex(r.NodeId); {
 		case i < 0:
 		case metasrv.NodeID(r.NodeId) == observed.LeaderNode(region):
 			c.region.Replicas = slices.Insert(c.region.Replicas, 0, i)
@@ -49,20 +49,20 @@ func (s *observation) constraints(region *storagepb.RegionRecord) (c constraints
 	return c, nil
 }
 
-// position returns the index of the given node in c.nodes, or -1.
-func (c *constraints) position(node uint64) int {
+// nodeIndex returns the index of the given node in c.nodes, or -1.
+func (c *placementChecker) nodeIndex(node uint64) int {
 	return slices.IndexFunc(c.nodes, func(n scheduler.NodeLoad) bool { return uint64(n.ID) == node })
 }
 
 // check returns the constraints that a new replica on node would violate or fix. replacedNode hosts
 // the replica being replaced, or is 0. If isTransfer is true, it checks a leader transfer to node
 // instead.
-func (c *constraints) check(leaves, node uint64, leads bool) (placement.Effect, error) {
-	from, to := c.position(leaves), c.position(node)
+func (c *placementChecker) check(replacedNode, node uint64, isTransfer bool) (placement.Effect, error) {
+	from, to := c.nodeIndex(replacedNode), c.nodeIndex(node)
 	switch {
 	case to < 0:
 		return placement.Effect{}, metasrv.ErrNodeNotFound.With("node %d is not a registered datanode that keeps leases", node)
-	case leads:
+	case isTransfer:
 		return c.Check(&c.region, placement.Lead(to)), nil
 	case from < 0:
 		return c.Check(&c.region, placement.Add(to)), nil
@@ -72,12 +72,12 @@ func (c *constraints) check(leaves, node uint64, leads bool) (placement.Effect, 
 
 // checkRequestedNode returns an error if disk space or a placement rule forbids a replica of region
 // on the node that an operator requested.
-func (s *observation) checkRequestedNode(region *storagepb.RegionRecord, leaves, node uint64) error {
-	c, err := s.constraints(region)
+func (s *observation) checkRequestedNode(region *storagepb.RegionRecord, replacedNode, node uint64) error {
+	c, err := s.newPlacementChecker(region)
 	if err != nil {
 		return err
 	}
-	effect, err := c.check(leaves, node, false)
+	effect, err := c.check(replacedNode, node, false)
 	switch {
 	case err != nil:
 		return err

@@ -20,11 +20,11 @@ var ErrBudget = errors.New("the limits of copies are reached")
 // leader. It first rechecks the placement constraints and the copy budget. The command atomically
 // changes the decision from ADMITTED to RUNNING, so a decision is executed at most once.
 func (d *Loop) Execute(ctx context.Context, decision *metasrvpb.Decision) error {
-	leads := decision.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER
+	isTransfer := decision.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER
 	req := &metasrvpb.StartProcedureRequest{Reason: decision.Reason, Procedure: &metasrvpb.StartProcedureRequest_TransferRegionLeader{
 		TransferRegionLeader: &metasrvpb.TransferRegionLeader{RegionId: decision.RegionId, ToNodeId: decision.ToNodeId},
 	}}
-	if !leads {
+	if !isTransfer {
 		release, err := d.copyLimiter.acquire(ctx)
 		if err != nil {
 			return err
@@ -35,19 +35,19 @@ func (d *Loop) Execute(ctx context.Context, decision *metasrvpb.Decision) error 
 		}}
 	}
 	obs := d.observe(ctx, d.View(), nil)
-	command, err := obs.command(req)
+	command, err := obs.commandForRequest(req)
 	if err != nil {
 		return err
 	}
-	region, err := obs.region(decision.RegionId)
+	region, err := obs.requireRegion(decision.RegionId)
 	if err != nil {
 		return err
 	}
-	if err := obs.checkPlacement(region, decision, leads); err != nil {
+	if err := obs.checkPlacement(region, decision, isTransfer); err != nil {
 		return err
 	}
 	command.Spec.DecisionId, command.Spec.Automatic = decision.DecisionId, true
-	if leads {
+	if isTransfer {
 		return d.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command)
 	}
 	if err := d.checkBudget(obs, region, metasrv.NodeID(decision.ToNodeId)); err != nil {
@@ -56,17 +56,17 @@ func (d *Loop) Execute(ctx context.Context, decision *metasrvpb.Decision) error 
 	if err := d.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command); err != nil {
 		return err
 	}
-	d.copyLimiter.spend(obs.size(region))
+	d.copyLimiter.spendBandwidth(obs.regionBytes(region))
 	return nil
 }
 
 // checkPlacement returns ErrTooFewDatanodes if decision d would violate a placement constraint.
-func (s *observation) checkPlacement(region *storagepb.RegionRecord, d *metasrvpb.Decision, leads bool) error {
-	c, err := s.constraints(region)
+func (s *observation) checkPlacement(region *storagepb.RegionRecord, d *metasrvpb.Decision, isTransfer bool) error {
+	c, err := s.newPlacementChecker(region)
 	if err != nil {
 		return err
 	}
-	effect, err := c.check(d.FromNodeId, d.ToNodeId, leads)
+	effect, err := c.check(d.FromNodeId, d.ToNodeId, isTransfer)
 	if err != nil || effect.Allowed() {
 		return err
 	}

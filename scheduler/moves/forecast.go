@@ -2,25 +2,26 @@ package moves
 
 import "sync"
 
-// maxForecasts limits the number of cached completion estimates. An estimate is created only when a
+// maxEstimates limits the number of cached completion estimates. An estimate is created only when a
 // client queries a procedure.
-const maxForecasts = 1000
+const maxEstimates = 1000
 
-// forecasts estimates when procedures will finish, by extrapolating their speed so far. An estimate
-// is updated only when its procedure makes progress. An overdue estimate is reported as unknown.
-type forecasts struct {
+// etaEstimator estimates when procedures will finish, by extrapolating their speed so far. An
+// estimate is updated only when its procedure makes progress. An overdue estimate is reported as
+// unknown.
+type etaEstimator struct {
 	mu          sync.Mutex
-	byProcedure map[uint64]forecast
+	byProcedure map[uint64]stepEstimate
 }
 
-// forecast is the completion estimate for one procedure step. done is the work finished when it was
-// made, and end is the step's expected total duration in ms.
-type forecast struct{ step, done, end uint64 }
+// stepEstimate is the completion estimate for one procedure step. done is the work finished when it
+// was made, and end is the step's expected total duration in ms.
+type stepEstimate struct{ step, done, end uint64 }
 
 // timeLeft estimates the remaining milliseconds of a procedure step, plus extraMs. done and left
 // are amounts of work, and age is the step's elapsed milliseconds. It returns 0 if there is no
 // estimate.
-func (f *forecasts) timeLeft(procedure, step, done, left, age, extraMs uint64) uint64 {
+func (f *etaEstimator) timeLeft(procedure, step, done, left, age, extraMs uint64) uint64 {
 	if done == 0 {
 		return 0
 	}
@@ -28,14 +29,14 @@ func (f *forecasts) timeLeft(procedure, step, done, left, age, extraMs uint64) u
 	defer f.mu.Unlock()
 	known, is := f.byProcedure[procedure]
 	if !is || known.step != step || done > known.done {
-		if f.byProcedure == nil || len(f.byProcedure) >= maxForecasts {
-			f.byProcedure = map[uint64]forecast{}
+		if f.byProcedure == nil || len(f.byProcedure) >= maxEstimates {
+			f.byProcedure = map[uint64]stepEstimate{}
 		}
-		known = forecast{step, done, age + age*left/done + extraMs}
+		known = stepEstimate{step, done, age + age*left/done + extraMs}
 		f.byProcedure[procedure] = known
 	}
-	return remaining(known.end, age)
+	return remainingMs(known.end, age)
 }
 
-// remaining returns end - age, or 0 if age exceeds end.
-func remaining(end, age uint64) uint64 { return end - min(end, age) }
+// remainingMs returns end - age, or 0 if age exceeds end.
+func remainingMs(end, age uint64) uint64 { return end - min(end, age) }

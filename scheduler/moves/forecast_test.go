@@ -4,7 +4,7 @@ import "testing"
 
 // Without progress, the expected time of the end must stay the same.
 func TestForecast(t *testing.T) {
-	f := forecasts{}
+	f := etaEstimator{}
 	for _, look := range []struct {
 		why                  string
 		done, left, age, end uint64

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// procedurePeriod is the polling interval while procedures run, and idlePeriod applies
+	// activePollInterval is the polling interval while procedures run, and idlePollInterval applies
 	// otherwise. The loop must poll, because it is not notified of the heartbeat reports that
 	// procedures wait for.
-	procedurePeriod = 25 * time.Millisecond
-	idlePeriod      = 100 * time.Millisecond
+	activePollInterval = 25 * time.Millisecond
+	idlePollInterval   = 100 * time.Millisecond
 )
 
 // Loop advances the running procedures during one leader term.
@@ -29,22 +29,22 @@ type Loop struct {
 	*control.Term
 	// waitReasons maps the id of a blocked multi-region procedure to the reason why it is blocked.
 	waitReasons sync.Map
-	// forecasts estimates when procedures will end.
-	forecasts forecasts
-	stalls    stallTracker
+	// etaEstimator estimates when procedures will end.
+	etaEstimator etaEstimator
+	stalls       stallTracker
 
-	withheld map[uint64]withheldLease
-	backoffs map[uint64]backoff
-	moves    map[uint64]*moveQueue
-	// chosen counts the new replicas planned in this round, by node. budget accounts for both
-	// running and newly planned copies.
-	chosen      observed.Counts
-	budget      *copies.Budget
-	copyLimiter copyLimiter
-	repairScan  repairScan
-	catchUps    catchUps
-	// decoded caches the decoded table records that the latest round used.
-	decoded router.Decoded
+	withheldLeases map[uint64]withheldLease
+	backoffs       map[uint64]backoff
+	moveQueues     map[uint64]*moveQueue
+	// plannedReplicas counts the new replicas planned in this round, by node. budget accounts for
+	// both running and newly planned copies.
+	plannedReplicas observed.Counts
+	budget          *copies.Budget
+	copyLimiter     copyLimiter
+	repairScan      repairScan
+	catchUps        catchUpTracker
+	// tableCache caches the decoded table records that the latest round used.
+	tableCache router.Decoded
 }
 
 // withheldLease is a region lease that isn't renewed, because a procedure transfers the leadership.
@@ -55,15 +55,15 @@ type withheldLease struct {
 
 // backoff is the retry delay of a procedure whose last step was rejected.
 type backoff struct {
-	until time.Time
-	next  time.Duration
+	retryAt   time.Time
+	nextDelay time.Duration
 }
 
 // New returns the procedure loop for term t.
 func New(t *control.Term) *Loop {
 	return &Loop{
-		Term: t, withheld: map[uint64]withheldLease{}, backoffs: map[uint64]backoff{}, moves: map[uint64]*moveQueue{}, catchUps: catchUps{},
-		copyLimiter: copyLimiter{slot: make(chan struct{}, 1)},
+		Term: t, withheldLeases: map[uint64]withheldLease{}, backoffs: map[uint64]backoff{}, moveQueues: map[uint64]*moveQueue{}, catchUps: catchUpTracker{},
+		copyLimiter: copyLimiter{budgetLock: make(chan struct{}, 1)},
 	}
 }
 
@@ -78,12 +78,12 @@ func (d *Loop) Run(ctx context.Context) {
 			return
 		case <-timer.C:
 		}
-		wait := idlePeriod
+		wait := idlePollInterval
 		any := false
 		d.Node.Glance(func(v state.View) { any = procedure.AnyRunning(v) })
-		if any || len(d.withheld) > 0 || d.repairAfter() > 0 && !time.Now().Before(d.repairScan.next) {
+		if any || len(d.withheldLeases) > 0 || d.repairAfter() > 0 && !time.Now().Before(d.repairScan.nextScanAt) {
 			if any {
-				wait = procedurePeriod
+				wait = activePollInterval
 			}
 			moved, err := d.round(ctx)
 			switch {
@@ -107,7 +107,7 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 	defer release()
 	view := d.View()
 	if control.Quarantined(view) {
-		d.repairScan.next = time.Now().Add(RepairPeriod)
+		d.repairScan.nextScanAt = time.Now().Add(RepairPeriod)
 		return false, nil // do nothing: the restored routes may be outdated
 	}
 	var records []*storagepb.ProcedureRecord
@@ -119,9 +119,9 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 		records, running[r.Id] = append(records, r), true
 	}
 	d.pruneEnded(running)
-	obs := d.observe(ctx, view, &d.decoded)
-	defer d.decoded.Keep(obs.Used)
-	d.chosen = observed.Counts{}
+	obs := d.observe(ctx, view, &d.tableCache)
+	defer d.tableCache.Keep(obs.Used)
+	d.plannedReplicas = observed.Counts{}
 	if d.budget, err = d.Budget(obs.Cluster, records); err != nil {
 		return false, err
 	}
@@ -141,7 +141,7 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 		return false, err
 	}
 	for _, r := range records {
-		if d.backoffs[r.Id].until.After(time.Now()) || stopped.Kind != "" && !runsInMaintenance(r) {
+		if d.backoffs[r.Id].retryAt.After(time.Now()) || stopped.Kind != "" && !runsInMaintenance(r) {
 			continue
 		}
 		p, err := plannerOf(r.Spec).plan(d, obs, r, records)
@@ -158,17 +158,17 @@ func stepProposal(r *storagepb.ProcedureRecord, step *storagepb.StepProcedure, v
 	return proposal{record: r, kind: storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, command: step, view: v}
 }
 
-// leaseOver stops renewing the region leader's lease while procedure r transfers the leadership,
-// and reports whether the last lease has expired. Renewal stays blocked until this member has
-// applied the transfer's outcome.
-func (d *Loop) leaseOver(r *storagepb.ProcedureRecord, region *storagepb.RegionRecord) bool {
-	held, is := d.withheld[r.Id]
+// withholdLeaseForTransfer stops renewing the region leader's lease while procedure r transfers the
+// leadership, and reports whether the last lease has expired. Renewal stays blocked until this
+// member has applied the transfer's outcome.
+func (d *Loop) withholdLeaseForTransfer(r *storagepb.ProcedureRecord, region *storagepb.RegionRecord) bool {
+	held, is := d.withheldLeases[r.Id]
 	var leader metasrv.NodeID
 	if procedure.HandsOver(r, region) {
 		leader = observed.LeaderNode(region)
 	}
 	if is && held.node != leader {
-		d.release(r.Id)
+		d.resumeLeaseRenewal(r.Id)
 		is = false
 	}
 	switch {
@@ -177,29 +177,29 @@ func (d *Loop) leaseOver(r *storagepb.ProcedureRecord, region *storagepb.RegionR
 	case !is:
 		held = withheldLease{node: leader, region: metasrv.RegionID(region.RegionId)}
 		d.Tracker.Withhold(held.node, held.region)
-		d.withheld[r.Id] = held
+		d.withheldLeases[r.Id] = held
 	}
 	return time.Now().After(d.Tracker.WithheldUntil(held.node, held.region))
 }
 
-func (d *Loop) release(id uint64) {
-	if held, is := d.withheld[id]; is {
+func (d *Loop) resumeLeaseRenewal(id uint64) {
+	if held, is := d.withheldLeases[id]; is {
 		d.Tracker.Release(held.node, held.region)
-		delete(d.withheld, id)
+		delete(d.withheldLeases, id)
 	}
 }
 
 // pruneEnded drops the in-memory state and unblocks the leases of procedures that are not in
 // running.
 func (d *Loop) pruneEnded(running map[uint64]bool) {
-	for id := range d.withheld {
+	for id := range d.withheldLeases {
 		if !running[id] {
-			d.release(id)
+			d.resumeLeaseRenewal(id)
 		}
 	}
 	ended := func(id uint64) bool { return !running[id] }
 	maps.DeleteFunc(d.backoffs, func(id uint64, _ backoff) bool { return ended(id) })
-	maps.DeleteFunc(d.moves, func(id uint64, _ *moveQueue) bool { return ended(id) })
+	maps.DeleteFunc(d.moveQueues, func(id uint64, _ *moveQueue) bool { return ended(id) })
 	d.waitReasons.Range(func(id, _ any) bool {
 		if ended(id.(uint64)) {
 			d.waitReasons.Delete(id)

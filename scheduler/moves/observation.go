@@ -21,11 +21,11 @@ type observation struct {
 	loop *Loop
 	// elector chooses region leaders. It is created on first use.
 	elector *scheduler.Elector
-	// incoming is the throughput reserved for replicas that running procedures are about to add. It
-	// is computed on first use.
-	incoming observed.Counts
-	// repairWaits reports that the copy budget has throttled a repair in this round.
-	repairWaits bool
+	// incomingReservations is the throughput reserved for replicas that running procedures are
+	// about to add. It is computed on first use.
+	incomingReservations observed.Counts
+	// repairThrottled reports that the copy budget has throttled a repair in this round.
+	repairThrottled bool
 	// ctx is the context of the request or round that uses the observation.
 	ctx context.Context
 }
@@ -40,9 +40,11 @@ func (d *Loop) observe(ctx context.Context, view state.View, decoded *router.Dec
 func (s *observation) procedureView(region *storagepb.RegionRecord, leaseOver bool) procedure.View {
 	return procedure.View{
 		Region: region, Now: s.loop.Now(), Node: s.Node, Lost: s.Lost, Gone: s.Gone, LeaseOver: leaseOver,
-		Prefer: func(able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord { return s.bestLeader(region, able) },
+		Prefer: func(eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
+			return s.bestLeader(region, eligible)
+		},
 		Serves: func(r *storagepb.ReplicaRecord) bool { return s.Serves(region, r) },
-		Limits: s.limits(),
+		Limits: s.stepTimeouts(),
 		Report: func(r *storagepb.ReplicaRecord) procedure.Report {
 			report, ok := s.Tracker.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
 			unfit := s.Tracker.Unfit(metasrv.NodeID(r.NodeId), metasrv.ReplicaID(r.ReplicaId), s.Now)
@@ -51,16 +53,16 @@ func (s *observation) procedureView(region *storagepb.RegionRecord, leaseOver bo
 	}
 }
 
-// replicasOn returns the number of replicas on a node.
-func (s *observation) replicasOn(node uint64) (int, error) {
+// countReplicasOn returns the number of replicas on a node.
+func (s *observation) countReplicasOn(node uint64) (int, error) {
 	count, err := s.loop.Placed.At(s.ctx, s.View)
 	return count[node].Replicas, err
 }
 
-// limits returns the timeouts of procedure steps. It disables the catch-up timeout if copy
+// stepTimeouts returns the timeouts of procedure steps. It disables the catch-up timeout if copy
 // bandwidth is limited, because throttled copies can take arbitrarily long. Stalled copies are
 // still aborted.
-func (s *observation) limits() procedure.Limits {
+func (s *observation) stepTimeouts() procedure.Limits {
 	limits := procedure.DefaultLimits(s.Tracker.Config().Lease)
 	if settings, err := s.Scheduling(); err == nil && settings.CopyBytesPerSecond > 0 {
 		limits.CatchUp = 0

@@ -13,111 +13,111 @@ import (
 )
 
 const (
-	// maxMoves limits the concurrent child procedures of one procedure, because each may copy a
-	// replica.
-	maxMoves = 8
-	// minRescan is the initial delay before rescanning all routes for regions that still must move.
-	// It is short, so that moves resume soon after a node recovers.
+	// maxRunningChildren limits the concurrent child procedures of one procedure, because each may
+	// copy a replica.
+	maxRunningChildren = 8
+	// minRescanDelay is the initial delay before rescanning all routes for regions that still must
+	// move. It is short, so that moves resume soon after a node recovers.
 	//
-	// The delay doubles while there is no progress. It is capped at maxRescan or at
+	// The delay doubles while there is no progress. It is capped at maxRescanDelay or at
 	// rescanPauseFactor times the scan duration, whichever is longer.
-	minRescan         = 250 * time.Millisecond
-	maxRescan         = 2 * time.Second
+	minRescanDelay    = 250 * time.Millisecond
+	maxRescanDelay    = 2 * time.Second
 	rescanPauseFactor = 20
 )
 
-// nextRescan returns the delay before the next scan of all routes, given the last delay and scan
-// duration. madeProgress reports that the last scan found fewer regions than the scan before.
-func nextRescan(last, took time.Duration, fewer bool) time.Duration {
-	if fewer {
-		return minRescan
+// nextRescanDelay returns the delay before the next scan of all routes, given the last delay and
+// scan duration. madeProgress reports that the last scan found fewer regions than the scan before.
+func nextRescanDelay(last, scanDuration time.Duration, madeProgress bool) time.Duration {
+	if madeProgress {
+		return minRescanDelay
 	}
-	return min(max(2*last, minRescan), max(maxRescan, rescanPauseFactor*took))
+	return min(max(2*last, minRescanDelay), max(maxRescanDelay, rescanPauseFactor*scanDuration))
 }
 
 // moveQueue holds the regions that a multi-region procedure still has to move.
 type moveQueue struct {
 	regions []metasrv.RegionID
-	// scanned is the time of the last scan of all routes, and rescanDelay is the delay until the
+	// scannedAt is the time of the last scan of all routes, and rescanDelay is the delay until the
 	// next scan. regionsLeft is the number of regions that the last scan found.
-	scanned time.Time
-	rescan  time.Duration
-	left    int
-	// refused counts the regions that could not be planned since the last success. Once all queued
-	// regions have failed, planning backs off until retryAt.
-	refused int
-	until   time.Time
-	pause   time.Duration
+	scannedAt   time.Time
+	rescanDelay time.Duration
+	regionsLeft int
+	// failedAttempts counts the regions that could not be planned since the last success. Once all
+	// queued regions have failed, planning backs off until retryAt.
+	failedAttempts int
+	retryAt        time.Time
+	retryDelay     time.Duration
 	// stalled reports that the last attempt started no child procedure.
 	stalled bool
-	// parts is the number of child procedures that were running at the last attempt.
-	parts int
+	// runningChildren is the number of child procedures that were running at the last attempt.
+	runningChildren int
 }
 
 // recordAttempt records how many regions were planned and how many failed. It doubles the backoff
 // while no queued region can be planned.
 func (q *moveQueue) recordAttempt(now time.Time, planned, refused int) {
-	q.refused, q.stalled = q.refused+refused, planned == 0
+	q.failedAttempts, q.stalled = q.failedAttempts+refused, planned == 0
 	switch {
 	case planned > 0:
-		q.refused, q.pause = 0, 0
-	case refused > 0 && q.refused >= len(q.regions):
-		q.pause = min(max(2*q.pause, minRescan), maxRescan)
-		q.until = now.Add(q.pause)
+		q.failedAttempts, q.retryDelay = 0, 0
+	case refused > 0 && q.failedAttempts >= len(q.regions):
+		q.retryDelay = min(max(2*q.retryDelay, minRescanDelay), maxRescanDelay)
+		q.retryAt = now.Add(q.retryDelay)
 	}
 }
 
-// partPlanner splits a multi-region procedure into child procedures, each of which changes one
+// childPlanner splits a multi-region procedure into child procedures, each of which changes one
 // region.
-type partPlanner interface {
+type childPlanner interface {
 	// pendingRegions returns the regions that the procedure must still change. waits reports that
 	// the list is incomplete, because a table is still being created.
 	pendingRegions(s *observation, spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error)
-	// nextPart returns the next child procedure for region, or nil if none is needed. For a leader
+	// nextChild returns the next child procedure for region, or nil if none is needed. For a leader
 	// transfer, it also returns the new leader's replica id.
-	nextPart(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error)
+	nextChild(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error)
 }
 
 func isRollingBack(r *storagepb.ProcedureRecord) bool {
 	return r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK
 }
 
-// endAfterParts returns the step that finishes procedure r, or nil while any of its child
+// finishAfterChildren returns the step that finishes procedure r, or nil while any of its child
 // procedures is running.
-func endAfterParts(r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) []proposal {
+func finishAfterChildren(r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) []proposal {
 	if slices.ContainsFunc(running, func(part *storagepb.ProcedureRecord) bool { return part.Spec.ParentId == r.Id }) {
 		return nil
 	}
-	return []proposal{endProposal(r, "")}
+	return []proposal{finalStepProposal(r, "")}
 }
 
-// planParts returns the commands that start the next child procedures of r, or that finish r if no
-// work is left.
-func (d *Loop) planParts(
-	p partPlanner, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord,
+// planChildren returns the commands that start the next child procedures of r, or that finish r if
+// no work is left.
+func (d *Loop) planChildren(
+	p childPlanner, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord,
 ) ([]proposal, error) {
-	parts, active := 0, 0
+	runningChildren, active := 0, 0
 	for _, part := range running {
 		if part.Spec.ParentId == r.Id {
-			parts++
+			runningChildren++
 			if !obs.LacksSource(part) {
 				active++
 			}
 		}
 	}
-	q, done, err := d.queue(p, obs, r, active)
+	q, done, err := d.refreshQueue(p, obs, r, active)
 	if err != nil {
 		return nil, err
 	}
-	if done && parts == 0 {
-		return []proposal{endProposal(r, "")}, nil
+	if done && runningChildren == 0 {
+		return []proposal{finalStepProposal(r, "")}, nil
 	}
-	return d.startParts(p, obs, r, q, active)
+	return d.startChildren(p, obs, r, q, active)
 }
 
-// endProposal returns the step that moves the multi-region procedure r to its final state: DONE,
-// CANCELLED or FAILED.
-func endProposal(r *storagepb.ProcedureRecord, why string) proposal {
+// finalStepProposal returns the step that moves the multi-region procedure r to its final state:
+// DONE, CANCELLED or FAILED.
+func finalStepProposal(r *storagepb.ProcedureRecord, why string) proposal {
 	ended := metasrvpb.ProcedureState_PROCEDURE_STATE_DONE
 	switch {
 	case r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING:
@@ -130,19 +130,19 @@ func endProposal(r *storagepb.ProcedureRecord, why string) proposal {
 }
 
 func (d *Loop) queueOf(id uint64) *moveQueue {
-	q := d.moves[id]
+	q := d.moveQueues[id]
 	if q == nil {
 		q = &moveQueue{}
-		d.moves[id] = q
+		d.moveQueues[id] = q
 	}
 	return q
 }
 
-// queue returns the queue of regions that r must still move. If the queue is empty or stalled, it
-// refills the queue by scanning all routes. done reports that the scan found no work.
-func (d *Loop) queue(p partPlanner, obs *observation, r *storagepb.ProcedureRecord, parts int) (q *moveQueue, done bool, err error) {
+// refreshQueue returns the queue of regions that r must still move. If the queue is empty or
+// stalled, it refills the queue by scanning all routes. done reports that the scan found no work.
+func (d *Loop) refreshQueue(p childPlanner, obs *observation, r *storagepb.ProcedureRecord, runningChildren int) (q *moveQueue, done bool, err error) {
 	q = d.queueOf(r.Id)
-	if len(q.regions) > 0 && !q.stalled || parts > 0 || obs.Now.Sub(q.scanned) < q.rescan {
+	if len(q.regions) > 0 && !q.stalled || runningChildren > 0 || obs.Now.Sub(q.scannedAt) < q.rescanDelay {
 		return q, false, nil
 	}
 	began := time.Now()
@@ -172,24 +172,24 @@ func (q *moveQueue) refill(regions []metasrv.RegionID) {
 
 // recordScan records how many regions a scan of all routes found, and schedules the next scan.
 func (q *moveQueue) recordScan(began time.Time, left int) {
-	q.scanned = time.Now()
-	q.rescan = nextRescan(q.rescan, q.scanned.Sub(began), left < q.left)
-	q.left = left
+	q.scannedAt = time.Now()
+	q.rescanDelay = nextRescanDelay(q.rescanDelay, q.scannedAt.Sub(began), left < q.regionsLeft)
+	q.regionsLeft = left
 }
 
-// startParts returns the commands that start child procedures of r for the regions in q. A region
-// stays queued if another procedure is changing it, or if no node can take its replica.
-func (d *Loop) startParts(
-	p partPlanner, obs *observation, r *storagepb.ProcedureRecord, q *moveQueue, parts int,
+// startChildren returns the commands that start child procedures of r for the regions in q. A
+// region stays queued if another procedure is changing it, or if no node can take its replica.
+func (d *Loop) startChildren(
+	p childPlanner, obs *observation, r *storagepb.ProcedureRecord, q *moveQueue, runningChildren int,
 ) (work []proposal, err error) {
-	ended := parts < q.parts // a finished child frees copy budget, so skip the backoff
-	if q.parts = parts; obs.Now.Before(q.until) && !ended {
+	ended := runningChildren < q.runningChildren // a finished child frees copy budget, so skip the backoff
+	if q.runningChildren = runningChildren; obs.Now.Before(q.retryAt) && !ended {
 		return nil, nil
 	}
 	refused, refusals := "", 0
 	defer func() { q.recordAttempt(obs.Now, len(work), refusals) }()
 	for range len(q.regions) {
-		if parts+len(work) >= maxMoves || refusals == maxMoves {
+		if runningChildren+len(work) >= maxRunningChildren || refusals == maxRunningChildren {
 			break
 		}
 		id := q.regions[0]
@@ -205,7 +205,7 @@ func (d *Loop) startParts(
 		if region == nil {
 			continue
 		}
-		spec, target, err := p.nextPart(d, obs, r.Spec, region)
+		spec, target, err := p.nextChild(d, obs, r.Spec, region)
 		if err != nil {
 			q.regions, refused = append(q.regions, id), err.Error()
 			refusals++
@@ -215,7 +215,7 @@ func (d *Loop) startParts(
 			continue
 		}
 		spec.ParentId, spec.Reason = r.Id, procedure.Describe(r.Spec)
-		command, err := obs.create(spec, target)
+		command, err := obs.commandForSpec(spec, target)
 		if err != nil {
 			return nil, err
 		}

@@ -23,19 +23,19 @@ import (
 // Regions that could not be moved must soon be tried again, because a missing node may be back. If
 // a scan of all routes is slow, scans must be less frequent.
 func TestRescanPause(t *testing.T) {
-	longest := func(took time.Duration) (pause time.Duration) {
+	longest := func(scanDuration time.Duration) (pause time.Duration) {
 		for range 20 {
-			pause = nextRescan(pause, took, false)
+			pause = nextRescanDelay(pause, scanDuration, false)
 		}
 		return pause
 	}
-	for took, want := range map[time.Duration]time.Duration{time.Millisecond: maxRescan, time.Second: rescanPauseFactor * time.Second} {
-		if got := longest(took); got != want {
-			t.Errorf("after looks of %s the pause becomes %s, want %s", took, got, want)
+	for scanDuration, want := range map[time.Duration]time.Duration{time.Millisecond: maxRescanDelay, time.Second: rescanPauseFactor * time.Second} {
+		if got := longest(scanDuration); got != want {
+			t.Errorf("after looks of %s the pause becomes %s, want %s", scanDuration, got, want)
 		}
 	}
-	if got := nextRescan(maxRescan, time.Second, true); got != minRescan {
-		t.Errorf("where something was moved the pause is %s, want %s", got, minRescan)
+	if got := nextRescanDelay(maxRescanDelay, time.Second, true); got != minRescanDelay {
+		t.Errorf("where something was moved the pause is %s, want %s", got, minRescanDelay)
 	}
 }
 
@@ -48,13 +48,13 @@ func TestRefusedMovesBackOff(t *testing.T) {
 		planned, refused int
 		want             time.Duration
 	}{
-		{0, 3, 0}, {0, 1, minRescan}, {0, 4, 2 * minRescan}, {0, 0, 0}, {1, 2, 0}, {0, 2, 0}, {0, 2, minRescan}, {0, 4, 2 * minRescan},
-		{0, 4, 4 * minRescan}, {0, 4, maxRescan}, {0, 4, maxRescan},
+		{0, 3, 0}, {0, 1, minRescanDelay}, {0, 4, 2 * minRescanDelay}, {0, 0, 0}, {1, 2, 0}, {0, 2, 0}, {0, 2, minRescanDelay}, {0, 4, 2 * minRescanDelay},
+		{0, 4, 4 * minRescanDelay}, {0, 4, maxRescanDelay}, {0, 4, maxRescanDelay},
 	} {
-		q.until = time.Time{}
+		q.retryAt = time.Time{}
 		q.recordAttempt(now, c.planned, c.refused)
-		if c.want == 0 && !q.until.IsZero() || c.want > 0 && q.until.Sub(now) != c.want {
-			t.Errorf("%d: after %d planned and %d refused the pause lasts until %s, want %s", i, c.planned, c.refused, q.until, c.want)
+		if c.want == 0 && !q.retryAt.IsZero() || c.want > 0 && q.retryAt.Sub(now) != c.want {
+			t.Errorf("%d: after %d planned and %d refused the pause lasts until %s, want %s", i, c.planned, c.refused, q.retryAt, c.want)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func TestWaitingProceduresCostLittle(t *testing.T) {
 	id := c.CreateTable("a", 3, 1, 2)
 	route := func() *storagepb.RouteRecord {
 		t.Helper()
-		found, err := d.observe(t.Context(), c.View(), &d.decoded).Route(id)
+		found, err := d.observe(t.Context(), c.View(), &d.tableCache).Route(id)
 		if err != nil || found == nil {
 			t.Fatalf("route: %v, %v", found, err)
 		}
@@ -84,7 +84,7 @@ func TestWaitingProceduresCostLittle(t *testing.T) {
 	begin := func(obs *observation) bool {
 		t.Helper()
 		d.waitReasons.Delete(record.Id)
-		work, err := d.startParts(setReplicasPlanner{}, obs, record, q, 0)
+		work, err := d.startChildren(setReplicasPlanner{}, obs, record, q, 0)
 		if err != nil || len(work) > 0 || len(q.regions) != 3 {
 			t.Fatalf("planned %v, %v, left %v", work, err, q.regions)
 		}
@@ -94,7 +94,7 @@ func TestWaitingProceduresCostLittle(t *testing.T) {
 	obs := d.observe(t.Context(), c.View(), nil)
 	first := begin(obs)
 	again := begin(obs)
-	obs.Now = obs.Now.Add(minRescan)
+	obs.Now = obs.Now.Add(minRescanDelay)
 	if later := begin(obs); !first || again || !later {
 		t.Errorf("tried at first: %t, in the next round: %t, after a pause: %t", first, again, later)
 	}
@@ -111,7 +111,7 @@ func TestReplicaThatIsCopiedIsNotDone(t *testing.T) {
 	show := func() *metasrvpb.Procedure {
 		t.Helper()
 		p := &metasrvpb.Procedure{}
-		if err := plannerOf(record.Spec).showProgress(d.observe(t.Context(), c.View(), nil), record, p); err != nil {
+		if err := plannerOf(record.Spec).fillProgress(d.observe(t.Context(), c.View(), nil), record, p); err != nil {
 			t.Fatal(err)
 		}
 		return p
@@ -209,7 +209,7 @@ func beginRound(t *testing.T, c *clustertest.Cluster, d *Loop) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.chosen, d.budget = observed.Counts{}, budget
+	d.plannedReplicas, d.budget = observed.Counts{}, budget
 }
 
 // Each choice of a successor must take the earlier choices of the round into account, as in

@@ -14,8 +14,8 @@ type planner interface {
 	replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error)
 	// progress returns an opaque number that increases as r advances. It is used to detect stalls.
 	progress(s *observation, r *storagepb.ProcedureRecord) (int, error)
-	// showProgress fills in p's progress, estimated remaining time and wait reason.
-	showProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error
+	// fillProgress fills in p's progress, estimated remaining time and wait reason.
+	fillProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error
 }
 
 // multiRegionPlanners maps each kind of multi-region procedure to its planner.
@@ -44,17 +44,17 @@ func (replicaProgress) progress(s *observation, r *storagepb.ProcedureRecord) (i
 	return -left * progressPerMove, err
 }
 
-func (replicaProgress) showProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
+func (replicaProgress) fillProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
 	left, err := plannerOf(r.Spec).replicasLeft(s, r.Spec)
 	if err != nil {
 		return err
 	}
-	p.WaitingFor = s.withLease(r, s.describeWait(r, left))
+	p.WaitingFor = s.appendLeaseExpiry(r, s.describeWait(r, left))
 	total := max(int(r.Total), left)
 	if done := total - left; total > 0 {
 		p.ProgressPermille = uint32(done * 1000 / total)
 		if _, waits := s.loop.waitReasons.Load(r.Id); !waits {
-			p.ExpectedEndMs = s.loop.forecasts.timeLeft(r.Id, uint64(r.Step), uint64(done), uint64(left), p.AgeMs, 0)
+			p.ExpectedEndMs = s.loop.etaEstimator.timeLeft(r.Id, uint64(r.Step), uint64(done), uint64(left), p.AgeMs, 0)
 		}
 	}
 	return nil

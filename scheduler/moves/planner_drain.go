@@ -17,13 +17,13 @@ type drainPlanner struct{ replicaProgress }
 
 func (p drainPlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
 	if isRollingBack(r) {
-		return endAfterParts(r, running), nil
+		return finishAfterChildren(r, running), nil
 	}
-	return d.planParts(p, obs, r, running)
+	return d.planChildren(p, obs, r, running)
 }
 
 func (drainPlanner) replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error) {
-	return s.replicasOn(spec.NodeId)
+	return s.countReplicasOn(spec.NodeId)
 }
 
 // pendingRegions returns the regions on the draining node. Regions that it leads come first,
@@ -47,7 +47,7 @@ func (drainPlanner) pendingRegions(s *observation, spec *storagepb.ProcedureSpec
 	return regions, waits, err
 }
 
-func (drainPlanner) nextPart(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
+func (drainPlanner) nextChild(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
 	source := observed.ReplicaOn(region, spec.NodeId)
 	if source == nil {
 		return nil, 0, nil

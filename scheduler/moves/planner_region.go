@@ -18,7 +18,7 @@ func (regionPlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecor
 	if err != nil {
 		return nil, err
 	}
-	v := obs.procedureView(region, d.leaseOver(r, region))
+	v := obs.procedureView(region, d.withholdLeaseForTransfer(r, region))
 	report := v.Report
 	v.Report = func(replica *storagepb.ReplicaRecord) procedure.Report {
 		found := report(replica)
@@ -51,23 +51,23 @@ func (regionPlanner) progress(s *observation, r *storagepb.ProcedureRecord) (int
 	return int(s.copiedPermille(region, r.TargetReplicaId)), nil
 }
 
-func (regionPlanner) showProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
+func (regionPlanner) fillProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
 	region, err := s.Region(metasrv.RegionID(r.Spec.RegionId))
 	if err != nil {
 		return err
 	}
 	view := s.procedureView(region, false)
-	p.WaitingFor = s.withLease(r, procedure.Plan(r, view).Waiting)
+	p.WaitingFor = s.appendLeaseExpiry(r, procedure.Plan(r, view).Waiting)
 	lease := uint64(s.Tracker.Config().Lease.Milliseconds())
 	switch r.Step {
 	case metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP:
 		done := s.copiedPermille(region, r.TargetReplicaId)
 		p.ProgressPermille = done * 9 / 10
-		p.ExpectedEndMs = s.loop.forecasts.timeLeft(r.Id, uint64(r.Step), uint64(done), uint64(1000-done), p.StepAgeMs, lease)
+		p.ExpectedEndMs = s.loop.etaEstimator.timeLeft(r.Id, uint64(r.Step), uint64(done), uint64(1000-done), p.StepAgeMs, lease)
 	case metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE, metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_DEMOTION:
-		p.ProgressPermille, p.ExpectedEndMs = 900, remaining(lease, p.StepAgeMs)
+		p.ProgressPermille, p.ExpectedEndMs = 900, remainingMs(lease, p.StepAgeMs)
 	case metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_PROMOTION, metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE:
-		p.ProgressPermille, p.ExpectedEndMs = 950, remaining(uint64(time.Second.Milliseconds()), p.StepAgeMs)
+		p.ProgressPermille, p.ExpectedEndMs = 950, remainingMs(uint64(time.Second.Milliseconds()), p.StepAgeMs)
 	}
 	return nil
 }

@@ -18,19 +18,19 @@ import (
 type removeNodePlanner struct{ replicaProgress }
 
 func (removeNodePlanner) replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error) {
-	return s.replicasOn(spec.NodeId)
+	return s.countReplicasOn(spec.NodeId)
 }
 
 func (removeNodePlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
 	if isRollingBack(r) {
-		return endAfterParts(r, running), nil
+		return finishAfterChildren(r, running), nil
 	}
 	id := metasrv.NodeID(r.Spec.NodeId)
 	if n := obs.Node(id); r.Spec.Force && n.Registered && n.Live {
 		return []proposal{rollbackProposal(r, fmt.Sprintf("node %d is back: drain it instead, with: metactl node drain %d", id, id))}, nil
 	}
 	q := d.queueOf(r.Id)
-	if obs.Now.Sub(q.scanned) < q.rescan {
+	if obs.Now.Sub(q.scannedAt) < q.rescanDelay {
 		return nil, nil
 	}
 	began := time.Now()
@@ -38,7 +38,7 @@ func (removeNodePlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureR
 	waits, lost := 0, 0
 	creating, err := router.OnNode(obs.View, id, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 		replica := observed.ReplicaOn(region, r.Spec.NodeId)
-		available, expected := obs.otherCopies(region, replica)
+		available, expected := obs.countOtherInSync(region, replica)
 		switch {
 		case router.Waits(region):
 			lost++
@@ -60,7 +60,7 @@ func (removeNodePlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureR
 	q.recordScan(began, waits+lost)
 	switch {
 	case len(command.Changes) > 0:
-		q.rescan = minRescan
+		q.rescanDelay = minRescanDelay
 		return []proposal{{record: r, kind: storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, command: command}}, nil
 	case lost > 0 && !r.Spec.AcceptDataLoss:
 		return []proposal{rollbackProposal(r, fmt.Sprintf("node %d has the last in-sync replica of %s: give --accept-data-loss to remove it all the same", id, plural(lost, "region")))}, nil
@@ -75,12 +75,12 @@ func (removeNodePlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureR
 		d.waitReasons.Store(r.Id, why)
 		return nil, nil
 	}
-	return []proposal{endProposal(r, "")}, nil
+	return []proposal{finalStepProposal(r, "")}, nil
 }
 
 // rollbackProposal returns the step that begins the rollback of a procedure.
 func rollbackProposal(r *storagepb.ProcedureRecord, why string) proposal {
-	p := endProposal(r, why)
+	p := finalStepProposal(r, why)
 	step := p.command.(*storagepb.StepProcedure)
 	step.State, step.Step = metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK, metasrvpb.ProcedureStep_PROCEDURE_STEP_UNDO
 	return p

@@ -14,14 +14,14 @@ type setReplicasPlanner struct{ replicaProgress }
 
 func (p setReplicasPlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
 	if isRollingBack(r) {
-		return endAfterParts(r, running), nil
+		return finishAfterChildren(r, running), nil
 	}
 	if route, err := obs.Route(metasrv.TableID(r.Spec.TableId)); err != nil || route == nil {
-		end := endProposal(r, "the table was dropped")
+		end := finalStepProposal(r, "the table was dropped")
 		end.command.(*storagepb.StepProcedure).State = metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED
 		return []proposal{end}, err
 	}
-	return d.planParts(p, obs, r, running)
+	return d.planChildren(p, obs, r, running)
 }
 
 func (setReplicasPlanner) replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error) {
@@ -50,7 +50,7 @@ func (setReplicasPlanner) pendingRegions(s *observation, spec *storagepb.Procedu
 	return regions, false, err
 }
 
-func (setReplicasPlanner) nextPart(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
+func (setReplicasPlanner) nextChild(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
 	switch replicas := int(spec.Replicas); {
 	case router.Waits(region):
 		return nil, 0, router.ErrWaits(metasrv.RegionID(region.RegionId))

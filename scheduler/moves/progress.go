@@ -16,12 +16,12 @@ import (
 // Progress returns a function that fills in the progress fields of a running procedure's API
 // message.
 func (d *Loop) Progress(ctx context.Context, view state.View) func(*storagepb.ProcedureRecord, *metasrvpb.Procedure) error {
-	return d.observe(ctx, view, nil).showProgress
+	return d.observe(ctx, view, nil).fillProgress
 }
 
-// showProgress fills in p's age, progress and, if possible, estimated remaining time from the
+// fillProgress fills in p's age, progress and, if possible, estimated remaining time from the
 // running procedure r.
-func (s *observation) showProgress(r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
+func (s *observation) fillProgress(r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
 	now := uint64(s.loop.Now())
 	p.AgeMs, p.StepAgeMs = now-min(now, r.CreatedAtMs), now-min(now, r.StepSinceMs)
 	if wall := s.Now.UnixMilli(); r.StartedWallMs > 0 && wall > r.StartedWallMs {
@@ -36,7 +36,7 @@ func (s *observation) showProgress(r *storagepb.ProcedureRecord, p *metasrvpb.Pr
 		p.WaitingFor = "the end of the quarantine; see: metactl quarantine show"
 		return nil
 	}
-	return plannerOf(r.Spec).showProgress(s, r, p)
+	return plannerOf(r.Spec).fillProgress(s, r, p)
 }
 
 // copiedPermille returns the copy progress of a new replica, from 0 to 999 thousandths. It compares
@@ -58,9 +58,9 @@ func (s *observation) copiedPermille(region *storagepb.RegionRecord, replica uin
 	return uint32(min(999, have*1000/all))
 }
 
-// withLease appends the lease expiry time to waitingFor, if procedure r is waiting for a lease to
-// expire.
-func (s *observation) withLease(r *storagepb.ProcedureRecord, waitingFor string) string {
+// appendLeaseExpiry appends the lease expiry time to waitingFor, if procedure r is waiting for a
+// lease to expire.
+func (s *observation) appendLeaseExpiry(r *storagepb.ProcedureRecord, waitingFor string) string {
 	var w heartbeat.LeaseWait
 	waits := false
 	if region, err := s.Region(metasrv.RegionID(r.Spec.RegionId)); err == nil && region != nil {

@@ -73,8 +73,8 @@ func (d *Loop) handleOutcome(ctx context.Context, p proposal, err error) bool {
 		}
 	}
 	d.Log.Warn("a procedure's step was refused", "procedure", id, "kind", procedure.Describe(p.record.GetSpec()), "step", stepName(p.record.GetStep()), "error", err)
-	next := max(minBackoff, d.backoffs[id].next)
-	d.backoffs[id] = backoff{until: time.Now().Add(next), next: min(2*next, maxBackoff)}
+	next := max(minBackoff, d.backoffs[id].nextDelay)
+	d.backoffs[id] = backoff{retryAt: time.Now().Add(next), nextDelay: min(2*next, maxBackoff)}
 	return false
 }
 

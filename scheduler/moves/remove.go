@@ -25,17 +25,17 @@ func (s *observation) drainSpec(r *metasrvpb.DrainNode) (*storagepb.ProcedureSpe
 	case heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE:
 		return nil, metasrv.InvalidArgument("node_id", "node %d is a frontend, which has no replicas", id)
 	}
-	if err := s.checkCopiable(id); err != nil {
+	if err := s.checkDrainHasSource(id); err != nil {
 		return nil, err
 	}
 	return &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: uint64(id)}, s.checkDrainable(id)
 }
 
-// checkCopiable returns an error if the given node is unresponsive and hosts the last in-sync
+// checkDrainHasSource returns an error if the given node is unresponsive and hosts the last in-sync
 // replica of any region. Draining that node would never finish.
-func (s *observation) checkCopiable(id metasrv.NodeID) error {
-	silence := s.silence(id)
-	if silence < missedBeats*s.Tracker.Config().Interval {
+func (s *observation) checkDrainHasSource(id metasrv.NodeID) error {
+	silence := s.timeSinceHeartbeat(id)
+	if silence < missedHeartbeatLimit*s.Tracker.Config().Interval {
 		return nil
 	}
 	last, total, err := s.lastCopiesOn(id)
@@ -58,7 +58,7 @@ func (s *observation) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.Proced
 	spec := &storagepb.ProcedureSpec{
 		Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE, NodeId: uint64(id), Force: r.GetForce(), AcceptDataLoss: r.GetAcceptDataLoss(),
 	}
-	placed, err := s.replicasOn(spec.NodeId)
+	placed, err := s.countReplicasOn(spec.NodeId)
 	if err != nil {
 		return nil, err
 	}
@@ -70,8 +70,8 @@ func (s *observation) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.Proced
 			"If it is empty, or to give up what only it has: --accept-data-loss", id)
 	case placed == 0 && (node.Down || record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED):
 		return spec, nil
-	case !node.Down && s.silence(id) >= missedBeats*s.Tracker.Config().Interval:
-		return nil, s.notDownYet(id, placed > 0 && !r.GetForce())
+	case !node.Down && s.timeSinceHeartbeat(id) >= missedHeartbeatLimit*s.Tracker.Config().Interval:
+		return nil, s.notDownYetError(id, placed > 0 && !r.GetForce())
 	case !node.Down && heartbeat.RoleOf(record) == metasrvpb.NodeRole_NODE_ROLE_FRONTEND:
 		return nil, metasrv.ErrNodeNotDrained.With("frontend %d is there, and would register again: stop it first", id)
 	case !node.Down && placed == 0:
@@ -103,12 +103,12 @@ func (s *observation) mayHaveOrphans(record *storagepb.NodeRecord) bool {
 		(!listed || len(inventory.Tables) > 0) && (router.AnyWaiting(s.View) || control.Quarantined(s.View))
 }
 
-// missedBeats is the number of missed heartbeats after which the checks for draining and removal
-// treat a node as unresponsive.
-const missedBeats = 2
+// missedHeartbeatLimit is the number of missed heartbeats after which the checks for draining and
+// removal treat a node as unresponsive.
+const missedHeartbeatLimit = 2
 
-// silence returns the time since the given node's last heartbeat.
-func (s *observation) silence(id metasrv.NodeID) time.Duration {
+// timeSinceHeartbeat returns the time since the given node's last heartbeat.
+func (s *observation) timeSinceHeartbeat(id metasrv.NodeID) time.Duration {
 	status, err := s.Tracker.Node(s.View, id, s.Now)
 	if err != nil {
 		return 0
@@ -116,10 +116,10 @@ func (s *observation) silence(id metasrv.NodeID) time.Duration {
 	return s.Tracker.Silence(status, s.Now)
 }
 
-// notDownYet returns the error for an attempt to remove an unresponsive node before it has been
-// declared down.
-func (s *observation) notDownYet(id metasrv.NodeID, needsForce bool) error {
-	silence, downAfter := s.silence(id), s.Tracker.Config().DownAfter
+// notDownYetError returns the error for an attempt to remove an unresponsive node before it has
+// been declared down.
+func (s *observation) notDownYetError(id metasrv.NodeID, needsForce bool) error {
+	silence, downAfter := s.timeSinceHeartbeat(id), s.Tracker.Config().DownAfter
 	advice := ""
 	if needsForce {
 		advice = ", with --force"
@@ -149,13 +149,13 @@ func (s *observation) lastCopiesOn(node metasrv.NodeID) (first []string, total i
 // isLastCopy reports whether r is the only complete replica of region. Temporarily unavailable
 // in-sync replicas count as complete, because a removal waits for them.
 func (s *observation) isLastCopy(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
-	available, expected := s.otherCopies(region, r)
+	available, expected := s.countOtherInSync(region, r)
 	return r.InSync && !s.Gone(r) && available+expected == 0
 }
 
-// otherCopies counts the in-sync replicas of region other than except, by the same criteria as
+// countOtherInSync counts the in-sync replicas of region other than except, by the same criteria as
 // failover. available is how many can serve now, and expected is how many may recover soon.
-func (s *observation) otherCopies(region *storagepb.RegionRecord, except *storagepb.ReplicaRecord) (available, expected int) {
+func (s *observation) countOtherInSync(region *storagepb.RegionRecord, except *storagepb.ReplicaRecord) (available, expected int) {
 	for _, r := range region.Replicas {
 		switch {
 		case r == except || !r.InSync:

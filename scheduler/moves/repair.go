@@ -29,20 +29,20 @@ const (
 
 // repairScan holds the state of the incremental scan for missing replicas.
 type repairScan struct {
-	next   time.Time
-	cursor metasrv.TableID
-	// waiting is the first table whose repair was throttled by the copy budget, or 0. The next scan
-	// retries it first, because the cursor may need minutes to reach it again.
-	waiting metasrv.TableID
-	// silent maps each datanode whose replicas must be rebuilt elsewhere to the time since its last
-	// heartbeat.
-	silent map[metasrv.NodeID]time.Duration
-	// rebuildable caches the result of countRebuildable, computed at countedAt. silentAtCount is
-	// the number of silent nodes at that time; a change invalidates the cache.
-	rebuildable, silentAtCount int
-	countedAt                  time.Time
-	// running is the number of repairs that were running in the latest round.
-	running int
+	nextScanAt time.Time
+	cursor     metasrv.TableID
+	// throttledTable is the first table whose repair was throttled by the copy budget, or 0. The
+	// next scan retries it first, because the cursor may need minutes to reach it again.
+	throttledTable metasrv.TableID
+	// silentNodes maps each datanode whose replicas must be rebuilt elsewhere to the time since its
+	// last heartbeat.
+	silentNodes map[metasrv.NodeID]time.Duration
+	// rebuildableNodes caches the result of countRebuildable, computed at countedAt. silentAtCount
+	// is the number of silent nodes at that time; a change invalidates the cache.
+	rebuildableNodes, silentAtCount int
+	countedAt                       time.Time
+	// runningRepairs is the number of repairs that were running in the latest round.
+	runningRepairs int
 }
 
 // repairAfter returns how long a datanode may be silent before its replicas are rebuilt on other
@@ -53,26 +53,26 @@ func (d *Loop) repairAfter() time.Duration { return d.Settings().RepairAfter }
 // replicas. It returns none in maintenance mode, or if too many datanodes are down for the rest to
 // absorb their replicas.
 func (d *Loop) planRepairs(ctx context.Context, obs *observation, running int) ([]proposal, error) {
-	freed := running < d.repairScan.running && d.copyLimiter.repairWaits(obs.Now) // a finished repair frees copy budget
-	d.repairScan.running = running
-	if d.repairAfter() == 0 || obs.Now.Before(d.repairScan.next) && !freed || running >= maxRepairs {
+	freed := running < d.repairScan.runningRepairs && d.copyLimiter.isRepairWaiting(obs.Now) // a finished repair frees copy budget
+	d.repairScan.runningRepairs = running
+	if d.repairAfter() == 0 || obs.Now.Before(d.repairScan.nextScanAt) && !freed || running >= maxRepairs {
 		return nil, nil
 	}
-	d.repairScan.next = obs.Now.Add(RepairPeriod)
+	d.repairScan.nextScanAt = obs.Now.Add(RepairPeriod)
 	d.catchUps.prune(obs.Now)
 	stopped, cfg, err := control.Halted(obs.View)
 	if err != nil || stopped.Kind != "" {
 		return nil, err
 	}
-	if tooMany, err := d.tooManySilent(ctx, obs, int(cfg.GetMaxFailedPercent())); err != nil || tooMany {
+	if tooMany, err := d.hasTooManySilentNodes(ctx, obs, int(cfg.GetMaxFailedPercent())); err != nil || tooMany {
 		return nil, err
 	}
-	return d.searchRepairs(obs, maxRepairs-running)
+	return d.scanForRepairs(obs, maxRepairs-running)
 }
 
-// searchRepairs continues the scan for missing replicas, and returns at most limit repairs. It
+// scanForRepairs continues the scan for missing replicas, and returns at most limit repairs. It
 // first retries the table whose repair was throttled.
-func (d *Loop) searchRepairs(obs *observation, limit int) (work []proposal, err error) {
+func (d *Loop) scanForRepairs(obs *observation, limit int) (work []proposal, err error) {
 	visit := func(table metasrv.TableID) error {
 		// Read only the table's state, to avoid decoding what may be hundreds of columns.
 		if catalog.StateIn(catalog.TableValue(obs.View, table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
@@ -82,15 +82,15 @@ func (d *Loop) searchRepairs(obs *observation, limit int) (work []proposal, err 
 		if err != nil {
 			return err
 		}
-		p, err := d.repairTable(obs, route, limit-len(work))
+		p, err := d.planTableRepairs(obs, route, limit-len(work))
 		work = append(work, p...)
-		if obs.repairWaits && d.repairScan.waiting == 0 {
-			d.repairScan.waiting = table
+		if obs.repairThrottled && d.repairScan.throttledTable == 0 {
+			d.repairScan.throttledTable = table
 		}
 		return err
 	}
-	first := d.repairScan.waiting
-	d.repairScan.waiting = 0
+	first := d.repairScan.throttledTable
+	d.repairScan.throttledTable = 0
 	if first != 0 && router.Stored(obs.View, first).Value != nil {
 		if err := visit(first); err != nil || len(work) >= limit {
 			return work, err
@@ -115,9 +115,9 @@ func (d *Loop) searchRepairs(obs *observation, limit int) (work []proposal, err 
 	return work, nil
 }
 
-// repairTable returns at most limit repairs for the regions in route. It adds no replicas while
-// another procedure is changing the table's replica count.
-func (d *Loop) repairTable(obs *observation, route *storagepb.RouteRecord, limit int) (work []proposal, err error) {
+// planTableRepairs returns at most limit repairs for the regions in route. It adds no replicas
+// while another procedure is changing the table's replica count.
+func (d *Loop) planTableRepairs(obs *observation, route *storagepb.RouteRecord, limit int) (work []proposal, err error) {
 	wanted := int(route.Replicas)
 	if len(route.Regions) > 0 && procedure.OfTable(obs.View, metasrv.RegionID(route.Regions[0].RegionId).Table()) != 0 {
 		wanted = 0
@@ -129,12 +129,12 @@ func (d *Loop) repairTable(obs *observation, route *storagepb.RouteRecord, limit
 		if procedure.OfRegion(obs.View, metasrv.RegionID(region.RegionId)) != 0 {
 			continue
 		}
-		spec := d.repair(obs, region, wanted)
+		spec := d.planRegionRepair(obs, region, wanted)
 		if spec == nil {
 			continue
 		}
 		spec.Automatic = true
-		command, err := obs.create(spec, 0)
+		command, err := obs.commandForSpec(spec, 0)
 		if err != nil {
 			return nil, err
 		}
@@ -145,12 +145,12 @@ func (d *Loop) repairTable(obs *observation, route *storagepb.RouteRecord, limit
 	return work, nil
 }
 
-// repair returns the next procedure that repairs region. It returns nil if there is nothing to do,
-// or if no node can take a replica.
+// planRegionRepair returns the next procedure that repairs region. It returns nil if there is
+// nothing to do, or if no node can take a replica.
 //
 // New replicas copy from the region leader, so a region without a leader must wait for failover. A
 // region is never repaired if its leader's node doesn't use leases or belongs to a group.
-func (d *Loop) repair(obs *observation, region *storagepb.RegionRecord, wanted int) *storagepb.ProcedureSpec {
+func (d *Loop) planRegionRepair(obs *observation, region *storagepb.RegionRecord, wanted int) *storagepb.ProcedureSpec {
 	leader := observed.LeaderNode(region)
 	replica := observed.Replica(region, region.LeaderReplicaId)
 	if r, _ := heartbeat.Registration(obs.View, leader); !r.KeepsLeases || replica == nil || !obs.Serves(region, replica) {
@@ -167,7 +167,7 @@ func (d *Loop) repair(obs *observation, region *storagepb.RegionRecord, wanted i
 			Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA,
 			RegionId: region.RegionId, NodeId: r.NodeId, ReplicaId: r.ReplicaId,
 		}
-		silence, silent := d.repairScan.silent[id]
+		silence, silent := d.repairScan.silentNodes[id]
 		move := ""
 		switch {
 		case !obs.Node(id).Registered:
@@ -187,13 +187,13 @@ func (d *Loop) repair(obs *observation, region *storagepb.RegionRecord, wanted i
 		}
 		if move == "" {
 			available++
-		} else if to, err := d.reserveTarget(obs, region, r.NodeId, &repairRequest{copies: d.copiesOf(obs, region)}); err == nil {
+		} else if to, err := d.reserveTarget(obs, region, r.NodeId, &repairRequest{healthyReplicas: d.countHealthyReplicas(obs, region)}); err == nil {
 			spec.Kind, spec.TargetNodeId, spec.Reason = metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, to, move
 			return spec
 		}
 	}
 	if len(region.Replicas) < wanted { // replicas that await a move still count
-		if to, err := d.reserveTarget(obs, region, 0, &repairRequest{copies: d.copiesOf(obs, region)}); err == nil {
+		if to, err := d.reserveTarget(obs, region, 0, &repairRequest{healthyReplicas: d.countHealthyReplicas(obs, region)}); err == nil {
 			return &storagepb.ProcedureSpec{
 				Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, RegionId: region.RegionId, TargetNodeId: to,
 				Reason: fmt.Sprintf("the region has %d of %d replicas", available, wanted),
@@ -203,11 +203,11 @@ func (d *Loop) repair(obs *observation, region *storagepb.RegionRecord, wanted i
 	return nil
 }
 
-// copiesOf counts region's in-sync replicas, except lost replicas and replicas on nodes that are
-// down long enough for repair.
-func (d *Loop) copiesOf(obs *observation, region *storagepb.RegionRecord) (copies int) {
+// countHealthyReplicas counts region's in-sync replicas, except lost replicas and replicas on nodes
+// that are down long enough for repair.
+func (d *Loop) countHealthyReplicas(obs *observation, region *storagepb.RegionRecord) (copies int) {
 	for _, r := range region.Replicas {
-		if _, silent := d.repairScan.silent[metasrv.NodeID(r.NodeId)]; !silent && !obs.Lost(r) && r.InSync {
+		if _, silent := d.repairScan.silentNodes[metasrv.NodeID(r.NodeId)]; !silent && !obs.Lost(r) && r.InSync {
 			copies++
 		}
 	}

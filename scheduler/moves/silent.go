@@ -11,9 +11,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// tooManySilent refreshes the set of datanodes that are down long enough for repair. It reports
-// whether more than maxPercent of the datanodes need their replicas rebuilt.
-func (d *Loop) tooManySilent(ctx context.Context, obs *observation, maxPercent int) (bool, error) {
+// hasTooManySilentNodes refreshes the set of datanodes that are down long enough for repair. It
+// reports whether more than maxPercent of the datanodes need their replicas rebuilt.
+func (d *Loop) hasTooManySilentNodes(ctx context.Context, obs *observation, maxPercent int) (bool, error) {
 	statuses, err := d.Tracker.Nodes(obs.View, obs.Now)
 	if err != nil {
 		return false, err
@@ -22,7 +22,7 @@ func (d *Loop) tooManySilent(ctx context.Context, obs *observation, maxPercent i
 	if err != nil {
 		return false, err
 	}
-	d.repairScan.silent = map[metasrv.NodeID]time.Duration{}
+	d.repairScan.silentNodes = map[metasrv.NodeID]time.Duration{}
 	all, repairAfter := 0, d.repairAfter()
 	for _, s := range statuses {
 		info := s.Record.GetInfo()
@@ -35,27 +35,27 @@ func (d *Loop) tooManySilent(ctx context.Context, obs *observation, maxPercent i
 			continue // all its replicas have been rebuilt
 		}
 		if all++; silent {
-			d.repairScan.silent[s.ID] = silence
+			d.repairScan.silentNodes[s.ID] = silence
 		}
 	}
-	exceed := func(n int) bool { return n > 1 && n*100 > (all-len(d.repairScan.silent)+n)*maxPercent }
-	if !exceed(len(d.repairScan.silent)) {
+	exceed := func(n int) bool { return n > 1 && n*100 > (all-len(d.repairScan.silentNodes)+n)*maxPercent }
+	if !exceed(len(d.repairScan.silentNodes)) {
 		return false, nil
 	}
 	n, err := d.countRebuildable(obs)
 	return exceed(n), err
 }
 
-// countPeriod is how long the result of countRebuildable is cached. The count may need a scan of
-// all routes.
-const countPeriod = 10 * time.Second
+// rebuildableCacheTTL is how long the result of countRebuildable is cached. The count may need a
+// scan of all routes.
+const rebuildableCacheTTL = 10 * time.Second
 
 // countRebuildable returns how many silent nodes have replicas that can be rebuilt. A replica can
 // be rebuilt while its region has a leader that serves it.
 func (d *Loop) countRebuildable(obs *observation) (int, error) {
 	r := &d.repairScan
-	if obs.Now.Before(r.countedAt.Add(countPeriod)) && r.silentAtCount == len(r.silent) {
-		return r.rebuildable, nil
+	if obs.Now.Before(r.countedAt.Add(rebuildableCacheTTL)) && r.silentAtCount == len(r.silentNodes) {
+		return r.rebuildableNodes, nil
 	}
 	found := map[uint64]bool{}
 	for route, err := range router.Routes(obs.View) {
@@ -65,19 +65,19 @@ func (d *Loop) countRebuildable(obs *observation) (int, error) {
 		for _, region := range route.GetRegions() {
 			d.findRebuildable(obs, region, found)
 		}
-		if len(found) == len(r.silent) {
+		if len(found) == len(r.silentNodes) {
 			break
 		}
 	}
-	r.countedAt, r.silentAtCount, r.rebuildable = time.Now(), len(r.silent), len(found)
-	return r.rebuildable, nil
+	r.countedAt, r.silentAtCount, r.rebuildableNodes = time.Now(), len(r.silentNodes), len(found)
+	return r.rebuildableNodes, nil
 }
 
 // findRebuildable adds to found each silent node that hosts a replica of region, provided that
 // region has a serving leader to copy from.
 func (d *Loop) findRebuildable(obs *observation, region *storagepb.RegionRecord, found map[uint64]bool) {
 	for _, r := range region.GetReplicas() {
-		if _, silent := d.repairScan.silent[metasrv.NodeID(r.GetNodeId())]; !silent || found[r.GetNodeId()] {
+		if _, silent := d.repairScan.silentNodes[metasrv.NodeID(r.GetNodeId())]; !silent || found[r.GetNodeId()] {
 			continue
 		}
 		if leader := observed.Replica(region, region.GetLeaderReplicaId()); leader != nil && obs.Serves(region, leader) {

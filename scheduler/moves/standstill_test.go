@@ -39,12 +39,12 @@ func TestStandstill(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	spec, target, err := drainPlanner{}.nextPart(d, obs, drain.Spec, only)
+	spec, target, err := drainPlanner{}.nextChild(d, obs, drain.Spec, only)
 	if err != nil {
 		t.Fatal(err)
 	}
 	spec.ParentId = 1
-	part, err := obs.create(spec, target)
+	part, err := obs.commandForSpec(spec, target)
 	if err != nil {
 		t.Fatal(err)
 	}

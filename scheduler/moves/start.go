@@ -19,23 +19,23 @@ import (
 // target node if req specifies none. The procedure's steps recheck any conditions that can change
 // later.
 func (d *Loop) Start(ctx context.Context, req *metasrvpb.StartProcedureRequest) (*storagepb.CreateProcedure, error) {
-	return d.observe(ctx, d.View(), nil).command(req)
+	return d.observe(ctx, d.View(), nil).commandForRequest(req)
 }
 
-func (s *observation) command(req *metasrvpb.StartProcedureRequest) (*storagepb.CreateProcedure, error) {
-	spec, target, err := s.spec(req)
+func (s *observation) commandForRequest(req *metasrvpb.StartProcedureRequest) (*storagepb.CreateProcedure, error) {
+	spec, target, err := s.specForRequest(req)
 	if err != nil {
 		return nil, err
 	}
 	spec.Reason = req.GetReason()
-	return s.create(spec, target)
+	return s.commandForSpec(spec, target)
 }
 
-// create returns the CreateProcedure command for spec. target is the new leader's replica id, or 0
-// if that replica doesn't exist yet.
-func (s *observation) create(spec *storagepb.ProcedureSpec, target uint64) (*storagepb.CreateProcedure, error) {
+// commandForSpec returns the CreateProcedure command for spec. target is the new leader's replica
+// id, or 0 if that replica doesn't exist yet.
+func (s *observation) commandForSpec(spec *storagepb.ProcedureSpec, target uint64) (*storagepb.CreateProcedure, error) {
 	step := procedure.FirstStep(spec.Kind)
-	limits := s.limits()
+	limits := s.stepTimeouts()
 	total, err := plannerOf(spec).replicasLeft(s, spec)
 	return &storagepb.CreateProcedure{
 		Spec: spec, Step: step, StepTimeoutMs: uint64(limits.Of(step).Milliseconds()),
@@ -43,9 +43,9 @@ func (s *observation) create(spec *storagepb.ProcedureSpec, target uint64) (*sto
 	}, err
 }
 
-// spec validates req and converts it to a ProcedureSpec. For a leader transfer, it also returns the
-// new leader's replica id.
-func (s *observation) spec(req *metasrvpb.StartProcedureRequest) (spec *storagepb.ProcedureSpec, target uint64, err error) {
+// specForRequest validates req and converts it to a ProcedureSpec. For a leader transfer, it also
+// returns the new leader's replica id.
+func (s *observation) specForRequest(req *metasrvpb.StartProcedureRequest) (spec *storagepb.ProcedureSpec, target uint64, err error) {
 	switch r := req.GetProcedure().(type) {
 	case *metasrvpb.StartProcedureRequest_MigrateRegion:
 		spec, err = s.migrateSpec(r.MigrateRegion)
@@ -67,9 +67,9 @@ func (s *observation) spec(req *metasrvpb.StartProcedureRequest) (spec *storagep
 	return spec, 0, err
 }
 
-// region returns the region with the given id, or ErrRegionNotFound unless it exists in a PUBLIC
-// table.
-func (s *observation) region(id uint64) (*storagepb.RegionRecord, error) {
+// requireRegion returns the region with the given id, or ErrRegionNotFound unless it exists in a
+// PUBLIC table.
+func (s *observation) requireRegion(id uint64) (*storagepb.RegionRecord, error) {
 	region, err := s.Region(metasrv.RegionID(id))
 	if err == nil && region == nil {
 		return nil, router.MissingRegion(s.View, metasrv.RegionID(id))
@@ -80,7 +80,7 @@ func (s *observation) region(id uint64) (*storagepb.RegionRecord, error) {
 // movableRegion returns the region with the given id, or an error if it doesn't exist or fails
 // checkMovable.
 func (s *observation) movableRegion(id uint64) (*storagepb.RegionRecord, error) {
-	region, err := s.region(id)
+	region, err := s.requireRegion(id)
 	if err != nil {
 		return nil, err
 	}
@@ -96,32 +96,32 @@ func (s *observation) migrateSpec(r *metasrvpb.MigrateRegion) (*storagepb.Proced
 	if from == 0 {
 		from = uint64(observed.LeaderNode(region))
 	}
-	source, err := s.replica(region, from)
+	source, err := s.requireReplica(region, from)
 	if err != nil {
 		return nil, err
 	}
-	to, err := s.target(region, r.GetToNodeId(), from)
+	to, err := s.resolveTargetNode(region, r.GetToNodeId(), from)
 	return &storagepb.ProcedureSpec{
 		Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION,
 		RegionId: region.RegionId, NodeId: from, ReplicaId: source.ReplicaId, TargetNodeId: to,
 	}, err
 }
 
-// replica returns region's replica on the given node, or ErrReplicaNotFound.
-func (s *observation) replica(region *storagepb.RegionRecord, node uint64) (*storagepb.ReplicaRecord, error) {
+// requireReplica returns region's replica on the given node, or ErrReplicaNotFound.
+func (s *observation) requireReplica(region *storagepb.RegionRecord, node uint64) (*storagepb.ReplicaRecord, error) {
 	if r := observed.ReplicaOn(region, node); r != nil {
 		return r, nil
 	}
 	return nil, metasrv.ErrReplicaNotFound.With("region %s has no replica on node %d", metasrv.RegionID(region.RegionId), node)
 }
 
-// target validates and returns requestedNode as the node for a new replica. If requestedNode is 0,
-// it chooses the best node.
-func (s *observation) target(region *storagepb.RegionRecord, named, leaves uint64) (uint64, error) {
-	if named == 0 {
-		return s.chooseTarget(region, scheduler.Addition{Leaves: metasrv.NodeID(leaves)}, nil)
+// resolveTargetNode validates and returns requestedNode as the node for a new replica. If
+// requestedNode is 0, it chooses the best node.
+func (s *observation) resolveTargetNode(region *storagepb.RegionRecord, requestedNode, replacedNode uint64) (uint64, error) {
+	if requestedNode == 0 {
+		return s.chooseTarget(region, scheduler.Addition{Leaves: metasrv.NodeID(replacedNode)}, nil)
 	}
-	id := metasrv.NodeID(named)
+	id := metasrv.NodeID(requestedNode)
 	record, err := heartbeat.Node(s.View, id)
 	if err != nil {
 		return 0, err
@@ -129,7 +129,7 @@ func (s *observation) target(region *storagepb.RegionRecord, named, leaves uint6
 	if heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
 		return 0, metasrv.InvalidArgument("node_id", "node %d is a frontend, which has no replicas", id)
 	}
-	if have := observed.ReplicaOn(region, named); have != nil {
+	if have := observed.ReplicaOn(region, requestedNode); have != nil {
 		return 0, metasrv.ErrReplicaExists.With("node %d has replica %d of region %s already", id, have.ReplicaId, metasrv.RegionID(region.RegionId))
 	}
 	switch n := s.Node(id); {
@@ -141,7 +141,7 @@ func (s *observation) target(region *storagepb.RegionRecord, named, leaves uint6
 	if r, _ := heartbeat.Registration(s.View, id); !r.KeepsLeases {
 		return 0, metasrv.ErrNodeKeepsNoLease.With("node %d keeps no leases, so it can't take part in a region whose leader moves", id)
 	}
-	return named, s.checkRequestedNode(region, leaves, named)
+	return requestedNode, s.checkRequestedNode(region, replacedNode, requestedNode)
 }
 
 func (s *observation) transferSpec(r *metasrvpb.TransferRegionLeader) (*storagepb.ProcedureSpec, uint64, error) {
@@ -151,7 +151,7 @@ func (s *observation) transferSpec(r *metasrvpb.TransferRegionLeader) (*storagep
 	}
 	target := s.successor(region)
 	if r.GetToNodeId() != 0 {
-		if target, err = s.replica(region, r.GetToNodeId()); err != nil {
+		if target, err = s.requireReplica(region, r.GetToNodeId()); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -181,21 +181,21 @@ func (s *observation) addReplicaSpec(r *metasrvpb.AddRegionReplica) (*storagepb.
 	if len(region.Replicas) >= router.MaxReplicas {
 		return nil, metasrv.InvalidArgument("region_id", "%s has %d replicas, which is the most", metasrv.RegionID(region.RegionId), len(region.Replicas))
 	}
-	to, err := s.target(region, r.GetNodeId(), 0)
+	to, err := s.resolveTargetNode(region, r.GetNodeId(), 0)
 	return &storagepb.ProcedureSpec{
 		Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, RegionId: region.RegionId, TargetNodeId: to,
 	}, err
 }
 
 func (s *observation) removeReplicaSpec(r *metasrvpb.RemoveRegionReplica) (*storagepb.ProcedureSpec, error) {
-	region, err := s.region(r.GetRegionId())
+	region, err := s.requireRegion(r.GetRegionId())
 	if err != nil {
 		return nil, err
 	}
 	if router.Waits(region) {
 		return nil, router.ErrWaits(metasrv.RegionID(region.RegionId))
 	}
-	replica, err := s.replica(region, r.GetNodeId())
+	replica, err := s.requireReplica(region, r.GetNodeId())
 	if err != nil {
 		return nil, err
 	}

@@ -44,7 +44,7 @@ func (s *observation) replicaToRemove(region *storagepb.RegionRecord) *storagepb
 // violationsWithout maps each node of region to the constraints that would be violated if its
 // replica were removed. It returns nil after an error.
 func (s *observation) violationsWithout(region *storagepb.RegionRecord) map[uint64]placement.Constraints {
-	c, err := s.constraints(region)
+	c, err := s.newPlacementChecker(region)
 	if err != nil {
 		return nil
 	}

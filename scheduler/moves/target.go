@@ -9,9 +9,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// loads returns the loads of the nodes that host or could host a replica of region. extra adds
+// nodeLoads returns the loads of the nodes that host or could host a replica of region. extra adds
 // planned replicas that are not in the state yet.
-func (s *observation) loads(region *storagepb.RegionRecord, extra observed.Counts) ([]scheduler.NodeLoad, error) {
+func (s *observation) nodeLoads(region *storagepb.RegionRecord, extra observed.Counts) ([]scheduler.NodeLoad, error) {
 	statuses, err := s.Tracker.Nodes(s.View, s.Now)
 	if err != nil {
 		return nil, err
@@ -20,12 +20,12 @@ func (s *observation) loads(region *storagepb.RegionRecord, extra observed.Count
 	if err != nil {
 		return nil, err
 	}
-	if s.incoming == nil {
-		if s.incoming, err = observed.Promised(s.View); err != nil {
+	if s.incomingReservations == nil {
+		if s.incomingReservations, err = observed.Promised(s.View); err != nil {
 			return nil, err
 		}
 	}
-	count.Add(s.incoming)
+	count.Add(s.incomingReservations)
 	count.Add(extra)
 	var nodes []scheduler.NodeLoad
 	for _, status := range statuses {
@@ -36,15 +36,15 @@ func (s *observation) loads(region *storagepb.RegionRecord, extra observed.Count
 	return nodes, nil
 }
 
-// reserved returns the throughput that each replica of a region reserves.
-func (s *observation) reserved(region *storagepb.RegionRecord) (catalog.Throughput, error) {
+// reservedPerReplica returns the throughput that each replica of a region reserves.
+func (s *observation) reservedPerReplica(region *storagepb.RegionRecord) (catalog.Throughput, error) {
 	table := metasrv.RegionID(region.RegionId).Table()
 	route, err := s.Route(table)
 	return catalog.ThroughputIn(catalog.TableValue(s.View, table)).ForEach(len(route.GetRegions())), err
 }
 
-// size returns the size of a region in bytes, as its leader reports it.
-func (s *observation) size(region *storagepb.RegionRecord) uint64 {
+// regionBytes returns the size of a region in bytes, as its leader reports it.
+func (s *observation) regionBytes(region *storagepb.RegionRecord) uint64 {
 	report, _ := s.Tracker.Region(observed.LeaderNode(region), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(region.LeaderReplicaId))
 	return report.Size
 }
@@ -52,7 +52,7 @@ func (s *observation) size(region *storagepb.RegionRecord) uint64 {
 // chooseTarget returns the best node for a new replica of region. The caller sets only Leaves, Busy
 // and LastCopy in request. extra counts planned replicas that are not in the state yet.
 func (s *observation) chooseTarget(region *storagepb.RegionRecord, request scheduler.Addition, extra observed.Counts) (uint64, error) {
-	nodes, err := s.loads(region, extra)
+	nodes, err := s.nodeLoads(region, extra)
 	if err != nil {
 		return 0, err
 	}
@@ -61,7 +61,7 @@ func (s *observation) chooseTarget(region *storagepb.RegionRecord, request sched
 	if request.Rules, err = s.Rules(table); err != nil {
 		return 0, err
 	}
-	request.Table, request.Rotation, request.Bytes = map[metasrv.NodeID]int{}, region.RegionId, s.size(region)
+	request.Table, request.Rotation, request.Bytes = map[metasrv.NodeID]int{}, region.RegionId, s.regionBytes(region)
 	for _, r := range region.Replicas {
 		request.Have = append(request.Have, metasrv.NodeID(r.NodeId))
 	}
@@ -69,7 +69,7 @@ func (s *observation) chooseTarget(region *storagepb.RegionRecord, request sched
 	if err != nil {
 		return 0, err
 	}
-	each, err := s.reserved(region)
+	each, err := s.reservedPerReplica(region)
 	if err != nil {
 		return 0, err
 	}
@@ -86,42 +86,42 @@ func (s *observation) chooseTarget(region *storagepb.RegionRecord, request sched
 // successor returns the best follower to take over region's leadership, or nil. The follower must
 // be in sync, be on a live node, and not have failed a recent promotion.
 func (s *observation) successor(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
-	var able []*storagepb.ReplicaRecord
+	var eligible []*storagepb.ReplicaRecord
 	for _, r := range region.Replicas {
 		id := metasrv.NodeID(r.NodeId)
 		switch {
 		case r.ReplicaId == region.LeaderReplicaId, !r.InSync, s.Lost(r), !s.Node(id).Live:
 		case s.Tracker.Unfit(id, metasrv.ReplicaID(r.ReplicaId), s.Now), observed.IsMissing(s.ElectionCondition(region)(r)):
 		default:
-			able = append(able, r)
+			eligible = append(eligible, r)
 		}
 	}
-	if len(able) == 0 {
+	if len(eligible) == 0 {
 		return nil
 	}
-	return s.bestLeader(region, able)
+	return s.bestLeader(region, eligible)
 }
 
 // bestLeader returns the best next leader of a region among eligible replicas. It uses
 // scheduler.Elector, as failover does.
-func (s *observation) bestLeader(region *storagepb.RegionRecord, able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
+func (s *observation) bestLeader(region *storagepb.RegionRecord, eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
 	if s.elector == nil {
 		statuses, err := s.Nodes()
 		if err != nil {
-			return able[0]
+			return eligible[0]
 		}
 		placed, err := s.loop.Placed.At(s.ctx, s.View)
 		if err != nil {
-			return able[0]
+			return eligible[0]
 		}
 		s.elector = scheduler.NewElector(placed.Loads(statuses))
 	}
-	among := make([]metasrv.NodeID, len(able))
-	for i, r := range able {
+	among := make([]metasrv.NodeID, len(eligible))
+	for i, r := range eligible {
 		among[i] = metasrv.NodeID(r.NodeId)
 	}
 	rules, _ := s.Rules(metasrv.RegionID(region.RegionId).Table()) // after an error, choose without rules
 	// Fall back to the first replica if ChooseBy returns -1, because all candidates have just
 	// become unresponsive. The procedure's next step rechecks liveness.
-	return able[max(0, s.elector.ChooseBy(rules, observed.LeaderNode(region), among))]
+	return eligible[max(0, s.elector.ChooseBy(rules, observed.LeaderNode(region), among))]
 }

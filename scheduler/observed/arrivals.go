@@ -9,9 +9,9 @@ import (
 
 const (
 	// arrivalDecay is the factor by which the count of recently added replicas decays per
-	// arrivalStep. It matches the rate at which their load appears in load.History.
-	arrivalDecay = 0.75
-	arrivalStep  = 10 * time.Minute
+	// arrivalDecayInterval. It matches the rate at which their load appears in load.History.
+	arrivalDecay         = 0.75
+	arrivalDecayInterval = 10 * time.Minute
 	// ArrivalPeriod is how often Counter.Use must be called for the Counter to track when replicas
 	// were added to nodes.
 	ArrivalPeriod = 10 * time.Second
@@ -21,8 +21,9 @@ const (
 // decay exponentially.
 type Arrived map[uint64]float64
 
-// arrivals maintains the exponentially decaying counts of replicas recently added to each node.
-type arrivals struct {
+// recentReplicaCounter maintains the exponentially decaying counts of replicas recently added to
+// each node.
+type recentReplicaCounter struct {
 	count Arrived
 	// decayedAt is when the counts were last decayed, and readAt is when the Counter was last used.
 	decayedAt, readAt time.Time
@@ -32,14 +33,14 @@ type arrivals struct {
 }
 
 // decay applies the exponential decay for the time elapsed until now. Call it before add.
-func (a *arrivals) decay(now time.Time) {
+func (a *recentReplicaCounter) decay(now time.Time) {
 	a.stale = now.Sub(a.readAt) > 6*ArrivalPeriod
 	a.readAt = now
 	if a.count == nil {
 		a.count, a.decayedAt = Arrived{}, now
 	}
 	if elapsed := now.Sub(a.decayedAt); elapsed >= ArrivalPeriod {
-		left := math.Pow(arrivalDecay, elapsed.Seconds()/arrivalStep.Seconds())
+		left := math.Pow(arrivalDecay, elapsed.Seconds()/arrivalDecayInterval.Seconds())
 		for node, replicas := range a.count {
 			if replicas *= left; math.Abs(replicas) < 0.01 {
 				delete(a.count, node)
@@ -52,9 +53,9 @@ func (a *arrivals) decay(now time.Time) {
 }
 
 // add counts the replicas of an encoded route as added if sign is 1, and as removed if sign is -1.
-func (a *arrivals) add(route []byte, times float64) error {
+func (a *recentReplicaCounter) add(route []byte, sign float64) error {
 	if a.stale {
 		return nil
 	}
-	return router.ReplicasIn(route, func(node uint64, _ bool) { a.count[node] += times })
+	return router.ReplicasIn(route, func(node uint64, _ bool) { a.count[node] += sign })
 }

@@ -37,20 +37,21 @@ type Cluster struct {
 	Unled  []heartbeat.UnledRegion
 	Unable map[metasrv.ReplicaID]heartbeat.UnledRegion
 
-	// known is the node cache that Remember fills. It speeds up list requests, which may do a
+	// nodeCache is the node cache that Remember fills. It speeds up list requests, which may do a
 	// million lookups. Elections and moves leave it nil, because they need the latest heartbeat.
-	known map[metasrv.NodeID]*knownNode
-	// tables caches the routes of PUBLIC tables.
-	tables map[metasrv.TableID]*storagepb.RouteRecord
-	// decoded caches decoded table records across observations. The records must not be modified.
-	decoded        *router.Decoded
+	nodeCache map[metasrv.NodeID]*cachedNode
+	// routeCache caches the routes of PUBLIC tables.
+	routeCache map[metasrv.TableID]*storagepb.RouteRecord
+	// tableCache caches decoded table records across observations. The records must not be
+	// modified.
+	tableCache     *router.Decoded
 	procedureNodes map[metasrv.NodeID]procedure.Node
-	// scheduling caches the result of Scheduling.
-	scheduling decision.Settings
+	// schedulerSettings caches the result of Scheduling.
+	schedulerSettings decision.Settings
 }
 
-// knownNode holds a node's address, registration and liveness.
-type knownNode struct {
+// cachedNode holds a node's address, registration and liveness.
+type cachedNode struct {
 	peer         *metasrvpb.Peer
 	registration metasrv.Registration
 	// state is the node's liveness, or UNSPECIFIED if it registered after Cluster.Nodes loaded the
@@ -66,8 +67,8 @@ func New(view state.View, t *heartbeat.Tracker, decoded *router.Decoded, now tim
 		decoded = &router.Decoded{}
 	}
 	return &Cluster{
-		View: view, Tracker: t, Now: now, decoded: decoded,
-		tables: map[metasrv.TableID]*storagepb.RouteRecord{}, procedureNodes: map[metasrv.NodeID]procedure.Node{},
+		View: view, Tracker: t, Now: now, tableCache: decoded,
+		routeCache: map[metasrv.TableID]*storagepb.RouteRecord{}, procedureNodes: map[metasrv.NodeID]procedure.Node{},
 	}
 }
 
@@ -90,7 +91,7 @@ func (c *Cluster) Nodes() ([]heartbeat.NodeStatus, error) {
 			c.Absent[a.Replica] = a
 		}
 		c.Unled = c.Tracker.Unled()
-		c.Unable = failedToLead(c.Tracker, c.Unled, c.Now)
+		c.Unable = failedPromotions(c.Tracker, c.Unled, c.Now)
 	}
 	return statuses, nil
 }
@@ -122,19 +123,19 @@ func Unheard(record *storagepb.NodeRecord) heartbeat.NodeStatus {
 // Remember caches each node's registration and failure status for fast lookups. Copies made by With
 // share the cache. Nodes must be called first.
 func (c *Cluster) Remember() {
-	known := make(map[metasrv.NodeID]*knownNode, len(c.statuses))
+	known := make(map[metasrv.NodeID]*cachedNode, len(c.statuses))
 	for _, s := range c.statuses {
-		if n, ok := c.node(s.ID); ok {
+		if n, ok := c.lookupNode(s.ID); ok {
 			n.peer = s.Record.GetPeer()
 			known[s.ID] = &n
 		}
 	}
-	c.known = known
+	c.nodeCache = known
 }
 
 // Used reports whether the given table's route was read through c.Route.
 func (c *Cluster) Used(id metasrv.TableID) bool {
-	_, is := c.tables[id]
+	_, is := c.routeCache[id]
 	return is
 }
 
@@ -143,13 +144,13 @@ func (c *Cluster) Used(id metasrv.TableID) bool {
 func (c *Cluster) With(view state.View) *Cluster {
 	own := New(view, c.Tracker, nil, c.Now)
 	own.nodesLoaded, own.statuses, own.nodes = c.nodesLoaded, c.statuses, c.nodes
-	own.Absent, own.Unled, own.Unable, own.known = c.Absent, c.Unled, c.Unable, c.known
+	own.Absent, own.Unled, own.Unable, own.nodeCache = c.Absent, c.Unled, c.Unable, c.nodeCache
 	return own
 }
 
 // Registration returns the registration of a node, and whether it is registered.
 func (c *Cluster) Registration(id metasrv.NodeID) (metasrv.Registration, bool) {
-	if k := c.known[id]; k != nil {
+	if k := c.nodeCache[id]; k != nil {
 		return k.registration, true
 	}
 	return heartbeat.Registration(c.View, id)
@@ -158,16 +159,16 @@ func (c *Cluster) Registration(id metasrv.NodeID) (metasrv.Registration, bool) {
 // Peer returns the id and the address of a node. The caller must not modify the result, which is
 // shared.
 func (c *Cluster) Peer(id metasrv.NodeID) *metasrvpb.Peer {
-	if k := c.known[id]; k != nil {
+	if k := c.nodeCache[id]; k != nil {
 		return k.peer
 	}
 	return &metasrvpb.Peer{Id: uint64(id), Addr: heartbeat.Address(heartbeat.Value(c.View, id))}
 }
 
-// node returns the given node's registration and liveness. ok is false if the node is not
+// lookupNode returns the given node's registration and liveness. ok is false if the node is not
 // registered.
-func (c *Cluster) node(id metasrv.NodeID) (n knownNode, ok bool) {
-	if k := c.known[id]; k != nil {
+func (c *Cluster) lookupNode(id metasrv.NodeID) (n cachedNode, ok bool) {
+	if k := c.nodeCache[id]; k != nil {
 		return *k, true
 	}
 	n.registration, ok = heartbeat.Registration(c.View, id)
@@ -185,7 +186,7 @@ func (c *Cluster) Condition(replica *storagepb.ReplicaRecord) router.Condition {
 	if _, err := c.Nodes(); err != nil {
 		return router.Silent
 	}
-	n, registered := c.node(metasrv.NodeID(replica.GetNodeId()))
+	n, registered := c.lookupNode(metasrv.NodeID(replica.GetNodeId()))
 	r := n.registration
 	switch {
 	case !registered:
@@ -276,7 +277,7 @@ func (c *Cluster) Succession(route *storagepb.RouteRecord, region *storagepb.Reg
 	}
 	s := router.Succeed(route, region, c.ElectionCondition(region))
 	switch {
-	case s.Unclean && c.awaitsStorage(region):
+	case s.Unclean && c.mayRegainStorage(region):
 		s.Candidates = nil // a replica with all rows may soon be back
 	case c.IsUnable(Replica(region, region.GetLeaderReplicaId())):
 		// Skip replicas that recently failed to lead, so that two broken nodes don't replace each
@@ -290,14 +291,14 @@ func (c *Cluster) Succession(route *storagepb.RouteRecord, region *storagepb.Reg
 
 // Route returns the route of a PUBLIC table, or nil if there is no such table.
 func (c *Cluster) Route(id metasrv.TableID) (*storagepb.RouteRecord, error) {
-	if route, known := c.tables[id]; known {
+	if route, known := c.routeCache[id]; known {
 		return route, nil
 	}
-	record, err := c.decoded.Get(c.View, id)
+	record, err := c.tableCache.Get(c.View, id)
 	if err != nil && !errors.Is(err, metasrv.ErrTableNotFound) {
 		return nil, err
 	}
-	c.tables[id] = record.Route
+	c.routeCache[id] = record.Route
 	return record.Route, nil
 }
 
@@ -317,7 +318,7 @@ func (c *Cluster) Node(id metasrv.NodeID) procedure.Node {
 	}
 	n := procedure.Node{}
 	if status, err := c.Tracker.Node(c.View, id, c.Now); err == nil {
-		n = nodeOf(status)
+		n = toProcedureNode(status)
 		n.Unheard = n.Unheard && !c.Tracker.HasFailed(id, c.Now)
 	}
 	c.procedureNodes[id] = n
@@ -331,7 +332,7 @@ func (c *Cluster) Serves(region *storagepb.RegionRecord, r *storagepb.ReplicaRec
 	return found == router.Unleased || found == router.Reachable && c.IsLed(region)
 }
 
-func nodeOf(status heartbeat.NodeStatus) procedure.Node {
+func toProcedureNode(status heartbeat.NodeStatus) procedure.Node {
 	return procedure.Node{
 		Registered:  true,
 		Live:        status.State == metasrvpb.NodeState_NODE_STATE_LIVE,
@@ -347,7 +348,7 @@ func nodeOf(status heartbeat.NodeStatus) procedure.Node {
 func (c *Cluster) Lost(r *storagepb.ReplicaRecord) bool {
 	id := metasrv.NodeID(r.NodeId)
 	current, ok := c.Registration(id)
-	if c.known != nil && router.Lost(r, current, ok) {
+	if c.nodeCache != nil && router.Lost(r, current, ok) {
 		// Recheck against the state, because the node may have changed its storage since Remember
 		// cached the registration.
 		current, ok = heartbeat.Registration(c.View, id)

@@ -30,12 +30,12 @@ type Count struct {
 
 // add adds the replicas of an encoded route to p if sign is 1, and subtracts them if sign is -1.
 // route may be nil.
-func (p Counts) add(route []byte, times int) error {
+func (p Counts) add(route []byte, sign int) error {
 	return router.ReplicasIn(route, func(node uint64, leads bool) {
 		n := p[node]
-		n.Replicas += times
+		n.Replicas += sign
 		if leads {
-			n.Leaders += times
+			n.Leaders += sign
 		}
 		if p[node] = n; n == (Count{}) {
 			delete(p, node)
@@ -44,8 +44,8 @@ func (p Counts) add(route []byte, times int) error {
 }
 
 // Add adds the given counts to p, node by node.
-func (p Counts) Add(more Counts) {
-	for node, m := range more {
+func (p Counts) Add(other Counts) {
+	for node, m := range other {
 		n := p[node]
 		n.Replicas, n.Leaders, n.Reserved = n.Replicas+m.Replicas, n.Leaders+m.Leaders, n.Reserved.Plus(m.Reserved)
 		p[node] = n
@@ -53,8 +53,8 @@ func (p Counts) Add(more Counts) {
 }
 
 // Remove subtracts counts that were added before.
-func (p Counts) Remove(less Counts) {
-	for node, l := range less {
+func (p Counts) Remove(other Counts) {
+	for node, l := range other {
 		n := p[node]
 		n.Replicas, n.Leaders, n.Reserved = n.Replicas-l.Replicas, n.Leaders-l.Leaders, n.Reserved.Minus(l.Reserved)
 		if p[node] = n; n == (Count{}) {
@@ -78,19 +78,19 @@ type Counter struct {
 	// routeCounts reflects the state as of revision.
 	routeCounts
 	revision uint64
-	arrivals arrivals
+	arrivals recentReplicaCounter
 	// nodesRevision is the revision of the latest change of a node record.
 	nodesRevision uint64
 }
 
 // routeCounts holds the totals derived from all routes at one revision.
 type routeCounts struct {
-	// counted holds the totals per node. It is nil before the first full scan.
-	counted Counts
-	// reserved holds each table's reserved throughput per node. Most tables reserve nothing and
-	// have no entry.
-	reserved  map[metasrv.TableID]Counts
-	summaries *summaries
+	// byNode holds the totals per node. It is nil before the first full scan.
+	byNode Counts
+	// reservedByTable holds each table's reserved throughput per node. Most tables reserve nothing
+	// and have no entry.
+	reservedByTable map[metasrv.TableID]Counts
+	summaries       *routeSummaries
 }
 
 // NewCounter returns a Counter. Its first use counts all routes.
@@ -115,7 +115,7 @@ func (p *Counter) Use(ctx context.Context, revision uint64, f func(counted Count
 	if err := p.advance(ctx, revision); err != nil {
 		return err
 	}
-	return f(p.counted, p.arrivals.count, p.nodesRevision)
+	return f(p.byNode, p.arrivals.count, p.nodesRevision)
 }
 
 // advance brings the counts up to at least the given revision. The caller must hold p.mu.
@@ -123,7 +123,7 @@ func (p *Counter) advance(ctx context.Context, revision uint64) error {
 	if followed, err := p.applyFeed(ctx, revision); followed || err != nil {
 		return err
 	}
-	return p.count(p.source.View())
+	return p.recountAll(p.source.View())
 }
 
 // advanceToCurrent brings the counts up to the current state, and returns that state. The caller
@@ -133,14 +133,14 @@ func (p *Counter) advanceToCurrent(ctx context.Context) (state.View, error) {
 	if followed, err := p.applyFeed(ctx, v.Revision()); followed || err != nil {
 		return v, err
 	}
-	return v, p.count(v)
+	return v, p.recountAll(v)
 }
 
 // applyFeed applies the change feed up to exactly the given revision. It returns false if a full
 // recount is needed. The caller must hold p.mu.
 func (p *Counter) applyFeed(ctx context.Context, revision uint64) (bool, error) {
 	p.arrivals.decay(time.Now())
-	if p.counted == nil {
+	if p.byNode == nil {
 		return false, nil
 	}
 	for p.revision < revision {
@@ -157,12 +157,12 @@ func (p *Counter) applyFeed(ctx context.Context, revision uint64) (bool, error) 
 				break
 			}
 			if err := p.applyRevision(r, touched); err != nil {
-				p.counted = nil // force a full recount after the partial update
+				p.byNode = nil // force a full recount after the partial update
 				return false, err
 			}
 		}
 		if err := p.recountReservations(touched); err != nil {
-			p.counted = nil
+			p.byNode = nil
 			return false, err
 		}
 	}
@@ -176,7 +176,7 @@ func (p *Counter) applyRevision(r state.Revision, touched map[metasrv.TableID]bo
 		if strings.HasPrefix(c.Key, heartbeat.NodePrefix) {
 			p.nodesRevision = r.Number
 		}
-		if id, is := catalog.TableOf(c.Key); is && (p.reserved[id] != nil || catalog.ThroughputIn(c.Value) != catalog.Throughput{}) {
+		if id, is := catalog.TableOf(c.Key); is && (p.reservedByTable[id] != nil || catalog.ThroughputIn(c.Value) != catalog.Throughput{}) {
 			touched[id] = true
 		}
 		if !strings.HasPrefix(c.Key, router.RoutePrefix) {
@@ -186,11 +186,11 @@ func (p *Counter) applyRevision(r state.Revision, touched map[metasrv.TableID]bo
 		if err != nil {
 			return err
 		}
-		if p.reserved[id] != nil {
+		if p.reservedByTable[id] != nil {
 			touched[id] = true
 		}
 		err = errors.Join(
-			p.counted.add(c.Prev, -1), p.counted.add(c.Value, 1),
+			p.byNode.add(c.Prev, -1), p.byNode.add(c.Value, 1),
 			p.arrivals.add(c.Prev, -1), p.arrivals.add(c.Value, 1),
 			p.summaries.remove(router.StoredRoute{Table: id, Value: c.Prev}), p.summaries.add(router.StoredRoute{Table: id, Value: c.Value}),
 		)
@@ -202,9 +202,9 @@ func (p *Counter) applyRevision(r state.Revision, touched map[metasrv.TableID]bo
 	return nil
 }
 
-// count rebuilds the counts from all routes in v. It is not cancellable, because the next caller
-// would have to repeat the work. The caller must hold p.mu.
-func (p *Counter) count(v state.View) error {
+// recountAll rebuilds the counts from all routes in v. It is not cancellable, because the next
+// caller would have to repeat the work. The caller must hold p.mu.
+func (p *Counter) recountAll(v state.View) error {
 	all, err := countAll(v)
 	if err != nil {
 		return err
@@ -216,11 +216,11 @@ func (p *Counter) count(v state.View) error {
 // CountAll scans all routes in v, and returns the replica counts per node.
 func CountAll(v state.View) (Counts, error) {
 	all, err := countAll(v)
-	return all.counted, err
+	return all.byNode, err
 }
 
 func countAll(v state.View) (routeCounts, error) {
-	all := routeCounts{reserved: map[metasrv.TableID]Counts{}, summaries: newSummaries()}
+	all := routeCounts{reservedByTable: map[metasrv.TableID]Counts{}, summaries: newSummaries()}
 	for route, err := range router.StoredAfter(v, 0) {
 		if err == nil {
 			err = all.summaries.add(route)
@@ -229,14 +229,14 @@ func countAll(v state.View) (routeCounts, error) {
 			return routeCounts{}, err
 		}
 	}
-	all.counted = all.summaries.counts() // avoids a second pass over the routes
+	all.byNode = all.summaries.counts() // avoids a second pass over the routes
 	for id := range catalog.Reserving(v) {
 		reserved, err := reservedBy(v, id)
 		if err != nil {
 			return routeCounts{}, err
 		}
-		all.reserved[id] = reserved
-		all.counted.Add(reserved)
+		all.reservedByTable[id] = reserved
+		all.byNode.Add(reserved)
 	}
 	return all, nil
 }

@@ -67,15 +67,15 @@ func TestNodeWithoutReplicasIsNotCounted(t *testing.T) {
 	c.Register(1)
 	id := c.CreateTable("one", 2, 1)
 	all, err := countAll(c.View())
-	if err != nil || len(all.counted) != 1 {
-		t.Fatalf("%v, %v; want node 1", all.counted, err)
+	if err != nil || len(all.byNode) != 1 {
+		t.Fatalf("%v, %v; want node 1", all.byNode, err)
 	}
 	route := router.Stored(c.View(), id)
-	if err := errors.Join(all.counted.add(route.Value, -1), all.summaries.remove(route)); err != nil {
+	if err := errors.Join(all.byNode.add(route.Value, -1), all.summaries.remove(route)); err != nil {
 		t.Fatal(err)
 	}
-	if len(all.counted)+all.summaries.tables.Len()+len(all.summaries.nodes) != 0 {
-		t.Errorf("%v, %v; want no node and no table", all.counted, all.summaries)
+	if len(all.byNode)+all.summaries.tables.Len()+len(all.summaries.nodes) != 0 {
+		t.Errorf("%v, %v; want no node and no table", all.byNode, all.summaries)
 	}
 }
 

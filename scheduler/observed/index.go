@@ -20,11 +20,11 @@ type Index struct {
 	// View is the state that the index describes.
 	View state.View
 
-	tables *btree.Map[metasrv.TableID, summary]
+	tables *btree.Map[metasrv.TableID, routeSummary]
 	// storages lists the datanode storages (data folders) that hold at least one replica.
 	storages []nodeStorage
-	// pending is the set of tables that are not PUBLIC.
-	pending map[metasrv.TableID]bool
+	// nonPublic is the set of tables that are not PUBLIC.
+	nonPublic map[metasrv.TableID]bool
 }
 
 // Index returns an Index of the current state. It is a snapshot, so searching it doesn't block
@@ -38,13 +38,13 @@ func (p *Counter) Index(ctx context.Context) (*Index, error) {
 		if err != nil {
 			return nil, err
 		}
-		x.pending[id] = true
+		x.nonPublic[id] = true
 	}
 	return x, nil
 }
 
 // copyIndex returns an Index with a copy-on-write clone of the route summaries. The caller must
-// fill in Index.pending.
+// fill in Index.nonPublic.
 func (p *Counter) copyIndex(ctx context.Context) (*Index, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -52,31 +52,31 @@ func (p *Counter) copyIndex(ctx context.Context) (*Index, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Index{View: v, tables: p.summaries.tables.Copy(), storages: p.summaries.storages(), pending: map[metasrv.TableID]bool{}}, nil
+	return &Index{View: v, tables: p.summaries.tables.Copy(), storages: p.summaries.storages(), nonPublic: map[metasrv.TableID]bool{}}, nil
 }
 
 // Totals returns the number of regions in PUBLIC tables, and the minimum replica count among them.
 // The minimum is -1 if there are no regions.
-func (x *Index) Totals() (regions uint64, fewest int) {
-	fewest = -1
-	x.tables.Scan(func(id metasrv.TableID, table summary) bool {
-		if !x.pending[id] && table.regions > 0 {
+func (x *Index) Totals() (regions uint64, minReplicas int) {
+	minReplicas = -1
+	x.tables.Scan(func(id metasrv.TableID, table routeSummary) bool {
+		if !x.nonPublic[id] && table.regions > 0 {
 			regions += uint64(table.regions)
-			fewest = minKnown(fewest, int(table.minReplicas))
+			minReplicas = minKnown(minReplicas, int(table.minReplicas))
 		}
 		return true
 	})
-	return regions, fewest
+	return regions, minReplicas
 }
 
 // OnNode iterates over the routes that may have a replica on node, for table ids greater than
 // after. It includes non-PUBLIC tables and dropped replicas.
 func (x *Index) OnNode(node metasrv.NodeID, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
-	hash := hashOf(node)
-	return x.routes(after, func(id metasrv.TableID, table summary) bool {
+	hash := hashNodeID(node)
+	return x.routes(after, func(id metasrv.TableID, table routeSummary) bool {
 		// Always include non-PUBLIC tables, because they may have dropped replicas, which summaries
 		// omit.
-		return x.pending[id] || slices.Contains(table.nodes, hash)
+		return x.nonPublic[id] || slices.Contains(table.nodes, hash)
 	})
 }
 
@@ -84,10 +84,10 @@ func (x *Index) OnNode(node metasrv.NodeID, after metasrv.TableID) iter.Seq2[rou
 func (x *Index) OnNodes(nodes []metasrv.NodeID) iter.Seq2[router.StoredRoute, error] {
 	var hashes hashSet
 	for _, node := range nodes {
-		hashes.add(hashOf(node))
+		hashes.add(hashNodeID(node))
 	}
-	return x.routes(0, func(id metasrv.TableID, table summary) bool {
-		return !x.pending[id] && slices.ContainsFunc(table.nodes, hashes.has)
+	return x.routes(0, func(id metasrv.TableID, table routeSummary) bool {
+		return !x.nonPublic[id] && slices.ContainsFunc(table.nodes, hashes.has)
 	})
 }
 
@@ -97,41 +97,41 @@ func (x *Index) OnNodes(nodes []metasrv.NodeID) iter.Seq2[router.StoredRoute, er
 // In the omitted PUBLIC tables, every region has a leader and a full set of available, in-sync
 // replicas.
 func (x *Index) Doubtful(c *Cluster, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
-	doubts := c.suspects(x.storages)
-	return x.routes(after, func(id metasrv.TableID, table summary) bool {
-		return !x.pending[id] && (!table.settled || doubts.includes(id, table))
+	doubts := c.findSuspects(x.storages)
+	return x.routes(after, func(id metasrv.TableID, table routeSummary) bool {
+		return !x.nonPublic[id] && (!table.settled || doubts.includes(id, table))
 	})
 }
 
 // routes iterates over the routes that pass filter, for table ids greater than after.
-func (x *Index) routes(after metasrv.TableID, selects func(metasrv.TableID, summary) bool) iter.Seq2[router.StoredRoute, error] {
+func (x *Index) routes(after metasrv.TableID, filter func(metasrv.TableID, routeSummary) bool) iter.Seq2[router.StoredRoute, error] {
 	return func(yield func(router.StoredRoute, error) bool) {
-		x.tables.Ascend(after, func(id metasrv.TableID, table summary) bool {
-			return id == after || !selects(id, table) || yield(router.Stored(x.View, id), nil)
+		x.tables.Ascend(after, func(id metasrv.TableID, table routeSummary) bool {
+			return id == after || !filter(id, table) || yield(router.Stored(x.View, id), nil)
 		})
 	}
 }
 
-// suspects holds the tables and nodes that may be unhealthy for reasons not visible in the routes,
-// such as missed heartbeats.
-type suspects struct {
+// suspectSet holds the tables and nodes that may be unhealthy for reasons not visible in the
+// routes, such as missed heartbeats.
+type suspectSet struct {
 	// tables is the set of tables with an individual replica or region that may be unhealthy.
 	tables map[metasrv.TableID]bool
 	// nodes is the set of nodes whose replicas may all be unhealthy.
 	nodes hashSet
-	// anyNode reports whether nodes is non-empty.
-	anyNode bool
+	// hasNodes reports whether nodes is non-empty.
+	hasNodes bool
 }
 
 // includes reports whether the table is suspect itself, or may have a replica on a suspect node.
-func (d *suspects) includes(id metasrv.TableID, table summary) bool {
-	return d.tables[id] || d.anyNode && slices.ContainsFunc(table.nodes, d.nodes.has)
+func (d *suspectSet) includes(id metasrv.TableID, table routeSummary) bool {
+	return d.tables[id] || d.hasNodes && slices.ContainsFunc(table.nodes, d.nodes.has)
 }
 
-// suspects returns the tables and nodes that may be unhealthy. It checks only the nodes listed in
-// storages.
-func (c *Cluster) suspects(storages []nodeStorage) *suspects {
-	d := &suspects{tables: map[metasrv.TableID]bool{}}
+// findSuspects returns the tables and nodes that may be unhealthy. It checks only the nodes listed
+// in storages.
+func (c *Cluster) findSuspects(storages []nodeStorage) *suspectSet {
+	d := &suspectSet{tables: map[metasrv.TableID]bool{}}
 	for _, absent := range c.Absent {
 		d.tables[absent.Region.Table()] = true
 	}
@@ -148,8 +148,8 @@ func (c *Cluster) suspects(storages []nodeStorage) *suspects {
 			}
 		}
 		if silent || !c.Condition(&storagepb.ReplicaRecord{NodeId: storage.node, StorageGeneration: storage.generation}).MayLead() {
-			d.nodes.add(hashOf(node))
-			d.anyNode = true
+			d.nodes.add(hashNodeID(node))
+			d.hasNodes = true
 		}
 	}
 	return d

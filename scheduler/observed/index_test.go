@@ -301,13 +301,13 @@ func (w *watched) regions() (all []*storagepb.RegionRecord) {
 func (w *watched) compare(c *Cluster) error {
 	x := index(w.t, w.counter)
 	doubtful := tablesOf(x.Doubtful(c, 0))
-	total, fewest := x.Totals()
+	total, minReplicas := x.Totals()
 	w.counter.source = w
-	if counted, err := CountAll(x.View); err != nil || !maps.Equal(counted, w.counter.counted) || !maps.Equal(counted, w.counter.summaries.counts()) {
-		return errors.Join(err, fmt.Errorf("a new count is %v, but the counter has %v", counted, w.counter.counted))
+	if counted, err := CountAll(x.View); err != nil || !maps.Equal(counted, w.counter.byNode) || !maps.Equal(counted, w.counter.summaries.counts()) {
+		return errors.Join(err, fmt.Errorf("a new count is %v, but the counter has %v", counted, w.counter.byNode))
 	}
 	all, selected, regions := c.Unserved(false), c.Unserved(false), uint64(0)
-	selected.AddRest(fewest)
+	selected.AddRest(minReplicas)
 	for route, err := range router.Routes(c.View) {
 		if err != nil {
 			return err

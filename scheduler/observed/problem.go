@@ -23,7 +23,7 @@ type Problems struct {
 func (c *Cluster) Problems(paused string) Problems {
 	health := router.Health{
 		Condition: c.Condition, Succession: c.Succession, Storage: c.EarlierStorage, Paused: paused,
-		Refusal: c.refusal, Unreporting: c.IsUnreporting,
+		Refusal: c.instructionError, Unreporting: c.IsUnreporting,
 	}
 	if c.Tracker != nil {
 		health.Silence = func(node uint64) time.Duration { return c.Tracker.Silence(c.nodes[metasrv.NodeID(node)], c.Now) }
@@ -51,9 +51,9 @@ func (p Problems) Of(r router.Record, region *storagepb.RegionRecord) string {
 	return fmt.Sprintf("%s; it waits until %s for the last lease of node %d", problem, ClockTime(w.Until, p.cluster.Now), w.Node)
 }
 
-// refusal returns the error that r's node reported for an instruction about r, or "" if there is
-// none.
-func (c *Cluster) refusal(r *storagepb.ReplicaRecord) string {
+// instructionError returns the error that r's node reported for an instruction about r, or "" if
+// there is none.
+func (c *Cluster) instructionError(r *storagepb.ReplicaRecord) string {
 	if c.Tracker == nil {
 		return ""
 	}

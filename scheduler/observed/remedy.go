@@ -10,9 +10,9 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// step is an operator action that fixes unhealthy regions, such as starting a node. One action may
-// fix many regions.
-type step struct {
+// remedyStep is an operator action that fixes unhealthy regions, such as starting a node. One
+// action may fix many regions.
+type remedyStep struct {
 	kind metasrvpb.RegionStep
 	// node is the datanode to act on. It is 0 if the action concerns no particular node, so that
 	// all its regions are counted together.
@@ -20,8 +20,8 @@ type step struct {
 	storage string
 }
 
-// steps lists all kinds of operator actions, easiest first.
-var steps = []metasrvpb.RegionStep{
+// stepKindsByEffort lists all kinds of operator actions, easiest first.
+var stepKindsByEffort = []metasrvpb.RegionStep{
 	metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS,
 	metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE,
 	metasrvpb.RegionStep_REGION_STEP_START_NODE,
@@ -34,26 +34,26 @@ var steps = []metasrvpb.RegionStep{
 }
 
 // compare orders steps: easier ones first, then by node and storage.
-func (s step) compare(other step) int {
+func (s remedyStep) compare(other remedyStep) int {
 	return cmp.Or(
-		cmp.Compare(slices.Index(steps, s.kind), slices.Index(steps, other.kind)),
+		cmp.Compare(slices.Index(stepKindsByEffort, s.kind), slices.Index(stepKindsByEffort, other.kind)),
 		cmp.Compare(s.node, other.node), strings.Compare(s.storage, other.storage),
 	)
 }
 
 // remedies maps each operator action to the number of regions that it would help.
-type remedies map[step]*remedyCount
+type remedies map[remedyStep]*remedyCount
 
 type remedyCount struct {
 	regions uint64
-	// example is the id of one affected region.
-	example uint64
+	// exampleRegion is the id of one affected region.
+	exampleRegion uint64
 }
 
-func (m remedies) add(region *storagepb.RegionRecord, s step) {
+func (m remedies) add(region *storagepb.RegionRecord, s remedyStep) {
 	h := m[s]
 	if h == nil {
-		h = &remedyCount{example: region.GetRegionId()}
+		h = &remedyCount{exampleRegion: region.GetRegionId()}
 		m[s] = h
 	}
 	h.regions++
@@ -62,7 +62,7 @@ func (m remedies) add(region *storagepb.RegionRecord, s step) {
 // Best returns the operator action that helps the most regions, or nil if m is empty. Ties go to
 // the easier action, and then to the lowest node id.
 func (m remedies) Best() *metasrvpb.RegionRemedy {
-	var best step
+	var best remedyStep
 	bestCount := &remedyCount{}
 	for s, h := range m {
 		if h.regions > bestCount.regions || h.regions == bestCount.regions && s.compare(best) < 0 {
@@ -72,7 +72,7 @@ func (m remedies) Best() *metasrvpb.RegionRemedy {
 	if bestCount.regions == 0 {
 		return nil
 	}
-	return &metasrvpb.RegionRemedy{Step: best.kind, Regions: bestCount.regions, RegionId: bestCount.example, NodeId: best.node, StorageUuid: best.storage}
+	return &metasrvpb.RegionRemedy{Step: best.kind, Regions: bestCount.regions, RegionId: bestCount.exampleRegion, NodeId: best.node, StorageUuid: best.storage}
 }
 
 // addRecoverySteps adds to m each operator action that would by itself make region writable again.
@@ -83,11 +83,11 @@ func (u *Unserved) addRecoverySteps(m remedies, region *storagepb.RegionRecord, 
 		if !r.GetInSync() {
 			continue
 		}
-		s := u.stepFor(r)
+		s := u.remedyFor(r)
 		if u.condition(r) == router.Absent {
 			// Suggest fixing the disk, because a node with a full disk reports no replicas although
 			// it still has them.
-			s = step{kind: metasrvpb.RegionStep_REGION_STEP_MEND_DISK, node: r.GetNodeId()}
+			s = remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_MEND_DISK, node: r.GetNodeId()}
 		}
 		switch s.kind {
 		case metasrvpb.RegionStep_REGION_STEP_START_NODE, metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE, metasrvpb.RegionStep_REGION_STEP_MEND_DISK,
@@ -97,7 +97,7 @@ func (u *Unserved) addRecoverySteps(m remedies, region *storagepb.RegionRecord, 
 		}
 	}
 	if !found {
-		m.add(region, step{kind: fallback})
+		m.add(region, remedyStep{kind: fallback})
 	}
 }
 
@@ -105,18 +105,18 @@ func (u *Unserved) addRecoverySteps(m remedies, region *storagepb.RegionRecord, 
 // more healthy replicas.
 func (u *Unserved) addReplicationSteps(m remedies, region *storagepb.RegionRecord, wanted int) {
 	for _, r := range region.GetReplicas() {
-		if !r.GetInSync() || !u.serves(r) {
-			m.add(region, u.stepFor(r))
+		if !r.GetInSync() || !u.canServe(r) {
+			m.add(region, u.remedyFor(r))
 		}
 	}
 	if len(region.GetReplicas()) < wanted {
-		m.add(region, step{kind: metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA})
+		m.add(region, remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA})
 	}
 }
 
-// stepFor returns the operator action that fixes the out-of-sync or unavailable replica r.
-func (u *Unserved) stepFor(r *storagepb.ReplicaRecord) step {
-	s := step{node: r.GetNodeId()}
+// remedyFor returns the operator action that fixes the out-of-sync or unavailable replica r.
+func (u *Unserved) remedyFor(r *storagepb.ReplicaRecord) remedyStep {
+	s := remedyStep{node: r.GetNodeId()}
 	switch u.condition(r) {
 	case router.Silent, router.Failed, router.Down, router.UnleasedSilent, router.GroupSilent:
 		s.kind = metasrvpb.RegionStep_REGION_STEP_START_NODE
@@ -125,7 +125,7 @@ func (u *Unserved) stepFor(r *storagepb.ReplicaRecord) step {
 		}
 	case router.Opening:
 		s.kind = metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE
-		if u.cluster.refusal(r) != "" {
+		if u.cluster.instructionError(r) != "" {
 			s.kind = metasrvpb.RegionStep_REGION_STEP_MEND_DISK
 		}
 	case router.Unable:
@@ -137,9 +137,9 @@ func (u *Unserved) stepFor(r *storagepb.ReplicaRecord) step {
 			s.kind = metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE
 			return s
 		}
-		return step{kind: metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA}
+		return remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA}
 	case router.Absent, router.Removed:
-		return step{kind: metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA}
+		return remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA}
 	case router.Reachable, router.Unleased:
 		s.kind = metasrvpb.RegionStep_REGION_STEP_MOVE_REPLICA
 	}

@@ -26,11 +26,11 @@ func TestBestRemedy(t *testing.T) {
 		}
 	}
 	region := func(id uint64) *storagepb.RegionRecord { return &storagepb.RegionRecord{RegionId: id} }
-	m.add(region(1), step{kind: add})
-	m.add(region(1), step{kind: start, node: 8})
-	m.add(region(1), step{kind: start, node: 7})
+	m.add(region(1), remedyStep{kind: add})
+	m.add(region(1), remedyStep{kind: start, node: 8})
+	m.add(region(1), remedyStep{kind: start, node: 7})
 	check(start, 7, 1, 1)
-	m.add(region(2), step{kind: add})
+	m.add(region(2), remedyStep{kind: add})
 	check(add, 0, 2, 1)
 }
 
@@ -52,16 +52,18 @@ func TestStepForCondition(t *testing.T) {
 		arrange        func(c *Cluster)
 		short, revived metasrvpb.RegionStep
 	}{
-		{"silent", func(c *Cluster) { c.known[2].failed = true }, start, start},
-		{"down", func(c *Cluster) { c.known[2].failed, c.known[2].state = true, metasrvpb.NodeState_NODE_STATE_DOWN }, start, start},
+		{"silent", func(c *Cluster) { c.nodeCache[2].failed = true }, start, start},
+		{"down", func(c *Cluster) {
+			c.nodeCache[2].failed, c.nodeCache[2].state = true, metasrvpb.NodeState_NODE_STATE_DOWN
+		}, start, start},
 		{"sends no reports", func(c *Cluster) {
-			c.known[2].failed, c.nodes[2] = true, heartbeat.NodeStatus{Heard: true, Unreported: beats.SuspectAfter}
+			c.nodeCache[2].failed, c.nodes[2] = true, heartbeat.NodeStatus{Heard: true, Unreported: beats.SuspectAfter}
 		}, disk, disk},
 		{"has just started", absent(heartbeat.NodeAbsence{For: beats.DownAfter - 1}), wait, wait},
 		{"has lacked it for long", absent(heartbeat.NodeAbsence{For: beats.DownAfter}), add, disk},
 		{"with an earlier state of the disk", absent(heartbeat.NodeAbsence{Absence: heartbeat.Absence{SetBack: true}}), storage, storage},
 		{"doesn't begin to lead", func(c *Cluster) { c.Unable[replica] = heartbeat.UnledRegion{} }, disk, disk},
-		{"removed", func(c *Cluster) { delete(c.known, 2) }, add, fallback},
+		{"removed", func(c *Cluster) { delete(c.nodeCache, 2) }, add, fallback},
 		{"lacks rows", func(*Cluster) {}, move, fallback},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -74,7 +76,7 @@ func TestStepForCondition(t *testing.T) {
 			if _, err := c.Nodes(); err != nil {
 				t.Fatal(err)
 			}
-			c.known = map[metasrv.NodeID]*knownNode{2: {state: metasrvpb.NodeState_NODE_STATE_LIVE, registration: metasrv.Registration{KeepsLeases: true}}}
+			c.nodeCache = map[metasrv.NodeID]*cachedNode{2: {state: metasrvpb.NodeState_NODE_STATE_LIVE, registration: metasrv.Registration{KeepsLeases: true}}}
 			test.arrange(c)
 			region := &storagepb.RegionRecord{Replicas: []*storagepb.ReplicaRecord{{ReplicaId: replica, NodeId: 2, InSync: test.short != move}}}
 			u, short, revived := c.Unserved(false), remedies{}, remedies{}
@@ -93,7 +95,7 @@ func TestStepForCondition(t *testing.T) {
 // Each step of the protocol must have its place in the order.
 func TestStepsAreOrdered(t *testing.T) {
 	for kind := range metasrvpb.RegionStep_name {
-		if kind != 0 && !slices.Contains(steps, metasrvpb.RegionStep(kind)) {
+		if kind != 0 && !slices.Contains(stepKindsByEffort, metasrvpb.RegionStep(kind)) {
 			t.Errorf("steps lacks %s", metasrvpb.RegionStep(kind))
 		}
 	}

@@ -43,15 +43,15 @@ func (p *Counter) recountReservations(tables map[metasrv.TableID]bool) error {
 	}
 	v := p.source.View()
 	for id := range tables {
-		p.counted.Remove(p.reserved[id])
-		delete(p.reserved, id)
+		p.byNode.Remove(p.reservedByTable[id])
+		delete(p.reservedByTable, id)
 		table, err := reservedBy(v, id)
 		if err != nil {
 			return err
 		}
 		if table != nil {
-			p.counted.Add(table)
-			p.reserved[id] = table
+			p.byNode.Add(table)
+			p.reservedByTable[id] = table
 		}
 	}
 	return nil

@@ -44,7 +44,7 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 			open = append(open, n)
 		}
 	}
-	if err := r.addUndropped(x.View, down); err != nil || len(byZone(open, nil)) < 2 {
+	if err := r.addBlockedDrops(x.View, down); err != nil || len(firstAllowedNodeByZone(open, nil)) < 2 {
 		return r, err
 	}
 	settings, err := decision.SettingsOf(x.View)
@@ -52,14 +52,14 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 		return r, err
 	}
 	route := &storagepb.RouteRecord{}
-	for stored, err := range x.routes(0, func(id metasrv.TableID, _ summary) bool { return !x.pending[id] }) {
+	for stored, err := range x.routes(0, func(id metasrv.TableID, _ routeSummary) bool { return !x.nonPublic[id] }) {
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return r, err
 		}
 		if err := stored.Decode(route); err != nil {
 			return r, err
 		}
-		regions := slices.DeleteFunc(route.GetRegions(), func(region *storagepb.RegionRecord) bool { return onlyZone(region, zones) == "" })
+		regions := slices.DeleteFunc(route.GetRegions(), func(region *storagepb.RegionRecord) bool { return commonZone(region, zones) == "" })
 		if len(regions) == 0 {
 			continue
 		}
@@ -67,16 +67,16 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 		if err != nil {
 			return r, err
 		}
-		targets := byZone(open, placement.Rules(settings.Rules).Of(table.Name))
+		targets := firstAllowedNodeByZone(open, placement.Rules(settings.Rules).Of(table.Name))
 		for _, region := range regions {
-			r.addRegion(table.Name, region, onlyZone(region, zones), targets)
+			r.addSingleZoneRegion(table.Name, region, commonZone(region, zones), targets)
 		}
 	}
 	return r, nil
 }
 
-// byZone maps each zone to its first node on which rules allow replicas.
-func byZone(nodes []heartbeat.NodeStatus, rules []placement.Rule) map[string]metasrv.NodeID {
+// firstAllowedNodeByZone maps each zone to its first node on which rules allow replicas.
+func firstAllowedNodeByZone(nodes []heartbeat.NodeStatus, rules []placement.Rule) map[string]metasrv.NodeID {
 	first := map[string]metasrv.NodeID{}
 	for _, n := range nodes {
 		labels := n.Record.GetInfo().GetLabels()
@@ -88,9 +88,9 @@ func byZone(nodes []heartbeat.NodeStatus, rules []placement.Rule) map[string]met
 	return first
 }
 
-// onlyZone returns the zone that holds all replicas of region. It returns "" if they span several
+// commonZone returns the zone that holds all replicas of region. It returns "" if they span several
 // zones, or if there are fewer than two.
-func onlyZone(region *storagepb.RegionRecord, zones map[uint64]string) string {
+func commonZone(region *storagepb.RegionRecord, zones map[uint64]string) string {
 	replicas := region.GetReplicas()
 	if len(replicas) < 2 {
 		return ""
@@ -102,8 +102,9 @@ func onlyZone(region *storagepb.RegionRecord, zones map[uint64]string) string {
 	return zone
 }
 
-// addRegion counts a single-zone region as a risk, if targets offers a node in another zone.
-func (r *Risks) addRegion(table metasrv.TableName, region *storagepb.RegionRecord, zone string, targets map[string]metasrv.NodeID) {
+// addSingleZoneRegion counts a single-zone region as a risk, if targets offers a node in another
+// zone.
+func (r *Risks) addSingleZoneRegion(table metasrv.TableName, region *storagepb.RegionRecord, zone string, targets map[string]metasrv.NodeID) {
 	to := metasrv.NodeID(0)
 	for other, node := range targets {
 		if other != zone && (to == 0 || node < to) {
@@ -120,7 +121,7 @@ func (r *Risks) addRegion(table metasrv.TableName, region *storagepb.RegionRecor
 	}
 }
 
-func (r *Risks) addUndropped(v state.View, down map[uint64]bool) error {
+func (r *Risks) addBlockedDrops(v state.View, down map[uint64]bool) error {
 	for table, err := range catalog.Pending(v) {
 		if err != nil {
 			return err
@@ -132,15 +133,15 @@ func (r *Risks) addUndropped(v state.View, down map[uint64]bool) error {
 		if err != nil {
 			return err
 		}
-		if node := awaitedNode(route, down); node != 0 {
+		if node := nodeBlockingDrop(route, down); node != 0 {
 			r.Undropped, r.Node = r.Undropped+1, node
 		}
 	}
 	return nil
 }
 
-// awaitedNode returns a down node that still has to drop one of route's replicas, or 0.
-func awaitedNode(route *storagepb.RouteRecord, down map[uint64]bool) metasrv.NodeID {
+// nodeBlockingDrop returns a down node that still has to drop one of route's replicas, or 0.
+func nodeBlockingDrop(route *storagepb.RouteRecord, down map[uint64]bool) metasrv.NodeID {
 	for _, region := range route.GetRegions() {
 		for _, replica := range region.GetReplicas() {
 			if !replica.GetDropped() && down[replica.GetNodeId()] {

@@ -9,10 +9,10 @@ import (
 
 // Scheduling returns the settings of the scheduler.
 func (c *Cluster) Scheduling() (_ decision.Settings, err error) {
-	if c.scheduling.SchedulerSettings == nil {
-		c.scheduling, err = decision.SettingsOf(c.View)
+	if c.schedulerSettings.SchedulerSettings == nil {
+		c.schedulerSettings, err = decision.SettingsOf(c.View)
 	}
-	return c.scheduling, err
+	return c.schedulerSettings, err
 }
 
 // Rules returns the placement rules of a table.

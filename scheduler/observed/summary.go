@@ -10,9 +10,9 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// summaries holds a compact summary of each table's route. An Index is built from it.
-type summaries struct {
-	tables *btree.Map[metasrv.TableID, summary]
+// routeSummaries holds a compact summary of each table's route. An Index is built from it.
+type routeSummaries struct {
+	tables *btree.Map[metasrv.TableID, routeSummary]
 	// nodes holds the replica counts of each node that hosts replicas.
 	nodes map[metasrv.NodeID]*nodeReplicas
 	// hashes and seen are scratch space for deduplicating the nodes of one route.
@@ -23,8 +23,8 @@ type summaries struct {
 // nodeStorage identifies a storage (data folder) by node id and storage generation.
 type nodeStorage struct{ node, generation uint64 }
 
-// summary holds enough of a table's route to filter tables without decoding their routes.
-type summary struct {
+// routeSummary holds enough of a table's route to filter tables without decoding their routes.
+type routeSummary struct {
 	// nodes lists the hashed ids of the nodes that host the table's replicas.
 	nodes   []nodeHash
 	regions uint32
@@ -38,8 +38,8 @@ type summary struct {
 // nodeHash is a 16-bit hash of a node id. Collisions only cause false positives in searches.
 type nodeHash uint16
 
-// hashOf hashes a node id. It mixes all bits, because ids may differ only in their high bits.
-func hashOf(node metasrv.NodeID) nodeHash {
+// hashNodeID hashes a node id. It mixes all bits, because ids may differ only in their high bits.
+func hashNodeID(node metasrv.NodeID) nodeHash {
 	const goldenRatio = 0x9e3779b97f4a7c15
 	return nodeHash(uint64(node) * goldenRatio >> 48)
 }
@@ -53,23 +53,23 @@ func (s *hashSet) remove(m nodeHash) { s[m/64] &^= 1 << (m % 64) }
 
 func (s *hashSet) has(m nodeHash) bool { return s[m/64]&(1<<(m%64)) != 0 }
 
-func newSummaries() *summaries {
-	return &summaries{tables: &btree.Map[metasrv.TableID, summary]{}, nodes: map[metasrv.NodeID]*nodeReplicas{}}
+func newSummaries() *routeSummaries {
+	return &routeSummaries{tables: &btree.Map[metasrv.TableID, routeSummary]{}, nodes: map[metasrv.NodeID]*nodeReplicas{}}
 }
 
 // add summarises route and counts its replicas. It does nothing if route.Value is nil.
-func (x *summaries) add(route router.StoredRoute) error {
+func (x *routeSummaries) add(route router.StoredRoute) error {
 	if route.Value == nil {
 		return nil
 	}
-	s, fewest := summary{settled: true}, math.MaxInt16
+	s, minReplicas := routeSummary{settled: true}, math.MaxInt16
 	x.hashes = x.hashes[:0]
 	err := route.Layouts(func(l router.Layout) {
-		x.count(&l, 1)
+		x.adjustNodeCounts(&l, 1)
 		s.regions++
-		s.settled, fewest = s.settled && l.Settled, min(fewest, len(l.Nodes))
+		s.settled, minReplicas = s.settled && l.Settled, min(minReplicas, len(l.Nodes))
 		for _, node := range l.Nodes {
-			if m := hashOf(node); !x.seen.has(m) {
+			if m := hashNodeID(node); !x.seen.has(m) {
 				x.seen.add(m)
 				x.hashes = append(x.hashes, m)
 			}
@@ -78,21 +78,21 @@ func (x *summaries) add(route router.StoredRoute) error {
 	for _, m := range x.hashes {
 		x.seen.remove(m)
 	}
-	s.nodes, s.minReplicas = slices.Clone(x.hashes), int16(fewest)
-	s.settled = s.settled && s.regions > 0 && fewest >= route.Wanted()
+	s.nodes, s.minReplicas = slices.Clone(x.hashes), int16(minReplicas)
+	s.settled = s.settled && s.regions > 0 && minReplicas >= route.Wanted()
 	x.tables.Load(route.Table, s) // like Set, but faster for ascending ids
 	return err
 }
 
 // remove undoes add.
-func (x *summaries) remove(route router.StoredRoute) error {
+func (x *routeSummaries) remove(route router.StoredRoute) error {
 	x.tables.Delete(route.Table)
-	return route.Layouts(func(l router.Layout) { x.count(&l, -1) })
+	return route.Layouts(func(l router.Layout) { x.adjustNodeCounts(&l, -1) })
 }
 
-// count adds a region's replicas to the per-node counts if sign is 1, and subtracts them if sign is
-// -1.
-func (x *summaries) count(l *router.Layout, times int) {
+// adjustNodeCounts adds a region's replicas to the per-node counts if sign is 1, and subtracts them
+// if sign is -1.
+func (x *routeSummaries) adjustNodeCounts(l *router.Layout, sign int) {
 	for i, id := range l.Nodes {
 		n := x.nodes[id]
 		if n == nil {
@@ -100,16 +100,16 @@ func (x *summaries) count(l *router.Layout, times int) {
 			x.nodes[id] = n
 		}
 		if i == 0 && l.Led {
-			n.leaders += times
+			n.leaders += sign
 		}
-		if n.add(l.Storages[i], times); len(n.storages) == 0 {
+		if n.add(l.Storages[i], sign); len(n.storages) == 0 {
 			delete(x.nodes, id)
 		}
 	}
 }
 
 // storages returns every datanode storage that holds at least one replica.
-func (x *summaries) storages() []nodeStorage {
+func (x *routeSummaries) storages() []nodeStorage {
 	all := make([]nodeStorage, 0, len(x.nodes))
 	for id, n := range x.nodes {
 		for _, s := range n.storages {
@@ -120,7 +120,7 @@ func (x *summaries) storages() []nodeStorage {
 }
 
 // counts returns the replica and leader counts per node. It leaves Count.Reserved zero.
-func (x *summaries) counts() Counts {
+func (x *routeSummaries) counts() Counts {
 	counted := make(Counts, len(x.nodes))
 	for id, n := range x.nodes {
 		c := Count{Leaders: n.leaders}

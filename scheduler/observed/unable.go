@@ -9,9 +9,9 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// failedToLead returns the elements of unled whose leader promotion has failed or timed out, keyed
-// by the leader's replica id. The timeout doubles with each failure of the node.
-func failedToLead(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now time.Time) map[metasrv.ReplicaID]heartbeat.UnledRegion {
+// failedPromotions returns the elements of unled whose leader promotion has failed or timed out,
+// keyed by the leader's replica id. The timeout doubles with each failure of the node.
+func failedPromotions(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now time.Time) map[metasrv.ReplicaID]heartbeat.UnledRegion {
 	found := map[metasrv.ReplicaID]heartbeat.UnledRegion{}
 	for _, u := range unled {
 		if u.Refusal != "" || u.For >= t.InstructionTimeout(u.Node, succession.LeadLeases*t.Config().Lease, now) {

@@ -22,8 +22,8 @@ type Unserved struct {
 	ForLost, ForWaiting, ForShort remedies
 
 	cluster *Cluster
-	// paused is true if failover is paused.
-	paused bool
+	// failoverPaused is true if failover is paused.
+	failoverPaused bool
 	// conditions caches Cluster.Condition by node and storage generation.
 	conditions map[nodeStorage]router.Condition
 }
@@ -33,7 +33,7 @@ type Unserved struct {
 func (c *Cluster) Unserved(paused bool) *Unserved {
 	return &Unserved{
 		Fewest: -1, ForLost: remedies{}, ForWaiting: remedies{}, ForShort: remedies{},
-		cluster: c, paused: paused, conditions: map[nodeStorage]router.Condition{},
+		cluster: c, failoverPaused: paused, conditions: map[nodeStorage]router.Condition{},
 	}
 }
 
@@ -44,7 +44,7 @@ func (u *Unserved) Add(route *storagepb.RouteRecord) {
 		complete := u.completeReplicas(region)
 		u.Fewest = minKnown(u.Fewest, complete)
 		leader := Replica(region, region.GetLeaderReplicaId())
-		if leader != nil && u.serves(leader) || u.hasSuccessor(route, region) {
+		if leader != nil && u.canServe(leader) || u.hasSuccessor(route, region) {
 			if complete < wanted {
 				u.Short++
 				u.addReplicationSteps(u.ForShort, region, wanted)
@@ -53,7 +53,7 @@ func (u *Unserved) Add(route *storagepb.RouteRecord) {
 		}
 		u.Regions++
 		if router.Waits(region) {
-			u.ForWaiting.add(region, step{kind: metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS})
+			u.ForWaiting.add(region, remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS})
 			continue
 		}
 		if router.Standstill(region, u.condition) == router.StandstillLost {
@@ -68,7 +68,7 @@ func (u *Unserved) Add(route *storagepb.RouteRecord) {
 // AddRest updates Fewest for the healthy tables that Index.Doubtful skipped. Pass the minimum
 // replica count from Index.Totals. That minimum also covers the tables passed to Add, which is
 // harmless because Add never counts more replicas.
-func (u *Unserved) AddRest(fewest int) { u.Fewest = minKnown(u.Fewest, fewest) }
+func (u *Unserved) AddRest(minReplicas int) { u.Fewest = minKnown(u.Fewest, minReplicas) }
 
 // minKnown returns the smaller of a and b, ignoring a value of -1 (unknown).
 func minKnown(a, b int) int {
@@ -83,15 +83,15 @@ func minKnown(a, b int) int {
 func (u *Unserved) completeReplicas(region *storagepb.RegionRecord) int {
 	n := 0
 	for _, r := range region.GetReplicas() {
-		if r.GetInSync() && u.serves(r) {
+		if r.GetInSync() && u.canServe(r) {
 			n++
 		}
 	}
 	return n
 }
 
-// serves reports whether replica is available, so that it could act as the region leader.
-func (u *Unserved) serves(replica *storagepb.ReplicaRecord) bool {
+// canServe reports whether replica is available, so that it could act as the region leader.
+func (u *Unserved) canServe(replica *storagepb.ReplicaRecord) bool {
 	return !u.isAbsentOrUnable(replica) && u.condition(replica).MayLead()
 }
 
@@ -100,7 +100,7 @@ func (u *Unserved) hasSuccessor(route *storagepb.RouteRecord, region *storagepb.
 	// Check for a reachable replica first, because that is much cheaper than Succession and rules
 	// out most regions when whole zones are down.
 	reachable := func(r *storagepb.ReplicaRecord) bool { return u.condition(r) == router.Reachable }
-	return !u.paused && !router.Waits(region) && slices.ContainsFunc(region.GetReplicas(), reachable) && len(u.cluster.Succession(route, region).Candidates) > 0
+	return !u.failoverPaused && !router.Waits(region) && slices.ContainsFunc(region.GetReplicas(), reachable) && len(u.cluster.Succession(route, region).Candidates) > 0
 }
 
 // condition is like Cluster.Condition, but caches the result by node and storage generation.

@@ -30,15 +30,15 @@ func (x *Index) Violations(ctx context.Context, nodes []scheduler.NodeLoad, rule
 	if len(rules) == 0 {
 		return nil, nil
 	}
-	s := violationScan{nodes: nodes, positions: make(map[uint64]int, len(nodes)), found: make([]Violation, len(rules))}
+	s := violationScan{nodes: nodes, nodeIndexByID: make(map[uint64]int, len(nodes)), violations: make([]Violation, len(rules))}
 	s.cluster, _ = scheduler.Constraints(nodes, rules.All())
 	for i := range nodes {
-		s.positions[uint64(nodes[i].ID)] = i
+		s.nodeIndexByID[uint64(nodes[i].ID)] = i
 	}
 	for i, rule := range rules {
-		s.found[i].Rule = rule.GetName()
+		s.violations[i].Rule = rule.GetName()
 	}
-	for stored, err := range x.routes(0, func(id metasrv.TableID, _ summary) bool { return !x.pending[id] }) {
+	for stored, err := range x.routes(0, func(id metasrv.TableID, _ routeSummary) bool { return !x.nonPublic[id] }) {
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return nil, err
 		}
@@ -53,5 +53,5 @@ func (x *Index) Violations(ctx context.Context, nodes []scheduler.NodeLoad, rule
 			return nil, err
 		}
 	}
-	return s.found, nil
+	return s.violations, nil
 }

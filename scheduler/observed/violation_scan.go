@@ -13,10 +13,10 @@ import (
 
 // violationScan is the state of one scan for regions that violate their placement rules.
 type violationScan struct {
-	nodes     []scheduler.NodeLoad
-	positions map[uint64]int
-	cluster   *placement.Cluster
-	found     []Violation
+	nodes         []scheduler.NodeLoad
+	nodeIndexByID map[uint64]int
+	cluster       *placement.Cluster
+	violations    []Violation
 	// route and region are scratch space, reused to avoid allocations.
 	route  storagepb.RouteRecord
 	region placement.Region
@@ -28,17 +28,17 @@ func (s *violationScan) addTable(name metasrv.TableName, stored router.StoredRou
 	}
 	// Remember the replica count at which each rule was last checked, because Obstacle depends on
 	// nothing else within a table.
-	checked := make([]int, len(s.found))
+	checked := make([]int, len(s.violations))
 	for _, region := range s.route.GetRegions() {
-		if !s.locate(region) {
+		if !s.loadReplicas(region) {
 			continue
 		}
 		for _, rule := range s.region.Rules {
 			violated := s.cluster.ViolatedRule(&s.region, rule)
-			if violated == 0 || violated == placement.LeaderRules && s.awaitsLeader(region, rule) {
+			if violated == 0 || violated == placement.LeaderRules && s.isLeaderUnavailable(region, rule) {
 				continue
 			}
-			v, replicas := &s.found[rule], len(s.region.Replicas)
+			v, replicas := &s.violations[rule], len(s.region.Replicas)
 			if v.Regions++; v.Obstacle != "" || checked[rule] == replicas {
 				continue
 			}
@@ -51,12 +51,12 @@ func (s *violationScan) addTable(name metasrv.TableName, stored router.StoredRou
 	return nil
 }
 
-// locate fills s.region.Replicas with the node indexes of region's replicas, leader first. It
+// loadReplicas fills s.region.Replicas with the node indexes of region's replicas, leader first. It
 // returns false if any of the nodes isn't registered.
-func (s *violationScan) locate(region *storagepb.RegionRecord) bool {
+func (s *violationScan) loadReplicas(region *storagepb.RegionRecord) bool {
 	replicas := s.region.Replicas[:0]
 	for _, r := range region.GetReplicas() {
-		i, registered := s.positions[r.GetNodeId()]
+		i, registered := s.nodeIndexByID[r.GetNodeId()]
 		if !registered {
 			return false
 		}
@@ -68,9 +68,10 @@ func (s *violationScan) locate(region *storagepb.RegionRecord) bool {
 	return true
 }
 
-// awaitsLeader reports whether a failure explains region's violation of a leader rule. That is the
-// case if region has no leader, or if all replicas that match the rule are on unresponsive nodes.
-func (s *violationScan) awaitsLeader(region *storagepb.RegionRecord, rule int) bool {
+// isLeaderUnavailable reports whether a failure explains region's violation of a leader rule. That
+// is the case if region has no leader, or if all replicas that match the rule are on unresponsive
+// nodes.
+func (s *violationScan) isLeaderUnavailable(region *storagepb.RegionRecord, rule int) bool {
 	fits := func(i int) bool { return s.cluster.Fits(rule, i) }
 	serves := func(i int) bool { return fits(i) && s.nodes[i].State == metasrvpb.NodeState_NODE_STATE_LIVE }
 	return region.GetLeaderReplicaId() == 0 || slices.ContainsFunc(s.region.Replicas, fits) && !slices.ContainsFunc(s.region.Replicas, serves)

@@ -14,18 +14,18 @@ import (
 )
 
 const (
-	// period is the interval between checks for an expired pause.
-	period = 5 * time.Second
+	// checkInterval is the interval between checks for an expired pause.
+	checkInterval = 5 * time.Second
 	// maxClockSkew is the clock error that is tolerated before a pause's end time is corrected.
 	maxClockSkew = time.Minute
 )
 
 // Run removes an expired scheduler pause and corrects a wrong end time, until ctx is cancelled.
 func Run(ctx context.Context, t *control.Term) {
-	for control.Pause(ctx, period) {
-		set, err := decision.SettingsOf(t.View())
+	for control.Pause(ctx, checkInterval) {
+		settings, err := decision.SettingsOf(t.View())
 		if err == nil {
-			if command := correction(set, time.Now(), t.Now()); command != nil {
+			if command := planPauseUpdate(settings, time.Now(), t.Now()); command != nil {
 				err = t.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, command)
 			}
 		}
@@ -35,24 +35,24 @@ func Run(ctx context.Context, t *control.Term) {
 	}
 }
 
-// correction returns the command that removes an expired pause or corrects its end time, or nil if
-// neither is needed.
+// planPauseUpdate returns the command that removes an expired pause or corrects its end time, or
+// nil if neither is needed.
 //
 // It takes the larger of the elapsed wall time and the elapsed leader time. Wall clocks can be
 // wrong, and leader time stops while there is no metasrv leader.
-func correction(set decision.Settings, now time.Time, leaderNow state.LeaderTime) *storagepb.ConfigureScheduler {
-	p := set.GetPause()
+func planPauseUpdate(settings decision.Settings, now time.Time, leaderNow state.LeaderTime) *storagepb.ConfigureScheduler {
+	p := settings.GetPause()
 	if p.GetDurationMs() == 0 {
 		return nil
 	}
-	left := set.PauseEnd().Sub(now)
-	lasted := min(p.DurationMs, uint64(max(leaderNow, set.PausedAt)-set.PausedAt))
+	left := settings.PauseEnd().Sub(now)
+	lasted := min(p.DurationMs, uint64(max(leaderNow, settings.PausedAt)-settings.PausedAt))
 	leftMs := p.DurationMs - lasted
 	switch {
 	case left <= 0 || leftMs == 0:
-		return &storagepb.ConfigureScheduler{Version: set.Version, Change: &storagepb.ConfigureScheduler_Resume{Resume: true}}
+		return &storagepb.ConfigureScheduler{Version: settings.Version, Change: &storagepb.ConfigureScheduler_Resume{Resume: true}}
 	case left > time.Duration(leftMs)*time.Millisecond+maxClockSkew:
-		return &storagepb.ConfigureScheduler{Version: set.Version, Change: &storagepb.ConfigureScheduler_Pause{Pause: &metasrvpb.SchedulerPause{
+		return &storagepb.ConfigureScheduler{Version: settings.Version, Change: &storagepb.ConfigureScheduler_Pause{Pause: &metasrvpb.SchedulerPause{
 			SinceMs: now.UnixMilli(), DurationMs: leftMs, Reason: p.Reason,
 		}}}
 	}

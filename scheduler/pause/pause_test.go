@@ -39,21 +39,21 @@ func TestPauseEndsOnTime(t *testing.T) {
 					time.Sleep(time.Second)
 					c.Advance(time.Second)
 				}
-				set, err := decision.SettingsOf(c.View())
+				settings, err := decision.SettingsOf(c.View())
 				if err != nil {
 					t.Fatal(err)
 				}
-				return set
+				return settings
 			}
 			end := time.Now().Add(test.length)
 			pass(test.unseen)
 			defer termtest.Run(term, func(ctx context.Context) { Run(ctx, term) })()
-			set := pass(119*time.Minute - test.unseen)
-			if set.Paused(time.Now()) == "" || test.length != 0 && set.PauseEnd().Sub(end).Abs() > period {
-				t.Errorf("%s: after 119 minutes, the pause is %v, want its end at %s", test.name, set.Pause, end)
+			settings := pass(119*time.Minute - test.unseen)
+			if settings.Paused(time.Now()) == "" || test.length != 0 && settings.PauseEnd().Sub(end).Abs() > checkInterval {
+				t.Errorf("%s: after 119 minutes, the pause is %v, want its end at %s", test.name, settings.Pause, end)
 			}
-			if set := pass(2 * time.Minute); (set.Pause == nil) != (test.length != 0) {
-				t.Errorf("%s: after 121 minutes, the pause is %v", test.name, set.Pause)
+			if settings := pass(2 * time.Minute); (settings.Pause == nil) != (test.length != 0) {
+				t.Errorf("%s: after 121 minutes, the pause is %v", test.name, settings.Pause)
 			}
 		})
 	}

@@ -4,34 +4,34 @@ import "slices"
 
 // Change is a proposed change to a region's placement. Create it with Add, Move or Lead.
 type Change struct {
-	from, to int
-	leads    bool
+	from, to         int
+	isLeaderTransfer bool
 }
 
-const none = -1
+const noNode = -1
 
 // Add returns the Change that adds a replica on the given node. A region's first replica becomes
 // its leader.
-func Add(to int) Change { return Change{from: none, to: to} }
+func Add(to int) Change { return Change{from: noNode, to: to} }
 
 // Move returns the change that moves a replica to another node. A leader replica remains the
 // leader.
 func Move(from, to int) Change { return Change{from: from, to: to} }
 
 // Lead returns the Change that transfers the region's leadership to the given node.
-func Lead(to int) Change { return Change{from: none, to: to, leads: true} }
+func Lead(to int) Change { return Change{from: noNode, to: to, isLeaderTransfer: true} }
 
 // appendResult appends replicas to the empty buffer list, and applies ch to that copy.
 func (ch Change) appendResult(list, replicas []int) []int {
 	list = append(list, replicas...)
 	i := slices.Index(list, ch.from)
-	if ch.leads {
+	if ch.isLeaderTransfer {
 		i = slices.Index(list, ch.to)
 	}
 	if i < 0 {
 		i, list = len(list), append(list, ch.to)
 	}
-	if list[i] = ch.to; ch.leads {
+	if list[i] = ch.to; ch.isLeaderTransfer {
 		list[0], list[i] = list[i], list[0]
 	}
 	return list
@@ -76,31 +76,31 @@ func (c *Cluster) Check(r *Region, ch Change) (v Effect) {
 	for _, i := range r.Rules {
 		rule := &c.rules[i]
 		if rule.Leaders {
-			v.record(LeaderRules, rule.misplaced(r.Replicas), rule.misplaced(after))
-		} else if !ch.leads {
-			v.record(LabelRules, rule.misplaced(r.Replicas), rule.misplaced(after))
+			v.record(LeaderRules, rule.countMisplaced(r.Replicas), rule.countMisplaced(after))
+		} else if !ch.isLeaderTransfer {
+			v.record(LabelRules, rule.countMisplaced(r.Replicas), rule.countMisplaced(after))
 			v.record(SpreadRules, c.spreadViolations(r, i, r.Replicas), c.spreadViolations(r, i, after))
 		}
 	}
-	if ch.leads {
+	if ch.isLeaderTransfer {
 		return v
 	}
 	if c.forbiddingRule(r.Rules, ch.to) >= 0 {
 		v.Violates |= LabelRules // even if the source node is forbidden too
 	}
 	for k, l := range c.domains {
-		before, then := len(r.Replicas)-l.distinct(r.Replicas), len(after)-l.distinct(after)
+		before, then := len(r.Replicas)-l.countDistinct(r.Replicas), len(after)-l.countDistinct(after)
 		if v.record(domainConstraints[k], before, then); then < before {
 			break // a gain at this level outweighs any loss at the smaller levels
 		}
 	}
 	v.Violates |= to.checkDisk(r.Size) | to.checkThroughput(r)
-	if ch.from != none {
+	if ch.from != noNode {
 		from := &c.Nodes[ch.from]
-		if !from.knowsCapacityFor(r.Reserved) {
+		if !from.hasKnownCapacityFor(r.Reserved) {
 			v.Violates &^= KnownCapacity
 		}
-		if from.overbookedBy(r.Reserved) {
+		if from.isOverbookedFor(r.Reserved) {
 			v.Corrects |= Reservations
 		}
 	}
@@ -131,20 +131,20 @@ func (n *Node) checkThroughput(r *Region) Constraints {
 	case exceeds(n.Capacity.RCUs, n.Reserved.RCUs+r.Reserved.RCUs, n.Used.RCUs, need.RCUs),
 		exceeds(n.Capacity.WCUs, n.Reserved.WCUs+r.Reserved.WCUs, n.Used.WCUs, need.WCUs):
 		return Reservations
-	case !n.knowsCapacityFor(r.Reserved):
+	case !n.hasKnownCapacityFor(r.Reserved):
 		return KnownCapacity
 	}
 	return 0
 }
 
-// misplaced counts the replicas on nodes whose labels don't match r. For a leader rule, it checks
-// only the leader.
-func (r *rule) misplaced(replicas []int) (count int) {
+// countMisplaced counts the replicas on nodes whose labels don't match r. For a leader rule, it
+// checks only the leader.
+func (r *compiledRule) countMisplaced(replicas []int) (count int) {
 	if r.Leaders {
 		replicas = replicas[:min(1, len(replicas))]
 	}
 	for _, n := range replicas {
-		if !r.fit[n] {
+		if !r.nodeMatches[n] {
 			count++
 		}
 	}
@@ -158,9 +158,9 @@ func (c *Cluster) spreadViolations(r *Region, rule int, replicas []int) int {
 	if spread == nil {
 		return 0
 	}
-	distinct := spread.distinct(replicas)
+	distinct := spread.countDistinct(replicas)
 	if distinct == len(replicas) {
 		return 0
 	}
-	return max(0, min(len(replicas), c.spreadOptionsOf(r.Rules).values[rule])-distinct)
+	return max(0, min(len(replicas), c.usableDomainsFor(r.Rules).spreadValues[rule])-distinct)
 }

@@ -9,8 +9,8 @@ import (
 type Throughput struct{ RCUs, WCUs float64 }
 
 // Plus returns t + factor × other.
-func (t Throughput) Plus(times float64, more Throughput) Throughput {
-	return Throughput{t.RCUs + times*more.RCUs, t.WCUs + times*more.WCUs}
+func (t Throughput) Plus(factor float64, other Throughput) Throughput {
+	return Throughput{t.RCUs + factor*other.RCUs, t.WCUs + factor*other.WCUs}
 }
 
 // Max returns the component-wise maximum of t and other.
@@ -37,18 +37,18 @@ type Node struct {
 }
 
 // Overbooked reports whether the node's reserved throughput exceeds its capacity.
-func (n *Node) Overbooked() bool { return n.overbookedBy(n.Reserved) }
+func (n *Node) Overbooked() bool { return n.isOverbookedFor(n.Reserved) }
 
-// overbookedBy reports whether n's reservations exceed its capacity in a dimension (reads or
+// isOverbookedFor reports whether n's reservations exceed its capacity in a dimension (reads or
 // writes) that r uses.
-func (n *Node) overbookedBy(r Throughput) bool {
+func (n *Node) isOverbookedFor(r Throughput) bool {
 	return r.RCUs > 0 && n.Capacity.RCUs > 0 && n.Reserved.RCUs > n.Capacity.RCUs ||
 		r.WCUs > 0 && n.Capacity.WCUs > 0 && n.Reserved.WCUs > n.Capacity.WCUs
 }
 
-// knowsCapacityFor reports whether n's capacity is known for each dimension (reads or writes) that
-// r uses.
-func (n *Node) knowsCapacityFor(r Throughput) bool {
+// hasKnownCapacityFor reports whether n's capacity is known for each dimension (reads or writes)
+// that r uses.
+func (n *Node) hasKnownCapacityFor(r Throughput) bool {
 	return (r.RCUs == 0 || n.Capacity.RCUs > 0) && (r.WCUs == 0 || n.Capacity.WCUs > 0)
 }
 
@@ -73,49 +73,49 @@ type Cluster struct {
 	// method calls.
 	Nodes []Node
 
-	rules []rule
+	rules []compiledRule
 	// domains maps the nodes to zones, racks and hosts, in that order. It is empty if no node has
 	// any of these labels.
-	domains []level
+	domains []domainLevel
 
 	mu sync.Mutex
-	// options caches the results of spreadOptionsOf, keyed by the encoded rule indexes.
-	options map[string]*spreadOptions
+	// domainCountCache caches the results of usableDomainsFor, keyed by the encoded rule indexes.
+	domainCountCache map[string]*usableDomains
 }
 
-// rule is a Rule with its label matches precomputed for each node.
-type rule struct {
+// compiledRule is a Rule with its label matches precomputed for each node.
+type compiledRule struct {
 	*Rule
-	// fit reports, by node index, whether the node's labels match the rule.
-	fit []bool
+	// nodeMatches reports, by node index, whether the node's labels match the rule.
+	nodeMatches []bool
 	// spread groups the nodes by their value of the Rule.Spread label. It is nil if the rule
 	// doesn't spread replicas.
-	spread level
+	spread domainLevel
 }
 
-// level maps each node index to a failure domain id at one level, such as racks. Ids are less than
-// twice the number of nodes.
-type level []int
+// domainLevel maps each node index to a failure domain id at one level, such as racks. Ids are less
+// than twice the number of nodes.
+type domainLevel []int
 
 // New returns a Cluster for the given nodes and rules. It retains both slices.
 func New(nodes []Node, rules []Rule) *Cluster {
-	c := &Cluster{Nodes: nodes, rules: make([]rule, len(rules))}
+	c := &Cluster{Nodes: nodes, rules: make([]compiledRule, len(rules))}
 	for i := range rules {
-		r := rule{Rule: &rules[i], fit: make([]bool, len(nodes))}
+		r := compiledRule{Rule: &rules[i], nodeMatches: make([]bool, len(nodes))}
 		for n := range nodes {
-			r.fit[n] = r.Fits(nodes[n].Labels)
+			r.nodeMatches[n] = r.Fits(nodes[n].Labels)
 		}
 		if r.Spread != "" && !r.Leaders {
-			r.spread = c.level(func(l map[string]string) domain { return domain{l[r.Spread]} }, nil)
+			r.spread = c.newDomainLevel(func(l map[string]string) domainKey { return domainKey{l[r.Spread]} }, nil)
 		}
 		c.rules[i] = r
 	}
 	for i := range nodes {
 		if l := nodes[i].Labels; l["zone"] != "" || l["rack"] != "" || l["host"] != "" {
-			c.domains = []level{
-				c.level(func(l map[string]string) domain { return domain{l["zone"]} }, nil),
-				c.level(func(l map[string]string) domain { return domain{l["zone"], l["rack"]} }, func(d domain) bool { return d[1] == "" }),
-				c.level(func(l map[string]string) domain { return domain{l["zone"], l["rack"], l["host"]} }, func(d domain) bool { return d[2] == "" }),
+			c.domains = []domainLevel{
+				c.newDomainLevel(func(l map[string]string) domainKey { return domainKey{l["zone"]} }, nil),
+				c.newDomainLevel(func(l map[string]string) domainKey { return domainKey{l["zone"], l["rack"]} }, func(d domainKey) bool { return d[1] == "" }),
+				c.newDomainLevel(func(l map[string]string) domainKey { return domainKey{l["zone"], l["rack"], l["host"]} }, func(d domainKey) bool { return d[2] == "" }),
 			}
 			break
 		}
@@ -123,9 +123,9 @@ func New(nodes []Node, rules []Rule) *Cluster {
 	return c
 }
 
-// domain identifies a failure domain by label values: either a single value, or the path zone,
+// domainKey identifies a failure domain by label values: either a single value, or the path zone,
 // rack, host.
-type domain [3]string
+type domainKey [3]string
 
 // domainLabels and domainConstraints hold the label name and the constraint for each level of
 // Cluster.domains.
@@ -134,13 +134,13 @@ var (
 	domainConstraints = [...]Constraints{Zones, Racks, Hosts}
 )
 
-// level assigns each node the id of the failure domain that domainOf returns for its labels. If the
-// optional isUnlabelled returns true, the node gets a unique id instead.
-func (c *Cluster) level(of func(labels map[string]string) domain, alone func(domain) bool) level {
-	known, all := map[domain]int{}, make(level, len(c.Nodes))
+// newDomainLevel assigns each node the id of the failure domain that domainOf returns for its
+// labels. If the optional isUnlabelled returns true, the node gets a unique id instead.
+func (c *Cluster) newDomainLevel(domainOf func(labels map[string]string) domainKey, isUnlabelled func(domainKey) bool) domainLevel {
+	known, all := map[domainKey]int{}, make(domainLevel, len(c.Nodes))
 	for i := range c.Nodes {
-		d := of(c.Nodes[i].Labels)
-		if alone != nil && alone(d) {
+		d := domainOf(c.Nodes[i].Labels)
+		if isUnlabelled != nil && isUnlabelled(d) {
 			all[i] = len(c.Nodes) + i
 			continue
 		}
@@ -154,8 +154,8 @@ func (c *Cluster) level(of func(labels map[string]string) domain, alone func(dom
 	return all
 }
 
-// distinct returns the number of distinct failure domains among the given nodes.
-func (l level) distinct(nodes []int) int {
+// countDistinct returns the number of distinct failure domains among the given nodes.
+func (l domainLevel) countDistinct(nodes []int) int {
 	count := len(nodes)
 	for i, n := range nodes {
 		for _, other := range nodes[:i] {
@@ -186,17 +186,17 @@ func (c *Cluster) Levels(rules []int) (levels [][]int) {
 	return levels
 }
 
-// spreadOptions counts the failure domains that a region could use, considering only available
+// usableDomains counts the failure domains that a region could use, considering only available
 // nodes that its rules allow.
-type spreadOptions struct {
+type usableDomains struct {
 	// domains holds the number of usable zones, racks and hosts. Unlabelled nodes are not counted,
 	// so that a missing label doesn't attract replicas.
 	domains [len(domainLabels)]int
-	// values holds the number of usable values of each rule's Spread label, by rule index.
-	values []int
+	// spreadValues holds the number of usable values of each rule's Spread label, by rule index.
+	spreadValues []int
 }
 
-func (c *Cluster) spreadOptionsOf(rules []int) *spreadOptions {
+func (c *Cluster) usableDomainsFor(rules []int) *usableDomains {
 	var buf [32]byte
 	key := buf[:0]
 	for _, i := range rules {
@@ -204,28 +204,28 @@ func (c *Cluster) spreadOptionsOf(rules []int) *spreadOptions {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if known := c.options[string(key)]; known != nil {
+	if known := c.domainCountCache[string(key)]; known != nil {
 		return known
 	}
-	found := &spreadOptions{values: make([]int, len(c.rules))}
+	found := &usableDomains{spreadValues: make([]int, len(c.rules))}
 	for k, l := range c.domains {
 		found.domains[k] = c.countDomains(l, rules, domainLabels[k])
 	}
 	for _, i := range rules {
 		if spread := c.rules[i].spread; spread != nil {
-			found.values[i] = c.countDomains(spread, rules, "")
+			found.spreadValues[i] = c.countDomains(spread, rules, "")
 		}
 	}
-	if c.options == nil {
-		c.options = map[string]*spreadOptions{}
+	if c.domainCountCache == nil {
+		c.domainCountCache = map[string]*usableDomains{}
 	}
-	c.options[string(key)] = found
+	c.domainCountCache[string(key)] = found
 	return found
 }
 
 // countDomains counts the failure domains in l that contain an available node allowed by rules. If
 // label is not "", only nodes with that label count.
-func (c *Cluster) countDomains(l level, rules []int, label string) int {
+func (c *Cluster) countDomains(l domainLevel, rules []int, label string) int {
 	seen := map[int]bool{}
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; n.Available && c.forbiddingRule(rules, i) < 0 && (label == "" || n.Labels[label] != "") {
@@ -238,7 +238,7 @@ func (c *Cluster) countDomains(l level, rules []int, label string) int {
 // forbiddingRule returns the first element of rules that forbids replicas on the given node, or -1.
 func (c *Cluster) forbiddingRule(rules []int, node int) int {
 	for _, i := range rules {
-		if r := &c.rules[i]; !r.Leaders && !r.fit[node] {
+		if r := &c.rules[i]; !r.Leaders && !r.nodeMatches[node] {
 			return i
 		}
 	}

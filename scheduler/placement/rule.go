@@ -56,7 +56,7 @@ type Rules []*metasrvpb.PlacementRule
 // All converts every element of r to a Rule, keeping the order.
 func (r Rules) All() (all []Rule) {
 	for _, rule := range r {
-		all = append(all, ruleOf(rule))
+		all = append(all, ruleFromProto(rule))
 	}
 	return all
 }
@@ -64,7 +64,7 @@ func (r Rules) All() (all []Rule) {
 // Of returns the rules that apply to the regions of a table.
 func (r Rules) Of(table metasrv.TableName) (matching []Rule) {
 	for _, i := range r.Positions(table) {
-		matching = append(matching, ruleOf(r[i]))
+		matching = append(matching, ruleFromProto(r[i]))
 	}
 	return matching
 }
@@ -81,6 +81,6 @@ func (r Rules) Positions(table metasrv.TableName) (positions []int) {
 	return positions
 }
 
-func ruleOf(r *metasrvpb.PlacementRule) Rule {
+func ruleFromProto(r *metasrvpb.PlacementRule) Rule {
 	return Rule{Name: r.Name, Leaders: r.Leaders, Require: r.Require, Forbid: r.Forbid, Spread: r.Spread}
 }

@@ -9,7 +9,7 @@ func (c *Cluster) Violated(r *Region) (violated Constraints) {
 		violated |= c.ViolatedRule(r, i)
 	}
 	for k, l := range c.domains {
-		if distinct := l.distinct(r.Replicas); distinct < len(r.Replicas) && distinct < c.spreadOptionsOf(r.Rules).domains[k] {
+		if distinct := l.countDistinct(r.Replicas); distinct < len(r.Replicas) && distinct < c.usableDomainsFor(r.Rules).domains[k] {
 			violated |= domainConstraints[k]
 		}
 	}
@@ -17,7 +17,7 @@ func (c *Cluster) Violated(r *Region) (violated Constraints) {
 		return violated
 	}
 	for _, n := range r.Replicas {
-		if c.Nodes[n].overbookedBy(r.Reserved) {
+		if c.Nodes[n].isOverbookedFor(r.Reserved) {
 			violated |= Reservations
 		}
 	}
@@ -26,9 +26,9 @@ func (c *Cluster) Violated(r *Region) (violated Constraints) {
 
 // ViolatedRule is like Violated, for one of the region's rules.
 func (c *Cluster) ViolatedRule(r *Region, rule int) (violated Constraints) {
-	switch own := &c.rules[rule]; {
-	case own.misplaced(r.Replicas) == 0:
-	case own.Leaders:
+	switch compiled := &c.rules[rule]; {
+	case compiled.countMisplaced(r.Replicas) == 0:
+	case compiled.Leaders:
 		violated = LeaderRules
 	default:
 		violated = LabelRules
@@ -40,28 +40,28 @@ func (c *Cluster) ViolatedRule(r *Region, rule int) (violated Constraints) {
 }
 
 // Fits reports whether the given node's labels match the given rule. Both arguments are indexes.
-func (c *Cluster) Fits(rule, node int) bool { return c.rules[rule].fit[node] }
+func (c *Cluster) Fits(rule, node int) bool { return c.rules[rule].nodeMatches[node] }
 
 // Obstacle returns a message that explains why r can't satisfy the given rule on the available
 // nodes. It returns "" if enough nodes have matching labels.
 func (c *Cluster) Obstacle(r *Region, rule int) string {
-	own := &c.rules[rule]
+	compiled := &c.rules[rule]
 	fitting, needed := 0, len(r.Replicas)
-	if own.Leaders {
+	if compiled.Leaders {
 		needed = 1
 	}
 	for i := 0; i < len(c.Nodes) && fitting < needed; i++ {
-		if own.fit[i] && c.Nodes[i].Available {
+		if compiled.nodeMatches[i] && c.Nodes[i].Available {
 			fitting++
 		}
 	}
 	switch {
-	case fitting == 0 && own.Asks() != "":
-		return "no live datanode has " + own.Asks()
-	case fitting < needed && own.Asks() != "":
-		return fmt.Sprintf("%d replicas need as many live datanodes with %s, but there are only %d", needed, own.Asks(), fitting)
-	case own.spread != nil && c.spreadOptionsOf(r.Rules).values[rule] < len(r.Replicas):
-		return fmt.Sprintf("too few values of the label %s (the live datanodes that it allows have %d)", own.Spread, c.spreadOptionsOf(r.Rules).values[rule])
+	case fitting == 0 && compiled.Asks() != "":
+		return "no live datanode has " + compiled.Asks()
+	case fitting < needed && compiled.Asks() != "":
+		return fmt.Sprintf("%d replicas need as many live datanodes with %s, but there are only %d", needed, compiled.Asks(), fitting)
+	case compiled.spread != nil && c.usableDomainsFor(r.Rules).spreadValues[rule] < len(r.Replicas):
+		return fmt.Sprintf("too few values of the label %s (the live datanodes that it allows have %d)", compiled.Spread, c.usableDomainsFor(r.Rules).spreadValues[rule])
 	}
 	return ""
 }

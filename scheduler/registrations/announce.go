@@ -22,9 +22,9 @@ import (
 const (
 	// announcePeriod is the polling interval for changed datanode addresses.
 	announcePeriod = 500 * time.Millisecond
-	// announcePause is the delay after each full batch of region changes. It throttles the disk
-	// writes that the changes cause on every replica.
-	announcePause = 100 * time.Millisecond
+	// announceBatchDelay is the delay after each full batch of region changes. It throttles the
+	// disk writes that the changes cause on every replica.
+	announceBatchDelay = 100 * time.Millisecond
 )
 
 // Announce propagates each changed datanode address to the replicas of that datanode's regions,
@@ -42,7 +42,7 @@ func Announce(ctx context.Context, t *control.Term) {
 			continue
 		}
 		if err == nil {
-			err = announce(ctx, t, records[:min(len(records), router.MaxRegionChanges)])
+			err = announceAddresses(ctx, t, records[:min(len(records), router.MaxRegionChanges)])
 		}
 		if err != nil && ctx.Err() == nil {
 			t.Log.Warn("new addresses of datanodes could not be announced yet", "error", err)
@@ -50,9 +50,9 @@ func Announce(ctx context.Context, t *control.Term) {
 	}
 }
 
-// announce increments the conf_version of the regions on the given nodes, and then marks the nodes'
-// addresses as announced.
-func announce(ctx context.Context, t *control.Term, records []*storagepb.NodeRecord) error {
+// announceAddresses increments the conf_version of the regions on the given nodes, and then marks
+// the nodes' addresses as announced.
+func announceAddresses(ctx context.Context, t *control.Term, records []*storagepb.NodeRecord) error {
 	index, err := t.Placed.Index(ctx)
 	if err != nil {
 		return err
@@ -74,7 +74,7 @@ func announce(ctx context.Context, t *control.Term, records []*storagepb.NodeRec
 		}
 		for _, region := range route.GetRegions() {
 			if mayHaveStaleAddress(region, states) {
-				changes = append(changes, announcement(region))
+				changes = append(changes, newAddressChange(region))
 			}
 		}
 	}
@@ -99,7 +99,7 @@ func mayHaveStaleAddress(region *storagepb.RegionRecord, states map[uint64]stora
 	})
 }
 
-func announcement(region *storagepb.RegionRecord) *storagepb.RegionChange {
+func newAddressChange(region *storagepb.RegionRecord) *storagepb.RegionChange {
 	return &storagepb.RegionChange{
 		RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
 		Change: &storagepb.RegionChange_AnnounceAddresses{AnnounceAddresses: &storagepb.AnnounceAddresses{}},
@@ -128,10 +128,10 @@ func raiseConfVersions(ctx context.Context, t *control.Term, changes []*storagep
 		var again []*storagepb.RegionChange
 		for _, r := range result.GetResults() {
 			if r.GetRefusal().GetReason() == metasrv.ErrRegionChanged.Reason {
-				again = append(again, announcement(r.GetRegion()))
+				again = append(again, newAddressChange(r.GetRegion()))
 			}
 		}
-		if changes = slices.Concat(again, changes[n:]); n == router.MaxRegionChanges && !control.Pause(ctx, announcePause) {
+		if changes = slices.Concat(again, changes[n:]); n == router.MaxRegionChanges && !control.Pause(ctx, announceBatchDelay) {
 			return ctx.Err()
 		}
 	}

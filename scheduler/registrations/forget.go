@@ -32,7 +32,7 @@ func Forget(ctx context.Context, t *control.Term) {
 			return
 		case <-ticker.C:
 		}
-		forgotten, err := forgetSilent(ctx, t, time.Now())
+		forgotten, err := unregisterSilentNodes(ctx, t, time.Now())
 		switch {
 		case err != nil && ctx.Err() == nil:
 			t.Log.Warn("silent nodes without replicas could not be forgotten yet", "error", err)
@@ -42,9 +42,9 @@ func Forget(ctx context.Context, t *control.Term) {
 	}
 }
 
-// forgetSilent unregisters all unused nodes that have long sent no heartbeats, and returns how many
-// it unregistered.
-func forgetSilent(ctx context.Context, t *control.Term, now time.Time) (forgotten int, err error) {
+// unregisterSilentNodes unregisters all unused nodes that have long sent no heartbeats, and returns
+// how many it unregistered.
+func unregisterSilentNodes(ctx context.Context, t *control.Term, now time.Time) (forgotten int, err error) {
 	for {
 		view := t.View()
 		if view.ClusterVersion() < heartbeat.ForgetSince || control.Quarantined(view) {
@@ -58,7 +58,7 @@ func forgetSilent(ctx context.Context, t *control.Term, now time.Time) (forgotte
 		if err != nil || len(silent) == 0 {
 			return forgotten, err
 		}
-		removed, err := remove(ctx, t, silent, now, silence)
+		removed, err := unregisterNodes(ctx, t, silent, now, silence)
 		if err != nil || removed == 0 {
 			return forgotten, err
 		}
@@ -74,16 +74,16 @@ func forgettableNodes(ctx context.Context, t *control.Term, view state.View, now
 	if silent, err := t.Tracker.Forgettable(view, now, silence, noneInUse); err != nil || len(silent) == 0 {
 		return nil, err
 	}
-	used, err := inUse(ctx, t, view)
+	used, err := nodesInUse(ctx, t, view)
 	if err != nil {
 		return nil, err
 	}
 	return t.Tracker.Forgettable(view, now, silence, func(id metasrv.NodeID) bool { return used[uint64(id)] })
 }
 
-// inUse returns the set of nodes that host replicas, even of non-PUBLIC tables, or take part in a
-// running procedure.
-func inUse(ctx context.Context, t *control.Term, view state.View) (map[uint64]bool, error) {
+// nodesInUse returns the set of nodes that host replicas, even of non-PUBLIC tables, or take part
+// in a running procedure.
+func nodesInUse(ctx context.Context, t *control.Term, view state.View) (map[uint64]bool, error) {
 	placed, err := t.Placed.At(ctx, view)
 	if err != nil {
 		return nil, err
@@ -101,13 +101,13 @@ func inUse(ctx context.Context, t *control.Term, view state.View) (map[uint64]bo
 	return used, nil
 }
 
-// remove unregisters the given nodes if they are still silent, and returns how many it
+// unregisterNodes unregisters the given nodes if they are still silent, and returns how many it
 // unregistered.
 //
 // The command can't verify that a node is silent and empty. The nodes are therefore blocked from
 // reconnecting until it completes, which also keeps them from receiving replicas. Unblocking them
 // after an error is safe, because an unknown outcome means that the term has ended.
-func remove(ctx context.Context, t *control.Term, silent []*storagepb.SilentNode, now time.Time, silence time.Duration) (int, error) {
+func unregisterNodes(ctx context.Context, t *control.Term, silent []*storagepb.SilentNode, now time.Time, silence time.Duration) (int, error) {
 	barred := t.Tracker.Bar(silent, now, silence)
 	if len(barred) == 0 {
 		return 0, nil

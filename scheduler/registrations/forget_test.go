@@ -50,7 +50,7 @@ func TestSilentNodesWithoutReplicasAreForgotten(t *testing.T) {
 			{"later", 2 * forgetAfter, false, []uint64{1, 3}},
 		} {
 			c.Quarantined.Store(step.quarantined)
-			n, err := forgetSilent(t.Context(), term, time.Now().Add(step.after))
+			n, err := unregisterSilentNodes(t.Context(), term, time.Now().Add(step.after))
 			if left := registered(t, c.View()); err != nil || n != 3-len(step.left) || !slices.Equal(left, step.left) {
 				t.Errorf("%s, %d nodes are forgotten, %v; left are %v, want %v", step.what, n, err, left, step.left)
 			}
@@ -80,7 +80,7 @@ func TestNodeThatIsBeingForgottenCannotConnect(t *testing.T) {
 		}
 		forget := func() (int, error) {
 			node.Disconnect()
-			return forgetSilent(t.Context(), term, time.Now().Add(2*forgetAfter))
+			return unregisterSilentNodes(t.Context(), term, time.Now().Add(2*forgetAfter))
 		}
 		refusal = metasrv.ErrDiskFull
 		if n, err := forget(); n != 0 || !errors.Is(err, metasrv.ErrDiskFull) {

@@ -11,66 +11,67 @@ import (
 
 // blockers collects the reasons why a restored table's regions can't elect leaders yet.
 type blockers struct {
-	// silent lists the nodes that have not reported. lacking lists the nodes whose reports omit an
-	// expected replica. removed lists the nodes that were removed from the cluster.
-	silent, lacking, removed []metasrv.NodeID
-	// anywhere is true if the missing replicas could be on any node that has not reported.
-	anywhere bool
-	// absent is true if no datanode reports the table.
-	absent bool
-	// unreported is the number of regions without any reported replica.
-	unreported int
-	// unlocated is true if the node of a missing replica is unknown.
-	unlocated bool
+	// silentNodes lists the nodes that have not reported. nodesMissingReplicas lists the nodes
+	// whose reports omit an expected replica. removedNodes lists the nodes that were removed from
+	// the cluster.
+	silentNodes, nodesMissingReplicas, removedNodes []metasrv.NodeID
+	// mayBeOnAnyNode is true if the missing replicas could be on any node that has not reported.
+	mayBeOnAnyNode bool
+	// tableUnreported is true if no datanode reports the table.
+	tableUnreported bool
+	// unreportedRegions is the number of regions without any reported replica.
+	unreportedRegions int
+	// replicaNodeUnknown is true if the node of a missing replica is unknown.
+	replicaNodeUnknown bool
 	// group is the name of the table's datanode group, if the table is waiting for that group's
 	// reports.
 	group string
 }
 
-func (d *blockers) add(s *scan, c comparison) {
+func (d *blockers) add(s *inventoryScan, c replicaComparison) {
 	switch {
 	case c.configIsLatest:
 	case c.group != "":
 		d.group = c.group
 	default:
-		d.anywhere = true
-		d.unlocated = d.unlocated || len(s.silent) == 0 || len(c.reported) == 0
+		d.mayBeOnAnyNode = true
+		d.replicaNodeUnknown = d.replicaNodeUnknown || len(s.silentNodes) == 0 || len(c.reported) == 0
 	}
 	if len(c.reported) == 0 {
-		d.unreported++
+		d.unreportedRegions++
 	}
 	for _, m := range c.missing {
 		switch id := metasrv.NodeID(m.GetPeer().GetId()); {
 		case id == 0:
-			d.unlocated = true
+			d.replicaNodeUnknown = true
 		case heartbeat.Removed(s.view, id):
-			d.removed = append(d.removed, id)
+			d.removedNodes = append(d.removedNodes, id)
 		case s.nodes[id].final:
-			d.lacking, d.anywhere = append(d.lacking, id), true // the region may have moved
+			d.nodesMissingReplicas, d.mayBeOnAnyNode = append(d.nodesMissingReplicas, id), true // the region may have moved
 		default:
-			d.silent = append(d.silent, id)
+			d.silentNodes = append(d.silentNodes, id)
 		}
 	}
 }
 
-// text formats the blockers as a message for operators. Its cost grows with the number of silent
-// nodes, so call it only for tables that are displayed.
-func (d *blockers) text(s *scan) string {
+// describe formats the blockers as a message for operators. Its cost grows with the number of
+// silent nodes, so call it only for tables that are displayed.
+func (d *blockers) describe(s *inventoryScan) string {
 	var parts []string
-	silent := d.silent
-	if d.anywhere {
-		silent = slices.Concat(silent, s.silent)
+	silent := d.silentNodes
+	if d.mayBeOnAnyNode {
+		silent = slices.Concat(silent, s.silentNodes)
 	}
 	if len(silent) > 0 {
-		parts = append(parts, "a report of "+nodeList(silent))
+		parts = append(parts, "a report of "+formatNodes(silent))
 	}
-	if len(d.lacking) > 0 {
-		parts = append(parts, "replicas that are missing on "+nodeList(d.lacking)+": a disk is full or not mounted, or they have moved to a datanode that doesn't run")
+	if len(d.nodesMissingReplicas) > 0 {
+		parts = append(parts, "replicas that are missing on "+formatNodes(d.nodesMissingReplicas)+": a disk is full or not mounted, or they have moved to a datanode that doesn't run")
 	}
-	if len(d.removed) > 0 {
-		parts = append(parts, "replicas that may have moved from the removed "+nodeList(d.removed)+" to a datanode that doesn't run")
+	if len(d.removedNodes) > 0 {
+		parts = append(parts, "replicas that may have moved from the removed "+formatNodes(d.removedNodes)+" to a datanode that doesn't run")
 	}
-	if d.unlocated {
+	if d.replicaNodeUnknown {
 		parts = append(parts, "replicas that may be on a datanode that has not registered since the restore. If all datanodes run, there are none")
 	}
 	if d.group != "" {
@@ -80,13 +81,13 @@ func (d *blockers) text(s *scan) string {
 		return "its new leaders"
 	}
 	text := strings.Join(parts, "; and ")
-	if d.absent {
+	if d.tableUnreported {
 		text += ". No datanode reports the table, so it may have been dropped"
 	}
-	if d.unreported > 0 {
-		text += ". No datanode has reported rows of " + plural(d.unreported, "region")
+	if d.unreportedRegions > 0 {
+		text += ". No datanode has reported rows of " + plural(d.unreportedRegions, "region")
 	}
-	if d.unreported > 0 && len(silent) == 0 {
+	if d.unreportedRegions > 0 && len(silent) == 0 {
 		text += ": only if they are lost for good, drop the table"
 	}
 	return text
@@ -95,8 +96,8 @@ func (d *blockers) text(s *scan) string {
 // maxListedNodes is the maximum number of node ids in a message.
 const maxListedNodes = 10
 
-// nodeList returns a text such as "node 3" or "nodes 1, 3".
-func nodeList(nodes []metasrv.NodeID) string {
+// formatNodes returns a text such as "node 3" or "nodes 1, 3".
+func formatNodes(nodes []metasrv.NodeID) string {
 	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
 	if len(nodes) == 1 {
 		return "node " + nodes[0].String()

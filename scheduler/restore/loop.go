@@ -21,12 +21,12 @@ import (
 )
 
 const (
-	// period is the minimum delay between reconciliation rounds. After a round that changes
+	// minRoundDelay is the minimum delay between reconciliation rounds. After a round that changes
 	// nothing, the delay is at least idlePauseFactor times the round's duration.
-	period          = 200 * time.Millisecond
+	minRoundDelay   = 200 * time.Millisecond
 	idlePauseFactor = 10
-	// acceptTimeout is how long AcceptDataLoss may take.
-	acceptTimeout = 5 * time.Minute
+	// acceptDataLossTimeout is how long AcceptDataLoss may take.
+	acceptDataLossTimeout = 5 * time.Minute
 	// maxCommandBytes is the size above which table changes are split into another RestoreTables
 	// command.
 	maxCommandBytes = 256 << 10
@@ -35,22 +35,22 @@ const (
 // Loop reconciles the restored routes with the datanodes' reports during one leader term.
 type Loop struct {
 	*control.Term
-	// roundSlot is a cancellable mutex that serialises reconciliation rounds.
-	roundSlot chan struct{}
+	// roundLock is a cancellable mutex that serialises reconciliation rounds.
+	roundLock chan struct{}
 	// namesReserved is closed once all tables found on running datanodes are in the catalog, so
 	// that new tables can't take their names.
 	namesReserved     chan struct{}
 	markNamesReserved func()
-	orphaned          atomic.Uint64
-	// renamed caches the ids of the tables that were adopted under a different name. renamedKnown
-	// reports whether the cache is current.
-	renamed      atomic.Pointer[[]metasrv.TableID]
-	renamedKnown atomic.Bool
+	orphanedTables    atomic.Uint64
+	// renamedTables caches the ids of the tables that were adopted under a different name.
+	// renamedCacheValid reports whether the cache is current.
+	renamedTables     atomic.Pointer[[]metasrv.TableID]
+	renamedCacheValid atomic.Bool
 }
 
 // New returns the restore reconciliation loop for term t.
 func New(t *control.Term) *Loop {
-	l := &Loop{Term: t, roundSlot: make(chan struct{}, 1), namesReserved: make(chan struct{})}
+	l := &Loop{Term: t, roundLock: make(chan struct{}, 1), namesReserved: make(chan struct{})}
 	l.markNamesReserved = sync.OnceFunc(func() { close(l.namesReserved) })
 	if view := t.View(); state.RestoredAt(view) == 0 || !control.Quarantined(view) {
 		l.markNamesReserved()
@@ -64,19 +64,19 @@ func (l *Loop) Run(ctx context.Context) {
 	if state.RestoredAt(l.View()) == 0 {
 		return
 	}
-	for pause := period; control.Pause(ctx, pause); {
+	for pause := minRoundDelay; control.Pause(ctx, pause); {
 		began := time.Now()
-		changed, err := l.step(ctx, func(metasrv.TableID) bool { return false })
-		if err == nil && !l.renamedKnown.Swap(true) {
-			if err = l.findRenamed(l.View()); err != nil {
-				l.renamedKnown.Store(false)
+		changed, err := l.reconcileOnce(ctx, func(metasrv.TableID) bool { return false })
+		if err == nil && !l.renamedCacheValid.Swap(true) {
+			if err = l.refreshRenamedTables(l.View()); err != nil {
+				l.renamedCacheValid.Store(false)
 			}
 		}
 		if err != nil && ctx.Err() == nil {
 			l.Log.Error("the restored tables could not be compared with the datanodes", "error", err)
 		}
-		if pause = period; !changed {
-			pause = max(period, idlePauseFactor*time.Since(began))
+		if pause = minRoundDelay; !changed {
+			pause = max(minRoundDelay, idlePauseFactor*time.Since(began))
 		}
 		if due := l.Tracker.ReportsDue(); began.Before(due) {
 			pause = min(pause, time.Until(due)) // wake at the report deadline, when changes become possible
@@ -119,26 +119,26 @@ func (l *Loop) areNamesReserved() bool {
 
 // Orphaned returns the number of tables that have replicas on datanodes but can't be added to the
 // restored catalog.
-func (l *Loop) Orphaned() uint64 { return l.orphaned.Load() }
+func (l *Loop) Orphaned() uint64 { return l.orphanedTables.Load() }
 
-// step runs one reconciliation round, and reports whether anything has changed or is about to.
-// acceptsLoss reports whether an operator has accepted data loss for a table.
-func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (busy bool, err error) {
+// reconcileOnce runs one reconciliation round, and reports whether anything has changed or is about
+// to. acceptsLoss reports whether an operator has accepted data loss for a table.
+func (l *Loop) reconcileOnce(ctx context.Context, acceptsLoss func(metasrv.TableID) bool) (busy bool, err error) {
 	select {
-	case l.roundSlot <- struct{}{}:
-		defer func() { <-l.roundSlot }()
+	case l.roundLock <- struct{}{}:
+		defer func() { <-l.roundLock }()
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	}
 	now, listed, waits := time.Now(), l.Tracker.Listings(), false
 	var nodes *storagepb.RestoreTables
 	l.Node.Glance(func(v state.View) {
-		nodes, waits = changedNodes(v, listed), router.AnyWaiting(v) || router.AnyUnverified(v)
+		nodes, waits = orphanNodesCommand(v, listed), router.AnyWaiting(v) || router.AnyUnverified(v)
 	})
-	var findings map[metasrv.TableID]*finding
-	var s *scan
+	var findings map[metasrv.TableID]*tableFinding
+	var s *inventoryScan
 	if waits || !l.areNamesReserved() || slices.ContainsFunc(slices.Collect(maps.Values(listed)), func(n heartbeat.Listing) bool { return n.Kept }) {
-		if s, findings, err = l.scan(ctx, l.View(), now); err != nil {
+		if s, findings, err = l.inspectTables(ctx, l.View(), now); err != nil {
 			return false, err
 		}
 	}
@@ -146,15 +146,15 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 	orphans, adopting := uint64(0), s != nil && s.awaitsInventory
 	for _, f := range findings {
 		for _, node := range f.nodesToAsk {
-			l.Tracker.AskDescription(node, f.id, f.unknown)
+			l.Tracker.AskDescription(node, f.id, f.missingFromState)
 		}
-		if f.state == orphaned {
+		if f.state == stateOrphaned {
 			orphans++
 		}
-		busy, adopting = busy || len(f.nodesToAsk) > 0, adopting || f.unknown && f.state == waiting
+		busy, adopting = busy || len(f.nodesToAsk) > 0, adopting || f.missingFromState && f.state == stateWaiting
 	}
-	l.orphaned.Store(orphans)
-	if _, err := l.execute(ctx, []*storagepb.RestoreTables{nodes}); err != nil {
+	l.orphanedTables.Store(orphans)
+	if _, err := l.proposeAll(ctx, []*storagepb.RestoreTables{nodes}); err != nil {
 		return false, err
 	}
 	due := l.Tracker.ReportsDue()
@@ -167,16 +167,16 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 	if s == nil {
 		return false, nil
 	}
-	changed, err := l.execute(ctx, s.commands(findings, accepts))
+	changed, err := l.proposeAll(ctx, s.buildCommands(findings, acceptsLoss))
 	return busy || changed, err
 }
 
-// changedNodes returns the command that records which datanodes have orphaned replicas. The record
-// lets the next metasrv leader know this even for nodes that are down.
+// orphanNodesCommand returns the command that records which datanodes have orphaned replicas. The
+// record lets the next metasrv leader know this even for nodes that are down.
 //
 // An empty replica list never overwrites an existing record, because a node with a full disk may
 // list no replicas without reporting an error.
-func changedNodes(v state.View, listed map[metasrv.NodeID]heartbeat.Listing) *storagepb.RestoreTables {
+func orphanNodesCommand(v state.View, listed map[metasrv.NodeID]heartbeat.Listing) *storagepb.RestoreTables {
 	cmd := &storagepb.RestoreTables{}
 	for _, id := range slices.Sorted(maps.Keys(listed)) {
 		switch restored, err := router.RestoredNode(v, id); {
@@ -192,16 +192,16 @@ func changedNodes(v state.View, listed map[metasrv.NodeID]heartbeat.Listing) *st
 	return cmd
 }
 
-// scan inspects each table that awaits reconciliation, or that datanodes report but the state
-// lacks.
-func (l *Loop) scan(ctx context.Context, view state.View, now time.Time) (*scan, map[metasrv.TableID]*finding, error) {
+// inspectTables inspects each table that awaits reconciliation, or that datanodes report but the
+// state lacks.
+func (l *Loop) inspectTables(ctx context.Context, view state.View, now time.Time) (*inventoryScan, map[metasrv.TableID]*tableFinding, error) {
 	s, err := newScan(view, l.Tracker, now)
 	if err != nil {
 		return nil, nil, err
 	}
-	findings := make(map[metasrv.TableID]*finding, len(s.holders))
-	for id := range s.holders {
-		f, err := s.inspect(id)
+	findings := make(map[metasrv.TableID]*tableFinding, len(s.nodesByTable))
+	for id := range s.nodesByTable {
+		f, err := s.inspectTable(id)
 		if err == nil {
 			err = context.Cause(ctx)
 		}
@@ -215,19 +215,19 @@ func (l *Loop) scan(ctx context.Context, view state.View, now time.Time) (*scan,
 	return s, findings, nil
 }
 
-// commands batches the changes in findings into RestoreTables commands. Higher table ids come
+// buildCommands batches the changes in findings into RestoreTables commands. Higher table ids come
 // first, so that the newest table wins a name conflict.
-func (s *scan) commands(findings map[metasrv.TableID]*finding, accepts func(metasrv.TableID) bool) []*storagepb.RestoreTables {
+func (s *inventoryScan) buildCommands(findings map[metasrv.TableID]*tableFinding, acceptsLoss func(metasrv.TableID) bool) []*storagepb.RestoreTables {
 	last, size := &storagepb.RestoreTables{}, 0
 	commands := []*storagepb.RestoreTables{last}
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(findings))) {
 		f := findings[id]
-		if f.unknown && id >= catalog.NextTableID(s.view) && s.isPlausible(id) {
+		if f.missingFromState && id >= catalog.NextTableID(s.view) && s.isPlausibleTableID(id) {
 			commands[0].MaxTableId = max(commands[0].MaxTableId, uint64(id))
 		}
 		change := f.change
-		if f.forced != nil && len(f.nodesToAsk) == 0 && accepts(id) {
-			change = f.forced
+		if f.forcedChange != nil && len(f.nodesToAsk) == 0 && acceptsLoss(id) {
+			change = f.forcedChange
 		}
 		if change == nil {
 			continue
@@ -236,7 +236,7 @@ func (s *scan) commands(findings map[metasrv.TableID]*finding, accepts func(meta
 			last, size = &storagepb.RestoreTables{}, 0
 			commands = append(commands, last)
 		}
-		if old := s.freeName(findings, f); old != nil {
+		if old := s.resolveNameConflict(findings, f); old != nil {
 			last.Tables = append(last.Tables, old)
 		}
 		last.Tables, size = append(last.Tables, change), size+proto.Size(change)
@@ -244,22 +244,22 @@ func (s *scan) commands(findings map[metasrv.TableID]*finding, accepts func(meta
 	return commands
 }
 
-// freeName returns the change that sets aside an older table whose name f's adopted table needs, or
-// nil. It does so only if no datanode reports the older table, which shows that it was dropped
-// after the backup.
-func (s *scan) freeName(findings map[metasrv.TableID]*finding, f *finding) *storagepb.RestoreTable {
+// resolveNameConflict returns the change that sets aside an older table whose name f's adopted
+// table needs, or nil. It does so only if no datanode reports the older table, which shows that it
+// was dropped after the backup.
+func (s *inventoryScan) resolveNameConflict(findings map[metasrv.TableID]*tableFinding, f *tableFinding) *storagepb.RestoreTable {
 	if f.change.GetDefinition() == nil {
 		return nil
 	}
 	id, _, taken := catalog.NamedTable(s.view, catalog.NameOf(f.name))
-	if old := findings[id]; taken && old != nil && id < f.id && len(s.holders[id]) == 0 {
-		return old.action(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
+	if old := findings[id]; taken && old != nil && id < f.id && len(s.nodesByTable[id]) == 0 {
+		return old.newChange(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
 	}
 	return nil
 }
 
-// execute proposes commands, and reports whether they have changed a table.
-func (l *Loop) execute(ctx context.Context, commands []*storagepb.RestoreTables) (changed bool, err error) {
+// proposeAll proposes commands, and reports whether they have changed a table.
+func (l *Loop) proposeAll(ctx context.Context, commands []*storagepb.RestoreTables) (changed bool, err error) {
 	for _, cmd := range commands {
 		if proto.Size(cmd) == 0 {
 			continue
@@ -274,7 +274,7 @@ func (l *Loop) execute(ctx context.Context, commands []*storagepb.RestoreTables)
 		}
 		if result.Changed > 0 {
 			changed = true
-			l.renamedKnown.Store(false)
+			l.renamedCacheValid.Store(false)
 			l.Log.Info("restored tables were brought up to date with the datanodes", "tables", result.Changed)
 		}
 	}
@@ -297,23 +297,23 @@ func (l *Loop) AcceptDataLoss(ctx context.Context, tables []metasrv.TableID) err
 	}
 	// Detach from the caller's context. In a large cluster the rounds outlast the caller's
 	// deadline, and would otherwise start over with each retry.
-	ctx, cancel := context.WithTimeout(l.Context(), acceptTimeout)
+	ctx, cancel := context.WithTimeout(l.Context(), acceptDataLossTimeout)
 	defer cancel()
 	// First reconcile without data loss until nothing changes, because each round may find more
 	// replicas. Only then accept the loss.
-	for _, accepts := range []func(metasrv.TableID) bool{
+	for _, acceptsLoss := range []func(metasrv.TableID) bool{
 		func(metasrv.TableID) bool { return false },
 		func(id metasrv.TableID) bool { return len(tables) == 0 || slices.Contains(tables, id) },
 	} {
 		for {
-			busy, err := l.step(ctx, accepts)
+			busy, err := l.reconcileOnce(ctx, acceptsLoss)
 			if err != nil {
 				return err
 			}
 			if !busy {
 				break
 			}
-			if !control.Pause(ctx, period) {
+			if !control.Pause(ctx, minRoundDelay) {
 				return context.Cause(ctx)
 			}
 		}
@@ -321,7 +321,7 @@ func (l *Loop) AcceptDataLoss(ctx context.Context, tables []metasrv.TableID) err
 	if len(tables) > 0 {
 		return nil
 	}
-	return l.eachGroup(l.View(), true, func(g *storagepb.GroupRecord, plan heartbeat.GroupPlan) error {
+	return l.forEachRestoredGroup(l.View(), true, func(g *storagepb.GroupRecord, plan heartbeat.GroupPlan) error {
 		if plan.Elect == 0 {
 			return nil
 		}
@@ -329,9 +329,9 @@ func (l *Loop) AcceptDataLoss(ctx context.Context, tables []metasrv.TableID) err
 	})
 }
 
-// eachGroup calls f with the writer election plan of each datanode group that awaits reconciliation
-// after a restore.
-func (l *Loop) eachGroup(view state.View, acceptLoss bool, f func(*storagepb.GroupRecord, heartbeat.GroupPlan) error) error {
+// forEachRestoredGroup calls f with the writer election plan of each datanode group that awaits
+// reconciliation after a restore.
+func (l *Loop) forEachRestoredGroup(view state.View, acceptLoss bool, f func(*storagepb.GroupRecord, heartbeat.GroupPlan) error) error {
 	for g, err := range heartbeat.Groups(view) {
 		if err != nil {
 			return err

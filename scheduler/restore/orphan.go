@@ -20,14 +20,14 @@ const maxTableIDGap = 1 << 24
 // reasonUnfinished is the reason shown for not adopting a table whose creation was never committed.
 const reasonUnfinished = "its creation was not finished"
 
-func (s *scan) isPlausible(id metasrv.TableID) bool {
+func (s *inventoryScan) isPlausibleTableID(id metasrv.TableID) bool {
 	return id < catalog.NextTableID(s.view)+maxTableIDGap
 }
 
 // inspectOrphans decides whether to adopt a table that datanodes report but the state lacks.
 // idInUse is true if another table has the same id. It returns nil if no orphaned replica is
 // reported.
-func (s *scan) inspectOrphans(id metasrv.TableID, idInUse bool) (*finding, error) {
+func (s *inventoryScan) inspectOrphans(id metasrv.TableID, idInUse bool) (*tableFinding, error) {
 	outcome, err := router.Restored(s.view, id)
 	if err != nil {
 		return nil, err
@@ -37,22 +37,22 @@ func (s *scan) inspectOrphans(id metasrv.TableID, idInUse bool) (*finding, error
 		return nil, err
 	}
 	r := s.reportsOf(id, func(r heartbeat.RegionReport) bool { return isOrphan(r.Replica) })
-	all := r.all()
+	all := r.allReplicas()
 	if len(all) == 0 {
 		return nil, nil
 	}
-	f := &finding{id: id, name: r.definition.GetTableName(), state: waiting, waitsFor: "its adoption", unknown: true}
-	adopt := f.action(storagepb.RestoreAction_RESTORE_ACTION_ADOPT)
+	f := &tableFinding{id: id, name: r.definition.GetTableName(), state: stateWaiting, waitsFor: "its adoption", missingFromState: true}
+	adopt := f.newChange(storagepb.RestoreAction_RESTORE_ACTION_ADOPT)
 	why := ""
 	switch {
 	case outcome.DroppedTable.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING && !anyServed(all, outcome.DroppedRoute):
 		f.name, why = outcome.DroppedTable.Name, reasonUnfinished
 	case outcome.DroppedTable != nil:
 		f.name, f.change = outcome.DroppedTable.Name, adopt
-	case idInUse || !s.isPlausible(id):
+	case idInUse || !s.isPlausibleTableID(id):
 		why = "its id can't be used"
-	case r.changed, r.definition == nil && len(r.undescribed) > 0:
-		f.waitsFor, f.nodesToAsk = "its definition", r.undescribed
+	case r.nodeRestarted, r.definition == nil && len(r.nodesToAsk) > 0:
+		f.waitsFor, f.nodesToAsk = "its definition", r.nodesToAsk
 	case r.definition == nil:
 		why = "no datanode has its definition"
 	default:
@@ -61,7 +61,7 @@ func (s *scan) inspectOrphans(id metasrv.TableID, idInUse bool) (*finding, error
 		}
 	}
 	if why != "" {
-		f.state, f.waitsFor, f.forced = orphaned, "a person, because "+why, f.action(storagepb.RestoreAction_RESTORE_ACTION_DISCARD)
+		f.state, f.waitsFor, f.forcedChange = stateOrphaned, "a person, because "+why, f.newChange(storagepb.RestoreAction_RESTORE_ACTION_DISCARD)
 		f.wouldLose = describeRows(all)
 	}
 	return f, nil
@@ -69,12 +69,12 @@ func (s *scan) inspectOrphans(id metasrv.TableID, idInUse bool) (*finding, error
 
 // fillAdoption fills in the table definition and regions of the command adopt. It returns the
 // reason why the table can't be adopted, or "".
-func fillAdoption(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas []replica) string {
+func fillAdoption(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas []reportedReplica) string {
 	count, err := router.RegionsIn(definition)
 	// Accept only the region numbers that the table was created with. Datanodes don't report
 	// partitions, so the partition of any other region is unknown.
 	index := router.SequentialIndex(count)
-	unexpected := func(r replica) bool {
+	unexpected := func(r reportedReplica) bool {
 		_, ok := index.Position(r.Region.Number())
 		return !ok || r.Replica == 0
 	}
@@ -90,23 +90,23 @@ func fillAdoption(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, re
 	for _, number := range index.Numbers() {
 		adopt.Regions = append(adopt.Regions, &storagepb.RegionRecord{RegionId: uint64(metasrv.NewRegionID(metasrv.TableID(adopt.TableId), number))})
 	}
-	byRegion := make([][]replica, count)
+	byRegion := make([][]reportedReplica, count)
 	for _, r := range replicas {
 		i, _ := index.Position(r.Region.Number())
 		byRegion[i] = append(byRegion[i], r)
-		addReplica(adopt.Regions[i], &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), StorageGeneration: r.storage})
+		addReplica(adopt.Regions[i], &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), StorageGeneration: r.storageGeneration})
 	}
-	incomplete := slices.ContainsFunc(byRegion, func(list []replica) bool { return len(list) == 0 })
-	if incomplete && !slices.ContainsFunc(replicas, func(r replica) bool { return r.wasServed(version{1, 1}) }) {
+	incomplete := slices.ContainsFunc(byRegion, func(list []reportedReplica) bool { return len(list) == 0 })
+	if incomplete && !slices.ContainsFunc(replicas, func(r reportedReplica) bool { return r.wasServed(configVersion{1, 1}) }) {
 		return reasonUnfinished
 	}
-	adopt.Replicas = wantedReplicas(byRegion)
+	adopt.Replicas = inferReplicationFactor(byRegion)
 	return ""
 }
 
-// wantedReplicas infers a table's replication factor, which its definition omits. It uses the
-// median replica count, because regions that are being moved have an extra replica.
-func wantedReplicas(byRegion [][]replica) uint32 {
+// inferReplicationFactor infers a table's replication factor, which its definition omits. It uses
+// the median replica count, because regions that are being moved have an extra replica.
+func inferReplicationFactor(byRegion [][]reportedReplica) uint32 {
 	var counts []int
 	for _, reported := range byRegion {
 		n := len(reported)
@@ -126,7 +126,7 @@ func wantedReplicas(byRegion [][]replica) uint32 {
 
 // describeRows formats the region count, nodes and approximate row count of replicas, for
 // operators.
-func describeRows(replicas []replica) string {
+func describeRows(replicas []reportedReplica) string {
 	var nodes []metasrv.NodeID
 	rows, total := map[metasrv.RegionID]uint64{}, uint64(0)
 	for _, r := range replicas {
@@ -136,7 +136,7 @@ func describeRows(replicas []replica) string {
 	for _, n := range rows {
 		total += n
 	}
-	text := fmt.Sprintf("all rows of %s on %s", plural(len(rows), "region"), nodeList(nodes))
+	text := fmt.Sprintf("all rows of %s on %s", plural(len(rows), "region"), formatNodes(nodes))
 	if total > 0 {
 		text += fmt.Sprintf(", about %d", total)
 	}

@@ -28,9 +28,9 @@ func threePartitions() *metasrvpb.Table {
 // numbers of its creation. A guess could route rows to the wrong region.
 func TestRenumberedOrphansAreNotAdopted(t *testing.T) {
 	for want, numbers := range map[string][]uint32{"": {2, 0, 1}, "its definition doesn't fit its replicas": {3, 0, 9}} {
-		var reported []replica
+		var reported []reportedReplica
 		for _, number := range numbers {
-			reported = append(reported, at(uint64(number+1), 1, 1, func(r *replica) { r.Region = metasrv.NewRegionID(2000, number) }))
+			reported = append(reported, at(uint64(number+1), 1, 1, func(r *reportedReplica) { r.Region = metasrv.NewRegionID(2000, number) }))
 		}
 		if got := fillAdoption(&storagepb.RestoreTable{TableId: 2000}, threePartitions(), reported); got != want {
 			t.Errorf("regions %d: %q, want %q", numbers, got, want)

@@ -13,30 +13,30 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// replica is a datanode's report of one replica, with the node's identity.
-type replica struct {
+// reportedReplica is a datanode's report of one replica, with the node's identity.
+type reportedReplica struct {
 	heartbeat.RegionReport
 	node metasrv.NodeID
-	// storage is the generation number of the node's data folder.
-	storage uint64
-	// described holds the replica's details, including its region configuration. It is nil until
+	// storageGeneration is the generation number of the node's data folder.
+	storageGeneration uint64
+	// description holds the replica's details, including its region configuration. It is nil until
 	// the node has sent them.
-	described *metasrvpb.ReplicaDescription
+	description *metasrvpb.ReplicaDescription
 }
 
-func (r replica) id() uint64 { return uint64(r.Replica) }
+func (r reportedReplica) id() uint64 { return uint64(r.Replica) }
 
-func (r replica) version() version { return version{r.LeaderEpoch, r.ConfVersion} }
+func (r reportedReplica) version() configVersion { return configVersion{r.LeaderEpoch, r.ConfVersion} }
 
-// version identifies a region configuration by leader epoch and conf_version, compared in that
-// order.
-type version struct{ epoch, conf uint64 }
+// configVersion identifies a region configuration by leader epoch and conf_version, compared in
+// that order.
+type configVersion struct{ epoch, conf uint64 }
 
-func versionOf(c *metasrvpb.RegionConfig) version {
-	return version{c.GetLeaderEpoch(), c.GetConfVersion()}
+func versionOf(c *metasrvpb.RegionConfig) configVersion {
+	return configVersion{c.GetLeaderEpoch(), c.GetConfVersion()}
 }
 
-func (v version) compare(o version) int {
+func (v configVersion) compare(o configVersion) int {
 	return cmp.Or(cmp.Compare(v.epoch, o.epoch), cmp.Compare(v.conf, o.conf))
 }
 
@@ -46,9 +46,9 @@ type evidence struct {
 	// backup is the region's record in the backup. Only its id is set if the region is not in the
 	// backup.
 	backup   *storagepb.RegionRecord
-	reported []replica
-	// unclean is true if the table allows out-of-sync replicas to become the leader.
-	unclean bool
+	reported []reportedReplica
+	// uncleanFailover is true if the table allows out-of-sync replicas to become the leader.
+	uncleanFailover bool
 	// group is the datanode group that hosts the region, or "". If set, the region's replicas are
 	// on exactly the nodes of that group.
 	group string
@@ -57,15 +57,15 @@ type evidence struct {
 	anySilent bool
 }
 
-// comparison is the result of comparing the replicas of a region.
-type comparison struct {
+// replicaComparison is the result of comparing the replicas of a region.
+type replicaComparison struct {
 	evidence
 	// config is the newest known region configuration, or nil. configIsLatest is true if no replica
 	// reports a higher version.
 	config         *metasrvpb.RegionConfig
 	configIsLatest bool
-	// latest is the highest configuration version that any replica reports.
-	latest version
+	// latestVersion is the highest configuration version that any replica reports.
+	latestVersion configVersion
 	// missing lists the unreported replicas in config that may have newer data than the reported
 	// replicas.
 	missing []*metasrvpb.ReplicaConfig
@@ -78,9 +78,9 @@ type comparison struct {
 //
 // A region leader replicates only to the replicas in its configuration, so only they can succeed
 // it. If they have all reported, and none reports a newer configuration, no later leader exists.
-func compare(e evidence) comparison {
-	c := comparison{evidence: e, config: configOf(e.backup)}
-	if slices.ContainsFunc(e.reported, func(r replica) bool { return r.Rows > 0 && r.Log() == succession.Log{} }) {
+func compare(e evidence) replicaComparison {
+	c := replicaComparison{evidence: e, config: configOf(e.backup)}
+	if slices.ContainsFunc(e.reported, func(r reportedReplica) bool { return r.Rows > 0 && r.Log() == succession.Log{} }) {
 		// Ignore all log positions, because at least one non-empty replica doesn't report its
 		// position.
 		c.reported = slices.Clone(e.reported)
@@ -89,29 +89,29 @@ func compare(e evidence) comparison {
 		}
 	}
 	for _, r := range e.reported {
-		c.latest = slices.MaxFunc([]version{c.latest, r.version()}, version.compare)
+		c.latestVersion = slices.MaxFunc([]configVersion{c.latestVersion, r.version()}, configVersion.compare)
 		// Use a replica's configuration only if it lists that replica, because a new learner may
 		// know the version but not the members.
-		if own := r.described.GetConfig(); memberOf(own, r.id()) != nil && (c.config == nil || versionOf(own).compare(versionOf(c.config)) > 0) {
+		if own := r.description.GetConfig(); findReplicaConfig(own, r.id()) != nil && (c.config == nil || versionOf(own).compare(versionOf(c.config)) > 0) {
 			c.config = own
 		}
 	}
-	c.configIsLatest = c.config != nil && c.latest.compare(versionOf(c.config)) <= 0
+	c.configIsLatest = c.config != nil && c.latestVersion.compare(versionOf(c.config)) <= 0
 	if !c.configIsLatest {
 		// The latest configuration is unknown, so replicas may be on any node. Require reports from
 		// all nodes, including the latest leader and all its peers.
-		c.hasAllWrites = !e.anySilent && slices.ContainsFunc(e.reported, func(r replica) bool {
-			return e.group != "" || r.Leads() && r.LeaderEpoch == c.latest.epoch && c.hasPeersOf(r)
+		c.hasAllWrites = !e.anySilent && slices.ContainsFunc(e.reported, func(r reportedReplica) bool {
+			return e.group != "" || r.Leads() && r.LeaderEpoch == c.latestVersion.epoch && c.allPeersReported(r)
 		})
 		return c
 	}
 	// Find the leader's report of its final in-sync set, if any. It rules out replicas that could
 	// never have been elected.
-	leader := slices.IndexFunc(e.reported, func(r replica) bool {
-		return r.described.GetInSyncFinal() && r.id() == c.config.LeaderReplicaId && versionOf(r.described.GetConfig()) == versionOf(c.config)
+	leader := slices.IndexFunc(e.reported, func(r reportedReplica) bool {
+		return r.description.GetInSyncFinal() && r.id() == c.config.LeaderReplicaId && versionOf(r.description.GetConfig()) == versionOf(c.config)
 	})
 	for _, m := range c.config.Replicas {
-		electable := m.InSync || e.unclean || leader < 0 || slices.Contains(e.reported[leader].described.GetRequestedReplicaIds(), m.ReplicaId)
+		electable := m.InSync || e.uncleanFailover || leader < 0 || slices.Contains(e.reported[leader].description.GetRequestedReplicaIds(), m.ReplicaId)
 		if electable && !c.isReported(m.ReplicaId) {
 			c.missing = append(c.missing, m)
 		}
@@ -120,9 +120,9 @@ func compare(e evidence) comparison {
 	return c
 }
 
-// hasPeersOf reports whether all peers of leader are among the reported replicas. If leader reports
-// no peers, the backup must also list at most one replica.
-func (c comparison) hasPeersOf(leader replica) bool {
+// allPeersReported reports whether all peers of leader are among the reported replicas. If leader
+// reports no peers, the backup must also list at most one replica.
+func (c replicaComparison) allPeersReported(leader reportedReplica) bool {
 	sums := map[uint16]bool{0: true} // hash sums of all subsets of the other replicas
 	for _, r := range c.reported {
 		if r.Replica != leader.Replica {
@@ -149,32 +149,32 @@ func configOf(region *storagepb.RegionRecord) *metasrvpb.RegionConfig {
 	return config
 }
 
-// memberOf returns the replica with the given id in config, or nil.
-func memberOf(config *metasrvpb.RegionConfig, id uint64) *metasrvpb.ReplicaConfig {
+// findReplicaConfig returns the replica with the given id in config, or nil.
+func findReplicaConfig(config *metasrvpb.RegionConfig, id uint64) *metasrvpb.ReplicaConfig {
 	if i := slices.IndexFunc(config.GetReplicas(), func(m *metasrvpb.ReplicaConfig) bool { return m.GetReplicaId() == id }); i >= 0 {
 		return config.Replicas[i]
 	}
 	return nil
 }
 
-func (c comparison) isReported(id uint64) bool {
-	return slices.ContainsFunc(c.reported, func(r replica) bool { return r.id() == id })
+func (c replicaComparison) isReported(id uint64) bool {
+	return slices.ContainsFunc(c.reported, func(r reportedReplica) bool { return r.id() == id })
 }
 
-// member returns r's entry in the region's latest configuration. It returns nil if r was removed or
-// that configuration is unknown.
-func (c comparison) member(r replica) *metasrvpb.ReplicaConfig {
+// replicaConfig returns r's entry in the region's latest configuration. It returns nil if r was
+// removed or that configuration is unknown.
+func (c replicaComparison) replicaConfig(r reportedReplica) *metasrvpb.ReplicaConfig {
 	if !c.configIsLatest {
 		return nil
 	}
-	return memberOf(c.config, r.id())
+	return findReplicaConfig(c.config, r.id())
 }
 
-// rank compares a and b as leader candidates, and is positive if a is better. The most advanced log
-// wins. The other criteria decide if the logs are equal or not reported.
-func (c comparison) rank(a, b replica) int {
-	prefer := func(holds func(replica) bool) int {
-		switch x, y := holds(a), holds(b); {
+// compareCandidates compares a and b as leader candidates, and is positive if a is better. The most
+// advanced log wins. The other criteria decide if the logs are equal or not reported.
+func (c replicaComparison) compareCandidates(a, b reportedReplica) int {
+	prefer := func(predicate func(reportedReplica) bool) int {
+		switch x, y := predicate(a), predicate(b); {
 		case x == y:
 			return 0
 		case x:
@@ -184,32 +184,33 @@ func (c comparison) rank(a, b replica) int {
 	}
 	return cmp.Or(
 		a.Log().Compare(b.Log()),
-		prefer(func(r replica) bool { return c.member(r).GetInSync() }),
-		prefer(func(r replica) bool { return r.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER }),
-		prefer(func(r replica) bool { return c.configIsLatest && r.id() == c.config.LeaderReplicaId }),
+		prefer(func(r reportedReplica) bool { return c.replicaConfig(r).GetInSync() }),
+		prefer(func(r reportedReplica) bool { return r.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER }),
+		prefer(func(r reportedReplica) bool { return c.configIsLatest && r.id() == c.config.LeaderReplicaId }),
 		cmp.Compare(a.LeaderEpoch, b.LeaderEpoch),
-		prefer(func(r replica) bool { return r.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER }),
+		prefer(func(r reportedReplica) bool { return r.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER }),
 		cmp.Compare(b.node, a.node),
 	)
 }
 
-// elected builds the region record with the newest reported replica as its leader. c.reported must
-// not be empty. storage returns the storage generation of a registered node that has not reported.
+// electLeader builds the region record with the newest reported replica as its leader. c.reported
+// must not be empty. storage returns the storage generation of a registered node that has not
+// reported.
 //
 // Learners and removed replicas are omitted. Replicas on nodes that have not reported are kept, but
 // marked out of sync.
-func (c comparison) elected(storage func(metasrv.NodeID) (uint64, bool)) *storagepb.RegionRecord {
-	ranked := slices.SortedFunc(slices.Values(c.reported), func(a, b replica) int { return c.rank(b, a) })
+func (c replicaComparison) electLeader(storage func(metasrv.NodeID) (uint64, bool)) *storagepb.RegionRecord {
+	ranked := slices.SortedFunc(slices.Values(c.reported), func(a, b reportedReplica) int { return c.compareCandidates(b, a) })
 	leader := ranked[0]
 	region := &storagepb.RegionRecord{
-		RegionId: c.backup.RegionId, LeaderEpoch: c.latest.epoch, ConfVersion: c.latest.conf, LeaderReplicaId: leader.id(),
+		RegionId: c.backup.RegionId, LeaderEpoch: c.latestVersion.epoch, ConfVersion: c.latestVersion.conf, LeaderReplicaId: leader.id(),
 	}
 	for i, r := range ranked {
-		m := c.member(r)
+		m := c.replicaConfig(r)
 		stays := m != nil && !m.Learner || !c.configIsLatest && r.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
 		if i == 0 || stays {
 			same := c.group != "" || r.Log() == leader.Log() && (m.GetInSync() || !c.configIsLatest && r.Log() != succession.Log{})
-			addReplica(region, &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), InSync: i == 0 || same, StorageGeneration: r.storage})
+			addReplica(region, &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), InSync: i == 0 || same, StorageGeneration: r.storageGeneration})
 		}
 	}
 	for _, m := range c.config.GetReplicas() {
@@ -235,6 +236,6 @@ func addReplica(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) {
 
 // wasServed reports whether r has data or a version above the initial version created. Either
 // proves that the table's creation was committed.
-func (r replica) wasServed(created version) bool {
+func (r reportedReplica) wasServed(created configVersion) bool {
 	return r.Rows > 0 || r.Log() != succession.Log{} || r.version().compare(created) > 0
 }

@@ -15,8 +15,8 @@ import (
 // and 3 are in sync.
 
 // at returns a follower that knows an epoch. Its log ends with a write of that epoch.
-func at(id, epoch, sequence uint64, change ...func(*replica)) replica {
-	r := replica{node: metasrv.NodeID(id), RegionReport: heartbeat.RegionReport{
+func at(id, epoch, sequence uint64, change ...func(*reportedReplica)) reportedReplica {
+	r := reportedReplica{node: metasrv.NodeID(id), RegionReport: heartbeat.RegionReport{
 		Replica: metasrv.ReplicaID(id), Role: metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER,
 		LeaderEpoch: epoch, ConfVersion: epoch, LogEpoch: epoch, LogSequence: sequence,
 	}}
@@ -27,8 +27,8 @@ func at(id, epoch, sequence uint64, change ...func(*replica)) replica {
 }
 
 // leads makes a replica the leader of others. Its node can't describe them.
-func leads(peers ...metasrv.ReplicaID) func(*replica) {
-	return func(r *replica) {
+func leads(peers ...metasrv.ReplicaID) func(*reportedReplica) {
+	return func(r *reportedReplica) {
 		r.Role = metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER
 		for _, peer := range peers {
 			r.Peers += heartbeat.PeerHash(peer)
@@ -36,14 +36,14 @@ func leads(peers ...metasrv.ReplicaID) func(*replica) {
 	}
 }
 
-func demoted(r *replica) { r.Demoted = true }
+func demoted(r *reportedReplica) { r.Demoted = true }
 
-func withoutLog(r *replica) { r.Rows, r.LogEpoch, r.LogSequence = r.LogSequence, 0, 0 }
+func withoutLog(r *reportedReplica) { r.Rows, r.LogEpoch, r.LogSequence = r.LogSequence, 0, 0 }
 
 // describes gives a replica a configuration such as "2* 3* 1 4L". The first replica leads. A star
 // marks those in sync, and L a learner.
-func describes(config string, final bool) func(*replica) {
-	return func(r *replica) {
+func describes(config string, final bool) func(*reportedReplica) {
+	return func(r *reportedReplica) {
 		c := &metasrvpb.RegionConfig{LeaderEpoch: r.LeaderEpoch, ConfVersion: r.ConfVersion, LeaderReplicaId: uint64(config[0] - '0')}
 		for word := range strings.FieldsSeq(config) {
 			id := uint64(word[0] - '0')
@@ -51,7 +51,7 @@ func describes(config string, final bool) func(*replica) {
 				ReplicaId: id, Peer: &metasrvpb.Peer{Id: id}, InSync: word[1:] == "*", Learner: word[1:] == "L",
 			})
 		}
-		r.described = &metasrvpb.ReplicaDescription{Config: c, InSyncFinal: final}
+		r.description = &metasrvpb.ReplicaDescription{Config: c, InSyncFinal: final}
 	}
 }
 
@@ -71,65 +71,65 @@ func TestCompare(t *testing.T) {
 		backup.Replicas = append(backup.Replicas, &storagepb.ReplicaRecord{ReplicaId: id, NodeId: id, InSync: true})
 	}
 	for name, test := range map[string]struct {
-		reported           []replica
+		reported           []reportedReplica
 		unclean, anySilent bool
 		// waits is true if only an operator can let the region continue. elected is the region
 		// afterwards.
 		waits   bool
 		elected string
 	}{
-		"nothing has changed":      {reported: []replica{at(1, 1, 9), at(2, 1, 9), at(3, 1, 9)}, elected: "1 leads: 1* 2* 3*"},
-		"another node is silent":   {reported: []replica{at(1, 1, 9), at(2, 1, 9), at(3, 1, 9)}, anySilent: true, elected: "1 leads: 1* 2* 3*"},
-		"a follower is behind":     {reported: []replica{at(1, 1, 9), at(2, 1, 8), at(3, 1, 9)}, elected: "1 leads: 1* 2 3*"},
-		"the leader was set back":  {reported: []replica{at(1, 1, 5, leads(2, 3)), at(2, 1, 9), at(3, 1, 9)}, elected: "2 leads: 1 2* 3*"},
-		"a follower may have led":  {reported: []replica{at(1, 1, 9), at(2, 1, 9)}, waits: true, elected: "1 leads: 1* 2* 3"},
-		"the leader has not heard": {reported: []replica{at(1, 1, 9, describes("1* 2* 3*", true))}, waits: true, elected: "1 leads: 1* 2 3"},
+		"nothing has changed":      {reported: []reportedReplica{at(1, 1, 9), at(2, 1, 9), at(3, 1, 9)}, elected: "1 leads: 1* 2* 3*"},
+		"another node is silent":   {reported: []reportedReplica{at(1, 1, 9), at(2, 1, 9), at(3, 1, 9)}, anySilent: true, elected: "1 leads: 1* 2* 3*"},
+		"a follower is behind":     {reported: []reportedReplica{at(1, 1, 9), at(2, 1, 8), at(3, 1, 9)}, elected: "1 leads: 1* 2 3*"},
+		"the leader was set back":  {reported: []reportedReplica{at(1, 1, 5, leads(2, 3)), at(2, 1, 9), at(3, 1, 9)}, elected: "2 leads: 1 2* 3*"},
+		"a follower may have led":  {reported: []reportedReplica{at(1, 1, 9), at(2, 1, 9)}, waits: true, elected: "1 leads: 1* 2* 3"},
+		"the leader has not heard": {reported: []reportedReplica{at(1, 1, 9, describes("1* 2* 3*", true))}, waits: true, elected: "1 leads: 1* 2 3"},
 		"a failover, and a longer old log": {
-			reported: []replica{at(1, 1, 99, leads(2, 3)), at(2, 2, 10, describes("2* 3* 1", true)), at(3, 2, 10)}, elected: "2 leads: 1 2* 3*",
+			reported: []reportedReplica{at(1, 1, 99, leads(2, 3)), at(2, 2, 10, describes("2* 3* 1", true)), at(3, 2, 10)}, elected: "2 leads: 1 2* 3*",
 		},
 		"the silent replica is out of sync": {
-			reported: []replica{at(2, 2, 10, describes("2* 3* 1", true)), at(3, 2, 10)}, elected: "2 leads: 1 2* 3*",
+			reported: []reportedReplica{at(2, 2, 10, describes("2* 3* 1", true)), at(3, 2, 10)}, elected: "2 leads: 1 2* 3*",
 		},
 		"the leader has asked for the silent replica": {
-			reported: []replica{at(2, 2, 10, describes("2* 3* 1", false)), at(3, 2, 10)}, waits: true, elected: "2 leads: 1 2* 3*",
+			reported: []reportedReplica{at(2, 2, 10, describes("2* 3* 1", false)), at(3, 2, 10)}, waits: true, elected: "2 leads: 1 2* 3*",
 		},
 		"only a follower says that it is out of sync": {
-			reported: []replica{at(2, 2, 10), at(3, 2, 10, describes("2* 3* 1", true))}, waits: true, elected: "2 leads: 1 2* 3*",
+			reported: []reportedReplica{at(2, 2, 10), at(3, 2, 10, describes("2* 3* 1", true))}, waits: true, elected: "2 leads: 1 2* 3*",
 		},
 		"it may have been elected out of sync": {
-			reported: []replica{at(2, 2, 10, describes("2* 3* 1", true)), at(3, 2, 10)}, unclean: true, waits: true, elected: "2 leads: 1 2* 3*",
+			reported: []reportedReplica{at(2, 2, 10, describes("2* 3* 1", true)), at(3, 2, 10)}, unclean: true, waits: true, elected: "2 leads: 1 2* 3*",
 		},
 		"a move, and the old replica is still there": {
-			reported: []replica{at(1, 1, 9), at(2, 2, 10), at(3, 2, 10), at(4, 2, 10, describes("4* 2* 3*", false))}, elected: "4 leads: 2* 3* 4*",
+			reported: []reportedReplica{at(1, 1, 9), at(2, 2, 10), at(3, 2, 10), at(4, 2, 10, describes("4* 2* 3*", false))}, elected: "4 leads: 2* 3* 4*",
 		},
 		"the newest replica reports no log": {
-			reported: []replica{at(1, 1, 9), at(2, 2, 10, describes("2* 1 3", true), withoutLog), at(3, 1, 9)}, elected: "2 leads: 1 2* 3",
+			reported: []reportedReplica{at(1, 1, 9), at(2, 2, 10, describes("2* 1 3", true), withoutLog), at(3, 1, 9)}, elected: "2 leads: 1 2* 3",
 		},
 		"a learner is left out": {
-			reported: []replica{at(1, 2, 10, describes("1* 2* 3* 4L", false)), at(2, 2, 10), at(3, 2, 10), at(4, 2, 1)}, elected: "1 leads: 1* 2* 3*",
+			reported: []reportedReplica{at(1, 2, 10, describes("1* 2* 3* 4L", false)), at(2, 2, 10), at(3, 2, 10), at(4, 2, 1)}, elected: "1 leads: 1* 2* 3*",
 		},
 		"nobody describes, all have reported": {
-			reported: []replica{at(2, 2, 10, leads(3, 4)), at(3, 2, 10), at(4, 2, 10)}, elected: "2 leads: 2* 3* 4*",
+			reported: []reportedReplica{at(2, 2, 10, leads(3, 4)), at(3, 2, 10), at(4, 2, 10)}, elected: "2 leads: 2* 3* 4*",
 		},
 		"nobody describes, a node is silent": {
-			reported: []replica{at(2, 2, 10, leads(3, 4)), at(3, 2, 10), at(4, 2, 10)}, anySilent: true, waits: true, elected: "2 leads: 2* 3* 4*",
+			reported: []reportedReplica{at(2, 2, 10, leads(3, 4)), at(3, 2, 10), at(4, 2, 10)}, anySilent: true, waits: true, elected: "2 leads: 2* 3* 4*",
 		},
 		"nobody describes, the leader names more replicas": {
-			reported: []replica{at(2, 2, 10, leads(3, 4)), at(3, 2, 10)}, waits: true, elected: "2 leads: 2* 3*",
+			reported: []reportedReplica{at(2, 2, 10, leads(3, 4)), at(3, 2, 10)}, waits: true, elected: "2 leads: 2* 3*",
 		},
 		"nobody describes, a removed replica is there in place of a new one": {
-			reported: []replica{at(1, 2, 10, leads(2, 4)), at(2, 2, 10), at(3, 1, 9)}, waits: true, elected: "1 leads: 1* 2* 3",
+			reported: []reportedReplica{at(1, 2, 10, leads(2, 4)), at(2, 2, 10), at(3, 1, 9)}, waits: true, elected: "1 leads: 1* 2* 3",
 		},
 		"nobody describes, the leader was handing over": {
-			reported: []replica{at(1, 2, 10, leads(), demoted), at(2, 2, 10), at(3, 2, 10)}, waits: true, elected: "1 leads: 1* 2* 3*",
+			reported: []reportedReplica{at(1, 2, 10, leads(), demoted), at(2, 2, 10), at(3, 2, 10)}, waits: true, elected: "1 leads: 1* 2* 3*",
 		},
-		"nobody describes, the leader names no replicas": {reported: []replica{at(1, 2, 10, leads())}, waits: true, elected: "1 leads: 1*"},
+		"nobody describes, the leader names no replicas": {reported: []reportedReplica{at(1, 2, 10, leads())}, waits: true, elected: "1 leads: 1*"},
 		"nobody describes, the last leader is missing": {
-			reported: []replica{at(1, 1, 9, leads(2, 3)), at(2, 2, 10), at(3, 2, 10)}, waits: true, elected: "2 leads: 1 2* 3*",
+			reported: []reportedReplica{at(1, 1, 9, leads(2, 3)), at(2, 2, 10), at(3, 2, 10)}, waits: true, elected: "2 leads: 1 2* 3*",
 		},
 	} {
-		c := compare(evidence{backup: backup, reported: test.reported, unclean: test.unclean, anySilent: test.anySilent})
-		got := shape(c.elected(func(metasrv.NodeID) (uint64, bool) { return 0, true }))
+		c := compare(evidence{backup: backup, reported: test.reported, uncleanFailover: test.unclean, anySilent: test.anySilent})
+		got := shape(c.electLeader(func(metasrv.NodeID) (uint64, bool) { return 0, true }))
 		if c.hasAllWrites == test.waits || got != test.elected {
 			t.Errorf("%s: waits %t, %s; want %t, %s", name, !c.hasAllWrites, got, test.waits, test.elected)
 		}

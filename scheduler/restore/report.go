@@ -28,29 +28,29 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 	if state.RestoredAt(view) == 0 {
 		return nil, nil
 	}
-	s, findings, err := l.scan(ctx, view, time.Now())
+	s, findings, err := l.inspectTables(ctx, view, time.Now())
 	if err != nil {
 		return nil, err
 	}
-	states, err := s.states(findings)
+	states, err := s.tableStates(findings)
 	if err != nil {
 		return nil, err
 	}
 	report := &metasrvpb.RestoreReport{}
 	for _, n := range s.nodes {
-		if n.listed {
+		if n.hasInventory {
 			report.ReportedNodes++
 		}
 	}
 	for _, f := range findings {
 		switch f.state {
-		case waiting:
-			report.WaitingRegions += uint64(f.regions)
-		case orphaned:
+		case stateWaiting:
+			report.WaitingRegions += uint64(f.waitingRegions)
+		case stateOrphaned:
 			report.OrphanedTables++
 		}
 	}
-	for _, id := range s.noteUnregistered(findings) {
+	for _, id := range s.addUnregisteredNodes(findings) {
 		report.UnregisteredNodes = append(report.UnregisteredNodes, uint64(id))
 	}
 	ids := slices.SortedFunc(maps.Keys(states), func(a, b metasrv.TableID) int { return cmp.Or(cmp.Compare(states[a], states[b]), cmp.Compare(a, b)) })
@@ -62,7 +62,7 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 		report.Tables = append(report.Tables, table)
 	}
 	report.OmittedTables = uint64(len(ids) - len(report.Tables))
-	return report, l.eachGroup(view, false, func(g *storagepb.GroupRecord, plan heartbeat.GroupPlan) error {
+	return report, l.forEachRestoredGroup(view, false, func(g *storagepb.GroupRecord, plan heartbeat.GroupPlan) error {
 		if plan.Problem != "" {
 			report.WaitingGroups = append(report.WaitingGroups, fmt.Sprintf("group %s: %s", g.Name, plan.Problem))
 		}
@@ -70,27 +70,27 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 	})
 }
 
-// noteUnregistered returns the unregistered nodes whose reports some table is waiting for. It also
-// adds them to s.silent, because they may host the missing replicas of other tables too.
-func (s *scan) noteUnregistered(findings map[metasrv.TableID]*finding) []metasrv.NodeID {
+// addUnregisteredNodes returns the unregistered nodes whose reports some table is waiting for. It
+// also adds them to s.silentNodes, because they may host the missing replicas of other tables too.
+func (s *inventoryScan) addUnregisteredNodes(findings map[metasrv.TableID]*tableFinding) []metasrv.NodeID {
 	found := map[metasrv.NodeID]bool{}
 	for _, f := range findings {
 		if f.blockers == nil {
 			continue
 		}
-		for _, id := range f.blockers.silent {
+		for _, id := range f.blockers.silentNodes {
 			if _, registered := s.nodes[id]; !registered {
 				found[id] = true
 			}
 		}
 	}
 	nodes := slices.Sorted(maps.Keys(found))
-	s.silent = append(s.silent, nodes...)
+	s.silentNodes = append(s.silentNodes, nodes...)
 	return nodes
 }
 
-// states returns the reconciliation state of each table that belongs in the RestoreReport.
-func (s *scan) states(findings map[metasrv.TableID]*finding) (map[metasrv.TableID]metasrvpb.RestoredTableState, error) {
+// tableStates returns the reconciliation state of each table that belongs in the RestoreReport.
+func (s *inventoryScan) tableStates(findings map[metasrv.TableID]*tableFinding) (map[metasrv.TableID]metasrvpb.RestoredTableState, error) {
 	states := map[metasrv.TableID]metasrvpb.RestoredTableState{}
 	if control.Quarantined(s.view) {
 		for route, err := range router.StoredAfter(s.view, 0) {
@@ -110,7 +110,7 @@ func (s *scan) states(findings map[metasrv.TableID]*finding) (map[metasrv.TableI
 		case outcome.Discarded:
 			states[id] = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DISCARDED
 		case outcome.DroppedTable != nil:
-			states[id] = dropped
+			states[id] = stateDropped
 		case router.PublicRoute(s.view, id) != nil:
 			states[id] = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_ADOPTED
 		}
@@ -123,7 +123,7 @@ func (s *scan) states(findings map[metasrv.TableID]*finding) (map[metasrv.TableI
 
 // tableReport builds the given table's entry in the RestoreReport. f is nil if the table is fully
 // reconciled.
-func (s *scan) tableReport(id metasrv.TableID, state metasrvpb.RestoredTableState, f *finding) (*metasrvpb.RestoredTable, error) {
+func (s *inventoryScan) tableReport(id metasrv.TableID, state metasrvpb.RestoredTableState, f *tableFinding) (*metasrvpb.RestoredTable, error) {
 	outcome, err := router.Restored(s.view, id)
 	if err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func (s *scan) tableReport(id metasrv.TableID, state metasrvpb.RestoredTableStat
 	}
 	table, err := catalog.GetTable(s.view, id)
 	switch {
-	case f != nil && f.unknown:
+	case f != nil && f.missingFromState:
 		shown.TableName, shown.CreatedLater = f.name, shown.CreatedLater || outcome.DroppedTable == nil
 	case err == nil && !outcome.Discarded:
 		shown.TableName, shown.Regions = table.Name, uint32(router.Stored(s.view, id).Regions())
@@ -143,20 +143,20 @@ func (s *scan) tableReport(id metasrv.TableID, state metasrvpb.RestoredTableStat
 		return nil, err
 	}
 	switch {
-	case state == waiting && !s.reportsDue:
-		shown.WaitingRegions, shown.WaitsFor = uint32(f.regions), "the first reports of the datanodes, which take a few seconds"
-	case state == waiting, state == orphaned:
-		shown.WaitingRegions, shown.WaitsFor, shown.WouldLose = uint32(f.regions), f.waitsFor, f.wouldLose
+	case state == stateWaiting && !s.reportDeadlinePassed:
+		shown.WaitingRegions, shown.WaitsFor = uint32(f.waitingRegions), "the first reports of the datanodes, which take a few seconds"
+	case state == stateWaiting, state == stateOrphaned:
+		shown.WaitingRegions, shown.WaitsFor, shown.WouldLose = uint32(f.waitingRegions), f.waitsFor, f.wouldLose
 		if f.blockers != nil {
-			shown.WaitsFor = f.blockers.text(s)
+			shown.WaitsFor = f.blockers.describe(s)
 		}
 	}
 	return shown, nil
 }
 
-// findRenamed refreshes l.renamed with the tables that were adopted under a different name because
-// of a name conflict.
-func (l *Loop) findRenamed(view state.View) error {
+// refreshRenamedTables refreshes l.renamedTables with the tables that were adopted under a
+// different name because of a name conflict.
+func (l *Loop) refreshRenamedTables(view state.View) error {
 	var ids []metasrv.TableID
 	for outcome, err := range router.RestoredTables(view) {
 		if err != nil {
@@ -166,14 +166,14 @@ func (l *Loop) findRenamed(view state.View) error {
 			ids = append(ids, metasrv.TableID(outcome.TableId))
 		}
 	}
-	l.renamed.Store(&ids)
+	l.renamedTables.Store(&ids)
 	return nil
 }
 
 // Renamed returns the current names of the existing tables that were renamed on adoption because of
 // a name conflict.
 func (l *Loop) Renamed(view state.View) (names []string) {
-	if ids := l.renamed.Load(); ids != nil {
+	if ids := l.renamedTables.Load(); ids != nil {
 		for _, id := range *ids {
 			if table, err := catalog.GetTable(view, id); err == nil && table.State == metasrvpb.TableState_TABLE_STATE_PUBLIC {
 				names = append(names, catalog.Name(table).String())

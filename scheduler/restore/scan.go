@@ -13,51 +13,51 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// scan is a snapshot of the replica lists that all datanodes have reported. It is not safe for
-// concurrent use.
-type scan struct {
+// inventoryScan is a snapshot of the replica lists that all datanodes have reported. It is not safe
+// for concurrent use.
+type inventoryScan struct {
 	view    state.View
 	tracker *heartbeat.Tracker
-	// reportsDue is true once all running datanodes have had time to report. No table is changed
-	// earlier.
-	reportsDue bool
-	// confirmed is true once an operator has confirmed the restored state, which ends the
+	// reportDeadlinePassed is true once all running datanodes have had time to report. No table is
+	// changed earlier.
+	reportDeadlinePassed bool
+	// quarantineEnded is true once an operator has confirmed the restored state, which ends the
 	// quarantine.
-	confirmed bool
-	nodes     map[metasrv.NodeID]datanode
-	// silent lists the datanodes that use region leases and have not sent a final report yet.
-	silent []metasrv.NodeID
+	quarantineEnded bool
+	nodes           map[metasrv.NodeID]datanode
+	// silentNodes lists the datanodes that use region leases and have not sent a final report yet.
+	silentNodes []metasrv.NodeID
 	// waitingGroups marks the datanode groups that are not reconciled yet or lack a node's final
 	// report.
 	waitingGroups map[string]bool
 	// awaitsInventory is true if a running datanode with region leases has not listed its replicas
 	// yet.
 	awaitsInventory bool
-	// holders maps each table that needs inspection to the datanodes that report it.
-	holders map[metasrv.TableID][]metasrv.NodeID
+	// nodesByTable maps each table that needs inspection to the datanodes that report it.
+	nodesByTable map[metasrv.TableID][]metasrv.NodeID
 }
 
 // datanode is the reporting status of a registered datanode during a scan.
 type datanode struct {
-	incarnation metasrv.Incarnation
-	storage     uint64
-	// listed is true if the node's current process has sent its replica list. final is true if that
-	// list is final, as defined by heartbeat.Inventory.Final.
-	listed, final bool
+	incarnation       metasrv.Incarnation
+	storageGeneration uint64
+	// hasInventory is true if the node's current process has sent its replica list. final is true
+	// if that list is final, as defined by heartbeat.Inventory.Final.
+	hasInventory, final bool
 	// neverLeased is true if the node uses no leases, and used none at the time of the backup.
 	neverLeased bool
-	// opened is true if the node has had time to open its replicas.
-	opened bool
-	// empty is true if the node reports no replicas. leased is true if it uses region leases.
-	empty, leased bool
-	group         string
+	// hadTimeToOpen is true if the node has had time to open its replicas.
+	hadTimeToOpen bool
+	// empty is true if the node reports no replicas. usesLeases is true if it uses region leases.
+	empty, usesLeases bool
+	group             string
 }
 
-func newScan(view state.View, t *heartbeat.Tracker, now time.Time) (*scan, error) {
-	s := &scan{
-		view: view, tracker: t, reportsDue: now.After(t.ReportsDue()),
-		confirmed: !control.Quarantined(view),
-		nodes:     map[metasrv.NodeID]datanode{}, holders: map[metasrv.TableID][]metasrv.NodeID{}, waitingGroups: map[string]bool{},
+func newScan(view state.View, t *heartbeat.Tracker, now time.Time) (*inventoryScan, error) {
+	s := &inventoryScan{
+		view: view, tracker: t, reportDeadlinePassed: now.After(t.ReportsDue()),
+		quarantineEnded: !control.Quarantined(view),
+		nodes:           map[metasrv.NodeID]datanode{}, nodesByTable: map[metasrv.TableID][]metasrv.NodeID{}, waitingGroups: map[string]bool{},
 	}
 	for g, err := range heartbeat.Groups(view) {
 		if err != nil {
@@ -69,7 +69,7 @@ func newScan(view state.View, t *heartbeat.Tracker, now time.Time) (*scan, error
 		if err != nil {
 			return nil, err
 		}
-		s.holders[table] = nil
+		s.nodesByTable[table] = nil
 	}
 	statuses, err := t.Nodes(view, now)
 	if err != nil {
@@ -82,11 +82,11 @@ func newScan(view state.View, t *heartbeat.Tracker, now time.Time) (*scan, error
 		}
 		inventory, listed := t.Inventory(status.ID, now)
 		listed = listed && uint64(inventory.Incarnation) == status.Record.GetIncarnation()
-		n := datanode{incarnation: inventory.Incarnation, storage: status.Record.GetStorageGeneration(), listed: listed, final: listed && inventory.Final}
-		n.opened = listed && now.Sub(inventory.Since) > t.Config().DownAfter
+		n := datanode{incarnation: inventory.Incarnation, storageGeneration: status.Record.GetStorageGeneration(), hasInventory: listed, final: listed && inventory.Final}
+		n.hadTimeToOpen = listed && now.Sub(inventory.Since) > t.Config().DownAfter
 		n.empty, n.group = len(inventory.Tables) == 0, status.Record.GetInfo().GetGroup()
-		n.leased = status.Record.GetInfo().GetKeepsLeases() && n.group == ""
-		if !n.leased && n.group == "" && status.Heard && uint64(inventory.Incarnation) == status.Record.GetIncarnation() {
+		n.usesLeases = status.Record.GetInfo().GetKeepsLeases() && n.group == ""
+		if !n.usesLeases && n.group == "" && status.Heard && uint64(inventory.Incarnation) == status.Record.GetIncarnation() {
 			restored, err := router.RestoredNode(view, status.ID)
 			if err != nil {
 				return nil, err
@@ -96,8 +96,8 @@ func newScan(view state.View, t *heartbeat.Tracker, now time.Time) (*scan, error
 		s.nodes[status.ID] = n
 		switch {
 		case n.final:
-		case n.leased:
-			s.silent = append(s.silent, status.ID)
+		case n.usesLeases:
+			s.silentNodes = append(s.silentNodes, status.ID)
 			s.awaitsInventory = s.awaitsInventory || status.Heard && !listed
 		case n.group != "":
 			s.waitingGroups[n.group] = true
@@ -105,56 +105,56 @@ func newScan(view state.View, t *heartbeat.Tracker, now time.Time) (*scan, error
 		if listed {
 			tables[status.ID] = inventory.Tables
 			for _, table := range inventory.Kept {
-				s.holders[table] = nil
+				s.nodesByTable[table] = nil
 			}
 		}
 	}
 	for _, node := range slices.Sorted(maps.Keys(tables)) {
 		for _, table := range tables[node] {
-			if holders, wanted := s.holders[table]; wanted {
-				s.holders[table] = append(holders, node)
+			if holders, wanted := s.nodesByTable[table]; wanted {
+				s.nodesByTable[table] = append(holders, node)
 			}
 		}
 	}
 	return s, nil
 }
 
-// silentStorage returns the given datanode's storage generation, and whether the node is registered
-// but has sent no final report.
-func (s *scan) silentStorage(id metasrv.NodeID) (uint64, bool) {
+// silentNodeStorage returns the given datanode's storage generation, and whether the node is
+// registered but has sent no final report.
+func (s *inventoryScan) silentNodeStorage(id metasrv.NodeID) (uint64, bool) {
 	n, registered := s.nodes[id]
-	return n.storage, registered && !n.final
+	return n.storageGeneration, registered && !n.final
 }
 
-// reports collects the datanodes' reports about one table.
-type reports struct {
+// tableReports collects the datanodes' reports about one table.
+type tableReports struct {
 	// regions holds the replicas with final reports, by region. provisional holds all other
 	// replicas, including replicas without an id.
-	regions     map[metasrv.RegionID][]replica
-	provisional []replica
+	regions     map[metasrv.RegionID][]reportedReplica
+	provisional []reportedReplica
 	// definition is the reported table definition with the highest schema version, or nil.
 	definition *metasrvpb.Table
-	// undescribed lists the live nodes that support sending a table description, but have not sent
+	// nodesToAsk lists the live nodes that support sending a table description, but have not sent
 	// it yet.
-	undescribed []metasrv.NodeID
-	// changed is true if a node has restarted since the scan began.
-	changed bool
+	nodesToAsk []metasrv.NodeID
+	// nodeRestarted is true if a node has restarted since the scan began.
+	nodeRestarted bool
 }
 
-// all returns all reported replicas, both final and provisional.
-func (r *reports) all() []replica {
+// allReplicas returns all reported replicas, both final and provisional.
+func (r *tableReports) allReplicas() []reportedReplica {
 	return slices.Concat(r.provisional, slices.Concat(slices.Collect(maps.Values(r.regions))...))
 }
 
 // reportsOf collects the datanodes' reports about table, keeping only the replicas that pass
 // filter.
-func (s *scan) reportsOf(table metasrv.TableID, filter func(heartbeat.RegionReport) bool) *reports {
-	found := &reports{regions: map[metasrv.RegionID][]replica{}}
-	for _, id := range s.holders[table] {
+func (s *inventoryScan) reportsOf(table metasrv.TableID, filter func(heartbeat.RegionReport) bool) *tableReports {
+	found := &tableReports{regions: map[metasrv.RegionID][]reportedReplica{}}
+	for _, id := range s.nodesByTable[table] {
 		node := s.nodes[id]
 		reported, same := s.tracker.Table(id, node.incarnation, table)
 		if !same {
-			found.changed = true
+			found.nodeRestarted = true
 			continue
 		}
 		described := map[uint64]*metasrvpb.ReplicaDescription{}
@@ -163,10 +163,10 @@ func (s *scan) reportsOf(table metasrv.TableID, filter func(heartbeat.RegionRepo
 		}
 		reported.Replicas = slices.DeleteFunc(reported.Replicas, func(r heartbeat.RegionReport) bool { return !filter(r) })
 		for _, report := range reported.Replicas {
-			r := replica{RegionReport: report, node: id, storage: node.storage, described: described[uint64(report.Replica)]}
+			r := reportedReplica{RegionReport: report, node: id, storageGeneration: node.storageGeneration, description: described[uint64(report.Replica)]}
 			// Treat a report without a leader epoch as provisional, because the datanode has not
 			// loaded that replica yet.
-			if node.final && r.Replica != 0 && (r.LeaderEpoch != 0 || !node.leased) {
+			if node.final && r.Replica != 0 && (r.LeaderEpoch != 0 || !node.usesLeases) {
 				found.regions[r.Region] = append(found.regions[r.Region], r)
 			} else {
 				found.provisional = append(found.provisional, r)
@@ -178,8 +178,8 @@ func (s *scan) reportsOf(table metasrv.TableID, filter func(heartbeat.RegionRepo
 		if d := reported.Description.GetDefinition(); d != nil && (found.definition == nil || d.SchemaVersion > found.definition.SchemaVersion) {
 			found.definition = d
 		}
-		if reported.Describes && reported.Description == nil && (node.final || !s.reportsDue) {
-			found.undescribed = append(found.undescribed, id)
+		if reported.Describes && reported.Description == nil && (node.final || !s.reportDeadlinePassed) {
+			found.nodesToAsk = append(found.nodesToAsk, id)
 		}
 	}
 	return found

@@ -3,11 +3,11 @@ package usage
 import "math"
 
 const (
-	// initialBase is the initial estimate of the idle CPU usage, and baseStdDev is its standard
+	// initialBaseCPU is the initial estimate of the idle CPU usage, and baseStdDev is its standard
 	// deviation. Under equal, constant load, a CPU difference of up to 16 percentage points is
 	// therefore attributed to idle usage.
-	initialBase, baseStdDev = 0.05, 0.08
-	maxBase                 = 0.5
+	initialBaseCPU, baseStdDev = 0.05, 0.08
+	maxBaseCPU                 = 0.5
 	// initialSlopeStdDev is the uncertainty of the initial estimate of cpuModel.slope. The estimate
 	// starts at 1.
 	initialSlopeStdDev = 3
@@ -44,7 +44,7 @@ type cpuModel struct {
 }
 
 func newCPUModel() cpuModel {
-	return cpuModel{base: initialBase, slope: 1, baseVariance: baseStdDev * baseStdDev, slopeVariance: initialSlopeStdDev * initialSlopeStdDev}
+	return cpuModel{base: initialBaseCPU, slope: 1, baseVariance: baseStdDev * baseStdDev, slopeVariance: initialSlopeStdDev * initialSlopeStdDev}
 }
 
 // slopeStdDev returns the standard deviation of the slope.
@@ -53,11 +53,11 @@ func (r *cpuModel) slopeStdDev() float64 { return math.Sqrt(max(0, r.slopeVarian
 // usageAt returns the predicted CPU usage at the given load.
 func (r *cpuModel) usageAt(load float64) float64 { return max(minUsage, r.base+r.slope*load) }
 
-// deviation returns the standard deviation of the prediction error at the given load, including
-// measurement noise.
-func (r *cpuModel) deviation(load, level float64) float64 {
+// predictionStdDev returns the standard deviation of the prediction error at the given load,
+// including measurement noise.
+func (r *cpuModel) predictionStdDev(load, cpuScale float64) float64 {
 	line := max(0, r.baseVariance+2*load*r.covariance+load*load*r.slopeVariance)
-	return math.Hypot(level*math.Sqrt(line), noiseAt(level*r.usageAt(load)))
+	return math.Hypot(cpuScale*math.Sqrt(line), noiseAt(cpuScale*r.usageAt(load)))
 }
 
 // noiseAt returns the standard deviation of the measurement noise at the given CPU usage.
@@ -70,13 +70,13 @@ func (r *cpuModel) rescale(factor float64) {
 
 // observe updates the filter with one period's mean load (as a fraction of capacity) and mean CPU
 // usage. cpuScale is the cluster-wide multiplier for CPU usage.
-func (r *cpuModel) observe(load, cpu, level float64) {
-	needed := level * r.usageAt(load)
-	expected, sensitivity := cappedUsage(needed, noiseAt(needed))
-	if cpu >= saturatedCPU && cpu < expected || r.skipOutlier((cpu-expected)/r.deviation(load, level)) {
+func (r *cpuModel) observe(load, cpu, cpuScale float64) {
+	demand := cpuScale * r.usageAt(load)
+	expected, sensitivity := cappedUsage(demand, noiseAt(demand))
+	if cpu >= saturatedCPU && cpu < expected || r.skipOutlier((cpu-expected)/r.predictionStdDev(load, cpuScale)) {
 		return
 	}
-	miss, noise := (cpu-expected)/level, noiseAt(needed)/level
+	miss, noise := (cpu-expected)/cpuScale, noiseAt(demand)/cpuScale
 	r.baseVariance += baseDrift * baseDrift
 	r.slopeVariance += slopeDrift * slopeDrift * r.slope * r.slope
 	if r.meanResidual += (miss - r.meanResidual) * residualWeight; math.Abs(r.meanResidual) > 1.5*noise {
@@ -97,7 +97,7 @@ func (r *cpuModel) observe(load, cpu, level float64) {
 	r.covariance -= ofBase * ofSlope / total
 	r.slopeVariance -= ofSlope * ofSlope / total
 
-	base := min(max(r.base, 0), maxBase)
+	base := min(max(r.base, 0), maxBaseCPU)
 	r.base, r.slope = base, max(minSlope, r.slope+(base-r.base)*r.covariance/r.baseVariance)
 }
 
@@ -115,8 +115,8 @@ func (r *cpuModel) skipOutlier(deviations float64) bool {
 // cappedUsage returns the expected CPU usage, capped at 100%, for a normally distributed demand
 // with the given mean and deviation. It also returns the derivative with respect to the mean.
 // Without the cap, a nearly saturated datanode would look fast and attract more load.
-func cappedUsage(needed, deviation float64) (usage, sensitivity float64) {
-	z := (needed - 1) / deviation
+func cappedUsage(demand, deviation float64) (usage, sensitivity float64) {
+	z := (demand - 1) / deviation
 	above, density := math.Erfc(-z/math.Sqrt2)/2, math.Exp(-z*z/2)/math.Sqrt(2*math.Pi)
-	return needed - deviation*(z*above+density), max(minSensitivity, 1-above)
+	return demand - deviation*(z*above+density), max(minSensitivity, 1-above)
 }

@@ -33,8 +33,8 @@ type Samples struct {
 }
 
 // NewSamples returns an empty Samples that keeps each sample for the given duration.
-func NewSamples(keep time.Duration) *Samples {
-	return &Samples{retention: keep, byNode: map[metasrv.NodeID][]sample{}}
+func NewSamples(retention time.Duration) *Samples {
+	return &Samples{retention: retention, byNode: map[metasrv.NodeID][]sample{}}
 }
 
 // Add records a sample for each live node, and drops expired samples. copies is the number of
@@ -61,8 +61,8 @@ func (u *Samples) Add(now time.Time, statuses []heartbeat.NodeStatus, copies map
 
 // Mean returns the mean of the given node's samples, or false if there are none. If excludeCopying
 // is true, it omits samples taken during replica copies.
-func (u *Samples) Mean(id metasrv.NodeID, undisturbed bool) (mean Measured, ok bool) {
-	return u.mean(id, func(s *sample) bool { return !undisturbed || !s.copying })
+func (u *Samples) Mean(id metasrv.NodeID, excludeCopying bool) (mean Measured, ok bool) {
+	return u.mean(id, func(s *sample) bool { return !excludeCopying || !s.copying })
 }
 
 // Since returns the mean of the node's samples taken after the given time.
@@ -71,11 +71,11 @@ func (u *Samples) Since(id metasrv.NodeID, after time.Time) Measured {
 	return mean
 }
 
-func (u *Samples) mean(id metasrv.NodeID, counts func(*sample) bool) (mean Measured, ok bool) {
+func (u *Samples) mean(id metasrv.NodeID, filter func(*sample) bool) (mean Measured, ok bool) {
 	n := float32(0)
 	for i := range u.byNode[id] {
 		s := &u.byNode[id][i]
-		if !counts(s) {
+		if !filter(s) {
 			continue
 		}
 		n++

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// period is the time over which samples are averaged. Shorter periods are too noisy.
-	period = time.Minute
+	// averagingPeriod is the time over which samples are averaged. Shorter periods are too noisy.
+	averagingPeriod = time.Minute
 	// differThreshold and alikeThreshold provide hysteresis. A datanode's speed counts as different
 	// once it deviates from the median by more than differThreshold, and until the deviation falls
 	// below alikeThreshold.
@@ -20,11 +20,11 @@ const (
 	// minSpeed and maxSpeed clamp a relative speed, because more extreme values are measurement
 	// errors.
 	minSpeed, maxSpeed = 0.1, 10
-	// smoothing is the weight of the latest period in the exponential moving averages.
-	smoothing = 0.2
-	// minNodesForLevel is the minimum number of busy datanodes for updating Speeds.cpuScale, so
+	// smoothingFactor is the weight of the latest period in the exponential moving averages.
+	smoothingFactor = 0.2
+	// minNodesForCPUScale is the minimum number of busy datanodes for updating Speeds.cpuScale, so
 	// that one datanode can't skew it.
-	minNodesForLevel = 3
+	minNodesForCPUScale = 3
 	// driftThreshold is the magnitude of Speeds.drift above which Speeds.cpuScale is updated.
 	driftThreshold = 3
 )
@@ -36,10 +36,10 @@ type Speeds struct {
 	byNode map[metasrv.NodeID]*nodeEstimate
 	// periodStart is the beginning of the current period.
 	periodStart time.Time
-	// level is a cluster-wide multiplier for the predicted CPU usage, and meanLevel is its moving
-	// average. It absorbs workload changes that affect all datanodes, so that they aren't mistaken
-	// for slow nodes.
-	level, meanLevel float64
+	// cpuScale is a cluster-wide multiplier for the predicted CPU usage, and meanCPUScale is its
+	// moving average. It absorbs workload changes that affect all datanodes, so that they aren't
+	// mistaken for slow nodes.
+	cpuScale, meanCPUScale float64
 	// drift is the moving average of the median CPU prediction error across datanodes, in standard
 	// errors.
 	drift float64
@@ -50,17 +50,17 @@ type nodeEstimate struct {
 	cpuModel
 	// capacity is the datanode's capacity, by which loads are divided before they enter cpuModel.
 	capacity float64
-	// load and cpuSum are totals over the current period's samples, and sampleCount is the number
-	// of samples.
-	load, cpu, count float64
+	// loadSum and cpuSum are totals over the current period's samples, and sampleCount is the
+	// number of samples.
+	loadSum, cpuSum, sampleCount float64
 	// meanLoad is the moving average of the load, relative to the capacity.
-	meanLoad float64
-	differs  bool
+	meanLoad          float64
+	differsFromMedian bool
 }
 
 // NewSpeeds returns an empty speed estimator.
 func NewSpeeds() *Speeds {
-	return &Speeds{byNode: map[metasrv.NodeID]*nodeEstimate{}, level: 1, meanLevel: 1}
+	return &Speeds{byNode: map[metasrv.NodeID]*nodeEstimate{}, cpuScale: 1, meanCPUScale: 1}
 }
 
 // Add records a sample for a datanode, which must not be copying replicas. load and capacity have
@@ -75,7 +75,7 @@ func (s *Speeds) Add(id metasrv.NodeID, load, capacity, cpu float64) {
 		s.byNode[id] = n
 	}
 	n.rescale(capacity / n.capacity)
-	n.capacity, n.load, n.cpu, n.count = capacity, n.load+load, n.cpu+cpu, n.count+1
+	n.capacity, n.loadSum, n.cpuSum, n.sampleCount = capacity, n.loadSum+load, n.cpuSum+cpu, n.sampleCount+1
 }
 
 // Learn updates the speed estimates from the recorded samples, at most once per averaging period.
@@ -84,45 +84,46 @@ func (s *Speeds) Learn(now time.Time) {
 	if s.periodStart.IsZero() {
 		s.periodStart = now
 	}
-	if now.Sub(s.periodStart).Abs() < period {
+	if now.Sub(s.periodStart).Abs() < averagingPeriod {
 		return
 	}
 	s.periodStart = now
-	s.updateLevel()
+	s.updateCPUScale()
 	for _, n := range s.byNode {
-		if n.count > 0 {
-			load, cpu := n.means()
-			n.observe(load, cpu, s.level)
-			n.meanLoad += (load - n.meanLoad) * smoothing
-			n.load, n.cpu, n.count = 0, 0, 0
+		if n.sampleCount > 0 {
+			load, cpu := n.periodMeans()
+			n.observe(load, cpu, s.cpuScale)
+			n.meanLoad += (load - n.meanLoad) * smoothingFactor
+			n.loadSum, n.cpuSum, n.sampleCount = 0, 0, 0
 		}
 	}
 }
 
-// means returns the current period's mean load (as a fraction of capacity) and mean CPU usage.
-func (n *nodeEstimate) means() (load, cpu float64) {
-	return n.load / n.count / n.capacity, n.cpu / n.count
+// periodMeans returns the current period's mean load (as a fraction of capacity) and mean CPU
+// usage.
+func (n *nodeEstimate) periodMeans() (load, cpu float64) {
+	return n.loadSum / n.sampleCount / n.capacity, n.cpuSum / n.sampleCount
 }
 
-// updateLevel adjusts s.cpuScale if most datanodes deviate significantly from their models in the
-// same direction. Otherwise the models would adapt at different times, and show false speed
+// updateCPUScale adjusts s.cpuScale if most datanodes deviate significantly from their models in
+// the same direction. Otherwise the models would adapt at different times, and show false speed
 // differences. Nearly idle datanodes are ignored, because background work dominates their CPU
 // usage.
-func (s *Speeds) updateLevel() {
+func (s *Speeds) updateCPUScale() {
 	var ratios, deviations []float64
 	for _, n := range s.byNode {
-		if load, cpu := n.means(); n.count > 0 && cpu < saturatedCPU && n.slope*load >= baseStdDev {
-			expected := s.level * n.usageAt(load)
-			ratios, deviations = append(ratios, cpu/expected), append(deviations, (cpu-expected)/n.deviation(load, s.level))
+		if load, cpu := n.periodMeans(); n.sampleCount > 0 && cpu < saturatedCPU && n.slope*load >= baseStdDev {
+			expected := s.cpuScale * n.usageAt(load)
+			ratios, deviations = append(ratios, cpu/expected), append(deviations, (cpu-expected)/n.predictionStdDev(load, s.cpuScale))
 		}
 	}
-	if len(ratios) >= minNodesForLevel {
+	if len(ratios) >= minNodesForCPUScale {
 		s.drift = (s.drift + medianOf(deviations)*math.Sqrt(float64(len(ratios)))) / 2
 		if math.Abs(s.drift) > driftThreshold {
-			s.level, s.drift = min(max(s.level*medianOf(ratios), minSpeed), maxSpeed), 0
+			s.cpuScale, s.drift = min(max(s.cpuScale*medianOf(ratios), minSpeed), maxSpeed), 0
 		}
 	}
-	s.meanLevel += (s.level - s.meanLevel) * smoothing
+	s.meanCPUScale += (s.cpuScale - s.meanCPUScale) * smoothingFactor
 }
 
 // medianOf sorts values, and returns their median.
@@ -138,7 +139,7 @@ func (s *Speeds) Needs(id metasrv.NodeID, load float64) float64 {
 	if n == nil {
 		return 0
 	}
-	return s.meanLevel * n.usageAt(load/n.capacity)
+	return s.meanCPUScale * n.usageAt(load/n.capacity)
 }
 
 // Keep drops the estimates of the datanodes for which registered returns false.
@@ -151,7 +152,7 @@ func (s *Speeds) Keep(registered func(metasrv.NodeID) bool) {
 // nominal capacity that the median datanode can serve, capped at 1.
 func (s *Speeds) Compare(ids []metasrv.NodeID) (speeds []float64, all float64) {
 	speeds = slices.Repeat([]float64{1}, len(ids))
-	median := s.median(ids)
+	median := s.medianEstimate(ids)
 	if median == nil {
 		return speeds, 1
 	}
@@ -161,16 +162,16 @@ func (s *Speeds) Compare(ids []metasrv.NodeID) (speeds []float64, all float64) {
 			continue
 		}
 		difference, slopeStdDev := math.Abs(n.slope-median.slope), max(n.slopeStdDev(), median.slopeStdDev())
-		if n.differs {
-			n.differs = difference > max(alikeThreshold*median.slope, slopeStdDev/2)
+		if n.differsFromMedian {
+			n.differsFromMedian = difference > max(alikeThreshold*median.slope, slopeStdDev/2)
 		} else {
-			n.differs = difference > max(differThreshold*median.slope, 2*slopeStdDev) && n.usageConfirmsSlope(median)
+			n.differsFromMedian = difference > max(differThreshold*median.slope, 2*slopeStdDev) && n.usageConfirmsSlope(median)
 		}
-		if n.differs {
+		if n.differsFromMedian {
 			speeds[i] = min(max(median.slope/n.slope, minSpeed), maxSpeed)
 		}
 	}
-	return speeds, 1 / max(1, s.meanLevel*(median.slope-3*median.slopeStdDev()))
+	return speeds, 1 / max(1, s.meanCPUScale*(median.slope-3*median.slopeStdDev()))
 }
 
 // usageConfirmsSlope reports whether n and other differ in predicted CPU usage, at n's mean load,
@@ -184,9 +185,9 @@ func (n *nodeEstimate) usageConfirmsSlope(other *nodeEstimate) bool {
 	return ratio > 1+differThreshold
 }
 
-// median returns the estimate with the median slope, ignoring estimates with a highly uncertain
-// slope. It returns nil if none of the datanodes reports its CPU usage.
-func (s *Speeds) median(ids []metasrv.NodeID) *nodeEstimate {
+// medianEstimate returns the estimate with the median slope, ignoring estimates with a highly
+// uncertain slope. It returns nil if none of the datanodes reports its CPU usage.
+func (s *Speeds) medianEstimate(ids []metasrv.NodeID) *nodeEstimate {
 	var known []*nodeEstimate
 	minStdDev := math.Inf(1)
 	for _, id := range ids {

@@ -74,9 +74,9 @@ func TestSamples(t *testing.T) {
 			ID: 1, State: metasrvpb.NodeState_NODE_STATE_LIVE, Stat: &metasrvpb.NodeStat{}, Rates: heartbeat.Rates{WCUs: writes},
 		}}, map[metasrv.NodeID]int{1: copies})
 	}
-	mean := func(undisturbed bool, want float32) {
+	mean := func(excludeCopying bool, want float32) {
 		t.Helper()
-		if got, ok := u.Mean(1, undisturbed); !ok || got.Writes != want {
+		if got, ok := u.Mean(1, excludeCopying); !ok || got.Writes != want {
 			t.Errorf("the mean is %+v, known: %t, want %g writes", got, ok, want)
 		}
 	}
