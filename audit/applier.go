@@ -34,12 +34,12 @@ const (
 
 // NewApplier returns the applier of audited calls.
 func NewApplier() state.Applier {
-	return state.NewApplier(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, record).Since(Since))
+	return state.NewApplier(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, recordCalls).Since(Since))
 }
 
-// record stores the audited calls in cmd. It skips calls that an earlier attempt has already
+// recordCalls stores the audited calls in cmd. It skips calls that an earlier attempt has already
 // stored.
-func record(tx state.Tx, cmd *storagepb.RecordCalls) (*storagepb.RecordCallsResult, error) {
+func recordCalls(tx state.Tx, cmd *storagepb.RecordCalls) (*storagepb.RecordCallsResult, error) {
 	if n := len(cmd.Member); n == 0 || n > metasrv.MaxNameLength {
 		return nil, metasrv.InvalidArgument("member", "has %d bytes, but must have 1 to %d", n, metasrv.MaxNameLength)
 	}
@@ -61,7 +61,7 @@ func record(tx state.Tx, cmd *storagepb.RecordCalls) (*storagepb.RecordCallsResu
 	for i, c := range cmd.Calls {
 		if number := cmd.First + uint64(i); number > source.Last {
 			source.Last = number
-			if err := add(tx, c); err != nil {
+			if err := storeCall(tx, c); err != nil {
 				return nil, err
 			}
 		}
@@ -72,9 +72,9 @@ func record(tx state.Tx, cmd *storagepb.RecordCalls) (*storagepb.RecordCallsResu
 	return &storagepb.RecordCallsResult{}, nil
 }
 
-// add stores c, and evicts the oldest call if the class is full. Identical denied calls are merged
+// storeCall stores c, and evicts the oldest call if the class is full. Identical denied calls are merged
 // into one record with the sum of their counts.
-func add(tx state.Tx, c *metasrvpb.AuditedCall) error {
+func storeCall(tx state.Tx, c *metasrvpb.AuditedCall) error {
 	s := classStores[ClassOf(c)]
 	c.Id = state.Next(tx, sequenceKey, firstSequence)
 	key := s.key(c)
@@ -91,17 +91,17 @@ func add(tx state.Tx, c *metasrvpb.AuditedCall) error {
 	tx.Put(key, state.Encode(c))
 	count := state.Peek(tx, s.countKey, 0) + 1
 	if count > s.maxCalls {
-		tx.Delete(oldest(tx, s))
+		tx.Delete(oldestKey(tx, s))
 		count--
 	}
 	tx.Put(s.countKey, binary.BigEndian.AppendUint64(nil, count))
 	return nil
 }
 
-// oldest returns the key of the oldest call of a class.
-func oldest(tx state.Tx, s classStore) string {
+// oldestKey returns the key of the oldest call of a class.
+func oldestKey(tx state.Tx, s classStore) string {
 	found, lowest := "", Position{}
-	for key, value := range tx.Ascend(s.prefix, s.stop) {
+	for key, value := range tx.Ascend(s.prefix, s.endKey) {
 		if p := decodePosition(value); found == "" || p.ID < lowest.ID {
 			found, lowest = key, p
 		}

@@ -39,7 +39,7 @@ func ClassOf(c *metasrvpb.AuditedCall) Class {
 
 // classStore has the key range and the size limit for the calls of one class.
 type classStore struct {
-	prefix, stop string
+	prefix, endKey string
 	// countKey is the key that stores the number of calls.
 	countKey string
 	maxCalls uint64

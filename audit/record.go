@@ -27,10 +27,10 @@ type Filter struct {
 
 func (f Filter) matches(c *metasrvpb.AuditedCall) bool {
 	return c.TimeMs >= f.SinceMs && (f.Who == "" || f.Who == c.Who || f.Who == c.Address) &&
-		contains(c.Method, f.Method) && contains(c.Object, f.Object) && (!f.OnlyFailed || c.Outcome != OK)
+		containsFold(c.Method, f.Method) && containsFold(c.Object, f.Object) && (!f.OnlyFailed || c.Outcome != OK)
 }
 
-func contains(text, part string) bool {
+func containsFold(text, part string) bool {
 	return part == "" || strings.Contains(strings.ToLower(text), strings.ToLower(part))
 }
 
@@ -57,7 +57,7 @@ func Latest(v state.View, f Filter, before Position) iter.Seq2[*metasrvpb.Audite
 	return func(yield func(*metasrvpb.AuditedCall, error) bool) {
 		var all []stored
 		for _, s := range classStores {
-			for _, value := range v.Ascend(s.prefix, s.stop) {
+			for _, value := range v.Ascend(s.prefix, s.endKey) {
 				if p := decodePosition(value); before == (Position{}) || p.compare(before) < 0 {
 					all = append(all, stored{p, value})
 				}

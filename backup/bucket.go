@@ -30,12 +30,12 @@ const (
 	// failedSuffix is appended to a backup's name to form the marker object that flags the backup
 	// as failed.
 	failedSuffix = ".failed"
-	// maxBuffered is the size of the largest upload that may be held in memory as a whole.
-	maxBuffered = 16 << 20
+	// maxBufferedBytes is the size of the largest upload that may be held in memory as a whole.
+	maxBufferedBytes = 16 << 20
 )
 
-// bucket keeps backups as objects in an S3-compatible store.
-type bucket struct {
+// bucketStore keeps backups as objects in an S3-compatible store.
+type bucketStore struct {
 	Options
 	client   *minio.Client
 	endpoint endpoint
@@ -47,7 +47,7 @@ type bucket struct {
 // openBucket returns the store at a location such as s3://bucket/prefix. The endpoint, region and
 // credentials come from the standard AWS environment variables and files. It never queries the
 // instance metadata service.
-func openBucket(location string, o Options) (*bucket, error) {
+func openBucket(location string, o Options) (*bucketStore, error) {
 	name, prefix, _ := strings.Cut(strings.TrimPrefix(location, bucketScheme), "/")
 	if name == "" {
 		return nil, fmt.Errorf("%q names no bucket; write s3://BUCKET/PREFIX", location)
@@ -70,33 +70,33 @@ func openBucket(location string, o Options) (*bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", location, err)
 	}
-	return &bucket{Options: o, client: client, endpoint: endpoint, bucket: name, prefix: prefix}, nil
+	return &bucketStore{Options: o, client: client, endpoint: endpoint, bucket: name, prefix: prefix}, nil
 }
 
-func (b *bucket) String() string { return bucketScheme + path.Join(b.bucket, b.prefix) }
+func (b *bucketStore) String() string { return bucketScheme + path.Join(b.bucket, b.prefix) }
 
 // Save verifies the snapshot, uploads it, and reads it back to check it. It uses no temporary
 // object: S3 uploads are atomic, and a versioned bucket would retain the extra copy.
-func (b *bucket) Save(ctx context.Context, name Name, s snapshot.Snapshot, progress func()) (Info, error) {
+func (b *bucketStore) Save(ctx context.Context, name Name, s snapshot.Snapshot, progress func()) (Info, error) {
 	if err := b.checkConfig(); err != nil {
 		return Info{}, err
 	}
-	if err := stream(ctx, s, progress, func(r io.Reader) error { _, err := Verify(r); return err }); err != nil {
+	if err := pipeSnapshot(ctx, s, progress, func(r io.Reader) error { _, err := Verify(r); return err }); err != nil {
 		return Info{}, fmt.Errorf("verify the state before its upload: %w", err)
 	}
 	b.removeLeftovers(ctx, name)
-	if err := stream(ctx, s, progress, func(r io.Reader) error { return b.put(ctx, name.String(), r, s.Size()) }); err != nil {
-		return Info{}, b.explain(err)
+	if err := pipeSnapshot(ctx, s, progress, func(r io.Reader) error { return b.put(ctx, name.String(), r, s.Size()) }); err != nil {
+		return Info{}, b.annotateError(err)
 	}
-	info, err := b.check(ctx, name, progress)
+	info, err := b.verifyUpload(ctx, name, progress)
 	if err != nil {
-		return info, errors.Join(b.explain(err), b.discard(ctx, name))
+		return info, errors.Join(b.annotateError(err), b.discard(ctx, name))
 	}
 	return info, nil
 }
 
-// stream pipes the encoded snapshot into read, and returns read's error.
-func stream(ctx context.Context, s snapshot.Snapshot, progress func(), read func(io.Reader) error) error {
+// pipeSnapshot pipes the encoded snapshot into read, and returns read's error.
+func pipeSnapshot(ctx context.Context, s snapshot.Snapshot, progress func(), read func(io.Reader) error) error {
 	r, w := io.Pipe()
 	written := make(chan struct{})
 	go func() {
@@ -111,16 +111,16 @@ func stream(ctx context.Context, s snapshot.Snapshot, progress func(), read func
 
 // put uploads an object with a checksum in each request, as Object Lock requires. The client
 // buffers one part at a time, so it can retry a request.
-func (b *bucket) put(ctx context.Context, file string, r io.Reader, size int64) error {
+func (b *bucketStore) put(ctx context.Context, file string, r io.Reader, size int64) error {
 	// Skip the checksum for large uploads to Google Cloud Storage. The client uses no multipart
 	// upload there, so it would buffer the whole object.
-	checksum := size <= maxBuffered || !s3utils.IsGoogleEndpoint(*b.client.EndpointURL())
+	checksum := size <= maxBufferedBytes || !s3utils.IsGoogleEndpoint(*b.client.EndpointURL())
 	_, err := b.client.PutObject(ctx, b.bucket, b.prefix+file, r, size,
 		minio.PutObjectOptions{ContentType: "application/octet-stream", SendContentMd5: checksum})
 	return err
 }
 
-func (b *bucket) check(ctx context.Context, name Name, progress func()) (Info, error) {
+func (b *bucketStore) verifyUpload(ctx context.Context, name Name, progress func()) (Info, error) {
 	object, err := b.client.GetObject(ctx, b.bucket, b.prefix+name.String(), minio.GetObjectOptions{})
 	if err != nil {
 		return Info{}, err
@@ -131,7 +131,7 @@ func (b *bucket) check(ctx context.Context, name Name, progress func()) (Info, e
 
 // discard deletes a backup that failed verification, even if ctx is done. If the deletion fails, it
 // writes a marker object that hides the backup from List.
-func (b *bucket) discard(ctx context.Context, name Name) error {
+func (b *bucketStore) discard(ctx context.Context, name Name) error {
 	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), removalTimeout)
 	defer cancel()
 	refusal := b.remove(removing, name.String())
@@ -150,7 +150,7 @@ func (b *bucket) discard(ctx context.Context, name Name) error {
 // removeLeftovers aborts this cluster's incomplete uploads that are older than next. It also
 // deletes the temporary object that an older release may have left. Errors are ignored, because the
 // permissions for this cleanup are optional.
-func (b *bucket) removeLeftovers(ctx context.Context, next Name) {
+func (b *bucketStore) removeLeftovers(ctx context.Context, next Name) {
 	part := next.tempName(b.Writer)
 	for upload := range b.client.ListIncompleteUploads(ctx, b.bucket, b.prefix+namePrefix, true) {
 		file := strings.TrimPrefix(upload.Key, b.prefix)
@@ -165,7 +165,7 @@ func (b *bucket) removeLeftovers(ctx context.Context, next Name) {
 	}
 }
 
-func (b *bucket) List(ctx context.Context) ([]File, error) {
+func (b *bucketStore) List(ctx context.Context) ([]File, error) {
 	if err := b.checkConfig(); err != nil {
 		return nil, err
 	}
@@ -175,7 +175,7 @@ func (b *bucket) List(ctx context.Context) ([]File, error) {
 	failed := map[Name]bool{}
 	for object := range b.client.ListObjects(ctx, b.bucket, minio.ListObjectsOptions{Prefix: b.prefix + namePrefix}) {
 		if object.Err != nil {
-			return nil, b.explain(object.Err)
+			return nil, b.annotateError(object.Err)
 		}
 		file, isMarker := strings.CutSuffix(strings.TrimPrefix(object.Key, b.prefix), failedSuffix)
 		switch name, is := ParseName(file); {
@@ -190,42 +190,42 @@ func (b *bucket) List(ctx context.Context) ([]File, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
-	return sorted(slices.DeleteFunc(files, func(f File) bool { return failed[f.Name] })), nil
+	return sortByTime(slices.DeleteFunc(files, func(f File) bool { return failed[f.Name] })), nil
 }
 
-func (b *bucket) Open(ctx context.Context, name Name) (io.ReadCloser, error) {
+func (b *bucketStore) Open(ctx context.Context, name Name) (io.ReadCloser, error) {
 	return b.open(ctx, name.String())
 }
 
-func (b *bucket) open(ctx context.Context, file string) (io.ReadCloser, error) {
+func (b *bucketStore) open(ctx context.Context, file string) (io.ReadCloser, error) {
 	if err := b.checkConfig(); err != nil {
 		return nil, err
 	}
 	object, err := b.client.GetObject(ctx, b.bucket, b.prefix+file, minio.GetObjectOptions{})
 	if err != nil {
-		return nil, b.explain(err)
+		return nil, b.annotateError(err)
 	}
 	if _, err := object.Stat(); err != nil {
-		return nil, errors.Join(b.explain(err), object.Close())
+		return nil, errors.Join(b.annotateError(err), object.Close())
 	}
 	return object, nil
 }
 
 // Remove deletes a backup. A missing object is not an error. In a versioned bucket it only adds a
 // delete marker, and the lifecycle rules decide when the data is removed.
-func (b *bucket) Remove(ctx context.Context, name Name) error {
+func (b *bucketStore) Remove(ctx context.Context, name Name) error {
 	if err := b.checkConfig(); err != nil {
 		return err
 	}
-	return b.explain(b.remove(ctx, name.String()))
+	return b.annotateError(b.remove(ctx, name.String()))
 }
 
-func (b *bucket) remove(ctx context.Context, file string) error {
+func (b *bucketStore) remove(ctx context.Context, file string) error {
 	return b.client.RemoveObject(ctx, b.bucket, b.prefix+file, minio.RemoveObjectOptions{})
 }
 
-// explain adds the location and advice for the operator to an error.
-func (b *bucket) explain(err error) error {
+// annotateError adds the location and advice for the operator to an error.
+func (b *bucketStore) annotateError(err error) error {
 	if err == nil {
 		return nil
 	}

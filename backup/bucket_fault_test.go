@@ -14,7 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-func openBucketOf(t *testing.T) *bucket {
+func openBucketOf(t *testing.T) *bucketStore {
 	t.Helper()
 	b, err := openBucket("s3://backups/prod", Options{Writer: "m1"})
 	if err != nil {

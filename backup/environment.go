@@ -12,13 +12,13 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-const defaultS3 = "https://s3.amazonaws.com"
+const defaultEndpoint = "https://s3.amazonaws.com"
 
 // endpoint is the URL of a store. Errors never quote the whole URL, because it may have a secret.
 type endpoint struct {
 	url *url.URL
-	// variable is the environment variable that sets the URL.
-	variable string
+	// envVar is the environment variable that sets the URL.
+	envVar string
 }
 
 func endpointFromEnv() (endpoint, error) {
@@ -26,24 +26,24 @@ func endpointFromEnv() (endpoint, error) {
 	if os.Getenv(variable) == "" {
 		variable = "AWS_ENDPOINT_URL"
 	}
-	u, err := url.Parse(cmp.Or(os.Getenv(variable), defaultS3))
+	u, err := url.Parse(cmp.Or(os.Getenv(variable), defaultEndpoint))
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return endpoint{}, fmt.Errorf("%s is not an HTTP or HTTPS URL; write a URL such as https://s3.example.org", variable)
 	}
 	return endpoint{u, variable}, nil
 }
 
-// check rejects a URL with user info, a query, a fragment or a path, which the S3 client would
+// validate rejects a URL with user info, a query, a fragment or a path, which the S3 client would
 // silently ignore. A path equal to bucket is harmless, and is allowed.
-func (e endpoint) check(bucket string) error {
+func (e endpoint) validate(bucket string) error {
 	switch path := strings.Trim(e.url.Path, "/"); {
 	case e.url.User != nil:
-		return fmt.Errorf("%s has a user name or a password; move them to AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", e.variable)
+		return fmt.Errorf("%s has a user name or a password; move them to AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", e.envVar)
 	case e.url.RawQuery != "" || e.url.Fragment != "":
-		return fmt.Errorf("%s has a query or a fragment, which is not supported; write %s://%s", e.variable, e.url.Scheme, e.url.Host)
+		return fmt.Errorf("%s has a query or a fragment, which is not supported; write %s://%s", e.envVar, e.url.Scheme, e.url.Host)
 	case path != "" && path != bucket:
 		return fmt.Errorf("%s has the path %q, which is not supported; write %s://%s, and name the bucket and the prefix in s3://BUCKET/PREFIX",
-			e.variable, e.url.Path, e.url.Scheme, e.url.Host)
+			e.envVar, e.url.Path, e.url.Scheme, e.url.Host)
 	}
 	return nil
 }
@@ -51,8 +51,8 @@ func (e endpoint) check(bucket string) error {
 // checkConfig validates the endpoint and checks that credentials are set. It runs before each
 // operation, not when the store is opened, so a misconfigured bucket doesn't keep a member from
 // starting.
-func (b *bucket) checkConfig() error {
-	if err := b.endpoint.check(b.bucket); err != nil {
+func (b *bucketStore) checkConfig() error {
+	if err := b.endpoint.validate(b.bucket); err != nil {
 		return err
 	}
 	c, err := b.client.GetCreds()

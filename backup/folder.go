@@ -14,34 +14,34 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
-// folder keeps backups as files in a folder, which must exist.
-type folder struct {
+// folderStore keeps backups as files in a folder, which must exist.
+type folderStore struct {
 	Options
 	dir string
 }
 
-func (f *folder) String() string { return f.dir }
+func (f *folderStore) String() string { return f.dir }
 
 // Save writes and verifies a temporary file, and then renames it. Each writer reuses one temporary
 // name, so interrupted backups don't accumulate.
-func (f *folder) Save(ctx context.Context, name Name, s snapshot.Snapshot, progress func()) (info Info, err error) {
+func (f *folderStore) Save(ctx context.Context, name Name, s snapshot.Snapshot, progress func()) (info Info, err error) {
 	part := filepath.Join(f.dir, name.tempName(f.Writer))
 	if err := os.Remove(part); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return info, f.explain(err)
+		return info, f.annotateError(err)
 	}
-	if err := f.hasSpace(s.Size()); err != nil {
-		return info, f.explain(err)
+	if err := f.checkFreeSpace(s.Size()); err != nil {
+		return info, f.annotateError(err)
 	}
 	defer func() {
 		if err != nil {
-			err = f.explain(err)
+			err = f.annotateError(err)
 			_ = os.Remove(part) // if this fails, the next backup removes the file
 		}
 	}()
-	if err := write(ctx, part, s, progress); err != nil {
+	if err := writeSnapshotFile(ctx, part, s, progress); err != nil {
 		return info, err
 	}
-	if info, err = f.check(ctx, part, name, progress); err != nil {
+	if info, err = f.verifyFile(ctx, part, name, progress); err != nil {
 		return info, err
 	}
 	if err := os.Rename(part, filepath.Join(f.dir, name.String())); err != nil {
@@ -54,7 +54,7 @@ func (f *folder) Save(ctx context.Context, name Name, s snapshot.Snapshot, progr
 	return info, nil
 }
 
-func (f *folder) hasSpace(needed int64) error {
+func (f *folderStore) checkFreeSpace(needed int64) error {
 	free, err := disk.FreeSpace(f.dir)
 	if err != nil {
 		return err
@@ -75,16 +75,16 @@ func (f *folder) hasSpace(needed int64) error {
 const dataDiskFactor = 4
 
 // onDataDisk reports whether the backup folder and the member's data folder are on the same disk.
-func (f *folder) onDataDisk() bool {
+func (f *folderStore) onDataDisk() bool {
 	same, err := disk.Same(f.dir, f.DataDir)
 	return err == nil && same
 }
 
-// syncStep is the number of bytes written between fsyncs. A single large fsync would stall other
+// bytesPerSync is the number of bytes written between fsyncs. A single large fsync would stall other
 // writes to the same disk.
-const syncStep = 8 << 20
+const bytesPerSync = 8 << 20
 
-func write(ctx context.Context, path string, s snapshot.Snapshot, progress func()) error {
+func writeSnapshotFile(ctx context.Context, path string, s snapshot.Snapshot, progress func()) error {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -93,7 +93,7 @@ func write(ctx context.Context, path string, s snapshot.Snapshot, progress func(
 	return errors.Join(err, file.Sync(), file.Close())
 }
 
-// syncingFile is a file that is synced after each syncStep bytes.
+// syncingFile is a file that is synced after each bytesPerSync bytes.
 type syncingFile struct {
 	*os.File
 	unsynced int
@@ -101,14 +101,14 @@ type syncingFile struct {
 
 func (s *syncingFile) Write(p []byte) (int, error) {
 	n, err := s.File.Write(p)
-	if s.unsynced += n; err != nil || s.unsynced < syncStep {
+	if s.unsynced += n; err != nil || s.unsynced < bytesPerSync {
 		return n, err
 	}
 	s.unsynced = 0
 	return n, s.Sync()
 }
 
-func (f *folder) check(ctx context.Context, path string, name Name, progress func()) (Info, error) {
+func (f *folderStore) verifyFile(ctx context.Context, path string, name Name, progress func()) (Info, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return Info{}, err
@@ -118,10 +118,10 @@ func (f *folder) check(ctx context.Context, path string, name Name, progress fun
 	return checkSaved(interruptibleReader{ctx, file, progress}, name)
 }
 
-func (f *folder) List(context.Context) ([]File, error) {
+func (f *folderStore) List(context.Context) ([]File, error) {
 	entries, err := os.ReadDir(f.dir)
 	if err != nil {
-		return nil, f.explain(err)
+		return nil, f.annotateError(err)
 	}
 	var files []File
 	for _, e := range entries {
@@ -138,22 +138,22 @@ func (f *folder) List(context.Context) ([]File, error) {
 		}
 		files = append(files, File{name, info.Size()})
 	}
-	return sorted(files), nil
+	return sortByTime(files), nil
 }
 
-func (f *folder) Open(_ context.Context, name Name) (io.ReadCloser, error) {
+func (f *folderStore) Open(_ context.Context, name Name) (io.ReadCloser, error) {
 	return os.Open(filepath.Join(f.dir, name.String()))
 }
 
-func (f *folder) Remove(_ context.Context, name Name) error {
+func (f *folderStore) Remove(_ context.Context, name Name) error {
 	if err := os.Remove(filepath.Join(f.dir, name.String())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-// explain adds advice for the operator to an error.
-func (f *folder) explain(err error) error {
+// annotateError adds advice for the operator to an error.
+func (f *folderStore) annotateError(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%w: mount the volume of %s, or create this folder", err, f.dir)

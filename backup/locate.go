@@ -25,7 +25,7 @@ func Open(location string, o Options) (Store, error) {
 	case isURL:
 		return nil, fmt.Errorf("%q has the scheme %s; it can be a folder, or s3://BUCKET/PREFIX", location, scheme)
 	}
-	return &folder{dir: location, Options: o}, nil
+	return &folderStore{dir: location, Options: o}, nil
 }
 
 // IsRemote reports whether location is an s3:// URL.
@@ -79,16 +79,16 @@ func Choose(ctx context.Context, source string) (string, error) {
 	if len(files) == 0 {
 		return "", fmt.Errorf("there are no backups in %s", source)
 	}
-	if err := checkChoice(files); err != nil {
+	if err := checkLatestUnambiguous(files); err != nil {
 		return "", fmt.Errorf("%w: name the file to restore. See: metactl backup list %s", err, source)
 	}
 	return Path(store, files[len(files)-1].Name), nil
 }
 
-// checkChoice returns an error if the newest file is not clearly the right backup to restore. It
+// checkLatestUnambiguous returns an error if the newest file is not clearly the right backup to restore. It
 // detects mixed clusters, histories that diverged after a restore, and clock skew. files must be
 // sorted and not empty.
-func checkChoice(files []File) error {
+func checkLatestUnambiguous(files []File) error {
 	latest := files[len(files)-1].Name
 	began := false // true once a backup of latest's incarnation was seen
 	for _, f := range files {

@@ -29,10 +29,10 @@ type Name struct {
 // metasrv-4830896148323016013-20261221T092500Z-r57.snap. After a restore, the incarnation follows
 // the revision, such as r57-i00000000000000ff.
 func (n Name) String() string {
-	return fmt.Sprintf("%s%d-%s-r%d%s%s", namePrefix, n.ClusterID, n.Time.UTC().Format(timeLayout), n.Revision, n.incarnation(), nameSuffix)
+	return fmt.Sprintf("%s%d-%s-r%d%s%s", namePrefix, n.ClusterID, n.Time.UTC().Format(timeLayout), n.Revision, n.incarnationSuffix(), nameSuffix)
 }
 
-func (n Name) incarnation() string {
+func (n Name) incarnationSuffix() string {
 	if n.Incarnation == 0 {
 		return ""
 	}
@@ -41,7 +41,7 @@ func (n Name) incarnation() string {
 
 // tempName returns the file name that a writer uses until the backup is complete.
 func (n Name) tempName(writer string) string {
-	return fmt.Sprintf("%s%d%s-%s.part", namePrefix, n.ClusterID, n.incarnation(), writer)
+	return fmt.Sprintf("%s%d%s-%s.part", namePrefix, n.ClusterID, n.incarnationSuffix(), writer)
 }
 
 // ParseName parses the file name of a backup. It returns false if file is not in the format of

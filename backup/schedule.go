@@ -22,9 +22,9 @@ const (
 	retentionTimeout = 10 * time.Minute
 	// retryAfter is the delay before a failed backup is retried.
 	retryAfter = 5 * time.Minute
-	// overdueAfter is the grace period after Run starts. During it, backups are reported as overdue
+	// startupGrace is the grace period after Run starts. During it, backups are reported as overdue
 	// only if an attempt has failed.
-	overdueAfter = 15 * time.Minute
+	startupGrace = 15 * time.Minute
 )
 
 // Schedule saves backups periodically while this member is the metasrv leader. The next due time is
@@ -40,17 +40,17 @@ type Schedule struct {
 	State func(context.Context) (snapshot.Snapshot, error)
 	Log   *slog.Logger
 
-	// slot is a semaphore that allows one backup at a time. A hung call to the store keeps holding
+	// saveLock is a semaphore that allows one backup at a time. A hung call to the store keeps holding
 	// it.
-	slot chan struct{}
+	saveLock chan struct{}
 	// sameDisk is set if the last backup was on the disk of the data folder. slot guards it.
 	sameDisk bool
 	running  sync.WaitGroup
 
 	// lastSuccess is the Unix time of the last successful backup. failures counts failed attempts.
 	lastSuccess, failures atomic.Int64
-	// began is the Unix time at which Run started, or 0 if Run is not running.
-	began atomic.Int64
+	// startedAt is the Unix time at which Run started, or 0 if Run is not running.
+	startedAt atomic.Int64
 	// failed is set once a backup attempt has failed, and listed once Store.List has succeeded. Run
 	// resets both when it starts.
 	failed, listed atomic.Bool
@@ -58,7 +58,7 @@ type Schedule struct {
 
 // NewSchedule returns a schedule for one member. The caller must set the exported fields.
 func NewSchedule() *Schedule {
-	return &Schedule{slot: make(chan struct{}, 1)}
+	return &Schedule{saveLock: make(chan struct{}, 1)}
 }
 
 // Run saves backups until ctx is done. It returns promptly on cancellation, even if a call to the
@@ -66,8 +66,8 @@ func NewSchedule() *Schedule {
 func (s *Schedule) Run(ctx context.Context) {
 	s.failed.Store(false)
 	s.listed.Store(false)
-	s.began.Store(time.Now().Unix())
-	defer s.began.Store(0)
+	s.startedAt.Store(time.Now().Unix())
+	defer s.startedAt.Store(0)
 	for s.Store != nil {
 		wait, err := s.runOnce(ctx)
 		if ctx.Err() != nil {
@@ -93,8 +93,8 @@ func (s *Schedule) Run(ctx context.Context) {
 // backup's time, or zero if unknown. During the first 15 minutes of Run, it reports false unless an
 // attempt has failed.
 func (s *Schedule) Overdue(now time.Time) (last time.Time, overdue bool) {
-	began := s.began.Load()
-	if s.Store == nil || began == 0 || !s.failed.Load() && now.Sub(time.Unix(began, 0)) < overdueAfter {
+	began := s.startedAt.Load()
+	if s.Store == nil || began == 0 || !s.failed.Load() && now.Sub(time.Unix(began, 0)) < startupGrace {
 		return last, false
 	}
 	if at := s.lastSuccess.Load(); at != 0 {
@@ -137,8 +137,8 @@ func (s *Schedule) runOnce(ctx context.Context) (wait time.Duration, err error) 
 		defer close(ended)
 		defer silent.Stop()
 		select {
-		case s.slot <- struct{}{}:
-			defer func() { <-s.slot }()
+		case s.saveLock <- struct{}{}:
+			defer func() { <-s.saveLock }()
 			next, failed = s.saveIfDue(ctx, func() { silent.Reset(stallTimeout) })
 		case <-ctx.Done():
 			failed = context.Cause(ctx)
@@ -168,7 +168,7 @@ func (s *Schedule) saveIfDue(ctx context.Context, progress func()) (wait time.Du
 	if err != nil {
 		return 0, err
 	}
-	latest := latestBefore(ofCluster(files, nameOf(now.Meta)), time.Now())
+	latest := latestBefore(filterByCluster(files, nameOf(now.Meta)), time.Now())
 	if !latest.IsZero() {
 		s.lastSuccess.Store(latest.Unix())
 	}
@@ -187,17 +187,17 @@ func (s *Schedule) saveIfDue(ctx context.Context, progress func()) (wait time.Du
 	}
 	s.lastSuccess.Store(name.Time.Unix())
 	s.Log.Info("saved a backup", "store", s.Store.String(), "file", name.String(), "keys", info.Keys, "bytes", info.Bytes)
-	s.reportSameDisk()
+	s.warnIfSameDisk()
 	if err := s.removeOld(ctx, name); err != nil {
 		s.Log.Warn("old backups can't be removed; remove them yourself before the store is full", "store", s.Store.String(), "error", err)
 	}
 	return time.Until(name.Time.Add(s.Interval)), nil
 }
 
-// reportSameDisk warns if the backup folder shares a disk with the data folder, for example because
+// warnIfSameDisk warns if the backup folder shares a disk with the data folder, for example because
 // the backup volume isn't mounted. It doesn't repeat the warning while the condition lasts.
-func (s *Schedule) reportSameDisk() {
-	f, isFolder := s.Store.(*folder)
+func (s *Schedule) warnIfSameDisk() {
+	f, isFolder := s.Store.(*folderStore)
 	same := isFolder && f.onDataDisk()
 	if same && !s.sameDisk {
 		s.Log.Warn("the backups are on the disk of the data folder, and would be lost with it: mount the volume of the backups, or name a folder on another disk",
@@ -223,7 +223,7 @@ func (s *Schedule) removeOld(ctx context.Context, saved Name) error {
 		return err
 	}
 	var errs []error
-	for _, f := range beyondRetention(ofCluster(files, saved), saved, s.Retain) {
+	for _, f := range expiredBackups(filterByCluster(files, saved), saved, s.Retain) {
 		if err := s.Store.Remove(ctx, f.Name); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", f, err))
 		}
@@ -234,15 +234,15 @@ func (s *Schedule) removeOld(ctx context.Context, saved Name) error {
 	return nil
 }
 
-// ofCluster returns the files with the same cluster id and incarnation as name, preserving their
+// filterByCluster returns the files with the same cluster id and incarnation as name, preserving their
 // order.
-func ofCluster(files []File, name Name) []File {
+func filterByCluster(files []File, name Name) []File {
 	return slices.DeleteFunc(slices.Clone(files), func(f File) bool { return !f.sameCluster(name) })
 }
 
-// beyondRetention returns the backups to delete so that the newest retain backups remain. It never
+// expiredBackups returns the backups to delete so that the newest retain backups remain. It never
 // returns saved. Backups dated after saved result from clock skew, and are deleted first.
-func beyondRetention(files []File, saved Name, retain int) []File {
+func expiredBackups(files []File, saved Name, retain int) []File {
 	var past, future, old []File
 	for _, f := range files {
 		if f.Time.After(saved.Time) {

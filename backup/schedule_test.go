@@ -46,7 +46,7 @@ func times(t *testing.T, store Store) (at []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, f := range ofCluster(files, Name{ClusterID: testCluster}) {
+	for _, f := range filterByCluster(files, Name{ClusterID: testCluster}) {
 		at = append(at, f.Time.Format("15:04"))
 	}
 	return at
@@ -232,7 +232,7 @@ func TestBackupsOnTheDiskOfTheData(t *testing.T) {
 	dir, data := t.TempDir(), t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		log := &logged{}
-		s := newTestSchedule(&folder{dir: dir, Options: Options{Writer: "m1", DataDir: data}}, 1, log)
+		s := newTestSchedule(&folderStore{dir: dir, Options: Options{Writer: "m1", DataDir: data}}, 1, log)
 		runFor(t, s, 90*time.Minute)
 		if strings.Count(log.String(), "saved a backup") != 2 || strings.Count(log.String(), "mount the volume") != 1 {
 			t.Errorf("after two backups, the log says\n%s", log)
@@ -246,12 +246,12 @@ func TestTwoLeadersKeepABackup(t *testing.T) {
 	first := Name{ClusterID: testCluster, Time: time.Unix(1_800_000_000, 0), Revision: 1}
 	second := Name{ClusterID: testCluster, Time: time.Unix(1_800_000_000, 0), Revision: 2}
 	both := []File{{Name: first}, {Name: second}}
-	removed := append(beyondRetention(both, first, 1), beyondRetention(both, second, 1)...)
+	removed := append(expiredBackups(both, first, 1), expiredBackups(both, second, 1)...)
 	if len(removed) != 1 || removed[0].Name != first {
 		t.Errorf("of two backups, %v were removed", removed)
 	}
 	// The clock of the other member was ahead.
-	if removed := beyondRetention(both, first, 1); len(removed) > 0 {
+	if removed := expiredBackups(both, first, 1); len(removed) > 0 {
 		t.Errorf("the backup that was just saved is removed: %v", removed)
 	}
 }
@@ -283,8 +283,8 @@ func TestOverdue(t *testing.T) {
 		{14 * time.Minute, 121 * time.Minute, false},
 	} {
 		s := NewSchedule()
-		s.Store, s.Interval = &folder{}, time.Hour
-		s.began.Store(now.Add(-c.began).Unix())
+		s.Store, s.Interval = &folderStore{}, time.Hour
+		s.startedAt.Store(now.Add(-c.began).Unix())
 		s.lastSuccess.Store(now.Add(-c.last).Unix())
 		if last, got := s.Overdue(now); got != c.want {
 			t.Errorf("began %s ago, last backup %s ago (%s): overdue is %t", c.began, c.last, last, got)
@@ -301,7 +301,7 @@ func TestOverdue(t *testing.T) {
 func TestOverdueAfterAFailure(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "not-mounted")
 	synctest.Test(t, func(t *testing.T) {
-		s := newTestSchedule(&folder{dir: dir}, 1, &logged{})
+		s := newTestSchedule(&folderStore{dir: dir}, 1, &logged{})
 		s.lastSuccess.Store(time.Now().AddDate(0, 0, -3).Unix())
 		overdueInTerm := func() bool {
 			var term sync.WaitGroup

@@ -42,7 +42,7 @@ type Options struct {
 	DataDir string
 }
 
-func sorted(files []File) []File {
+func sortByTime(files []File) []File {
 	slices.SortFunc(files, func(a, b File) int { return a.compare(b.Name) })
 	return files
 }

@@ -25,8 +25,8 @@ type addressBook struct {
 	liveness *failureDetector
 
 	// streams maps each address to the open *stream of its datanode.
-	streams sync.Map
-	wrong   wrongAddresses
+	streams    sync.Map
+	wrongAddrs wrongAddresses
 }
 
 // checkAddr returns ErrInvalidArgument unless addr is a host:port that other machines can dial.
@@ -48,11 +48,11 @@ func checkAddr(node metasrv.NodeID, addr string) error {
 	return nil
 }
 
-// awaitAddress checks that no other datanode uses the address in cmd, because requests could
+// awaitFreeAddress checks that no other datanode uses the address in cmd, because requests could
 // otherwise reach the wrong node. If one is connected, it waits to see whether that node is alive,
 // and if so returns ErrInvalidArgument. GreptimeDB-protocol nodes are exempt, because they may be
 // frontends.
-func (a *addressBook) awaitAddress(ctx context.Context, arrived time.Time, cmd *storagepb.RegisterNode) error {
+func (a *addressBook) awaitFreeAddress(ctx context.Context, arrived time.Time, cmd *storagepb.RegisterNode) error {
 	peer := cmd.GetPeer()
 	found, _ := a.streams.Load(peer.GetAddr())
 	holder, held := found.(*stream)
@@ -67,18 +67,18 @@ func (a *addressBook) awaitAddress(ctx context.Context, arrived time.Time, cmd *
 	return err
 }
 
-// hold records that the datanode on stream s uses addr.
-func (a *addressBook) hold(addr string, s *stream) { a.streams.Store(addr, s) }
+// claim records that the datanode on stream s uses addr.
+func (a *addressBook) claim(addr string, s *stream) { a.streams.Store(addr, s) }
 
 // release frees addr, unless another stream has claimed it in the meantime.
 func (a *addressBook) release(addr string, s *stream) { a.streams.CompareAndDelete(addr, s) }
 
-// holdAddress marks the datanode's registered address as in use by this session.
-func (s *Session) holdAddress() {
+// claimAddress marks the datanode's registered address as in use by this session.
+func (s *Session) claimAddress() {
 	s.releaseAddress()
-	if s.isCompared() {
+	if s.isReconciled() {
 		s.addr = s.peer.GetAddr()
-		s.cfg.Tracker.addresses.hold(s.addr, s.stream)
+		s.cfg.Tracker.addresses.claim(s.addr, s.stream)
 	}
 }
 

@@ -17,8 +17,8 @@ const (
 	// leasesSince is the command version that introduced storage generations, keeps_leases and
 	// groups.
 	leasesSince = 2
-	// computeSince is the command version that introduced Capacity.ccus_per_second.
-	computeSince = 3
+	// computeUnitsSince is the command version that introduced Capacity.ccus_per_second.
+	computeUnitsSince = 3
 )
 
 // NewApplier returns the applier of this package. CHANGE_GROUP returns a ChangeGroupResult, and
@@ -45,7 +45,7 @@ func NewApplier() state.Applier {
 func minVersionFor(info *metasrvpb.NodeInfo) uint32 {
 	switch {
 	case info.GetCapacity().GetCcusPerSecond() != 0:
-		return computeSince
+		return computeUnitsSince
 	case info.GetKeepsLeases() || info.GetGroup() != "":
 		return leasesSince
 	}
@@ -60,7 +60,7 @@ func infoForVersion(info *metasrvpb.NodeInfo, version uint32) *metasrvpb.NodeInf
 		return info
 	}
 	info = proto.CloneOf(info)
-	if version < computeSince && info.Capacity != nil {
+	if version < computeUnitsSince && info.Capacity != nil {
 		info.Capacity.CcusPerSecond = 0
 	}
 	if version < leasesSince {
@@ -80,7 +80,7 @@ func registerNode(tx state.Tx, cmd *storagepb.RegisterNode) (*storagepb.Register
 	if err != nil {
 		return nil, err
 	}
-	next, fresh, err := register(record, cmd, tx.ClusterVersion())
+	next, fresh, err := nextNodeRecord(record, cmd, tx.ClusterVersion())
 	if err != nil {
 		return nil, err
 	}
@@ -88,22 +88,22 @@ func registerNode(tx state.Tx, cmd *storagepb.RegisterNode) (*storagepb.Register
 		next.Incarnation = state.Next(tx, incarnationKey, firstIncarnation)
 	}
 	if next != record {
-		next.AddressState = addressState(tx, record, next)
+		next.AddressState = nextAddressState(tx, record, next)
 		tx.Put(nodeKey(id), state.Encode(next))
-		if err := moveGroups(tx, record, next, cmd.UnleasedGroupVersion); err != nil {
+		if err := updateGroupMembership(tx, record, next, cmd.UnleasedGroupVersion); err != nil {
 			return nil, err
 		}
 	}
 	return &storagepb.RegisterNodeResult{Node: next}, nil
 }
 
-// register computes a node's record after the registration cmd. record is the current record or
+// nextNodeRecord computes a node's record after the registration cmd. record is the current record or
 // nil, and is returned as is if nothing changes. If fresh is true, the caller must assign a new
 // incarnation.
 //
 // A process that has no incarnation yet is identified by its nonce, so it can retry after a lost
 // response. If another process has registered in between, the retry counts as a new process.
-func register(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, version uint32) (next *storagepb.NodeRecord, fresh bool, err error) {
+func nextNodeRecord(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, version uint32) (next *storagepb.NodeRecord, fresh bool, err error) {
 	if err := validateRegistration(record, cmd); err != nil {
 		return nil, false, err
 	}

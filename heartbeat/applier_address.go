@@ -11,11 +11,11 @@ import (
 // AddressesSince is the command version that introduced NodeRecord.address_state.
 const AddressesSince = 4
 
-// addressState returns the AddressState for a node's new record, which tracks whether its regions
+// nextAddressState returns the AddressState for a node's new record, which tracks whether its regions
 // have been told its address. before is the previous record, or nil.
-func addressState(v state.View, before, next *storagepb.NodeRecord) storagepb.AddressState {
+func nextAddressState(v state.View, before, next *storagepb.NodeRecord) storagepb.AddressState {
 	switch {
-	case v.ClusterVersion() < AddressesSince || !keepsLeases(next):
+	case v.ClusterVersion() < AddressesSince || !usesRegionLeases(next):
 		return before.GetAddressState()
 	case before == nil && state.RestoredAt(v) == 0: // after a restore, even a new node may already host regions
 		return storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
@@ -28,7 +28,7 @@ func addressState(v state.View, before, next *storagepb.NodeRecord) storagepb.Ad
 // IsUnannounced reports whether the node's current address may not have been propagated to the
 // other replicas of its regions yet.
 func IsUnannounced(record *storagepb.NodeRecord) bool {
-	return keepsLeases(record) && record.GetAddressState() != storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
+	return usesRegionLeases(record) && record.GetAddressState() != storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
 }
 
 // confirmAddresses marks the node addresses in cmd as propagated to their regions. It skips nodes

@@ -28,7 +28,7 @@ func changeGroup(tx state.Tx, cmd *storagepb.ChangeGroup) (*storagepb.ChangeGrou
 	case *storagepb.ChangeGroup_Elect:
 		err = electWriter(tx, g, change.Elect)
 	case *storagepb.ChangeGroup_HandOver:
-		changed, err = handOver(tx, g, change.HandOver)
+		changed, err = beginHandover(tx, g, change.HandOver)
 	case *storagepb.ChangeGroup_SetInSync:
 		changed, err = setGroupInSync(tx, g, change.SetInSync)
 	default:
@@ -48,7 +48,7 @@ func changeGroup(tx state.Tx, cmd *storagepb.ChangeGroup) (*storagepb.ChangeGrou
 // in-sync set, so that it has every acknowledged write. The exceptions are unclean elections and
 // the first election, before which nothing was acknowledged.
 func electWriter(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.ElectWriter) error {
-	member, err := electable(tx, g, cmd.NodeId, cmd.Incarnation)
+	member, err := electableMember(tx, g, cmd.NodeId, cmd.Incarnation)
 	if err != nil {
 		return err
 	}
@@ -73,10 +73,10 @@ func electWriter(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.ElectWrit
 	return nil
 }
 
-// electable returns the member record of node, or an error if the node is not eligible as writer.
+// electableMember returns the member record of node, or an error if the node is not eligible as writer.
 // It doesn't check the in-sync set. A writer must honor leases, so that it can be replaced safely
 // (docs/correctness.md, rule 28).
-func electable(tx state.Tx, g *storagepb.GroupRecord, node, incarnation uint64) (*storagepb.GroupMemberRecord, error) {
+func electableMember(tx state.Tx, g *storagepb.GroupRecord, node, incarnation uint64) (*storagepb.GroupMemberRecord, error) {
 	member := memberOf(g, node)
 	if member == nil {
 		return nil, metasrv.ErrNodeNotInGroup.With("node %d is not in group %q", node, g.Name)
@@ -88,17 +88,17 @@ func electable(tx state.Tx, g *storagepb.GroupRecord, node, incarnation uint64) 
 	case record == nil:
 		return nil, metasrv.ErrNodeNotFound.With("node %d is not registered", node)
 	case incarnation != 0 && record.Incarnation != incarnation:
-		return nil, errStale(metasrv.NodeID(node), metasrv.Incarnation(incarnation), metasrv.Incarnation(record.Incarnation))
-	case !canWrite(record):
+		return nil, errStaleIncarnation(metasrv.NodeID(node), metasrv.Incarnation(incarnation), metasrv.Incarnation(record.Incarnation))
+	case !canBeGroupWriter(record):
 		return nil, metasrv.ErrNodeKeepsNoLease.With("node %d keeps no leases, so nobody could take over group %q from it", node, g.Name)
 	}
 	return member, nil
 }
 
-// handOver starts a writer handover by recording the successor. The current writer's lease is not
+// beginHandover starts a writer handover by recording the successor. The current writer's lease is not
 // renewed afterwards.
-func handOver(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.HandOverGroup) (changed bool, err error) {
-	member, err := electable(tx, g, cmd.NodeId, 0)
+func beginHandover(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.HandOverGroup) (changed bool, err error) {
+	member, err := electableMember(tx, g, cmd.NodeId, 0)
 	switch {
 	case err != nil:
 		return false, err
@@ -120,7 +120,7 @@ func setGroupInSync(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.SetGro
 	case !ok:
 		return false, metasrv.ErrNodeNotFound.With("node %d, the writer of group %q, is not registered", writer, g.Name)
 	case uint64(current.Incarnation) != cmd.Incarnation:
-		return false, errStale(writer, metasrv.Incarnation(cmd.Incarnation), current.Incarnation)
+		return false, errStaleIncarnation(writer, metasrv.Incarnation(cmd.Incarnation), current.Incarnation)
 	case g.SuccessorNodeId != 0:
 		return false, metasrv.ErrGroupChanged.With("group %q is being handed over to node %d", g.Name, g.SuccessorNodeId)
 	case !slices.Contains(cmd.NodeIds, uint64(writer)), !memberOf(g, uint64(writer)).GetInSync():

@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	// storagesSince is the command version that introduced NodeRecord.earlier_storages.
-	storagesSince = 3
+	// storageHistorySince is the command version that introduced NodeRecord.earlier_storages.
+	storageHistorySince = 3
 	// maxEarlierStorages is the number of previous data folders that a node record remembers. The
 	// least recently used one is evicted first.
 	maxEarlierStorages = 16
-	// maxStorageUUID is the maximum length in bytes of a UUID kept in NodeRecord.earlier_storages.
+	// maxStorageUUIDBytes is the maximum length in bytes of a UUID kept in NodeRecord.earlier_storages.
 	// A standard UUID has 36 bytes.
-	maxStorageUUID = 128
+	maxStorageUUIDBytes = 128
 )
 
 // recordStorage sets the storage generation and history in next, based on the current record. A
@@ -22,26 +22,26 @@ const (
 // same disk.
 func recordStorage(next, record *storagepb.NodeRecord, version uint32) {
 	next.StorageGeneration, next.EarlierStorages = record.StorageGeneration, record.EarlierStorages
-	known, named := storageOf(record), next.GetInfo().GetStorageUuid()
+	oldUUID, newUUID := lastStorageUUID(record), next.GetInfo().GetStorageUuid()
 	switch {
-	case named == "":
-		next.LastStorageUuid = known
-	case known == "" || known == named:
-	case version < storagesSince:
+	case newUUID == "":
+		next.LastStorageUuid = oldUUID
+	case oldUUID == "" || oldUUID == newUUID:
+	case version < storageHistorySince:
 		next.StorageGeneration++
 	default:
-		next.StorageGeneration, next.EarlierStorages = replaceStorage(record, known, named)
+		next.StorageGeneration, next.EarlierStorages = replaceStorage(record, oldUUID, newUUID)
 	}
 }
 
 // replaceStorage returns the storage generation and history of a node that switches from oldUUID to
 // newUUID. A storage found in the history gets its old generation back. Any other storage gets a
 // new generation.
-func replaceStorage(record *storagepb.NodeRecord, known, named string) (generation uint64, earlier []*storagepb.StorageRecord) {
+func replaceStorage(record *storagepb.NodeRecord, oldUUID, newUUID string) (generation uint64, earlier []*storagepb.StorageRecord) {
 	generation = record.StorageGeneration
 	found := false
 	for _, s := range record.EarlierStorages {
-		if s.Uuid == named {
+		if s.Uuid == newUUID {
 			generation, found = s.Generation, true
 			break
 		}
@@ -50,16 +50,16 @@ func replaceStorage(record *storagepb.NodeRecord, known, named string) (generati
 	if !found {
 		generation++
 	}
-	if len(known) > maxStorageUUID {
-		known = "" // drop the UUID, but keep the entry so that its generation is not reused
+	if len(oldUUID) > maxStorageUUIDBytes {
+		oldUUID = "" // drop the UUID, but keep the entry so that its generation is not reused
 	}
 	earlier = slices.DeleteFunc(slices.Clone(record.EarlierStorages), func(s *storagepb.StorageRecord) bool { return s.Generation == generation })
-	earlier = append(earlier, &storagepb.StorageRecord{Uuid: known, Generation: record.StorageGeneration})
+	earlier = append(earlier, &storagepb.StorageRecord{Uuid: oldUUID, Generation: record.StorageGeneration})
 	return generation, earlier[max(0, len(earlier)-maxEarlierStorages):]
 }
 
-// storageOf returns the last storage UUID that the node reported, or "" if it never reported one.
-func storageOf(record *storagepb.NodeRecord) string {
+// lastStorageUUID returns the last storage UUID that the node reported, or "" if it never reported one.
+func lastStorageUUID(record *storagepb.NodeRecord) string {
 	if uuid := record.GetInfo().GetStorageUuid(); uuid != "" {
 		return uuid
 	}

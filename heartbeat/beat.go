@@ -11,8 +11,8 @@ import (
 type beat struct {
 	arrived  time.Time
 	sequence uint64
-	// complete is true if, after this request, the tracker has the node's complete replica list.
-	complete bool
+	// hasAllReplicas is true if, after this request, the tracker has the node's complete replica list.
+	hasAllReplicas bool
 	// digestMatches is true if the replica digest sent by the node equals the digest computed by
 	// the tracker.
 	digestMatches bool
@@ -29,9 +29,9 @@ type beat struct {
 	duplicate bool
 	// group is the node's report about its group.
 	group GroupReport
-	// implausible describes a stat that was discarded as implausible, or is "" if there is nothing
+	// droppedStat describes a stat that was discarded as implausible, or is "" if there is nothing
 	// to log.
-	implausible string
+	droppedStat string
 }
 
 // leaseKind is the type of lease that a node needs in order to write. For nodes that need a lease,
@@ -49,9 +49,9 @@ func hasReport(req *metasrvpb.HeartbeatRequest) bool {
 	return req.Group != nil || req.Digest != nil || req.NodeStat != nil || req.GetFullReport() || req.GetIsLeader()
 }
 
-// observe records the heartbeat req, which arrived on s at now. It retains req.NodeStat. It returns
+// recordBeat records the heartbeat req, which arrived on s at now. It retains req.NodeStat. It returns
 // ErrStreamReplaced or ErrStaleIncarnation if s is not the node's current stream.
-func (rs *reportStore) observe(now time.Time, s *stream, lease leaseKind, req *metasrvpb.HeartbeatRequest) (beat, error) {
+func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req *metasrvpb.HeartbeatRequest) (beat, error) {
 	rs.counters.Beats.Add(1)
 	rs.counters.Lines.Add(uint64(len(req.GetRegionStats())))
 	ns := s.node
@@ -72,8 +72,8 @@ func (rs *reportStore) observe(now time.Time, s *stream, lease leaseKind, req *m
 		b.digest, b.duplicate = ns.digest, true
 		return b, nil
 	}
-	ns.replaceLease(req.GetLeaseSequence())
-	b.group = ns.group.record(req)
+	ns.acknowledgeLease(req.GetLeaseSequence())
+	b.group = ns.group.recordReport(req)
 	if req.GetNode() != nil || ns.load.computeWeight == 0 {
 		ns.load.computeWeight = computeWeightOf(req.GetNode().GetCapacity())
 		ns.load.filter.capacity = req.GetNode().GetCapacity()
@@ -85,17 +85,17 @@ func (rs *reportStore) observe(now time.Time, s *stream, lease leaseKind, req *m
 		if wrong := ns.recordStats(rs.cfg.initial, now, req, full); wrong != "" {
 			rs.counters.Implausible.Add(1)
 			if ns.load.filter.mayLog(now) {
-				b.implausible = wrong
+				b.droppedStat = wrong
 			}
 		}
 	}
-	ns.inventory.record(req, ns.reports)
+	ns.inventory.recordDescriptions(req, ns.reports)
 	b.digest = ns.digest
 	b.digestMatches = b.hasDigest && req.GetDigest() == ns.digest
 	if b.hasDigest && !b.digestMatches && !b.digestOnly {
 		rs.counters.Mismatches.Add(1)
 	}
-	b.complete = b.digestMatches || full && !b.hasDigest
+	b.hasAllReplicas = b.digestMatches || full && !b.hasDigest
 	if b.digestMatches || b.digestOnly || lease == groupLease && hasReport(req) {
 		ns.arrivals.lastValidBeat = ns.arrivals.lastBeat
 	}
@@ -110,24 +110,24 @@ func (ns *nodeState) recordStats(cfg Config, now time.Time, req *metasrvpb.Heart
 		elapsed = now.Sub(ns.load.lastReport)
 	}
 	ns.load.lastReport = now
-	ns.load.period, ns.load.periodEnd = cfg.period(req.GetReportInterval(), ns.load.periodEnd, elapsed, &ns.anomalies)
-	wrong = ns.load.filter.clean(req, cmp.Or(ns.load.period, cfg.Interval), ns.load.stat, ns.reports, now)
+	ns.load.period, ns.load.periodEnd = cfg.reportPeriod(req.GetReportInterval(), ns.load.periodEnd, elapsed, &ns.anomalies)
+	wrong = ns.load.filter.sanitize(req, cmp.Or(ns.load.period, cfg.Interval), ns.load.stat, ns.reports, now)
 	if stat := req.GetNodeStat(); stat != nil {
 		ns.load.stat = stat
 		ns.load.rates = Rates{
 			RCUs: perSecond(stat.Rcus, ns.load.period), WCUs: perSecond(stat.Wcus, ns.load.period), CCUs: perSecond(stat.Ccus, ns.load.period),
 		}
 		reads := ns.load.computeWeight.readLoad(stat.Rcus, stat.Ccus)
-		ns.load.reads = perSecond(reads, ns.load.period)
+		ns.load.readLoad = perSecond(reads, ns.load.period)
 		if elapsed > 0 {
-			ns.load.served.add(reads, stat.Wcus, Rates{RCUs: ns.load.reads, WCUs: ns.load.rates.WCUs})
+			ns.load.served.add(reads, stat.Wcus, Rates{RCUs: ns.load.readLoad, WCUs: ns.load.rates.WCUs})
 		}
 	}
-	var d delta
+	var d reportDelta
 	if full {
-		ns.reports, d = ns.reports.replace(req.GetRegionStats(), ns.load.computeWeight)
+		ns.reports, d = ns.reports.applyFull(req.GetRegionStats(), ns.load.computeWeight)
 	} else {
-		ns.reports, d = ns.reports.update(req.GetRegionStats(), req.GetRemovedReplicas(), ns.load.computeWeight)
+		ns.reports, d = ns.reports.applyIncremental(req.GetRegionStats(), req.GetRemovedReplicas(), ns.load.computeWeight)
 	}
 	ns.digest += d.digest
 	if !ns.compareAll {

@@ -8,21 +8,21 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// comparison tracks how a node's reported replicas differ from the replicated state. The node's
+// comparisonState tracks how a node's reported replicas differ from the replicated state. The node's
 // mutex guards it.
 //
 // Only dirty tables are compared. A heartbeat marks a table dirty when its report changes, and the
 // Dispatcher does so when its stored record changes.
-type comparison struct {
+type comparisonState struct {
 	// digest is the sum of the hashes of the node's reported replicas: see package digest.
 	digest uint64
 	// compareAll is true if all of the node's tables must be compared, not only the dirty ones. If
 	// expected is not nil, a digest comparison is tried first.
 	compareAll bool
 	expected   *expectation
-	// placed lists the tables that have replicas assigned to this node. It is set only while
+	// assignedTables lists the tables that have replicas assigned to this node. It is set only while
 	// compareAll is true.
-	placed []metasrv.TableID
+	assignedTables []metasrv.TableID
 	// digestOnly is true if the node has sent the expected digest, but no list of replicas yet.
 	digestOnly bool
 	// dirty is the set of tables whose reports must be compared with the replicated state again.
@@ -30,7 +30,7 @@ type comparison struct {
 	// recheck lists the tables to compare again on the next heartbeat, even if they don't change.
 	recheck []metasrv.TableID
 	// differences maps each table to the mismatch that its last comparison found.
-	differences map[metasrv.TableID]*difference
+	differences map[metasrv.TableID]*tableDiff
 	// watermarks holds each replica's log position from before the node restarted, to detect a
 	// rolled-back disk.
 	watermarks map[metasrv.ReplicaID]succession.Watermark
@@ -44,20 +44,20 @@ const maxCompareTime = 10 * time.Millisecond
 
 // compareTables compares the node's dirty tables with the replicated state, for at most
 // maxCompareTime. The remaining tables stay dirty.
-func (ns *nodeState) compareTables(rules Rules, view state.View, by Reporter, arrived time.Time, out *decision) error {
+func (ns *nodeState) compareTables(rules Rules, view state.View, reporter Reporter, arrived time.Time, out *reconcileResult) error {
 	if ns.compareAll {
-		if !ns.matchExpectation(rules, by, out) {
-			ns.dirtyAll()
+		if !ns.matchExpectation(rules, reporter, out) {
+			ns.markAllTablesDirty()
 		}
-		ns.compareAll, ns.expected, ns.placed = false, nil, nil
+		ns.compareAll, ns.expected, ns.assignedTables = false, nil, nil
 	}
 	began := time.Now()
 	for table := range ns.dirty {
 		if out.unfinished = time.Since(began) >= maxCompareTime; out.unfinished {
 			return nil
 		}
-		replicas := ns.reports.table(table)
-		agreement, err := rules.Agree(view, by, table, replicas)
+		replicas := ns.reports.forTable(table)
+		agreement, err := rules.Agree(view, reporter, table, replicas)
 		if err == nil && len(ns.watermarks) > 0 {
 			err = ns.checkWatermarks(rules, view, table, replicas, &agreement)
 		}
@@ -73,27 +73,27 @@ func (ns *nodeState) compareTables(rules Rules, view state.View, by Reporter, ar
 	return nil
 }
 
-// markTable marks table as dirty, so that it is compared before the next lease is granted. ns.mu is
+// markTableDirty marks table as dirty, so that it is compared before the next lease is granted. ns.mu is
 // held.
-func (ns *nodeState) markTable(table metasrv.TableID) {
+func (ns *nodeState) markTableDirty(table metasrv.TableID) {
 	ns.addDirty(table)
 	ns.wake()
 }
 
-// markAll schedules a table-by-table comparison of all the node's replicas, after its record has
+// scheduleFullComparison schedules a table-by-table comparison of all the node's replicas, after its record has
 // changed. ns.mu is held.
-func (ns *nodeState) markAll() {
+func (ns *nodeState) scheduleFullComparison() {
 	ns.compareAll, ns.expected, ns.group.changed = true, nil, true
 	ns.wake()
 }
 
-// expect schedules a comparison of all the node's tables, starting with a digest check against e. e
+// setExpectation schedules a comparison of all the node's tables, starting with a digest check against e. e
 // is nil if no replicas are assigned to the node. ns.mu is held.
-func (ns *nodeState) expect(e *expectation) {
-	ns.compareAll, ns.expected, ns.placed, ns.group.changed = true, e, nil, true
+func (ns *nodeState) setExpectation(e *expectation) {
+	ns.compareAll, ns.expected, ns.assignedTables, ns.group.changed = true, e, nil, true
 	if e != nil {
-		ns.placed = e.tables
-		ns.addDirty(e.inexact...)
+		ns.assignedTables = e.tables
+		ns.addDirty(e.inexactTables...)
 	}
 	ns.wake()
 }
@@ -124,9 +124,9 @@ func (ns *nodeState) markRechecks() {
 	ns.recheck = nil
 }
 
-// dirtyAll marks as dirty every table that the node reports or should report. ns.mu is held.
-func (ns *nodeState) dirtyAll() {
-	ns.addDirty(ns.placed...)
+// markAllTablesDirty marks as dirty every table that the node reports or should report. ns.mu is held.
+func (ns *nodeState) markAllTablesDirty() {
+	ns.addDirty(ns.assignedTables...)
 	for _, r := range ns.reports {
 		ns.addDirty(r.Region.Table())
 	}

@@ -94,11 +94,11 @@ func TestBarrierDecides(t *testing.T) {
 		c.set(t, elect(regionAt(1024, 0), 1, 1, 1))
 		return c.Node.Barrier(ctx)
 	}
-	c.rules.agree = func(v state.View, by Reporter, id metasrv.TableID, r []RegionReport) (Agreement, error) {
+	c.rules.agree = func(v state.View, reporter Reporter, id metasrv.TableID, r []RegionReport) (Agreement, error) {
 		if v.Revision() > local {
 			return leadingAll(r), nil
 		}
-		return dropEverything(v, by, id, r)
+		return dropEverything(v, reporter, id, r)
 	}
 	resp := mustBeat(t, s, report(2, regionStats(2)))
 	if len(resp.Payload) != 0 {

@@ -14,16 +14,16 @@ type copyLimitStore struct {
 
 // copyLimits is an immutable set of per-node bandwidth limits, with a default for unlisted nodes.
 type copyLimits struct {
-	byNode map[metasrv.NodeID]uint64
-	others uint64
+	byNode       map[metasrv.NodeID]uint64
+	defaultLimit uint64
 }
 
 // LimitCopies implements [Tracker.LimitCopies].
 func (s *copyLimitStore) LimitCopies(byNode map[metasrv.NodeID]uint64, others uint64) {
-	if was := s.limits.Load(); was != nil && was.others == others && maps.Equal(was.byNode, byNode) {
+	if prev := s.limits.Load(); prev != nil && prev.defaultLimit == others && maps.Equal(prev.byNode, byNode) {
 		return
 	}
-	s.limits.Store(&copyLimits{byNode: maps.Clone(byNode), others: others})
+	s.limits.Store(&copyLimits{byNode: maps.Clone(byNode), defaultLimit: others})
 }
 
 // CopyLimit implements [Tracker.CopyLimit].
@@ -35,5 +35,5 @@ func (s *copyLimitStore) CopyLimit(node metasrv.NodeID) uint64 {
 	if limit, ok := limits.byNode[node]; ok {
 		return limit
 	}
-	return limits.others
+	return limits.defaultLimit
 }

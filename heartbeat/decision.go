@@ -24,8 +24,8 @@ type reconciler struct {
 // in later responses.
 const maxInstructions = 1024
 
-// decision holds the lease and the instructions to send in a heartbeat response.
-type decision struct {
+// reconcileResult holds the lease and the instructions to send in a heartbeat response.
+type reconcileResult struct {
 	// granted is true if the node gets a lease, and lease is its duration. It covers all regions
 	// that the node reports leading, except those in ungranted.
 	granted   bool
@@ -34,14 +34,14 @@ type decision struct {
 	// digestOnly is true if the lease is based on the digest alone, because the node has not listed
 	// its replicas yet. wantsFullReport asks the node for that list.
 	digestOnly, wantsFullReport bool
-	// payload holds the encoded pending instructions, up to maxInstructions. newInstructions holds
+	// instructions holds the encoded pending instructions, up to maxInstructions. newInstructions holds
 	// only the ones that this decision added.
-	payload, newInstructions [][]byte
+	instructions, newInstructions [][]byte
 	// changed is true if this response differs from the previous one.
 	changed bool
-	// gone lists the replicas that the node has finished dropping. Their removal must still be
+	// droppedReplicas lists the replicas that the node has finished dropping. Their removal must still be
 	// committed through raft.
-	gone []*storagepb.DroppedReplica
+	droppedReplicas []*storagepb.DroppedReplica
 	// unfinished is true if the time slice expired before all tables were compared.
 	unfinished bool
 }
@@ -55,12 +55,12 @@ type decision struct {
 //
 // On the first call, only before.lease is set. If maxCompareTime expires, decide grants nothing and
 // sets unfinished. The caller must then call it again, with the result as before.
-func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrierView state.View, b beat, before decision) (decision, error) {
+func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrierView state.View, b beat, before reconcileResult) (reconcileResult, error) {
 	ns := s.node
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	if err := ns.checkStream(s); err != nil {
-		return decision{}, err
+		return reconcileResult{}, err
 	}
 	view := viewer.View()
 	if barrierView.Revision() > view.Revision() {
@@ -68,43 +68,43 @@ func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrie
 	}
 	record, err := rc.records.get(view, s.id)
 	if err != nil {
-		return decision{}, err
+		return reconcileResult{}, err
 	}
 	if current := metasrv.Incarnation(record.Incarnation); current > s.incarnation {
-		return decision{}, errStale(s.id, s.incarnation, current)
+		return reconcileResult{}, errStaleIncarnation(s.id, s.incarnation, current)
 	}
-	by := Reporter{Node: s.id, StorageGeneration: record.StorageGeneration, KeepsLeases: keepsLeases(record)}
+	reporter := Reporter{Node: s.id, StorageGeneration: record.StorageGeneration, KeepsLeases: usesRegionLeases(record)}
 	out := before
 	out.lease = rc.cfg.capLease(out.lease)
 	if !out.unfinished {
 		ns.markRechecks() // the comparison for an earlier heartbeat may have stopped halfway
 	}
 	out.unfinished = false
-	ns.digestOnly = ns.matchesDigest(by, b)
+	ns.digestOnly = ns.matchesDigest(reporter, b)
 	if b.digestOnly {
 		if out.granted = ns.digestOnly; out.granted {
 			out.digestOnly = true
 			ns.resetAbsences() // the digest says that the node has all its replicas
 			rc.counters.Presumed.Add(1)
 			out.wantsFullReport = rc.fullReports.allow(b.arrived, ns.expected.count)
-			rc.grant(ns, b, out.lease)
+			rc.grantLease(ns, b, out.lease)
 		}
 		return out, nil
 	}
-	if err := ns.compareTables(rules, view, by, b.arrived, &out); err != nil {
-		return decision{}, err
+	if err := ns.compareTables(rules, view, reporter, b.arrived, &out); err != nil {
+		return reconcileResult{}, err
 	}
 	if out.unfinished {
 		return out, nil
 	}
-	out.payload = ns.pendingInstructions()
-	if b.complete && ns.inventory.listedAt.IsZero() {
+	out.instructions = ns.pendingInstructions()
+	if b.hasAllReplicas && ns.inventory.listedAt.IsZero() {
 		ns.inventory.listedAt = b.arrived
 	}
-	if by.KeepsLeases && b.digestMatches {
+	if reporter.KeepsLeases && b.digestMatches {
 		out.granted = true
 		rc.counters.Grants.Add(1)
-		out.ungranted = rc.grant(ns, b, out.lease)
+		out.ungranted = rc.grantLease(ns, b, out.lease)
 	}
 	return out, nil
 }
@@ -114,7 +114,7 @@ func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrie
 func (ns *nodeState) pendingInstructions() [][]byte {
 	var payload [][]byte
 	for _, d := range ns.differences {
-		payload = append(payload, d.payload...)
+		payload = append(payload, d.instructions...)
 		if len(payload) >= maxInstructions {
 			payload = payload[:maxInstructions]
 			break

@@ -27,10 +27,10 @@ type Dispatcher struct {
 
 	mu sync.Mutex
 	// revision is the last revision processed. It is written only with mu held.
-	revision atomic.Uint64
-	begun    bool
-	// bases holds the state views from which expected digests were computed, oldest first.
-	bases []*baseView
+	revision    atomic.Uint64
+	initialized bool
+	// baseViews holds the state views from which expected digests were computed, oldest first.
+	baseViews []*baseView
 }
 
 // NewDispatcher returns a Dispatcher for t. It is idle until Run is called or the first heartbeat
@@ -42,7 +42,7 @@ func NewDispatcher(t *Tracker, rules Rules, viewer state.Viewer, feed state.Feed
 // Run follows the change feed until ctx is done, and then returns nil. While it runs, changes are
 // pushed to nodes without waiting for their next heartbeat.
 func (d *Dispatcher) Run(ctx context.Context) error {
-	if err := d.begin(); err != nil {
+	if err := d.ensureInitialized(); err != nil {
 		return err
 	}
 	for {
@@ -59,13 +59,13 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 	}
 }
 
-func (d *Dispatcher) begin() error {
+func (d *Dispatcher) ensureInitialized() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.begun {
+	if d.initialized {
 		return nil
 	}
-	return d.markEverything()
+	return d.resyncAllNodes()
 }
 
 // catchUp waits until the dispatcher has processed all changes up to the revision of v.
@@ -75,8 +75,8 @@ func (d *Dispatcher) catchUp(ctx context.Context, v state.View) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.begun {
-		if err := d.markEverything(); err != nil {
+	if !d.initialized {
+		if err := d.resyncAllNodes(); err != nil {
 			return err
 		}
 	}
@@ -93,18 +93,18 @@ func (d *Dispatcher) catchUp(ctx context.Context, v state.View) error {
 // d.mu is held.
 func (d *Dispatcher) processRevisions(revisions []state.Revision, err error) error {
 	if errors.Is(err, metasrv.ErrCompacted) {
-		return d.markEverything()
+		return d.resyncAllNodes()
 	}
 	if err != nil {
 		return err
 	}
-	d.expire(time.Now())
+	d.expireBaseViews(time.Now())
 	current := sync.OnceValue(d.viewer.View)
 	for i := range revisions {
 		if revisions[i].Number <= d.revision.Load() {
 			continue
 		}
-		if err := d.mark(current, revisions[i].Changes); err != nil {
+		if err := d.markChanges(current, revisions[i].Changes); err != nil {
 			return fmt.Errorf("revision %d: %w", revisions[i].Number, err)
 		}
 		d.revision.Store(revisions[i].Number)
@@ -112,11 +112,11 @@ func (d *Dispatcher) processRevisions(revisions []state.Revision, err error) err
 	return nil
 }
 
-// mark flags the nodes, groups and tables affected by one revision's changes as dirty.
-func (d *Dispatcher) mark(current func() state.View, changes []state.Change) error {
+// markChanges flags the nodes, groups and tables affected by one revision's changes as dirty.
+func (d *Dispatcher) markChanges(current func() state.View, changes []state.Change) error {
 	for i := range changes {
 		if strings.HasPrefix(changes[i].Key, GroupPrefix) {
-			if err := d.markGroup(&changes[i]); err != nil {
+			if err := d.notifyGroupMembers(&changes[i]); err != nil {
 				return err
 			}
 		}
@@ -128,52 +128,52 @@ func (d *Dispatcher) mark(current func() state.View, changes []state.Change) err
 		if err != nil {
 			return fmt.Errorf("key %s has no node id", changes[i].Key)
 		}
-		d.nodes.update(metasrv.NodeID(node), (*nodeState).markAll)
+		d.nodes.update(metasrv.NodeID(node), (*nodeState).scheduleFullComparison)
 	}
 	return d.rules.Concerns(current, changes, func(table metasrv.TableID, nodes []metasrv.NodeID) {
 		for _, node := range nodes {
-			d.nodes.update(node, func(ns *nodeState) { ns.markTable(table) })
+			d.nodes.update(node, func(ns *nodeState) { ns.markTableDirty(table) })
 		}
 	})
 }
 
-// markGroup notifies all current and former members of the group that c modifies.
-func (d *Dispatcher) markGroup(c *state.Change) error {
+// notifyGroupMembers notifies all current and former members of the group that c modifies.
+func (d *Dispatcher) notifyGroupMembers(c *state.Change) error {
 	for _, value := range [][]byte{c.Prev, c.Value} {
 		g, err := decodeGroup(c.Key, value)
 		if err != nil {
 			return err
 		}
 		for _, m := range g.Members {
-			d.nodes.update(metasrv.NodeID(m.NodeId), (*nodeState).markGroup)
+			d.nodes.update(metasrv.NodeID(m.NodeId), (*nodeState).markGroupChanged)
 		}
 	}
 	return nil
 }
 
-// markEverything recomputes the expected digests, and schedules a full comparison for every node.
+// resyncAllNodes recomputes the expected digests, and schedules a full comparison for every node.
 // d.mu is held.
-func (d *Dispatcher) markEverything() error {
+func (d *Dispatcher) resyncAllNodes() error {
 	view := d.viewer.View()
-	expected, base, err := d.expectations(d.rules, view)
+	expected, base, err := d.computeExpectations(d.rules, view)
 	if err != nil {
 		return err
 	}
 	for node := range expected {
 		d.nodes.getOrAdd(node)
 	}
-	d.expect(expected)
-	d.bases = append(d.bases, base)
+	d.setExpectations(expected)
+	d.baseViews = append(d.baseViews, base)
 	d.revision.Store(view.Revision())
-	d.begun = true
+	d.initialized = true
 	return nil
 }
 
-// expect sets each known node's expected digest, and schedules a full comparison of its tables.
-func (d *Dispatcher) expect(expected map[metasrv.NodeID]*expectation) {
+// setExpectations sets each known node's expected digest, and schedules a full comparison of its tables.
+func (d *Dispatcher) setExpectations(expected map[metasrv.NodeID]*expectation) {
 	for node, ns := range d.nodes.all {
 		ns.mu.Lock()
-		ns.expect(expected[node])
+		ns.setExpectation(expected[node])
 		ns.mu.Unlock()
 	}
 }

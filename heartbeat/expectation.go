@@ -31,10 +31,10 @@ type expectation struct {
 	base *baseView
 	// sum and count are the digest and the number of the node's replicas, excluding the tables
 	// listed in inexact.
-	sum     uint64
-	count   int
-	tables  []metasrv.TableID // ascending
-	inexact []metasrv.TableID // ascending
+	sum           uint64
+	count         int
+	tables        []metasrv.TableID // ascending
+	inexactTables []metasrv.TableID // ascending
 	// table is the table that add is currently accumulating. tableSum, tableCount and tableInexact
 	// are its running totals.
 	table        metasrv.TableID
@@ -46,9 +46,9 @@ type expectation struct {
 // baseView holds the state view from which expected digests were computed. The view is released
 // after a deadline, because it pins old values in memory.
 type baseView struct {
-	mu    sync.Mutex
-	view  state.View
-	until time.Time
+	mu        sync.Mutex
+	view      state.View
+	expiresAt time.Time
 }
 
 func (b *baseView) get() state.View {
@@ -61,7 +61,7 @@ func (b *baseView) get() state.View {
 func (b *baseView) expire(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if now.After(b.until) {
+	if now.After(b.expiresAt) {
 		b.view = nil
 	}
 	return b.view == nil
@@ -74,7 +74,7 @@ func (e *expectation) add(p Placement, exact bool) {
 		e.table = p.Table
 		e.tables = append(e.tables, p.Table)
 	}
-	e.tableSum += p.Report.sum()
+	e.tableSum += p.Report.hash()
 	e.tableCount++
 	e.tableInexact = e.tableInexact || !exact
 }
@@ -84,7 +84,7 @@ func (e *expectation) add(p Placement, exact bool) {
 func (e *expectation) finishTable() {
 	switch {
 	case e.tableInexact:
-		e.inexact = append(e.inexact, e.table)
+		e.inexactTables = append(e.inexactTables, e.table)
 	default:
 		e.sum += e.tableSum
 		e.count += e.tableCount
@@ -97,7 +97,7 @@ func (e *expectation) finishTable() {
 func (e *expectation) digestWithout(rules Rules, node metasrv.NodeID, dirty map[metasrv.TableID]struct{}) (uint64, bool) {
 	sum := e.sum
 	for table := range dirty {
-		if _, inexact := slices.BinarySearch(e.inexact, table); inexact {
+		if _, inexact := slices.BinarySearch(e.inexactTables, table); inexact {
 			continue
 		}
 		view := e.base.get()
@@ -106,7 +106,7 @@ func (e *expectation) digestWithout(rules Rules, node metasrv.NodeID, dirty map[
 		}
 		err := rules.PlacementsOf(view, table, func(p Placement) {
 			if p.Node == node {
-				sum -= p.Report.sum()
+				sum -= p.Report.hash()
 			}
 		})
 		if err != nil {
@@ -116,8 +116,8 @@ func (e *expectation) digestWithout(rules Rules, node metasrv.NodeID, dirty map[
 	return sum, true
 }
 
-// expectations computes the expected digest of each node that has replicas assigned in view.
-func (d *Dispatcher) expectations(rules Rules, view state.View) (map[metasrv.NodeID]*expectation, *baseView, error) {
+// computeExpectations computes the expected digest of each node that has replicas assigned in view.
+func (d *Dispatcher) computeExpectations(rules Rules, view state.View) (map[metasrv.NodeID]*expectation, *baseView, error) {
 	records, err := d.records.all(view)
 	if err != nil {
 		return nil, nil, err
@@ -126,11 +126,11 @@ func (d *Dispatcher) expectations(rules Rules, view state.View) (map[metasrv.Nod
 	// DropRegion.
 	generations := make(map[metasrv.NodeID]uint64, len(records))
 	for _, r := range records {
-		if keepsLeases(r) {
+		if usesRegionLeases(r) {
 			generations[metasrv.NodeID(r.GetPeer().GetId())] = r.GetStorageGeneration()
 		}
 	}
-	b := &baseView{view: view, until: time.Now().Add(d.cfg.initial.Grace)}
+	b := &baseView{view: view, expiresAt: time.Now().Add(d.cfg.initial.Grace)}
 	all := make(map[metasrv.NodeID]*expectation, len(records))
 	err = rules.Placements(view, func(p Placement) {
 		e := all[p.Node]
@@ -152,15 +152,15 @@ func (d *Dispatcher) expectations(rules Rules, view state.View) (map[metasrv.Nod
 
 // matchExpectation reports whether the digest of the node's reports equals the expected digest,
 // ignoring dirty tables. On a match, it records all other tables as up to date. ns.mu is held.
-func (ns *nodeState) matchExpectation(rules Rules, by Reporter, out *decision) bool {
-	if ns.expected == nil || !by.KeepsLeases || len(ns.watermarks) > 0 {
+func (ns *nodeState) matchExpectation(rules Rules, reporter Reporter, out *reconcileResult) bool {
+	if ns.expected == nil || !reporter.KeepsLeases || len(ns.watermarks) > 0 {
 		return false
 	}
-	want, known := ns.expected.digestWithout(rules, by.Node, ns.dirty)
+	want, known := ns.expected.digestWithout(rules, reporter.Node, ns.dirty)
 	got := ns.digest
 	for table := range ns.dirty {
-		for _, r := range ns.reports.table(table) {
-			got -= r.sum()
+		for _, r := range ns.reports.forTable(table) {
+			got -= r.hash()
 		}
 	}
 	if !known || got != want {
@@ -168,7 +168,7 @@ func (ns *nodeState) matchExpectation(rules Rules, by Reporter, out *decision) b
 	}
 	for i := range ns.reports {
 		if _, dirty := ns.dirty[ns.reports[i].Region.Table()]; !dirty && ns.reports[i].Leads() {
-			ns.reports[i].agreed = true
+			ns.reports[i].matchedState = true
 		}
 	}
 	for table := range ns.differences {
@@ -182,8 +182,8 @@ func (ns *nodeState) matchExpectation(rules Rules, by Reporter, out *decision) b
 
 // matchesDigest reports whether b is a digest-only heartbeat that matches the expected digest, with
 // no dirty tables or withheld leases. ns.mu is held.
-func (ns *nodeState) matchesDigest(by Reporter, b beat) bool {
-	return b.digestOnly && by.KeepsLeases && ns.compareAll && ns.expected != nil && len(ns.reports) == 0 &&
+func (ns *nodeState) matchesDigest(reporter Reporter, b beat) bool {
+	return b.digestOnly && reporter.KeepsLeases && ns.compareAll && ns.expected != nil && len(ns.reports) == 0 &&
 		len(ns.dirty) == 0 && len(ns.withheld) == 0 && ns.expected.sum == b.nodeDigest
 }
 

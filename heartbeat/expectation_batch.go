@@ -41,14 +41,14 @@ func (d *Dispatcher) batchExpectations(ctx context.Context, s *stream, slots *Sl
 	}
 	// Clear the dirty sets before taking the view, so that the view includes every change whose
 	// mark was cleared.
-	marked := d.takeMarked()
+	marked := d.takeDirtyTables()
 	view := d.viewer.View()
-	expected, base, err := d.expectations(d.rules, view)
+	expected, base, err := d.computeExpectations(d.rules, view)
 	if err == nil {
-		d.bases = append(d.bases, base)
+		d.baseViews = append(d.baseViews, base)
 	}
-	for ns, was := range marked {
-		ns.finishBatch(expected, base, was)
+	for ns, prev := range marked {
+		ns.finishBatch(expected, base, prev)
 	}
 	return err
 }
@@ -76,21 +76,21 @@ func (d *Dispatcher) shouldBatch(node *nodeState) bool {
 	return false
 }
 
-// markedNodes maps each node in a batch to its saved set of dirty tables.
-type markedNodes map[*nodeState]markedNode
+// dirtyTablesByNode maps each node in a batch to its saved set of dirty tables.
+type dirtyTablesByNode map[*nodeState]nodeDirtyTables
 
-type markedNode struct {
+type nodeDirtyTables struct {
 	id    metasrv.NodeID
 	dirty map[metasrv.TableID]struct{}
 }
 
-// takeMarked clears and returns the dirty tables of each node that needs an expected digest.
-func (d *Dispatcher) takeMarked() markedNodes {
-	taken := markedNodes{}
+// takeDirtyTables clears and returns the dirty tables of each node that needs an expected digest.
+func (d *Dispatcher) takeDirtyTables() dirtyTablesByNode {
+	taken := dirtyTablesByNode{}
 	for id, ns := range d.nodes.all {
 		ns.mu.Lock()
 		if ns.needsExpectation() {
-			taken[ns] = markedNode{id, ns.dirty}
+			taken[ns] = nodeDirtyTables{id, ns.dirty}
 			ns.dirty = nil
 		}
 		ns.mu.Unlock()
@@ -100,30 +100,30 @@ func (d *Dispatcher) takeMarked() markedNodes {
 
 // finishBatch sets the node's expected digest. If the batch failed, or if the node was compared
 // meanwhile, it marks the node's tables dirty again.
-func (ns *nodeState) finishBatch(expected map[metasrv.NodeID]*expectation, b *baseView, was markedNode) {
+func (ns *nodeState) finishBatch(expected map[metasrv.NodeID]*expectation, b *baseView, prev nodeDirtyTables) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	if b == nil || !ns.needsExpectation() {
-		for table := range was.dirty {
+		for table := range prev.dirty {
 			ns.addDirty(table)
 		}
 		return
 	}
-	e := expected[was.id]
+	e := expected[prev.id]
 	if e == nil {
 		e = &expectation{base: b} // no replicas are assigned to the node
 	}
-	ns.expect(e)
+	ns.setExpectation(e)
 }
 
-// expire releases the base views whose deadline has passed. d.mu is held.
-func (d *Dispatcher) expire(now time.Time) {
-	kept := d.bases[:0]
-	for _, b := range d.bases {
+// expireBaseViews releases the base views whose deadline has passed. d.mu is held.
+func (d *Dispatcher) expireBaseViews(now time.Time) {
+	kept := d.baseViews[:0]
+	for _, b := range d.baseViews {
 		if !b.expire(now) {
 			kept = append(kept, b)
 		}
 	}
-	clear(d.bases[len(kept):])
-	d.bases = kept
+	clear(d.baseViews[len(kept):])
+	d.baseViews = kept
 }

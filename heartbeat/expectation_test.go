@@ -206,7 +206,7 @@ func TestExpectationSkipsChangedTables(t *testing.T) {
 
 		c, s = clusterAfterLeaderChange(t)
 		mustCatchUp(t, c)
-		c.dispatcher.expire(time.Now().Add(time.Hour))
+		c.dispatcher.expireBaseViews(time.Now().Add(time.Hour))
 		c.set(t, elect(regionA, 9, 2, 2))
 		wantLease(t, mustBeat(t, s, leaseBeat(1, twoTableStats()...)), 1)
 		if len(c.rules.compared) != 2 {

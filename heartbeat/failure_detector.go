@@ -18,9 +18,9 @@ type failureDetector struct {
 
 // arrivalTimes records when a node's heartbeats arrived. The node's mutex guards it.
 type arrivalTimes struct {
-	connected time.Time // when the last stream was opened
-	received  bool      // whether a heartbeat has arrived in this term
-	lastBeat  time.Time
+	connectedAt time.Time // when the last stream was opened
+	received    bool      // whether a heartbeat has arrived in this term
+	lastBeat    time.Time
 	// lastValidBeat is the arrival time of the last heartbeat with a valid report. Liveness uses
 	// this time, so a node that can't produce reports is treated as silent.
 	lastValidBeat time.Time
@@ -39,7 +39,7 @@ func (f *failureDetector) Failed(now time.Time) (failed []metasrv.NodeID, next t
 	since := f.pauses.lastResume()
 	for id, ns := range f.nodes.all {
 		ns.mu.Lock()
-		at, frontend := f.failsAt(ns, since), ns.frontend
+		at, frontend := f.failureDeadline(ns, since), ns.frontend
 		ns.mu.Unlock()
 		switch {
 		case frontend:
@@ -56,18 +56,18 @@ func (f *failureDetector) Failed(now time.Time) (failed []metasrv.NodeID, next t
 func (f *failureDetector) HasFailed(node metasrv.NodeID, now time.Time) bool {
 	ns := f.nodes.get(node)
 	if ns == nil {
-		return !now.Before(f.failsAt(f.nodes.newNode(), f.pauses.lastResume()))
+		return !now.Before(f.failureDeadline(f.nodes.newNode(), f.pauses.lastResume()))
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	return !now.Before(f.failsAt(ns, f.pauses.lastResume()))
+	return !now.Before(f.failureDeadline(ns, f.pauses.lastResume()))
 }
 
-// failsAt returns when the node will be declared failed if no more heartbeats arrive. since is the
+// failureDeadline returns when the node will be declared failed if no more heartbeats arrive. since is the
 // end of this process's last pause. ns.mu is held.
-func (f *failureDetector) failsAt(ns *nodeState, since time.Time) time.Time {
+func (f *failureDetector) failureDeadline(ns *nodeState, since time.Time) time.Time {
 	at := since.Add(graceBeats * f.cfg.initial.Interval)
-	if end := ns.grants.end(); end.After(at) {
+	if end := ns.grants.expiry(); end.After(at) {
 		at = end
 	}
 	// Also wait one lease period after the last valid heartbeat, because that heartbeat may not
@@ -144,9 +144,9 @@ func (f *failureDetector) stateOf(heard bool, silence time.Duration) metasrvpb.N
 	return metasrvpb.NodeState_NODE_STATE_LIVE
 }
 
-// isFinal reports whether the node is live and has reported after all leases from previous metasrv
+// hasFinalReport reports whether the node is live and has reported after all leases from previous metasrv
 // leaders expired. It adds one interval, because a report is collected before it arrives. ns.mu is
 // held.
-func (f *failureDetector) isFinal(ns *nodeState, now time.Time) bool {
-	return ns.arrivals.lastValidBeat.After(ns.inventory.inheritedLeaseEnd.Add(f.cfg.initial.Interval)) && now.Before(f.failsAt(ns, f.pauses.lastResume()))
+func (f *failureDetector) hasFinalReport(ns *nodeState, now time.Time) bool {
+	return ns.arrivals.lastValidBeat.After(ns.inventory.inheritedLeaseEnd.Add(f.cfg.initial.Interval)) && now.Before(f.failureDeadline(ns, f.pauses.lastResume()))
 }

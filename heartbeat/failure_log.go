@@ -16,12 +16,12 @@ type failureLog struct {
 
 // nodeFailures has the recent failures of one node. The node's mutex guards it.
 type nodeFailures struct {
-	backoff   backoff
-	unreached time.Time // when a caller last reported that it could not reach the node
+	backoff       backoff
+	unreachableAt time.Time // when a caller last reported that it could not reach the node
 	// electionBackoffs holds the replicas that recently failed to become leader, and are
 	// temporarily excluded from elections.
 	electionBackoffs map[metasrv.ReplicaID]electionBackoff
-	refusals         refusals
+	instructions     instructionFailures
 }
 
 const (
@@ -36,7 +36,7 @@ const (
 type backoff struct {
 	reason string
 	until  time.Time
-	times  int
+	count  int
 	// creationFailedAt is when the node's current process last failed to create a replica.
 	creationFailedAt time.Time
 }
@@ -55,22 +55,22 @@ func (b *backoff) recordFailure(why string, now time.Time) (began bool) {
 	if now.Before(b.until) {
 		return false
 	}
-	b.times = b.failures(now)
-	b.reason, b.until = why, now.Add(min(minBackoff<<b.times, maxBackoff))
-	b.times = min(b.times+1, maxDoublings)
+	b.count = b.pastFailures(now)
+	b.reason, b.until = why, now.Add(min(minBackoff<<b.count, maxBackoff))
+	b.count = min(b.count+1, maxDoublings)
 	return true
 }
 
-// failures returns the number of past failures, excluding the one that started a running backoff
+// pastFailures returns the number of past failures, excluding the one that started a running backoff
 // period. The count resets to 0 once the last period has been over for maxBackoff.
-func (b *backoff) failures(now time.Time) int {
+func (b *backoff) pastFailures(now time.Time) int {
 	switch {
 	case now.Before(b.until):
-		return b.times - 1
+		return b.count - 1
 	case now.Sub(b.until) > maxBackoff:
 		return 0
 	}
-	return b.times
+	return b.count
 }
 
 // maxDoublings limits how often backoffs and timeouts are doubled.
@@ -85,9 +85,9 @@ func (l *failureLog) NoteFailure(node metasrv.NodeID, why string, now time.Time)
 	return ns.failures.backoff.until, began
 }
 
-// creationPause is how long a node gets no new replicas, even as a last resort, after failing to
+// creationCooldown is how long a node gets no new replicas, even as a last resort, after failing to
 // create one. A node restart clears the pause, because the disk may have been repaired.
-const creationPause = time.Minute
+const creationCooldown = time.Minute
 
 // NoteFailedCreation implements [Tracker.NoteFailedCreation].
 func (l *failureLog) NoteFailedCreation(node metasrv.NodeID, now time.Time) {
@@ -97,8 +97,8 @@ func (l *failureLog) NoteFailedCreation(node metasrv.NodeID, now time.Time) {
 	ns.failures.backoff.creationFailedAt = now
 }
 
-// unreachedTTL is how long a node is shown as unreachable after NoteUnreached.
-const unreachedTTL = 10 * time.Minute
+// unreachableTTL is how long a node is shown as unreachable after NoteUnreached.
+const unreachableTTL = 10 * time.Minute
 
 // NoteUnreached implements [Tracker.NoteUnreached].
 func (l *failureLog) NoteUnreached(node metasrv.NodeID, now time.Time) {
@@ -108,7 +108,7 @@ func (l *failureLog) NoteUnreached(node metasrv.NodeID, now time.Time) {
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	ns.failures.unreached = now
+	ns.failures.unreachableAt = now
 }
 
 // electionBackoffTime is how long a replica is excluded from elections after it failed to become
@@ -118,8 +118,8 @@ const electionBackoffTime = time.Minute
 // electionBackoff excludes a replica from elections until a deadline, or until its log grows beyond
 // the recorded position.
 type electionBackoff struct {
-	until time.Time
-	end   succession.Log
+	until       time.Time
+	logPosition succession.Log
 }
 
 // logPosition returns the last reported log position of the given replica. ns.mu is held.
@@ -141,7 +141,7 @@ func (l *failureLog) NoteUnfit(node metasrv.NodeID, replica metasrv.ReplicaID, n
 	if ns.failures.electionBackoffs == nil {
 		ns.failures.electionBackoffs = map[metasrv.ReplicaID]electionBackoff{}
 	}
-	ns.failures.electionBackoffs[replica] = electionBackoff{until: now.Add(electionBackoffTime), end: ns.logPosition(replica)}
+	ns.failures.electionBackoffs[replica] = electionBackoff{until: now.Add(electionBackoffTime), logPosition: ns.logPosition(replica)}
 }
 
 // Unfit implements [Tracker.Unfit].
@@ -153,7 +153,7 @@ func (l *failureLog) Unfit(node metasrv.NodeID, replica metasrv.ReplicaID, now t
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	u := ns.failures.electionBackoffs[replica]
-	return now.Before(u.until) && ns.logPosition(replica).Compare(u.end) <= 0
+	return now.Before(u.until) && ns.logPosition(replica).Compare(u.logPosition) <= 0
 }
 
 // InstructionTimeout implements [Tracker.InstructionTimeout].
@@ -164,5 +164,5 @@ func (l *failureLog) InstructionTimeout(node metasrv.NodeID, base time.Duration,
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	return base << ns.failures.backoff.failures(now)
+	return base << ns.failures.backoff.pastFailures(now)
 }

@@ -111,11 +111,11 @@ func (m *leaseModel) deliverRequest(s *modelStream) {
 
 // push responds to the last request of a stream again, as Push does.
 func (m *leaseModel) push(s *modelStream) {
-	if s.term != m.term || s.session.last.sequence == 0 || s.session.stream.mustCompare() {
+	if s.term != m.term || s.session.lastBeat.sequence == 0 || s.session.stream.mustCompare() {
 		return
 	}
-	if d, ok, err := s.session.reconcile(m.t.Context(), s.session.last); err == nil && ok {
-		resp := s.session.newResponse(s.session.last)
+	if d, ok, err := s.session.reconcile(m.t.Context(), s.session.lastBeat); err == nil && ok {
+		resp := s.session.newResponse(s.session.lastBeat)
 		s.session.addDecision(resp, d)
 		s.responses = append(s.responses, resp)
 	}

@@ -169,11 +169,11 @@ func TestOnlyCurrentLeases(t *testing.T) {
 		wantLease(t, mustBeat(t, s, beatWithLease(2, 1)))
 		want("a long lease runs", false)
 		// This heartbeat is in progress. Its lease length was read before leases became shorter.
-		b := s.last
+		b := s.lastBeat
 		b.sequence = 3
 		wantLease(t, mustBeat(t, s, beatWithLease(3, 2)))
 		want("the node has replaced it", true)
-		d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.Node.View(), b, decision{lease: time.Hour})
+		d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.Node.View(), b, reconcileResult{lease: time.Hour})
 		if err != nil || d.lease != 3*time.Second {
 			t.Errorf("a lease of %s is granted, %v", d.lease, err)
 		}

@@ -14,11 +14,11 @@ import (
 // Elections elects the writer of each datanode group, during one raft term. It is not safe for
 // concurrent use.
 type Elections struct {
-	tracker  *Tracker
-	proposer state.Proposer
-	log      *slog.Logger
-	groups   map[string]*election
-	paused   string
+	tracker     *Tracker
+	proposer    state.Proposer
+	log         *slog.Logger
+	groups      map[string]*electionState
+	pauseReason string
 	// Quarantined is true while a restored state awaits an operator's confirmation. Hold then only
 	// handles groups that are marked as Restored.
 	Quarantined bool
@@ -27,10 +27,10 @@ type Elections struct {
 	afterPlan func()
 }
 
-// election is the per-group state that persists between calls of Elections.Hold.
-type election struct {
-	since   time.Time
-	problem string
+// electionState is the per-group state that persists between calls of Elections.Hold.
+type electionState struct {
+	firstSeen time.Time
+	problem   string
 	// withheld lists the writers whose leases are blocked until the proposed election has a known
 	// outcome. version is the group version on which the proposal was based.
 	withheld []metasrv.NodeID
@@ -41,17 +41,17 @@ type election struct {
 
 // NewElections returns the elections for the tracker's term.
 func NewElections(t *Tracker, proposer state.Proposer, log *slog.Logger) *Elections {
-	return &Elections{tracker: t, proposer: proposer, log: log, groups: make(map[string]*election)}
+	return &Elections{tracker: t, proposer: proposer, log: log, groups: make(map[string]*electionState)}
 }
 
 // Hold elects a writer for every group that needs one. view must be this member's current state. A
 // non-empty paused disables failover, and gives the reason. Failed elections are retried on the
 // next call, so an error only means that the state can't be read.
 func (e *Elections) Hold(ctx context.Context, view state.View, paused string) error {
-	e.paused = paused
+	e.pauseReason = paused
 	for g, err := range Groups(view) {
 		if err == nil && (g.Restored || !e.Quarantined) {
-			err = e.step(ctx, view, g)
+			err = e.electIfNeeded(ctx, view, g)
 		}
 		if err != nil {
 			return err
@@ -60,28 +60,28 @@ func (e *Elections) Hold(ctx context.Context, view state.View, paused string) er
 	return nil
 }
 
-// step elects a writer for one group if it needs one.
-func (e *Elections) step(ctx context.Context, view state.View, g *storagepb.GroupRecord) error {
-	kept := e.groups[g.Name]
-	if kept == nil {
-		kept = &election{since: time.Now()}
-		e.groups[g.Name] = kept
+// electIfNeeded elects a writer for one group if it needs one.
+func (e *Elections) electIfNeeded(ctx context.Context, view state.View, g *storagepb.GroupRecord) error {
+	progress := e.groups[g.Name]
+	if progress == nil {
+		progress = &electionState{firstSeen: time.Now()}
+		e.groups[g.Name] = progress
 	}
-	if g.Version > kept.version {
-		e.release(kept) // the pending proposal was applied, or is obsolete
+	if g.Version > progress.version {
+		e.releaseWriters(progress) // the pending proposal was applied, or is obsolete
 	}
-	plan, err := e.plan(view, g, kept)
+	plan, err := e.plan(view, g, progress)
 	if err != nil {
 		return err
 	}
-	if plan.Problem != kept.problem {
-		kept.problem = plan.Problem
+	if plan.Problem != progress.problem {
+		progress.problem = plan.Problem
 		if plan.Problem != "" {
 			e.log.Error("group can't be written", "group", g.Name, "epoch", g.Epoch, "reason", plan.Problem)
 		}
 	}
 	if plan.Elect == 0 {
-		return e.shrinkInSync(ctx, view, g, kept)
+		return e.shrinkInSync(ctx, view, g, progress)
 	}
 	if g.WriterNodeId != 0 {
 		// Block lease renewal and then plan again, because a heartbeat may have renewed the
@@ -91,33 +91,33 @@ func (e *Elections) step(ctx context.Context, view state.View, g *storagepb.Grou
 		}
 		writer := metasrv.NodeID(g.WriterNodeId)
 		e.tracker.WithholdWriter(writer)
-		kept.withheld, kept.version = append(kept.withheld, writer), g.Version
-		if plan, err = e.plan(view, g, kept); err != nil || plan.Elect == 0 {
-			e.release(kept)
+		progress.withheld, progress.version = append(progress.withheld, writer), g.Version
+		if plan, err = e.plan(view, g, progress); err != nil || plan.Elect == 0 {
+			e.releaseWriters(progress)
 			return err
 		}
 	}
-	e.elect(ctx, g, kept, plan)
+	e.elect(ctx, g, progress, plan)
 	return nil
 }
 
-func (e *Elections) plan(view state.View, g *storagepb.GroupRecord, kept *election) (GroupPlan, error) {
+func (e *Elections) plan(view state.View, g *storagepb.GroupRecord, progress *electionState) (GroupPlan, error) {
 	now := time.Now()
 	seen, err := e.tracker.GroupView(view, g, now)
-	seen.Known, seen.Paused, seen.Quarantined = e.tracker.pauses.elapsed(kept.since, now), e.paused, e.Quarantined
+	seen.Known, seen.Paused, seen.Quarantined = e.tracker.pauses.elapsed(progress.firstSeen, now), e.pauseReason, e.Quarantined
 	return seen.Plan(e.tracker.Config()), err
 }
 
 // elect proposes the planned election. While its outcome is unknown, the former writer gets no
 // lease.
-func (e *Elections) elect(ctx context.Context, g *storagepb.GroupRecord, kept *election, plan GroupPlan) {
+func (e *Elections) elect(ctx context.Context, g *storagepb.GroupRecord, progress *electionState, plan GroupPlan) {
 	if plan.Unable {
 		e.tracker.NoteFailure(metasrv.NodeID(g.WriterNodeId), "it was told to write for its group, and does not", time.Now())
 	}
 	err := e.propose(ctx, plan.Command(g))
-	kept.awaitsWriter = true
+	progress.awaitsWriter = true
 	if !errors.Is(err, metasrv.ErrOutcomeUnknown) {
-		e.release(kept)
+		e.releaseWriters(progress)
 	}
 	switch {
 	case err == nil:
@@ -138,8 +138,8 @@ func (p GroupPlan) Command(g *storagepb.GroupRecord) *storagepb.ChangeGroup {
 
 // shrinkInSync removes failed nodes from the in-sync set once the newly elected writer is active.
 // Until then they stay electable, in case the new writer never starts.
-func (e *Elections) shrinkInSync(ctx context.Context, view state.View, g *storagepb.GroupRecord, kept *election) error {
-	if !kept.awaitsWriter {
+func (e *Elections) shrinkInSync(ctx context.Context, view state.View, g *storagepb.GroupRecord, progress *electionState) error {
+	if !progress.awaitsWriter {
 		return nil
 	}
 	now := time.Now()
@@ -161,7 +161,7 @@ func (e *Elections) shrinkInSync(ctx context.Context, view state.View, g *storag
 	if leaves {
 		err = e.propose(ctx, &storagepb.ChangeGroup{Name: g.Name, Version: g.Version, Change: &storagepb.ChangeGroup_SetInSync{SetInSync: set}})
 	}
-	kept.awaitsWriter = errors.Is(err, metasrv.ErrGroupChanged) // otherwise leave the retry to the writer
+	progress.awaitsWriter = errors.Is(err, metasrv.ErrGroupChanged) // otherwise leave the retry to the writer
 	return nil
 }
 
@@ -170,9 +170,9 @@ func (e *Elections) propose(ctx context.Context, cmd *storagepb.ChangeGroup) err
 	return err
 }
 
-func (e *Elections) release(kept *election) {
-	for _, node := range kept.withheld {
+func (e *Elections) releaseWriters(progress *electionState) {
+	for _, node := range progress.withheld {
 		e.tracker.ReleaseWriter(node)
 	}
-	kept.withheld = nil
+	progress.withheld = nil
 }

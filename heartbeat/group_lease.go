@@ -44,25 +44,25 @@ type groupState struct {
 	// agreedEpoch is the last epoch in which the node's current process reported an up-to-date
 	// group version.
 	agreedEpoch uint64
-	// withheld counts the WithholdWriter calls not yet matched by ReleaseWriter.
-	withheld int
-	// proposed counts in-flight proposals to change the in-sync set. unknown counts proposals that
-	// returned without a known outcome. resolved counts the unknown proposals that can't be applied
+	// withholdCount counts the WithholdWriter calls not yet matched by ReleaseWriter.
+	withholdCount int
+	// inFlightChanges counts in-flight proposals to change the in-sync set. unknownOutcomes counts proposals that
+	// returned without a known outcome. resolvedOutcomes counts the unknown proposals that can't be applied
 	// any more.
-	proposed, unknown, resolved int
+	inFlightChanges, unknownOutcomes, resolvedOutcomes int
 	// changed is true if the group has changed since the node was last told about it.
 	changed bool
-	// watermark is the node's log position before it restarted, or nil. setBack is true if the log
+	// watermark is the node's log position before it restarted, or nil. rolledBack is true if the log
 	// has been rolled back behind that position.
-	watermark *succession.Watermark
-	setBack   bool
+	watermark  *succession.Watermark
+	rolledBack bool
 	// notWritingSince is when the elected writer was first seen not acting as writer. It is zero if
 	// the node is writing, or is not the writer.
 	notWritingSince time.Time
 }
 
-// record stores and returns the group report in req.
-func (g *groupState) record(req *metasrvpb.HeartbeatRequest) GroupReport {
+// recordReport stores and returns the group report in req.
+func (g *groupState) recordReport(req *metasrvpb.HeartbeatRequest) GroupReport {
 	if !hasReport(req) {
 		return GroupReport{}
 	}
@@ -72,15 +72,15 @@ func (g *groupState) record(req *metasrvpb.HeartbeatRequest) GroupReport {
 		Leads: req.GetIsLeader(), Epoch: reported.GetEpoch(), Version: reported.GetVersion(),
 		LogEpoch: reported.GetLogEpoch(), LogSequence: reported.GetLogSequence(), Followers: req.GetReplicaStats(),
 	}
-	if g.setBack = g.watermark != nil && g.watermark.SetBack(g.progress()); !g.setBack {
+	if g.rolledBack = g.watermark != nil && g.watermark.SetBack(g.progress()); !g.rolledBack {
 		g.watermark = nil
 	}
 	return g.GroupReport
 }
 
-// forget clears the report after the node has restarted, and saves its log position as a watermark.
+// clearReport clears the report after the node has restarted, and saves its log position as a watermark.
 // The counters of withheld leases and proposals are kept.
-func (g *groupState) forget() {
+func (g *groupState) clearReport() {
 	if g.Log() != (succession.Log{}) {
 		g.watermark = cmp.Or(g.watermark, &succession.Watermark{})
 		g.watermark.Raise(g.progress())
@@ -88,12 +88,12 @@ func (g *groupState) forget() {
 	g.GroupReport, g.reported, g.agreedEpoch = GroupReport{}, false, 0
 }
 
-// compare updates the watermark and notWritingSince from the group's stored record.
-func (g *groupState) compare(record *storagepb.GroupRecord, node uint64, now time.Time) {
+// updateFromRecord updates the watermark and notWritingSince from the group's stored record.
+func (g *groupState) updateFromRecord(record *storagepb.GroupRecord, node uint64, now time.Time) {
 	m := memberOf(record, node)
 	mayReturn := m != nil && m.CompleteStorageGeneration != nil || record.WriterNodeId == node && record.WriterStorageGeneration != nil
 	if !m.GetInSync() && !mayReturn {
-		g.watermark, g.setBack = nil, false // an out-of-sync node must catch up from the writer anyway
+		g.watermark, g.rolledBack = nil, false // an out-of-sync node must catch up from the writer anyway
 	}
 	switch {
 	case !isWriter(record, node) || g.Leads && g.Epoch == record.Epoch:
@@ -108,8 +108,8 @@ func (m *leaseManager) WithholdWriter(node metasrv.NodeID) time.Time {
 	ns := m.nodes.getOrAdd(node)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	ns.group.withheld++
-	return ns.grants.end()
+	ns.group.withholdCount++
+	return ns.grants.expiry()
 }
 
 // ReleaseWriter implements [Tracker.ReleaseWriter].
@@ -117,12 +117,12 @@ func (m *leaseManager) ReleaseWriter(node metasrv.NodeID) {
 	ns := m.nodes.getOrAdd(node)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	ns.group.withheld--
-	ns.markGroup()
+	ns.group.withholdCount--
+	ns.markGroupChanged()
 }
 
-// markGroup marks the group as changed, and wakes the node's stream.
-func (ns *nodeState) markGroup() {
+// markGroupChanged marks the group as changed, and wakes the node's stream.
+func (ns *nodeState) markGroupChanged() {
 	ns.group.changed = true
 	ns.wake()
 }
@@ -137,7 +137,9 @@ func (s *stream) groupChanged() bool {
 
 // hasPendingChange reports whether a proposed change of the in-sync set is in flight or has an
 // unknown outcome.
-func (g *groupState) hasPendingChange() bool { return g.proposed > 0 || g.unknown > g.resolved }
+func (g *groupState) hasPendingChange() bool {
+	return g.inFlightChanges > 0 || g.unknownOutcomes > g.resolvedOutcomes
+}
 
 // beginChange marks a change of the in-sync set as in flight. After proposing it, the caller must
 // call end with whether the outcome is known. A known outcome also resolves all earlier proposals,
@@ -150,24 +152,24 @@ func (s *stream) beginChange() (end func(known bool), err error) {
 	if err := ns.checkStream(s); err != nil {
 		return nil, err
 	}
-	ns.group.proposed++
-	before := ns.group.unknown
+	ns.group.inFlightChanges++
+	before := ns.group.unknownOutcomes
 	return func(known bool) {
 		ns.mu.Lock()
 		defer ns.mu.Unlock()
-		ns.group.proposed--
+		ns.group.inFlightChanges--
 		if known {
-			ns.group.resolved = max(ns.group.resolved, before)
+			ns.group.resolvedOutcomes = max(ns.group.resolvedOutcomes, before)
 		} else {
-			ns.group.unknown++
+			ns.group.unknownOutcomes++
 		}
 	}, nil
 }
 
-// noteUnknownOutcome records that a proposed change to writer's group may or may not have been
+// recordUnknownOutcome records that a proposed change to writer's group may or may not have been
 // applied. The writer gets no lease until a later proposal completes.
-func (m *leaseManager) noteUnknownOutcome(writer metasrv.NodeID) {
-	m.nodes.update(writer, func(ns *nodeState) { ns.group.unknown++ })
+func (m *leaseManager) recordUnknownOutcome(writer metasrv.NodeID) {
+	m.nodes.update(writer, func(ns *nodeState) { ns.group.unknownOutcomes++ })
 }
 
 // hasPendingChange reports whether a proposed change of the group's in-sync set is in flight or has
@@ -200,7 +202,7 @@ func (rc *reconciler) decideGroup(s *stream, viewer state.Viewer, barrierView st
 		return nil, err
 	}
 	if current := metasrv.Incarnation(record.Incarnation); current > s.incarnation {
-		return nil, errStale(s.id, s.incarnation, current)
+		return nil, errStaleIncarnation(s.id, s.incarnation, current)
 	}
 	if record.GetInfo().GetGroup() == "" || ns.group.hasPendingChange() {
 		ns.group.changed = false
@@ -214,12 +216,12 @@ func (rc *reconciler) decideGroup(s *stream, viewer state.Viewer, barrierView st
 	if g.Restored {
 		return nil, nil // a status would overwrite the epoch that the node must report
 	}
-	ns.group.compare(g, uint64(s.id), b.arrived)
-	if ns.group.setBack && isWriter(g, uint64(s.id)) {
+	ns.group.updateFromRecord(g, uint64(s.id), b.arrived)
+	if ns.group.rolledBack && isWriter(g, uint64(s.id)) {
 		return nil, nil // a rolled-back writer would make its followers discard writes
 	}
 	status := groupStatus(view, g)
-	if ns.grantsWriter(record, g, b) {
+	if ns.qualifiesForWriterLease(record, g, b) {
 		lease = rc.cfg.capLease(lease)
 		status.LeaseMs = uint64(lease / time.Millisecond)
 		ns.recordLease(b, lease)
@@ -227,16 +229,16 @@ func (rc *reconciler) decideGroup(s *stream, viewer state.Viewer, barrierView st
 	return status, nil
 }
 
-// grantsWriter reports whether heartbeat b qualifies for the group's writer lease. ns.mu is held.
+// qualifiesForWriterLease reports whether heartbeat b qualifies for the group's writer lease. ns.mu is held.
 //
 // The process must have reported the current group version at least once in this epoch. After that,
 // the in-sync set grows only at its own request, so it knows every member of the set. A restarted
 // process may not know about earlier requests.
-func (ns *nodeState) grantsWriter(record *storagepb.NodeRecord, g *storagepb.GroupRecord, b beat) bool {
-	if !canWrite(record) || !isWriter(g, record.Peer.Id) || ns.group.withheld > 0 || !b.group.Leads || b.group.Epoch != g.Epoch {
+func (ns *nodeState) qualifiesForWriterLease(record *storagepb.NodeRecord, g *storagepb.GroupRecord, b beat) bool {
+	if !canBeGroupWriter(record) || !isWriter(g, record.Peer.Id) || ns.group.withholdCount > 0 || !b.group.Leads || b.group.Epoch != g.Epoch {
 		return false
 	}
-	if awaitsStorage(g) {
+	if hasDetachedInSyncStorage(g) {
 		return false
 	}
 	if b.group.Version == g.Version {

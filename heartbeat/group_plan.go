@@ -42,12 +42,12 @@ type GroupMember struct {
 	Storage string
 }
 
-func (m GroupMember) live() bool {
+func (m GroupMember) isElectable() bool {
 	return m.Registered && m.CanWrite && m.State == metasrvpb.NodeState_NODE_STATE_LIVE
 }
 
-// knowsWriter reports whether the node has seen an elected writer of its group.
-func (m GroupMember) knowsWriter() bool { return m.Report.Epoch > 0 || m.Report.LogEpoch > 0 }
+// hasSeenWriter reports whether the node has seen an elected writer of its group.
+func (m GroupMember) hasSeenWriter() bool { return m.Report.Epoch > 0 || m.Report.LogEpoch > 0 }
 
 // GroupPlan is the decision whether to elect a new writer for a group, and which node.
 type GroupPlan struct {
@@ -92,26 +92,26 @@ type GroupView struct {
 // Plan decides whether the group needs a new writer, and which node to elect.
 func (v GroupView) Plan(c Config) GroupPlan {
 	g := v.Group
-	p := groupPlanner{Config: c, group: g, members: v.Members, leased: v.Leased, paused: v.Paused}
+	p := groupPlanner{Config: c, group: g, members: v.Members, writerHasLease: v.Leased, pauseReason: v.Paused}
 	switch {
-	case g.Restored && (g.Epoch > 0 || slices.ContainsFunc(v.Members, GroupMember.knowsWriter)):
-		return p.restored(v.Due, v.AcceptLoss)
+	case g.Restored && (g.Epoch > 0 || slices.ContainsFunc(v.Members, GroupMember.hasSeenWriter)):
+		return p.planAfterRestore(v.Due, v.AcceptLoss)
 	case g.Restored && (v.Quarantined || !v.Due):
 		return GroupPlan{} // the group looks new, but a node with data may yet report
 	case g.Epoch == 0:
-		return p.firstElection(v.Known)
+		return p.planFirstElection(v.Known)
 	case g.SuccessorNodeId != 0:
-		return p.handOver()
+		return p.planHandover()
 	}
-	return p.replace()
+	return p.planFailover()
 }
 
 type groupPlanner struct {
 	Config
-	group   *storagepb.GroupRecord
-	members []GroupMember
-	leased  bool
-	paused  string
+	group          *storagepb.GroupRecord
+	members        []GroupMember
+	writerHasLease bool
+	pauseReason    string
 }
 
 // member returns the member with the given node id, or the zero value if there is none.
@@ -122,11 +122,11 @@ func (p groupPlanner) member(id uint64) GroupMember {
 	return GroupMember{}
 }
 
-// firstElection plans the election of a group that has no writer or in-sync set yet. It prefers a
+// planFirstElection plans the election of a group that has no writer or in-sync set yet. It prefers a
 // node that already acts as the writer, from before the group used metasrv. Otherwise it gives all
 // nodes time to report, and picks the longest log.
-func (p groupPlanner) firstElection(known time.Duration) GroupPlan {
-	chosen, ok := p.choose(func(m GroupMember) bool { return true })
+func (p groupPlanner) planFirstElection(known time.Duration) GroupPlan {
+	chosen, ok := p.bestCandidate(func(m GroupMember) bool { return true })
 	switch {
 	case !ok:
 		return GroupPlan{Problem: p.noCandidateMessage("has no writer yet")}
@@ -140,24 +140,24 @@ func (p groupPlanner) firstElection(known time.Duration) GroupPlan {
 // group's nodes to report.
 const firstElectionBeats = 3
 
-// handOver plans the election that completes a handover. The successor is elected once the writer
+// planHandover plans the election that completes a handover. The successor is elected once the writer
 // has stopped or its lease has expired. If the successor is unavailable, the writer is re-elected
 // in a new epoch.
-func (p groupPlanner) handOver() GroupPlan {
+func (p groupPlanner) planHandover() GroupPlan {
 	writer, successor := p.member(p.group.WriterNodeId), p.member(p.group.SuccessorNodeId)
-	if !successor.live() || !successor.InSync || successor.ID == writer.ID {
-		if successor.InSync && successor.Registered && successor.CanWrite && !p.silent(successor) && successor.ID != writer.ID {
+	if !successor.isElectable() || !successor.InSync || successor.ID == writer.ID {
+		if successor.InSync && successor.Registered && successor.CanWrite && !p.isSilent(successor) && successor.ID != writer.ID {
 			return GroupPlan{} // wait for the successor's next heartbeat
 		}
-		if writer.live() && writer.InSync {
+		if writer.isElectable() && writer.InSync {
 			return GroupPlan{
 				Elect: writer.ID, Incarnation: writer.Incarnation,
 				Reason: fmt.Sprintf("node %d can't take over, so node %d continues", p.group.SuccessorNodeId, writer.ID),
 			}
 		}
-		return p.replace()
+		return p.planFailover()
 	}
-	if p.leased && !p.stopped(writer) {
+	if p.writerHasLease && !p.hasStopped(writer) {
 		return GroupPlan{}
 	}
 	return GroupPlan{
@@ -166,15 +166,15 @@ func (p groupPlanner) handOver() GroupPlan {
 	}
 }
 
-// stopped reports whether the writer has confirmed that it stopped writing for the handover.
-func (p groupPlanner) stopped(writer GroupMember) bool {
+// hasStopped reports whether the writer has confirmed that it stopped writing for the handover.
+func (p groupPlanner) hasStopped(writer GroupMember) bool {
 	r := writer.Report
 	return writer.Registered && !r.Leads && r.Epoch == p.group.Epoch && r.Version >= p.group.Version
 }
 
-// replace plans a failover if the writer has failed and its lease has expired (docs/correctness.md,
+// planFailover plans a failover if the writer has failed and its lease has expired (docs/correctness.md,
 // rule 17).
-func (p groupPlanner) replace() GroupPlan {
+func (p groupPlanner) planFailover() GroupPlan {
 	writer := p.member(p.group.WriterNodeId)
 	why := ""
 	switch {
@@ -186,7 +186,7 @@ func (p groupPlanner) replace() GroupPlan {
 		why = fmt.Sprintf("its writer, node %d, came back with other storage", writer.ID)
 	case !writer.Registered:
 		why = fmt.Sprintf("its writer, node %d, is no longer registered", writer.ID)
-	case p.silent(writer), p.leased && writer.Silence >= p.SuspectAfter:
+	case p.isSilent(writer), p.writerHasLease && writer.Silence >= p.SuspectAfter:
 		why = fmt.Sprintf("its writer, node %d, sends no heartbeats", writer.ID)
 		if writer.Unreporting {
 			why = fmt.Sprintf("its writer, node %d, sends only heartbeats without a report", writer.ID)
@@ -199,25 +199,25 @@ func (p groupPlanner) replace() GroupPlan {
 		return GroupPlan{}
 	}
 	switch {
-	case p.leased:
+	case p.writerHasLease:
 		return GroupPlan{Waits: why}
-	case p.paused != "":
-		return GroupPlan{Problem: why + ", and metasrv elects no other writer at the moment: " + p.paused}
+	case p.pauseReason != "":
+		return GroupPlan{Problem: why + ", and metasrv elects no other writer at the moment: " + p.pauseReason}
 	}
-	next := succession.Next(p.members, p.replica, false)
-	unable := p.replica(writer).Condition == succession.Unable
+	next := succession.Next(p.members, p.asReplica, false)
+	unable := p.asReplica(writer).Condition == succession.Unable
 	// If the writer is live but can't write, skip candidates in backoff. Otherwise two broken nodes
 	// would replace each other forever.
-	chosen, ok := p.choose(func(m GroupMember) bool { return hasMember(next.Candidates, m.ID) && (!unable || !m.Avoided) })
+	chosen, ok := p.bestCandidate(func(m GroupMember) bool { return hasMember(next.Candidates, m.ID) && (!unable || !m.Avoided) })
 	if !ok {
 		return GroupPlan{Problem: p.noCandidateMessage(why) + p.storageAdvice()}
 	}
 	return GroupPlan{Elect: chosen.ID, Incarnation: chosen.Incarnation, Failed: hasMember(next.Failed, writer.ID), Unable: unable, Reason: why}
 }
 
-// replica converts m to a succession.Replica, so that groups use the same election rules as
+// asReplica converts m to a succession.Replica, so that groups use the same election rules as
 // regions.
-func (p groupPlanner) replica(m GroupMember) succession.Replica {
+func (p groupPlanner) asReplica(m GroupMember) succession.Replica {
 	r := succession.Replica{Leads: uint64(m.ID) == p.group.WriterNodeId, InSync: m.InSync}
 	switch {
 	case !m.Registered:
@@ -226,11 +226,11 @@ func (p groupPlanner) replica(m GroupMember) succession.Replica {
 		r.Condition = succession.Unleased
 	case m.SetBack:
 		r.Condition = succession.SetBack
-	case p.silent(m):
+	case p.isSilent(m):
 		r.Condition = succession.Failed
 	case m.Unable:
 		r.Condition = succession.Unable
-	case !m.live():
+	case !m.isElectable():
 		r.Condition = succession.Silent
 	}
 	return r
@@ -251,11 +251,11 @@ func (p groupPlanner) storageAdvice() string {
 	return ""
 }
 
-// restored plans the first election after a restore, which picks the newest log. All members must
+// planAfterRestore plans the first election after a restore, which picks the newest log. All members must
 // have reported, because any of them may have been the writer since the backup. An empty log on a
 // different storage doesn't count as a report, because the real disk may be unmounted. If the group
 // is newer than the backup, its last writer must report, because only that node knows all members.
-func (p groupPlanner) restored(due, acceptLoss bool) GroupPlan {
+func (p groupPlanner) planAfterRestore(due, acceptLoss bool) GroupPlan {
 	var heard []GroupMember
 	var silent []metasrv.NodeID
 	hasLog := func(m GroupMember) bool { return m.Report.Log() != succession.Log{} }
@@ -297,19 +297,19 @@ func (p groupPlanner) restored(due, acceptLoss bool) GroupPlan {
 	return GroupPlan{Elect: newest.ID, Incarnation: newest.Incarnation, Unclean: true, Reason: "it has the newest log after the restore"}
 }
 
-// silent reports whether m has sent no report for longer than a lease. The timeout is at least
+// isSilent reports whether m has sent no report for longer than a lease. The timeout is at least
 // firstElectionBeats intervals, so that nodes can find a new metasrv leader.
-func (p groupPlanner) silent(m GroupMember) bool {
+func (p groupPlanner) isSilent(m GroupMember) bool {
 	return m.Silence > max(HeldFor(p.Lease), firstElectionBeats*p.Interval)
 }
 
-// choose returns the best live member that passes the filter, or false if there is none. It prefers
+// bestCandidate returns the best live member that passes the filter, or false if there is none. It prefers
 // nodes that are not draining, then the longest log, then the lowest id. In the first election, a
 // node that already acts as the writer comes first.
-func (p groupPlanner) choose(may func(GroupMember) bool) (GroupMember, bool) {
+func (p groupPlanner) bestCandidate(filter func(GroupMember) bool) (GroupMember, bool) {
 	var candidates []GroupMember
 	for _, m := range p.members {
-		if m.live() && may(m) {
+		if m.isElectable() && filter(m) {
 			candidates = append(candidates, m)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // inGroup reports whether the node is in a group.
-func (s *Session) inGroup() bool { return s.isCompared() && s.record.GetInfo().GetGroup() != "" }
+func (s *Session) inGroup() bool { return s.isReconciled() && s.record.GetInfo().GetGroup() != "" }
 
 // groupResponse returns the GroupStatus for a heartbeat response. If proposeChanges is true, it
 // first proposes the in-sync set that the heartbeat requests.
@@ -30,7 +30,7 @@ func (s *Session) groupResponse(ctx context.Context, b beat, proposeChanges bool
 	switch {
 	case err == nil:
 		return status, nil
-	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), errDecisionTimeout), endsStream(err):
+	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), errDecisionTimeout), isFatalToStream(err):
 		return nil, err
 	}
 	s.log.Warn("the status of the group will be decided at the next heartbeat", "group", s.record.GetInfo().GetGroup(), "error", err)
@@ -69,7 +69,7 @@ func (s *Session) changeGroupInSync(ctx context.Context, b beat) error {
 		return err
 	}
 	unsettled := s.stream.hasPendingChange()
-	wanted, differs := inSyncOf(g, uint64(s.stream.id), b.group)
+	wanted, differs := reportedInSyncSet(g, uint64(s.stream.id), b.group)
 	if !unsettled && (!differs || b.group.Version != g.Version || b.group.Epoch != g.Epoch || !isWriter(g, uint64(s.stream.id))) {
 		return nil
 	}
@@ -109,9 +109,9 @@ func isDefiniteRefusal(err error) bool {
 	return false
 }
 
-// inSyncOf returns the in-sync set that a writer reports, and whether it differs from the group's.
+// reportedInSyncSet returns the in-sync set that a writer reports, and whether it differs from the group's.
 // Followers that aren't registered in the group are left out.
-func inSyncOf(g *storagepb.GroupRecord, writer uint64, r GroupReport) (wanted []uint64, differs bool) {
+func reportedInSyncSet(g *storagepb.GroupRecord, writer uint64, r GroupReport) (wanted []uint64, differs bool) {
 	if !r.Leads {
 		return nil, false
 	}
@@ -143,7 +143,7 @@ func (s *Session) withholdGroupLease(cmd *storagepb.RegisterNode) (release func(
 	}
 	return func(err error) {
 		if errors.Is(err, metasrv.ErrOutcomeUnknown) && cmd.UnleasedGroupVersion != 0 {
-			s.cfg.Tracker.leases.noteUnknownOutcome(writer) // the command may still be executed
+			s.cfg.Tracker.leases.recordUnknownOutcome(writer) // the command may still be executed
 		}
 		s.cfg.Tracker.ReleaseWriter(writer)
 	}
@@ -166,11 +166,11 @@ func (s *Session) pushGroup(ctx context.Context) (*metasrvpb.HeartbeatResponse, 
 	if !s.stream.groupChanged() {
 		return nil, nil
 	}
-	status, err := s.groupResponse(ctx, s.last, false)
+	status, err := s.groupResponse(ctx, s.lastBeat, false)
 	if err != nil || status == nil {
 		return nil, err
 	}
-	resp := s.newResponse(s.last)
+	resp := s.newResponse(s.lastBeat)
 	resp.Group = status
 	return resp, nil
 }

@@ -215,7 +215,7 @@ func TestInSyncSetOfUnknownOutcome(t *testing.T) {
 		if status := again.beat(1, 4, true); status != nil {
 			t.Fatalf("told %v", status)
 		}
-		c.tracker.nodes.update(1, (*nodeState).markGroup)
+		c.tracker.nodes.update(1, (*nodeState).markGroupChanged)
 		if resp, err := again.s.Push(t.Context()); resp != nil || err != nil {
 			t.Fatalf("pushed %v, %v", resp, err)
 		}

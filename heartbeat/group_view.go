@@ -22,7 +22,7 @@ func (r *statusReader) GroupView(v state.View, g *storagepb.GroupRecord, now tim
 		case err != nil:
 			return GroupView{}, err
 		default:
-			member.Registered, member.CanWrite = true, canWrite(status.Record)
+			member.Registered, member.CanWrite = true, canBeGroupWriter(status.Record)
 			member.Incarnation = metasrv.Incarnation(status.Record.GetIncarnation())
 			member.State, member.Report = status.State, status.Group
 			member.Draining = status.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
@@ -46,7 +46,7 @@ func (r *statusReader) GroupView(v state.View, g *storagepb.GroupRecord, now tim
 func (r *statusReader) fillConditions(m *GroupMember, now time.Time) {
 	timeout := r.failures.InstructionTimeout(m.ID, succession.LeadLeases*r.cfg.lease(), now)
 	r.nodes.update(m.ID, func(ns *nodeState) {
-		m.SetBack, m.Final = ns.group.setBack, ns.group.reported && r.liveness.isFinal(ns, now)
+		m.SetBack, m.Final = ns.group.rolledBack, ns.group.reported && r.liveness.hasFinalReport(ns, now)
 		m.Unable = !ns.group.notWritingSince.IsZero() && r.pauses.elapsed(ns.group.notWritingSince, ns.arrivals.lastBeat) >= timeout
 	})
 }

@@ -14,7 +14,7 @@ import (
 // leader_epoch and conf_version, so it applies at most once. It also fails if the node's
 // incarnation has changed.
 func (s *Session) changeInSync(ctx context.Context, changes []*metasrvpb.InSyncChange) ([]*metasrvpb.InSyncResult, error) {
-	if len(changes) == 0 || !s.keepsLeases() {
+	if len(changes) == 0 || !s.usesRegionLeases() {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errDecisionTimeout)
@@ -37,7 +37,7 @@ func (s *Session) changeInSync(ctx context.Context, changes []*metasrvpb.InSyncC
 			err = metasrv.ErrInternal.With("result of changes of in-sync sets: %v", err)
 		}
 	}
-	if endsStream(err) {
+	if isFatalToStream(err) {
 		return nil, err
 	}
 	if err != nil {

@@ -26,23 +26,23 @@ type inventory struct {
 	inheritedLeaseEnd time.Time
 	// listedAt is the arrival time of the node's first complete replica list. It is zero until that
 	// list has been compared.
-	listedAt  time.Time
-	describes bool
-	// asked holds the tables with a pending DescribeTable request. The value is true if the table
+	listedAt         time.Time
+	supportsDescribe bool
+	// requested holds the tables with a pending DescribeTable request. The value is true if the table
 	// definition is needed too.
-	asked     map[metasrv.TableID]bool
-	described map[metasrv.TableID]description
+	requested    map[metasrv.TableID]bool
+	descriptions map[metasrv.TableID]tableDescription
 }
 
-// description is a TableDescription received from a node. replicas is the table's open replica
+// tableDescription is a TableDescription received from a node. replicas is the table's open replica
 // count at that time, and is used to detect a stale description.
-type description struct {
+type tableDescription struct {
 	table    *metasrvpb.TableDescription
 	replicas int
 }
 
 // countOpened returns the number of open replicas, which are the ones with a non-zero leader epoch.
-func countOpened(replicas reports) (n int) {
+func countOpened(replicas regionReports) (n int) {
 	for _, line := range replicas {
 		if line.LeaderEpoch != 0 {
 			n++
@@ -54,26 +54,26 @@ func countOpened(replicas reports) (n int) {
 // descriptionOf returns the node's description of table, or nil if there is none or the number of
 // open replicas has changed. ns.mu is held.
 func (ns *nodeState) descriptionOf(table metasrv.TableID) *metasrvpb.TableDescription {
-	if d, ok := ns.inventory.described[table]; ok && d.replicas == countOpened(ns.reports.table(table)) {
+	if d, ok := ns.inventory.descriptions[table]; ok && d.replicas == countOpened(ns.reports.forTable(table)) {
 		return d.table
 	}
 	return nil
 }
 
-// record stores the table descriptions in req, and ignores any that weren't requested. replicas
+// recordDescriptions stores the table descriptions in req, and ignores any that weren't requested. replicas
 // must already be updated from req.
-func (s *inventory) record(req *metasrvpb.HeartbeatRequest, replicas reports) {
-	s.describes = s.describes || req.GetDescribes()
+func (s *inventory) recordDescriptions(req *metasrvpb.HeartbeatRequest, replicas regionReports) {
+	s.supportsDescribe = s.supportsDescribe || req.GetDescribes()
 	for _, d := range req.GetDescriptions() {
 		table := metasrv.TableID(d.GetTableId())
-		if _, asked := s.asked[table]; !asked {
+		if _, asked := s.requested[table]; !asked {
 			continue
 		}
-		if s.described == nil {
-			s.described = map[metasrv.TableID]description{}
+		if s.descriptions == nil {
+			s.descriptions = map[metasrv.TableID]tableDescription{}
 		}
-		s.described[table] = description{d, countOpened(replicas.table(table))}
-		delete(s.asked, table)
+		s.descriptions[table] = tableDescription{d, countOpened(replicas.forTable(table))}
+		delete(s.requested, table)
 	}
 }
 
@@ -82,7 +82,7 @@ func (s *inventory) record(req *metasrvpb.HeartbeatRequest, replicas reports) {
 func (s *stream) describeRequests() (list []*metasrvpb.DescribeTable) {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
-	for table, definition := range s.node.inventory.asked {
+	for table, definition := range s.node.inventory.requested {
 		if list = append(list, &metasrvpb.DescribeTable{TableId: uint64(table), Definition: definition}); len(list) == maxDescribeRequests {
 			break
 		}
@@ -112,7 +112,7 @@ func (c *inventoryCollector) Inventory(node metasrv.NodeID, now time.Time) (Inve
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	found := Inventory{Incarnation: ns.incarnation, Since: ns.inventory.listedAt, Final: c.liveness.isFinal(ns, now), Kept: ns.keptTables()}
+	found := Inventory{Incarnation: ns.incarnation, Since: ns.inventory.listedAt, Final: c.liveness.hasFinalReport(ns, now), Kept: ns.tablesWithOrphans()}
 	for _, r := range ns.reports {
 		if n := len(found.Tables); n == 0 || found.Tables[n-1] != r.Region.Table() {
 			found.Tables = append(found.Tables, r.Region.Table())
@@ -121,11 +121,11 @@ func (c *inventoryCollector) Inventory(node metasrv.NodeID, now time.Time) (Inve
 	return found, !ns.inventory.listedAt.IsZero()
 }
 
-// keptTables returns the tables with unknown replicas that are preserved after a restore: see
+// tablesWithOrphans returns the tables with unknown replicas that are preserved after a restore: see
 // Agreement.Kept. ns.mu is held.
-func (ns *nodeState) keptTables() (tables []metasrv.TableID) {
+func (ns *nodeState) tablesWithOrphans() (tables []metasrv.TableID) {
 	for table, d := range ns.differences {
-		if d.kept {
+		if d.hasOrphans {
 			tables = append(tables, table)
 		}
 	}
@@ -145,7 +145,7 @@ func (c *inventoryCollector) Listings() map[metasrv.NodeID]Listing {
 	for id, ns := range c.nodes.all {
 		ns.mu.Lock()
 		if !ns.inventory.listedAt.IsZero() && ns.load.stat.GetUnlistedReplicas() == 0 {
-			listed[id] = Listing{Empty: len(ns.reports) == 0, Kept: len(ns.keptTables()) > 0}
+			listed[id] = Listing{Empty: len(ns.reports) == 0, Kept: len(ns.tablesWithOrphans()) > 0}
 		}
 		ns.mu.Unlock()
 	}
@@ -167,7 +167,7 @@ func (c *inventoryCollector) Table(node metasrv.NodeID, process metasrv.Incarnat
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	return TableReport{
-		Replicas: slices.Clone(ns.reports.table(table)), Description: ns.descriptionOf(table), Describes: ns.inventory.describes,
+		Replicas: slices.Clone(ns.reports.forTable(table)), Description: ns.descriptionOf(table), Describes: ns.inventory.supportsDescribe,
 	}, ns.incarnation == process
 }
 
@@ -177,10 +177,10 @@ func (c *inventoryCollector) AskDescription(node metasrv.NodeID, table metasrv.T
 		if ns.descriptionOf(table) != nil {
 			return
 		}
-		if ns.inventory.asked == nil {
-			ns.inventory.asked = map[metasrv.TableID]bool{}
+		if ns.inventory.requested == nil {
+			ns.inventory.requested = map[metasrv.TableID]bool{}
 		}
-		ns.inventory.asked[table] = definition
+		ns.inventory.requested[table] = definition
 	})
 }
 
@@ -188,8 +188,8 @@ func (c *inventoryCollector) AskDescription(node metasrv.NodeID, table metasrv.T
 func (c *inventoryCollector) KeepDescriptions(needed func(metasrv.TableID) bool) {
 	for _, ns := range c.nodes.all {
 		ns.mu.Lock()
-		maps.DeleteFunc(ns.inventory.asked, func(table metasrv.TableID, _ bool) bool { return !needed(table) })
-		maps.DeleteFunc(ns.inventory.described, func(table metasrv.TableID, _ description) bool { return !needed(table) })
+		maps.DeleteFunc(ns.inventory.requested, func(table metasrv.TableID, _ bool) bool { return !needed(table) })
+		maps.DeleteFunc(ns.inventory.descriptions, func(table metasrv.TableID, _ tableDescription) bool { return !needed(table) })
 		ns.mu.Unlock()
 	}
 }

@@ -16,17 +16,17 @@ type leaseManager struct {
 	liveness *failureDetector
 }
 
-// leaseMargin is the divisor for the safety margin of a lease. metasrv counts a lease as valid for
+// leaseMarginDivisor is the divisor for the safety margin of a lease. metasrv counts a lease as valid for
 // 1/20 longer than the node does, because their clocks may drift.
-const leaseMargin = 20
+const leaseMarginDivisor = 20
 
 // HeldFor returns the length of a lease plus the margin for clock drift. metasrv counts this time
 // from the arrival of the request.
-func HeldFor(lease time.Duration) time.Duration { return lease + lease/leaseMargin }
+func HeldFor(lease time.Duration) time.Duration { return lease + lease/leaseMarginDivisor }
 
-// longestHeldFor returns the duration of the longest lease that may still be valid, plus the margin
+// maxLeaseWithMargin returns the duration of the longest lease that may still be valid, plus the margin
 // for clock drift.
-func (c Config) longestHeldFor() time.Duration { return HeldFor(max(c.Lease, c.Longest)) }
+func (c Config) maxLeaseWithMargin() time.Duration { return HeldFor(max(c.Lease, c.Longest)) }
 
 // Withhold implements [Tracker.Withhold].
 func (m *leaseManager) Withhold(node metasrv.NodeID, region metasrv.RegionID) time.Time {
@@ -48,8 +48,8 @@ func (m *leaseManager) Withhold(node metasrv.NodeID, region metasrv.RegionID) ti
 // after the replica went missing don't cover it, so its failover needn't wait for them. ns.mu is
 // held.
 func (ns *nodeState) leasedUntil(region metasrv.RegionID) time.Time {
-	end := ns.grants.end()
-	if d := ns.differences[region.Table()]; d != nil && len(ns.reports.region(region)) == 0 {
+	end := ns.grants.expiry()
+	if d := ns.differences[region.Table()]; d != nil && len(ns.reports.forRegion(region)) == 0 {
 		for _, a := range d.absent {
 			if a.Region == region && a.Unled == 0 && !a.since.IsZero() && a.leaseEnd.Before(end) {
 				return a.leaseEnd
@@ -75,7 +75,7 @@ func (m *leaseManager) WithheldUntil(node metasrv.NodeID, region metasrv.RegionI
 	if w, is := ns.withheld[region]; is {
 		return w.until
 	}
-	return ns.grants.end()
+	return ns.grants.expiry()
 }
 
 // Release implements [Tracker.Release].
@@ -91,7 +91,7 @@ func (m *leaseManager) Release(node metasrv.NodeID, region metasrv.RegionID) {
 	}
 	// Force a new comparison, because an in-flight heartbeat may have passed its read barrier
 	// before the election was committed.
-	ns.markTable(region.Table())
+	ns.markTableDirty(region.Table())
 }
 
 // Withheld implements [Tracker.Withheld].
@@ -113,7 +113,7 @@ func (m *leaseManager) LeaseEnd(node metasrv.NodeID) time.Time {
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	return ns.grants.end()
+	return ns.grants.expiry()
 }
 
 // OnlyCurrentLeases implements [Tracker.OnlyCurrentLeases].
@@ -124,7 +124,7 @@ func (m *leaseManager) OnlyCurrentLeases() bool {
 	last := time.Time{}
 	for _, ns := range m.nodes.all {
 		ns.mu.Lock()
-		if end := ns.grants.end(); end.After(last) {
+		if end := ns.grants.expiry(); end.After(last) {
 			last = end
 		}
 		ns.mu.Unlock()
@@ -142,14 +142,14 @@ func (ns *nodeState) setStorage(s *stream, record *storagepb.NodeRecord) {
 	}
 }
 
-// replaceLease discards the leases older than the one that the node has acknowledged. sequence
+// acknowledgeLease discards the leases older than the one that the node has acknowledged. sequence
 // identifies the heartbeat that obtained this lease, or is 0 if there is none. ns.mu is held.
-func (ns *nodeState) replaceLease(by uint64) {
-	if by == 0 {
+func (ns *nodeState) acknowledgeLease(sequence uint64) {
+	if sequence == 0 {
 		return
 	}
-	ns.grants.dropBefore(by)
-	end := ns.grants.end()
+	ns.grants.dropBefore(sequence)
+	end := ns.grants.expiry()
 	if end.Before(ns.inventory.inheritedLeaseEnd) {
 		ns.inventory.inheritedLeaseEnd = end
 	}
@@ -161,21 +161,21 @@ func (ns *nodeState) replaceLease(by uint64) {
 	}
 }
 
-// grant records a lease for heartbeat b, and returns the reported region leaders that are excluded
+// grantLease records a lease for heartbeat b, and returns the reported region leaders that are excluded
 // from it.
 //
 // ns.mu must be held from before the comparison until grant returns. This ensures that a concurrent
 // Withhold either excludes its region from the lease, or sees the lease's expiry.
-func (rc *reconciler) grant(ns *nodeState, b beat, lease time.Duration) []*metasrvpb.ReplicaRef {
+func (rc *reconciler) grantLease(ns *nodeState, b beat, lease time.Duration) []*metasrvpb.ReplicaRef {
 	var ungranted []*metasrvpb.ReplicaRef
 	for _, d := range ns.differences {
-		ungranted = append(ungranted, d.refused...)
+		ungranted = append(ungranted, d.deniedLeaders...)
 	}
 	refused := len(ungranted)
 	for region := range ns.withheld {
-		for _, r := range ns.reports.region(region) {
+		for _, r := range ns.reports.forRegion(region) {
 			if r.Leads() {
-				ungranted = append(ungranted, refOf(r))
+				ungranted = append(ungranted, replicaRef(r))
 			}
 		}
 	}
@@ -190,6 +190,6 @@ func (ns *nodeState) recordLease(b beat, lease time.Duration) {
 	ns.grants.add(b.sequence, b.arrived.Add(HeldFor(lease)))
 }
 
-func refOf(r RegionReport) *metasrvpb.ReplicaRef {
+func replicaRef(r RegionReport) *metasrvpb.ReplicaRef {
 	return &metasrvpb.ReplicaRef{RegionId: uint64(r.Region), ReplicaId: uint64(r.Replica)}
 }

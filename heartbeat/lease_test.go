@@ -181,8 +181,8 @@ func TestWithhold(t *testing.T) {
 
 // agreeWithAbsence compares as agreeByState does, and finds regionB absent if it is not in the
 // report.
-func agreeWithAbsence(v state.View, by Reporter, id metasrv.TableID, report []RegionReport) (Agreement, error) {
-	a, err := agreeByState(v, by, id, report)
+func agreeWithAbsence(v state.View, reporter Reporter, id metasrv.TableID, report []RegionReport) (Agreement, error) {
+	a, err := agreeByState(v, reporter, id, report)
 	if len(report) == 1 {
 		a.Absent = []Absence{{Region: regionB, Replica: 2}}
 	}
@@ -232,10 +232,10 @@ func TestGrantAndWithholdAreOrdered(t *testing.T) {
 	mustBeat(t, s, leaseBeat(1, leaderStats()...))
 	for i := range uint64(200) {
 		told := make(chan time.Time, 1)
-		c.rules.agree = func(v state.View, by Reporter, id metasrv.TableID, r []RegionReport) (Agreement, error) {
+		c.rules.agree = func(v state.View, reporter Reporter, id metasrv.TableID, r []RegionReport) (Agreement, error) {
 			go func() { told <- c.tracker.Withhold(1, regionB) }()
 			time.Sleep(50 * time.Microsecond) // until Withhold waits for the mutex
-			return agreeByState(v, by, id, r)
+			return agreeByState(v, reporter, id, r)
 		}
 		c.set(t, elect(regionA, 1, 1, 1)) // marks the table
 		sent := time.Now()

@@ -27,7 +27,7 @@ func (m *leaseManager) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	w := LeaseWait{Node: node, Until: ns.grants.end(), Silent: m.liveness.isSilent(ns, now)}
+	w := LeaseWait{Node: node, Until: ns.grants.expiry(), Silent: m.liveness.isSilent(ns, now)}
 	if withheld, is := ns.withheld[region]; is {
 		w.Until = withheld.until
 	} else if !w.Silent {
@@ -55,7 +55,7 @@ func (m *leaseManager) LongWaits(now time.Time) []LeaseWait {
 		ns.mu.Lock()
 		w := LeaseWait{Node: id, Silent: !ns.frontend && m.liveness.isSilent(ns, now)}
 		if w.Silent {
-			w.Until = ns.grants.end()
+			w.Until = ns.grants.expiry()
 		}
 		for _, withheld := range ns.withheld {
 			if withheld.until.After(soon) && withheld.until.After(w.Until) {

@@ -23,14 +23,14 @@ type nodeLoad struct {
 	periodEnd     uint64
 	stat          *metasrvpb.NodeStat
 	rates         Rates
-	reads         float64 // rate of read units with the compute units included
+	readLoad      float64 // rate of read units with the compute units included
 	computeWeight computeWeight
 	served        servedUnits // since the last call of TakeNodeUnits
 	// samples holds the sorted per-replica counters as of the last SampleRegions call. sampled is
 	// the time of the report that they came from.
-	samples []sample
-	sampled time.Time
-	filter  statsFilter
+	samples   []loadSample
+	sampledAt time.Time
+	filter    statsFilter
 }
 
 // Units counts capacity units. Compute units are included as read units: see computeWeight.
@@ -54,15 +54,15 @@ type computeWeight float64
 // computeWeightOf returns a node's read capacity divided by its compute capacity, or 1 if one of
 // them is unknown.
 func computeWeightOf(c *metasrvpb.Capacity) computeWeight {
-	ccus := ccusOf(c)
+	ccus := computeCapacity(c)
 	if ccus == 0 || c.GetRcusPerSecond() == 0 {
 		return 1
 	}
 	return computeWeight(float64(c.GetRcusPerSecond()) / float64(ccus))
 }
 
-// ccusOf returns the compute units that a node can serve in a second, or 0 if that is unknown.
-func ccusOf(c *metasrvpb.Capacity) uint64 {
+// computeCapacity returns the compute units that a node can serve in a second, or 0 if that is unknown.
+func computeCapacity(c *metasrvpb.Capacity) uint64 {
 	return cmp.Or(c.GetCcusPerSecond(), 1000*uint64(c.GetCpuCores()))
 }
 
@@ -138,7 +138,7 @@ func (m *loadMeter) TakeRegionUnits(dst []RegionUnits, node metasrv.NodeID, sinc
 	for i := range ns.reports {
 		r := &ns.reports[i]
 		dst = append(dst, RegionUnits{Region: r.Region, Units: r.served})
-		if samples = seekSample(samples, r.Region, r.Replica); len(samples) > 0 && samples[0].is(r) {
+		if samples = seekSample(samples, r.Region, r.Replica); len(samples) > 0 && samples[0].matches(r) {
 			samples[0].units = samples[0].units.minus(r.served)
 		}
 		r.served = Units{}

@@ -58,7 +58,7 @@ func TestUnitsAreTakenOnce(t *testing.T) {
 	report(4*time.Second, false)
 	want("after an idle second", 3*time.Second, 0, 0, 0, 0, 0)
 	for second := range time.Duration(100) {
-		report((5+second)*time.Second, false, maxRate)
+		report((5+second)*time.Second, false, maxUnitsPerSecond)
 	}
 	if u := unitsAt(tracker.TakeRegionUnits(nil, 1, start), 0); u.RCUs != 1<<32-1 {
 		t.Errorf("the count wraps: %d", u.RCUs)

@@ -80,7 +80,7 @@ func regionKey(id uint64) string { return fmt.Sprintf("region/%016x", id) }
 // fakeRules replaces the router's rules in tests. If agree is nil, every report agrees with the
 // state.
 type fakeRules struct {
-	agree func(v state.View, by Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error)
+	agree func(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error)
 	// exact is true if the digest of a node's replicas can be compared with the state.
 	exact bool
 	// generation is the storage generation of the replicas.
@@ -121,12 +121,12 @@ func (f *fakeRules) Concerns(_ func() state.View, changes []state.Change, visit 
 	return nil
 }
 
-func (f *fakeRules) Agree(v state.View, by Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
+func (f *fakeRules) Agree(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
 	f.compared, f.views = append(f.compared, table), append(f.views, v)
 	if f.agree == nil {
 		return leadingAll(report), nil
 	}
-	return f.agree(v, by, table, report)
+	return f.agree(v, reporter, table, report)
 }
 
 func tableIn(key string) metasrv.TableID {
@@ -149,7 +149,7 @@ func leadingAll(report []RegionReport) Agreement {
 
 // agreeByState compares the reported leaders with the records of their regions, and tells the
 // others to stop.
-func agreeByState(v state.View, by Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
+func agreeByState(v state.View, reporter Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
 	a := Agreement{Standings: make([]Standing, len(report))}
 	for i, r := range report {
 		if !r.Leads() {

@@ -18,7 +18,7 @@ type nodeState struct {
 	frontend    bool    // true for frontends, which serve no regions
 	stream      *stream // the last one opened, nil if it was closed
 
-	reports reports
+	reports regionReports
 	// reportCursor is the index in reports of the last Tracker.Region lookup. It speeds up
 	// sequential lookups.
 	reportCursor int
@@ -29,16 +29,16 @@ type nodeState struct {
 	failures  nodeFailures
 	group     groupState
 	inventory inventory
-	grants    grants
+	grants    grantedLeases
 	// withheld holds the regions whose lease renewal is blocked.
 	withheld map[metasrv.RegionID]withheldRegion
 
-	comparison
+	comparisonState
 }
 
-// forgetReports discards the replica reports after the node has restarted, and marks their tables
+// clearReports discards the replica reports after the node has restarted, and marks their tables
 // as dirty. ns.mu is held.
-func (ns *nodeState) forgetReports() {
+func (ns *nodeState) clearReports() {
 	for _, r := range ns.reports {
 		ns.addDirty(r.Region.Table())
 	}
@@ -46,7 +46,7 @@ func (ns *nodeState) forgetReports() {
 	ns.saveWatermarks()
 	ns.inventory = inventory{inheritedLeaseEnd: ns.inventory.inheritedLeaseEnd}
 	ns.failures.backoff.creationFailedAt = time.Time{}
-	ns.reports, ns.digest, ns.compareAll, ns.digestOnly, ns.failures.refusals = nil, 0, true, false, nil
+	ns.reports, ns.digest, ns.compareAll, ns.digestOnly, ns.failures.instructions = nil, 0, true, false, nil
 }
 
 // resetAbsences restarts the timers of all missing replicas at the next comparison. ns.mu is held.
@@ -63,21 +63,21 @@ func (ns *nodeState) resetAbsences() {
 func (ns *nodeState) checkStream(s *stream) error {
 	switch {
 	case s.incarnation < ns.incarnation:
-		return errStale(s.id, s.incarnation, ns.incarnation)
+		return errStaleIncarnation(s.id, s.incarnation, ns.incarnation)
 	case ns.stream != s:
 		return metasrv.ErrStreamReplaced.With("node %d has opened a newer stream", s.id)
 	}
 	return nil
 }
 
-func errStale(id metasrv.NodeID, incarnation, current metasrv.Incarnation) error {
+func errStaleIncarnation(id metasrv.NodeID, incarnation, current metasrv.Incarnation) error {
 	return metasrv.ErrStaleIncarnation.With("incarnation %d of node %d has ended, because another process has registered as incarnation %d",
 		incarnation, id, current)
 }
 
 // setFrontend records whether the node is a frontend, which Tracker.Failed never reports.
-func (ns *nodeState) setFrontend(is bool) {
+func (ns *nodeState) setFrontend(frontend bool) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	ns.frontend = is
+	ns.frontend = frontend
 }

@@ -74,7 +74,7 @@ func (r *statusReader) Nodes(v state.View, now time.Time) ([]NodeStatus, error) 
 	}
 	statuses := make([]NodeStatus, len(records))
 	for i, record := range records {
-		r.fill(&statuses[i], record, now)
+		r.fillStatus(&statuses[i], record, now)
 	}
 	return statuses, nil
 }
@@ -86,11 +86,11 @@ func (r *statusReader) Node(v state.View, id metasrv.NodeID, now time.Time) (Nod
 		return NodeStatus{}, err
 	}
 	var status NodeStatus
-	r.fill(&status, record, now)
+	r.fillStatus(&status, record, now)
 	return status, nil
 }
 
-func (r *statusReader) fill(s *NodeStatus, record *storagepb.NodeRecord, now time.Time) {
+func (r *statusReader) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, now time.Time) {
 	s.ID = metasrv.NodeID(record.GetPeer().GetId())
 	s.Record = record
 	s.Role = RoleOf(record)
@@ -109,21 +109,21 @@ func (r *statusReader) fill(s *NodeStatus, record *storagepb.NodeRecord, now tim
 	s.Age = max(0, now.Sub(ns.arrivals.lastBeat))
 	s.Unreported = max(s.Age, now.Sub(ns.arrivals.lastValidBeat))
 	s.State = r.liveness.stateOf(true, r.pauses.elapsed(ns.arrivals.lastValidBeat, now)-extraGrace(record))
-	if s.State == metasrvpb.NodeState_NODE_STATE_LIVE && r.liveness.suspects(ns, now) {
+	if s.State == metasrvpb.NodeState_NODE_STATE_LIVE && r.liveness.isSuspect(ns, now) {
 		s.State = metasrvpb.NodeState_NODE_STATE_SUSPECT
 	}
 	s.Stat = ns.load.stat
 	s.Rates = ns.load.rates
-	s.ReadLoad = ns.load.reads
+	s.ReadLoad = ns.load.readLoad
 	s.Period = ns.load.period
 	s.Replicas = len(ns.reports)
 	s.Anomalies = ns.anomalies
 	s.Group = ns.group.GroupReport
 	s.Unable = ns.failures.backoff.reasonAt(now)
 	s.Implausible = ns.load.filter.persistentFault(now)
-	s.Retry = now.Sub(ns.failures.backoff.creationFailedAt) >= creationPause
-	if now.Sub(ns.failures.unreached) < unreachedTTL {
-		s.Unreached = ns.failures.unreached
+	s.Retry = now.Sub(ns.failures.backoff.creationFailedAt) >= creationCooldown
+	if now.Sub(ns.failures.unreachableAt) < unreachableTTL {
+		s.Unreached = ns.failures.unreachableAt
 	}
 }
 

@@ -16,8 +16,8 @@ type nodeTable struct {
 
 	mu   sync.RWMutex // guards the map, but not its values
 	byID map[metasrv.NodeID]*nodeState
-	// barred has the ids of the nodes that must not connect: see Tracker.Bar.
-	barred sync.Map
+	// blocked has the ids of the nodes that must not connect: see Tracker.Bar.
+	blocked sync.Map
 }
 
 func (t *nodeTable) get(id metasrv.NodeID) *nodeState {
@@ -40,8 +40,8 @@ func (t *nodeTable) getOrAdd(id metasrv.NodeID) *nodeState {
 	return ns
 }
 
-// lock is like getOrAdd, but returns the node with its mutex held. It never returns a removed node.
-func (t *nodeTable) lock(id metasrv.NodeID) *nodeState {
+// lockNode is like getOrAdd, but returns the node with its mutex held. It never returns a removed node.
+func (t *nodeTable) lockNode(id metasrv.NodeID) *nodeState {
 	for {
 		ns := t.getOrAdd(id)
 		ns.mu.Lock()
@@ -54,18 +54,18 @@ func (t *nodeTable) lock(id metasrv.NodeID) *nodeState {
 
 // newNode returns the initial state of a node that has sent no heartbeat in this term.
 func (t *nodeTable) newNode() *nodeState {
-	return &nodeState{grants: grantsUntil(t.cfg.PredecessorsEnd()), inventory: inventory{inheritedLeaseEnd: t.cfg.PredecessorsEnd()}}
+	return &nodeState{grants: assumeLeaseUntil(t.cfg.PredecessorsEnd()), inventory: inventory{inheritedLeaseEnd: t.cfg.PredecessorsEnd()}}
 }
 
 // connect creates a stream for the node, replacing any previous stream. It returns
 // ErrStaleIncarnation if a newer incarnation has connected.
 func (t *nodeTable) connect(id metasrv.NodeID, incarnation metasrv.Incarnation, legacy bool) (*stream, error) {
-	ns := t.lock(id)
+	ns := t.lockNode(id)
 	defer ns.mu.Unlock()
 	if incarnation < ns.incarnation {
-		return nil, errStale(id, incarnation, ns.incarnation)
+		return nil, errStaleIncarnation(id, incarnation, ns.incarnation)
 	}
-	if _, is := t.barred.Load(id); is {
+	if _, is := t.blocked.Load(id); is {
 		return nil, metasrv.ErrNotReady.With("node %d is being forgotten, because it was silent for a long time", id)
 	}
 	if ns.stream != nil {
@@ -77,8 +77,8 @@ func (t *nodeTable) connect(id metasrv.NodeID, incarnation metasrv.Incarnation, 
 		ns.load.lastReport, ns.load.periodEnd, ns.load.period = time.Time{}, 0, 0
 		ns.load.stat, ns.load.rates = nil, Rates{}
 		ns.arrivals.history.Forget()
-		ns.group.forget()
-		ns.forgetReports()
+		ns.group.clearReport()
+		ns.clearReports()
 	}
 	ns.grants.startStream()
 	ns.stream = &stream{
@@ -121,10 +121,10 @@ func (t *nodeTable) len() int {
 	return len(t.byID)
 }
 
-// bar makes connect refuse a node until unbar is called.
-func (t *nodeTable) bar(id metasrv.NodeID) { t.barred.Store(id, true) }
+// block makes connect refuse a node until unbar is called.
+func (t *nodeTable) block(id metasrv.NodeID) { t.blocked.Store(id, true) }
 
-func (t *nodeTable) unbar(id metasrv.NodeID) { t.barred.Delete(id) }
+func (t *nodeTable) unblock(id metasrv.NodeID) { t.blocked.Delete(id) }
 
 // remove deletes the given nodes, unless they are connected. It holds t.mu while it iterates over
 // ids.
@@ -132,15 +132,15 @@ func (t *nodeTable) remove(ids iter.Seq[metasrv.NodeID]) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id := range ids {
-		if ns := t.byID[id]; ns != nil && ns.drop() {
+		if ns := t.byID[id]; ns != nil && ns.markDropped() {
 			delete(t.byID, id)
 		}
 	}
 }
 
-// drop marks the node as removed from the table, so that no stream can connect to it. It returns
+// markDropped marks the node as removed from the table, so that no stream can connect to it. It returns
 // false if the node is connected.
-func (ns *nodeState) drop() bool {
+func (ns *nodeState) markDropped() bool {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	ns.dropped = ns.stream == nil

@@ -18,8 +18,8 @@ type pauseDetector struct {
 	mu sync.Mutex
 	// lastTick is the time of the last Tick call. While it is zero, pause detection is off.
 	lastTick time.Time
-	// resumed is when the last pause ended, or when the tracker started if there was no pause.
-	resumed time.Time
+	// resumedAt is when the last pause ended, or when the tracker started if there was no pause.
+	resumedAt time.Time
 }
 
 // Tick implements [Tracker.Tick].
@@ -34,7 +34,7 @@ func (p *pauseDetector) Tick() {
 // p.mu is held.
 func (p *pauseDetector) detectPause() {
 	if now := time.Now(); !p.lastTick.IsZero() && now.Sub(p.lastTick) > pauseThreshold {
-		p.lastTick, p.resumed = now, now
+		p.lastTick, p.resumedAt = now, now
 	}
 }
 
@@ -45,7 +45,7 @@ func (p *pauseDetector) lastResume() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.detectPause()
-	return p.resumed
+	return p.resumedAt
 }
 
 // elapsed returns the time from since until now. If this process paused in between, it counts from

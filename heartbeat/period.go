@@ -34,7 +34,7 @@ func (a *Anomalies) add(b Anomalies) {
 	a.BadPeriods += b.BadPeriods
 }
 
-// period returns the length and end of the interval that a heartbeat's counters cover. The length
+// reportPeriod returns the length and end of the interval that a heartbeat's counters cover. The length
 // is 0 if unknown. lastEnd is the end of the previous interval in ms on the node's clock, or 0.
 // elapsed is the local time since the previous report arrived, or 0.
 //
@@ -44,7 +44,7 @@ func (a *Anomalies) add(b Anomalies) {
 // An interval much longer than elapsed is rejected, because the node's clock may have jumped. Very
 // short intervals are rounded up to a quarter of the heartbeat interval. Otherwise one write within
 // 1 ms would look like 1,000 writes a second.
-func (c Config) period(iv *metasrvpb.TimeInterval, lastEnd uint64, elapsed time.Duration, a *Anomalies) (length time.Duration, end uint64) {
+func (c Config) reportPeriod(iv *metasrvpb.TimeInterval, lastEnd uint64, elapsed time.Duration, a *Anomalies) (length time.Duration, end uint64) {
 	start, end := iv.GetStartTimestampMillis(), iv.GetEndTimestampMillis()
 	length = elapsed
 	switch {

@@ -47,7 +47,7 @@ func TestPeriod(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var counted Anomalies
-			got, end := DefaultConfig().period(c.iv, c.lastEnd, c.elapsed, &counted)
+			got, end := DefaultConfig().reportPeriod(c.iv, c.lastEnd, c.elapsed, &counted)
 			if got != c.want || end != c.end || counted != c.counted {
 				t.Errorf("period %v, end %d, counted %+v; want %v, %d, %+v", got, end, counted, c.want, c.end, c.counted)
 			}

@@ -15,15 +15,15 @@ const (
 	// maxBytes, maxRows and maxQueries are sanity limits for reported sizes, row counts and
 	// concurrent queries.
 	maxBytes, maxRows, maxQueries = 1 << 54, 1 << 56, 1 << 24
-	// overshoot is the factor by which the reported CPU or disk usage may exceed the capacity.
+	// maxUsageRatio is the factor by which the reported CPU or disk usage may exceed the capacity.
 	// Measurements are inexact, and a disk may have grown.
-	overshoot = 2
+	maxUsageRatio = 2
 
-	// A node is listed as faulty after manyDrops implausible reports, with at most dropMemory
+	// A node is listed as faulty after faultyReportThreshold implausible reports, with at most faultResetAfter
 	// between consecutive ones.
-	manyDrops, dropMemory = 10, 10 * time.Minute
-	// dropLogPeriod is the minimum time between log lines about one node's implausible reports.
-	dropLogPeriod = time.Minute
+	faultyReportThreshold, faultResetAfter = 10, 10 * time.Minute
+	// implausibleLogInterval is the minimum time between log lines about one node's implausible reports.
+	implausibleLogInterval = time.Minute
 )
 
 // unitKind holds the accessors for one type of capacity unit counter: RCUs, WCUs or CCUs.
@@ -51,36 +51,36 @@ type statsFilter struct {
 	rates    [len(unitKinds)]rateFilter
 	// period is the time that the previous report covered.
 	period time.Duration
-	// wrongCPUs counts consecutive reports with an out-of-range CPU usage.
-	wrongCPUs int
+	// invalidCPUCount counts consecutive reports with an out-of-range CPU usage.
+	invalidCPUCount int
 
-	// drops counts implausible reports, and restarts after dropMemory without any. droppedAt is the
+	// implausibleCount counts implausible reports, and restarts after faultResetAfter without any. lastImplausibleAt is the
 	// time of the latest one, and example describes one of its values.
-	drops     int
-	droppedAt time.Time
-	example   string
-	loggedAt  time.Time
+	implausibleCount  int
+	lastImplausibleAt time.Time
+	lastFault         string
+	loggedAt          time.Time
 }
 
-// clean replaces implausible stats in req with the previous values from stat and known. It returns
+// sanitize replaces implausible stats in req with the previous values from stat and known. It returns
 // a description of one replaced value, or "".
-func (c *statsFilter) clean(req *metasrvpb.HeartbeatRequest, period time.Duration, stat *metasrvpb.NodeStat, known reports, now time.Time) string {
-	sums, wrong := cleanReplicas(req.GetRegionStats(), known)
-	wrong = cmp.Or(c.cleanCounters(req, sums, period, known, now), c.cleanGauges(req.GetNodeStat(), stat), wrong)
+func (c *statsFilter) sanitize(req *metasrvpb.HeartbeatRequest, period time.Duration, stat *metasrvpb.NodeStat, known regionReports, now time.Time) string {
+	sums, wrong := sanitizeReplicas(req.GetRegionStats(), known)
+	wrong = cmp.Or(c.sanitizeCounters(req, sums, period, known, now), c.sanitizeGauges(req.GetNodeStat(), stat), wrong)
 	c.period = period
 	if wrong != "" {
-		if now.Sub(c.droppedAt) > dropMemory {
-			c.drops = 0
+		if now.Sub(c.lastImplausibleAt) > faultResetAfter {
+			c.implausibleCount = 0
 		}
-		c.drops++
-		c.droppedAt, c.example = now, wrong
+		c.implausibleCount++
+		c.lastImplausibleAt, c.lastFault = now, wrong
 	}
 	return wrong
 }
 
-// cleanReplicas replaces implausible sizes, row counts and query counts in stats with their
+// sanitizeReplicas replaces implausible sizes, row counts and query counts in stats with their
 // previous values. It returns the saturating sums of the replicas' capacity units.
-func cleanReplicas(stats []*metasrvpb.RegionStat, known reports) (sums unitCounts, wrong string) {
+func sanitizeReplicas(stats []*metasrvpb.RegionStat, known regionReports) (sums unitCounts, wrong string) {
 	add := func(sum, n uint64) uint64 { return sum + min(n, math.MaxUint64-sum) }
 	for _, s := range stats {
 		sums[0], sums[1], sums[2] = add(sums[0], s.GetRcus()), add(sums[1], s.GetWcus()), add(sums[2], s.GetCcus())
@@ -98,15 +98,15 @@ func cleanReplicas(stats []*metasrvpb.RegionStat, known reports) (sums unitCount
 	return sums, wrong
 }
 
-// cleanCounters caps implausible capacity unit counters at their previous rates. It doesn't zero
+// sanitizeCounters caps implausible capacity unit counters at their previous rates. It doesn't zero
 // them, because the node would then look idle and attract load.
-func (c *statsFilter) cleanCounters(req *metasrvpb.HeartbeatRequest, sums unitCounts, period time.Duration, known reports, now time.Time) (wrong string) {
+func (c *statsFilter) sanitizeCounters(req *metasrvpb.HeartbeatRequest, sums unitCounts, period time.Duration, known regionReports, now time.Time) (wrong string) {
 	stat := req.GetNodeStat()
 	if stat == nil && len(req.GetRegionStats()) == 0 {
 		return "" // the heartbeat has no counters
 	}
 	own := unitCounts{stat.GetRcus(), stat.GetWcus(), stat.GetCcus()}
-	capacity := unitCounts{c.capacity.GetRcusPerSecond(), c.capacity.GetWcusPerSecond(), ccusOf(c.capacity)}
+	capacity := unitCounts{c.capacity.GetRcusPerSecond(), c.capacity.GetWcusPerSecond(), computeCapacity(c.capacity)}
 	for i, kind := range unitKinds {
 		count := max(own[i], sums[i])
 		if c.rates[i].admit(count, period, float64(capacity[i]), now) {
@@ -126,9 +126,9 @@ func (c *statsFilter) cleanCounters(req *metasrvpb.HeartbeatRequest, sums unitCo
 	return wrong
 }
 
-// cleanGauges replaces implausible gauges in stat with the values in before. Both arguments may be
+// sanitizeGauges replaces implausible gauges in stat with the values in before. Both arguments may be
 // nil.
-func (c *statsFilter) cleanGauges(stat, before *metasrvpb.NodeStat) (wrong string) {
+func (c *statsFilter) sanitizeGauges(stat, before *metasrvpb.NodeStat) (wrong string) {
 	if stat == nil {
 		return ""
 	}
@@ -153,16 +153,16 @@ func (c *statsFilter) cleanGauges(stat, before *metasrvpb.NodeStat) (wrong strin
 		wrong = fmt.Sprintf("%d bytes of used memory", n)
 	}
 	disk := min(cmp.Or(c.capacity.GetDiskBytes(), maxBytes), maxBytes)
-	if n := stat.DiskUsedBytes; replaceAbove(&stat.DiskUsedBytes, overshoot*disk, before.GetDiskUsedBytes()) {
+	if n := stat.DiskUsedBytes; replaceAbove(&stat.DiskUsedBytes, maxUsageRatio*disk, before.GetDiskUsedBytes()) {
 		wrong = fmt.Sprintf("%d used bytes on the disk", n)
 	}
-	if isWithin(stat.CpuUsage, overshoot) {
-		stat.CpuUsage, c.wrongCPUs = min(stat.CpuUsage, 1), 0
+	if isWithin(stat.CpuUsage, maxUsageRatio) {
+		stat.CpuUsage, c.invalidCPUCount = min(stat.CpuUsage, 1), 0
 		return wrong
 	}
 	wrong = fmt.Sprintf("a CPU usage of %g, which must be from 0 to 1", stat.CpuUsage)
 	stat.CpuUsage = before.GetCpuUsage()
-	if c.wrongCPUs++; c.wrongCPUs >= confirmations {
+	if c.invalidCPUCount++; c.invalidCPUCount >= minConfirmations {
 		stat.CpuUsage = 0 // report it as unknown, because the last valid value is stale
 	}
 	return wrong
@@ -172,23 +172,23 @@ func (c *statsFilter) cleanGauges(stat, before *metasrvpb.NodeStat) (wrong strin
 func isWithin(value, limit float64) bool { return value >= 0 && value <= limit }
 
 // replaceAbove overwrites *value with the fallback if it exceeds limit, and reports whether it did.
-func replaceAbove[T uint32 | uint64](value *T, limit, by T) bool {
+func replaceAbove[T uint32 | uint64](value *T, limit, fallback T) bool {
 	if *value <= limit {
 		return false
 	}
-	*value = by
+	*value = fallback
 	return true
 }
 
 // previous returns the last report of the replica that stat describes, or the zero report.
-func (r reports) previous(stat *metasrvpb.RegionStat) RegionReport {
+func (r regionReports) previous(stat *metasrvpb.RegionStat) RegionReport {
 	return r.get(metasrv.RegionID(stat.GetRegionId()), metasrv.ReplicaID(stat.GetReplicaId()))
 }
 
 // mayLog rate-limits warnings about implausible reports. It returns true at most once per
-// dropLogPeriod.
+// implausibleLogInterval.
 func (c *statsFilter) mayLog(now time.Time) bool {
-	if now.Sub(c.loggedAt) < dropLogPeriod {
+	if now.Sub(c.loggedAt) < implausibleLogInterval {
 		return false
 	}
 	c.loggedAt = now
@@ -198,8 +198,8 @@ func (c *statsFilter) mayLog(now time.Time) bool {
 // persistentFault describes the last implausible value if the node keeps sending such values.
 // Otherwise it returns "".
 func (c *statsFilter) persistentFault(now time.Time) string {
-	if c.drops < manyDrops || now.Sub(c.droppedAt) > dropMemory {
+	if c.implausibleCount < faultyReportThreshold || now.Sub(c.lastImplausibleAt) > faultResetAfter {
 		return ""
 	}
-	return c.example
+	return c.lastFault
 }

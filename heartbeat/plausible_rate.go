@@ -7,25 +7,25 @@ import (
 )
 
 const (
-	// maxCount and maxRate are sanity limits for the capacity units per report and per second.
-	// maxCount also catches wraparound of a 32-bit counter.
-	maxCount, maxRate = 1 << 30, 1e8
-	// A rate counts as a spike if it exceeds both jumpFactor times the recent peak and
-	// freeCapacities times the node's capacity. If the capacity is unknown, freeRate replaces the
+	// maxUnitsPerReport and maxUnitsPerSecond are sanity limits for the capacity units per report and per second.
+	// maxUnitsPerReport also catches wraparound of a 32-bit counter.
+	maxUnitsPerReport, maxUnitsPerSecond = 1 << 30, 1e8
+	// A rate counts as a spike if it exceeds both spikePeakFactor times the recent peak and
+	// spikeCapacityFactor times the node's capacity. If the capacity is unknown, minSpikeRate replaces the
 	// second threshold.
-	jumpFactor, freeCapacities, freeRate = 5, 2, 1000
+	spikePeakFactor, spikeCapacityFactor, minSpikeRate = 5, 2, 1000
 	// peakHalfLife is the half-life of the exponential decay of rateFilter.peak.
 	peakHalfLife = time.Hour
-	// confirmations is the number of consistent spikes after which a higher rate is accepted as
+	// minConfirmations is the number of consistent spikes after which a higher rate is accepted as
 	// real.
-	confirmations = 3
-	// burstGap is the maximum time between two spikes that count as a recurring burst.
-	burstGap = 15 * time.Minute
-	// A recurring burst is accepted up to burstCapacities times the node's capacity. If the
-	// capacity is unknown, the limit is burstJumps times the spike threshold.
-	burstCapacities, burstJumps = 10, 100
-	// maxCapacities is the highest accepted rate, as a multiple of the node's declared capacity.
-	maxCapacities = 100
+	minConfirmations = 3
+	// maxBurstGap is the maximum time between two spikes that count as a recurring burst.
+	maxBurstGap = 15 * time.Minute
+	// A recurring burst is accepted up to burstCapacityFactor times the node's capacity. If the
+	// capacity is unknown, the limit is burstThresholdFactor times the spike threshold.
+	burstCapacityFactor, burstThresholdFactor = 10, 100
+	// maxCapacityFactor is the highest accepted rate, as a multiple of the node's declared capacity.
+	maxCapacityFactor = 100
 )
 
 // rateFilter rejects outliers in one of a node's capacity unit rates. A faulty counter looks like
@@ -33,16 +33,16 @@ const (
 type rateFilter struct {
 	// peak is the highest accepted rate, with exponential decay. latest is the last accepted rate.
 	peak, latest float64
-	at           time.Time
+	decayedAt    time.Time
 	// accepted is the number of accepted reports. It saturates at 2.
 	accepted uint8
-	// recent is a bitmap of the last eight reports. A set bit marks an unconfirmed spike.
-	recent uint8
-	// jumps holds the latest unconfirmed spikes, newest first.
-	jumps [confirmations]jump
+	// spikeBits is a bitmap of the last eight reports. A set bit marks an unconfirmed spike.
+	spikeBits uint8
+	// spikes holds the latest unconfirmed spikes, newest first.
+	spikes [minConfirmations]spike
 }
 
-type jump struct {
+type spike struct {
 	rate float64
 	at   time.Time
 }
@@ -51,23 +51,23 @@ type jump struct {
 // is in units per second, or 0 if unknown.
 func (f *rateFilter) admit(count uint64, period time.Duration, capacity float64, now time.Time) bool {
 	rate := perSecond(count, period)
-	f.recent <<= 1
-	if count >= maxCount || rate > maxRate || capacity > 0 && rate > maxCapacities*capacity {
+	f.spikeBits <<= 1
+	if count >= maxUnitsPerReport || rate > maxUnitsPerSecond || capacity > 0 && rate > maxCapacityFactor*capacity {
 		return false
 	}
 	if f.peak > 0 {
-		f.peak *= math.Exp2(-max(0, now.Sub(f.at).Seconds()) / peakHalfLife.Seconds())
+		f.peak *= math.Exp2(-max(0, now.Sub(f.decayedAt).Seconds()) / peakHalfLife.Seconds())
 	}
-	f.at = now
-	limit := max(jumpFactor*f.peak, freeRate)
-	burst := burstJumps * limit
+	f.decayedAt = now
+	limit := max(spikePeakFactor*f.peak, minSpikeRate)
+	burst := burstThresholdFactor * limit
 	if capacity > 0 {
-		limit, burst = max(jumpFactor*f.peak, freeCapacities*capacity), burstCapacities*capacity
+		limit, burst = max(spikePeakFactor*f.peak, spikeCapacityFactor*capacity), burstCapacityFactor*capacity
 	}
 	// Skip the spike check for the first report, because there is no baseline yet. That report
 	// doesn't count towards the served units.
 	first := f.accepted == 0 && (capacity == 0 || rate <= burst)
-	if rate > limit && !first && !f.confirms(jump{rate, now}, burst) {
+	if rate > limit && !first && !f.confirmSpike(spike{rate, now}, burst) {
 		return false
 	}
 	if f.accepted == 1 {
@@ -77,20 +77,20 @@ func (f *rateFilter) admit(count uint64, period time.Duration, capacity float64,
 	return true
 }
 
-// confirms records the spike j, and reports whether enough similar spikes preceded it to accept it.
+// confirmSpike records the spike j, and reports whether enough similar spikes preceded it to accept it.
 // burst is the highest rate accepted for spikes that recur but don't persist.
-func (f *rateFilter) confirms(j jump, burst float64) bool {
-	f.recent |= 1
-	copy(f.jumps[1:], f.jumps[:])
-	f.jumps[0] = j
-	for i, earlier := range f.jumps[1:] {
-		if j.rate > jumpFactor*earlier.rate || f.jumps[i].at.Sub(earlier.at) > burstGap {
+func (f *rateFilter) confirmSpike(j spike, burst float64) bool {
+	f.spikeBits |= 1
+	copy(f.spikes[1:], f.spikes[:])
+	f.spikes[0] = j
+	for i, earlier := range f.spikes[1:] {
+		if j.rate > spikePeakFactor*earlier.rate || f.spikes[i].at.Sub(earlier.at) > maxBurstGap {
 			return false
 		}
 	}
-	if bits.OnesCount8(f.recent) < confirmations && j.rate > burst {
+	if bits.OnesCount8(f.spikeBits) < minConfirmations && j.rate > burst {
 		return false
 	}
-	f.recent, f.jumps = 0, [confirmations]jump{}
+	f.spikeBits, f.spikes = 0, [minConfirmations]spike{}
 	return true
 }

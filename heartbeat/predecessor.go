@@ -13,16 +13,16 @@ import (
 // node. The old process is gone as soon as its stream closes, or after it misses heartbeats.
 
 const (
-	// missedBeats is the number of heartbeats that the registered process must miss to count as
+	// takeoverMissedBeats is the number of heartbeats that the registered process must miss to count as
 	// gone.
-	missedBeats = 2
+	takeoverMissedBeats = 2
 	// pollsPerInterval is how many times per heartbeat interval a takeover checks whether the old
 	// process is gone.
 	pollsPerInterval = 20
-	// lastBeatShare sets how long the old process's stream must stay open after a heartbeat to
-	// prove it alive: Interval/lastBeatShare. The wait is needed because a killed process's last
+	// aliveWaitDivisor sets how long the old process's stream must stay open after a heartbeat to
+	// prove it alive: Interval/aliveWaitDivisor. The wait is needed because a killed process's last
 	// heartbeat may be handled after the new process's first.
-	lastBeatShare = 4
+	aliveWaitDivisor = 4
 )
 
 // processState is the result of checking whether a node's registered process is still running.
@@ -37,29 +37,29 @@ const (
 // processState determines whether the given incarnation of the node is still running. arrived is
 // when the competing process connected. Only later activity counts as a sign of life.
 func (f *failureDetector) processState(id metasrv.NodeID, incarnation metasrv.Incarnation, arrived, now time.Time) processState {
-	missed := missedBeats * f.cfg.initial.Interval
+	missed := takeoverMissedBeats * f.cfg.initial.Interval
 	ns := f.nodes.get(id)
 	if ns == nil {
-		return goneAfter(missed, f.pauses.elapsed(f.cfg.started, now))
+		return processStateAfterSilence(missed, f.pauses.elapsed(f.cfg.started, now))
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	last := ns.arrivals.lastBeat
-	if ns.arrivals.connected.After(last) {
-		last = ns.arrivals.connected
+	if ns.arrivals.connectedAt.After(last) {
+		last = ns.arrivals.connectedAt
 	}
 	switch {
 	case !ns.arrivals.received || ns.incarnation < incarnation: // not heard in this term; it may still connect
-		return goneAfter(missed, f.pauses.elapsed(f.cfg.started, now))
+		return processStateAfterSilence(missed, f.pauses.elapsed(f.cfg.started, now))
 	case ns.stream == nil:
 		return processGone
 	case last.After(arrived):
 		return processRunning
 	}
-	return goneAfter(missed, f.pauses.elapsed(last, now))
+	return processStateAfterSilence(missed, f.pauses.elapsed(last, now))
 }
 
-func goneAfter(limit, silence time.Duration) processState {
+func processStateAfterSilence(limit, silence time.Duration) processState {
 	if silence >= limit {
 		return processGone
 	}
@@ -70,7 +70,7 @@ func goneAfter(limit, silence time.Duration) processState {
 func (ns *nodeState) setConnectTime(now time.Time) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	ns.arrivals.connected = now
+	ns.arrivals.connectedAt = now
 }
 
 // awaitTakeover waits until the node's previously registered process is gone. It returns
@@ -83,7 +83,7 @@ func (s *Session) awaitTakeover(ctx context.Context, arrived time.Time, record *
 	id, incarnation := metasrv.NodeID(record.GetPeer().GetId()), metasrv.Incarnation(record.GetIncarnation())
 	runs, err := s.cfg.Tracker.liveness.isRunning(ctx, id, incarnation, arrived, otherStorage)
 	if runs {
-		return errTaken(record, otherStorage)
+		return errNodeIDTaken(record, otherStorage)
 	}
 	return err
 }
@@ -104,7 +104,7 @@ func (f *failureDetector) isRunning(ctx context.Context, id metasrv.NodeID, inca
 			if seenAt.IsZero() {
 				seenAt = now
 			}
-			if now.Sub(seenAt) >= f.cfg.initial.Interval/lastBeatShare {
+			if now.Sub(seenAt) >= f.cfg.initial.Interval/aliveWaitDivisor {
 				return true, nil
 			}
 		}
@@ -116,8 +116,8 @@ func (f *failureDetector) isRunning(ctx context.Context, id metasrv.NodeID, inca
 	}
 }
 
-// errTaken returns the ErrNodeIDTaken for a process whose node id is in use by a running process.
-func errTaken(record *storagepb.NodeRecord, otherStorage bool) error {
+// errNodeIDTaken returns the ErrNodeIDTaken for a process whose node id is in use by a running process.
+func errNodeIDTaken(record *storagepb.NodeRecord, otherStorage bool) error {
 	storage := ""
 	if otherStorage {
 		storage = ", with other storage"

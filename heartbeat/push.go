@@ -18,10 +18,10 @@ func (s *Session) Wake() <-chan struct{} {
 // Repeat returns an extra response to the last heartbeat, without a lease or instructions, to carry
 // an updated header. It returns nil if the node may not support extra responses.
 func (s *Session) Repeat() *metasrvpb.HeartbeatResponse {
-	if s.stream == nil || s.stream.legacy || s.last.sequence == 0 {
+	if s.stream == nil || s.stream.legacy || s.lastBeat.sequence == 0 {
 		return nil
 	}
-	resp := s.newResponse(s.last)
+	resp := s.newResponse(s.lastBeat)
 	resp.FullReportWanted = false // the first response has requested it if needed
 	return resp
 }
@@ -34,21 +34,21 @@ func (s *Session) Push(ctx context.Context) (*metasrvpb.HeartbeatResponse, error
 	if s.inGroup() {
 		return s.pushGroup(ctx)
 	}
-	if !s.keepsLeases() || !s.stream.mustCompare() {
+	if !s.usesRegionLeases() || !s.stream.mustCompare() {
 		return nil, nil
 	}
-	if s.last.digestOnly && s.stream.hasDirtyTables() {
+	if s.lastBeat.digestOnly && s.stream.hasDirtyTables() {
 		// Request a full report, because dirty tables can't be compared by digest alone.
-		return s.newResponse(s.last), nil
+		return s.newResponse(s.lastBeat), nil
 	}
-	if !s.last.digestMatches {
+	if !s.lastBeat.digestMatches {
 		return nil, nil
 	}
-	d, ok, err := s.reconcile(ctx, s.last)
+	d, ok, err := s.reconcile(ctx, s.lastBeat)
 	if err != nil || !ok || !d.changed {
 		return nil, err
 	}
-	resp := s.newResponse(s.last)
+	resp := s.newResponse(s.lastBeat)
 	s.addDecision(resp, d)
 	resp.Payload = d.newInstructions
 	return resp, nil

@@ -14,9 +14,9 @@ import (
 const (
 	MaxNodes     = 20_000
 	MaxNodeBytes = 64 << 20
-	// freeGrowthBytes is how much an existing node record may grow without a quota check, so that a
+	// quotaExemptGrowthBytes is how much an existing node record may grow without a quota check, so that a
 	// known node can always re-register.
-	freeGrowthBytes = 1 << 10
+	quotaExemptGrowthBytes = 1 << 10
 	// recountInterval is how long the count of the records is cached.
 	recountInterval = time.Second
 )
@@ -25,17 +25,17 @@ const (
 // records admitted since the last count.
 type registrationQuota struct {
 	mu           sync.Mutex
-	counted      time.Time
+	countedAt    time.Time
 	nodes, bytes int
 }
 
-// count refreshes the number and total size of node records, at most once per recountInterval. r.mu
+// refreshUsage refreshes the number and total size of node records, at most once per recountInterval. r.mu
 // is held.
-func (r *registrationQuota) count(v state.View, now time.Time) {
-	if !r.counted.IsZero() && now.Sub(r.counted) < recountInterval {
+func (r *registrationQuota) refreshUsage(v state.View, now time.Time) {
+	if !r.countedAt.IsZero() && now.Sub(r.countedAt) < recountInterval {
 		return
 	}
-	r.counted, r.nodes, r.bytes = now, 0, 0
+	r.countedAt, r.nodes, r.bytes = now, 0, 0
 	for _, value := range v.Ascend(NodePrefix, nodeEnd) {
 		r.nodes++
 		r.bytes += len(value)
@@ -48,12 +48,12 @@ func (r *registrationQuota) admit(v state.View, now time.Time, id metasrv.NodeID
 	grown, nodes := size-len(before), 0
 	if before == nil {
 		nodes = 1
-	} else if grown <= freeGrowthBytes {
+	} else if grown <= quotaExemptGrowthBytes {
 		return nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.count(v, now)
+	r.refreshUsage(v, now)
 	if r.nodes+nodes > MaxNodes || r.bytes+grown > MaxNodeBytes {
 		return metasrv.ErrTooManyNodes.With("node %d can't register: %d nodes with %d KiB are registered, and at most %d nodes with %d KiB are allowed. "+
 			"Remove nodes that are gone: metactl node remove. Nodes without replicas are removed when they have been silent for some minutes",
@@ -68,6 +68,6 @@ func (r *registrationQuota) admit(v state.View, now time.Time, id metasrv.NodeID
 func (r *registrar) IsCrowded(v state.View, now time.Time) bool {
 	r.quota.mu.Lock()
 	defer r.quota.mu.Unlock()
-	r.quota.count(v, now)
+	r.quota.refreshUsage(v, now)
 	return r.quota.nodes >= MaxNodes/2 || r.quota.bytes >= MaxNodeBytes/2
 }

@@ -60,7 +60,7 @@ func TestNumberOfNodesIsBounded(t *testing.T) {
 		c := newCluster(t)
 		mustBeat(t, c.session(t), firstBeat(1, 77))
 		const left = 10
-		c.tracker.registrar.quota.nodes, c.tracker.registrar.quota.counted = MaxNodes-left, time.Now().Add(time.Hour)
+		c.tracker.registrar.quota.nodes, c.tracker.registrar.quota.countedAt = MaxNodes-left, time.Now().Add(time.Hour)
 		if n := c.registerUntilRefused(t, 2, info(1), left); n != left {
 			t.Errorf("%d more nodes are registered, want %d", n, left)
 		}

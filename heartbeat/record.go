@@ -96,11 +96,11 @@ func Registration(v state.View, id metasrv.NodeID) (metasrv.Registration, bool) 
 	if !ok {
 		return metasrv.Registration{}, false
 	}
-	return withWriter(v, id, RegistrationIn(value)), true
+	return withGroupWriter(v, id, RegistrationIn(value)), true
 }
 
-// withWriter returns r with GroupWriter set.
-func withWriter(v state.View, id metasrv.NodeID, r metasrv.Registration) metasrv.Registration {
+// withGroupWriter returns r with GroupWriter set.
+func withGroupWriter(v state.View, id metasrv.NodeID, r metasrv.Registration) metasrv.Registration {
 	if r.Group != "" {
 		g, err := Group(v, r.Group)
 		r.GroupWriter = err == nil && g.WriterNodeId == uint64(id) && memberOf(g, uint64(id)).GetInSync()

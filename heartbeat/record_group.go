@@ -12,8 +12,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// maxGroupName is the maximum length of a group name, in bytes.
-const maxGroupName = 128
+// maxGroupNameBytes is the maximum length of a group name, in bytes.
+const maxGroupNameBytes = 128
 
 // completeStorageSince is the command version that introduced
 // GroupMemberRecord.complete_storage_generation.
@@ -75,8 +75,8 @@ func validateGroup(info *metasrvpb.NodeInfo) error {
 		return nil
 	case info.GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND:
 		return metasrv.InvalidArgument("node.group", "is %q, but only datanodes are in groups", name)
-	case len(name) > maxGroupName:
-		return metasrv.InvalidArgument("node.group", "has %d bytes, at most %d are allowed", len(name), maxGroupName)
+	case len(name) > maxGroupNameBytes:
+		return metasrv.InvalidArgument("node.group", "has %d bytes, at most %d are allowed", len(name), maxGroupNameBytes)
 	}
 	for _, r := range name {
 		if !unicode.IsGraphic(r) {
@@ -86,12 +86,12 @@ func validateGroup(info *metasrvpb.NodeInfo) error {
 	return nil
 }
 
-// moveGroups updates the node's group membership to match its new record, next. record is the
+// updateGroupMembership updates the node's group membership to match its new record, next. record is the
 // previous record, or nil. unleased is RegisterNode.unleased_group_version.
-func moveGroups(tx state.Tx, record, next *storagepb.NodeRecord, unleased uint64) error {
-	was, now := record.GetInfo().GetGroup(), next.GetInfo().GetGroup()
-	if was != "" && was != now {
-		if err := leaveGroup(tx, was, next.Peer.Id); err != nil {
+func updateGroupMembership(tx state.Tx, record, next *storagepb.NodeRecord, unleased uint64) error {
+	prev, now := record.GetInfo().GetGroup(), next.GetInfo().GetGroup()
+	if prev != "" && prev != now {
+		if err := leaveGroup(tx, prev, next.Peer.Id); err != nil {
 			return err
 		}
 	}
@@ -106,7 +106,7 @@ func moveGroups(tx state.Tx, record, next *storagepb.NodeRecord, unleased uint64
 func joinGroup(tx state.Tx, name string, node *storagepb.NodeRecord, unleased uint64) error {
 	// After a restore, a seemingly new group may just be missing from the backup. So mark it as
 	// restored, and start above any version that its nodes have seen.
-	g := &storagepb.GroupRecord{Name: name, Version: state.Versions.Floor(tx), Restored: state.RestoredAt(tx) != 0 && canWrite(node)}
+	g := &storagepb.GroupRecord{Name: name, Version: state.Versions.Floor(tx), Restored: state.RestoredAt(tx) != 0 && canBeGroupWriter(node)}
 	if value, ok := tx.Get(groupKey(name)); ok {
 		var err error
 		if g, err = decodeGroup(groupKey(name), value); err != nil {
@@ -141,7 +141,7 @@ func replaceMemberStorage(g *storagepb.GroupRecord, m *storagepb.GroupMemberReco
 		m.InSync, m.CompleteStorageGeneration = true, nil
 	case m.NodeId != g.WriterNodeId && wasInSync && unleased:
 		m.CompleteStorageGeneration = &before
-	case m.NodeId != g.WriterNodeId || version < storagesSince:
+	case m.NodeId != g.WriterNodeId || version < storageHistorySince:
 	case wasInSync:
 		g.WriterStorageGeneration = &before
 	case wroteOn != nil && *wroteOn == generation:
@@ -149,9 +149,9 @@ func replaceMemberStorage(g *storagepb.GroupRecord, m *storagepb.GroupMemberReco
 	}
 }
 
-// awaitsStorage reports whether some member of g has a detached data folder that still holds all
+// hasDetachedInSyncStorage reports whether some member of g has a detached data folder that still holds all
 // acknowledged writes.
-func awaitsStorage(g *storagepb.GroupRecord) bool {
+func hasDetachedInSyncStorage(g *storagepb.GroupRecord) bool {
 	return slices.ContainsFunc(g.Members, func(m *storagepb.GroupMemberRecord) bool { return m.CompleteStorageGeneration != nil })
 }
 

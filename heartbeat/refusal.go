@@ -15,7 +15,7 @@ func (l *failureLog) Refusal(node metasrv.NodeID, replica metasrv.ReplicaID) str
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	return ns.failures.refusals[replica].why
+	return ns.failures.instructions[replica].message
 }
 
 // SettledRefusal implements [Tracker.SettledRefusal].
@@ -26,45 +26,45 @@ func (l *failureLog) SettledRefusal(node metasrv.NodeID, region metasrv.RegionID
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	return ns.persistentRefusal(region, replica)
+	return ns.persistentFailure(region, replica)
 }
 
 const (
-	// maxRefusals is the number of failed instructions that are remembered for one node.
-	maxRefusals = 1024
-	// maxRefusalBytes is the length at which the error message of a failed instruction is
+	// maxInstructionFailures is the number of failed instructions that are remembered for one node.
+	maxInstructionFailures = 1024
+	// maxFailureMessageBytes is the length at which the error message of a failed instruction is
 	// truncated.
-	maxRefusalBytes = 200
-	// minPersistentRefusals is the number of failed attempts after which an instruction's failure
+	maxFailureMessageBytes = 200
+	// persistentFailureThreshold is the number of failed attempts after which an instruction's failure
 	// counts as persistent. Instructions are retried with every heartbeat.
-	minPersistentRefusals = 2
+	persistentFailureThreshold = 2
 )
 
-// refusals has the instructions that failed on a node, by replica.
-type refusals map[metasrv.ReplicaID]refusal
+// instructionFailures has the instructions that failed on a node, by replica.
+type instructionFailures map[metasrv.ReplicaID]instructionFailure
 
-type refusal struct {
-	region metasrv.RegionID
-	why    string
-	times  int
+type instructionFailure struct {
+	region  metasrv.RegionID
+	message string
+	count   int
 	// epoch and conf are the replica's reported leader epoch and conf version at the time of the
 	// failure. A later change means that the instruction has succeeded.
 	epoch, conf uint64
 }
 
-// persistentRefusal returns the error of an instruction that has failed repeatedly for the given
+// persistentFailure returns the error of an instruction that has failed repeatedly for the given
 // replica, or "". ns.mu is held.
-func (ns *nodeState) persistentRefusal(region metasrv.RegionID, replica metasrv.ReplicaID) string {
-	found := ns.failures.refusals[replica]
+func (ns *nodeState) persistentFailure(region metasrv.RegionID, replica metasrv.ReplicaID) string {
+	found := ns.failures.instructions[replica]
 	report := ns.reports.get(region, replica)
-	if found.times < minPersistentRefusals || found.epoch != report.LeaderEpoch || found.conf != report.ConfVersion {
+	if found.count < persistentFailureThreshold || found.epoch != report.LeaderEpoch || found.conf != report.ConfVersion {
 		return ""
 	}
-	return found.why
+	return found.message
 }
 
-// noteReplies records the errors in a node's instruction replies.
-func (s *stream) noteReplies(replies []*metasrvpb.InstructionReply) {
+// recordFailedInstructions records the errors in a node's instruction replies.
+func (s *stream) recordFailedInstructions(replies []*metasrvpb.InstructionReply) {
 	if len(replies) == 0 {
 		return
 	}
@@ -73,37 +73,37 @@ func (s *stream) noteReplies(replies []*metasrvpb.InstructionReply) {
 	defer ns.mu.Unlock()
 	for _, reply := range replies {
 		id := metasrv.ReplicaID(reply.GetReplicaId())
-		known, is := ns.failures.refusals[id]
-		if reply.GetError() == "" || id == 0 || !is && len(ns.failures.refusals) >= maxRefusals {
+		known, is := ns.failures.instructions[id]
+		if reply.GetError() == "" || id == 0 || !is && len(ns.failures.instructions) >= maxInstructionFailures {
 			continue
 		}
-		if ns.failures.refusals == nil {
-			ns.failures.refusals = refusals{}
+		if ns.failures.instructions == nil {
+			ns.failures.instructions = instructionFailures{}
 		}
 		region := metasrv.RegionID(reply.GetRegionId())
 		report := ns.reports.get(region, id)
 		if known.epoch != report.LeaderEpoch || known.conf != report.ConfVersion {
-			known.times = 0
+			known.count = 0
 		}
-		ns.failures.refusals[id] = refusal{
-			region: region, why: truncateRefusal(reply.GetError()), times: known.times + 1, epoch: report.LeaderEpoch, conf: report.ConfVersion,
+		ns.failures.instructions[id] = instructionFailure{
+			region: region, message: truncateFailureMessage(reply.GetError()), count: known.count + 1, epoch: report.LeaderEpoch, conf: report.ConfVersion,
 		}
 	}
 }
 
-func truncateRefusal(text string) string {
-	if len(text) <= maxRefusalBytes {
+func truncateFailureMessage(text string) string {
+	if len(text) <= maxFailureMessageBytes {
 		return text
 	}
-	return strings.ToValidUTF8(text[:maxRefusalBytes], "") + "…"
+	return strings.ToValidUTF8(text[:maxFailureMessageBytes], "") + "…"
 }
 
-// forgetRefusals clears the failed instructions of table, once its replicas match the replicated
+// clearInstructionFailures clears the failed instructions of table, once its replicas match the replicated
 // state. ns.mu is held.
-func (ns *nodeState) forgetRefusals(table metasrv.TableID) {
-	for id, r := range ns.failures.refusals {
+func (ns *nodeState) clearInstructionFailures(table metasrv.TableID) {
+	for id, r := range ns.failures.instructions {
 		if r.region.Table() == table {
-			delete(ns.failures.refusals, id)
+			delete(ns.failures.instructions, id)
 		}
 	}
 }

@@ -26,8 +26,8 @@ type registrar struct {
 const (
 	// ForgetSince is the command version that introduced FORGET_NODES.
 	ForgetSince = 3
-	// maxForgotten limits the nodes in one ForgetNodes command.
-	maxForgotten = 1000
+	// maxForgetBatch limits the nodes in one ForgetNodes command.
+	maxForgetBatch = 1000
 )
 
 // forgetNodes deletes the registrations of the silent nodes in cmd. Their ids are safe to reuse: no
@@ -55,7 +55,7 @@ func isForgettable(record *storagepb.NodeRecord) bool {
 }
 
 // Forgettable implements [Tracker.Forgettable].
-func (r *registrar) Forgettable(v state.View, now time.Time, silence time.Duration, leaveOut func(metasrv.NodeID) bool) ([]*storagepb.SilentNode, error) {
+func (r *registrar) Forgettable(v state.View, now time.Time, silence time.Duration, exclude func(metasrv.NodeID) bool) ([]*storagepb.SilentNode, error) {
 	records, err := r.records.all(v)
 	if err != nil {
 		return nil, err
@@ -63,11 +63,11 @@ func (r *registrar) Forgettable(v state.View, now time.Time, silence time.Durati
 	var silent []*storagepb.SilentNode
 	for _, record := range records {
 		id := metasrv.NodeID(record.GetPeer().GetId())
-		if !isForgettable(record) || r.liveness.silenceOf(id, now) < silence || leaveOut(id) {
+		if !isForgettable(record) || r.liveness.silenceOf(id, now) < silence || exclude(id) {
 			continue
 		}
 		silent = append(silent, &storagepb.SilentNode{NodeId: uint64(id), Incarnation: record.Incarnation})
-		if len(silent) == maxForgotten {
+		if len(silent) == maxForgetBatch {
 			break
 		}
 	}
@@ -79,11 +79,11 @@ func (r *registrar) Bar(nodes []*storagepb.SilentNode, now time.Time, silence ti
 	var silent []*storagepb.SilentNode
 	for _, n := range nodes {
 		id := metasrv.NodeID(n.NodeId)
-		r.nodes.bar(id)
+		r.nodes.block(id)
 		// Recheck after blocking the node. connect checks the block under the node's mutex, so a
 		// concurrent connection is either rejected or seen here.
 		if r.liveness.silenceOf(id, now) < silence {
-			r.nodes.unbar(id)
+			r.nodes.unblock(id)
 			continue
 		}
 		silent = append(silent, n)
@@ -94,7 +94,7 @@ func (r *registrar) Bar(nodes []*storagepb.SilentNode, now time.Time, silence ti
 // Admit implements [Tracker.Admit].
 func (r *registrar) Admit(nodes []*storagepb.SilentNode) {
 	for _, n := range nodes {
-		r.nodes.unbar(metasrv.NodeID(n.NodeId))
+		r.nodes.unblock(metasrv.NodeID(n.NodeId))
 	}
 }
 

@@ -19,7 +19,7 @@ func TestNodeThatConnectsWhileItIsForgottenIsKnown(t *testing.T) {
 	for id := metasrv.NodeID(1); id <= 500; id++ {
 		silent := []*storagepb.SilentNode{{NodeId: uint64(id)}}
 		tracker.nodes.getOrAdd(id)
-		tracker.nodes.barred.Store(id, true)
+		tracker.nodes.blocked.Store(id, true)
 		refused, connected := make(chan struct{}), make(chan *stream)
 		go func() {
 			s, err := tracker.nodes.connect(id, 1, false)

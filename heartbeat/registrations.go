@@ -8,7 +8,7 @@ import (
 // Registrations caches decoded node registrations, to speed up the many lookups during table
 // creation. It is not safe for concurrent use.
 type Registrations struct {
-	known map[metasrv.NodeID]*cachedRegistration
+	cache map[metasrv.NodeID]*cachedRegistration
 }
 
 // cachedRegistration pairs an encoded node record with its decoded form. Stored records are
@@ -21,21 +21,21 @@ type cachedRegistration struct {
 
 // Of is a cached version of [Registration].
 func (r *Registrations) Of(v state.View, id metasrv.NodeID) (metasrv.Registration, bool) {
-	k := r.known[id]
+	k := r.cache[id]
 	if k == nil {
 		k = &cachedRegistration{key: nodeKey(id)}
 	}
 	record, ok := v.Get(k.key)
 	if !ok {
-		delete(r.known, id)
+		delete(r.cache, id)
 		return metasrv.Registration{}, false
 	}
 	if len(k.record) == 0 || len(record) != len(k.record) || &record[0] != &k.record[0] {
 		k.record, k.decoded = record, RegistrationIn(record)
-		if r.known == nil {
-			r.known = make(map[metasrv.NodeID]*cachedRegistration)
+		if r.cache == nil {
+			r.cache = make(map[metasrv.NodeID]*cachedRegistration)
 		}
-		r.known[id] = k
+		r.cache[id] = k
 	}
-	return withWriter(v, id, k.decoded), true
+	return withGroupWriter(v, id, k.decoded), true
 }

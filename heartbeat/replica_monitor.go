@@ -26,12 +26,12 @@ type NodeAbsence struct {
 }
 
 // Absent implements [Tracker.Absent].
-func (m *replicaMonitor) Absent() []NodeAbsence { return m.absent(false) }
+func (m *replicaMonitor) Absent() []NodeAbsence { return m.listAbsent(false) }
 
 // Unopened implements [Tracker.Unopened].
-func (m *replicaMonitor) Unopened() []NodeAbsence { return m.absent(true) }
+func (m *replicaMonitor) Unopened() []NodeAbsence { return m.listAbsent(true) }
 
-func (m *replicaMonitor) absent(unopened bool) []NodeAbsence {
+func (m *replicaMonitor) listAbsent(unopened bool) []NodeAbsence {
 	var found []NodeAbsence
 	lease := m.cfg.lease()
 	for id, ns := range m.nodes.all {
@@ -72,11 +72,11 @@ const restartDiscount = 10
 
 // absentFor returns how long the replica has been missing as of lastBeat, excluding pauses of this
 // process.
-func (m *replicaMonitor) absentFor(a absence, lastBeat time.Time) time.Duration {
+func (m *replicaMonitor) absentFor(a timedAbsence, lastBeat time.Time) time.Duration {
 	if a.since.IsZero() {
 		return 0
 	}
-	return max(m.pauses.elapsed(a.since, lastBeat), m.pauses.elapsed(a.first, lastBeat)/restartDiscount)
+	return max(m.pauses.elapsed(a.since, lastBeat), m.pauses.elapsed(a.firstNoticed, lastBeat)/restartDiscount)
 }
 
 // UnledRegion is a region whose elected leader has not started leading, although its node is live
@@ -98,7 +98,7 @@ func (m *replicaMonitor) Unled() []UnledRegion {
 	now, since := time.Now(), m.pauses.lastResume()
 	for id, ns := range m.nodes.all {
 		ns.mu.Lock()
-		if !now.Before(m.liveness.failsAt(ns, since)) {
+		if !now.Before(m.liveness.failureDeadline(ns, since)) {
 			ns.mu.Unlock()
 			continue
 		}
@@ -108,7 +108,7 @@ func (m *replicaMonitor) Unled() []UnledRegion {
 					continue
 				}
 				lasts := min(m.absentFor(a, ns.arrivals.lastBeat), m.pauses.elapsed(ns.lastPromotion, ns.arrivals.lastBeat))
-				found = append(found, UnledRegion{id, a.Region, a.Replica, lasts, ns.persistentRefusal(a.Region, a.Replica)})
+				found = append(found, UnledRegion{id, a.Region, a.Replica, lasts, ns.persistentFailure(a.Region, a.Replica)})
 			}
 		}
 		ns.mu.Unlock()
@@ -116,13 +116,13 @@ func (m *replicaMonitor) Unled() []UnledRegion {
 	return found
 }
 
-// notePromotions updates ns.lastPromotion if a replica with a pending promotion has become leader.
+// recordPromotions updates ns.lastPromotion if a replica with a pending promotion has become leader.
 // ns.mu is held.
-func (ns *nodeState) notePromotions(was *difference, replicas reports, standings []Standing, arrived time.Time) {
-	if was == nil {
+func (ns *nodeState) recordPromotions(prev *tableDiff, replicas regionReports, standings []Standing, arrived time.Time) {
+	if prev == nil {
 		return
 	}
-	for _, a := range was.absent {
+	for _, a := range prev.absent {
 		if i, is := replicas.search(a.Region, a.Replica); is && a.Unled != 0 && standings[i] == Leading {
 			ns.lastPromotion = arrived
 		}

@@ -61,7 +61,7 @@ func TestUnled(t *testing.T) {
 		if found = beat(4, stats, reply); found[0].Refusal != "" {
 			t.Errorf("one failure counts as lasting: %+v", found)
 		}
-		if found = beat(5, stats, reply); !strings.HasPrefix(found[0].Refusal, "éé") || len(found[0].Refusal) > maxRefusalBytes+3 {
+		if found = beat(5, stats, reply); !strings.HasPrefix(found[0].Refusal, "éé") || len(found[0].Refusal) > maxFailureMessageBytes+3 {
 			t.Errorf("the second failure is %q", found[0].Refusal)
 		}
 		stats[1].Role, stats[1].LeaderEpoch = metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER, 2

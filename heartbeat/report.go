@@ -34,9 +34,9 @@ type RegionReport struct {
 	Peers uint16
 	// Demoted is true if the replica led its region and has been told to stop.
 	Demoted bool
-	// agreed is true if this leader's report has matched the replicated state at least once in its
+	// matchedState is true if this leader's report has matched the replicated state at least once in its
 	// current epoch. It resets when the node restarts or the metasrv leader changes.
-	agreed bool
+	matchedState bool
 	// served has the capacity units since the last call of TakeRegionUnits.
 	served Units
 }
@@ -70,16 +70,16 @@ func (r RegionReport) Leads() bool {
 	return r.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER && !r.Demoted
 }
 
-// sum returns the replica's hash, which is its contribution to the node's digest.
-func (r RegionReport) sum() uint64 {
+// hash returns the replica's hash, which is its contribution to the node's digest.
+func (r RegionReport) hash() uint64 {
 	return digest.Replica{
 		RegionID: uint64(r.Region), ReplicaID: uint64(r.Replica), LeaderEpoch: r.LeaderEpoch, ConfVersion: r.ConfVersion,
 		Role: r.Role, Demoted: r.Demoted,
 	}.Sum()
 }
 
-// agreesWith reports whether two reports have the same epoch, configuration and role.
-func (r RegionReport) agreesWith(o RegionReport) bool {
+// sameLeaseFields reports whether two reports have the same epoch, configuration and role.
+func (r RegionReport) sameLeaseFields(o RegionReport) bool {
 	return r.LeaderEpoch == o.LeaderEpoch && r.ConfVersion == o.ConfVersion && r.Role == o.Role && r.Demoted == o.Demoted
 }
 
@@ -103,15 +103,15 @@ func reportOf(s *metasrvpb.RegionStat) RegionReport {
 		Role:        s.GetRole(),
 		Queries:     uint16(min(s.GetQueries(), math.MaxUint16)),
 		Demoted:     s.GetDemoted(),
-		Peers:       peersOf(s),
+		Peers:       peersChecksum(s),
 	}
 }
 
-// reports has the latest reports of one node, sorted by region and replica.
-type reports []RegionReport
+// regionReports has the latest reports of one node, sorted by region and replica.
+type regionReports []RegionReport
 
-// delta accumulates the changes that one heartbeat makes to a node's replica reports.
-type delta struct {
+// reportDelta accumulates the changes that one heartbeat makes to a node's replica reports.
+type reportDelta struct {
 	// computeWeight converts the node's compute units to read units.
 	computeWeight computeWeight
 	// digest is the amount to add to the node's replica digest.
@@ -121,30 +121,30 @@ type delta struct {
 	tables []metasrv.TableID
 }
 
-func (d *delta) added(r RegionReport) {
-	d.digest += r.sum()
-	d.touch(r.Region)
+func (d *reportDelta) recordAdd(r RegionReport) {
+	d.digest += r.hash()
+	d.markTable(r.Region)
 }
 
-func (d *delta) removed(r RegionReport) {
-	d.digest -= r.sum()
-	d.touch(r.Region)
+func (d *reportDelta) recordRemove(r RegionReport) {
+	d.digest -= r.hash()
+	d.markTable(r.Region)
 }
 
-// changed records the update of an existing replica's report. It returns the new report, with the
+// recordUpdate records the update of an existing replica's report. It returns the new report, with the
 // served and agreed fields carried over.
-func (d *delta) changed(was, now RegionReport) RegionReport {
-	if !was.agreesWith(now) {
-		d.removed(was)
-		d.added(now)
+func (d *reportDelta) recordUpdate(prev, now RegionReport) RegionReport {
+	if !prev.sameLeaseFields(now) {
+		d.recordRemove(prev)
+		d.recordAdd(now)
 	}
 	reads := d.computeWeight.readLoad(uint64(now.RCUs), uint64(now.CCUs))
-	now.served = was.served.plus(Units{RCUs: uint32(reads), WCUs: now.WCUs})
-	now.agreed = was.agreed && was.Leads() && now.Leads() && was.LeaderEpoch == now.LeaderEpoch
+	now.served = prev.served.plus(Units{RCUs: uint32(reads), WCUs: now.WCUs})
+	now.matchedState = prev.matchedState && prev.Leads() && now.Leads() && prev.LeaderEpoch == now.LeaderEpoch
 	return now
 }
 
-func (d *delta) touch(region metasrv.RegionID) {
+func (d *reportDelta) markTable(region metasrv.RegionID) {
 	table := region.Table()
 	if n := len(d.tables); n == 0 || d.tables[n-1] != table {
 		d.tables = append(d.tables, table)
@@ -152,12 +152,12 @@ func (d *delta) touch(region metasrv.RegionID) {
 }
 
 // reportsPool holds scratch slices for sorting full reports.
-var reportsPool = sync.Pool{New: func() any { return new(reports) }}
+var reportsPool = sync.Pool{New: func() any { return new(regionReports) }}
 
-// replace overwrites r with the full report stats. It reuses r's memory, because many heartbeats
+// applyFull overwrites r with the full report stats. It reuses r's memory, because many heartbeats
 // with a thousand replicas each may arrive per second.
-func (r reports) replace(stats []*metasrvpb.RegionStat, w computeWeight) (reports, delta) {
-	list := reportsPool.Get().(*reports)
+func (r regionReports) applyFull(stats []*metasrvpb.RegionStat, w computeWeight) (regionReports, reportDelta) {
+	list := reportsPool.Get().(*regionReports)
 	defer reportsPool.Put(list)
 	next := (*list)[:0]
 	for _, s := range stats {
@@ -165,38 +165,38 @@ func (r reports) replace(stats []*metasrvpb.RegionStat, w computeWeight) (report
 	}
 	next = next.sorted()
 	*list = next
-	d := delta{computeWeight: w}
+	d := reportDelta{computeWeight: w}
 	i := 0
 	for j := range next {
 		for i < len(r) && r[i].compare(next[j]) < 0 {
-			d.removed(r[i])
+			d.recordRemove(r[i])
 			i++
 		}
 		if i < len(r) && r[i].compare(next[j]) == 0 {
-			next[j] = d.changed(r[i], next[j])
+			next[j] = d.recordUpdate(r[i], next[j])
 			i++
 			continue
 		}
-		d.added(next[j])
+		d.recordAdd(next[j])
 	}
 	for ; i < len(r); i++ {
-		d.removed(r[i])
+		d.recordRemove(r[i])
 	}
 	if cap(r) > 64 && cap(r) > 4*len(next) {
-		r = make(reports, 0, len(next))
+		r = make(regionReports, 0, len(next))
 	}
 	return append(r[:0], next...), d
 }
 
-// update applies an incremental report: stats holds new and changed replicas, and removed holds
+// applyIncremental applies an incremental report: stats holds new and changed replicas, and removed holds
 // deleted ones.
-func (r reports) update(stats []*metasrvpb.RegionStat, removed []*metasrvpb.ReplicaRef, w computeWeight) (reports, delta) {
-	d := delta{computeWeight: w}
+func (r regionReports) applyIncremental(stats []*metasrvpb.RegionStat, removed []*metasrvpb.ReplicaRef, w computeWeight) (regionReports, reportDelta) {
+	d := reportDelta{computeWeight: w}
 	known := len(r)
 	for _, s := range stats {
 		report := reportOf(s)
 		if i, ok := r[:known].search(report.Region, report.Replica); ok {
-			r[i] = d.changed(r[i], report)
+			r[i] = d.recordUpdate(r[i], report)
 			continue
 		}
 		r = append(r, report)
@@ -206,7 +206,7 @@ func (r reports) update(stats []*metasrvpb.RegionStat, removed []*metasrvpb.Repl
 	}
 	for _, ref := range removed {
 		if i, ok := r.search(metasrv.RegionID(ref.GetRegionId()), metasrv.ReplicaID(ref.GetReplicaId())); ok {
-			d.removed(r[i])
+			d.recordRemove(r[i])
 			r = slices.Delete(r, i, i+1)
 		}
 	}
@@ -214,35 +214,35 @@ func (r reports) update(stats []*metasrvpb.RegionStat, removed []*metasrvpb.Repl
 }
 
 // mergeNew merges the appended reports r[known:] into the sorted prefix, and adds them to d.
-func (r reports) mergeNew(known int, d *delta) reports {
+func (r regionReports) mergeNew(known int, d *reportDelta) regionReports {
 	fresh := r[known:].sorted()
 	for _, report := range fresh {
-		d.added(report)
+		d.recordAdd(report)
 	}
 	return r[:known+len(fresh)].sorted()
 }
 
 // sorted sorts r in place and removes duplicates, keeping the first report of each replica.
-func (r reports) sorted() reports {
+func (r regionReports) sorted() regionReports {
 	if !slices.IsSortedFunc(r, RegionReport.compare) {
 		slices.SortStableFunc(r, RegionReport.compare)
 	}
 	return slices.CompactFunc(r, func(a, b RegionReport) bool { return a.compare(b) == 0 })
 }
 
-// table returns the reports of one table.
-func (r reports) table(id metasrv.TableID) reports {
+// forTable returns the reports of one table.
+func (r regionReports) forTable(id metasrv.TableID) regionReports {
 	from, _ := r.search(metasrv.NewRegionID(id, 0), 0)
 	to, _ := r.search(metasrv.NewRegionID(id+1, 0), 0)
 	return r[from:to]
 }
 
-func (r reports) search(region metasrv.RegionID, replica metasrv.ReplicaID) (int, bool) {
+func (r regionReports) search(region metasrv.RegionID, replica metasrv.ReplicaID) (int, bool) {
 	return slices.BinarySearchFunc(r, RegionReport{Region: region, Replica: replica}, RegionReport.compare)
 }
 
-// region returns the reports of one region.
-func (r reports) region(id metasrv.RegionID) reports {
+// forRegion returns the reports of one region.
+func (r regionReports) forRegion(id metasrv.RegionID) regionReports {
 	from, _ := r.search(id, 0)
 	to, _ := r.search(id+1, 0)
 	return r[from:to]
@@ -250,7 +250,7 @@ func (r reports) region(id metasrv.RegionID) reports {
 
 // find returns the index of the given replica's report, or -1. It falls back to replica id 0,
 // because GreptimeDB-protocol nodes don't report replica ids.
-func (r reports) find(region metasrv.RegionID, replica metasrv.ReplicaID) int {
+func (r regionReports) find(region metasrv.RegionID, replica metasrv.ReplicaID) int {
 	for _, id := range []metasrv.ReplicaID{replica, 0} {
 		if i, ok := r.search(region, id); ok {
 			return i
@@ -260,7 +260,7 @@ func (r reports) find(region metasrv.RegionID, replica metasrv.ReplicaID) int {
 }
 
 // get returns the report of a replica, or the zero report.
-func (r reports) get(region metasrv.RegionID, replica metasrv.ReplicaID) RegionReport {
+func (r regionReports) get(region metasrv.RegionID, replica metasrv.ReplicaID) RegionReport {
 	if i := r.find(region, replica); i >= 0 {
 		return r[i]
 	}
@@ -275,7 +275,7 @@ func PeerHash(replica metasrv.ReplicaID) uint16 {
 	return uint16((h^h>>32)*golden>>48) | 1
 }
 
-func peersOf(s *metasrvpb.RegionStat) (sum uint16) {
+func peersChecksum(s *metasrvpb.RegionStat) (sum uint16) {
 	for _, peer := range s.GetReplicaStates() {
 		sum += PeerHash(metasrv.ReplicaID(peer.GetReplicaId()))
 	}

@@ -56,8 +56,8 @@ func (rs *reportStore) Anomalies() Anomalies {
 	return sum
 }
 
-// replicas returns the number of replicas in the latest reports of a node.
-func (rs *reportStore) replicas(id metasrv.NodeID) int {
+// replicaCount returns the number of replicas in the latest reports of a node.
+func (rs *reportStore) replicaCount(id metasrv.NodeID) int {
 	ns := rs.nodes.get(id)
 	if ns == nil {
 		return 0

@@ -22,7 +22,7 @@ func (s *Session) respond(ctx context.Context, b beat, req *metasrvpb.HeartbeatR
 	if resp.Group, err = s.groupResponse(ctx, b, true); err != nil {
 		return nil, err
 	}
-	if !b.complete && !b.digestOnly || !s.isCompared() || !s.keepsLeases() && !s.stream.needsReconcile() {
+	if !b.hasAllReplicas && !b.digestOnly || !s.isReconciled() || !s.usesRegionLeases() && !s.stream.needsReconcile() {
 		return resp, nil
 	}
 	d, ok, err := s.reconcile(ctx, b)
@@ -31,7 +31,7 @@ func (s *Session) respond(ctx context.Context, b beat, req *metasrvpb.HeartbeatR
 	}
 	if ok {
 		s.addDecision(resp, d)
-		resp.Payload = d.payload
+		resp.Payload = d.instructions
 	}
 	return resp, nil
 }
@@ -55,21 +55,21 @@ func (s *Session) respond(ctx context.Context, b beat, req *metasrvpb.HeartbeatR
 //     and a conf version, and the node rejects outdated ones.
 //   - A confirmation carries the raft term and the node's incarnation, so a deposed metasrv leader
 //     can't confirm anything.
-func (s *Session) reconcile(ctx context.Context, b beat) (d decision, ok bool, err error) {
+func (s *Session) reconcile(ctx context.Context, b beat) (d reconcileResult, ok bool, err error) {
 	// Give up after one heartbeat interval, because the node would otherwise suspect that its
 	// stream is broken.
 	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errDecisionTimeout)
 	defer cancel()
 	d, err = s.decide(ctx, b)
 	if err == nil {
-		err = s.confirmDropped(ctx, d.gone)
+		err = s.confirmDropped(ctx, d.droppedReplicas)
 		ok = true
 	}
 	switch {
 	case err == nil:
 		return d, true, nil
-	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), errDecisionTimeout), endsStream(err):
-		return decision{}, false, err
+	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), errDecisionTimeout), isFatalToStream(err):
+		return reconcileResult{}, false, err
 	}
 	// Only log the error, because the next heartbeat repeats the comparison.
 	s.log.Warn("replicas will be compared again at the next heartbeat", "error", err, "granted", d.granted)
@@ -78,8 +78,8 @@ func (s *Session) reconcile(ctx context.Context, b beat) (d decision, ok bool, e
 
 var errDecisionTimeout = errors.New("no decision before the next heartbeat is due")
 
-// endsStream reports whether err is fatal to the heartbeat stream.
-func endsStream(err error) bool {
+// isFatalToStream reports whether err is fatal to the heartbeat stream.
+func isFatalToStream(err error) bool {
 	for _, final := range []error{metasrv.ErrNotLeader, metasrv.ErrStaleTerm, metasrv.ErrStaleIncarnation, metasrv.ErrStreamReplaced} {
 		if errors.Is(err, final) {
 			return true
@@ -89,22 +89,22 @@ func endsStream(err error) bool {
 }
 
 // decide waits for a read barrier, and then computes the node's lease and instructions.
-func (s *Session) decide(ctx context.Context, b beat) (decision, error) {
+func (s *Session) decide(ctx context.Context, b beat) (reconcileResult, error) {
 	lease := s.cfg.Tracker.cfg.lease()
 	view, err := s.cfg.Barrier.Barrier(ctx)
 	if err != nil {
-		return decision{}, err
+		return reconcileResult{}, err
 	}
 	if err := s.cfg.Dispatcher.catchUp(ctx, view); err != nil {
-		return decision{}, err
+		return reconcileResult{}, err
 	}
 	if err := s.cfg.Dispatcher.batchExpectations(ctx, s.stream, s.cfg.Turns); err != nil {
-		return decision{}, err
+		return reconcileResult{}, err
 	}
-	d := decision{lease: lease}
+	d := reconcileResult{lease: lease}
 	for {
 		if err := s.cfg.Turns.Acquire(ctx); err != nil {
-			return decision{}, err
+			return reconcileResult{}, err
 		}
 		d, err = s.cfg.Tracker.reconciler.decide(s.stream, s.cfg.Dispatcher.rules, s.cfg.Viewer, view, b, d)
 		s.cfg.Turns.Release()
@@ -144,43 +144,43 @@ func (s *Session) newResponse(b beat) *metasrvpb.HeartbeatResponse {
 	return resp
 }
 
-func (s *Session) addDecision(resp *metasrvpb.HeartbeatResponse, d decision) {
+func (s *Session) addDecision(resp *metasrvpb.HeartbeatResponse, d reconcileResult) {
 	if !d.granted {
 		return
 	}
 	if d.digestOnly {
-		resp.Digest, resp.FullReportWanted = &s.last.nodeDigest, d.wantsFullReport
+		resp.Digest, resp.FullReportWanted = &s.lastBeat.nodeDigest, d.wantsFullReport
 	}
 	resp.LeaseMs = uint64(d.lease / time.Millisecond)
 	resp.Ungranted = d.ungranted
 }
 
-// isCompared reports whether the node's replicas are reconciled with the replicated state. This
+// isReconciled reports whether the node's replicas are reconciled with the replicated state. This
 // holds for connected datanodes, except GreptimeDB-protocol nodes.
-func (s *Session) isCompared() bool {
+func (s *Session) isReconciled() bool {
 	return s.stream != nil && !s.stream.legacy && RoleOf(s.record) == metasrvpb.NodeRole_NODE_ROLE_DATANODE
 }
 
-func (s *Session) keepsLeases() bool { return s.isCompared() && keepsLeases(s.record) }
+func (s *Session) usesRegionLeases() bool { return s.isReconciled() && usesRegionLeases(s.record) }
 
 func (s *Session) leaseKind() leaseKind {
 	switch {
-	case s.keepsLeases():
+	case s.usesRegionLeases():
 		return regionLeases
-	case s.isCompared() && canWrite(s.record):
+	case s.isReconciled() && canBeGroupWriter(s.record):
 		return groupLease
 	}
 	return noLease
 }
 
-// keepsLeases reports whether the node uses per-region leases. Group members don't, because a
+// usesRegionLeases reports whether the node uses per-region leases. Group members don't, because a
 // group's writer holds one lease for the whole node.
-func keepsLeases(record *storagepb.NodeRecord) bool {
+func usesRegionLeases(record *storagepb.NodeRecord) bool {
 	return usesLeases(record) && record.GetInfo().GetGroup() == ""
 }
 
-// canWrite reports whether the node is eligible to be its group's writer.
-func canWrite(record *storagepb.NodeRecord) bool {
+// canBeGroupWriter reports whether the node is eligible to be its group's writer.
+func canBeGroupWriter(record *storagepb.NodeRecord) bool {
 	return usesLeases(record) && record.GetInfo().GetGroup() != "" && !record.GetLegacy()
 }
 

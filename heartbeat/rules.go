@@ -23,7 +23,7 @@ type Rules interface {
 	Concerns(current func() state.View, changes []state.Change, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error
 	// Agree compares a node's reported replicas of table with v. v must be at least as new as the
 	// report, so it must come from a read barrier that began after the report arrived.
-	Agree(v state.View, by Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error)
+	Agree(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error)
 }
 
 // Reporter describes the node that sent the report passed to Rules.Agree.

@@ -16,14 +16,16 @@ type RegionRates struct {
 	Reported bool
 }
 
-// sample is a replica's capacity unit count as of the last SampleRegions call.
-type sample struct {
+// loadSample is a replica's capacity unit count as of the last SampleRegions call.
+type loadSample struct {
 	region  metasrv.RegionID
 	replica metasrv.ReplicaID
 	units   Units
 }
 
-func (s sample) is(r *RegionReport) bool { return s.region == r.Region && s.replica == r.Replica }
+func (s loadSample) matches(r *RegionReport) bool {
+	return s.region == r.Region && s.replica == r.Replica
+}
 
 // minus returns u - before, with uint32 wraparound.
 func (u Units) minus(before Units) Units { return Units{u.RCUs - before.RCUs, u.WCUs - before.WCUs} }
@@ -33,22 +35,22 @@ func (m *loadMeter) SampleRegions(regions []metasrv.RegionID) []RegionRates {
 	nodes := m.nodes.list()
 	rates := make([]RegionRates, len(regions))
 	for _, ns := range nodes {
-		ns.sample(regions, rates)
+		ns.sampleRegions(regions, rates)
 	}
 	return rates
 }
 
-// sample adds this node's load for each of regions to the same index in rates, covering the time
+// sampleRegions adds this node's load for each of regions to the same index in rates, covering the time
 // since the last call. That time is measured between report arrivals, because the counters advance
 // only with reports.
-func (ns *nodeState) sample(regions []metasrv.RegionID, rates []RegionRates) {
+func (ns *nodeState) sampleRegions(regions []metasrv.RegionID, rates []RegionRates) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	if !ns.load.lastReport.After(ns.load.sampled) {
+	if !ns.load.lastReport.After(ns.load.sampledAt) {
 		return
 	}
-	length := ns.load.lastReport.Sub(ns.load.sampled)
-	ns.load.sampled = ns.load.lastReport
+	length := ns.load.lastReport.Sub(ns.load.sampledAt)
+	ns.load.sampledAt = ns.load.lastReport
 	before, reports, first := ns.load.samples, ns.reports, 0
 	ns.load.samples = nil
 	for len(reports) > 0 && first < len(regions) {
@@ -63,27 +65,27 @@ func (ns *nodeState) sample(regions []metasrv.RegionID, rates []RegionRates) {
 			reports = reports[skipped:]
 			continue
 		}
-		if before = seekSample(before, r.Region, r.Replica); len(before) > 0 && before[0].is(r) {
+		if before = seekSample(before, r.Region, r.Replica); len(before) > 0 && before[0].matches(r) {
 			rates[first].add(r.served.minus(before[0].units), length)
 		}
-		ns.load.samples = append(ns.load.samples, sample{r.Region, r.Replica, r.served})
+		ns.load.samples = append(ns.load.samples, loadSample{r.Region, r.Replica, r.served})
 		reports = reports[1:]
 	}
 }
 
 // add merges one replica's units, served over the given duration, into r. It sums reads, and takes
 // the maximum of writes.
-func (r *RegionRates) add(u Units, in time.Duration) {
+func (r *RegionRates) add(u Units, period time.Duration) {
 	if max(u.RCUs, u.WCUs) > math.MaxInt32 {
 		return // negative difference: the replica's counters were reset
 	}
 	r.Reported = true
-	r.RCUs += perSecond(uint64(u.RCUs), in)
-	r.WCUs = max(r.WCUs, perSecond(uint64(u.WCUs), in))
+	r.RCUs += perSecond(uint64(u.RCUs), period)
+	r.WCUs = max(r.WCUs, perSecond(uint64(u.WCUs), period))
 }
 
 // seekSample returns the suffix of samples that starts at or after the given region and replica.
-func seekSample(samples []sample, region metasrv.RegionID, replica metasrv.ReplicaID) []sample {
+func seekSample(samples []loadSample, region metasrv.RegionID, replica metasrv.ReplicaID) []loadSample {
 	for i, s := range samples {
 		if cmp.Or(cmp.Compare(s.region, region), cmp.Compare(s.replica, replica)) >= 0 {
 			return samples[i:]

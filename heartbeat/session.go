@@ -46,9 +46,9 @@ type Session struct {
 
 	// record is the node record that this stream registered, and value is its encoding. Both are
 	// nil until registration.
-	record *storagepb.NodeRecord
-	value  []byte
-	stream *stream
+	record        *storagepb.NodeRecord
+	encodedRecord []byte
+	stream        *stream
 	// addr is the address that this session has claimed in Tracker.addresses, or "".
 	addr string
 	// lostIncarnation is the incarnation that the process had before its registration was forgotten
@@ -58,16 +58,16 @@ type Session struct {
 	// lockTakeover.
 	takeoverLock chan struct{}
 
-	// last is the latest heartbeat. respondedAt is the time at which the latest response was ready.
-	last        beat
+	// lastBeat is the latest heartbeat. respondedAt is the time at which the latest response was ready.
+	lastBeat    beat
 	respondedAt time.Time
 	// warnedEpoch limits warnOfUnelectedWriter to one warning per group epoch. It is the last such
 	// epoch plus 1, or 0.
 	warnedEpoch uint64
 	// failures counts the failed instructions since the last warning about them, which was logged
-	// at failuresLogged.
-	failures       int
-	failuresLogged time.Time
+	// at failuresLoggedAt.
+	failures         int
+	failuresLoggedAt time.Time
 }
 
 // NewSession returns the session of a new stream. The caller must close it.
@@ -97,21 +97,21 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	if err := s.register(ctx, arrived, req); err != nil {
 		return nil, err
 	}
-	b, err := s.observe(ctx, arrived, req)
+	b, err := s.recordBeat(ctx, arrived, req)
 	s.unlockTakeover()
 	if err != nil {
 		return nil, err
 	}
-	s.last = b
-	if b.implausible != "" {
-		s.log.Warn("node reported implausible stats, which were dropped", "example", b.implausible)
+	s.lastBeat = b
+	if b.droppedStat != "" {
+		s.log.Warn("node reported implausible stats, which were dropped", "example", b.droppedStat)
 	}
-	s.stream.noteReplies(req.GetInstructionReplies())
-	s.logReplies(req.GetInstructionReplies())
+	s.stream.recordFailedInstructions(req.GetInstructionReplies())
+	s.logFailedInstructions(req.GetInstructionReplies())
 	if reports := req.GetWrongAddresses(); len(reports) > 0 {
-		s.cfg.Tracker.addresses.noteWrongAddresses(s.cfg.Viewer.View(), arrived, s.NodeID(), reports)
+		s.cfg.Tracker.addresses.recordWrongAddresses(s.cfg.Viewer.View(), arrived, s.NodeID(), reports)
 	}
-	if s.superseded(arrived, req) {
+	if s.isSuperseded(arrived, req) {
 		s.cfg.Tracker.reports.counters.Superseded.Add(1)
 		return nil, nil
 	}
@@ -119,21 +119,21 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	return s.respond(ctx, b, req)
 }
 
-// observe acquires a worker slot and records req in the tracker.
-func (s *Session) observe(ctx context.Context, arrived time.Time, req *metasrvpb.HeartbeatRequest) (beat, error) {
+// recordBeat acquires a worker slot and records req in the tracker.
+func (s *Session) recordBeat(ctx context.Context, arrived time.Time, req *metasrvpb.HeartbeatRequest) (beat, error) {
 	if err := s.cfg.Turns.Acquire(ctx); err != nil {
 		return beat{}, err
 	}
 	defer s.cfg.Turns.Release()
-	return s.cfg.Tracker.reports.observe(arrived, s.stream, s.leaseKind(), req)
+	return s.cfg.Tracker.reports.recordBeat(arrived, s.stream, s.leaseKind(), req)
 }
 
-// superseded reports whether the response to req can be skipped, because a newer heartbeat is
+// isSuperseded reports whether the response to req can be skipped, because a newer heartbeat is
 // already queued. The newer response covers both, so a backlog drains quickly after a pause.
 //
 // At least one heartbeat per interval is answered, so that a slow member still responds. Heartbeats
 // with in-sync changes, and heartbeats of group members, are always answered.
-func (s *Session) superseded(arrived time.Time, req *metasrvpb.HeartbeatRequest) bool {
+func (s *Session) isSuperseded(arrived time.Time, req *metasrvpb.HeartbeatRequest) bool {
 	return s.cfg.Newer != nil && req.GetSequence() > 0 && len(req.GetInSyncChanges()) == 0 && !s.inGroup() &&
 		arrived.Sub(s.respondedAt) < s.cfg.Tracker.cfg.initial.Interval && s.cfg.Newer()
 }
@@ -162,7 +162,7 @@ func (s *Session) Close() {
 // register updates the node's record from req, and makes this stream the node's current stream. It
 // proposes a command only if the record changes.
 func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvpb.HeartbeatRequest) error {
-	cmd, err := s.registration(arrived, req)
+	cmd, err := s.registerCommand(arrived, req)
 	if err != nil {
 		return err
 	}
@@ -170,10 +170,10 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 	cmd.Info = infoForVersion(reported, view.ClusterVersion())
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	value, _ := view.Get(nodeKey(id))
-	if s.stream != nil && bytes.Equal(value, s.value) && s.sameAsRecorded(cmd) {
+	if s.stream != nil && bytes.Equal(value, s.encodedRecord) && s.sameAsRecorded(cmd) {
 		return nil
 	}
-	record, err := s.propose(ctx, arrived, value, cmd)
+	record, err := s.proposeRegistration(ctx, arrived, value, cmd)
 	if err != nil {
 		return err
 	}
@@ -183,13 +183,13 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 		}
 	}
 	s.peer, s.info, s.reportedInfo = cmd.Peer, cmd.Info, reported
-	s.record, s.value = record, state.Encode(record)
-	s.holdAddress()
+	s.record, s.encodedRecord = record, state.Encode(record)
+	s.claimAddress()
 	return nil
 }
 
-// registration returns the REGISTER_NODE command for a heartbeat.
-func (s *Session) registration(arrived time.Time, req *metasrvpb.HeartbeatRequest) (*storagepb.RegisterNode, error) {
+// registerCommand returns the REGISTER_NODE command for a heartbeat.
+func (s *Session) registerCommand(arrived time.Time, req *metasrvpb.HeartbeatRequest) (*storagepb.RegisterNode, error) {
 	cmd := &storagepb.RegisterNode{
 		Peer: req.GetPeer(), Info: req.GetNode(), Incarnation: req.GetIncarnation(), WallTimeMs: arrived.UnixMilli(),
 	}
@@ -225,10 +225,10 @@ func (s *Session) sameAsRecorded(cmd *storagepb.RegisterNode) bool {
 	return cmd.Legacy || cmd.Incarnation == s.record.Incarnation && (cmd.Info == s.info || proto.Equal(cmd.Info, s.info))
 }
 
-// propose validates and commits the registration cmd, and returns the node's new record. value is
+// proposeRegistration validates and commits the registration cmd, and returns the node's new record. value is
 // the encoded record from the local state. It may safely be stale, because incarnations only
 // increase, so a superseded one stays superseded.
-func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, cmd *storagepb.RegisterNode) (*storagepb.NodeRecord, error) {
+func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, value []byte, cmd *storagepb.RegisterNode) (*storagepb.NodeRecord, error) {
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	var record *storagepb.NodeRecord
 	if value == nil {
@@ -248,13 +248,13 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 		// Fail if another process has taken over the node id, because an open stream must not take
 		// it back.
 		if s.stream != nil && record.Incarnation > s.record.Incarnation {
-			return nil, errStale(id, s.stream.incarnation, metasrv.Incarnation(record.Incarnation))
+			return nil, errStaleIncarnation(id, s.stream.incarnation, metasrv.Incarnation(record.Incarnation))
 		}
 	}
 	if s.stream == nil && lostInRestore(s.cfg.Viewer.View(), record, cmd) {
 		s.lostIncarnation, cmd.Incarnation = cmd.Incarnation, 0
 	}
-	next, fresh, err := register(record, cmd, s.cfg.Viewer.View().ClusterVersion())
+	next, fresh, err := nextNodeRecord(record, cmd, s.cfg.Viewer.View().ClusterVersion())
 	if err != nil {
 		return nil, err
 	}
@@ -266,7 +266,7 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 		if err := checkAddr(id, addr); err != nil {
 			return nil, err
 		}
-		if err := s.cfg.Tracker.addresses.awaitAddress(ctx, arrived, cmd); err != nil {
+		if err := s.cfg.Tracker.addresses.awaitFreeAddress(ctx, arrived, cmd); err != nil {
 			return nil, err
 		}
 	}
@@ -274,7 +274,7 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 	// Reject a storage change on an open stream here, because such a session skips awaitTakeover
 	// below.
 	if storageChanged && s.stream != nil && s.cfg.Tracker.liveness.isConnectedAndLive(id, arrived) {
-		return nil, errTaken(record, storageChanged)
+		return nil, errNodeIDTaken(record, storageChanged)
 	}
 	if fresh && record != nil && s.stream == nil {
 		if s.takeoverLock == nil {
@@ -282,7 +282,7 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 				return nil, err
 			}
 			value, _ = s.cfg.Viewer.View().Get(nodeKey(id)) // reread: another process may have registered meanwhile
-			return s.propose(ctx, arrived, value, cmd)
+			return s.proposeRegistration(ctx, arrived, value, cmd)
 		}
 		if err := s.awaitTakeover(ctx, arrived, record, storageChanged); err != nil {
 			return nil, err
@@ -291,11 +291,11 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 	if err := s.cfg.Tracker.registrar.quota.admit(s.cfg.Viewer.View(), arrived, id, value, proto.Size(next)); err != nil {
 		return nil, err
 	}
-	return s.commit(ctx, record, cmd, storageChanged)
+	return s.commitRegistration(ctx, record, cmd, storageChanged)
 }
 
-// commit proposes cmd, and returns the node's new record. record is the current record, or nil.
-func (s *Session) commit(ctx context.Context, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, storageChanged bool) (_ *storagepb.NodeRecord, err error) {
+// commitRegistration proposes cmd, and returns the node's new record. record is the current record, or nil.
+func (s *Session) commitRegistration(ctx context.Context, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, storageChanged bool) (_ *storagepb.NodeRecord, err error) {
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	if storageChanged {
 		release := s.withholdGroupLease(cmd)
@@ -336,7 +336,7 @@ func lostInRestore(v state.View, record *storagepb.NodeRecord, cmd *storagepb.Re
 // hasOtherStorage reports whether cmd's storage UUID differs from the node's last known UUID. A
 // missing UUID in cmd counts as different.
 func hasOtherStorage(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) bool {
-	known := storageOf(record)
+	known := lastStorageUUID(record)
 	return known != "" && known != cmd.GetInfo().GetStorageUuid()
 }
 
@@ -348,8 +348,8 @@ func (s *Session) warnOfOtherStorage(id metasrv.NodeID, before, now *storagepb.N
 	}
 	s.cfg.Logger.Warn(message,
 		"node_id", uint64(id), "incarnation", now.GetIncarnation(), "addr", now.GetPeer().GetAddr(),
-		"storage_uuid", now.GetInfo().GetStorageUuid(), "storage_uuid_before", storageOf(before),
-		"replicas_last_reported", s.cfg.Tracker.reports.replicas(id))
+		"storage_uuid", now.GetInfo().GetStorageUuid(), "storage_uuid_before", lastStorageUUID(before),
+		"replicas_last_reported", s.cfg.Tracker.reports.replicaCount(id))
 }
 
 func (s *Session) connect(id metasrv.NodeID, record *storagepb.NodeRecord) error {
@@ -374,9 +374,9 @@ func (s *Session) connect(id metasrv.NodeID, record *storagepb.NodeRecord) error
 // fail again on every heartbeat.
 const failureLogPeriod = 10 * time.Second
 
-// logReplies logs failed instructions. A line has the number of failures since the previous line,
+// logFailedInstructions logs failed instructions. A line has the number of failures since the previous line,
 // and one of them as an example.
-func (s *Session) logReplies(replies []*metasrvpb.InstructionReply) {
+func (s *Session) logFailedInstructions(replies []*metasrvpb.InstructionReply) {
 	var first *metasrvpb.InstructionReply
 	for _, reply := range replies {
 		if reply.GetError() == "" {
@@ -387,9 +387,9 @@ func (s *Session) logReplies(replies []*metasrvpb.InstructionReply) {
 		}
 		s.failures++
 	}
-	if now := time.Now(); first != nil && now.Sub(s.failuresLogged) >= failureLogPeriod {
+	if now := time.Now(); first != nil && now.Sub(s.failuresLoggedAt) >= failureLogPeriod {
 		s.log.Warn("instructions failed on node", "failed", s.failures,
 			"region_id", first.GetRegionId(), "replica_id", first.GetReplicaId(), "error", first.GetError())
-		s.failures, s.failuresLogged = 0, now
+		s.failures, s.failuresLoggedAt = 0, now
 	}
 }

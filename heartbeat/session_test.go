@@ -412,7 +412,7 @@ func TestFrontendsDoNotFail(t *testing.T) {
 
 func mustRegistration(t *testing.T, c *cluster, req *metasrvpb.HeartbeatRequest) *storagepb.RegisterNode {
 	t.Helper()
-	cmd, err := c.session(t).registration(start, req)
+	cmd, err := c.session(t).registerCommand(start, req)
 	if err != nil {
 		t.Fatal(err)
 	}

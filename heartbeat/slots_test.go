@@ -117,8 +117,8 @@ type statelessRules struct{ largeClusterRules }
 
 func (statelessRules) Placements(state.View, func(Placement)) error { return nil }
 
-func (r statelessRules) Agree(v state.View, by Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
-	return r.agree(v, by, table, report)
+func (r statelessRules) Agree(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
+	return r.agree(v, reporter, table, report)
 }
 
 // A goroutine whose context ends stops waiting, and takes no slot from others.
@@ -237,8 +237,8 @@ func TestLongComparisonsTakeSeveralSlices(t *testing.T) {
 		const tables = 20
 		c := newCluster(t)
 		var compared, before atomic.Int32
-		c.rules.agree = func(_ state.View, by Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
-			if by.Node == 1 {
+		c.rules.agree = func(_ state.View, reporter Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
+			if reporter.Node == 1 {
 				compared.Add(1)
 				time.Sleep(maxCompareTime / 2)
 			}
@@ -275,23 +275,23 @@ func TestMarksBetweenSlicesCount(t *testing.T) {
 		c.set(t, elect(otherTableRegion, 3, 1, 1))
 		mustCatchUp(t, c)
 		agree := c.rules.agree
-		c.rules.agree = func(v state.View, by Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
+		c.rules.agree = func(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
 			time.Sleep(maxCompareTime)
-			return agree(v, by, table, report)
+			return agree(v, reporter, table, report)
 		}
 		s.stream.node.mu.Lock()
-		s.stream.node.dirtyAll()
+		s.stream.node.markAllTablesDirty()
 		s.stream.node.mu.Unlock()
 		c.tracker.Withhold(1, regionA)
-		decide := func(before decision) decision {
-			d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.View(), s.last, before)
+		decide := func(before reconcileResult) reconcileResult {
+			d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.View(), s.lastBeat, before)
 			if err != nil {
 				t.Fatal(err)
 			}
 			return d
 		}
 		c.rules.compared = nil
-		d := decide(decision{})
+		d := decide(reconcileResult{})
 		if !d.unfinished || d.granted || len(c.rules.compared) != 1 {
 			t.Fatalf("after tables %v: %+v", c.rules.compared, d)
 		}

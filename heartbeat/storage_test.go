@@ -84,7 +84,7 @@ func TestStorageGenerationWhenTheVersionRises(t *testing.T) {
 		{2, "a", 0, 0}, {2, "b", 1, 0}, {2, "a", 2, 0}, {2, "", 2, 0},
 		{3, "a", 2, 0}, {3, "b", 3, 1}, {3, "a", 2, 1}, {3, "", 2, 1}, {3, "b", 3, 1},
 	} {
-		next, _, err := register(record, node(step.storage), step.version)
+		next, _, err := nextNodeRecord(record, node(step.storage), step.version)
 		if err != nil || next.StorageGeneration != step.generation || len(next.EarlierStorages) != step.earlier {
 			t.Fatalf("step %d, version %d, storage %q: %v, %v", i, step.version, step.storage, next, err)
 		}
@@ -106,16 +106,16 @@ func TestEarlierStorages(t *testing.T) {
 				name = fmt.Sprint("new", len(storages))
 			}
 			next := &storagepb.NodeRecord{Info: &metasrvpb.NodeInfo{StorageUuid: name}}
-			recordStorage(next, record, storagesSince)
-			if was, used := storages[next.StorageGeneration]; used && was != name {
-				t.Fatalf("storages %q and %q have generation %d", was, name, next.StorageGeneration)
+			recordStorage(next, record, storageHistorySince)
+			if prev, used := storages[next.StorageGeneration]; used && prev != name {
+				t.Fatalf("storages %q and %q have generation %d", prev, name, next.StorageGeneration)
 			}
-			known := len(name) <= maxStorageUUID && slices.Contains(recent[max(0, len(recent)-maxEarlierStorages-1):], name)
+			known := len(name) <= maxStorageUUIDBytes && slices.Contains(recent[max(0, len(recent)-maxEarlierStorages-1):], name)
 			if known && storages[next.StorageGeneration] != name {
 				t.Fatalf("storage %q is not known again: %v", name, next)
 			}
 			storages[next.StorageGeneration] = name
-			if len(name) <= maxStorageUUID {
+			if len(name) <= maxStorageUUIDBytes {
 				recent = slices.DeleteFunc(recent, func(s string) bool { return s == name })
 			}
 			recent = append(recent, name)

@@ -17,9 +17,9 @@ func (f *failureDetector) recordArrival(ns *nodeState, now time.Time) {
 	ns.arrivals.lastPeriodic = now
 }
 
-// suspects reports whether the node's phi value has reached SuspectPhi. Suspicion only affects the
+// isSuspect reports whether the node's phi value has reached SuspectPhi. Suspicion only affects the
 // placement of new replicas and region leaders, and never triggers failover. ns.mu is held.
-func (f *failureDetector) suspects(ns *nodeState, now time.Time) bool {
+func (f *failureDetector) isSuspect(ns *nodeState, now time.Time) bool {
 	silence := f.pauses.elapsed(ns.arrivals.lastBeat, now)
 	if f.cfg.initial.SuspectPhi == 0 || silence < f.cfg.initial.Interval+f.cfg.initial.Interval/2 {
 		return false

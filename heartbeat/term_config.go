@@ -34,7 +34,9 @@ func (c *termConfig) lease() time.Duration { return c.current.Load().Lease }
 func (c *termConfig) capLease(lease time.Duration) time.Duration { return min(lease, c.lease()) }
 
 // PredecessorsEnd implements [Tracker.PredecessorsEnd].
-func (c *termConfig) PredecessorsEnd() time.Time { return c.started.Add(c.initial.longestHeldFor()) }
+func (c *termConfig) PredecessorsEnd() time.Time {
+	return c.started.Add(c.initial.maxLeaseWithMargin())
+}
 
 // ReportsDue implements [Tracker.ReportsDue].
 func (c *termConfig) ReportsDue() time.Time {

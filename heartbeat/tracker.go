@@ -41,7 +41,7 @@ func NewTracker(cfg Config, term uint64, now time.Time) (*Tracker, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	t := &Tracker{term: term, cfg: termConfig{initial: cfg, started: now}, pauses: pauseDetector{resumed: now}}
+	t := &Tracker{term: term, cfg: termConfig{initial: cfg, started: now}, pauses: pauseDetector{resumedAt: now}}
 	t.cfg.current.Store(&cfg)
 	t.nodes = nodeTable{cfg: &t.cfg, byID: map[metasrv.NodeID]*nodeState{}}
 	t.liveness = failureDetector{cfg: &t.cfg, pauses: &t.pauses, nodes: &t.nodes}
@@ -339,10 +339,10 @@ func (t *Tracker) WrongAddresses(v state.View, now time.Time) (reports []WrongAd
 func (t *Tracker) IsCrowded(v state.View, now time.Time) bool { return t.registrar.IsCrowded(v, now) }
 
 // Forgettable returns the nodes to garbage-collect because they have been silent for at least
-// silence in this term. The result fits into one ForgetNodes command. leaveOut must return true for
+// silence in this term. The result fits into one ForgetNodes command. exclude must return true for
 // nodes that have replicas or are about to get some.
-func (t *Tracker) Forgettable(v state.View, now time.Time, silence time.Duration, leaveOut func(metasrv.NodeID) bool) ([]*storagepb.SilentNode, error) {
-	return t.registrar.Forgettable(v, now, silence, leaveOut)
+func (t *Tracker) Forgettable(v state.View, now time.Time, silence time.Duration, exclude func(metasrv.NodeID) bool) ([]*storagepb.SilentNode, error) {
+	return t.registrar.Forgettable(v, now, silence, exclude)
 }
 
 // Bar blocks the nodes that are still silent from connecting until Admit is called, and returns

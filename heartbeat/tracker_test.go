@@ -43,7 +43,7 @@ func mustConnect(t testing.TB, tracker *Tracker, id metasrv.NodeID, incarnation 
 
 func mustObserve(t testing.TB, tracker *Tracker, after time.Duration, s *stream, req *metasrvpb.HeartbeatRequest) {
 	t.Helper()
-	if _, err := tracker.reports.observe(start.Add(after), s, noLease, req); err != nil {
+	if _, err := tracker.reports.recordBeat(start.Add(after), s, noLease, req); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -142,7 +142,7 @@ func TestStreams(t *testing.T) {
 	default:
 		t.Error("the first stream isn't told that it is replaced")
 	}
-	if _, err := tracker.reports.observe(start, first, noLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStreamReplaced) {
+	if _, err := tracker.reports.recordBeat(start, first, noLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStreamReplaced) {
 		t.Errorf("beat on a replaced stream: %v", err)
 	}
 	first.disconnect()
@@ -155,7 +155,7 @@ func TestStreams(t *testing.T) {
 	if got := tracker.AppendRegions(nil, 1); len(got) != 0 {
 		t.Errorf("the report of another process is kept: %v", got)
 	}
-	if _, err := tracker.reports.observe(start, second, noLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStaleIncarnation) {
+	if _, err := tracker.reports.recordBeat(start, second, noLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStaleIncarnation) {
 		t.Errorf("beat of a stale incarnation: %v", err)
 	}
 	if _, err := tracker.nodes.connect(1, 5, false); !errors.Is(err, metasrv.ErrStaleIncarnation) {
@@ -251,7 +251,7 @@ func TestReports(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		type key struct{ region, replica uint64 }
 		model := map[key]uint64{}
-		var list reports
+		var list regionReports
 		sum := uint64(0)
 		for range rapid.IntRange(1, 8).Draw(t, "beats") {
 			full := rapid.Bool().Draw(t, "full")
@@ -279,11 +279,11 @@ func TestReports(t *testing.T) {
 				})
 			}
 			before := slices.Clone(list)
-			var d delta
+			var d reportDelta
 			if full {
-				list, d = list.replace(stats, 1)
+				list, d = list.applyFull(stats, 1)
 			} else {
-				list, d = list.update(stats, removed, 1)
+				list, d = list.applyIncremental(stats, removed, 1)
 			}
 			sum += d.digest
 			checkDelta(t, before, list, sum, d)
@@ -303,18 +303,18 @@ func TestReports(t *testing.T) {
 
 // checkDelta checks that the digest is the digest of the reports, and that every table is listed in
 // which a fact for a lease has changed.
-func checkDelta(t *rapid.T, before, after reports, sum uint64, d delta) {
+func checkDelta(t *rapid.T, before, after regionReports, sum uint64, d reportDelta) {
 	want := uint64(0)
 	for _, r := range after {
-		want += r.sum()
+		want += r.hash()
 	}
 	if sum != want {
 		t.Fatalf("digest %x, want %x", sum, want)
 	}
-	differs := func(a, b reports) {
+	differs := func(a, b regionReports) {
 		for _, r := range a {
 			i, ok := b.search(r.Region, r.Replica)
-			if (!ok || !b[i].agreesWith(r)) && !slices.Contains(d.tables, r.Region.Table()) {
+			if (!ok || !b[i].sameLeaseFields(r)) && !slices.Contains(d.tables, r.Region.Table()) {
 				t.Fatalf("the change of %+v was not noticed", r)
 			}
 		}
@@ -324,12 +324,12 @@ func checkDelta(t *rapid.T, before, after reports, sum uint64, d delta) {
 }
 
 func TestReportsShrink(t *testing.T) {
-	list, _ := reports(nil).replace(regionStats(1000), 1)
-	if list, _ = list.replace(regionStats(10), 1); cap(list) > 64 {
+	list, _ := regionReports(nil).applyFull(regionStats(1000), 1)
+	if list, _ = list.applyFull(regionStats(10), 1); cap(list) > 64 {
 		t.Errorf("%d entries are held for 10", cap(list))
 	}
 	twice := append(regionStats(3), regionStats(3)...)
-	if list, _ = list.replace(twice, 1); len(list) != 3 {
+	if list, _ = list.applyFull(twice, 1); len(list) != 3 {
 		t.Errorf("%d entries for 3 replicas named twice", len(list))
 	}
 }

@@ -37,7 +37,7 @@ func (ns *nodeState) saveWatermarks() {
 // checkWatermarks flags the table's in-sync replicas whose logs are shorter than before the node
 // restarted. They get no promotion or lease, and failover removes them from the in-sync set. ns.mu
 // is held.
-func (ns *nodeState) checkWatermarks(rules Rules, view state.View, table metasrv.TableID, replicas reports, a *Agreement) error {
+func (ns *nodeState) checkWatermarks(rules Rules, view state.View, table metasrv.TableID, replicas regionReports, a *Agreement) error {
 	var shorter map[metasrv.ReplicaID]succession.Watermark
 	for _, line := range replicas {
 		w, known := ns.watermarks[line.Replica]
@@ -59,14 +59,14 @@ func (ns *nodeState) checkWatermarks(rules Rules, view state.View, table metasrv
 	return rules.PlacementsOf(view, table, func(p Placement) {
 		if w, is := shorter[p.Report.Replica]; is && !p.OutOfSync {
 			ns.watermarks[p.Report.Replica] = w
-			a.setBack(replicas, p.Report.Region, p.Report.Replica)
+			a.markRolledBack(replicas, p.Report.Region, p.Report.Replica)
 		}
 	})
 }
 
-// setBack marks a replica as rolled back: it denies the lease, cancels any promotion, and lists the
+// markRolledBack marks a replica as rolled back: it denies the lease, cancels any promotion, and lists the
 // replica as absent.
-func (a *Agreement) setBack(replicas reports, region metasrv.RegionID, replica metasrv.ReplicaID) {
+func (a *Agreement) markRolledBack(replicas regionReports, region metasrv.RegionID, replica metasrv.ReplicaID) {
 	if i, _ := replicas.search(region, replica); replicas[i].Leads() {
 		a.Standings[i] = Refused
 	}

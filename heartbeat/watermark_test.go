@@ -92,7 +92,7 @@ func testWatermarksAreComparedWithLists(t *testing.T) {
 		list := leaseBeat(sequence+2, stats...)
 		list.Node.RegistrationNonce = 2
 		wantLease(t, mustBeat(t, again, list), 2)
-		if err := c.dispatcher.markEverything(); err != nil { // as if the feed had lost changes
+		if err := c.dispatcher.resyncAllNodes(); err != nil { // as if the feed had lost changes
 			t.Fatal(err)
 		}
 	}

@@ -22,9 +22,9 @@ const (
 	// a down datanode. The second is longer, because a down node gets fewer requests that would
 	// renew the report.
 	liveReportTTL, downReportTTL = 30 * time.Second, 10 * time.Minute
-	// maxWrongAddresses limits the wrong-address reports accepted per heartbeat. maxWrongText
+	// maxWrongAddresses limits the wrong-address reports accepted per heartbeat. maxAddressErrorChars
 	// limits the length of their error messages, in characters.
-	maxWrongAddresses, maxWrongText = 16, 200
+	maxWrongAddresses, maxAddressErrorChars = 16, 200
 )
 
 // WrongAddress is a report that requests sent to a datanode's address reach a different node.
@@ -37,7 +37,7 @@ type WrongAddress struct {
 	Caller  metasrv.NodeID
 	Refusal string
 
-	at time.Time
+	reportedAt time.Time
 }
 
 // wrongAddresses holds the latest WrongAddress report for each datanode.
@@ -46,16 +46,16 @@ type wrongAddresses struct {
 	byNode map[metasrv.NodeID]WrongAddress
 }
 
-// noteWrongAddresses stores the wrong-address reports from one of caller's heartbeats.
-func (a *addressBook) noteWrongAddresses(v state.View, now time.Time, caller metasrv.NodeID, reports []*metasrvpb.WrongAddress) {
-	w := &a.wrong
+// recordWrongAddresses stores the wrong-address reports from one of caller's heartbeats.
+func (a *addressBook) recordWrongAddresses(v state.View, now time.Time, caller metasrv.NodeID, reports []*metasrvpb.WrongAddress) {
+	w := &a.wrongAddrs
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.byNode == nil {
 		w.byNode = map[metasrv.NodeID]WrongAddress{}
 	}
 	for _, r := range reports[:min(len(reports), maxWrongAddresses)] {
-		report := WrongAddress{Node: metasrv.NodeID(r.GetPeer().GetId()), Addr: r.GetPeer().GetAddr(), Caller: caller, Refusal: printable(r.GetError()), at: now}
+		report := WrongAddress{Node: metasrv.NodeID(r.GetPeer().GetId()), Addr: r.GetPeer().GetAddr(), Caller: caller, Refusal: sanitizeMessage(r.GetError()), reportedAt: now}
 		if a.isCurrent(v, report) {
 			w.byNode[report.Node] = report
 		}
@@ -75,12 +75,12 @@ func (a *addressBook) isCurrent(v state.View, report WrongAddress) bool {
 	}
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	return report.at.Sub(ns.arrivals.connected) > 2*a.cfg.initial.Interval
+	return report.reportedAt.Sub(ns.arrivals.connectedAt) > 2*a.cfg.initial.Interval
 }
 
 // WrongAddresses implements [Tracker.WrongAddresses].
 func (a *addressBook) WrongAddresses(v state.View, now time.Time) (reports []WrongAddress) {
-	w := &a.wrong
+	w := &a.wrongAddrs
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for id, report := range w.byNode {
@@ -89,7 +89,7 @@ func (a *addressBook) WrongAddresses(v state.View, now time.Time) (reports []Wro
 		if report.Down {
 			ttl = downReportTTL
 		}
-		if now.Sub(report.at) > ttl || !a.isCurrent(v, report) {
+		if now.Sub(report.reportedAt) > ttl || !a.isCurrent(v, report) {
 			delete(w.byNode, id)
 			continue
 		}
@@ -99,13 +99,13 @@ func (a *addressBook) WrongAddresses(v state.View, now time.Time) (reports []Wro
 	return reports
 }
 
-// printable truncates text to maxWrongText characters, and replaces unprintable characters with
+// sanitizeMessage truncates text to maxAddressErrorChars characters, and replaces unprintable characters with
 // spaces.
-func printable(text string) string {
+func sanitizeMessage(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r
 		}
 		return ' '
-	}, fmt.Sprintf("%.*s", maxWrongText, text))
+	}, fmt.Sprintf("%.*s", maxAddressErrorChars, text))
 }

@@ -31,7 +31,7 @@ func (a Abort) Command() *storagepb.AbortTable {
 // nodes, so PlanAborts decodes only new creations. Use a new Creations in each term, because the
 // cache assumes that views never go backwards.
 type Creations struct {
-	known      map[metasrv.TableID]pendingTable
+	cache      map[metasrv.TableID]pendingTable
 	unfinished Unfinished
 }
 
@@ -56,11 +56,11 @@ func (c *Creations) Unfinished() Unfinished { return c.unfinished }
 // plannedNode is a node chosen to host replicas of a new table. region is one of its regions, for
 // the abort message.
 type plannedNode struct {
-	incarnation
+	nodeIncarnation
 	region metasrv.RegionID
 }
 
-type incarnation struct {
+type nodeIncarnation struct {
 	node   metasrv.NodeID
 	number metasrv.Incarnation
 }
@@ -76,14 +76,14 @@ func (c *Creations) PlanAborts(v state.View, now state.LeaderTime, gone Gone) ([
 	var aborts []Abort
 	var unfinished Unfinished
 	gone = memoize(gone)
-	pending := make(map[metasrv.TableID]pendingTable, len(c.known))
+	pending := make(map[metasrv.TableID]pendingTable, len(c.cache))
 	for id, err := range catalog.PendingIDs(v) {
 		if err != nil {
 			return nil, err
 		}
-		one, known := c.known[id]
+		one, known := c.cache[id]
 		if !known {
-			if one, err = readPending(v, id); err != nil {
+			if one, err = readPendingTable(v, id); err != nil {
 				return nil, err
 			}
 		}
@@ -102,11 +102,11 @@ func (c *Creations) PlanAborts(v state.View, now state.LeaderTime, gone Gone) ([
 		}
 		pending[id] = one
 	}
-	c.known, c.unfinished = pending, unfinished
+	c.cache, c.unfinished = pending, unfinished
 	return aborts, nil
 }
 
-func readPending(v state.View, id metasrv.TableID) (pendingTable, error) {
+func readPendingTable(v state.View, id metasrv.TableID) (pendingTable, error) {
 	table, err := catalog.GetTable(v, id)
 	if err != nil {
 		return pendingTable{}, err
@@ -119,9 +119,9 @@ func readPending(v state.View, id metasrv.TableID) (pendingTable, error) {
 		return pendingTable{}, err
 	}
 	c := pendingTable{deadline: state.LeaderTime(table.CreationDeadlineMs), bytes: proto.Size(table) + proto.Size(record.Route)}
-	for region, replica := range replicas(record.Route) {
-		on := incarnation{metasrv.NodeID(replica.NodeId), metasrv.Incarnation(replica.PlannedIncarnation)}
-		if !slices.ContainsFunc(c.planned, func(p plannedNode) bool { return p.incarnation == on }) {
+	for region, replica := range allReplicas(record.Route) {
+		on := nodeIncarnation{metasrv.NodeID(replica.NodeId), metasrv.Incarnation(replica.PlannedIncarnation)}
+		if !slices.ContainsFunc(c.planned, func(p plannedNode) bool { return p.nodeIncarnation == on }) {
 			c.planned = append(c.planned, plannedNode{on, metasrv.RegionID(region.RegionId)})
 		}
 	}
@@ -152,12 +152,12 @@ func memoize(gone Gone) Gone {
 		is  bool
 		why string
 	}
-	known := make(map[incarnation]entry)
+	known := make(map[nodeIncarnation]entry)
 	return func(id metasrv.NodeID, i metasrv.Incarnation) (bool, string) {
-		a, asked := known[incarnation{id, i}]
+		a, asked := known[nodeIncarnation{id, i}]
 		if !asked {
 			a.is, a.why = gone(id, i)
-			known[incarnation{id, i}] = a
+			known[nodeIncarnation{id, i}] = a
 		}
 		return a.is, a.why
 	}

@@ -19,12 +19,12 @@ import (
 // Only regions of PUBLIC tables may have leaders. Missing replicas of a CREATING table are ignored,
 // because the frontend creates them.
 func Agree(
-	v state.View, by heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport, address func(metasrv.NodeID) string,
+	v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport, address func(metasrv.NodeID) string,
 ) (heartbeat.Agreement, error) {
-	if statuses, ok := matchesState(v, by, table, report); ok {
+	if statuses, ok := matchesState(v, reporter, table, report); ok {
 		return heartbeat.Agreement{Standings: statuses}, nil
 	}
-	c := &comparison{view: v, reporter: by, report: report, address: address}
+	c := &tableComparison{view: v, reporter: reporter, report: report, address: address}
 	current := tableState(v, table)
 	public := current == metasrvpb.TableState_TABLE_STATE_PUBLIC
 	var retired []Record
@@ -32,25 +32,25 @@ func Agree(
 	// at once, and each is compared for several nodes.
 	switch {
 	case isRetired(current):
-		record, err := tableIfAny(v, table)
+		record, err := tableOrEmpty(v, table)
 		if err != nil {
 			return heartbeat.Agreement{}, err
 		}
 		retired = []Record{record}
-	case public && by.KeepsLeases:
+	case public && reporter.KeepsLeases:
 		var err error
 		if c.record, err = Outline(v, table); err != nil {
 			return heartbeat.Agreement{}, err
 		}
 	}
-	c.Gone = confirmedDrops(retired, by.Node, report)
-	if err := c.dropUnwanted(v, retired); err != nil {
+	c.Gone = confirmedDrops(retired, reporter.Node, report)
+	if err := c.dropObsolete(v, retired); err != nil {
 		return heartbeat.Agreement{}, err
 	}
-	if !by.KeepsLeases {
+	if !reporter.KeepsLeases {
 		return c.Agreement, nil
 	}
-	c.refuseAll()
+	c.refuseAllLeaders()
 	if isUnverified(v, table) {
 		c.Waits = true // send no instructions: they would overwrite the reported epochs
 	} else if public {
@@ -63,9 +63,9 @@ func Agree(
 	return c.Agreement, nil
 }
 
-// tableIfAny returns the table and its route regardless of the table's lifecycle state, or an empty
+// tableOrEmpty returns the table and its route regardless of the table's lifecycle state, or an empty
 // Record if it doesn't exist.
-func tableIfAny(v state.View, id metasrv.TableID) (Record, error) {
+func tableOrEmpty(v state.View, id metasrv.TableID) (Record, error) {
 	table, err := catalog.GetTable(v, id)
 	if isNotFound(err) {
 		return Record{}, nil
@@ -76,8 +76,8 @@ func tableIfAny(v state.View, id metasrv.TableID) (Record, error) {
 	return withRoute(v, table)
 }
 
-// comparison holds the inputs and the accumulated result of one Agree call.
-type comparison struct {
+// tableComparison holds the inputs and the accumulated result of one Agree call.
+type tableComparison struct {
 	view     state.View
 	reporter heartbeat.Reporter
 	// record is the table without its columns. It is set only for a PUBLIC table.
@@ -87,8 +87,8 @@ type comparison struct {
 	heartbeat.Agreement
 }
 
-// dropUnwanted adds an instruction for each reported replica that the node must drop.
-func (c *comparison) dropUnwanted(v state.View, retired []Record) error {
+// dropObsolete adds an instruction for each reported replica that the node must drop.
+func (c *tableComparison) dropObsolete(v state.View, retired []Record) error {
 	if len(c.report) == 0 {
 		return nil
 	}
@@ -103,15 +103,15 @@ func (c *comparison) dropUnwanted(v state.View, retired []Record) error {
 			c.Kept, c.Waits = true, true // compare again with the next heartbeat
 		}
 		if reason != "" {
-			c.instruct(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: dropInstruction(r, reason)}})
+			c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: dropInstruction(r, reason)}})
 		}
 	}
 	return nil
 }
 
-// refuseAll marks every reported leader as Refused. compareLeader later overrides this for
+// refuseAllLeaders marks every reported leader as Refused. compareLeader later overrides this for
 // legitimate leaders.
-func (c *comparison) refuseAll() {
+func (c *tableComparison) refuseAllLeaders() {
 	for i, r := range c.report {
 		if r.Leads() {
 			c.Standings[i] = heartbeat.Refused
@@ -119,11 +119,13 @@ func (c *comparison) refuseAll() {
 	}
 }
 
-func (c *comparison) instruct(i *metasrvpb.Instruction) { c.Instructions = append(c.Instructions, i) }
+func (c *tableComparison) addInstruction(i *metasrvpb.Instruction) {
+	c.Instructions = append(c.Instructions, i)
+}
 
 // compareRegion checks the node's replica of region against its report, and adds any needed
 // instructions. The table must be PUBLIC.
-func (c *comparison) compareRegion(region *storagepb.RegionRecord) error {
+func (c *tableComparison) compareRegion(region *storagepb.RegionRecord) error {
 	if Waits(region) {
 		return nil // send no instruction: it would overwrite the reported epoch
 	}
@@ -158,7 +160,7 @@ func (c *comparison) compareRegion(region *storagepb.RegionRecord) error {
 	return nil
 }
 
-func (c *comparison) recordAbsent(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, lost bool) {
+func (c *tableComparison) recordAbsent(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, lost bool) {
 	if replica.InSync || region.LeaderReplicaId == replica.ReplicaId {
 		c.Absent = append(c.Absent, heartbeat.Absence{Region: metasrv.RegionID(region.RegionId), Replica: metasrv.ReplicaID(replica.ReplicaId), Lost: lost})
 	}
@@ -166,10 +168,10 @@ func (c *comparison) recordAbsent(region *storagepb.RegionRecord, replica *stora
 
 // openMissing instructs the node to open a replica that it doesn't report. A learner may not exist
 // yet, so it gets AddLearner, which is idempotent.
-func (c *comparison) openMissing(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) error {
+func (c *tableComparison) openMissing(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) error {
 	if !replica.Learner {
-		c.instruct(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_OpenRegion{
-			OpenRegion: &metasrvpb.OpenRegion{ReplicaId: replica.ReplicaId, Config: c.config(region)},
+		c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_OpenRegion{
+			OpenRegion: &metasrvpb.OpenRegion{ReplicaId: replica.ReplicaId, Config: c.regionConfig(region)},
 		}})
 		return nil
 	}
@@ -177,29 +179,29 @@ func (c *comparison) openMissing(region *storagepb.RegionRecord, replica *storag
 	if err != nil {
 		return err
 	}
-	add := &metasrvpb.AddLearner{ReplicaId: replica.ReplicaId, Config: c.config(region), Table: catalog.ToTable(full.Table)}
+	add := &metasrvpb.AddLearner{ReplicaId: replica.ReplicaId, Config: c.regionConfig(region), Table: catalog.ToTable(full.Table)}
 	for _, route := range NewBuilder(c.address).Add(full).RegionRoutes {
 		if route.Region.Id == region.RegionId {
 			add.Region = route.Region
 		}
 	}
-	c.instruct(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_AddLearner{AddLearner: add}})
+	c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_AddLearner{AddLearner: add}})
 	return nil
 }
 
-func (c *comparison) demote(region *storagepb.RegionRecord, r heartbeat.RegionReport, reason string) {
+func (c *tableComparison) demote(region *storagepb.RegionRecord, r heartbeat.RegionReport, reason string) {
 	if !r.Leads() {
 		return
 	}
-	c.instruct(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DemoteRegion{
-		DemoteRegion: &metasrvpb.DemoteRegion{ReplicaId: uint64(r.Replica), Config: c.config(region), Reason: reason},
+	c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DemoteRegion{
+		DemoteRegion: &metasrvpb.DemoteRegion{ReplicaId: uint64(r.Replica), Config: c.regionConfig(region), Reason: reason},
 	}})
 }
 
 // compareLeader checks the report of the region's elected leader, and sends PromoteRegion on a
 // mismatch. A reported configuration can be newer than the stored one only if metasrv has lost
 // writes.
-func (c *comparison) compareLeader(region *storagepb.RegionRecord, at int) {
+func (c *tableComparison) compareLeader(region *storagepb.RegionRecord, at int) {
 	r := c.report[at]
 	if r.Leads() && r.LeaderEpoch == region.LeaderEpoch {
 		switch {
@@ -213,14 +215,14 @@ func (c *comparison) compareLeader(region *storagepb.RegionRecord, at int) {
 	if r.LeaderEpoch < region.LeaderEpoch || r.LeaderEpoch == region.LeaderEpoch && !r.Leads() {
 		c.Absent = append(c.Absent, heartbeat.Absence{Region: r.Region, Replica: r.Replica, Unled: region.LeaderEpoch})
 	}
-	c.instruct(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_PromoteRegion{
-		PromoteRegion: &metasrvpb.PromoteRegion{ReplicaId: uint64(r.Replica), Config: c.config(region)},
+	c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_PromoteRegion{
+		PromoteRegion: &metasrvpb.PromoteRegion{ReplicaId: uint64(r.Replica), Config: c.regionConfig(region)},
 	}})
 }
 
 // compareFollower sends CatchUpRegion if a follower or learner reports the wrong role, epoch or
 // conf version.
-func (c *comparison) compareFollower(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, r heartbeat.RegionReport) {
+func (c *tableComparison) compareFollower(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, r heartbeat.RegionReport) {
 	role := metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER
 	if replica.Learner {
 		role = metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
@@ -228,12 +230,12 @@ func (c *comparison) compareFollower(region *storagepb.RegionRecord, replica *st
 	if r.Role == role && r.LeaderEpoch == region.LeaderEpoch && r.ConfVersion == region.ConfVersion {
 		return
 	}
-	c.instruct(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_CatchUpRegion{
-		CatchUpRegion: &metasrvpb.CatchUpRegion{ReplicaId: replica.ReplicaId, Config: c.config(region)},
+	c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_CatchUpRegion{
+		CatchUpRegion: &metasrvpb.CatchUpRegion{ReplicaId: replica.ReplicaId, Config: c.regionConfig(region)},
 	}})
 }
 
-func (c *comparison) config(region *storagepb.RegionRecord) *metasrvpb.RegionConfig {
+func (c *tableComparison) regionConfig(region *storagepb.RegionRecord) *metasrvpb.RegionConfig {
 	config := &metasrvpb.RegionConfig{
 		RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
 		LeaderReplicaId: region.LeaderReplicaId,
@@ -260,7 +262,7 @@ func Concerned(current func() state.View, changes []state.Change, f func(table m
 		if id == 0 || isTable {
 			continue
 		}
-		nodes, err := nodesIn(changes[i].Prev, changes[i].Value)
+		nodes, err := nodesInRoutes(changes[i].Prev, changes[i].Value)
 		if err != nil {
 			return fmt.Errorf("%s: %w", changes[i].Key, err)
 		}
@@ -275,7 +277,7 @@ func Concerned(current func() state.View, changes []state.Change, f func(table m
 		if _, done := routed[id]; done || !isTable {
 			continue // already reported with its route, or not a table record
 		}
-		nodes, err := nodesIn(routeValue(current(), id))
+		nodes, err := nodesInRoutes(routeValue(current(), id))
 		if err != nil {
 			return fmt.Errorf("%s: %w", routeKey(id), err)
 		}
@@ -288,11 +290,11 @@ func Concerned(current func() state.View, changes []state.Change, f func(table m
 // host its replicas. f must not retain nodes.
 func Placed(v state.View, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
 	for key, value := range v.Ascend(RoutePrefix, RouteStop) {
-		id, err := tableOf(key, RoutePrefix)
+		id, err := parseTableID(key, RoutePrefix)
 		if err != nil {
 			return err
 		}
-		nodes, err := nodesIn(value)
+		nodes, err := nodesInRoutes(value)
 		if err != nil {
 			return fmt.Errorf("%s: %w", key, err)
 		}
@@ -301,8 +303,8 @@ func Placed(v state.View, f func(table metasrv.TableID, nodes []metasrv.NodeID))
 	return nil
 }
 
-// nodesIn returns the nodes in the given stored routes, each node once.
-func nodesIn(routes ...[]byte) ([]metasrv.NodeID, error) {
+// nodesInRoutes returns the nodes in the given stored routes, each node once.
+func nodesInRoutes(routes ...[]byte) ([]metasrv.NodeID, error) {
 	var nodes []metasrv.NodeID
 	for _, route := range routes {
 		err := ReplicasIn(route, func(node uint64, _ bool) {

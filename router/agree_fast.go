@@ -13,8 +13,8 @@ import (
 // matchesState is the fast path of Agree, for PUBLIC tables on nodes that use leases. If report
 // matches the route exactly, it returns each replica's lease status and true. It avoids decoding
 // records, because a new metasrv leader must compare all tables within a second.
-func matchesState(v state.View, by heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport) ([]heartbeat.Standing, bool) {
-	if !by.KeepsLeases || tableState(v, table) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
+func matchesState(v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport) ([]heartbeat.Standing, bool) {
+	if !reporter.KeepsLeases || tableState(v, table) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 		return nil, false
 	}
 	statuses, matched := make([]heartbeat.Standing, len(report)), 0
@@ -24,11 +24,11 @@ func matchesState(v state.View, by heartbeat.Reporter, table metasrv.TableID, re
 			return nil, false
 		}
 		for _, replica := range it.replicas() {
-			if replica.node != by.Node {
+			if replica.node != reporter.Node {
 				continue
 			}
 			i, ok := findReported(report, matched, it.region.id, replica.id)
-			if !ok || replica.storageGeneration != by.StorageGeneration {
+			if !ok || replica.storageGeneration != reporter.StorageGeneration {
 				return nil, false
 			}
 			if statuses[i], ok = matchReplica(&it.region, replica, &report[i]); !ok {

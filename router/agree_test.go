@@ -113,8 +113,8 @@ func TestAgree(t *testing.T) {
 				})
 			}
 			address := func(id metasrv.NodeID) string { return fmt.Sprint("node ", id) }
-			agree := func(by heartbeat.Reporter) heartbeat.Agreement {
-				a, err := router.Agree(c.View(), by, metasrv.RegionID(region.RegionId).Table(), report, address)
+			agree := func(reporter heartbeat.Reporter) heartbeat.Agreement {
+				a, err := router.Agree(c.View(), reporter, metasrv.RegionID(region.RegionId).Table(), report, address)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -158,8 +158,8 @@ func TestReplicaBelongsToItsStorage(t *testing.T) {
 		report := []heartbeat.RegionReport{{Region: id, Replica: 1, Role: leaderRole, LeaderEpoch: 1, ConfVersion: region.ConfVersion}}
 		for _, current := range []uint64{1, 0, 2, created} {
 			c.registerStorage(1, current)
-			by := heartbeat.Reporter{Node: 1, KeepsLeases: true, StorageGeneration: current}
-			a, err := router.Agree(c.View(), by, id.Table(), report, func(metasrv.NodeID) string { return "" })
+			reporter := heartbeat.Reporter{Node: 1, KeepsLeases: true, StorageGeneration: current}
+			a, err := router.Agree(c.View(), reporter, id.Table(), report, func(metasrv.NodeID) string { return "" })
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -46,8 +46,8 @@ const maxCachedNodes = 64
 // applier executes the router's commands.
 type applier struct {
 	registered Registered
-	// route is a scratch record that is reused across commands to avoid allocations.
-	route *storagepb.RouteRecord
+	// scratch is a scratch record that is reused across commands to avoid allocations.
+	scratch *storagepb.RouteRecord
 }
 
 // maxReusedRegions is the region count above which the scratch route is discarded, not reused.
@@ -56,10 +56,10 @@ const maxReusedRegions = 1024
 // scratchRoute returns a reused route that is valid only during the current command. It may have
 // old content, so the caller must set all fields.
 func (a *applier) scratchRoute() *storagepb.RouteRecord {
-	if a.route == nil || len(a.route.Regions) > maxReusedRegions {
-		a.route = &storagepb.RouteRecord{}
+	if a.scratch == nil || len(a.scratch.Regions) > maxReusedRegions {
+		a.scratch = &storagepb.RouteRecord{}
 	}
-	return a.route
+	return a.scratch
 }
 
 // plannedRoute returns the stored route of a table that is being created. The result is valid only
@@ -68,7 +68,7 @@ func (a *applier) plannedRoute(v state.View, table *storagepb.TableRecord) (*sto
 	id := metasrv.TableID(table.Id)
 	value := routeValue(v, id)
 	if value == nil {
-		return nil, noRoute(table)
+		return nil, errNoRoute(table)
 	}
 	route := a.scratchRoute()
 	if err := state.DecodeAgain(value, route); err != nil {
@@ -82,12 +82,12 @@ func (a *applier) plannedRoute(v state.View, table *storagepb.TableRecord) (*sto
 func NewApplier(registered Registered) state.Applier {
 	a := &applier{registered: registered}
 	return state.NewApplier(
-		state.Needing(state.OnReused(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, a.createTable), creationVersion),
+		state.Needing(state.OnReused(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, a.createTable), minVersionForCreate),
 		state.OnReused(storagepb.CommandKind_COMMAND_KIND_COMMIT_TABLE, a.commitTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_ABORT_TABLE, a.abortTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, a.dropTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, a.confirmDropped),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, a.changeRegions).Since(ChangesSince), changesVersion),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, a.changeRegions).Since(ChangesSince), minVersionForChanges),
 		state.On(storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, a.restoreTables).Since(RestoreSince),
 	)
 }
@@ -97,16 +97,16 @@ func NewApplier(registered Registered) state.Applier {
 // reach the raft log.
 const ChangesSince = 2
 
-// changesVersion returns the minimum command version that cmd requires.
-func changesVersion(cmd *storagepb.ChangeRegions) uint32 {
+// minVersionForChanges returns the minimum command version that cmd requires.
+func minVersionForChanges(cmd *storagepb.ChangeRegions) uint32 {
 	if slices.ContainsFunc(cmd.GetChanges(), func(c *storagepb.RegionChange) bool { return c.GetAnnounceAddresses() != nil }) {
 		return heartbeat.AddressesSince
 	}
 	return ChangesSince
 }
 
-// creationVersion returns the minimum command version that cmd requires, or 0 if any version works.
-func creationVersion(cmd *storagepb.CreateTable) uint32 {
+// minVersionForCreate returns the minimum command version that cmd requires, or 0 if any version works.
+func minVersionForCreate(cmd *storagepb.CreateTable) uint32 {
 	if cmd.GetReplicas() > 0 || cmd.GetUncleanFailover() {
 		return ChangesSince
 	}

@@ -42,12 +42,12 @@ func BenchmarkStoredRoute(b *testing.B) {
 		c := clusterFor(b)
 		id := metasrv.TableID(c.public("t", regions, 1, 2, 3).Table.Id)
 		view, report := c.View(), c.exactReport(1)
-		route, by := router.Stored(view, id), heartbeat.Reporter{Node: 1, KeepsLeases: true}
+		route, reporter := router.Stored(view, id), heartbeat.Reporter{Node: 1, KeepsLeases: true}
 		for _, read := range []struct {
 			name string
 			run  func()
 		}{
-			{"Agree", func() { _, _ = router.Agree(view, by, id, report, nil) }},
+			{"Agree", func() { _, _ = router.Agree(view, reporter, id, report, nil) }},
 			{"Layouts", func() { _ = route.Layouts(func(router.Layout) {}) }},
 			{"Names", func() { route.Names(4) }},
 			{"PlacementsOf", func() { _ = router.PlacementsOf(view, id, func(heartbeat.Placement) {}) }},

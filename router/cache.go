@@ -16,18 +16,18 @@ type cache struct {
 	limit int
 
 	mu         sync.RWMutex
-	young, old generation
+	young, old cacheGeneration
 	peers      map[metasrv.NodeID]*encodedPeer
 }
 
-type generation struct {
+type cacheGeneration struct {
 	routes map[metasrv.TableID]*encodedRoute
-	names  map[metasrv.TableName]*namedTable
+	names  map[metasrv.TableName]*nameEntry
 	bytes  int
 }
 
-// namedTable is a cache entry that maps a table name to its id.
-type namedTable struct {
+// nameEntry is a cache entry that maps a table name to its id.
+type nameEntry struct {
 	value   []byte
 	id      metasrv.TableID
 	checked validRevision
@@ -53,8 +53,8 @@ const maxPeers = 100_000
 // revision skip the validation.
 type validRevision struct{ revision atomic.Uint64 }
 
-func (c *validRevision) at(v state.View) bool { return c.revision.Load() == v.Revision()+1 }
-func (c *validRevision) set(v state.View)     { c.revision.Store(v.Revision() + 1) }
+func (c *validRevision) isValidAt(v state.View) bool { return c.revision.Load() == v.Revision()+1 }
+func (c *validRevision) set(v state.View)            { c.revision.Store(v.Revision() + 1) }
 
 // sameSlice reports whether a and b have the same address and length. Stored values are immutable,
 // so this implies equal content.
@@ -71,7 +71,7 @@ func (c *cache) route(v state.View, id metasrv.TableID) *encodedRoute {
 	if r == nil {
 		return nil
 	}
-	if !r.checked.at(v) {
+	if !r.checked.isValidAt(v) {
 		if !sameSlice(r.table, catalog.TableValue(v, id)) || !sameSlice(r.route, routeValue(v, id)) {
 			return nil
 		}
@@ -99,9 +99,9 @@ func (c *cache) putRoute(v state.View, id metasrv.TableID, r *encodedRoute) {
 // because they belong to the state.
 func (r *encodedRoute) size() int { return routeOverhead + len(r.bytes) + 8*len(r.nodes) }
 
-// id returns the cached table id for name. It returns false if the entry is missing or doesn't
+// tableID returns the cached table id for name. It returns false if the entry is missing or doesn't
 // match v.
-func (c *cache) id(v state.View, name metasrv.TableName) (metasrv.TableID, bool) {
+func (c *cache) tableID(v state.View, name metasrv.TableName) (metasrv.TableID, bool) {
 	c.mu.RLock()
 	n, young := c.young.names[name], true
 	if n == nil {
@@ -111,7 +111,7 @@ func (c *cache) id(v state.View, name metasrv.TableName) (metasrv.TableID, bool)
 	if n == nil {
 		return 0, false
 	}
-	if !n.checked.at(v) {
+	if !n.checked.isValidAt(v) {
 		if !sameSlice(n.value, catalog.NameValue(v, name)) {
 			return 0, false
 		}
@@ -124,7 +124,7 @@ func (c *cache) id(v state.View, name metasrv.TableName) (metasrv.TableID, bool)
 }
 
 func (c *cache) putName(v state.View, name metasrv.TableName, id metasrv.TableID, value []byte) {
-	n := &namedTable{value: value, id: id}
+	n := &nameEntry{value: value, id: id}
 	n.checked.set(v)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -137,14 +137,14 @@ func (c *cache) putName(v state.View, name metasrv.TableName, id metasrv.TableID
 
 // writableGeneration returns the young generation. If it is full, it is first replaced by a new
 // one.
-func (c *cache) writableGeneration() *generation {
+func (c *cache) writableGeneration() *cacheGeneration {
 	if c.young.bytes >= c.limit/2 {
 		c.old = c.young
-		c.young = generation{}
+		c.young = cacheGeneration{}
 	}
 	if c.young.routes == nil {
 		c.young.routes = make(map[metasrv.TableID]*encodedRoute)
-		c.young.names = make(map[metasrv.TableName]*namedTable)
+		c.young.names = make(map[metasrv.TableName]*nameEntry)
 	}
 	return &c.young
 }
@@ -156,7 +156,7 @@ func (c *cache) peer(v state.View, id metasrv.NodeID, value func(state.View, met
 	if p == nil {
 		return nil
 	}
-	if !p.checked.at(v) {
+	if !p.checked.isValidAt(v) {
 		if !sameSlice(p.value, value(v, id)) {
 			return nil
 		}

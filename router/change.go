@@ -25,11 +25,11 @@ func (a *applier) changeRegions(tx state.Tx, cmd *storagepb.ChangeRegions) (*sto
 	if len(cmd.Changes) > MaxRegionChanges {
 		return nil, metasrv.InvalidArgument("changes", "has %d entries, but one command can have at most %d", len(cmd.Changes), MaxRegionChanges)
 	}
-	c := &changer{tx: tx, registered: a.registered.cached(tx), tables: make(map[metasrv.TableID]*changedRoute)}
+	c := &regionChanger{tx: tx, registered: a.registered.cached(tx), tables: make(map[metasrv.TableID]*changedRoute)}
 	result := &storagepb.ChangeRegionsResult{Results: make([]*storagepb.RegionChangeResult, 0, len(cmd.Changes))}
 	for _, change := range cmd.Changes {
 		r := &storagepb.RegionChangeResult{}
-		err := c.change(change, r)
+		err := c.applyChange(change, r)
 		if e, ok := errors.AsType[*metasrv.Error](err); ok {
 			r.Refusal = &storagepb.Refusal{Reason: e.Reason, Message: e.Message, Field: e.Field}
 		} else if err != nil {
@@ -46,9 +46,9 @@ func (a *applier) changeRegions(tx state.Tx, cmd *storagepb.ChangeRegions) (*sto
 	return result, nil
 }
 
-// changer applies one ChangeRegions command. It caches routes, because one command may change all
+// regionChanger applies one ChangeRegions command. It caches routes, because one command may change all
 // regions of a table.
-type changer struct {
+type regionChanger struct {
 	tx         state.Tx
 	registered func(metasrv.NodeID) (metasrv.Registration, bool)
 	tables     map[metasrv.TableID]*changedRoute
@@ -65,16 +65,16 @@ type changedRoute struct {
 // regionChange is the context for applying one change to a region. Its methods modify the region
 // only after all checks have passed.
 type regionChange struct {
-	*changer
+	*regionChanger
 	route  *storagepb.RouteRecord
 	region *storagepb.RegionRecord
 	result *storagepb.RegionChangeResult
 }
 
-// change executes one change. It returns a *metasrv.Error if the change is refused.
-func (c *changer) change(cmd *storagepb.RegionChange, result *storagepb.RegionChangeResult) error {
+// applyChange executes one change. It returns a *metasrv.Error if the change is refused.
+func (c *regionChanger) applyChange(cmd *storagepb.RegionChange, result *storagepb.RegionChangeResult) error {
 	id := metasrv.RegionID(cmd.RegionId)
-	table, err := c.table(id.Table())
+	table, err := c.loadRoute(id.Table())
 	if err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func (c *changer) change(cmd *storagepb.RegionChange, result *storagepb.RegionCh
 	if Waits(region) {
 		return ErrWaits(id)
 	}
-	r := regionChange{changer: c, route: table.route, region: region, result: result}
+	r := regionChange{regionChanger: c, route: table.route, region: region, result: result}
 	changed, err := r.apply(cmd)
 	if err != nil || !changed {
 		return err
@@ -106,7 +106,7 @@ func (r regionChange) apply(cmd *storagepb.RegionChange) (changed bool, err erro
 	case *storagepb.RegionChange_Elect:
 		return true, r.elect(change.Elect)
 	case *storagepb.RegionChange_BeginDemotion:
-		if err := r.checkLeader(); err != nil {
+		if err := r.checkLeaderUsesLeases(); err != nil {
 			return false, err // a leader without leases can't be demoted
 		}
 		changed = !r.region.Demoting
@@ -124,7 +124,7 @@ func (r regionChange) apply(cmd *storagepb.RegionChange) (changed bool, err erro
 	return false, metasrv.InvalidArgument("change", "is missing for region %s", r.id())
 }
 
-func (c *changer) table(id metasrv.TableID) (*changedRoute, error) {
+func (c *regionChanger) loadRoute(id metasrv.TableID) (*changedRoute, error) {
 	if t := c.tables[id]; t != nil {
 		return t, nil
 	}
@@ -166,8 +166,8 @@ func replicaOf(region *storagepb.RegionRecord, id uint64) *storagepb.ReplicaReco
 	return nil
 }
 
-// lost reports whether replica was created in a different data folder than its node currently uses.
-func (r regionChange) lost(replica *storagepb.ReplicaRecord) bool {
+// isLost reports whether replica was created in a different data folder than its node currently uses.
+func (r regionChange) isLost(replica *storagepb.ReplicaRecord) bool {
 	current, ok := r.registered(metasrv.NodeID(replica.NodeId))
 	return isLost(replica, current, ok)
 }

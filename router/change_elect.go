@@ -7,9 +7,9 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// lostStaySince is the first cluster version in which a clean election keeps replicas on detached
+// keepLostInSyncSince is the first cluster version in which a clean election keeps replicas on detached
 // storage in the in-sync set.
-const lostStaySince = 4
+const keepLostInSyncSince = 4
 
 // elect makes a replica the region leader in the next epoch, and removes failed replicas from the
 // in-sync set. The replica must be in sync, so that it has every acknowledged row. A table with
@@ -19,7 +19,7 @@ func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	if err != nil {
 		return err
 	}
-	if err := r.checkFailed(cmd); err != nil {
+	if err := r.checkFailedReplicas(cmd); err != nil {
 		return err
 	}
 	if err := r.checkElected(elected, cmd); err != nil {
@@ -31,9 +31,9 @@ func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	// Keep lost replicas in the in-sync set, because their disks may return before the new leader
 	// starts. An unclean election must remove them, because their rows would differ from the new
 	// leader's.
-	lostLeave := r.tx.ClusterVersion() < lostStaySince || !elected.InSync
+	lostLeave := r.tx.ClusterVersion() < keepLostInSyncSince || !elected.InSync
 	for _, replica := range r.region.Replicas {
-		if slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId) || lostLeave && r.lost(replica) {
+		if slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId) || lostLeave && r.isLost(replica) {
 			replica.InSync = false
 		}
 	}
@@ -44,7 +44,7 @@ func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	return nil
 }
 
-func (r regionChange) checkFailed(cmd *storagepb.ElectReplica) error {
+func (r regionChange) checkFailedReplicas(cmd *storagepb.ElectReplica) error {
 	for _, id := range cmd.FailedReplicaIds {
 		if _, err := r.replica(id); err != nil {
 			return err
@@ -59,7 +59,7 @@ func (r regionChange) checkFailed(cmd *storagepb.ElectReplica) error {
 // checkElected checks that a replica can become the region leader.
 func (r regionChange) checkElected(elected *storagepb.ReplicaRecord, cmd *storagepb.ElectReplica) error {
 	switch {
-	case r.lost(elected):
+	case r.isLost(elected):
 		return metasrv.ErrReplicaLost.With("replica %d of region %s is lost: it was on other storage than node %d has now", elected.ReplicaId, r.id(), elected.NodeId)
 	case elected.InSync:
 		return nil
@@ -75,7 +75,7 @@ func (r regionChange) checkElected(elected *storagepb.ReplicaRecord, cmd *storag
 			elected.ReplicaId, r.id())
 	}
 	for _, replica := range r.region.Replicas {
-		if replica.InSync && !r.lost(replica) && !slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId) {
+		if replica.InSync && !r.isLost(replica) && !slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId) {
 			return metasrv.ErrReplicaNotInSync.With("replica %d of region %s is not in sync, but replica %d is in sync and has not failed. Elect that replica",
 				elected.ReplicaId, r.id(), replica.ReplicaId)
 		}
@@ -100,17 +100,17 @@ func (r regionChange) checkHandover(elected *storagepb.ReplicaRecord) error {
 	case !ok:
 		return metasrv.ErrNodeNotFound.With("node %d, which has replica %d of region %s, is not registered", elected.NodeId, elected.ReplicaId, r.id())
 	case next.Group != "":
-		return r.checkGroup(elected, next)
+		return r.checkGroupWriter(elected, next)
 	case !next.KeepsLeases:
 		return metasrv.ErrNodeKeepsNoLease.With("node %d keeps no leases, so no other node could take over region %s from it", elected.NodeId, r.id())
 	}
-	return r.checkLeader()
+	return r.checkLeaderUsesLeases()
 }
 
-// checkGroup checks the election of a replica on a group member. The node must be the writer of the
+// checkGroupWriter checks the election of a replica on a group member. The node must be the writer of the
 // old leader's group. This is safe, because the writer election has already fenced the other
 // members.
-func (r regionChange) checkGroup(elected *storagepb.ReplicaRecord, next metasrv.Registration) error {
+func (r regionChange) checkGroupWriter(elected *storagepb.ReplicaRecord, next metasrv.Registration) error {
 	if !next.GroupWriter {
 		return metasrv.ErrNotGroupWriter.With("node %d is not the writer of group %q, and only the writer leads the regions of a group. Region %s keeps its leader",
 			elected.NodeId, next.Group, r.id())
@@ -126,9 +126,9 @@ func (r regionChange) checkGroup(elected *storagepb.ReplicaRecord, next metasrv.
 	return nil
 }
 
-// checkLeader returns ErrNodeKeepsNoLease if the region leader is on a node without leases. Such a
+// checkLeaderUsesLeases returns ErrNodeKeepsNoLease if the region leader is on a node without leases. Such a
 // node would keep serving the region, whatever metasrv decides.
-func (r regionChange) checkLeader() error {
+func (r regionChange) checkLeaderUsesLeases() error {
 	leader, err := r.replica(r.region.LeaderReplicaId)
 	if err != nil {
 		return nil // the region has no leader

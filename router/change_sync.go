@@ -18,10 +18,10 @@ func (r regionChange) setInSync(cmd *storagepb.SetInSync) (changed bool, err err
 	if err := r.checkSender(leader, cmd); err != nil {
 		return false, err
 	}
-	if err := r.checkLeader(); err != nil {
+	if err := r.checkLeaderUsesLeases(); err != nil {
 		return false, err // a node without leases uses no in-sync set
 	}
-	if err := r.checkSet(cmd); err != nil {
+	if err := r.checkInSyncSet(cmd); err != nil {
 		return false, err
 	}
 	for _, replica := range r.region.Replicas {
@@ -50,7 +50,7 @@ func (r regionChange) checkSender(leader *storagepb.ReplicaRecord, cmd *storagep
 	return nil
 }
 
-func (r regionChange) checkSet(cmd *storagepb.SetInSync) error {
+func (r regionChange) checkInSyncSet(cmd *storagepb.SetInSync) error {
 	if !slices.Contains(cmd.ReplicaIds, r.region.LeaderReplicaId) {
 		return metasrv.InvalidArgument("replica_ids", "must have replica %d, which leads region %s", r.region.LeaderReplicaId, r.id())
 	}
@@ -61,7 +61,7 @@ func (r regionChange) checkSet(cmd *storagepb.SetInSync) error {
 			return err
 		case slices.Contains(cmd.ReplicaIds[:i], id):
 			return metasrv.InvalidArgument("replica_ids", "must not have replica %d of region %s twice", id, r.id())
-		case r.lost(replica):
+		case r.isLost(replica):
 			return metasrv.ErrReplicaLost.With("replica %d of region %s is lost: it was on other storage than node %d has now", id, r.id(), replica.NodeId)
 		case !replica.InSync && cmd.Incarnation == 0:
 			return metasrv.ErrReplicaNotInSync.With("replica %d of region %s is not in sync. Only the region leader can add it to the in-sync set", id, r.id())

@@ -23,7 +23,7 @@ func (a *applier) commitTable(tx state.Tx, cmd *storagepb.CommitTable) (proto.Me
 	switch table.State {
 	case metasrvpb.TableState_TABLE_STATE_PUBLIC:
 		record, err := withRoute(tx, table)
-		return result(record), err
+		return newTableResult(record), err
 	case metasrvpb.TableState_TABLE_STATE_CREATING:
 	default:
 		return nil, creationEndedError(table)
@@ -52,11 +52,11 @@ func (a *applier) commitTable(tx state.Tx, cmd *storagepb.CommitTable) (proto.Me
 // checkCreated returns ErrReplicaNotCreated unless created lists every planned replica, and no node
 // has restarted since the plan. A restarted node may have lost its new replicas.
 func (a *applier) checkCreated(v state.View, route *storagepb.RouteRecord, created []*storagepb.CommittedReplica) error {
-	confirmed := newConfirmations(created)
+	confirmed := newCreatedReplicas(created)
 	registered := a.registered.cached(v)
-	for region, replica := range replicas(route) {
+	for region, replica := range allReplicas(route) {
 		current, ok := registered(metasrv.NodeID(replica.NodeId))
-		if err := checkReplica(region, replica, confirmed.take(replica.ReplicaId), current, ok); err != nil {
+		if err := checkReplica(region, replica, confirmed.consume(replica.ReplicaId), current, ok); err != nil {
 			return err
 		}
 	}
@@ -66,9 +66,9 @@ func (a *applier) checkCreated(v state.View, route *storagepb.RouteRecord, creat
 	return nil
 }
 
-// confirmations looks up the replicas listed in a CommitTable command by id. Each entry can be
+// createdReplicas looks up the replicas listed in a CommitTable command by id. Each entry can be
 // consumed only once.
-type confirmations struct {
+type createdReplicas struct {
 	list []*storagepb.CommittedReplica
 	// next is the cursor into list while lookups arrive in order. After the first out-of-order
 	// lookup, byID indexes the remaining entries.
@@ -76,33 +76,33 @@ type confirmations struct {
 	byID map[uint64]*storagepb.CommittedReplica
 }
 
-func newConfirmations(list []*storagepb.CommittedReplica) *confirmations {
-	c := &confirmations{list: list}
+func newCreatedReplicas(list []*storagepb.CommittedReplica) *createdReplicas {
+	c := &createdReplicas{list: list}
 	for i := 1; i < len(list); i++ {
 		if list[i-1].ReplicaId >= list[i].ReplicaId {
-			c.index() // an id may occur twice; then the last entry counts
+			c.buildIndex() // an id may occur twice; then the last entry counts
 			break
 		}
 	}
 	return c
 }
 
-func (c *confirmations) index() {
+func (c *createdReplicas) buildIndex() {
 	c.byID = make(map[uint64]*storagepb.CommittedReplica, len(c.list))
 	for _, r := range c.list[c.next:] {
 		c.byID[r.ReplicaId] = r
 	}
 }
 
-// take consumes and returns the entry with the given replica id, or nil. It tries the next entry
+// consume consumes and returns the entry with the given replica id, or nil. It tries the next entry
 // first, because routes and commits usually list replicas in the same order.
-func (c *confirmations) take(id uint64) *storagepb.CommittedReplica {
+func (c *createdReplicas) consume(id uint64) *storagepb.CommittedReplica {
 	if c.byID == nil {
 		if c.next < len(c.list) && c.list[c.next].ReplicaId == id {
 			c.next++
 			return c.list[c.next-1]
 		}
-		c.index()
+		c.buildIndex()
 	}
 	r := c.byID[id]
 	delete(c.byID, id)
@@ -110,7 +110,7 @@ func (c *confirmations) take(id uint64) *storagepb.CommittedReplica {
 }
 
 // firstUnused returns the index of the first unconsumed entry, or -1.
-func (c *confirmations) firstUnused() int {
+func (c *createdReplicas) firstUnused() int {
 	for i := c.next; i < len(c.list); i++ {
 		if c.byID == nil || c.byID[c.list[i].ReplicaId] != nil {
 			return i
@@ -160,14 +160,14 @@ func (a *applier) abortTable(tx state.Tx, cmd *storagepb.AbortTable) (*storagepb
 	}
 	switch record.Table.State {
 	case metasrvpb.TableState_TABLE_STATE_ABORTING:
-		return result(record), nil
+		return newTableResult(record), nil
 	case metasrvpb.TableState_TABLE_STATE_CREATING:
 	default:
 		return nil, creationEndedError(record.Table)
 	}
 	catalog.Retire(tx, record.Table, metasrvpb.TableState_TABLE_STATE_ABORTING, cmd.Reason)
 	deleteBackupRoute(tx, metasrv.TableID(table.Id))
-	return result(record), a.confirmRemoved(tx, metasrv.TableID(record.Table.Id))
+	return newTableResult(record), a.markDroppedOnRemovedNodes(tx, metasrv.TableID(record.Table.Id))
 }
 
 func isNotFound(err error) bool { return errors.Is(err, metasrv.ErrTableNotFound) }

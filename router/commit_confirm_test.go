@@ -27,9 +27,9 @@ func TestConfirmationsAreFoundInAnyOrder(t *testing.T) {
 			r := &storagepb.CommittedReplica{ReplicaId: id, NodeId: uint64(i)}
 			list, last[id] = append(list, r), r
 		}
-		c := newConfirmations(list)
+		c := newCreatedReplicas(list)
 		for _, id := range asked {
-			if got := c.take(id); got != last[id] {
+			if got := c.consume(id); got != last[id] {
 				t.Fatalf("replica %d of %v: %v, want %v", id, listed, got, last[id])
 			}
 			delete(last, id)

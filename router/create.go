@@ -33,13 +33,13 @@ func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Me
 	fillInitialRoute(tx, route, metasrv.TableID(table.Id), cmd.Regions)
 	route.Replicas, route.UncleanFailover = cmd.Replicas, cmd.UncleanFailover
 	if storageReplaced {
-		for _, replica := range replicas(route) {
+		for _, replica := range allReplicas(route) {
 			current, _ := registered(metasrv.NodeID(replica.NodeId))
 			replica.StorageGeneration = current.StorageGeneration
 		}
 	}
 	if cmd.Commit {
-		for _, replica := range replicas(route) {
+		for _, replica := range allReplicas(route) {
 			replica.InSync = true
 		}
 		if err := catalog.Publish(tx, table, nil); err != nil {
@@ -52,7 +52,7 @@ func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Me
 // checkPlan validates the regions and replicas in cmd. PlanRegions has already validated the
 // request, so this only guards the state against planner bugs.
 func checkPlan(cmd *storagepb.CreateTable) error {
-	if n := ruleLen(cmd.PartitionRule); n != 0 && n != len(cmd.Regions) {
+	if n := partitionCount(cmd.PartitionRule); n != 0 && n != len(cmd.Regions) {
 		return metasrv.InvalidArgument("regions", "has %d entries, but the table has %d partitions", len(cmd.Regions), n)
 	}
 	if len(cmd.Regions) == 0 || len(cmd.Regions) > MaxRegions {
@@ -76,8 +76,8 @@ func checkPlan(cmd *storagepb.CreateTable) error {
 	return nil
 }
 
-// ruleLen returns the number of partitions of a rule, 0 if there is no rule.
-func ruleLen(rule *metasrvpb.PartitionRule) int {
+// partitionCount returns the number of partitions of a rule, 0 if there is no rule.
+func partitionCount(rule *metasrvpb.PartitionRule) int {
 	switch {
 	case rule.GetRange() != nil:
 		return len(rule.GetRange().Bounds)
@@ -87,9 +87,9 @@ func ruleLen(rule *metasrvpb.PartitionRule) int {
 	return 0
 }
 
-// drainedSince is the cluster version from which a table can't be created on a node that is being
+// rejectDrainingSince is the cluster version from which a table can't be created on a node that is being
 // drained.
-const drainedSince = 3
+const rejectDrainingSince = 3
 
 // checkPlannedNodes checks that the nodes in cmd can still accept replicas. storageReplaced is true
 // if any of them has a non-zero storage generation.
@@ -107,7 +107,7 @@ func checkPlannedNodes(
 				return false, metasrv.ErrStaleIncarnation.With("table %q: planned node %d has registered again (its incarnation is %d, but the table was planned for %d). Create the table again",
 					catalog.NameOf(cmd.Name), replica.NodeId, current.Incarnation, replica.Incarnation)
 			}
-			if current.Draining && version >= drainedSince {
+			if current.Draining && version >= rejectDrainingSince {
 				return false, metasrv.ErrStaleIncarnation.With("table %q: planned node %d gets no replicas, because it is being drained or was drained. Create the table again",
 					catalog.NameOf(cmd.Name), replica.NodeId)
 			}

@@ -17,13 +17,13 @@ func (a *applier) dropTable(tx state.Tx, cmd *storagepb.DropTable) (*storagepb.T
 	}
 	catalog.Retire(tx, record.Table, metasrvpb.TableState_TABLE_STATE_DROPPING, "dropped")
 	deleteBackupRoute(tx, metasrv.TableID(record.Table.Id))
-	return result(record), a.confirmRemoved(tx, metasrv.TableID(record.Table.Id))
+	return newTableResult(record), a.markDroppedOnRemovedNodes(tx, metasrv.TableID(record.Table.Id))
 }
 
-// confirmRemoved marks an aborted or dropped table's replicas on unregistered nodes as dropped.
-func (a *applier) confirmRemoved(tx state.Tx, id metasrv.TableID) error {
+// markDroppedOnRemovedNodes marks an aborted or dropped table's replicas on unregistered nodes as dropped.
+func (a *applier) markDroppedOnRemovedNodes(tx state.Tx, id metasrv.TableID) error {
 	registered := a.registered.cached(tx)
-	return confirmAll(tx, id, func(node uint64) bool {
+	return markDroppedOnNodes(tx, id, func(node uint64) bool {
 		_, is := registered(metasrv.NodeID(node))
 		return !is
 	})
@@ -87,7 +87,7 @@ func markDropped(tx state.Tx, id metasrv.TableID, node uint64, gone map[replicaK
 		return err
 	}
 	changed, left := false, false
-	for region, replica := range replicas(route) {
+	for region, replica := range allReplicas(route) {
 		if !replica.Dropped && replica.NodeId == node && gone[replicaKeyOf(region, replica)] {
 			replica.Dropped, changed = true, true
 		}

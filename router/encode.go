@@ -45,7 +45,7 @@ func (b *Builder) Add(r Record) *metasrvpb.TableRoute {
 		rule = nil
 	}
 	for _, region := range r.Route.Regions {
-		route.RegionRoutes = append(route.RegionRoutes, b.region(region, rule, r.Table.State == metasrvpb.TableState_TABLE_STATE_PUBLIC))
+		route.RegionRoutes = append(route.RegionRoutes, b.regionRoute(region, rule, r.Table.State == metasrvpb.TableState_TABLE_STATE_PUBLIC))
 	}
 	return route
 }
@@ -71,8 +71,8 @@ func (b *Builder) AddCreation(r Record, now state.LeaderTime) *metasrvpb.TableRo
 	return route
 }
 
-// region converts r to a RegionRoute. public is true if the table is PUBLIC.
-func (b *Builder) region(r *storagepb.RegionRecord, rule *partition.Partitioner, public bool) *metasrvpb.RegionRoute {
+// regionRoute converts r to a RegionRoute. public is true if the table is PUBLIC.
+func (b *Builder) regionRoute(r *storagepb.RegionRecord, rule *partition.Partitioner, public bool) *metasrvpb.RegionRoute {
 	route := &metasrvpb.RegionRoute{
 		Region: &metasrvpb.Region{
 			Id:              r.RegionId,
@@ -89,27 +89,27 @@ func (b *Builder) region(r *storagepb.RegionRecord, rule *partition.Partitioner,
 		route.Region.Partition = rule.Compat(int(r.PartitionNumber))
 	}
 	for _, replica := range r.Replicas {
-		if !isRouted(r, replica, public) {
+		if !isVisibleToClients(r, replica, public) {
 			continue
 		}
 		if replica.ReplicaId == r.LeaderReplicaId {
-			route.LeaderPeerIndex = b.peer(replica.NodeId)
+			route.LeaderPeerIndex = b.peerIndex(replica.NodeId)
 			continue
 		}
-		route.FollowerPeerIndexes = append(route.FollowerPeerIndexes, b.peer(replica.NodeId))
+		route.FollowerPeerIndexes = append(route.FollowerPeerIndexes, b.peerIndex(replica.NodeId))
 		route.FollowerReplicaIds = append(route.FollowerReplicaIds, replica.ReplicaId)
 	}
 	return route
 }
 
-// isRouted reports whether replica appears in the routes sent to clients. Learners never do.
+// isVisibleToClients reports whether replica appears in the routes sent to clients. Learners never do.
 // Followers must be in sync, unless the table is not PUBLIC and so has no in-sync set yet.
-func isRouted(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, public bool) bool {
+func isVisibleToClients(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, public bool) bool {
 	return !replica.Learner && (!public || replica.InSync || replica.ReplicaId == region.LeaderReplicaId)
 }
 
-// peer returns the index of a node in Peers, and adds the node if necessary.
-func (b *Builder) peer(id uint64) uint64 {
+// peerIndex returns the index of a node in Peers, and adds the node if necessary.
+func (b *Builder) peerIndex(id uint64) uint64 {
 	if i, ok := b.index[id]; ok {
 		return i
 	}

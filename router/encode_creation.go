@@ -9,22 +9,22 @@ import (
 // are the same as with Builder.AddCreation, but no messages are built. The result is not cached,
 // because it is needed only once.
 func (e *Encoder) EncodeCreation(v state.View, r Record, now state.LeaderTime) []byte {
-	w := routeWriter{compat: greptimeRule(r.Table), public: isPublic(r.Table)}
+	w := routeWriter{greptimeRule: greptimeRule(r.Table), public: isPublic(r.Table)}
 	w.indexNodes(r.Route)
 	w.b = make([]byte, 0, 256+64*len(w.nodes.ids)+96*len(r.Route.Regions))
 	for _, id := range w.nodes.ids {
 		w.b = append(w.b, e.peer(v, id)...)
 	}
-	route := w.open(tableRoutesField)
-	w.message(tableField, catalog.ToTable(r.Table))
+	route := w.beginField(tableRoutesField)
+	w.writeMessage(tableField, catalog.ToTable(r.Table))
 	for _, region := range r.Route.Regions {
-		w.region(region)
+		w.writeRegion(region)
 	}
-	w.varint(routeVersionField, r.Route.RouteVersion)
-	w.varint(creationTokenField, r.Table.CreationToken)
+	w.writeVarint(routeVersionField, r.Route.RouteVersion)
+	w.writeVarint(creationTokenField, r.Table.CreationToken)
 	if left := r.Table.CreationDeadlineMs; left > uint64(now) {
-		w.varint(creationTimeField, left-uint64(now))
+		w.writeVarint(creationTimeField, left-uint64(now))
 	}
-	w.close(route)
+	w.endField(route)
 	return w.b
 }

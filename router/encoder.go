@@ -67,7 +67,7 @@ func (e *Encoder) Encode(v state.View, names []*metasrvpb.TableName, ids []uint6
 func (e *Encoder) EncodeWithin(
 	ctx context.Context, v state.View, names []*metasrvpb.TableName, ids []uint64, reserve func(size int) error,
 ) ([]byte, error) {
-	resp, w := response{reserve: reserve}, routeWriter{public: true}
+	resp, w := routeResponse{reserve: reserve}, routeWriter{public: true}
 	resp.beginList(len(names))
 	for i, name := range names {
 		r, err := e.find(v, &w, catalog.NameOf(name))
@@ -99,7 +99,7 @@ func (e *Encoder) EncodeWithin(
 }
 
 func (e *Encoder) find(v state.View, w *routeWriter, name metasrv.TableName) (*encodedRoute, error) {
-	if id, ok := e.cache.id(v, name); ok {
+	if id, ok := e.cache.tableID(v, name); ok {
 		return e.get(v, w, id)
 	}
 	if id, value, ok := catalog.NamedTable(v, name); ok {

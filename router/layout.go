@@ -21,7 +21,7 @@ type Layout struct {
 
 // Wanted returns the route's replication factor, or 0 if it is unset.
 func (r StoredRoute) Wanted() int {
-	n, _ := state.Field(r.Value, wantedField)
+	n, _ := state.Field(r.Value, replicationFactorField)
 	return int(n)
 }
 

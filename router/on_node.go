@@ -58,24 +58,24 @@ func NodeRemoved(tx state.Tx, node metasrv.NodeID) error {
 		}
 	}
 	for _, id := range tables {
-		if err := confirmAll(tx, id, func(n uint64) bool { return n == uint64(node) }); err != nil {
+		if err := markDroppedOnNodes(tx, id, func(n uint64) bool { return n == uint64(node) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// confirmAll marks an aborted or dropped table's replicas as dropped on all nodes that match the
+// markDroppedOnNodes marks an aborted or dropped table's replicas as dropped on all nodes that match the
 // predicate.
-func confirmAll(tx state.Tx, id metasrv.TableID, on func(node uint64) bool) error {
+func markDroppedOnNodes(tx state.Tx, id metasrv.TableID, matches func(node uint64) bool) error {
 	route, err := Route(tx, id)
 	if err != nil {
 		return err
 	}
 	gone := map[uint64]map[replicaKey]bool{}
 	var nodes []uint64
-	for region, replica := range replicas(route) {
-		if !on(replica.NodeId) {
+	for region, replica := range allReplicas(route) {
+		if !matches(replica.NodeId) {
 			continue
 		}
 		if gone[replica.NodeId] == nil {

@@ -14,11 +14,11 @@ import (
 // leader must finish this scan before it answers heartbeats.
 func Placements(v state.View, f func(heartbeat.Placement)) error {
 	for key, value := range v.Ascend(RoutePrefix, RouteStop) {
-		table, err := tableOf(key, RoutePrefix)
+		table, err := parseTableID(key, RoutePrefix)
 		if err != nil {
 			return err
 		}
-		if err := placements(v, table, value, f); err != nil {
+		if err := forEachPlacement(v, table, value, f); err != nil {
 			return fmt.Errorf("%s: %w", key, err)
 		}
 	}
@@ -27,10 +27,10 @@ func Placements(v state.View, f func(heartbeat.Placement)) error {
 
 // PlacementsOf is like Placements for a single table.
 func PlacementsOf(v state.View, table metasrv.TableID, f func(heartbeat.Placement)) error {
-	return placements(v, table, routeValue(v, table), f)
+	return forEachPlacement(v, table, routeValue(v, table), f)
 }
 
-func placements(v state.View, table metasrv.TableID, route []byte, f func(heartbeat.Placement)) error {
+func forEachPlacement(v state.View, table metasrv.TableID, route []byte, f func(heartbeat.Placement)) error {
 	public := tableState(v, table) == metasrvpb.TableState_TABLE_STATE_PUBLIC
 	it := regionIterator{rest: route}
 	for it.next() {

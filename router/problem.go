@@ -72,8 +72,8 @@ type Health struct {
 	Silence func(node uint64) time.Duration
 }
 
-// silence describes the missing heartbeats of a failed node.
-func (h Health) silence(node uint64) string {
+// describeSilence describes the missing heartbeats of a failed node.
+func (h Health) describeSilence(node uint64) string {
 	sends := "no heartbeats"
 	if h.Unreporting != nil && h.Unreporting(node) {
 		sends = "only heartbeats without a report"
@@ -84,9 +84,9 @@ func (h Health) silence(node uint64) string {
 	return fmt.Sprintf("node %d has sent %s for %s", node, sends, h.Silence(node).Round(time.Second))
 }
 
-// refusal formats the error of r's last failed instruction in parentheses. It returns "" if there
+// failureSuffix formats the error of r's last failed instruction in parentheses. It returns "" if there
 // is none.
-func (h Health) refusal(r *storagepb.ReplicaRecord) string {
+func (h Health) failureSuffix(r *storagepb.ReplicaRecord) string {
 	if h.Refusal == nil {
 		return ""
 	}
@@ -167,19 +167,19 @@ func (p *problemList) checkFollower(r *storagepb.ReplicaRecord) {
 	case c == SetBack:
 		p.add("node %d has replica %d with fewer writes than before: its disk was set back to an earlier state", r.NodeId, r.ReplicaId)
 	case c == Opening:
-		p.add("node %d has not opened replica %d yet%s", r.NodeId, r.ReplicaId, p.refusal(r))
+		p.add("node %d has not opened replica %d yet%s", r.NodeId, r.ReplicaId, p.failureSuffix(r))
 	case c == Absent && r.InSync:
-		p.add("node %d doesn't have replica %d, which is in sync%s", r.NodeId, r.ReplicaId, p.refusal(r))
+		p.add("node %d doesn't have replica %d, which is in sync%s", r.NodeId, r.ReplicaId, p.failureSuffix(r))
 	case c == Absent:
-		p.add("node %d doesn't have replica %d%s", r.NodeId, r.ReplicaId, p.refusal(r))
+		p.add("node %d doesn't have replica %d%s", r.NodeId, r.ReplicaId, p.failureSuffix(r))
 	case !r.InSync && (c == Failed || c == Down):
-		p.add("replica %d on node %d is not in sync, and %s", r.ReplicaId, r.NodeId, p.silence(r.NodeId))
+		p.add("replica %d on node %d is not in sync, and %s", r.ReplicaId, r.NodeId, p.describeSilence(r.NodeId))
 	case !r.InSync:
-		p.add("replica %d on node %d is not in sync%s", r.ReplicaId, r.NodeId, p.refusal(r))
+		p.add("replica %d on node %d is not in sync%s", r.ReplicaId, r.NodeId, p.failureSuffix(r))
 	case (c == Failed || c == Down) && p.hasUsableLeader():
-		p.add("%s, but its replica %d is in sync: the next write waits until the region leader continues without this replica", p.silence(r.NodeId), r.ReplicaId)
+		p.add("%s, but its replica %d is in sync: the next write waits until the region leader continues without this replica", p.describeSilence(r.NodeId), r.ReplicaId)
 	case c == Failed || c == Down:
-		p.add("%s, but its replica %d is in sync", p.silence(r.NodeId), r.ReplicaId)
+		p.add("%s, but its replica %d is in sync", p.describeSilence(r.NodeId), r.ReplicaId)
 	}
 }
 
@@ -189,7 +189,7 @@ func (p *problemList) hasUsableLeader() bool {
 	return leader != nil && p.Condition(leader).MayLead()
 }
 
-// checkLeader adds the problems of the region leader.
+// checkLeaderUsesLeases adds the problems of the region leader.
 func (p *problemList) checkLeader(r *storagepb.ReplicaRecord) {
 	switch p.Condition(r) {
 	case OtherStorage:
@@ -200,18 +200,18 @@ func (p *problemList) checkLeader(r *storagepb.ReplicaRecord) {
 		p.add("node %d has the region leader, replica %d, with fewer writes than before: its disk was set back to an earlier state; put the "+
 			"latest state back; nobody can write; %s", r.NodeId, r.ReplicaId, p.describeSuccessor())
 	case Opening:
-		p.add("node %d has not opened the region leader, replica %d, yet%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.refusal(r), p.describeSuccessor())
+		p.add("node %d has not opened the region leader, replica %d, yet%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.failureSuffix(r), p.describeSuccessor())
 	case Unable:
-		p.add("node %d was told to lead it with replica %d, but does not%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.refusal(r), p.describeSuccessor())
+		p.add("node %d was told to lead it with replica %d, but does not%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.failureSuffix(r), p.describeSuccessor())
 	case Absent:
-		p.add("node %d doesn't have the region leader, replica %d%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.refusal(r), p.describeSuccessor())
+		p.add("node %d doesn't have the region leader, replica %d%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.failureSuffix(r), p.describeSuccessor())
 	case Failed, Down:
-		p.add("%s, but its replica %d leads the region; nobody can write; %s", p.silence(r.NodeId), r.ReplicaId, p.describeSuccessor())
+		p.add("%s, but its replica %d leads the region; nobody can write; %s", p.describeSilence(r.NodeId), r.ReplicaId, p.describeSuccessor())
 	case UnleasedSilent:
 		p.add("%s, but its replica %d leads the region. The node keeps no leases, so no other node can take over: start it again",
-			p.silence(r.NodeId), r.ReplicaId)
+			p.describeSilence(r.NodeId), r.ReplicaId)
 	case GroupSilent:
-		p.add("%s, but its replica %d leads the region, as the writer of its group; nobody can write; %s", p.silence(r.NodeId), r.ReplicaId, p.describeNextWriter())
+		p.add("%s, but its replica %d leads the region, as the writer of its group; nobody can write; %s", p.describeSilence(r.NodeId), r.ReplicaId, p.describeNextWriter())
 	}
 }
 

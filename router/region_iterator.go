@@ -12,7 +12,7 @@ import (
 // Field numbers of the stored records that regionIterator reads.
 const (
 	regionsField           = 3 // of RouteRecord
-	wantedField            = 4 // of RouteRecord
+	replicationFactorField = 4 // of RouteRecord
 	storedRegionIDField    = 1 // of RegionRecord
 	regionEpochField       = 4 // of RegionRecord
 	regionConfField        = 5 // of RegionRecord

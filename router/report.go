@@ -50,10 +50,10 @@ type UnknownReplicas func(metasrv.NodeID, []heartbeat.RegionReport) ([]*metasrvp
 // table lookups across nodes.
 func UnknownIn(v state.View) (UnknownReplicas, error) {
 	retired, err := retiredTables(v)
-	return newDropChecker(v, retired).unknown, err
+	return newDropChecker(v, retired).unknownReplicas, err
 }
 
-func (c *dropChecker) unknown(node metasrv.NodeID, report []heartbeat.RegionReport) (unknown []*metasrvpb.UnknownReplica, err error) {
+func (c *dropChecker) unknownReplicas(node metasrv.NodeID, report []heartbeat.RegionReport) (unknown []*metasrvpb.UnknownReplica, err error) {
 	for _, r := range report {
 		reason, kept, err := c.dropReason(r)
 		if err != nil {
@@ -108,7 +108,7 @@ func confirmedDrops(retired []Record, node metasrv.NodeID, report []heartbeat.Re
 	}
 	var found []*storagepb.DroppedReplica
 	for _, record := range retired {
-		for region, replica := range replicas(record.Route) {
+		for region, replica := range allReplicas(record.Route) {
 			if replica.Dropped || replica.NodeId != uint64(node) {
 				continue
 			}
@@ -128,9 +128,9 @@ type dropChecker struct {
 	nextTable   metasrv.TableID
 	nextReplica metasrv.ReplicaID
 	retired     map[metasrv.TableID]*storagepb.TableRecord
-	// wanted caches the sorted replica ids of each table's route. The entry is nil if the table
+	// replicaIDs caches the sorted replica ids of each table's route. The entry is nil if the table
 	// doesn't exist.
-	wanted map[metasrv.TableID][]uint64
+	replicaIDs map[metasrv.TableID][]uint64
 	// orphans caches the predicate returned by Orphans for each table.
 	orphans map[metasrv.TableID]func(metasrv.ReplicaID) bool
 }
@@ -142,7 +142,7 @@ func newDropChecker(v state.View, retired []Record) *dropChecker {
 		nextTable:   catalog.NextTableID(v),
 		nextReplica: NextReplicaID(v),
 		retired:     make(map[metasrv.TableID]*storagepb.TableRecord, len(retired)),
-		wanted:      make(map[metasrv.TableID][]uint64),
+		replicaIDs:  make(map[metasrv.TableID][]uint64),
 	}
 	for _, record := range retired {
 		c.retired[metasrv.TableID(record.Table.Id)] = record.Table
@@ -158,7 +158,7 @@ func (c *dropChecker) dropReason(r heartbeat.RegionReport) (reason string, kept 
 		return "", false, nil
 	}
 	if id < c.nextTable && r.Replica < c.nextReplica {
-		if reason, err = c.unwantedReason(r); reason == "" || err != nil {
+		if reason, err = c.obsoleteReason(r); reason == "" || err != nil {
 			return "", false, err
 		}
 	}
@@ -178,8 +178,8 @@ func (c *dropChecker) dropReason(r heartbeat.RegionReport) (reason string, kept 
 	return reason, false, nil
 }
 
-// unwantedReason returns why the reported replica is obsolete, or "" if it is still in use.
-func (c *dropChecker) unwantedReason(r heartbeat.RegionReport) (string, error) {
+// obsoleteReason returns why the reported replica is obsolete, or "" if it is still in use.
+func (c *dropChecker) obsoleteReason(r heartbeat.RegionReport) (string, error) {
 	id := r.Region.Table()
 	if table := c.retired[id]; table != nil {
 		return creationEndedError(table).Error(), nil
@@ -200,12 +200,12 @@ func (c *dropChecker) unwantedReason(r heartbeat.RegionReport) (string, error) {
 }
 
 func (c *dropChecker) replicasOf(id metasrv.TableID) ([]uint64, error) {
-	if ids, ok := c.wanted[id]; ok {
+	if ids, ok := c.replicaIDs[id]; ok {
 		return ids, nil
 	}
 	value, ok := c.view.Get(routeKey(id))
 	if !ok {
-		c.wanted[id] = nil
+		c.replicaIDs[id] = nil
 		return nil, nil
 	}
 	ids, err := replicaIDsIn(value)
@@ -213,6 +213,6 @@ func (c *dropChecker) replicasOf(id metasrv.TableID) ([]uint64, error) {
 		return nil, fmt.Errorf("%s: %w", routeKey(id), err)
 	}
 	slices.Sort(ids)
-	c.wanted[id] = ids
+	c.replicaIDs[id] = ids
 	return ids, nil
 }

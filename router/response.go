@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// response collects the routes for one RouteResponse, and the peer list that they share.
-type response struct {
+// routeResponse collects the routes for one RouteResponse, and the peer list that they share.
+type routeResponse struct {
 	routes []*encodedRoute
 	nodes  peerIndex
 	// seenTables deduplicates the request's current list of table names or ids. It is nil if that
@@ -32,7 +32,7 @@ const (
 
 // beginList resets the duplicate detection for the request's next list of table names or ids.
 // tables is the length of that list.
-func (resp *response) beginList(tables int) {
+func (resp *routeResponse) beginList(tables int) {
 	resp.routes = slices.Grow(resp.routes, min(tables, maxPreallocatedTables))
 	resp.seenTables = nil
 	if tables > 1 {
@@ -42,7 +42,7 @@ func (resp *response) beginList(tables int) {
 
 // addOnce adds r to the response, unless the current request list has already added the same table.
 // i is the index in that list.
-func (resp *response) addOnce(ctx context.Context, i int, r *encodedRoute) error {
+func (resp *routeResponse) addOnce(ctx context.Context, i int, r *encodedRoute) error {
 	if i%ctxCheckInterval == ctxCheckInterval-1 && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -59,7 +59,7 @@ func (resp *response) addOnce(ctx context.Context, i int, r *encodedRoute) error
 	return nil
 }
 
-func (resp *response) add(r *encodedRoute) {
+func (resp *routeResponse) add(r *encodedRoute) {
 	resp.routes = append(resp.routes, r)
 	resp.bytes += r.responseSize()
 	for _, id := range r.nodes {
@@ -68,14 +68,14 @@ func (resp *response) add(r *encodedRoute) {
 }
 
 // size returns the approximate size of the response in bytes.
-func (resp *response) size() int { return resp.bytes + 48*len(resp.nodes.ids) }
+func (resp *routeResponse) size() int { return resp.bytes + 48*len(resp.nodes.ids) }
 
 // responseSize estimates the size of r within a response, with headroom for renumbered peer
 // indexes.
 func (r *encodedRoute) responseSize() int { return len(r.bytes) + len(r.bytes)/8 + 16 }
 
 // appendRoute appends r to b as an entry of RouteResponse.table_routes.
-func (resp *response) appendRoute(b []byte, r *encodedRoute) []byte {
+func (resp *routeResponse) appendRoute(b []byte, r *encodedRoute) []byte {
 	b = protowire.AppendTag(b, tableRoutesField, protowire.BytesType)
 	if resp.hasSameIndexes(r) {
 		return protowire.AppendBytes(b, r.bytes)
@@ -95,7 +95,7 @@ func (resp *response) appendRoute(b []byte, r *encodedRoute) []byte {
 
 // hasSameIndexes reports whether r's peer indexes match the response's peer list, so that r can be
 // copied verbatim.
-func (resp *response) hasSameIndexes(r *encodedRoute) bool {
+func (resp *routeResponse) hasSameIndexes(r *encodedRoute) bool {
 	for i, id := range r.nodes {
 		if resp.nodes.index(id) != uint64(i) {
 			return false
@@ -106,7 +106,7 @@ func (resp *response) hasSameIndexes(r *encodedRoute) bool {
 
 // appendRegions appends r's TableRoute to b, with peer indexes renumbered for this response. It
 // skips error checks, because routeWriter produced the input.
-func (resp *response) appendRegions(b []byte, r *encodedRoute) []byte {
+func (resp *routeResponse) appendRegions(b []byte, r *encodedRoute) []byte {
 	for rest := r.bytes; len(rest) > 0; {
 		number, kind, n := protowire.ConsumeTag(rest)
 		if number != regionRoutesField {
@@ -123,7 +123,7 @@ func (resp *response) appendRegions(b []byte, r *encodedRoute) []byte {
 }
 
 // appendRegion appends a length-prefixed RegionRoute to b, with its peer indexes renumbered.
-func (resp *response) appendRegion(b []byte, r *encodedRoute, region []byte) []byte {
+func (resp *routeResponse) appendRegion(b []byte, r *encodedRoute, region []byte) []byte {
 	// Locate the peer index fields. The bytes before and after them are copied unchanged.
 	_, _, n := protowire.ConsumeTag(region)
 	head := n + protowire.ConsumeFieldValue(1, protowire.BytesType, region[n:])

@@ -25,7 +25,7 @@ func (a *applier) restoreTables(tx state.Tx, cmd *storagepb.RestoreTables) (*sto
 		return nil, metasrv.InvalidArgument("max_table_id", "is %d, so no table could be created any more", cmd.MaxTableId)
 	}
 	catalog.SkipTableIDs(tx, metasrv.TableID(cmd.MaxTableId))
-	if err := errors.Join(recordOrphans(tx, cmd.KnownNodes, false), recordOrphans(tx, cmd.OrphanNodes, true)); err != nil {
+	if err := errors.Join(setMayHaveOrphans(tx, cmd.KnownNodes, false), setMayHaveOrphans(tx, cmd.OrphanNodes, true)); err != nil {
 		return nil, err
 	}
 	result := &storagepb.RestoreTablesResult{}
@@ -55,7 +55,7 @@ type tableRestore struct {
 
 func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (changed bool, err error) {
 	r := &tableRestore{tx: tx, id: metasrv.TableID(cmd.TableId), cmd: cmd}
-	if r.Record, err = tableIfAny(tx, r.id); err != nil {
+	if r.Record, err = tableOrEmpty(tx, r.id); err != nil {
 		return false, err
 	}
 	if r.waiting, err = WaitingRoute(tx, r.id); err != nil {
@@ -64,7 +64,7 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 	if r.outcome, err = Restored(tx, r.id); err != nil {
 		return false, err
 	}
-	if err := checkRestored(r.id, cmd.Regions); err != nil {
+	if err := validateRestoredRegions(r.id, cmd.Regions); err != nil {
 		return false, err
 	}
 	public := r.waiting != nil && r.Table.GetState() == metasrvpb.TableState_TABLE_STATE_PUBLIC
@@ -78,7 +78,7 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 		r.setAside()
 	case action == storagepb.RestoreAction_RESTORE_ACTION_DISCARD:
 		r.outcome.Discarded, r.outcome.DroppedTable, r.outcome.DroppedRoute = true, nil, nil
-		putRestored(tx, r.outcome)
+		putRestoredTable(tx, r.outcome)
 	case action == storagepb.RestoreAction_RESTORE_ACTION_PUBLISH && creating:
 		return true, r.publish()
 	case action == storagepb.RestoreAction_RESTORE_ACTION_SUSPEND:
@@ -91,9 +91,9 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 	return true, nil
 }
 
-// checkRestored returns ErrInvalidArgument if a region belongs to another table, or has an invalid
+// validateRestoredRegions returns ErrInvalidArgument if a region belongs to another table, or has an invalid
 // leader or replica list.
-func checkRestored(table metasrv.TableID, regions []*storagepb.RegionRecord) error {
+func validateRestoredRegions(table metasrv.TableID, regions []*storagepb.RegionRecord) error {
 	for _, region := range regions {
 		id := metasrv.RegionID(region.RegionId)
 		leader := replicaOf(region, region.LeaderReplicaId)
@@ -136,9 +136,9 @@ func (r *tableRestore) elect() (changed bool) {
 	}
 	r.Route.RouteVersion++
 	putRoute(r.tx, r.Route)
-	putWaiting(r.tx, r.waiting)
+	putWaitingRoute(r.tx, r.waiting)
 	if r.outcome.ForcedRegions += r.cmd.ForcedRegions; !proto.Equal(before, r.outcome) {
-		putRestored(r.tx, r.outcome)
+		putRestoredTable(r.tx, r.outcome)
 	}
 	return true
 }
@@ -171,7 +171,7 @@ func (r *tableRestore) adopt() (changed bool, err error) {
 		return false, nil
 	default:
 		table = catalog.FromTable(r.cmd.Definition)
-		if route, err = r.routeOfDefinition(); err != nil {
+		if route, err = r.routeFromDefinition(); err != nil {
 			return false, err
 		}
 		for _, region := range route.Regions {
@@ -191,15 +191,15 @@ func (r *tableRestore) adopt() (changed bool, err error) {
 		region.LeaderEpoch, region.ConfVersion = max(region.LeaderEpoch+1, floor), max(region.ConfVersion+1, floor)
 	}
 	route.RouteVersion = max(route.RouteVersion+1, floor)
-	r.storeWaiting(route, waiting)
+	r.storeUnreconciledRoute(route, waiting)
 	r.outcome.DroppedTable, r.outcome.DroppedRoute = nil, nil
-	putRestored(r.tx, r.outcome)
+	putRestoredTable(r.tx, r.outcome)
 	return true, nil
 }
 
-// storeWaiting stores the route of a table that becomes PUBLIC, and marks it for reconciliation
+// storeUnreconciledRoute stores the route of a table that becomes PUBLIC, and marks it for reconciliation
 // with datanode reports. backup must list all its regions.
-func (r *tableRestore) storeWaiting(route, backup *storagepb.RouteRecord) {
+func (r *tableRestore) storeUnreconciledRoute(route, backup *storagepb.RouteRecord) {
 	for _, region := range slices.Concat(route.Regions, backup.Regions) {
 		if leader := replicaOf(region, region.LeaderReplicaId); !leader.GetInSync() { // initialize the in-sync set, like commitTable
 			for _, replica := range region.Replicas {
@@ -207,7 +207,7 @@ func (r *tableRestore) storeWaiting(route, backup *storagepb.RouteRecord) {
 			}
 		}
 	}
-	awaitReports(r.tx, route, backup, Registered(heartbeat.Registration).cached(r.tx))
+	markForReconciliation(r.tx, route, backup, Registered(heartbeat.Registration).cached(r.tx))
 	putRoute(r.tx, route)
 }
 
@@ -225,9 +225,9 @@ func (r *tableRestore) suspend() (changed bool, err error) {
 	return true, nil
 }
 
-// routeOfDefinition builds the route for the table definition in r.cmd, whose regions must be in
+// routeFromDefinition builds the route for the table definition in r.cmd, whose regions must be in
 // partition order.
-func (r *tableRestore) routeOfDefinition() (*storagepb.RouteRecord, error) {
+func (r *tableRestore) routeFromDefinition() (*storagepb.RouteRecord, error) {
 	count, err := RegionsIn(r.cmd.Definition)
 	if err != nil {
 		return nil, err
@@ -265,7 +265,7 @@ func RegionsIn(definition *metasrvpb.Table) (int, error) {
 func (r *tableRestore) setAside() {
 	r.Route.Regions = r.waiting.Regions
 	r.outcome.DroppedTable, r.outcome.DroppedRoute = proto.CloneOf(r.Table), r.Route
-	putRestored(r.tx, r.outcome)
+	putRestoredTable(r.tx, r.outcome)
 	catalog.Retire(r.tx, r.Table, metasrvpb.TableState_TABLE_STATE_DROPPING, "")
 	catalog.Remove(r.tx, r.id)
 	r.tx.Delete(routeKey(r.id))
@@ -275,8 +275,8 @@ func (r *tableRestore) setAside() {
 // publish makes a CREATING table PUBLIC, because it was committed after the backup was taken.
 func (r *tableRestore) publish() error {
 	r.Route.RouteVersion++
-	r.storeWaiting(r.Route, r.waiting)
+	r.storeUnreconciledRoute(r.Route, r.waiting)
 	r.outcome.CreatedLater, r.outcome.NewlyAdopted = true, true
-	putRestored(r.tx, r.outcome)
+	putRestoredTable(r.tx, r.outcome)
 	return catalog.Publish(r.tx, r.Table, nil)
 }

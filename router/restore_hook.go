@@ -22,7 +22,7 @@ import (
 // are compared, because leaders and replicas may have changed since the backup.
 func RestoreHook(tx state.Tx) error {
 	state.IDs.Raise(tx, sequenceKey, firstReplicaID)
-	gaps, err := gapsOf(tx)
+	gaps, err := readRestoreGaps(tx)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func RestoreHook(tx state.Tx) error {
 
 // suspendRoute saves the backup's version of route, for later comparison with datanode reports.
 // This includes CREATING tables, because they may have been committed after the backup.
-func suspendRoute(tx state.Tx, route *storagepb.RouteRecord, current metasrvpb.TableState, registered registrations) error {
+func suspendRoute(tx state.Tx, route *storagepb.RouteRecord, current metasrvpb.TableState, registered registrationLookup) error {
 	id := metasrv.TableID(route.TableId)
 	earlier, err := WaitingRoute(tx, id) // left by an unfinished earlier restore
 	if earlier == nil && err == nil {
@@ -67,20 +67,20 @@ func suspendRoute(tx state.Tx, route *storagepb.RouteRecord, current metasrvpb.T
 		backup.Regions = append(backup.Regions, cmp.Or(FindRegion(earlier, metasrv.RegionID(region.RegionId)), proto.CloneOf(region)))
 	}
 	if current == metasrvpb.TableState_TABLE_STATE_CREATING {
-		putWaiting(tx, backup)
+		putWaitingRoute(tx, backup)
 	} else {
-		awaitReports(tx, route, backup, registered)
+		markForReconciliation(tx, route, backup, registered)
 	}
 	return nil
 }
 
-// registrations looks up a node's registration, and returns false if there is none.
-type registrations = func(metasrv.NodeID) (metasrv.Registration, bool)
+// registrationLookup looks up a node's registration, and returns false if there is none.
+type registrationLookup = func(metasrv.NodeID) (metasrv.Registration, bool)
 
-// awaitReports clears a PUBLIC table's region leaders until datanodes report, if they may have
+// markForReconciliation clears a PUBLIC table's region leaders until datanodes report, if they may have
 // moved since the backup. Otherwise it only marks the table as unverified. backup must list all
 // regions. The caller stores route.
-func awaitReports(tx state.Tx, route, backup *storagepb.RouteRecord, registered registrations) {
+func markForReconciliation(tx state.Tx, route, backup *storagepb.RouteRecord, registered registrationLookup) {
 	backup.Regions = slices.DeleteFunc(backup.Regions, func(region *storagepb.RegionRecord) bool {
 		leader := replicaOf(region, region.LeaderReplicaId)
 		current, ok := registered(metasrv.NodeID(leader.GetNodeId()))
@@ -107,7 +107,7 @@ func clearLeaders(tx state.Tx, route, backup *storagepb.RouteRecord) {
 	for _, region := range backup.Regions {
 		clearLeader(FindRegion(route, metasrv.RegionID(region.RegionId)))
 	}
-	putWaiting(tx, backup)
+	putWaitingRoute(tx, backup)
 }
 
 // clearLeader unsets region's leader and empties its in-sync set.

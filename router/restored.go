@@ -16,12 +16,12 @@ import (
 const (
 	gapsKey          = "restore/gaps"
 	waitingPrefix    = "restore/waiting/"
-	waitingStop      = "restore/waiting0"
+	waitingEnd       = "restore/waiting0"
 	unverifiedPrefix = "restore/unverified/"
-	unverifiedStop   = "restore/unverified0"
+	unverifiedEnd    = "restore/unverified0"
 	nodePrefix       = "restore/node/"
 	restoredPrefix   = "restore/table/"
-	restoredStop     = "restore/table0"
+	restoredEnd      = "restore/table0"
 )
 
 // Waits reports whether region is leaderless after a restore, pending reconciliation with datanode
@@ -35,13 +35,13 @@ func ErrWaits(region metasrv.RegionID) error {
 }
 
 // AnyWaiting reports whether any table has regions that await reconciliation after a restore.
-func AnyWaiting(v state.View) bool { return anyKey(v, waitingPrefix, waitingStop) }
+func AnyWaiting(v state.View) bool { return hasKeyInRange(v, waitingPrefix, waitingEnd) }
 
 // AnyUnverified reports whether any table still uses a restored route that datanodes have not
 // confirmed. See UnverifiedRoute.
-func AnyUnverified(v state.View) bool { return anyKey(v, unverifiedPrefix, unverifiedStop) }
+func AnyUnverified(v state.View) bool { return hasKeyInRange(v, unverifiedPrefix, unverifiedEnd) }
 
-func anyKey(v state.View, prefix, stop string) bool {
+func hasKeyInRange(v state.View, prefix, stop string) bool {
 	for range v.Ascend(prefix, stop) {
 		return true
 	}
@@ -58,9 +58,9 @@ func IsWaiting(v state.View, id metasrv.TableID) bool {
 // after a restore.
 func PendingTables(v state.View) iter.Seq2[metasrv.TableID, error] {
 	return func(yield func(metasrv.TableID, error) bool) {
-		for _, keys := range [][2]string{{waitingPrefix, waitingStop}, {unverifiedPrefix, unverifiedStop}} {
+		for _, keys := range [][2]string{{waitingPrefix, waitingEnd}, {unverifiedPrefix, unverifiedEnd}} {
 			for key := range v.Ascend(keys[0], keys[1]) {
-				if !yield(tableOf(key, keys[0])) {
+				if !yield(parseTableID(key, keys[0])) {
 					return
 				}
 			}
@@ -105,7 +105,7 @@ func unverifiedKey(id metasrv.TableID) string { return state.IDKey(unverifiedPre
 
 func waitingKey(id metasrv.TableID) string { return state.IDKey(waitingPrefix, uint64(id)) }
 
-func putWaiting(tx state.Tx, route *storagepb.RouteRecord) {
+func putWaitingRoute(tx state.Tx, route *storagepb.RouteRecord) {
 	key := waitingKey(metasrv.TableID(route.TableId))
 	if len(route.Regions) == 0 {
 		tx.Delete(key)
@@ -130,7 +130,7 @@ func Restored(v state.View, id metasrv.TableID) (*storagepb.RestoredTable, error
 // RestoredTables returns the records of the tables that the latest restore has changed.
 func RestoredTables(v state.View) iter.Seq2[*storagepb.RestoredTable, error] {
 	return func(yield func(*storagepb.RestoredTable, error) bool) {
-		for key := range v.Ascend(restoredPrefix, restoredStop) {
+		for key := range v.Ascend(restoredPrefix, restoredEnd) {
 			record := &storagepb.RestoredTable{}
 			_, err := readRecord(v, key, record)
 			if (err != nil || record.RestoredAtMs == restoredAt(v)) && !yield(record, err) {
@@ -140,14 +140,14 @@ func RestoredTables(v state.View) iter.Seq2[*storagepb.RestoredTable, error] {
 	}
 }
 
-func putRestored(tx state.Tx, record *storagepb.RestoredTable) {
+func putRestoredTable(tx state.Tx, record *storagepb.RestoredTable) {
 	record.RestoredAtMs = restoredAt(tx)
 	tx.Put(state.IDKey(restoredPrefix, record.TableId), state.Encode(record))
 }
 
 func restoredAt(v state.View) int64 { return int64(state.RestoredAt(v)) }
 
-func gapsOf(v state.View) (*storagepb.RestoreGaps, error) {
+func readRestoreGaps(v state.View) (*storagepb.RestoreGaps, error) {
 	gaps := &storagepb.RestoreGaps{}
 	_, err := readRecord(v, gapsKey, gaps)
 	return gaps, err
@@ -160,7 +160,7 @@ func gapsOf(v state.View) (*storagepb.RestoreGaps, error) {
 // The predicate also checks the replica id, because table ids may have advanced beyond the range
 // that the restore skipped.
 func Orphans(v state.View, id metasrv.TableID) (func(metasrv.ReplicaID) bool, error) {
-	gaps, err := gapsOf(v)
+	gaps, err := readRestoreGaps(v)
 	if err != nil {
 		return nil, err
 	}

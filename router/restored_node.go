@@ -54,14 +54,14 @@ func recordRestoredNodes(tx state.Tx) error {
 	return nil
 }
 
-// recordOrphans sets the MayHaveOrphans flag in the RestoredNode record of each given node.
-func recordOrphans(tx state.Tx, nodes []uint64, have bool) error {
+// setMayHaveOrphans sets the MayHaveOrphans flag in the RestoredNode record of each given node.
+func setMayHaveOrphans(tx state.Tx, nodes []uint64, mayHaveOrphans bool) error {
 	for _, id := range nodes {
 		earlier, err := RestoredNode(tx, metasrv.NodeID(id))
 		if err != nil {
 			return err
 		}
-		putRestoredNode(tx, &storagepb.RestoredNode{NodeId: id, MayHaveOrphans: have, WithoutLeases: earlier.GetWithoutLeases()})
+		putRestoredNode(tx, &storagepb.RestoredNode{NodeId: id, MayHaveOrphans: mayHaveOrphans, WithoutLeases: earlier.GetWithoutLeases()})
 	}
 	return nil
 }

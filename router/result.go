@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-func result(r Record) *storagepb.TableResult {
+func newTableResult(r Record) *storagepb.TableResult {
 	return &storagepb.TableResult{Table: r.Table, Route: r.Route}
 }
 

@@ -37,9 +37,9 @@ const (
 type routeWriter struct {
 	b     []byte
 	nodes peerIndex
-	// compat is the table's partition rule if the GreptimeDB protocol can express it, and nil
+	// greptimeRule is the table's partition rule if the GreptimeDB protocol can express it, and nil
 	// otherwise.
-	compat *partition.Partitioner
+	greptimeRule *partition.Partitioner
 	// public is true if the table is PUBLIC.
 	public bool
 	// record is reused by encode.
@@ -52,26 +52,26 @@ func (w *routeWriter) encode(table []byte, route StoredRoute) (*encodedRoute, er
 	if err := route.Decode(&w.record); err != nil {
 		return nil, err
 	}
-	w.compat = nil
+	w.greptimeRule = nil
 	if catalog.HasRanges(table) {
 		record := &storagepb.TableRecord{}
 		if err := state.Decode(table, record); err != nil {
 			return nil, err
 		}
-		w.compat = greptimeRule(record)
+		w.greptimeRule = greptimeRule(record)
 	}
 	w.b, w.nodes = w.b[:0], peerIndex{ids: w.nodes.ids[:0]}
 	w.indexNodes(&w.record)
-	start := w.open(tableField)
+	start := w.beginField(tableField)
 	var err error
 	if w.b, err = (catalog.StoredTable{Value: table}).AppendTo(w.b, metasrvpb.TableView_TABLE_VIEW_UNSPECIFIED); err != nil {
 		return nil, err
 	}
-	w.close(start)
+	w.endField(start)
 	for _, region := range w.record.Regions {
-		w.region(region)
+		w.writeRegion(region)
 	}
-	w.varint(routeVersionField, w.record.RouteVersion)
+	w.writeVarint(routeVersionField, w.record.RouteVersion)
 	return &encodedRoute{
 		id: route.Table, table: table, route: route.Value, bytes: bytes.Clone(w.b), nodes: slices.Clone(w.nodes.ids),
 	}, nil
@@ -94,33 +94,33 @@ func greptimeRule(table *storagepb.TableRecord) *partition.Partitioner {
 func (w *routeWriter) indexNodes(route *storagepb.RouteRecord) {
 	for _, region := range route.Regions {
 		for _, replica := range region.Replicas {
-			if isRouted(region, replica, w.public) {
+			if isVisibleToClients(region, replica, w.public) {
 				w.nodes.index(metasrv.NodeID(replica.NodeId))
 			}
 		}
 	}
 }
 
-func (w *routeWriter) varint(field protowire.Number, v uint64) {
+func (w *routeWriter) writeVarint(field protowire.Number, v uint64) {
 	if v != 0 {
 		w.b = protowire.AppendVarint(protowire.AppendTag(w.b, field, protowire.VarintType), v)
 	}
 }
 
-func (w *routeWriter) message(field protowire.Number, m proto.Message) {
-	start := w.open(field)
+func (w *routeWriter) writeMessage(field protowire.Number, m proto.Message) {
+	start := w.beginField(field)
 	w.b = append(w.b, state.Encode(m)...)
-	w.close(start)
+	w.endField(start)
 }
 
-// open starts a length-prefixed field, and returns the offset of its content. endField fills in the
+// beginField starts a length-prefixed field, and returns the offset of its content. endField fills in the
 // length.
-func (w *routeWriter) open(field protowire.Number) (start int) {
+func (w *routeWriter) beginField(field protowire.Number) (start int) {
 	w.b = append(protowire.AppendTag(w.b, field, protowire.BytesType), 0)
 	return len(w.b)
 }
 
-func (w *routeWriter) close(start int) {
+func (w *routeWriter) endField(start int) {
 	n := len(w.b) - start
 	if more := protowire.SizeVarint(uint64(n)) - 1; more > 0 {
 		w.b = append(w.b, make([]byte, more)...)
@@ -129,47 +129,47 @@ func (w *routeWriter) close(start int) {
 	protowire.AppendVarint(w.b[:start-1], uint64(n))
 }
 
-func (w *routeWriter) region(r *storagepb.RegionRecord) {
-	start := w.open(regionRoutesField)
-	region := w.open(regionField)
-	w.varint(regionIDField, r.RegionId)
+func (w *routeWriter) writeRegion(r *storagepb.RegionRecord) {
+	start := w.beginField(regionRoutesField)
+	region := w.beginField(regionField)
+	w.writeVarint(regionIDField, r.RegionId)
 	w.b = protowire.AppendString(protowire.AppendTag(w.b, regionNameField, protowire.BytesType), metasrv.RegionID(r.RegionId).String())
 	if r.Partition != nil {
-		w.message(regionPartitionField, r.Partition)
-	} else if w.compat != nil {
-		if p := w.compat.Compat(int(r.PartitionNumber)); p != nil {
-			w.message(regionPartitionField, p)
+		w.writeMessage(regionPartitionField, r.Partition)
+	} else if w.greptimeRule != nil {
+		if p := w.greptimeRule.Compat(int(r.PartitionNumber)); p != nil {
+			w.writeMessage(regionPartitionField, p)
 		}
 	}
-	w.varint(partitionNumberField, uint64(r.PartitionNumber))
-	w.close(region)
-	w.peers(r)
-	w.varint(leaderEpochField, r.LeaderEpoch)
-	w.varint(confVersionField, r.ConfVersion)
-	w.varint(leaderReplicaField, r.LeaderReplicaId)
-	w.followers(followerIDsField, r, func(replica *storagepb.ReplicaRecord) uint64 { return replica.ReplicaId })
-	w.close(start)
+	w.writeVarint(partitionNumberField, uint64(r.PartitionNumber))
+	w.endField(region)
+	w.writePeers(r)
+	w.writeVarint(leaderEpochField, r.LeaderEpoch)
+	w.writeVarint(confVersionField, r.ConfVersion)
+	w.writeVarint(leaderReplicaField, r.LeaderReplicaId)
+	w.writeFollowers(followerIDsField, r, func(replica *storagepb.ReplicaRecord) uint64 { return replica.ReplicaId })
+	w.endField(start)
 }
 
-func (w *routeWriter) peers(r *storagepb.RegionRecord) {
+func (w *routeWriter) writePeers(r *storagepb.RegionRecord) {
 	leader := uint64(NoLeader)
 	for _, replica := range r.Replicas {
 		if replica.ReplicaId == r.LeaderReplicaId && !replica.Learner {
 			leader = w.nodes.index(metasrv.NodeID(replica.NodeId))
 		}
 	}
-	w.varint(leaderPeerField, leader)
-	w.followers(followerPeersField, r, func(replica *storagepb.ReplicaRecord) uint64 {
+	w.writeVarint(leaderPeerField, leader)
+	w.writeFollowers(followerPeersField, r, func(replica *storagepb.ReplicaRecord) uint64 {
 		return w.nodes.index(metasrv.NodeID(replica.NodeId))
 	})
 }
 
-// followers writes a packed field that holds number(replica) for each follower visible to clients.
-func (w *routeWriter) followers(field protowire.Number, r *storagepb.RegionRecord, number func(*storagepb.ReplicaRecord) uint64) {
+// writeFollowers writes a packed field that holds number(replica) for each follower visible to clients.
+func (w *routeWriter) writeFollowers(field protowire.Number, r *storagepb.RegionRecord, number func(*storagepb.ReplicaRecord) uint64) {
 	before := len(w.b)
-	start := w.open(field)
+	start := w.beginField(field)
 	for _, replica := range r.Replicas {
-		if replica.ReplicaId != r.LeaderReplicaId && isRouted(r, replica, w.public) {
+		if replica.ReplicaId != r.LeaderReplicaId && isVisibleToClients(r, replica, w.public) {
 			w.b = protowire.AppendVarint(w.b, number(replica))
 		}
 	}
@@ -177,5 +177,5 @@ func (w *routeWriter) followers(field protowire.Number, r *storagepb.RegionRecor
 		w.b = w.b[:before]
 		return
 	}
-	w.close(start)
+	w.endField(start)
 }

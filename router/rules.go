@@ -32,10 +32,10 @@ func (Rules) Concerns(current func() state.View, changes []state.Change, f func(
 // may have data that the restored state lacks. It then requests a recheck on every heartbeat,
 // because the end of a quarantine doesn't appear in the change feed.
 func (Rules) Agree(
-	v state.View, by heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport,
+	v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport,
 ) (heartbeat.Agreement, error) {
 	address := func(id metasrv.NodeID) string { return heartbeat.Address(heartbeat.Value(v, id)) }
-	found, err := Agree(v, by, table, report, address)
+	found, err := Agree(v, reporter, table, report, address)
 	if err != nil || len(found.Instructions) == 0 || machine.Quarantined(v) == nil {
 		return found, err
 	}

@@ -17,7 +17,7 @@ func TestReplicasInAreThoseOfTheRoute(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		route := anyRecord(t, 5).Route
 		want, got := map[replica]int{}, map[replica]int{}
-		for region, r := range replicas(route) {
+		for region, r := range allReplicas(route) {
 			if r.Dropped = rapid.Bool().Draw(t, "dropped"); !r.Dropped {
 				want[replica{r.NodeId, r.ReplicaId == region.LeaderReplicaId}]++
 			}

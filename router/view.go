@@ -71,12 +71,12 @@ func Outline(v state.View, id metasrv.TableID) (Record, error) {
 func withRoute(v state.View, table *storagepb.TableRecord) (Record, error) {
 	route, err := Route(v, metasrv.TableID(table.Id))
 	if isNotFound(err) {
-		return Record{}, noRoute(table)
+		return Record{}, errNoRoute(table)
 	}
 	return Record{Table: table, Route: route}, err
 }
 
-func noRoute(table *storagepb.TableRecord) error {
+func errNoRoute(table *storagepb.TableRecord) error {
 	return fmt.Errorf("table %q (id %d) has no route", catalog.Name(table), table.Id)
 }
 
@@ -154,10 +154,10 @@ func putRoute(tx state.Tx, route *storagepb.RouteRecord) []byte {
 }
 
 // TableOfRoute returns the table id in the key of a route.
-func TableOfRoute(key string) (metasrv.TableID, error) { return tableOf(key, RoutePrefix) }
+func TableOfRoute(key string) (metasrv.TableID, error) { return parseTableID(key, RoutePrefix) }
 
-// tableOf returns the table id at the end of a key.
-func tableOf(key, prefix string) (metasrv.TableID, error) {
+// parseTableID returns the table id at the end of a key.
+func parseTableID(key, prefix string) (metasrv.TableID, error) {
 	id, err := strconv.ParseUint(key[len(prefix):], 16, 64)
 	if err != nil {
 		return 0, fmt.Errorf("key %s has no table id", key)
@@ -165,8 +165,8 @@ func tableOf(key, prefix string) (metasrv.TableID, error) {
 	return metasrv.TableID(id), nil
 }
 
-// replicas returns each replica of a route with its region.
-func replicas(route *storagepb.RouteRecord) iter.Seq2[*storagepb.RegionRecord, *storagepb.ReplicaRecord] {
+// allReplicas returns each replica of a route with its region.
+func allReplicas(route *storagepb.RouteRecord) iter.Seq2[*storagepb.RegionRecord, *storagepb.ReplicaRecord] {
 	return func(yield func(*storagepb.RegionRecord, *storagepb.ReplicaRecord) bool) {
 		for _, region := range route.Regions {
 			for _, replica := range region.Replicas {

@@ -51,7 +51,7 @@ func Changes(v state.View, revision state.Revision) ([]Change, error) {
 	}
 	var out []Change
 	for _, id := range order {
-		change, ok, err := changes[id].change(v, id)
+		change, ok, err := changes[id].toChange(v, id)
 		if err != nil {
 			return nil, err
 		}
@@ -73,19 +73,19 @@ type tableChange struct {
 func ChangedTable(key string) (id metasrv.TableID, isTable bool, err error) {
 	switch {
 	case strings.HasPrefix(key, catalog.TablePrefix):
-		id, err = tableOf(key, catalog.TablePrefix)
+		id, err = parseTableID(key, catalog.TablePrefix)
 		return id, true, err
 	case strings.HasPrefix(key, RoutePrefix):
-		id, err = tableOf(key, RoutePrefix)
+		id, err = parseTableID(key, RoutePrefix)
 		return id, false, err
 	}
 	return 0, false, nil
 }
 
-// change converts c to the Change sent to watchers. It returns false if the change is not visible
+// toChange converts c to the Change sent to watchers. It returns false if the change is not visible
 // to clients.
-func (c *tableChange) change(v state.View, id metasrv.TableID) (Change, bool, error) {
-	before, after, err := c.tables(v, id)
+func (c *tableChange) toChange(v state.View, id metasrv.TableID) (Change, bool, error) {
+	before, after, err := c.tableRecords(v, id)
 	if err != nil {
 		return Change{}, false, err
 	}
@@ -105,9 +105,9 @@ func (c *tableChange) change(v state.View, id metasrv.TableID) (Change, bool, er
 	return Change{Updated: &Record{Table: after, Route: route}}, err == nil, err
 }
 
-// tables returns the table's record before and after the revision. A record is nil if the table did
+// tableRecords returns the table's record before and after the revision. A record is nil if the table did
 // not exist.
-func (c *tableChange) tables(v state.View, id metasrv.TableID) (before, after *storagepb.TableRecord, err error) {
+func (c *tableChange) tableRecords(v state.View, id metasrv.TableID) (before, after *storagepb.TableRecord, err error) {
 	if c.table == nil {
 		after, err = catalog.GetTable(v, id)
 		if isNotFound(err) {

@@ -18,17 +18,17 @@ type FileConfig struct {
 	MaxFiles int
 }
 
-// file is a Log that writes JSON lines to a rotating file.
-type file struct {
+// fileLog is a Log that writes JSON lines to a rotating file.
+type fileLog struct {
 	cfg    FileConfig
 	writer *timberjack.Logger
-	// info is the result of Stat after the last write.
-	info os.FileInfo
-	// created is set if writer has created the file, and so has it open without O_APPEND. Write
+	// lastStat is the result of Stat after the last write.
+	lastStat os.FileInfo
+	// needsReopen is set if writer has created the file, and so has it open without O_APPEND. Write
 	// then reopens the file, because an external truncation would leave writer at a wrong offset.
-	created bool
-	// torn is set if the file may end with an incomplete line.
-	torn bool
+	needsReopen bool
+	// hasPartialLine is set if the file may end with an incomplete line.
+	hasPartialLine bool
 }
 
 // OpenFile opens the file of an audit log, or creates it. Its folder must exist.
@@ -51,40 +51,40 @@ func OpenFile(cfg FileConfig) (Log, error) {
 			return nil, err
 		}
 	}
-	l := &file{cfg: cfg, info: info, torn: end[0] != '\n'}
+	l := &fileLog{cfg: cfg, lastStat: info, hasPartialLine: end[0] != '\n'}
 	l.open()
 	return l, nil
 }
 
-func (f *file) open() {
+func (f *fileLog) open() {
 	f.writer = &timberjack.Logger{Filename: f.cfg.Path, MaxSize: f.cfg.MaxMiB, MaxBackups: f.cfg.MaxFiles, FileMode: 0o600}
 }
 
 // Write writes each call as one line.
-func (f *file) Write(calls []*metasrvpb.AuditedCall) (int, error) {
+func (f *fileLog) Write(calls []*metasrvpb.AuditedCall) (int, error) {
 	// Reopen the file if another program has moved, removed or truncated it, so that no lines are
 	// lost.
 	now, err := os.Stat(f.cfg.Path)
-	changed := err != nil || !os.SameFile(now, f.info) || now.Size() < f.info.Size()
-	if changed || f.created {
+	changed := err != nil || !os.SameFile(now, f.lastStat) || now.Size() < f.lastStat.Size()
+	if changed || f.needsReopen {
 		if err := f.writer.Close(); err != nil {
 			return 0, err
 		}
 		f.open() // an existing file is opened for appending
-		f.torn = f.torn && !changed
+		f.hasPartialLine = f.hasPartialLine && !changed
 	}
 	written := 0
 	var failed error
 	for _, c := range calls {
-		text, err := encode(c)
+		text, err := encodeLine(c)
 		if err != nil {
 			return written, err
 		}
-		if f.torn {
+		if f.hasPartialLine {
 			text = append([]byte{'\n'}, text...)
 		}
 		n, err := f.writer.Write(text)
-		f.torn = n > 0 && n < len(text) || n == 0 && f.torn
+		f.hasPartialLine = n > 0 && n < len(text) || n == 0 && f.hasPartialLine
 		if err != nil {
 			failed = err
 			break
@@ -92,9 +92,9 @@ func (f *file) Write(calls []*metasrvpb.AuditedCall) (int, error) {
 		written++
 	}
 	if now, err := os.Stat(f.cfg.Path); err == nil {
-		f.created, f.info = !os.SameFile(now, f.info), now
+		f.needsReopen, f.lastStat = !os.SameFile(now, f.lastStat), now
 	}
 	return written, failed
 }
 
-func (f *file) Close() error { return f.writer.Close() }
+func (f *fileLog) Close() error { return f.writer.Close() }

@@ -34,8 +34,8 @@ func truncate(text string, maxBytes int) string {
 	return strings.ToValidUTF8(text[:maxBytes-len("…")], "") + "…"
 }
 
-// line is the JSON form of one audited call in the audit log.
-type line struct {
+// logLine is the JSON form of one audited call in the audit log.
+type logLine struct {
 	Time      string `json:"time"`
 	Member    string `json:"member"`
 	Who       string `json:"who"`
@@ -53,8 +53,8 @@ type line struct {
 	First string `json:"first,omitempty"`
 }
 
-func lineOf(c *metasrvpb.AuditedCall) line {
-	l := line{
+func newLogLine(c *metasrvpb.AuditedCall) logLine {
+	l := logLine{
 		Time: formatTime(c.TimeMs), Member: c.Member, Who: c.Who, Proof: auth.ProofName(c.Proof), Address: c.Address,
 		Method: c.Method, Object: c.Object, Reason: c.Reason, RequestID: c.RequestId, Outcome: c.Outcome, Error: c.Error,
 	}
@@ -72,11 +72,11 @@ func formatTime(ms int64) string {
 	return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z07:00")
 }
 
-// encode returns a call as one line of JSON.
-func encode(c *metasrvpb.AuditedCall) ([]byte, error) {
+// encodeLine returns a call as one line of JSON.
+func encodeLine(c *metasrvpb.AuditedCall) ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
-	err := e.Encode(lineOf(c))
+	err := e.Encode(newLogLine(c))
 	return b.Bytes(), err
 }

@@ -8,15 +8,15 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// loggerLog is a Log that writes audited calls to a slog handler.
-type loggerLog struct{ handler slog.Handler }
+// slogLog is a Log that writes audited calls to a slog handler.
+type slogLog struct{ handler slog.Handler }
 
 // ToLogger returns an audit log that writes to l, regardless of l's log level.
-func ToLogger(l *slog.Logger) Log { return loggerLog{l.Handler()} }
+func ToLogger(l *slog.Logger) Log { return slogLog{l.Handler()} }
 
-func (l loggerLog) Write(calls []*metasrvpb.AuditedCall) (int, error) {
+func (l slogLog) Write(calls []*metasrvpb.AuditedCall) (int, error) {
 	for i, c := range calls {
-		described := lineOf(c)
+		described := newLogLine(c)
 		r := slog.NewRecord(time.UnixMilli(c.TimeMs), slog.LevelInfo, "audit", 0)
 		r.AddAttrs(
 			slog.String("member", described.Member), slog.String("who", described.Who), slog.String("role", described.Role),
@@ -31,4 +31,4 @@ func (l loggerLog) Write(calls []*metasrvpb.AuditedCall) (int, error) {
 	return len(calls), nil
 }
 
-func (loggerLog) Close() error { return nil }
+func (slogLog) Close() error { return nil }

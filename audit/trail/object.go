@@ -23,13 +23,13 @@ import (
 func ObjectOf(method string, req any) string {
 	switch r := req.(type) {
 	case *metasrvpb.CreateTokenRequest:
-		return "token " + r.GetName() + " with the role " + auth.NameOf(r.GetRole()) + nodeText(" for", r.GetNodeId()) + noteIf(r.GetReplaces() != "", "replaces "+r.GetReplaces())
+		return "token " + r.GetName() + " with the role " + auth.NameOf(r.GetRole()) + nodeText(" for", r.GetNodeId()) + suffixIf(r.GetReplaces() != "", "replaces "+r.GetReplaces())
 	case *metasrvpb.ConfigureRequest:
-		return configObject(r)
+		return describeConfigChange(r)
 	case *metasrvpb.StartProcedureRequest:
-		return procedureObject(r)
+		return describeProcedure(r)
 	case *metasrvpb.ConfigureSchedulerRequest:
-		return schedulerObject(r)
+		return describeSchedulerChange(r)
 	case *metasrvpb.ReviewDecisionRequest:
 		if r.GetApprove() {
 			return fmt.Sprintf("approve decision %d as %s", r.GetDecisionId(), r.GetReviewer())
@@ -58,13 +58,13 @@ func ObjectOf(method string, req any) string {
 		holder, name, _ := lock.ClaimToUnlock(r)
 		return fmt.Sprintf("%s, holder %d", keyText(name), holder)
 	case proto.Message:
-		return expand(rpcspec.Of(method).AuditObject, r.ProtoReflect())
+		return expandTemplate(rpcspec.Of(method).AuditObject, r.ProtoReflect())
 	}
 	return ""
 }
 
-// expand fills a template with the fields of a request.
-func expand(template rpcspec.Template, req protoreflect.Message) string {
+// expandTemplate fills a template with the fields of a request.
+func expandTemplate(template rpcspec.Template, req protoreflect.Message) string {
 	var text strings.Builder
 	for _, part := range template {
 		switch {
@@ -94,7 +94,7 @@ func fieldText(field protoreflect.FieldDescriptor, v protoreflect.Value) string 
 	return v.String()
 }
 
-func configObject(r *metasrvpb.ConfigureRequest) string {
+func describeConfigChange(r *metasrvpb.ConfigureRequest) string {
 	switch c := r.GetChange().(type) {
 	case *metasrvpb.ConfigureRequest_BeginMaintenance:
 		return "maintenance mode on"
@@ -110,7 +110,7 @@ func configObject(r *metasrvpb.ConfigureRequest) string {
 	return ""
 }
 
-func procedureObject(r *metasrvpb.StartProcedureRequest) string {
+func describeProcedure(r *metasrvpb.StartProcedureRequest) string {
 	region := func(id uint64) string { return "region " + metasrv.RegionID(id).String() }
 	switch p := r.GetProcedure().(type) {
 	case *metasrvpb.StartProcedureRequest_MigrateRegion:
@@ -124,16 +124,16 @@ func procedureObject(r *metasrvpb.StartProcedureRequest) string {
 	case *metasrvpb.StartProcedureRequest_DrainNode:
 		return nodeText("drain", p.DrainNode.GetNodeId())
 	case *metasrvpb.StartProcedureRequest_RemoveNode:
-		return nodeText("remove", p.RemoveNode.GetNodeId()) + noteIf(p.RemoveNode.GetForce(), "force") + noteIf(p.RemoveNode.GetAcceptDataLoss(), "accepts the loss of data")
+		return nodeText("remove", p.RemoveNode.GetNodeId()) + suffixIf(p.RemoveNode.GetForce(), "force") + suffixIf(p.RemoveNode.GetAcceptDataLoss(), "accepts the loss of data")
 	case *metasrvpb.StartProcedureRequest_SetTableReplicas:
 		return fmt.Sprintf("table %s: %d replicas", tableText(p.SetTableReplicas.GetTableName()), p.SetTableReplicas.GetReplicas())
 	}
 	return ""
 }
 
-// schedulerObject describes the settings change in r. Scheduler settings contain no secrets, so
+// describeSchedulerChange describes the settings change in r. Scheduler settings contain no secrets, so
 // they are printed in full.
-func schedulerObject(r *metasrvpb.ConfigureSchedulerRequest) string {
+func describeSchedulerChange(r *metasrvpb.ConfigureSchedulerRequest) string {
 	switch c := r.GetChange().(type) {
 	case *metasrvpb.ConfigureSchedulerRequest_Policy:
 		return "policy " + enumText(c.Policy.GetPolicy().String(), "SCHEDULER_POLICY_") + ": " + enumText(c.Policy.GetMode().String(), "POLICY_MODE_")
@@ -172,7 +172,7 @@ func nodeText(before string, id uint64) string {
 	return fmt.Sprintf("%s node %d", before, id)
 }
 
-func noteIf(set bool, text string) string {
+func suffixIf(set bool, text string) string {
 	if !set {
 		return ""
 	}

@@ -21,60 +21,60 @@ const (
 	minBackoff, maxBackoff = 50 * time.Millisecond, time.Second
 )
 
-// deliverer writes calls to a destination, and returns how many it wrote. first is the sequence
+// deliverFunc writes calls to a destination, and returns how many it wrote. first is the sequence
 // number of calls[0].
-type deliverer func(ctx context.Context, first uint64, calls []*metasrvpb.AuditedCall) (int, error)
+type deliverFunc func(ctx context.Context, first uint64, calls []*metasrvpb.AuditedCall) (int, error)
 
 // outbox queues audited calls for one destination. It delivers them in order, and retries with
 // backoff.
 type outbox struct {
-	deliver        deliverer
+	deliver        deliverFunc
 	log            *slog.Logger
 	failures, lost prometheus.Counter
 	// wake notifies run that a call was queued.
 	wake chan struct{}
 
-	mu      sync.Mutex
-	waiting []*metasrvpb.AuditedCall
-	// first is the sequence number of the oldest queued call. Sequence numbers start at 1.
-	first uint64
+	mu    sync.Mutex
+	queue []*metasrvpb.AuditedCall
+	// firstSeq is the sequence number of the oldest queued call. Sequence numbers start at 1.
+	firstSeq uint64
 	// failing is set after a failure, until the next success.
 	failing bool
-	// tried is closed and replaced after each delivery attempt.
-	tried chan struct{}
+	// attemptDone is closed and replaced after each delivery attempt.
+	attemptDone chan struct{}
 }
 
-func newOutbox(deliver deliverer, log *slog.Logger, failures, lost prometheus.Counter) *outbox {
-	return &outbox{deliver: deliver, log: log, failures: failures, lost: lost, wake: make(chan struct{}, 1), first: 1, tried: make(chan struct{})}
+func newOutbox(deliver deliverFunc, log *slog.Logger, failures, lost prometheus.Counter) *outbox {
+	return &outbox{deliver: deliver, log: log, failures: failures, lost: lost, wake: make(chan struct{}, 1), firstSeq: 1, attemptDone: make(chan struct{})}
 }
 
 // add queues c and returns its sequence number.
 func (o *outbox) add(c *metasrvpb.AuditedCall) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.waiting) == maxQueued {
-		o.remove(1)
+	if len(o.queue) == maxQueued {
+		o.dropOldest(1)
 		o.lost.Inc()
 	}
-	o.waiting = append(o.waiting, c)
+	o.queue = append(o.queue, c)
 	select {
 	case o.wake <- struct{}{}:
 	default:
 	}
-	return o.first + uint64(len(o.waiting)) - 1
+	return o.firstSeq + uint64(len(o.queue)) - 1
 }
 
-func (o *outbox) remove(n int) {
-	clear(o.waiting[:n])
-	o.waiting = o.waiting[n:]
-	o.first += uint64(n)
+func (o *outbox) dropOldest(n int) {
+	clear(o.queue[:n])
+	o.queue = o.queue[n:]
+	o.firstSeq += uint64(n)
 }
 
 // run delivers queued calls until ctx is done.
 func (o *outbox) run(ctx context.Context) {
 	pause := minBackoff
 	for ctx.Err() == nil {
-		first, calls := o.next()
+		first, calls := o.nextBatch()
 		if len(calls) == 0 {
 			select {
 			case <-o.wake:
@@ -83,7 +83,7 @@ func (o *outbox) run(ctx context.Context) {
 			continue
 		}
 		delivered, err := o.deliver(ctx, first, calls)
-		o.finish(first+uint64(delivered), err)
+		o.finishAttempt(first+uint64(delivered), err)
 		if err == nil {
 			pause = minBackoff
 			continue
@@ -96,54 +96,54 @@ func (o *outbox) run(ctx context.Context) {
 	}
 }
 
-// next returns the next batch to deliver, and the sequence number of its first call.
-func (o *outbox) next() (uint64, []*metasrvpb.AuditedCall) {
+// nextBatch returns the next batch to deliver, and the sequence number of its first call.
+func (o *outbox) nextBatch() (uint64, []*metasrvpb.AuditedCall) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.first, append([]*metasrvpb.AuditedCall(nil), o.waiting[:min(len(o.waiting), maxBatch)]...)
+	return o.firstSeq, append([]*metasrvpb.AuditedCall(nil), o.queue[:min(len(o.queue), maxBatch)]...)
 }
 
-// finish removes the delivered calls from the queue. It logs the first failure and the recovery.
-func (o *outbox) finish(next uint64, err error) {
+// finishAttempt removes the delivered calls from the queue. It logs the first failure and the recovery.
+func (o *outbox) finishAttempt(next uint64, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if next > o.first {
-		o.remove(int(next - o.first))
+	if next > o.firstSeq {
+		o.dropOldest(int(next - o.firstSeq))
 	}
 	switch {
 	case err != nil:
 		o.failures.Inc()
 		if !o.failing {
-			o.log.Error("audited calls can't be written; they are kept in memory, and written later", "waiting", len(o.waiting), "error", err)
+			o.log.Error("audited calls can't be written; they are kept in memory, and written later", "waiting", len(o.queue), "error", err)
 		}
 	case o.failing:
 		o.log.Info("audited calls are written again")
 	}
 	o.failing = err != nil
-	close(o.tried)
-	o.tried = make(chan struct{})
+	close(o.attemptDone)
+	o.attemptDone = make(chan struct{})
 }
 
 // wait blocks until the call with the given sequence number is delivered, delivery is failing, or
 // ctx is done.
 func (o *outbox) wait(ctx context.Context, number uint64) {
-	o.waitUntil(ctx, func() bool { return o.first > number || o.failing })
+	o.waitUntil(ctx, func() bool { return o.firstSeq > number || o.failing })
 }
 
 // drain waits until the queue is empty or ctx is done. It returns the number of undelivered calls.
 func (o *outbox) drain(ctx context.Context) int {
-	o.waitUntil(ctx, func() bool { return len(o.waiting) == 0 })
+	o.waitUntil(ctx, func() bool { return len(o.queue) == 0 })
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return len(o.waiting)
+	return len(o.queue)
 }
 
 // waitUntil blocks until the condition is true or ctx is done. It rechecks after each delivery
 // attempt, with o.mu held.
-func (o *outbox) waitUntil(ctx context.Context, holds func() bool) {
+func (o *outbox) waitUntil(ctx context.Context, cond func() bool) {
 	for {
 		o.mu.Lock()
-		tried, done := o.tried, holds()
+		tried, done := o.attemptDone, cond()
 		o.mu.Unlock()
 		if done {
 			return

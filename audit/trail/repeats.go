@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// window is the period over which repeated calls are aggregated into one record.
-	window = 10 * time.Second
+	// aggregationWindow is the period over which repeated calls are aggregated into one record.
+	aggregationWindow = 10 * time.Second
 	// maxObjects limits the distinct Object values per caller, method and outcome in one
 	// aggregation window. Calls beyond the limit are aggregated under severalObjects.
 	maxObjects = 20
@@ -27,25 +27,25 @@ const (
 // the connection. A forwarded client address is ignored, because it can be spoofed.
 type repeatKey struct{ who, sender, method, outcome, object string }
 
-// repeats aggregates repeated calls, so that one caller can't flood the audit log or the state. The
+// repeatAggregator aggregates repeated calls, so that one caller can't flood the audit log or the state. The
 // first call with each key is recorded at once.
-type repeats struct {
+type repeatAggregator struct {
 	mu sync.Mutex
 	// seen maps each key to the aggregate of its repeated calls, or to nil if there was only one
 	// call.
 	seen map[repeatKey]*metasrvpb.AuditedCall
-	// objects counts the distinct Object values per caller, method and outcome. Its keys leave the
+	// objectCounts counts the distinct Object values per caller, method and outcome. Its keys leave the
 	// object field empty.
-	objects map[repeatKey]int
+	objectCounts map[repeatKey]int
 }
 
-func newRepeats() *repeats {
-	return &repeats{seen: map[repeatKey]*metasrvpb.AuditedCall{}, objects: map[repeatKey]int{}}
+func newRepeatAggregator() *repeatAggregator {
+	return &repeatAggregator{seen: map[repeatKey]*metasrvpb.AuditedCall{}, objectCounts: map[repeatKey]int{}}
 }
 
 // isFirst reports whether a call is the first with its key in this window. If not, it adds the call
 // to the aggregate.
-func (r *repeats) isFirst(c *metasrvpb.AuditedCall) bool {
+func (r *repeatAggregator) isFirst(c *metasrvpb.AuditedCall) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	sender, _, _ := strings.Cut(c.Address, " ")
@@ -58,11 +58,11 @@ func (r *repeats) isFirst(c *metasrvpb.AuditedCall) bool {
 			k = repeatKey{outcome: c.Outcome, object: severalCallers}
 			c.Who, c.Role, c.Proof, c.Address, c.Method = "", 0, 0, "", ""
 			c.Object, c.Reason, c.RequestId, c.Error = severalCallers, "", "", ""
-		case r.objects[group] >= maxObjects:
+		case r.objectCounts[group] >= maxObjects:
 			k.object = severalObjects
 			c.Object, c.Reason, c.RequestId = severalObjects, "", ""
 		default:
-			r.objects[group]++
+			r.objectCounts[group]++
 		}
 		if merged, known = r.seen[k]; !known {
 			r.seen[k] = nil
@@ -79,7 +79,7 @@ func (r *repeats) isFirst(c *metasrvpb.AuditedCall) bool {
 
 // flush returns the aggregated records and starts a new window. Keys that had repeats stay in seen,
 // so their calls continue to be aggregated.
-func (r *repeats) flush() []*metasrvpb.AuditedCall {
+func (r *repeatAggregator) flush() []*metasrvpb.AuditedCall {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var counted []*metasrvpb.AuditedCall
@@ -91,6 +91,6 @@ func (r *repeats) flush() []*metasrvpb.AuditedCall {
 		counted = append(counted, c)
 		r.seen[k] = nil
 	}
-	clear(r.objects)
+	clear(r.objectCounts)
 	return counted
 }

@@ -38,8 +38,8 @@ type Log interface {
 
 // Trail queues audited calls, and delivers them to the replicated state and the audit log.
 type Trail struct {
-	cfg     Config
-	repeats [audit.Classes]*repeats
+	cfg         Config
+	aggregators [audit.Classes]*repeatAggregator
 	// outboxes has one queue per destination: the replicated state and, if configured, the audit
 	// log.
 	outboxes []*outbox
@@ -52,11 +52,11 @@ type Trail struct {
 func Start(cfg Config) *Trail {
 	ctx, stop := context.WithCancel(context.Background())
 	t := &Trail{cfg: cfg, metrics: newMetrics(), stop: stop}
-	for i := range t.repeats {
-		t.repeats[i] = newRepeats()
+	for i := range t.aggregators {
+		t.aggregators[i] = newRepeatAggregator()
 	}
 	run := rand.Uint64()
-	t.open(ctx, "state", func(ctx context.Context, first uint64, calls []*metasrvpb.AuditedCall) (int, error) {
+	t.startOutbox(ctx, "state", func(ctx context.Context, first uint64, calls []*metasrvpb.AuditedCall) (int, error) {
 		err := cfg.Store(ctx, &storagepb.RecordCalls{Member: cfg.Member, Run: run, First: first, Calls: calls})
 		if errors.Is(err, metasrv.ErrInvalidArgument) { // drop the batch, because a retry would fail too
 			cfg.Logger.Error("audited calls can't be stored", "calls", len(calls), "error", err)
@@ -69,23 +69,23 @@ func Start(cfg Config) *Trail {
 		return len(calls), nil
 	})
 	if cfg.Log != nil {
-		t.open(ctx, "log", func(_ context.Context, _ uint64, calls []*metasrvpb.AuditedCall) (int, error) {
+		t.startOutbox(ctx, "log", func(_ context.Context, _ uint64, calls []*metasrvpb.AuditedCall) (int, error) {
 			return cfg.Log.Write(calls)
 		})
 	}
-	t.running.Go(func() { t.countRepeats(ctx) })
+	t.running.Go(func() { t.runFlushLoop(ctx) })
 	return t
 }
 
-func (t *Trail) open(ctx context.Context, to string, deliver deliverer) {
+func (t *Trail) startOutbox(ctx context.Context, to string, deliver deliverFunc) {
 	box := newOutbox(deliver, t.cfg.Logger.With("to", to), t.metrics.failures.WithLabelValues(to), t.metrics.lost.WithLabelValues(to))
 	t.outboxes = append(t.outboxes, box)
 	t.running.Go(func() { box.run(ctx) })
 }
 
-// countRepeats periodically flushes the aggregates of repeated calls, until ctx is done.
-func (t *Trail) countRepeats(ctx context.Context) {
-	ticker := time.NewTicker(window)
+// runFlushLoop periodically flushes the aggregates of repeated calls, until ctx is done.
+func (t *Trail) runFlushLoop(ctx context.Context) {
+	ticker := time.NewTicker(aggregationWindow)
 	defer ticker.Stop()
 	for {
 		select {
@@ -99,17 +99,17 @@ func (t *Trail) countRepeats(ctx context.Context) {
 
 // Add records c, which must not be modified afterwards. If aggregate is set, c may be merged with
 // similar calls.
-func (t *Trail) Add(c *metasrvpb.AuditedCall, many bool) *Receipt {
+func (t *Trail) Add(c *metasrvpb.AuditedCall, aggregate bool) *Receipt {
 	c.Member, c.Count, c.FirstMs = t.cfg.Member, 1, c.TimeMs
 	Shorten(c)
-	if many && !t.repeats[audit.ClassOf(c)].isFirst(c) {
+	if aggregate && !t.aggregators[audit.ClassOf(c)].isFirst(c) {
 		return &Receipt{}
 	}
 	return t.enqueue(c)
 }
 
 func (t *Trail) flushRepeats() {
-	for _, r := range t.repeats {
+	for _, r := range t.aggregators {
 		t.enqueue(r.flush()...)
 	}
 }
@@ -117,9 +117,9 @@ func (t *Trail) flushRepeats() {
 func (t *Trail) enqueue(calls ...*metasrvpb.AuditedCall) *Receipt {
 	r := &Receipt{}
 	for _, c := range calls {
-		r.outboxes, r.numbers = r.outboxes[:0], r.numbers[:0]
+		r.outboxes, r.sequences = r.outboxes[:0], r.sequences[:0]
 		for _, box := range t.outboxes {
-			r.outboxes, r.numbers = append(r.outboxes, box), append(r.numbers, box.add(c))
+			r.outboxes, r.sequences = append(r.outboxes, box), append(r.sequences, box.add(c))
 		}
 	}
 	return r
@@ -127,15 +127,15 @@ func (t *Trail) enqueue(calls ...*metasrvpb.AuditedCall) *Receipt {
 
 // Receipt lets the caller of Trail.Add wait until the audited call is delivered.
 type Receipt struct {
-	outboxes []*outbox
-	numbers  []uint64
+	outboxes  []*outbox
+	sequences []uint64
 }
 
 // Wait blocks until the call has reached all destinations, or ctx is done. It skips a destination
 // that is currently failing.
 func (r *Receipt) Wait(ctx context.Context) {
 	for i, box := range r.outboxes {
-		box.wait(ctx, r.numbers[i])
+		box.wait(ctx, r.sequences[i])
 	}
 }
 

@@ -42,8 +42,8 @@ const (
 	GroupSilent
 )
 
-// serves reports whether a replica in this condition may still take part in acknowledging writes.
-func (c Condition) serves() bool { return c <= Silent || c >= Unleased }
+// mayServe reports whether a replica in this condition may still take part in acknowledging writes.
+func (c Condition) mayServe() bool { return c <= Silent || c >= Unleased }
 
 // MayLead reports whether a region leader in this condition may serve its region.
 func (c Condition) MayLead() bool { return c == Reachable || c == Silent || c == Unleased }

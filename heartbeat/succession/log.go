@@ -28,14 +28,14 @@ type Progress struct {
 // Watermark is the progress that a replica had reached before its node restarted. A lower report
 // afterwards means that the disk was rolled back, and lacks acknowledged writes.
 type Watermark struct {
-	reached Progress
-	setBack bool
+	reached    Progress
+	rolledBack bool
 }
 
 // Raise advances the watermark to last, the replica's final report before a restart, if last is
 // ahead.
 func (w *Watermark) Raise(last Progress) {
-	if last.Log.Compare(w.reached.Log) >= 0 || last.Epoch > w.reached.Epoch && !w.setBack {
+	if last.Log.Compare(w.reached.Log) >= 0 || last.Epoch > w.reached.Epoch && !w.rolledBack {
 		*w = Watermark{reached: last}
 	}
 }
@@ -50,11 +50,11 @@ func (w *Watermark) SetBack(now Progress) bool {
 	unreported := now.Log == Log{} && (now.HasRows || !w.reached.HasRows)
 	switch {
 	case unreported, now.Log.Compare(w.reached.Log) >= 0:
-		w.setBack = false
+		w.rolledBack = false
 	case now.Epoch <= w.reached.Epoch:
-		w.setBack = true
+		w.rolledBack = true
 	case now.Leads && w.reached.Leads:
-		w.setBack = false // it was elected again
+		w.rolledBack = false // it was elected again
 	}
-	return w.setBack
+	return w.rolledBack
 }

@@ -46,7 +46,7 @@ func Next[T any](replicas []T, describe func(T) Replica, unclean bool) Result[T]
 			s.Candidates = append(s.Candidates, replica)
 		case c == SetBack || c == Removed:
 			s.Failed = append(s.Failed, replica)
-		case r.Leads || !c.serves():
+		case r.Leads || !c.mayServe():
 			unserving = append(unserving, replica)
 		}
 		waitedFor = waitedFor || c.IsWaitedFor()

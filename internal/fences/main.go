@@ -50,12 +50,12 @@ var fences = []fence{
 	{
 		name:   "a lease is waited for until its node has replaced it",
 		module: ".", file: "heartbeat/grants.go", pkg: "./heartbeat", test: "TestLeaseIsReplacedByAShorterOne",
-		with: "g.leases[0].sequence < by", without: "true",
+		with: "g.leases[0].sequence < sequence", without: "true",
 	},
 	{
 		name:   "metasrv waits longer for the end of a lease than its node counts",
 		module: ".", file: "heartbeat/lease.go", pkg: "./server/regionsim", test: "TestRegions",
-		with: "return lease + lease/leaseMargin", without: "return lease",
+		with: "return lease + lease/leaseMarginDivisor", without: "return lease",
 		env: []string{"KINDS=metasrv-leader,pause,deaf,transfer", "FIRST=1", "SEED=", "SCHEDULES=10"},
 	},
 	{

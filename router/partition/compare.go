@@ -15,39 +15,39 @@ func Compare(a, b Value) (order int, ok bool) {
 	if a.isNaN() || b.isNaN() {
 		return 0, false
 	}
-	if ra, rb := rank(a), rank(b); ra != rb {
+	if ra, rb := sortRank(a), sortRank(b); ra != rb {
 		return cmp.Compare(ra, rb), true
 	}
 	switch {
-	case rank(a) != rankOfValues:
+	case sortRank(a) != regularValueRank:
 		return 0, true
 	case a.isNumber() && b.isNumber():
 		return compareNumbers(a, b), true
 	case a.kind == b.kind:
-		return compareSame(a, b), true
+		return compareSameKind(a, b), true
 	}
 	return 0, false
 }
 
-const rankOfValues = 1
+const regularValueRank = 1
 
-func rank(v Value) int {
+func sortRank(v Value) int {
 	switch v.kind {
 	case kindNull:
-		return rankOfValues - 1
+		return regularValueRank - 1
 	case kindMax:
-		return rankOfValues + 1
+		return regularValueRank + 1
 	}
-	return rankOfValues
+	return regularValueRank
 }
 
-// order is Compare for values that are known to be comparable, such as values of one column.
-func order(a, b Value) int {
+// compareValues is Compare for values that are known to be comparable, such as values of one column.
+func compareValues(a, b Value) int {
 	c, _ := Compare(a, b)
 	return c
 }
 
-func compareSame(a, b Value) int {
+func compareSameKind(a, b Value) int {
 	switch a.kind {
 	case kindString, kindBytes:
 		return strings.Compare(a.str, b.str)
@@ -86,17 +86,17 @@ func compareIntegers(a, b Value) int {
 // Exclusive upper bounds of int64 and uint64 as floats. MaxInt64 and MaxUint64 themselves have no
 // exact float64 form.
 const (
-	aboveInt64  = float64(1 << 63)
-	aboveUint64 = float64(1 << 64)
+	int64Limit  = float64(1 << 63)
+	uint64Limit = float64(1 << 64)
 )
 
 // compareWithFloat compares the integer a with f, without rounding either of them.
 func compareWithFloat(a Value, f float64) int {
-	whole, fraction, in := floor(f)
+	whole, fraction, inRange := floor(f)
 	switch {
-	case !in && f < 0:
+	case !inRange && f < 0:
 		return 1
-	case !in:
+	case !inRange:
 		return -1
 	}
 	if c := compareIntegers(a, whole); c != 0 {
@@ -110,49 +110,49 @@ func compareWithFloat(a Value, f float64) int {
 
 // floor rounds f down to an integer Value. fraction is true if f was not an integer. inRange is
 // false if the result fits neither int64 nor uint64.
-func floor(f float64) (whole Value, fraction, in bool) {
+func floor(f float64) (whole Value, fraction, inRange bool) {
 	w := math.Floor(f)
 	switch {
-	case w >= 0 && w < aboveUint64:
+	case w >= 0 && w < uint64Limit:
 		return Uint64(uint64(w)), w != f, true
-	case w < 0 && w >= -aboveInt64:
+	case w < 0 && w >= -int64Limit:
 		return Int64(int64(w)), w != f, true
 	}
 	return Value{}, false, false
 }
 
-// fit is the result of converting a value to a column's type.
-type fit int
+// conversionResult is the result of converting a value to a column's type.
+type conversionResult int
 
 const (
-	// fits means that the column's type represents the value exactly.
-	fits fit = iota
-	// orderable means that the value can be compared with the column but not stored in it, like 1.5
+	// exactFit means that the column's type represents the value exactly.
+	exactFit conversionResult = iota
+	// comparableOnly means that the value can be compared with the column but not stored in it, like 1.5
 	// for an integer column.
-	orderable
-	// foreign means that the value can't be compared with the column's values.
-	foreign
+	comparableOnly
+	// incomparable means that the value can't be compared with the column's values.
+	incomparable
 )
 
 // convert converts v to the column type t. If the conversion is not exact, it returns v unchanged.
 // NULL converts to every type.
-func convert(v Value, t metasrvpb.DataType) (Value, fit) {
+func convert(v Value, t metasrvpb.DataType) (Value, conversionResult) {
 	k := kind(t)
 	switch {
 	case v.isNaN() || v.kind == kindMax:
-		return v, foreign
+		return v, incomparable
 	case v.kind == k || v.kind == kindNull:
-		return v, fits
+		return v, exactFit
 	case k == kindBytes && v.kind == kindString:
-		return Value{kind: kindBytes, str: v.str}, fits
+		return Value{kind: kindBytes, str: v.str}, exactFit
 	case !v.isNumber() || !(Value{kind: k}).isNumber():
-		return v, foreign
+		return v, incomparable
 	}
 	c := castNumber(v, k)
 	if c.isNaN() || compareNumbers(c, v) != 0 {
-		return v, orderable
+		return v, comparableOnly
 	}
-	return c, fits
+	return c, exactFit
 }
 
 // castNumber converts v to kind k without checking for overflow or rounding.
@@ -164,8 +164,8 @@ func castNumber(v Value, k kind) Value {
 		return Float64(float64(v.bits))
 	}
 	if v.kind == kindFloat64 {
-		whole, _, in := floor(v.float())
-		if !in {
+		whole, _, inRange := floor(v.float())
+		if !inRange {
 			return Value{kind: k}
 		}
 		v = whole

@@ -38,7 +38,7 @@ func EncodeJSON(v Value) ([]byte, error) {
 		}
 		inner = map[string]any{"String": v.str}
 	case kindBytes:
-		inner = map[string]any{"Binary": numbers(v.str)}
+		inner = map[string]any{"Binary": bytesAsNumbers(v.str)}
 	case kindTimestamp:
 		inner = map[string]any{"Timestamp": timestampJSON{Value: v.int(), Unit: "Nanosecond"}}
 	}
@@ -57,11 +57,11 @@ type timestampJSON struct {
 	Unit  string `json:"unit"`
 }
 
-var nanosecondsOf = map[string]int64{"Second": 1e9, "Millisecond": 1e6, "Microsecond": 1e3, "Nanosecond": 1}
+var nanosPerUnit = map[string]int64{"Second": 1e9, "Millisecond": 1e6, "Microsecond": 1e3, "Nanosecond": 1}
 
-// numbers converts the bytes of s to a slice that marshals as a JSON array of numbers, as Rust's
+// bytesAsNumbers converts the bytes of s to a slice that marshals as a JSON array of numbers, as Rust's
 // serde does.
-func numbers(s string) []uint16 {
+func bytesAsNumbers(s string) []uint16 {
 	n := make([]uint16, len(s))
 	for i := range len(s) {
 		n[i] = uint16(s[i])
@@ -94,7 +94,7 @@ func decodeJSON(b []byte) (Value, error) {
 		}
 		return Value{}, fmt.Errorf("%q is not MaxValue", name)
 	}
-	key, inner, err := only(b)
+	key, inner, err := decodeSingleEntry(b)
 	if err != nil {
 		return Value{}, err
 	}
@@ -107,15 +107,15 @@ func decodeJSON(b []byte) (Value, error) {
 		}
 		return Value{}, fmt.Errorf("%q is not Null", name)
 	}
-	variant, payload, err := only(inner)
+	variant, payload, err := decodeSingleEntry(inner)
 	if err != nil {
 		return Value{}, err
 	}
 	return decodeVariant(variant, payload)
 }
 
-// only parses a JSON object that must have exactly one non-null entry, and returns that entry.
-func only(b []byte) (key string, value json.RawMessage, err error) {
+// decodeSingleEntry parses a JSON object that must have exactly one non-null entry, and returns that entry.
+func decodeSingleEntry(b []byte) (key string, value json.RawMessage, err error) {
 	var object map[string]json.RawMessage
 	if err := json.Unmarshal(b, &object); err != nil {
 		return "", nil, err
@@ -194,7 +194,7 @@ func decodeTimestamp(b json.RawMessage) (Value, error) {
 	if err := json.Unmarshal(b, &t); err != nil {
 		return Value{}, err
 	}
-	unit, ok := nanosecondsOf[t.Unit]
+	unit, ok := nanosPerUnit[t.Unit]
 	if !ok {
 		return Value{}, fmt.Errorf("unknown unit of time %q", t.Unit)
 	}

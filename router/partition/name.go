@@ -26,11 +26,11 @@ func (p *Partitioner) rangeName(i int) string {
 	}
 	switch i {
 	case 0:
-		return columns + " < " + tuple(p.bounds[0])
+		return columns + " < " + formatTuple(p.bounds[0])
 	case len(p.bounds) - 1:
-		return columns + " >= " + tuple(p.bounds[i-1])
+		return columns + " >= " + formatTuple(p.bounds[i-1])
 	}
-	return tuple(p.bounds[i-1]) + " <= " + columns + " < " + tuple(p.bounds[i])
+	return formatTuple(p.bounds[i-1]) + " <= " + columns + " < " + formatTuple(p.bounds[i])
 }
 
 // Compat converts a range partition to the GreptimeDB protocol's form: the column names, and the

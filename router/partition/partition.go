@@ -43,26 +43,26 @@ func (p *Partitioner) Find(values ...Value) (int, error) {
 	var buf [4]Value
 	row := buf[:0]
 	for i, v := range values {
-		held, err := p.hold(i, v)
+		converted, err := p.coerce(i, v)
 		if err != nil {
 			return 0, err
 		}
-		row = append(row, held)
+		row = append(row, converted)
 	}
 	return p.find(row), nil
 }
 
-// hold converts v to the type of partition column i. It returns ErrInvalidArgument unless the
+// coerce converts v to the type of partition column i. It returns ErrInvalidArgument unless the
 // conversion is exact.
-func (p *Partitioner) hold(i int, v Value) (Value, error) {
-	held, f := convert(v, p.types[i])
+func (p *Partitioner) coerce(i int, v Value) (Value, error) {
+	converted, f := convert(v, p.types[i])
 	switch {
 	case v.isNaN():
 		return Value{}, metasrv.InvalidArgument(p.columns[i], "NaN has no order, so it belongs to no partition")
-	case f != fits:
+	case f != exactFit:
 		return Value{}, metasrv.InvalidArgument(p.columns[i], "%s %s does not fit type %s", v.kind, v, typeName(p.types[i]))
 	}
-	return held, nil
+	return converted, nil
 }
 
 // find returns the partition of row, whose values must already be converted to the column types.
@@ -78,7 +78,7 @@ func (p *Partitioner) find(row []Value) int {
 
 func compareRows(a, b []Value) int {
 	for i := range a {
-		if c := order(a[i], b[i]); c != 0 {
+		if c := compareValues(a[i], b[i]); c != 0 {
 			return c
 		}
 	}
@@ -97,7 +97,7 @@ type Part struct {
 // partition columns. If a value is invalid, Split returns ErrInvalidArgument with the row and the
 // column.
 func (p *Partitioner) Split(columns []string, rows [][]Value) ([]Part, error) {
-	at, err := p.positions(columns)
+	at, err := p.columnIndexes(columns)
 	if err != nil {
 		return nil, err
 	}
@@ -108,8 +108,8 @@ func (p *Partitioner) Split(columns []string, rows [][]Value) ([]Part, error) {
 			return nil, metasrv.InvalidArgument("", "row %d has %d values for %d columns", i, len(row), len(columns))
 		}
 		for k, pos := range at {
-			if key[k], err = p.hold(k, row[pos]); err != nil {
-				return nil, atRow(i, err)
+			if key[k], err = p.coerce(k, row[pos]); err != nil {
+				return nil, withRowIndex(i, err)
 			}
 		}
 		n := p.find(key)
@@ -124,8 +124,8 @@ func (p *Partitioner) Split(columns []string, rows [][]Value) ([]Part, error) {
 	return parts, nil
 }
 
-// positions returns the indexes of the partition columns in columns.
-func (p *Partitioner) positions(columns []string) ([]int, error) {
+// columnIndexes returns the indexes of the partition columns in columns.
+func (p *Partitioner) columnIndexes(columns []string) ([]int, error) {
 	position := make(map[string]int, len(columns))
 	for i, c := range columns {
 		if _, twice := position[c]; twice {
@@ -144,7 +144,7 @@ func (p *Partitioner) positions(columns []string) ([]int, error) {
 	return at, nil
 }
 
-func atRow(i int, err error) error {
+func withRowIndex(i int, err error) error {
 	e, ok := err.(*metasrv.Error) //nolint:errorlint // coerce returns it unwrapped
 	if !ok {
 		return err

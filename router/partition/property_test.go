@@ -171,7 +171,7 @@ func TestPruneKeepsMatchingRows(t *testing.T) {
 		for range rapid.IntRange(0, 4).Draw(t, "conditions") {
 			k := rapid.IntRange(0, len(row)-1).Draw(t, "column")
 			c := Condition{Column: p.columns[k], Op: Op(rapid.IntRange(0, int(OpIsNotNull)).Draw(t, "op"))}
-			n := operands(c.Op)
+			n := operandCount(c.Op)
 			if c.Op == OpIn {
 				n = rapid.IntRange(0, 4).Draw(t, "values")
 			}
@@ -249,7 +249,7 @@ func holds(c Condition, v Value, t metasrvpb.DataType) bool {
 		if _, ok := Compare(literal, drawnLike(t)); !ok {
 			return 0, false
 		}
-		return order(v, literal), true
+		return compareValues(v, literal), true
 	}
 	test := func(i int, want func(int) bool) bool {
 		o, ok := compare(i)

@@ -35,9 +35,9 @@ type Condition struct {
 	Values []Value
 }
 
-// maxPrunedPoints limits the combinations of values that Prune tries for a hash rule with several
+// maxHashCombinations limits the combinations of values that Prune tries for a hash rule with several
 // columns.
-const maxPrunedPoints = 4096
+const maxHashCombinations = 4096
 
 // Prune returns the partitions that may contain rows matching all conditions, in ascending order.
 // It returns all partitions for no conditions, and none for contradictory ones. It ignores
@@ -45,7 +45,7 @@ const maxPrunedPoints = 4096
 func (p *Partitioner) Prune(conditions []Condition) []int {
 	sets := make([]columnSet, len(p.columns))
 	for k, t := range p.types {
-		sets[k] = everything(t)
+		sets[k] = unrestrictedSet(t)
 	}
 	for _, c := range conditions {
 		for k, name := range p.columns {
@@ -55,7 +55,7 @@ func (p *Partitioner) Prune(conditions []Condition) []int {
 		}
 	}
 	for k := range sets {
-		if sets[k].empty() {
+		if sets[k].isEmpty() {
 			return nil
 		}
 	}
@@ -75,32 +75,32 @@ func (p *Partitioner) pruneRange(sets []columnSet) []int {
 		if i < p.Len()-1 {
 			upper = p.bounds[i]
 		}
-		if meets(sets, lower, upper) {
+		if mayOverlapRange(sets, lower, upper) {
 			left = append(left, i)
 		}
 	}
 	return left
 }
 
-// meets reports whether a row allowed by sets may fall in the range [lower, upper). Rows are
+// mayOverlapRange reports whether a row allowed by sets may fall in the range [lower, upper). Rows are
 // ordered lexicographically, and a nil bound is unlimited. No set may be empty.
-func meets(sets []columnSet, lower, upper []Value) bool {
+func mayOverlapRange(sets []columnSet, lower, upper []Value) bool {
 	switch {
 	case lower == nil && upper == nil:
 		return true
 	case len(sets) == 0:
 		return upper == nil // the row equals the bound: lower is inclusive, upper is not
-	case lower != nil && upper != nil && order(lower[0], upper[0]) == 0:
-		return sets[0].has(lower[0]) && meets(sets[1:], lower[1:], upper[1:])
-	case sets[0].hasBetween(first(lower), first(upper)):
+	case lower != nil && upper != nil && compareValues(lower[0], upper[0]) == 0:
+		return sets[0].has(lower[0]) && mayOverlapRange(sets[1:], lower[1:], upper[1:])
+	case sets[0].hasBetween(firstValue(lower), firstValue(upper)):
 		return true
-	case lower != nil && sets[0].has(lower[0]) && meets(sets[1:], lower[1:], nil):
+	case lower != nil && sets[0].has(lower[0]) && mayOverlapRange(sets[1:], lower[1:], nil):
 		return true
 	}
-	return upper != nil && sets[0].has(upper[0]) && meets(sets[1:], nil, upper[1:])
+	return upper != nil && sets[0].has(upper[0]) && mayOverlapRange(sets[1:], nil, upper[1:])
 }
 
-func first(bound []Value) *Value {
+func firstValue(bound []Value) *Value {
 	if bound == nil {
 		return nil
 	}
@@ -111,8 +111,8 @@ func (p *Partitioner) pruneHash(sets []columnSet) []int {
 	rows := 1
 	for k := range sets {
 		n, finite := sets[k].count()
-		if !finite || n > maxPrunedPoints/rows {
-			return all(p.partitions)
+		if !finite || n > maxHashCombinations/rows {
+			return allPartitions(p.partitions)
 		}
 		rows *= n
 	}
@@ -135,7 +135,7 @@ func (p *Partitioner) pruneHash(sets []columnSet) []int {
 	return left
 }
 
-func all(n int) []int {
+func allPartitions(n int) []int {
 	s := make([]int, n)
 	for i := range s {
 		s[i] = i

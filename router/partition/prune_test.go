@@ -107,8 +107,8 @@ func TestPruneHash(t *testing.T) {
 		where []Condition
 		want  []int
 	}{
-		{"one column", []Condition{where("s", OpEqual, String("a"))}, all(64)},
-		{"range", []Condition{where("s", OpEqual, String("a")), where("i", OpLess, Int64(5))}, all(64)},
+		{"one column", []Condition{where("s", OpEqual, String("a"))}, allPartitions(64)},
+		{"range", []Condition{where("s", OpEqual, String("a")), where("i", OpLess, Int64(5))}, allPartitions(64)},
 		{"both", []Condition{where("s", OpEqual, String("a")), where("i", OpEqual, Uint64(1))}, []int{a}},
 		{"null", []Condition{where("s", OpEqual, String("a")), where("i", OpIsNull)}, []int{b}},
 		{"contradiction", []Condition{where("i", OpLess, Int64(1)), where("i", OpGreater, Int64(5))}, nil},

@@ -32,7 +32,7 @@ func New(rule *metasrvpb.PartitionRule, schema *metasrvpb.TableSchema) (*Partiti
 }
 
 func newHash(field string, rule *metasrvpb.HashRule, schema *metasrvpb.TableSchema) (*Partitioner, error) {
-	p, err := newColumns(field, rule.GetColumns(), schema)
+	p, err := newWithColumns(field, rule.GetColumns(), schema)
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +44,7 @@ func newHash(field string, rule *metasrvpb.HashRule, schema *metasrvpb.TableSche
 }
 
 func newRange(field string, rule *metasrvpb.RangeRule, schema *metasrvpb.TableSchema) (*Partitioner, error) {
-	p, err := newColumns(field, rule.GetColumns(), schema)
+	p, err := newWithColumns(field, rule.GetColumns(), schema)
 	if err != nil {
 		return nil, err
 	}
@@ -63,14 +63,14 @@ func newRange(field string, rule *metasrvpb.RangeRule, schema *metasrvpb.TableSc
 	last := len(p.bounds) - 1
 	if b := p.bounds[last]; !b[0].IsMaxValue() {
 		return nil, metasrv.InvalidArgument(fmt.Sprintf("%s.bounds[%d]", field, last),
-			"rows from %s on would belong to no partition. The last bound must be MAXVALUE", tuple(b))
+			"rows from %s on would belong to no partition. The last bound must be MAXVALUE", formatTuple(b))
 	}
 	return p, nil
 }
 
-// newColumns validates the partition columns against schema, and returns a Partitioner with only
+// newWithColumns validates the partition columns against schema, and returns a Partitioner with only
 // the columns and their types set.
-func newColumns(field string, columns []string, schema *metasrvpb.TableSchema) (*Partitioner, error) {
+func newWithColumns(field string, columns []string, schema *metasrvpb.TableSchema) (*Partitioner, error) {
 	if len(columns) == 0 {
 		return nil, metasrv.InvalidArgument(field+".columns", "is empty")
 	}
@@ -118,11 +118,11 @@ func (p *Partitioner) addBound(field string, bound *metasrvpb.RangeBound) error 
 		switch c := compareRows(before, values); {
 		case c == 0:
 			return metasrv.InvalidArgument(field, "%s is the same as the previous bound, so partition %d would have no rows",
-				tuple(values), i)
+				formatTuple(values), i)
 		case c > 0:
 			return metasrv.InvalidArgument(field,
 				"%s is lower than the previous bound %s, so rows from %s to %s would belong to two partitions",
-				tuple(values), tuple(before), tuple(values), tuple(before))
+				formatTuple(values), formatTuple(before), formatTuple(values), formatTuple(before))
 		}
 	}
 	p.bounds = append(p.bounds, values)
@@ -148,8 +148,8 @@ func (p *Partitioner) boundValue(k int, m *metasrvpb.Value) (Value, error) {
 	return v, nil
 }
 
-// tuple formats values for messages: 'm' or ('m', 10).
-func tuple(values []Value) string {
+// formatTuple formats values for messages: 'm' or ('m', 10).
+func formatTuple(values []Value) string {
 	if len(values) == 1 {
 		return values[0].String()
 	}

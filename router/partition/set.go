@@ -11,31 +11,31 @@ import (
 // interval, and possibly NULL. It may overapproximate, but never omits a matching value.
 type columnSet struct {
 	columnType metasrvpb.DataType
-	null       bool
-	// listed is true if the values are in list. Otherwise they are between lower and upper.
-	listed       bool
+	hasNull    bool
+	// isList is true if the values are in list. Otherwise they are between lower and upper.
+	isList       bool
 	list         []Value
 	lower, upper limit
 }
 
 // limit is one end of an interval. The zero value means unbounded.
 type limit struct {
-	value Value
-	given bool
-	// open is true if the interval does not include the value itself.
-	open bool
+	value   Value
+	bounded bool
+	// exclusive is true if the interval does not include the value itself.
+	exclusive bool
 }
 
-func everything(t metasrvpb.DataType) columnSet { return columnSet{columnType: t, null: true} }
+func unrestrictedSet(t metasrvpb.DataType) columnSet { return columnSet{columnType: t, hasNull: true} }
 
 // restrict removes the values for which the condition is not true.
 func (s *columnSet) restrict(c Condition) {
-	if n := len(c.Values); c.Op != OpIn && n != operands(c.Op) {
+	if n := len(c.Values); c.Op != OpIn && n != operandCount(c.Op) {
 		return
 	}
 	switch c.Op {
 	case OpEqual, OpIn:
-		s.keep(c.Values)
+		s.intersect(c.Values)
 	case OpLess:
 		s.limitUpper(c.Values[0], true)
 	case OpLessOrEqual:
@@ -48,13 +48,13 @@ func (s *columnSet) restrict(c Condition) {
 		s.limitLower(c.Values[0], false)
 		s.limitUpper(c.Values[1], false)
 	case OpIsNull:
-		s.listed, s.list = true, nil
+		s.isList, s.list = true, nil
 	case OpIsNotNull:
-		s.null = false
+		s.hasNull = false
 	}
 }
 
-func operands(op Op) int {
+func operandCount(op Op) int {
 	switch op {
 	case OpEqual, OpLess, OpLessOrEqual, OpGreater, OpGreaterOrEqual:
 		return 1
@@ -64,81 +64,81 @@ func operands(op Op) int {
 	return 0
 }
 
-// keep intersects the set with values. It does nothing if a value can't be compared with the
+// intersect intersects the set with values. It does nothing if a value can't be compared with the
 // column.
-func (s *columnSet) keep(values []Value) {
+func (s *columnSet) intersect(values []Value) {
 	var list []Value
 	for _, v := range values {
-		held, f := convert(v, s.columnType)
+		converted, f := convert(v, s.columnType)
 		switch {
-		case f == foreign:
+		case f == incomparable:
 			return
-		case f == orderable || v.IsNull() || !s.has(held):
+		case f == comparableOnly || v.IsNull() || !s.has(converted):
 			continue
 		}
-		if !slices.ContainsFunc(list, func(l Value) bool { return order(l, held) == 0 }) {
-			list = append(list, held)
+		if !slices.ContainsFunc(list, func(l Value) bool { return compareValues(l, converted) == 0 }) {
+			list = append(list, converted)
 		}
 	}
-	s.null, s.listed, s.list = false, true, list
+	s.hasNull, s.isList, s.list = false, true, list
 }
 
 // limitLower removes the values below v. If open is set, it also removes v.
 func (s *columnSet) limitLower(v Value, open bool) {
-	v, ok := s.operand(v)
+	v, ok := s.convertOperand(v)
 	if !ok {
 		return
 	}
-	l := limit{value: v, given: true, open: open}
-	if base, fraction, ok := s.whole(v); ok {
+	l := limit{value: v, bounded: true, exclusive: open}
+	if base, fraction, ok := s.floorToInteger(v); ok {
 		if !fraction && !open {
-			l = limit{value: base, given: true}
-		} else if next, ok := successor(base); ok {
-			l = limit{value: next, given: true}
+			l = limit{value: base, bounded: true}
+		} else if next, ok := increment(base); ok {
+			l = limit{value: next, bounded: true}
 		}
 	}
-	s.null = false
-	s.lower = tighter(s.lower, l, 1)
-	s.filter()
+	s.hasNull = false
+	s.lower = tighterLimit(s.lower, l, 1)
+	s.clipListToInterval()
 }
 
 // limitUpper removes the values above v. If open is set, it also removes v.
 func (s *columnSet) limitUpper(v Value, open bool) {
-	v, ok := s.operand(v)
+	v, ok := s.convertOperand(v)
 	if !ok {
 		return
 	}
-	l := limit{value: v, given: true, open: open}
-	if base, fraction, ok := s.whole(v); ok {
+	l := limit{value: v, bounded: true, exclusive: open}
+	if base, fraction, ok := s.floorToInteger(v); ok {
 		if !fraction && open {
-			l = limit{value: base, given: true, open: true}
-		} else if next, ok := successor(base); ok {
-			l = limit{value: next, given: true, open: true}
+			l = limit{value: base, bounded: true, exclusive: true}
+		} else if next, ok := increment(base); ok {
+			l = limit{value: next, bounded: true, exclusive: true}
 		}
 	}
-	s.null = false
-	s.upper = tighter(s.upper, l, -1)
-	s.filter()
+	s.hasNull = false
+	s.upper = tighterLimit(s.upper, l, -1)
+	s.clipListToInterval()
 }
 
-// operand converts v to the column's type for a comparison. It returns false if v is NULL or
+// convertOperand converts v to the column's type for a comparison. It returns false if v is NULL or
 // incomparable. NULL also empties the set, because a comparison with NULL matches no rows.
-func (s *columnSet) operand(v Value) (_ Value, ok bool) {
-	held, f := convert(v, s.columnType)
+func (s *columnSet) convertOperand(v Value) (_ Value, ok bool) {
+	converted, f := convert(v, s.columnType)
 	switch {
 	case v.IsNull():
-		s.null, s.listed, s.list = false, true, nil
+		s.hasNull, s.isList, s.list = false, true, nil
 		return Value{}, false
-	case f == foreign:
+	case f == incomparable:
 		return Value{}, false
 	}
-	return held, true
+	return converted, true
 }
 
-// whole rounds v down for an integer or timestamp column. fraction is true if v was not an integer.
+// floorToInteger rounds v down for an integer or timestamp column. fraction is true if v was not an integer.
 // ok is false for other column types, and on overflow. Integer bounds allow exact pruning: for
 // example, c > 9 AND c < 10 matches nothing.
-func (s *columnSet) whole(v Value) (base Value, fraction, ok bool) {
+func (s *columnSet) floorToInteger(v Value) (base Value, fraction, ok bool) {
 	switch s.columnType {
 	case metasrvpb.DataType_DATA_TYPE_INT64, metasrvpb.DataType_DATA_TYPE_UINT64:
 		if v.kind == kindFloat64 {
@@ -151,8 +151,8 @@ func (s *columnSet) whole(v Value) (base Value, fraction, ok bool) {
 	return Value{}, false, false
 }
 
-// successor returns v + 1 for an integer or a timestamp, or false on overflow.
-func successor(v Value) (Value, bool) {
+// increment returns v + 1 for an integer or a timestamp, or false on overflow.
+func increment(v Value) (Value, bool) {
 	switch {
 	case v.kind == kindUint64:
 		return Uint64(v.bits + 1), v.bits < math.MaxUint64
@@ -162,59 +162,59 @@ func successor(v Value) (Value, bool) {
 	return Uint64(math.MaxInt64 + 1), v.kind == kindInt64
 }
 
-// tighter returns the more restrictive of two limits. sign is 1 for lower and -1 for upper limits.
-func tighter(a, b limit, sign int) limit {
+// tighterLimit returns the more restrictive of two limits. sign is 1 for lower and -1 for upper limits.
+func tighterLimit(a, b limit, sign int) limit {
 	switch {
-	case !a.given:
+	case !a.bounded:
 		return b
-	case !b.given:
+	case !b.bounded:
 		return a
 	}
-	if c := sign * order(a.value, b.value); c > 0 || c == 0 && a.open {
+	if c := sign * compareValues(a.value, b.value); c > 0 || c == 0 && a.exclusive {
 		return a
 	}
 	return b
 }
 
-func (s *columnSet) filter() {
-	if s.listed {
+func (s *columnSet) clipListToInterval() {
+	if s.isList {
 		s.list = slices.DeleteFunc(s.list, func(v Value) bool { return !s.inInterval(v) })
 	}
 }
 
 func (s *columnSet) inInterval(v Value) bool {
-	point := limit{value: v, given: true}
-	return someBetween(s.lower, point) && someBetween(point, s.upper)
+	point := limit{value: v, bounded: true}
+	return mayHaveValueBetween(s.lower, point) && mayHaveValueBetween(point, s.upper)
 }
 
-// someBetween reports whether the interval from lower to upper may be non-empty.
-func someBetween(lower, upper limit) bool {
-	if !lower.given || !upper.given {
+// mayHaveValueBetween reports whether the interval from lower to upper may be non-empty.
+func mayHaveValueBetween(lower, upper limit) bool {
+	if !lower.bounded || !upper.bounded {
 		return true
 	}
-	c := order(lower.value, upper.value)
-	return c < 0 || c == 0 && !lower.open && !upper.open
+	c := compareValues(lower.value, upper.value)
+	return c < 0 || c == 0 && !lower.exclusive && !upper.exclusive
 }
 
-func (s *columnSet) empty() bool {
-	if s.null {
+func (s *columnSet) isEmpty() bool {
+	if s.hasNull {
 		return false
 	}
-	if s.listed {
+	if s.isList {
 		return len(s.list) == 0
 	}
-	return !someBetween(s.lower, s.upper)
+	return !mayHaveValueBetween(s.lower, s.upper)
 }
 
 // has reports whether the set includes v. v must be a bound or a value of the column's type.
 func (s *columnSet) has(v Value) bool {
 	switch {
 	case v.IsNull():
-		return s.null
+		return s.hasNull
 	case v.IsMaxValue():
 		return false
-	case s.listed:
-		return slices.ContainsFunc(s.list, func(l Value) bool { return order(l, v) == 0 })
+	case s.isList:
+		return slices.ContainsFunc(s.list, func(l Value) bool { return compareValues(l, v) == 0 })
 	}
 	return s.inInterval(v)
 }
@@ -222,32 +222,32 @@ func (s *columnSet) has(v Value) bool {
 // hasBetween reports whether the set may include a value greater than lower and less than upper.
 // nil means no bound.
 func (s *columnSet) hasBetween(lower, upper *Value) bool {
-	if s.null && lower == nil {
+	if s.hasNull && lower == nil {
 		return true // bounds are never NULL, so NULL is less than each of them
 	}
 	var from, to limit
 	if lower != nil {
-		from = limit{value: *lower, given: true, open: true}
+		from = limit{value: *lower, bounded: true, exclusive: true}
 	}
 	if upper != nil {
-		to = limit{value: *upper, given: true, open: true}
+		to = limit{value: *upper, bounded: true, exclusive: true}
 	}
-	if s.listed {
+	if s.isList {
 		return slices.ContainsFunc(s.list, func(v Value) bool {
-			point := limit{value: v, given: true}
-			return someBetween(from, point) && someBetween(point, to)
+			point := limit{value: v, bounded: true}
+			return mayHaveValueBetween(from, point) && mayHaveValueBetween(point, to)
 		})
 	}
-	return someBetween(tighter(s.lower, from, 1), tighter(s.upper, to, -1))
+	return mayHaveValueBetween(tighterLimit(s.lower, from, 1), tighterLimit(s.upper, to, -1))
 }
 
 // count returns the number of listed values, including NULL. finite is false if the set is an
 // interval.
 func (s *columnSet) count() (n int, finite bool) {
-	if s.null {
+	if s.hasNull {
 		n++
 	}
-	return n + len(s.list), s.listed
+	return n + len(s.list), s.isList
 }
 
 // at returns the i-th value of a finite set, with NULL last. i must be less than the result of

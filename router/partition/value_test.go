@@ -73,7 +73,7 @@ func TestCompareNumbersIsExact(t *testing.T) {
 	}
 	property.Check(t, func(t *rapid.T) {
 		a, b := drawNumber().Draw(t, "a"), drawNumber().Draw(t, "b")
-		if got, want := order(a, b), exact(a).Cmp(exact(b)); got != want {
+		if got, want := compareValues(a, b), exact(a).Cmp(exact(b)); got != want {
 			t.Fatalf("Compare(%s %s, %s %s) = %d, want %d", a.kind, a, b.kind, b, got, want)
 		}
 	})
