@@ -2,7 +2,7 @@ package metasrv
 
 import "fmt"
 
-// Kind says how a caller can handle an Error. The server maps each kind to one gRPC status code.
+// Kind classifies an Error by how callers should handle it. Each Kind maps to one gRPC status code.
 type Kind int
 
 // Kinds of errors.
@@ -27,16 +27,16 @@ type Error struct {
 	Kind Kind
 	// Reason is the stable name of the error, such as TABLE_NOT_FOUND. Programs compare it.
 	Reason string
-	// Message describes the error for display and names the object.
+	// Message is the human-readable description, including the affected object.
 	Message string
 	// Field is the invalid field of the request, empty if there is none.
 	Field string
-	// Revision is set only in ErrCompacted and ErrSlowWatcher, which define its meaning. It is sent
-	// to clients but not stored.
+	// Revision is set only for ErrCompacted and ErrSlowWatcher; see those errors. It is sent to
+	// clients but not persisted.
 	Revision uint64
 }
 
-// Error returns the message. If Field is set, it comes first.
+// Error returns the message, prefixed with Field if that is set.
 func (e *Error) Error() string {
 	switch {
 	case e.Message == "":
@@ -53,14 +53,14 @@ func (e *Error) Is(target error) bool {
 	return ok && t.Reason == e.Reason
 }
 
-// With returns a copy of the error with a message.
+// With returns a copy of e with the formatted message.
 func (e *Error) With(format string, args ...any) *Error {
 	c := *e
 	c.Message = fmt.Sprintf(format, args...)
 	return &c
 }
 
-// At returns a copy of the error with a revision.
+// At returns a copy of e with Revision set to revision.
 func (e *Error) At(revision uint64) *Error {
 	c := *e
 	c.Revision = revision
@@ -88,15 +88,16 @@ var (
 	ErrTableExists     = define(KindAlreadyExists, "TABLE_ALREADY_EXISTS")
 	// ErrSchemaVersionChanged: the schema has changed since it was read.
 	ErrSchemaVersionChanged = define(KindAborted, "SCHEMA_VERSION_CHANGED")
-	// ErrCreationEnded: the table has left the state CREATING, or another creation has replaced
-	// this one.
+	// ErrCreationEnded: the table is not in the CREATING state, or a newer Create request has
+	// superseded this one.
 	ErrCreationEnded = define(KindFailedPrecondition, "CREATION_ENDED")
-	// ErrTooManyCreations: the maximum number of tables is being created at the moment.
+	// ErrTooManyCreations: the limit on concurrent table creations is reached.
 	ErrTooManyCreations = define(KindResourceExhausted, "TOO_MANY_CREATIONS")
-	// ErrReplicaNotCreated: a commit lacks a replica, or an unplanned incarnation has created it.
+	// ErrReplicaNotCreated: CommitTable omits a planned replica, or the replica was created by a
+	// different datanode process than planned.
 	ErrReplicaNotCreated = define(KindFailedPrecondition, "REPLICA_NOT_CREATED")
 
-	// ErrRegionNotFound: no PUBLIC table has the region.
+	// ErrRegionNotFound: the region does not exist, or its table is not in the PUBLIC state.
 	ErrRegionNotFound = define(KindNotFound, "REGION_NOT_FOUND")
 	// ErrRegionChanged: the leader_epoch or the conf_version of the region has changed since the
 	// change was planned.
@@ -107,7 +108,7 @@ var (
 	ErrReplicaExists = define(KindAlreadyExists, "REPLICA_ALREADY_EXISTS")
 	// ErrReplicaNotInSync: the replica may lack acknowledged rows.
 	ErrReplicaNotInSync = define(KindFailedPrecondition, "REPLICA_NOT_IN_SYNC")
-	// ErrReplicaLost: the replica was on other storage than its node has now.
+	// ErrReplicaLost: the node's data directory has been replaced since the replica was created.
 	ErrReplicaLost = define(KindFailedPrecondition, "REPLICA_LOST")
 	// ErrReplicaLeads: the replica leads its region. Elect another replica first.
 	ErrReplicaLeads = define(KindFailedPrecondition, "REPLICA_LEADS")
@@ -132,16 +133,16 @@ var (
 	ErrNoLiveDatanode = define(KindFailedPrecondition, "NO_LIVE_DATANODE")
 	// ErrTooFewDatanodes: there are fewer live datanodes than requested replicas.
 	ErrTooFewDatanodes = define(KindFailedPrecondition, "TOO_FEW_DATANODES")
-	// ErrNodesNotHeard: a new metasrv leader is still waiting for the first heartbeats of known
-	// datanodes.
+	// ErrNodesNotHeard: a new metasrv leader is still waiting for the first heartbeats from
+	// registered datanodes.
 	ErrNodesNotHeard = define(KindUnavailable, "NODES_NOT_HEARD")
 	ErrNodeNotFound  = define(KindNotFound, "NODE_NOT_FOUND")
-	// ErrStaleIncarnation: another process has registered with the same node id since.
+	// ErrStaleIncarnation: a newer process has registered with the same node id.
 	ErrStaleIncarnation = define(KindFailedPrecondition, "STALE_INCARNATION")
-	// ErrNodeIDTaken: another process has the node id and sends heartbeats.
+	// ErrNodeIDTaken: another live process is using the node id.
 	ErrNodeIDTaken = define(KindFailedPrecondition, "NODE_ID_TAKEN")
-	// ErrWrongNode: another datanode has the address of the datanode that the request is for.
-	// Nothing was read or written.
+	// ErrWrongNode: the request reached a different datanode than intended. Nothing was read or
+	// written.
 	ErrWrongNode = define(KindUnavailable, "WRONG_NODE")
 	// ErrStreamReplaced: the same process has opened a newer heartbeat stream.
 	ErrStreamReplaced = define(KindAborted, "STREAM_REPLACED")
@@ -151,7 +152,7 @@ var (
 	// Retry.
 	ErrNoLease = define(KindUnavailable, "NO_LEASE")
 
-	// ErrNodeDraining: the node gets no replicas, because it is being drained or was drained.
+	// ErrNodeDraining: the node can't accept replicas, because it is draining or drained.
 	ErrNodeDraining = define(KindFailedPrecondition, "NODE_DRAINING")
 	// ErrNodeNotDrained: the node can't be removed, because it has replicas.
 	ErrNodeNotDrained = define(KindFailedPrecondition, "NODE_NOT_DRAINED")
@@ -162,7 +163,8 @@ var (
 	// ErrLastReplica: the node has the last in-sync replica of a region.
 	ErrLastReplica = define(KindFailedPrecondition, "LAST_REPLICA")
 
-	// ErrProcedureNotFound: the procedure is neither running nor among the last ones that ended.
+	// ErrProcedureNotFound: the procedure is neither running nor in the history of recently
+	// finished procedures.
 	ErrProcedureNotFound = define(KindNotFound, "PROCEDURE_NOT_FOUND")
 	// ErrProcedureConflict: another procedure is changing the same region, node or table.
 	ErrProcedureConflict = define(KindFailedPrecondition, "PROCEDURE_CONFLICT")
@@ -173,36 +175,37 @@ var (
 	// ErrTooManyProcedures: the maximum number of procedures is running.
 	ErrTooManyProcedures = define(KindResourceExhausted, "TOO_MANY_PROCEDURES")
 
-	// ErrDecisionNotFound: the decision is neither open nor among the last ones that ended.
+	// ErrDecisionNotFound: the scheduler decision is neither open nor in the history of recently
+	// finished decisions.
 	ErrDecisionNotFound = define(KindNotFound, "DECISION_NOT_FOUND")
-	// ErrDecisionEnded: the decision can't be reviewed any more.
+	// ErrDecisionEnded: it is too late to approve or reject the scheduler decision.
 	ErrDecisionEnded = define(KindFailedPrecondition, "DECISION_ENDED")
-	// ErrDecisionNotAdmitted: the decision may not be executed now.
+	// ErrDecisionNotAdmitted: the scheduler decision is not allowed to run at the moment.
 	ErrDecisionNotAdmitted = define(KindFailedPrecondition, "DECISION_NOT_ADMITTED")
 	// ErrSchedulerChanged: the settings of the scheduler have changed since they were read.
 	ErrSchedulerChanged = define(KindAborted, "SCHEDULER_CHANGED")
 
-	// ErrHolderNotFound: the holder is unknown, or was not renewed in time. Its locks and
+	// ErrHolderNotFound: the holder (lock session) is unknown or has expired. Its locks and
 	// candidacies are lost.
 	ErrHolderNotFound = define(KindNotFound, "HOLDER_NOT_FOUND")
-	// ErrNotHeld: the holder does not have the lock or is not elected. Either another claim on the
-	// name is older, or there is no claim.
+	// ErrNotHeld: the caller does not hold the lock or lead the election. It is either queued
+	// behind another holder or not queued at all.
 	ErrNotHeld = define(KindFailedPrecondition, "NOT_HELD")
-	// ErrStillWaiting: an older claim on the name exists. This claim keeps its place in the queue.
-	// Retry.
+	// ErrStillWaiting: another holder is ahead in the lock or election queue. The caller keeps its
+	// place and should retry.
 	ErrStillWaiting = define(KindUnavailable, "STILL_WAITING")
-	// ErrTooManyClaims: the maximum number of holders exists, or the maximum number of claims on a
-	// name.
+	// ErrTooManyClaims: the limit on holders (lock sessions), or on the queue length of one lock or
+	// election, is reached.
 	ErrTooManyClaims = define(KindResourceExhausted, "TOO_MANY_CLAIMS")
 
 	// ErrUnauthenticated: the caller has sent neither a valid token nor a certificate with a role.
 	ErrUnauthenticated = define(KindUnauthenticated, "UNAUTHENTICATED")
-	// ErrPermissionDenied: the role of the caller does not allow the request, or the caller may not
-	// act as the node that the request names.
+	// ErrPermissionDenied: the caller's role does not allow the request, or the caller may not act
+	// as the node in the request.
 	ErrPermissionDenied = define(KindPermissionDenied, "PERMISSION_DENIED")
 	ErrTokenNotFound    = define(KindNotFound, "TOKEN_NOT_FOUND")
 	ErrTokenExists      = define(KindAlreadyExists, "TOKEN_ALREADY_EXISTS")
-	// ErrTooManyTokens: the maximum number of tokens exists.
+	// ErrTooManyTokens: the limit on the number of auth tokens is reached.
 	ErrTooManyTokens = define(KindResourceExhausted, "TOO_MANY_TOKENS")
 	// ErrAuthDisabled: the request needs a metasrv leader that runs with --auth.
 	ErrAuthDisabled = define(KindFailedPrecondition, "AUTH_DISABLED")
@@ -218,27 +221,28 @@ var (
 	ErrOverloaded = define(KindResourceExhausted, "OVERLOADED")
 	// ErrDiskFull: the disk of the metasrv leader is full. The command was not executed.
 	ErrDiskFull = define(KindResourceExhausted, "DISK_FULL")
-	// ErrStaleTerm: a leader duty planned the command in an earlier term.
+	// ErrStaleTerm: a background loop of the metasrv leader planned the command in an earlier raft
+	// term.
 	ErrStaleTerm = define(KindAborted, "STALE_TERM")
-	// ErrSessionExpired: the session is unknown or expired, or the sequence was acknowledged. This
-	// request did not execute the command.
+	// ErrSessionExpired: the session is unknown or expired, or the client has already acknowledged
+	// this sequence number. This attempt was not executed.
 	ErrSessionExpired = define(KindFailedPrecondition, "SESSION_EXPIRED")
 	// ErrSessionFull: the session has the maximum number of unacknowledged results. The command was
 	// not executed. Retry after acknowledging results, or in another session.
 	ErrSessionFull = define(KindResourceExhausted, "SESSION_FULL")
 	// ErrTooManySessions: the maximum number of sessions is open.
 	ErrTooManySessions = define(KindResourceExhausted, "TOO_MANY_SESSIONS")
-	// ErrClusterVersion: a member of the cluster does not know the command yet. The command was not
-	// executed.
+	// ErrClusterVersion: at least one member runs a version that doesn't support the command. The
+	// command was not executed.
 	ErrClusterVersion = define(KindFailedPrecondition, "CLUSTER_VERSION")
-	// ErrStatesDiffer: the members have different states, and no majority agrees on one. Writes are
-	// refused until an operator has decided.
+	// ErrStatesDiffer: the members' state machines have diverged, and no majority agrees. Writes
+	// are rejected until an operator resolves the conflict.
 	ErrStatesDiffer = define(KindFailedPrecondition, "STATES_DIFFER")
-	// ErrCompacted: the cluster has forgotten the requested changes. Revision is the oldest
-	// revision from which a watch can begin.
+	// ErrCompacted: the requested revision has been compacted. Revision is the oldest revision from
+	// which a watch can start.
 	ErrCompacted = define(KindOutOfRange, "COMPACTED")
-	// ErrSlowWatcher: the watch was ended because its client read too slowly. Revision is where to
-	// resume.
+	// ErrSlowWatcher: the watch was cancelled because its client read too slowly. Revision is where
+	// to resume.
 	ErrSlowWatcher = define(KindResourceExhausted, "SLOW_WATCHER")
 	// ErrTooLarge: the response would exceed the maximum size of a message. Request less data at a
 	// time.
@@ -268,8 +272,8 @@ func define(kind Kind, reason string) *Error {
 	return &Error{Kind: kind, Reason: reason}
 }
 
-// ErrorOf returns an error that was stored or received. Its kind follows from the reason, and is
-// KindInternal if the reason is unknown.
+// ErrorOf reconstructs an Error from its stored or transmitted fields. Kind is derived from reason,
+// and is KindInternal for an unknown reason.
 func ErrorOf(reason, message, field string) *Error {
 	return &Error{Kind: kinds[reason], Reason: reason, Message: message, Field: field}
 }

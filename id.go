@@ -41,25 +41,25 @@ type ReplicaID uint64
 
 func (id ReplicaID) String() string { return strconv.FormatUint(uint64(id), 10) }
 
-// Registration has the facts about a registered node that matter for its replicas.
+// Registration holds the properties of a registered node that affect its replicas.
 type Registration struct {
 	Incarnation Incarnation
-	// StorageGeneration is the generation of the node's current storage. Replicas on other storage
-	// are lost.
+	// StorageGeneration changes when the node's data directory is replaced. Replicas created under
+	// another generation are lost.
 	StorageGeneration uint64
 	// KeepsLeases is true if the node acknowledges writes to a region only while it has a lease. A
 	// region leader on a node without leases may keep acknowledging writes, whatever metasrv
 	// decides.
 	KeepsLeases bool
-	// Draining is true if the node gets no replicas, because it is being drained or was drained.
+	// Draining is true if the node is draining or drained, and so accepts no new replicas.
 	Draining bool
-	// Group is the group of the node, "" if it belongs to none. A group manages its own replicas
-	// and has one writer.
+	// Group is the node's replication group, or "". The nodes of a group replicate among themselves
+	// and have one writer.
 	Group string
 	// GroupWriter is true if the node is the writer of its group.
 	GroupWriter bool
 }
 
-// Incarnation is the number of one registration of a node. It rises with every registration in the
-// cluster.
+// Incarnation identifies one registered process of a node. It comes from a cluster-wide counter
+// that increases with each registration.
 type Incarnation uint64

@@ -5,7 +5,7 @@ import (
 	"unicode/utf8"
 )
 
-// Every cluster has this catalog and this schema. The first metasrv leader creates them.
+// The default catalog and schema. The first metasrv leader of a cluster creates them.
 const (
 	DefaultCatalog = "greptime"
 	DefaultSchema  = "public"
@@ -22,8 +22,8 @@ type TableName struct {
 // String returns the name for display: catalog.schema.table.
 func (n TableName) String() string { return n.Catalog + "." + n.Schema + "." + n.Table }
 
-// Validate returns ErrInvalidArgument with the name of the invalid part if the name is not valid
-// for a table.
+// Validate checks each part of n with ValidateName, and returns ErrInvalidArgument for the first
+// invalid one.
 func (n TableName) Validate() error {
 	if err := ValidateName("catalog_name", n.Catalog); err != nil {
 		return err

@@ -16,16 +16,16 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// The keys of the gRPC metadata with the addressee of a request. The values are decimal numbers.
+// The gRPC metadata keys that identify the target datanode of a request. The values are decimal.
 const (
 	clusterKey = "metasrv-cluster-id"
 	nodeKey    = "metasrv-node-id"
 )
 
-// Addressee is the datanode that a request is meant for. An address doesn't identify a datanode:
-// another one may have got it since, even one of another cluster, where the same region id means
-// other rows. So callers name the addressee with DialOption, and datanodes check it with
-// ServerOptions.
+// Addressee identifies the datanode that a request is meant for. A network address is not enough,
+// because it can be reassigned to another datanode. That datanode may even be in another cluster,
+// where the same region id refers to other rows. Callers attach the Addressee with DialOption, and
+// datanodes verify it with ServerOptions.
 type Addressee struct {
 	// Cluster returns the id of the cluster, or 0 while it is unknown. Use Client.ClusterID in a
 	// frontend, and HeartbeatTask.ClusterID in a datanode.
@@ -33,10 +33,9 @@ type Addressee struct {
 	Node    metasrv.NodeID
 }
 
-// DialOption returns the option for a connection to the datanode. Each request on the connection
-// names the addressee. If a request fails with an error for which IsWrongNode is true, close the
-// connection and dial again, so that the host name is resolved again. Also call
-// Client.ReportWrongNode.
+// DialOption returns an option that attaches a to every request on a connection. If a request fails
+// and IsWrongNode(err) is true, close the connection and redial, so that the host name is resolved
+// again. Also call Client.ReportWrongNode.
 func (a Addressee) DialOption() grpc.DialOption {
 	return grpc.WithPerRPCCredentials(addresseeCredentials(a))
 }
@@ -49,11 +48,12 @@ func (a addresseeCredentials) GetRequestMetadata(context.Context, ...string) (ma
 	return map[string]string{clusterKey: strconv.FormatUint(a.Cluster(), 10), nodeKey: strconv.FormatUint(uint64(a.Node), 10)}, nil
 }
 
-// RequireTransportSecurity implements credentials.PerRPCCredentials. The ids are no secret.
+// RequireTransportSecurity implements credentials.PerRPCCredentials. It returns false, because the
+// cluster id and the node id are not secret.
 func (addresseeCredentials) RequireTransportSecurity() bool { return false }
 
-// ServerOptions returns the options for the gRPC server of the datanode a. The server then refuses
-// requests for another addressee before they reach a handler. It serves requests that name none.
+// ServerOptions returns interceptors for the gRPC server of datanode a. They reject requests that
+// are meant for another datanode. Requests without addressee metadata are accepted.
 func (a Addressee) ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
@@ -71,9 +71,9 @@ func (a Addressee) ServerOptions() []grpc.ServerOption {
 	}
 }
 
-// Check returns metasrv.ErrWrongNode if a request for a cluster and a node is not meant for a. An
-// id of 0 matches any. A datanode that doesn't know its cluster yet refuses requests for its own
-// node id with metasrv.ErrNotReady. Check is for datanodes with another protocol than gRPC.
+// Check returns metasrv.ErrWrongNode if the given cluster id and node id don't match a. An id of 0
+// is a wildcard. If the node id matches but a's cluster id is still unknown, Check returns
+// metasrv.ErrNotReady. Check is for datanodes that don't use gRPC.
 func (a Addressee) Check(cluster uint64, node metasrv.NodeID) error {
 	if err := a.mismatch(cluster, node); err != nil {
 		return err
@@ -94,7 +94,7 @@ func (a Addressee) mismatch(cluster uint64, node metasrv.NodeID) *metasrv.Error 
 	return metasrv.ErrWrongNode.With("the request is for node %s of cluster %d, but node %s of cluster %d has this address", node, cluster, a.Node, own)
 }
 
-// checkCall returns the gRPC status for a call that is not meant for a.
+// checkCall returns a gRPC status error if the metadata in ctx is malformed or doesn't match a.
 func (a Addressee) checkCall(ctx context.Context) error {
 	var ids [2]uint64
 	for i, key := range [...]string{clusterKey, nodeKey} {
@@ -111,22 +111,22 @@ func (a Addressee) checkCall(ctx context.Context) error {
 	return nil
 }
 
-// IsWrongNode reports whether a datanode has refused a request because it is not the addressee.
+// IsWrongNode reports whether err means that a request reached the wrong datanode.
 func IsWrongNode(err error) bool { return err != nil && Reason(err) == metasrv.ErrWrongNode.Reason }
 
-// ReportWrongNode tells metasrv that another node has responded at the address of a datanode, so
-// that the health status names the address. It does nothing unless IsWrongNode(err) is true. It
-// doesn't wait: the next heartbeat of the client's HeartbeatTask carries the report.
+// ReportWrongNode reports to metasrv that addr leads to a datanode other than node, so that the
+// health status shows the problem. It does nothing unless IsWrongNode(err) is true. It doesn't
+// block: the client's HeartbeatTask sends the report with its next heartbeat.
 func (c *Client) ReportWrongNode(node metasrv.NodeID, addr string, err error) {
 	if IsWrongNode(err) {
 		c.wrongAddresses.add(&metasrvpb.WrongAddress{Peer: &metasrvpb.Peer{Id: uint64(node), Addr: addr}, Error: status.Convert(err).Message()})
 	}
 }
 
-// maxWrongAddresses limits the reports in one heartbeat.
+// maxWrongAddresses is the maximum number of ReportWrongNode reports in one heartbeat.
 const maxWrongAddresses = 16
 
-// wrongAddresses has the reports for the next heartbeat, at most one for each datanode.
+// wrongAddresses queues ReportWrongNode reports for the next heartbeat, at most one per datanode.
 type wrongAddresses struct {
 	mu      sync.Mutex
 	reports []wrongAddress

@@ -15,7 +15,7 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// call is one unary call with all of its attempts.
+// call holds the state of one unary RPC across its retries.
 type call struct {
 	method  string
 	kind    methodKind
@@ -35,7 +35,7 @@ type call struct {
 	// budget is the caller's total timeout, 0 if there is no limit.
 	budget   time.Duration
 	timeouts int
-	// leaderUnreached is true once an address that may be the metasrv leader's has not responded.
+	// leaderUnreached is true once this call has found a possible metasrv leader to be unreachable.
 	leaderUnreached bool
 }
 
@@ -56,8 +56,8 @@ func (c *Client) runOnce(ctx context.Context, k *call) error {
 	for {
 		s, err := c.sessions.get(ctx, expired)
 		if errors.Is(err, metasrv.ErrPermissionDenied) {
-			// A caller that may not open a session may not write either. Let the member refuse the
-			// write itself, so that the error and the audit log name it.
+			// A caller without permission to open a session can't write either. Send the write
+			// anyway, so that the error and the audit log show the write's method, not OpenSession.
 			k.kind = once
 			return c.run(ctx, k)
 		}
@@ -97,7 +97,7 @@ func (k *call) sessionError(err error) error {
 	return newError(k.method, status.FromContextError(err).Err(), nil, err)
 }
 
-// run makes attempts until the call succeeds or must end.
+// run sends the call and retries it until it succeeds, fails permanently, or runs out of time.
 func (c *Client) run(ctx context.Context, k *call) error {
 	w := c.members.walk(k.first)
 	if deadline, ok := ctx.Deadline(); ok {
@@ -129,8 +129,8 @@ func (c *Client) run(ctx context.Context, k *call) error {
 		member := w.target
 		k.leaderUnreached = k.leaderUnreached || v.silent || v.action == followRedirect && c.members.isSilent(v.leader)
 		if ctx.Err() != nil || !pause(ctx, w.next(v)) {
-			// If the caller's time ran out during this attempt, the error before it is more
-			// informative.
+			// If this attempt only failed because ctx is done, report the previous attempt's error,
+			// which is more informative.
 			if k.last != nil && isContextError(err) {
 				return k.failed(ctx, k.last, classify(k.last))
 			}
@@ -142,8 +142,8 @@ func (c *Client) run(ctx context.Context, k *call) error {
 	}
 }
 
-// checkSize refuses a request that is too large for every member. A member would refuse it too, but
-// with a gRPC error that does not say whether the request or the response was too large.
+// checkSize rejects a request larger than metasrv.MaxRequestBytes. The server would reject it too,
+// but gRPC's error doesn't distinguish an oversized request from an oversized response.
 func (k *call) checkSize() error {
 	if size := proto.Size(k.request); size > metasrv.MaxRequestBytes {
 		return statusWith(codes.InvalidArgument, metasrv.InvalidArgument("", "the request has %d bytes, at most %d are allowed",
@@ -152,8 +152,7 @@ func (k *call) checkSize() error {
 	return nil
 }
 
-// attempt sends the request to one member. sent reports whether the request may have reached the
-// member.
+// attempt sends the request once to the member at addr. sent reports whether it may have arrived.
 func (c *Client) attempt(ctx context.Context, addr string, k *call) (sent bool, err error) {
 	cc, release, err := c.conns.use(addr)
 	if err != nil {
@@ -164,7 +163,7 @@ func (c *Client) attempt(ctx context.Context, addr string, k *call) (sent bool, 
 	defer cancel()
 	attemptCtx, span := traceAttempt(attemptCtx, k.method, addr)
 	defer func() { endSpan(span, err) }()
-	// gRPC sets the peer once it has assigned the request to a connection.
+	// gRPC fills in p when it assigns the request to a connection, so an empty p means "not sent".
 	var p peer.Peer
 	err = cc.Invoke(attemptCtx, k.method, c.requestOf(k), k.reply, append(k.opts[:len(k.opts):len(k.opts)], grpc.Peer(&p))...)
 	switch {
@@ -181,8 +180,8 @@ func (c *Client) attempt(ctx context.Context, addr string, k *call) (sent bool, 
 	return p.Addr != nil, c.cfg.withHint(err)
 }
 
-// requestOf returns the request to send. A write names its cluster, because an address may have
-// been given to a member of another cluster, and gRPC reconnects to it silently.
+// requestOf returns k's request with the header filled in. Writes carry the cluster id, because
+// gRPC silently reconnects to an address even if it was reassigned to another cluster.
 func (c *Client) requestOf(k *call) proto.Message {
 	var cluster uint64
 	if k.kind != read && headerOf(k.request).GetClusterId() == 0 {
@@ -209,7 +208,8 @@ func (c *Client) attemptTimeout(k *call) time.Duration {
 	return timeout
 }
 
-// succeeded records what the call learned about the cluster.
+// succeeded updates the cached leader address after a successful call. If the call needed retries,
+// it also triggers a refresh of the member list.
 func (c *Client) succeeded(k *call, w *walk) {
 	if k.first == firstLeader && (k.kind == write || c.members.knownLeader() == "") {
 		c.members.setLeader(w.target)
@@ -228,7 +228,7 @@ func (k *call) mayRetry(v retryDecision) bool {
 	return k.kind != once || !v.unknown
 }
 
-// failed returns the error of the call. err is the error of the last attempt.
+// failed builds the error that the call returns to its caller. err is the last attempt's error.
 func (k *call) failed(ctx context.Context, err error, v retryDecision) error {
 	if v.action == renewSession && k.unknown {
 		return errOutcomeUnknown(k.method, err)
@@ -239,27 +239,27 @@ func (k *call) failed(ctx context.Context, err error, v retryDecision) error {
 	}
 	switch {
 	case v.action == giveUp || v.action == renewSession:
-		// The response is final, even if there is time left.
+		// The error is permanent, so don't add a context error as a cause.
 	case ctx.Err() != nil:
 		causes = append(causes, context.Cause(ctx))
 		if errors.Is(ctx.Err(), context.Canceled) {
 			err = status.Error(codes.Canceled, context.Cause(ctx).Error())
 		}
 	case k.mayRetry(v):
-		// The deadline would have passed before the next attempt.
+		// The call gave up because its deadline would have passed during the backoff.
 		causes = append(causes, context.DeadlineExceeded)
 	}
 	return newError(k.method, err, k.trail, causes...)
 }
 
-// isContextError reports whether err has the status that an attempt returns when its context ends.
+// isContextError reports whether err has the gRPC code DeadlineExceeded or Canceled.
 func isContextError(err error) bool {
 	code := status.Code(err)
 	return code == codes.DeadlineExceeded || code == codes.Canceled
 }
 
-// pause waits for d and returns true. It returns false if ctx ends first, and at once if the
-// deadline of ctx is less than d away.
+// pause sleeps for d and returns true. It returns false if ctx is cancelled first, and immediately
+// if the deadline of ctx is less than d away.
 func pause(ctx context.Context, d time.Duration) bool {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= d {
 		return false

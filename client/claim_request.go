@@ -8,12 +8,12 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// claimRequest assigns request ids to the requests with which one call claims or releases a name.
+// claimRequest manages the request ids for one attempt to acquire or release a lock or an election.
 //
-// A request whose response is lost may be executed late. A late claim would take a name that no
-// caller wants. A late release would take the name from the holder's next caller. Therefore a
-// request keeps its id until its outcome is known. The release of a claim reuses the id of that
-// claim, because the cluster executes only one request for each id.
+// A request whose response is lost may be executed late. A late acquire would take a lock that
+// nobody wants. A late release would free a lock that the Holder has since reacquired. Therefore a
+// request keeps its id until its outcome is known. A release reuses the id of an acquire with an
+// unknown outcome, because the cluster executes only one request per id.
 type claimRequest struct {
 	client *Client
 	// unsettled is the id of a request whose outcome is unknown, nil if there is none.
@@ -28,10 +28,11 @@ type claimID struct {
 	unknown bool
 }
 
-// claimCall sends a request with a header.
+// claimCall sends an acquire or release request with the given header.
 type claimCall func(context.Context, *metasrvpb.RequestHeader) error
 
-// send sends a request. It reuses the id of the unsettled request, if there is one.
+// send invokes call with a request id. If the previous request's outcome is unknown, it reuses that
+// request's id.
 func (r *claimRequest) send(ctx context.Context, call claimCall) error {
 	var expired *session
 	for {
@@ -61,18 +62,19 @@ func isFinalOutcome(err error) bool {
 	return err == nil || v.settled || v.action == renewSession || errors.Is(err, metasrv.ErrStillWaiting)
 }
 
-// withdraw releases the name that an earlier request may have claimed.
+// withdraw sends the release request call, to undo a claim that an earlier request may have made.
 func (r *claimRequest) withdraw(ctx context.Context, call claimCall) error {
 	claimed := r.unsettled != nil
 	err := r.send(ctx, call)
 	if claimed && errors.Is(err, metasrv.ErrInvalidArgument) {
-		// The claim was executed under this id, so the release needs a new one.
+		// The acquire request has already used this request id, so resend the release with a new
+		// id.
 		err = r.send(ctx, call)
 	}
 	return err
 }
 
-// settle records that no more requests will be sent under the id.
+// settle marks the current request id as finished, so that it is never sent again.
 func (r *claimRequest) settle() {
 	if n := r.unsettled; n != nil && n.session.end(n.sequence) {
 		r.client.closeSession(n.session)
@@ -80,7 +82,8 @@ func (r *claimRequest) settle() {
 	r.unsettled = nil
 }
 
-// nextClaimID returns a new id for a request of a holder. It does not use the session expired.
+// nextClaimID allocates a request id for a lock or election request. If expired is the current
+// session, it opens a new session first.
 func (c *Client) nextClaimID(ctx context.Context, expired *session) (*claimID, error) {
 	for {
 		s, err := c.claimSessions.get(ctx, expired)

@@ -8,32 +8,32 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// claims records which names a holder has, and which names its callers are asking for. The cluster
-// stores one claim for each holder and name, even if several callers asked for the name. A call
-// that fails withdraws the claim only if no other caller has the name or is waiting for it.
+// claims tracks the locks and elections that one Holder holds or is waiting for. The cluster stores
+// one claim (queue entry) per Holder and name, shared by all of the Holder's callers. So a failed
+// call withdraws the claim only if no other caller holds it or is waiting for it.
 type claims struct {
 	mu    sync.Mutex
 	names map[claimName]*claimUse
 }
 
-// claimName is the name of a lock or an election that a holder claims.
+// claimName identifies a lock or an election.
 type claimName struct {
 	election bool
 	name     string
 }
 
-// claimUse counts the callers of a holder that share one claim.
+// claimUse is the state of one lock or election claim, shared by all callers of the same Holder.
 type claimUse struct {
 	asking int
 	held   bool
-	// released is true once a caller has released the name. That releases it for all callers.
+	// released is true once any caller has released the claim, which releases it for all callers.
 	released bool
 	// withdrawing is closed once the claim is withdrawn. It is nil if no withdrawal is running.
 	withdrawing chan struct{}
 }
 
-// begin records that a call asks for a name. If an earlier claim is being withdrawn, begin first
-// waits for the withdrawal.
+// begin registers a caller that wants to acquire name. If an earlier claim on name is being
+// withdrawn, begin first waits for the withdrawal.
 func (c *claims) begin(ctx context.Context, name claimName) (*claimUse, error) {
 	for {
 		c.mu.Lock()
@@ -61,9 +61,9 @@ func (c *claims) begin(ctx context.Context, name claimName) (*claimUse, error) {
 	}
 }
 
-// end records the result of a call that asked for a name. If withdraw is true, the caller must
-// withdraw the claim, then call withdrawn. If again is true, another caller has released the name
-// in the meantime, and the call must ask again.
+// end records the result of an attempt to acquire the claim. If withdraw is true, the caller must
+// withdraw the claim, then call withdrawn. If again is true, another caller has released the claim
+// in the meantime, and the attempt must be repeated.
 func (c *claims) end(use *claimUse, got bool) (withdraw, again bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,7 +79,8 @@ func (c *claims) end(use *claimUse, got bool) (withdraw, again bool) {
 	return true, false
 }
 
-// withdrawn records that a claim was withdrawn, or that it will end with its holder.
+// withdrawn forgets the claim on name and wakes the callers waiting for its withdrawal. Call it
+// once the claim is withdrawn, or is left to expire with its Holder.
 func (c *claims) withdrawn(name claimName, use *claimUse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,8 +88,8 @@ func (c *claims) withdrawn(name claimName, use *claimUse) {
 	delete(c.names, name)
 }
 
-// release records that a caller releases a name. If first is true, the caller must withdraw the
-// claim, then call withdrawn. Other callers wait until withdrawing is closed.
+// release marks the claim as released. If first is true, the caller must withdraw the claim, then
+// call withdrawn. Otherwise it should wait until withdrawing is closed.
 func (c *claims) release(use *claimUse) (withdrawing <-chan struct{}, first bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,8 +105,8 @@ func (c *claims) isReleased(use *claimUse) bool {
 	return use.released
 }
 
-// claim claims a name by calling take, which may send several requests. If take fails, claim
-// withdraws the claim with releaseClaim, unless another caller has the name or is waiting for it.
+// claim acquires the given lock or election by calling acquire, which may send several requests. If
+// acquire fails, claim calls release, unless another caller holds the claim or is waiting for it.
 func (h *Holder) claim(ctx context.Context, name claimName, take func(context.Context, *claimRequest) error, giveBack claimCall) (*claimUse, error) {
 	for {
 		use, err := h.claims.begin(ctx, name)
@@ -130,7 +131,7 @@ func (h *Holder) claim(ctx context.Context, name claimName, take func(context.Co
 	}
 }
 
-// withdrawal is a claim to withdraw, and the call that withdraws it.
+// withdrawal holds what is needed to remove a lock or election claim from the cluster.
 type withdrawal struct {
 	name    claimName
 	use     *claimUse
@@ -138,7 +139,8 @@ type withdrawal struct {
 	call    claimCall
 }
 
-// abandonClaim withdraws a claim after the last call that wanted it has failed.
+// abandonClaim withdraws a claim whose last waiting caller has failed. It runs even if ctx is
+// cancelled.
 func (h *Holder) abandonClaim(ctx context.Context, w withdrawal) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.client.cfg.AttemptTimeout)
 	defer cancel()
@@ -147,8 +149,7 @@ func (h *Holder) abandonClaim(ctx context.Context, w withdrawal) {
 	}
 }
 
-// releaseClaim withdraws a claim at the request of a caller. All callers of the holder lose the
-// name.
+// releaseClaim releases the given lock or election for all callers of the Holder.
 func (h *Holder) releaseClaim(ctx context.Context, name claimName, use *claimUse, call claimCall) error {
 	withdrawing, first := h.claims.release(use)
 	if first {
@@ -162,8 +163,8 @@ func (h *Holder) releaseClaim(ctx context.Context, name claimName, use *claimUse
 	}
 }
 
-// withdraw withdraws a claim. If the request fails, withdraw retries in the background. Otherwise
-// the name would stay taken for as long as the holder lives.
+// withdraw removes a claim from the cluster. If the request fails, it retries in the background,
+// because the claim would otherwise block other Holders for as long as h lives.
 func (h *Holder) withdraw(ctx context.Context, w withdrawal) error {
 	err := w.request.withdraw(ctx, w.call)
 	if err == nil {
@@ -184,7 +185,7 @@ func (h *Holder) withdraw(ctx context.Context, w withdrawal) error {
 	return err
 }
 
-// withdrawLater retries a withdrawal until it succeeds or ctx ends.
+// withdrawLater retries w with backoff until it succeeds or ctx is done.
 func (h *Holder) withdrawLater(ctx context.Context, w withdrawal) {
 	for wait := h.client.cfg.MinBackoff; pause(ctx, wait); wait = min(2*wait, h.ttl/holderRenewals) {
 		attempt, cancel := context.WithTimeout(ctx, h.client.cfg.CallTimeout)
@@ -196,7 +197,7 @@ func (h *Holder) withdrawLater(ctx context.Context, w withdrawal) {
 	}
 }
 
-// validClaim returns nil while no other holder can have the name.
+// validClaim returns nil if h is guaranteed to still hold the given lock or election.
 func (h *Holder) validClaim(name claimName, use *claimUse) error {
 	if h.claims.isReleased(use) {
 		return metasrv.ErrNotHeld.With("%q was released by holder %d", name.name, h.id)

@@ -22,15 +22,14 @@ type Client struct {
 	conns    *conns
 	token    *token
 	sessions *sessions
-	// claimSessions assigns ids to the requests of holders. These requests may wait for a long
-	// time. In the session of the other requests, they would keep the cluster from forgetting old
-	// results.
+	// claimSessions assigns request ids to lock and election requests. These can block for a long
+	// time, so in the main session they would keep the cluster from discarding cached results.
 	claimSessions *sessions
 	identities    identityTracker
 
 	wrongAddresses wrongAddresses
 
-	// base is cancelled by Close. It ends all calls.
+	// base is cancelled by Close, which aborts all calls.
 	base   context.Context
 	cancel context.CancelFunc
 
@@ -88,21 +87,20 @@ func (c *Client) Catalog() metasrvpb.CatalogClient { return metasrvpb.NewCatalog
 // Store returns a stub for the Store service.
 func (c *Client) Store() metasrvpb.StoreClient { return metasrvpb.NewStoreClient(c) }
 
-// Locks returns a stub for the Lock service. OpenHolder returns a Holder, which renews its locks.
+// Locks returns a stub for the Lock service. For locks with automatic renewal, use OpenHolder.
 func (c *Client) Locks() metasrvpb.LockClient { return metasrvpb.NewLockClient(c) }
 
-// Election returns a stub for the Election service. OpenHolder returns a Holder, which renews its
-// candidacies.
+// Election returns a stub for the Election service. For automatic renewal, use OpenHolder.
 func (c *Client) Election() metasrvpb.ElectionClient { return metasrvpb.NewElectionClient(c) }
 
 // Cluster returns a stub for the Cluster service. ClusterOf returns a stub for a single member.
 func (c *Client) Cluster() metasrvpb.ClusterClient { return metasrvpb.NewClusterClient(c) }
 
-// Maintenance returns a stub for the Maintenance service, which manages members and copies the
-// state.
+// Maintenance returns a stub for the Maintenance service, which handles membership and snapshots.
 func (c *Client) Maintenance() metasrvpb.MaintenanceClient { return metasrvpb.NewMaintenanceClient(c) }
 
-// Scheduler returns a stub for the Scheduler service, which has decisions and their settings.
+// Scheduler returns a stub for the Scheduler service, which exposes scheduling decisions and
+// settings.
 func (c *Client) Scheduler() metasrvpb.SchedulerClient { return metasrvpb.NewSchedulerClient(c) }
 
 // Heartbeat returns a stub for the Heartbeat service. Nodes should use HeartbeatTask.
@@ -118,8 +116,8 @@ func (c *Client) ClusterID() uint64 { return c.identities.cluster() }
 // later.
 const closeSessionTimeout = 500 * time.Millisecond
 
-// Close ends all calls and streams, then closes the sessions and the connections. It returns when
-// all of them have ended. Later calls fail with the code Canceled.
+// Close cancels all calls and streams, waits for them, and then closes the sessions and the
+// connections. Later calls fail with the code Canceled.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	if c.closed {
@@ -152,8 +150,7 @@ func (c *Client) closeSession(s *session) {
 	}()
 }
 
-// endSession closes a session of the cluster. It ignores errors, because the session expires
-// anyway.
+// endSession sends CloseSession for s. It ignores errors, because the session expires anyway.
 func (c *Client) endSession(ctx context.Context, s *session) {
 	ctx, cancel := context.WithTimeout(ctx, closeSessionTimeout)
 	defer cancel()
@@ -165,8 +162,8 @@ func (c *Client) endSession(ctx context.Context, s *session) {
 	})
 }
 
-// beginCall registers a call, so that Close waits for it. The returned context ends with ctx, with
-// done, and when the client is closed.
+// beginCall registers a call, so that Close waits for it. The returned context derives from ctx,
+// and is also cancelled by done and by Close.
 func (c *Client) beginCall(ctx context.Context) (_ context.Context, done func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -226,12 +223,12 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 	return c.run(ctx, k)
 }
 
-// NewStream opens a stream to the metasrv leader. A stream with one request goes to any member if
-// its header asks for a stale read.
+// NewStream opens a stream to the metasrv leader. A server-streaming RPC goes to any member if its
+// header asks for a stale read.
 //
-// A stream with one request, such as a watch, is retried at other members until the first response
-// arrives. After that, and for all other streams, an error ends the stream. The client remembers
-// the metasrv leader that the error names, and opens the next stream there.
+// A server-streaming RPC, such as a watch, is retried on other members until the first response
+// arrives. After that, and for all other streams, an error terminates the stream. If the error
+// contains the leader's address, the client opens the next stream there.
 func (c *Client) NewStream(
 	ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
@@ -241,7 +238,7 @@ func (c *Client) NewStream(
 	return c.newPlainStream(ctx, desc, method, opts)
 }
 
-// openSession opens a session of the cluster and returns its id.
+// openSession calls the OpenSession RPC and returns the new session's id.
 func (c *Client) openSession(ctx context.Context) (uint64, error) {
 	reply := &metasrvpb.OpenSessionResponse{}
 	err := c.run(ctx, &call{

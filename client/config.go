@@ -29,8 +29,8 @@ const (
 	// ReadFromLeader asks the metasrv leader. It causes the least work for the cluster and, within
 	// one location, the lowest latency.
 	ReadFromLeader ReadFrom = iota
-	// ReadFromAny asks the members in turn, which spreads the load. A follower first asks the
-	// metasrv leader how recent its state must be. One such request serves all waiting reads.
+	// ReadFromAny spreads reads over the members round-robin. A follower first fetches a read index
+	// from the metasrv leader, with one request for all pending reads.
 	ReadFromAny
 	// ReadFromNearest asks the first of Endpoints that responds, so list the nearest member first.
 	// It applies to stale reads too. It suits clients that are far from the metasrv leader and get
@@ -38,8 +38,8 @@ const (
 	ReadFromNearest
 )
 
-// TLSFiles names the files for encrypted connections, in the PEM format. TrustedCA has the CA of
-// the members. Cert and Key have the certificate of the client, if the members ask for one.
+// TLSFiles holds the paths of PEM files. TrustedCA is the CA that signed the members' certificates.
+// Cert and Key are the client's key pair, needed if the members require client certificates.
 type TLSFiles = certs.Files
 
 // Config configures a Client. Only Endpoints is required.
@@ -54,20 +54,19 @@ type Config struct {
 	// Logger receives the log messages of the client, for example about broken heartbeat streams.
 	// Default: no logging.
 	Logger *slog.Logger
-	// TLS has the files for encrypted connections, which are read again when they change. The
-	// certificate of a member must be for the address that the member advertises. Default:
-	// connections are plaintext.
+	// TLS holds the certificate files, which are reloaded when they change. A member's certificate
+	// must be valid for its advertised address. Default: connections are plaintext.
 	TLS TLSFiles
-	// DialOptions are used for every connection. If you set any but not TLS, include the transport
-	// credentials.
+	// DialOptions are used for every connection. If DialOptions is set and TLS is not, DialOptions
+	// must include the transport credentials.
 	DialOptions []grpc.DialOption
 
-	// Token authenticates the caller. It is sent with each call. TokenFile names a file with the
-	// token, which is read again when it changes. Members that run without --auth ignore the token.
-	// Default: none.
+	// Token authenticates the caller and is sent with each call. Alternatively, TokenFile is the
+	// path of a token file, which is reloaded when it changes. Members that run without --auth
+	// ignore the token. Default: none.
 	Token, TokenFile string
-	// AllowPlaintextToken sends the token to other machines without encryption, so that others on
-	// the network can read it. Default: such calls fail.
+	// AllowPlaintextToken permits sending the token to remote hosts without TLS, where
+	// eavesdroppers can read it. By default, calls that would do so fail.
 	AllowPlaintextToken bool
 
 	// CallTimeout limits unary calls whose context has no deadline. Default 10 s.
@@ -87,8 +86,8 @@ type Config struct {
 	IdleTimeout time.Duration
 }
 
-// withDefaults returns c with parsed endpoints, without duplicates, and with defaults for zero
-// values.
+// withDefaults returns a copy of c with normalized, deduplicated endpoints and with defaults
+// applied.
 func (c Config) withDefaults() Config {
 	var endpoints []string
 	for _, e := range c.Endpoints {

@@ -30,8 +30,8 @@ type conns struct {
 
 	mu     sync.Mutex
 	byAddr map[string]*conn
-	// retired has the replaced connections that are still in use. closing counts those that are
-	// being closed.
+	// retired holds replaced connections that are still in use. closing tracks the goroutines that
+	// close them.
 	retired map[*conn]bool
 	closing sync.WaitGroup
 	closed  bool
@@ -48,23 +48,22 @@ const maxResponseBytes = 256 << 20
 
 func newConns(cfg Config, own *token, known *members) (*conns, error) {
 	options := []grpc.DialOption{
-		// While gRPC waits to reconnect, it refuses calls. With its default of up to two minutes,
-		// the client would notice late that a member is back.
+		// Cap the reconnect backoff, because gRPC fails calls during it. With the default of up to
+		// two minutes, the client would be slow to notice that a member is back.
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
 				BaseDelay: cfg.MinBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: cfg.MaxBackoff,
 			},
 			MinConnectTimeout: cfg.AttemptTimeout,
 		}),
-		// Proxy settings in the environment are meant for external servers.
+		// Ignore proxy environment variables, which are meant for external servers.
 		grpc.WithNoProxy(),
-		// Otherwise gRPC asks DNS for a service configuration of each host name. This takes seconds
-		// if DNS does not respond.
+		// Skip gRPC's DNS lookup of a service config, which takes seconds if DNS does not respond.
 		grpc.WithDisableServiceConfig(),
-		// Lists may be requested without pages, so the limit is the largest response of a member.
+		// Raise the receive limit, because unpaginated list responses can be very large.
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)),
-		// If a member's machine fails, nothing closes its connections. Without keepalive, streams
-		// would wait forever.
+		// Enable keepalive, because streams would otherwise hang forever when a member's machine
+		// dies.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: cfg.AttemptTimeout}),
 	}
 	encryption, err := cfg.encryption()
@@ -82,8 +81,8 @@ func newConns(cfg Config, own *token, known *members) (*conns, error) {
 	}, nil
 }
 
-// SecurityOptions returns the options for connections that don't belong to a Client. They encrypt
-// and send the token as a Client with this configuration does.
+// SecurityOptions returns dial options that apply c's TLS and token settings. Use them for gRPC
+// connections that are not managed by a Client.
 func (c Config) SecurityOptions() ([]grpc.DialOption, error) {
 	c = c.withDefaults()
 	own, err := openToken(c.Token, c.TokenFile, c.Logger)
@@ -97,8 +96,8 @@ func (c Config) SecurityOptions() ([]grpc.DialOption, error) {
 	return options, err
 }
 
-// encryption returns the options that encrypt connections. With DialOptions but not TLS, it returns
-// none.
+// encryption returns the dial option for the transport credentials. If TLS is unset and DialOptions
+// is set, it returns nil, because DialOptions must supply the credentials.
 func (c Config) encryption() ([]grpc.DialOption, error) {
 	switch {
 	case !c.TLS.IsZero():
@@ -113,11 +112,10 @@ func (c Config) encryption() ([]grpc.DialOption, error) {
 	return nil, nil
 }
 
-// tlsHint is the likely cause that withHint adds to a message.
+// tlsHint is appended to errors that suggest a plaintext connection to a TLS port.
 const tlsHint = "; if the cluster uses TLS, the client needs it too"
 
-// withHint adds the likely cause to the error of a member that closes plaintext connections at
-// once.
+// withHint appends tlsHint to err if a member closed a plaintext connection during the handshake.
 func (c Config) withHint(err error) error {
 	st, _ := status.FromError(err)
 	if !c.TLS.IsZero() || st.Code() != codes.Unavailable || !strings.Contains(st.Message(), "reading server preface") ||
@@ -153,8 +151,8 @@ func (c *conns) use(addr string) (cc *grpc.ClientConn, release func(), err error
 	}), nil
 }
 
-// dial returns a new connection to addr. It is retired when a call's error requires a new
-// connection: see needsRedial.
+// dial returns a new connection to addr. The connection is replaced after any call error for which
+// needsRedial is true.
 func (c *conns) dial(addr string) (cn *conn, err error) {
 	cn = &conn{opened: time.Now()}
 	options := append(slices.Clip(c.options), grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {
@@ -169,8 +167,8 @@ func (c *conns) dial(addr string) (cn *conn, err error) {
 	return cn, err
 }
 
-// retire makes later calls to addr use a new connection, if cc is the current one and has at least
-// the given age. Running calls and streams keep cc.
+// retire makes later calls to addr use a new connection. It does nothing if cc was already replaced
+// or is younger than age. Running calls and streams keep using cc.
 func (c *conns) retire(addr string, cc *grpc.ClientConn, age time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -181,8 +179,8 @@ func (c *conns) retire(addr string, cc *grpc.ClientConn, age time.Duration) {
 	}
 }
 
-// closeRetiredLocked closes a connection if it is retired and unused. It does so in the background,
-// because the caller may be a callback of gRPC, for which Close would wait.
+// closeRetiredLocked closes cn if it has been replaced and is unused. It closes in the background,
+// because Close would deadlock inside a gRPC callback.
 func (c *conns) closeRetiredLocked(cn *conn) {
 	if cn.users == 0 && c.retired[cn] {
 		delete(c.retired, cn)
@@ -190,8 +188,8 @@ func (c *conns) closeRetiredLocked(cn *conn) {
 	}
 }
 
-// pruneLocked closes idle connections to addresses that are no longer known. It runs when a
-// connection is added, because only then does their number grow.
+// pruneLocked closes idle connections to addresses that are neither endpoints nor members. Calling
+// it before each dial is enough to bound the pool.
 func (c *conns) pruneLocked() {
 	for addr, cn := range c.byAddr {
 		if cn.users == 0 && time.Since(cn.lastUsed) >= c.idle && !c.members.isKnown(addr) {
@@ -202,7 +200,7 @@ func (c *conns) pruneLocked() {
 	}
 }
 
-// close ends all connections and the calls on them.
+// close closes all connections, which aborts the calls on them.
 func (c *conns) close() error {
 	c.mu.Lock()
 	all := slices.AppendSeq(slices.Collect(maps.Values(c.byAddr)), maps.Keys(c.retired))

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// copyStep is how long one part of a copy should take at the rate limit.
+	// copyStep is the target time for sending one chunk of replica data at the rate limit.
 	copyStep = 100 * time.Millisecond
-	// minCopyPart is the size of the smallest part in bytes.
+	// minCopyPart is the minimum chunk size in bytes.
 	minCopyPart = 1 << 10
 )
 
@@ -28,7 +28,8 @@ type CopyLimiter struct {
 	nextSend time.Time
 }
 
-// CopyLimiter returns the limiter that follows the limit in the responses to the node's heartbeats.
+// CopyLimiter returns the node's rate limiter for replica copies. Heartbeat responses set its
+// limit.
 func (t *HeartbeatTask) CopyLimiter() *CopyLimiter { return &t.copies }
 
 // SetLimit sets the limit in bytes per second. 0 means no limit. It also applies to calls of Wait
@@ -49,8 +50,8 @@ func (l *CopyLimiter) Limit() uint64 {
 	return l.limit
 }
 
-// PartSize returns the size of the next part of a copy, up to the given maximum. With parts of this
-// size, a copy makes steady progress under a low limit.
+// PartSize returns how many bytes to send in the next chunk, at most maxSize. A lower rate limit
+// gives smaller chunks, so that the copy makes steady progress.
 func (l *CopyLimiter) PartSize(maxSize int) int {
 	limit := l.Limit()
 	if limit == 0 {
@@ -59,8 +60,8 @@ func (l *CopyLimiter) PartSize(maxSize int) int {
 	return int(min(float64(maxSize), max(float64(limit)*copyStep.Seconds(), minCopyPart)))
 }
 
-// Wait waits until the node may send a number of bytes, or returns the error of ctx. Call it before
-// the timeout of the request begins.
+// Wait blocks until the rate limit allows sending the given number of bytes, or returns ctx's
+// error. Call it before starting the request's timeout, so that the wait doesn't count against it.
 func (l *CopyLimiter) Wait(ctx context.Context, bytes int) error {
 	for bytes > 0 && l.Limit() > 0 {
 		part := l.PartSize(bytes)
@@ -72,7 +73,7 @@ func (l *CopyLimiter) Wait(ctx context.Context, bytes int) error {
 	return ctx.Err()
 }
 
-// reserve returns how long the sender of some bytes must wait.
+// reserve charges bytes to the rate limit and returns how long the sender must wait.
 func (l *CopyLimiter) reserve(bytes int) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

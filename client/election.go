@@ -9,7 +9,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Leadership represents an election that a holder has won.
+// Leadership represents an election that a Holder has won.
 type Leadership struct {
 	holder *Holder
 	name   []byte
@@ -17,12 +17,11 @@ type Leadership struct {
 	token  uint64
 }
 
-// Campaign makes the holder a candidate and waits until the holder is elected. ObserveElection and
-// Election.Leader show value together with the elected holder.
+// Campaign enters the named election and blocks until h is elected. While h leads, ObserveElection
+// and Election.Leader publish value.
 //
-// Campaign returns metasrv.ErrHolderNotFound if the holder expires first. If ctx ends first,
-// Campaign withdraws the candidacy, unless another call of the holder was elected or is still
-// waiting.
+// Campaign returns metasrv.ErrHolderNotFound if h expires first. If ctx is done first, Campaign
+// withdraws the candidacy, unless another Campaign call on h has won or is still waiting.
 func (h *Holder) Campaign(ctx context.Context, name string, value []byte) (*Leadership, error) {
 	o := &Leadership{holder: h, name: []byte(name)}
 	campaign := func(ctx context.Context, header *metasrvpb.RequestHeader) error {
@@ -46,14 +45,14 @@ func (o *Leadership) claim() claimName { return claimName{election: true, name: 
 // winners.
 func (o *Leadership) FencingToken() uint64 { return o.token }
 
-// Valid returns nil while no other holder can be elected. See Holder.Valid.
+// Valid returns nil as long as no other Holder can have been elected. See Holder.Valid.
 func (o *Leadership) Valid() error { return o.holder.validClaim(o.claim(), o.use) }
 
-// Lost returns the channel of Holder.Lost.
+// Lost returns a channel that is closed when the Holder may have expired. See Holder.Lost.
 func (o *Leadership) Lost() <-chan struct{} { return o.holder.Lost() }
 
-// Proclaim changes the value that is shown with the elected holder. It returns metasrv.ErrNotHeld
-// if another holder is elected.
+// Proclaim updates the value that observers of the election see. It returns metasrv.ErrNotHeld if
+// another Holder is elected.
 func (o *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	_, err := o.holder.client.Election().Proclaim(ctx, &metasrvpb.ProclaimRequest{
 		Name: o.name, Holder: o.holder.id, FencingToken: o.token, Value: value,
@@ -61,7 +60,8 @@ func (o *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	return err
 }
 
-// Resign gives up the leadership. All calls of the holder that won this election lose it.
+// Resign gives up the leadership. This also invalidates every other Leadership of the same Holder
+// in this election.
 func (o *Leadership) Resign(ctx context.Context) error {
 	return o.holder.releaseClaim(ctx, o.claim(), o.use, o.resign)
 }
@@ -72,11 +72,10 @@ func (o *Leadership) resign(ctx context.Context, header *metasrvpb.RequestHeader
 }
 
 // ObserveElection calls f with the elected candidate, and again after each change. The candidate is
-// nil if nobody is elected. f gets the latest state, so it may miss changes that follow each other
-// quickly.
+// nil if nobody is elected. Rapid changes may be coalesced, so that f sees only the latest state.
 //
-// ObserveElection reconnects by itself when a connection breaks or another member leads. It returns
-// when ctx ends, when f returns an error, or when the request is refused.
+// ObserveElection reconnects after a broken connection or a metasrv leader change. It returns when
+// ctx is done, when f returns an error, or when the request is rejected.
 func (c *Client) ObserveElection(ctx context.Context, name string, f func(*metasrvpb.ElectedCandidate) error) error {
 	o := electionObserver{client: c, name: []byte(name), handle: f}
 	wait := minWatchPause
@@ -103,12 +102,12 @@ func (c *Client) ObserveElection(ctx context.Context, name string, f func(*metas
 	}
 }
 
-// electionObserver observes an election over successive streams.
+// electionObserver holds the state of ObserveElection across reconnects.
 type electionObserver struct {
 	client *Client
 	name   []byte
 	handle func(*metasrvpb.ElectedCandidate) error
-	// responses counts the responses of all streams.
+	// responses counts the responses received, across reconnects.
 	responses int
 	// revision is the highest revision of a response. last is the elected candidate in the last
 	// response.

@@ -7,9 +7,8 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// ParseEndpoint returns the gRPC address of a member as host:port. The text is host:port or a URL
-// such as http://10.0.0.1:3002/. ParseEndpoint returns metasrv.ErrInvalidArgument for anything
-// else.
+// ParseEndpoint normalizes text to host:port. It accepts host:port or a URL such as
+// http://10.0.0.1:3002/, and returns metasrv.ErrInvalidArgument for anything else.
 func ParseEndpoint(text string) (string, error) {
 	scheme, addr, isURL := strings.Cut(strings.TrimSpace(text), "://")
 	switch {

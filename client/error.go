@@ -28,8 +28,8 @@ type Error struct {
 	trail  attemptLog
 }
 
-// Error returns the last response. If there were several attempts, it adds the last message of each
-// member.
+// Error returns the message of the last attempt. After retries, it appends each member's last
+// error.
 func (e *Error) Error() string {
 	if tried := e.trail.String(); tried != "" {
 		return fmt.Sprintf("%s; tried %s", e.status.Message(), tried)
@@ -40,8 +40,8 @@ func (e *Error) Error() string {
 // Unwrap returns the causes of the error.
 func (e *Error) Unwrap() []error { return e.causes }
 
-// GRPCStatus returns the status of the last response with its details. Its message is that of
-// Error.
+// GRPCStatus returns the status of the last response, with its details and with e.Error() as the
+// message.
 func (e *Error) GRPCStatus() *status.Status {
 	p := e.status.Proto()
 	p.Message = e.Error()
@@ -58,7 +58,7 @@ func Reason(err error) string {
 	return detailsOf(st).reason
 }
 
-// domainError returns the metasrv error that a status carries, nil if there is none.
+// domainError returns the *metasrv.Error encoded in st, or nil if there is none.
 func domainError(st *status.Status) error {
 	d := detailsOf(st)
 	if d.reason == "" {
@@ -71,8 +71,8 @@ func domainError(st *status.Status) error {
 	return metasrv.ErrorOf(d.reason, message, d.field).At(d.revision)
 }
 
-// newError returns the Error of a call. err is the error of the last attempt. more has further
-// causes, which come first.
+// newError builds the Error for a failed call. err is the last attempt's error. extraCauses precede
+// it in the result of Unwrap.
 func newError(method string, err error, t attemptLog, more ...error) *Error {
 	st, _ := status.FromError(err)
 	e := &Error{Method: method, status: st, trail: t}
@@ -91,7 +91,7 @@ func errOutcomeUnknown(method string, why error) error {
 	return &Error{Method: method, status: statusWith(codes.Unavailable, err), causes: []error{err, why}}
 }
 
-// statusWith returns the status that a member would send for err.
+// statusWith converts err to a gRPC status with an ErrorInfo detail, as the server does.
 func statusWith(code codes.Code, err *metasrv.Error) *status.Status {
 	st, detailErr := status.New(code, err.Message).WithDetails(&errdetails.ErrorInfo{Reason: err.Reason, Domain: errorDomain})
 	if detailErr != nil {
@@ -100,8 +100,7 @@ func statusWith(code codes.Code, err *metasrv.Error) *status.Status {
 	return st
 }
 
-// attemptLog has the last message of each member, in the order in which the members were first
-// asked.
+// attemptLog records the attempt count and last error per member, in order of first attempt.
 type attemptLog []memberAttempts
 
 type memberAttempts struct {
@@ -126,8 +125,8 @@ func (t *attemptLog) add(member string, err error) {
 	*t = append(*t, memberAttempts{member: member, attempts: 1, message: message})
 }
 
-// String returns an empty string after a single attempt, because the status already has its
-// message.
+// String lists each member's attempts and last error. It is empty after a single attempt, because
+// it would only repeat the status message.
 func (t attemptLog) String() string {
 	if len(t) == 0 || len(t) == 1 && t[0].attempts == 1 {
 		return ""

@@ -12,9 +12,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// GroupKeeper tracks whether a node is the writer of its group, and until when the node may
-// acknowledge writes. It serves the whole node as a RegionKeeper serves single regions, and uses
-// the same clock. The node calls it twice for each write:
+// GroupKeeper tracks whether this node is the elected writer of its replication group, and when its
+// write lease expires. It is the per-node counterpart of RegionKeeper, and uses the same clock. The
+// node calls it twice for each write:
 //
 //	w, err := keeper.BeginWrite()   // metasrv.ErrNotGroupWriter, metasrv.ErrNoLease: don't write
 //	… number the write in w.Epoch(), store it here and on the followers …
@@ -23,46 +23,48 @@ import (
 // HeartbeatConfig.OnGroup tells the node which node is the writer. This node is read-only until it
 // calls Lead.
 type GroupKeeper struct {
-	// now returns the time of the lease clock since an arbitrary start.
+	// now returns the current time on the lease clock, which has an arbitrary origin.
 	now func() time.Duration
 	// term is nil while the node is read-only. It is changed only with mu held.
 	term atomic.Pointer[writerTerm]
-	// needed is the result of InSync. It is replaced, with mu held, when one of its inputs changes.
+	// needed caches the result of InSync. Writers hold mu and replace the whole slice.
 	needed atomic.Pointer[[]uint64]
 
 	mu   sync.Mutex
 	self uint64
 	// status is the newest status of the group, nil before the first one.
 	status *metasrvpb.GroupStatus
-	// number counts the requests of all streams. leased is the number of the request that got the
-	// current lease. statusRequest is the number of the latest request that got a status.
+	// number counts heartbeat requests across all streams. leased is the number of the request for
+	// which the current lease was granted. statusRequest is the number of the latest request whose
+	// response contained a group status.
 	number, leased, statusRequest uint64
-	// requestedSets has the in-sync sets that unanswered requests ask for, by request number.
+	// requestedSets holds the in-sync sets proposed by unanswered heartbeats, keyed by request
+	// number.
 	requestedSets map[uint64][]uint64
-	// required has the followers of Require. They must store each write, whatever in-sync set
-	// metasrv knows.
+	// required holds the followers added with Require. They must store each write, even if they are
+	// not in metasrv's in-sync set.
 	required map[uint64]struct{}
 }
 
 // writerTerm is the period in which the node is the writer under one epoch.
 type writerTerm struct {
 	epoch uint64
-	// until is the end of the lease on the keeper's clock, in ns. It is 0 before the first lease
-	// and after the term has ended.
+	// until is the lease expiry on the lease clock, in ns. It is 0 before the first lease and after
+	// the term has ended.
 	until atomic.Int64
-	// since is the number of the first request that reported the term, 0 before that. The keeper's
-	// mu guards it.
+	// since is the number of the first heartbeat request that reported this term, or 0 if none has.
+	// It is guarded by GroupKeeper.mu.
 	since uint64
 }
 
-// NewGroupKeeper returns the keeper of a read-only node.
+// NewGroupKeeper returns a GroupKeeper in the read-only state.
 func NewGroupKeeper() *GroupKeeper {
 	return &GroupKeeper{now: leaseClock, requestedSets: make(map[uint64][]uint64), required: make(map[uint64]struct{})}
 }
 
-// Lead says that the node writes from now on, under an epoch that it has made durable. The node can
-// acknowledge writes after it has reported the epoch and metasrv has granted a lease. Lead does
-// nothing if metasrv has named another writer or epoch in the meantime.
+// Lead makes this node the group's writer for the given epoch, which the node must have persisted.
+// Writes can be acknowledged once a heartbeat has reported the epoch and metasrv has granted a
+// lease. Lead does nothing if metasrv has since announced another writer or epoch.
 func (k *GroupKeeper) Lead(epoch uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -73,14 +75,14 @@ func (k *GroupKeeper) Lead(epoch uint64) {
 	k.term.Store(&writerTerm{epoch: epoch})
 }
 
-// isElected reports whether the newest status names this node as the writer under epoch. The caller
-// holds k.mu.
+// isElected reports whether this node is the writer for epoch according to the latest group status.
+// The caller holds k.mu.
 func (k *GroupKeeper) isElected(epoch uint64) bool {
 	return k.status.GetEpoch() == epoch && k.status.GetWriter().GetId() == k.self && !k.status.GetHandingOver()
 }
 
-// Stop says that the node has stopped writing. Writes in progress must not be acknowledged. The
-// node may call Lead again under the same epoch.
+// Stop makes the node read-only. Writes in progress must not be acknowledged. The node may call
+// Lead again with the same epoch.
 func (k *GroupKeeper) Stop() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -94,10 +96,9 @@ func (k *GroupKeeper) stop() {
 	}
 }
 
-// Require adds a follower that must store each write before End succeeds, until Waive is called.
-// Call Require before the follower is first reported as in sync, and before you check that it has
-// all acknowledged writes. Otherwise a write that the follower lacks could be acknowledged in
-// between.
+// Require makes GroupWrite.End fail unless the given follower has stored the write. Waive undoes
+// this. Call Require first, then verify that the follower has all acknowledged writes, then report
+// it as in sync. In any other order, the follower could miss an acknowledged write.
 func (k *GroupKeeper) Require(node uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -106,7 +107,7 @@ func (k *GroupKeeper) Require(node uint64) {
 }
 
 // Waive undoes Require. The follower must still store each write while it is in the in-sync set, or
-// while metasrv may be adding it.
+// while a request to add it is pending.
 func (k *GroupKeeper) Waive(node uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -114,9 +115,9 @@ func (k *GroupKeeper) Waive(node uint64) {
 	k.updateNeeded()
 }
 
-// InSync returns the ids of the followers that must store a write before it is acknowledged,
-// sorted. It includes the committed in-sync set, the followers that metasrv was asked to add, and
-// the followers of Require.
+// InSync returns the sorted ids of the followers that must store a write before it is acknowledged.
+// These are the committed in-sync set, pending additions to that set, and followers added with
+// Require.
 func (k *GroupKeeper) InSync() []uint64 { return slices.Clone(k.neededFollowers()) }
 
 func (k *GroupKeeper) neededFollowers() []uint64 {
@@ -126,7 +127,7 @@ func (k *GroupKeeper) neededFollowers() []uint64 {
 	return nil
 }
 
-// updateNeeded recomputes k.needed. The caller holds k.mu.
+// updateNeeded recomputes the cached result of InSync. The caller holds k.mu.
 func (k *GroupKeeper) updateNeeded() {
 	var nodes []uint64
 	for _, m := range k.status.GetMembers() {
@@ -167,7 +168,7 @@ type GroupWrite struct {
 	term   *writerTerm
 }
 
-// Epoch returns the epoch under which the write is numbered.
+// Epoch returns the writer's epoch at the time of BeginWrite.
 func (w GroupWrite) Epoch() uint64 { return w.term.epoch }
 
 // End checks that a write may be acknowledged. Call it when this node and the followers in stored
@@ -190,7 +191,8 @@ func (w GroupWrite) End(stored []uint64) error {
 	return metasrv.ErrOutcomeUnknown.With("the lease of the group's writer in epoch %d ended before the write was complete", w.term.epoch)
 }
 
-// groupTicket identifies a sent request, so that its response can grant a lease to the writer.
+// groupTicket records the number and send time of a heartbeat. The group writer's lease is measured
+// from that time.
 type groupTicket struct {
 	number uint64
 	sentAt time.Duration
@@ -227,9 +229,9 @@ func inSyncOf(followers []*metasrvpb.ReplicaStat) []uint64 {
 	return nodes
 }
 
-// handleResponse processes the group status in the response to a request. news reports whether the
-// status is new. leased reports whether the node now holds the lease of this response. The response
-// also settles the in-sync sets that this request and earlier requests asked for.
+// handleResponse applies the group status from the response to heartbeat t. It also clears the
+// pending in-sync set requests up to t. changed reports whether the status has changed. leased
+// reports whether the response's lease was applied.
 func (k *GroupKeeper) handleResponse(t groupTicket, status *metasrvpb.GroupStatus) (news, leased bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -239,7 +241,7 @@ func (k *GroupKeeper) handleResponse(t groupTicket, status *metasrvpb.GroupStatu
 		}
 	}
 	known := k.status
-	// A new address of a node doesn't change the version.
+	// Compare the addresses too, because an address change doesn't bump the group's version.
 	moved := known.GetVersion() == status.GetVersion() && t.number >= k.statusRequest && !slices.EqualFunc(known.GetMembers(), status.GetMembers(),
 		func(a, b *metasrvpb.GroupMember) bool { return a.GetPeer().GetAddr() == b.GetPeer().GetAddr() })
 	k.statusRequest = max(k.statusRequest, t.number)
@@ -256,9 +258,9 @@ func (k *GroupKeeper) handleResponse(t groupTicket, status *metasrvpb.GroupStatu
 	return news, o != nil && status.GetEpoch() == o.epoch && k.applyLease(o, t, clampedDuration(status.GetLeaseMs()))
 }
 
-// applyLease applies the lease that was granted for a request. The new lease replaces the previous
-// one, even if the previous one lasts longer. It returns false if lease is 0, or if the node has
-// the lease of a later request. The caller holds k.mu.
+// applyLease applies the lease granted for heartbeat t. It replaces the previous lease, even if
+// that shortens it. It returns false if lease is 0, or if a later heartbeat's lease is already
+// applied. The caller holds k.mu.
 func (k *GroupKeeper) applyLease(o *writerTerm, t groupTicket, lease time.Duration) bool {
 	if lease == 0 || t.number < k.leased {
 		return false

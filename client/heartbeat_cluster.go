@@ -13,9 +13,9 @@ import (
 // HeartbeatConfig.OnRegistered may call it.
 func (t *HeartbeatTask) ClusterID() uint64 { return cmp.Or(t.cfg.ClusterID, t.cluster.Load()) }
 
-// checkCluster compares the cluster id in a member's response with the cluster id of the node. If
-// the node has no cluster id yet, it adopts the member's, and learned is true. checkCluster returns
-// metasrv.ErrClusterMismatch if the ids differ. A response without a cluster id is accepted.
+// checkCluster returns metasrv.ErrClusterMismatch if the cluster id from member's response differs
+// from the node's. An id of 0 is accepted. If the node has no cluster id yet, it adopts the
+// member's, and learned is true.
 func (t *HeartbeatTask) checkCluster(member string, responded uint64) (learned bool, err error) {
 	if responded == 0 {
 		return false, nil
@@ -27,8 +27,8 @@ func (t *HeartbeatTask) checkCluster(member string, responded uint64) (learned b
 	return learned, nil
 }
 
-// explainMismatch finds out why a member refused the node's cluster id. It returns an
-// otherClusterError if the member belongs to another cluster or does not name its cluster.
+// explainMismatch queries member's cluster id after member has rejected a heartbeat with the error
+// refusal. It returns an otherClusterError if the id differs from the node's or is unavailable.
 // Otherwise it returns refusal.
 func (t *HeartbeatTask) explainMismatch(ctx context.Context, member string, refusal error) error {
 	ctx, cancel := context.WithTimeout(ctx, t.client.cfg.AttemptTimeout)
@@ -50,8 +50,8 @@ func (t *HeartbeatTask) explainMismatch(ctx context.Context, member string, refu
 	return refusal
 }
 
-// otherClusterError is the metasrv.ErrClusterMismatch of a member that belongs to another cluster.
-// Members of the caller's cluster may still respond at other addresses.
+// otherClusterError wraps metasrv.ErrClusterMismatch when an address leads to another cluster. It
+// is retryable, because other addresses may still lead to the right cluster.
 type otherClusterError struct{ error }
 
 func (e *otherClusterError) Unwrap() error { return e.error }

@@ -13,37 +13,33 @@ import (
 // lists every replica.
 const fullReportPeriod = 60
 
-// maxDigestOnly is the maximum number of heartbeats at the start of a stream that have only the
-// digest of the replicas.
+// maxDigestOnly limits how many initial heartbeats of a stream may send a digest in place of the
+// replica list.
 const maxDigestOnly = 10
 
-// ReplicaDigest returns the digest of a node's replicas. It covers the fields on which a lease
-// depends. The order of stats does not matter.
+// ReplicaDigest returns an order-independent hash of stats. It covers only the fields that metasrv
+// checks before granting a lease.
 func ReplicaDigest(stats []*metasrvpb.RegionStat) uint64 { return digest.Of(stats) }
 
-// deltaEncoder compares each list of replicas with the previous list on the same stream, and
-// reports only the changes.
+// deltaEncoder delta-encodes the replica lists of successive heartbeats on one stream.
 type deltaEncoder struct {
-	// sent has the last reported state of each replica. listed has the same records in the order of
-	// the last list. Most lists keep their order, so a record is usually found without a map
-	// lookup.
+	// sent holds the last reported state of each replica. listed holds the same records in the
+	// order of the last report. The order rarely changes, so listed saves most map lookups.
 	sent   map[replicaKey]*sentReplica
 	listed []*sentReplica
-	// slab has preallocated records for a full list. They are adjacent in memory, because they are
-	// read in that order.
+	// slab holds preallocated records for a full report, contiguous for cache locality.
 	slab []sentReplica
-	// round counts the lists. beats counts the heartbeats since the last full list. The next full
-	// list is due when beats reaches every.
+	// round counts the encoded reports. beats counts the heartbeats since the last full report. The
+	// next full report is due when beats reaches fullPeriod.
 	round        uint64
 	beats, every int
-	// digestOnly counts the requests that had only a digest.
+	// digestOnly counts the heartbeats sent with a digest but no replica list.
 	digestOnly int
 }
 
-// fillDigestOnly puts only the digest of the replicas into a request. It does so for the first
-// requests of a stream, and returns false if the request needs a list. A new metasrv leader can
-// tell from the digests that nothing has changed, and asks the nodes for their lists one after the
-// other.
+// fillDigestOnly sets only the digest of stats in request. It returns false if the request needs
+// the replica list, which is always the case after a stream's first heartbeats. Digests let a new
+// metasrv leader verify that nothing has changed, and fetch the full reports gradually.
 func (d *deltaEncoder) fillDigestOnly(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat) bool {
 	if d.sent != nil || len(stats) == 0 || d.digestOnly == maxDigestOnly {
 		return false
@@ -54,15 +50,15 @@ func (d *deltaEncoder) fillDigestOnly(request *metasrvpb.HeartbeatRequest, stats
 	return true
 }
 
-// fill puts the replicas of a list into a request: all of them, or only the changed ones. The
-// counters come from total, not from stats. A replica with non-zero counters always counts as
+// fill adds stats to request: all replicas for a full report, otherwise only the changed ones. The
+// usage counters come from total, not from stats. A replica with non-zero counters always counts as
 // changed.
 func (d *deltaEncoder) fill(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat, total counts, full bool) {
 	if full || d.beats >= d.every {
 		d.every = fullReportPeriod
 		if d.sent == nil {
-			// Many nodes may send their first list at the same time. A random offset spreads the
-			// next ones.
+			// Jitter the first period, so that nodes that connect together don't keep sending their
+			// full reports at the same time.
 			d.every -= rand.N(fullReportPeriod / 2)
 		}
 		d.begin(len(stats))
@@ -95,14 +91,14 @@ func (d *deltaEncoder) fill(request *metasrvpb.HeartbeatRequest, stats []*metasr
 	}
 }
 
-// begin resets the records before a full list with the given number of replicas.
+// begin resets the encoder for a full report with the given number of replicas.
 func (d *deltaEncoder) begin(replicas int) {
 	d.sent, d.listed, d.beats = make(map[replicaKey]*sentReplica, replicas), make([]*sentReplica, 0, replicas), 0
 	d.slab = make([]sentReplica, replicas)
 }
 
-// recordAt returns the record of the replica at index i of a list. before reports whether the
-// replica was sent before.
+// recordAt returns or creates the record for key, the replica at index i of the current report. The
+// second result reports whether the record already existed.
 func (d *deltaEncoder) recordAt(i int, key replicaKey) (known *sentReplica, before bool) {
 	if i < len(d.listed) && d.listed[i].key() == key {
 		return d.listed[i], true
@@ -121,7 +117,8 @@ func (d *deltaEncoder) recordAt(i int, key replicaKey) (known *sentReplica, befo
 	return known, before
 }
 
-// remove adds the replicas that are missing from the last list to request.RemovedReplicas.
+// remove adds the replicas that have disappeared since the previous report to
+// request.RemovedReplicas.
 func (d *deltaEncoder) remove(request *metasrvpb.HeartbeatRequest) {
 	for key, known := range d.sent {
 		if known.round != d.round {

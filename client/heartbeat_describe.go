@@ -13,15 +13,17 @@ import (
 // maxDescriptionBytes is the size at which a heartbeat stops adding table descriptions.
 const maxDescriptionBytes = 1 << 20
 
-// ReplicaDescription is what a datanode has stored with a replica. After a restore, metasrv
-// rebuilds its tables and routes from that. The heartbeat task doesn't modify the messages.
+// ReplicaDescription is the metadata that a datanode persists with a replica. metasrv uses it to
+// rebuild tables and routes after a restore. HeartbeatTask doesn't modify the messages.
 type ReplicaDescription struct {
-	// Table is the table as the replica got it: TableRoute.table from Router.Create, or
-	// AddLearner.table. Without it, a table that was created after the backup can't come back.
+	// Table is the table definition that the replica was created with: TableRoute.table from
+	// Router.Create, or AddLearner.table. Without it, a restore can't recover a table created after
+	// the backup.
 	Table *metasrvpb.Table
-	// Config is the configuration from the last instruction that the replica has executed. Without
-	// it, a region that has changed since the backup waits for all datanodes. A region leader must
-	// store it before it sends anything to a new replica. Otherwise a restore may lose rows.
+	// Config is the region configuration from the replica's last executed instruction. Without it,
+	// a region that changed after the backup is restored only once all datanodes have reported. A
+	// region leader must persist Config before replicating to a new replica, or a restore may lose
+	// rows.
 	Config *metasrvpb.RegionConfig
 }
 
@@ -33,7 +35,7 @@ func (s *heartbeatStream) handleDescribe(response *metasrvpb.HeartbeatResponse) 
 	}
 }
 
-// describe adds the descriptions that metasrv has asked for to a request.
+// describe adds to request the table descriptions that metasrv has asked for after a restore.
 func (s *heartbeatStream) describe(ctx context.Context, request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat) {
 	questions := s.toDescribe.Swap(nil)
 	if questions == nil {
@@ -76,7 +78,8 @@ func (t *HeartbeatTask) describeTable(ctx context.Context, q *metasrvpb.Describe
 	return table
 }
 
-// recordInSyncRequest records that the node asks for another in-sync set. k may be nil.
+// recordInSyncRequest remembers the replicas in a requested in-sync set, for requestedAfter. k may
+// be nil.
 func (k *RegionKeeper) recordInSyncRequest(change *metasrvpb.InSyncChange) {
 	if k == nil {
 		return
@@ -93,9 +96,10 @@ func (k *RegionKeeper) recordInSyncRequest(change *metasrvpb.InSyncChange) {
 	}
 }
 
-// requestedAfter returns the replicas that may have entered the in-sync set of a region after a
-// configuration, and whether the node knows them. Only the region leader adds replicas, and its
-// first lease proves that it has learned what earlier processes asked for. k may be nil.
+// requestedAfter returns the replicas that may have joined region's in-sync set since config. known
+// is false unless this node leads the region in config's epoch and has been granted a lease. Only
+// the region leader adds replicas, and the lease proves that it has seen the changes requested by
+// earlier processes. k may be nil.
 func (k *RegionKeeper) requestedAfter(region metasrv.RegionID, config *metasrvpb.RegionConfig) (ids []uint64, known bool) {
 	if k == nil {
 		return nil, false

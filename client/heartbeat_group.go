@@ -6,7 +6,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// reportGroup adds the state of the node's group to a request. The lease starts at this moment.
+// reportGroup adds the node's group state to request, and records the current time as the start of
+// any lease granted in response.
 func (s *heartbeatStream) reportGroup(request *metasrvpb.HeartbeatRequest, report HeartbeatReport) {
 	keeper := s.task.cfg.GroupKeeper
 	if keeper == nil {
@@ -31,7 +32,8 @@ func (s *heartbeatStream) handleGroup(response *metasrvpb.HeartbeatResponse) {
 	s.ticketsMu.Lock()
 	t, ok := s.groupTickets[response.GetSequence()]
 	for sequence := range s.groupTickets {
-		// Responses arrive in the order of the requests. A request may get several responses.
+		// Drop older entries, because responses arrive in request order. Keep the current entry,
+		// because a request may get several responses.
 		if sequence < response.GetSequence() {
 			delete(s.groupTickets, sequence)
 		}
@@ -52,7 +54,7 @@ func (s *heartbeatStream) handleGroup(response *metasrvpb.HeartbeatResponse) {
 	}
 }
 
-// notifyGroupChanges calls OnGroup after each change of the group until ctx ends.
+// notifyGroupChanges calls OnGroup after each change of the group status, until ctx is done.
 func (t *HeartbeatTask) notifyGroupChanges(ctx context.Context) {
 	for {
 		select {

@@ -4,9 +4,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// ChangeInSync asks metasrv to change the in-sync set of a region that the node leads. It returns
-// at once. HeartbeatConfig.OnInSyncResult gets the result. The request is repeated, also at other
-// members, until there is a result. A later call for the same replica replaces an earlier one.
+// ChangeInSync asks metasrv to change the in-sync set of a region that the node leads. It doesn't
+// block: the result is passed to HeartbeatConfig.OnInSyncResult. The request is retried, across
+// reconnects, until a result arrives. A later call for the same replica replaces an earlier one.
 //
 // Before the region leader asks to add a replica, it must start to wait for the replica's
 // acknowledgement of each write. It may stop waiting only when metasrv has refused the change.
@@ -21,15 +21,16 @@ func (t *HeartbeatTask) ChangeInSync(change *metasrvpb.InSyncChange) {
 	t.Beat()
 }
 
-// inSyncRequest is a change without a result.
+// inSyncRequest is a ChangeInSync call that is still waiting for its result.
 type inSyncRequest struct {
 	change *metasrvpb.InSyncChange
-	// stream and sequence identify the request that carries the change. stream is nil until then.
+	// stream and sequence identify the heartbeat that carried the change. stream is nil while the
+	// change is waiting to be sent.
 	stream   *heartbeatStream
 	sequence uint64
 }
 
-// addInSyncChanges adds the changes to a request that were not yet sent on its stream. The caller
+// addInSyncChanges adds to request the pending in-sync set changes not yet sent on s. The caller
 // holds t.mu.
 func (t *HeartbeatTask) addInSyncChanges(s *heartbeatStream, request *metasrvpb.HeartbeatRequest) {
 	for _, r := range t.inSync {
@@ -40,8 +41,8 @@ func (t *HeartbeatTask) addInSyncChanges(s *heartbeatStream, request *metasrvpb.
 	}
 }
 
-// handleInSyncResults processes the results in a response. A change is sent again if the response
-// should have its result but does not.
+// handleInSyncResults passes the results in response to OnInSyncResult. Changes from the same
+// heartbeat that got no result are queued to be sent again.
 func (t *HeartbeatTask) handleInSyncResults(s *heartbeatStream, response *metasrvpb.HeartbeatResponse) {
 	var results []*metasrvpb.InSyncResult
 	t.mu.Lock()

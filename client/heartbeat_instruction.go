@@ -10,29 +10,29 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxInstructions is the maximum number of different instructions in the queue for each worker.
-// Further instructions are dropped, because metasrv repeats them.
+// maxInstructions is the instruction queue's capacity per worker. Dropping the excess is safe,
+// because metasrv resends instructions.
 const maxInstructions = 1024
 
-// instructionWorker executes instructions. Instructions for the same region run one after the
-// other, in their order.
+// instructionWorker executes metasrv's instructions. Instructions for the same region run
+// sequentially, in arrival order.
 type instructionWorker struct {
 	task *HeartbeatTask
-	// ready has the regions whose next instruction may start. Its capacity is enough for all
-	// regions.
+	// ready queues the ids of regions whose next instruction can start. It is sized so that sends
+	// never block.
 	ready chan uint64
 
 	mu sync.Mutex
-	// pending has the encodings of all instructions that wait or run.
+	// pending holds the serialized form of each queued or running instruction, for deduplication.
 	pending map[string]struct{}
-	// waiting has the instructions that have not started, by region. A region without waiting
-	// instructions stays in the map while its last instruction runs.
+	// waiting holds each region's queue of unstarted instructions. An empty queue stays in the map
+	// while the region's last instruction runs.
 	waiting map[uint64][]queuedInstruction
 
 	failures instructionFailures
 }
 
-// queuedInstruction is an instruction with its encoding. The encoding identifies the instruction.
+// queuedInstruction is an instruction with its serialized form, which is the deduplication key.
 type queuedInstruction struct {
 	key         string
 	instruction *metasrvpb.Instruction
@@ -45,8 +45,8 @@ func newInstructionWorker(t *HeartbeatTask) *instructionWorker {
 	}
 }
 
-// enqueue queues an encoded instruction, unless the same instruction waits or runs already. A
-// DemoteRegion ends the leadership in the keeper at once.
+// enqueue decodes and queues an instruction, unless an identical one is queued or running. A
+// DemoteRegion is applied to the RegionKeeper immediately.
 func (w *instructionWorker) enqueue(payload []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -73,7 +73,7 @@ func (w *instructionWorker) enqueue(payload []byte) {
 	}
 }
 
-// run executes instructions until ctx ends. Several goroutines may call run at the same time.
+// run executes queued instructions until ctx is done. Several goroutines may call it concurrently.
 func (w *instructionWorker) run(ctx context.Context) {
 	for {
 		select {
@@ -90,8 +90,8 @@ func (w *instructionWorker) run(ctx context.Context) {
 	}
 }
 
-// take returns the first instruction for a region. No other worker gets the region until done is
-// called.
+// take dequeues region's next instruction. The caller has exclusive use of the region until it
+// calls finish.
 func (w *instructionWorker) take(region uint64) queuedInstruction {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -100,8 +100,8 @@ func (w *instructionWorker) take(region uint64) queuedInstruction {
 	return first
 }
 
-// done records that an instruction has ended. The next instruction for the region queues behind the
-// other regions.
+// done marks an instruction as finished. If region has more instructions, it goes to the back of
+// the ready queue.
 func (w *instructionWorker) done(region uint64, o queuedInstruction) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -113,13 +113,14 @@ func (w *instructionWorker) done(region uint64, o queuedInstruction) {
 	w.ready <- region
 }
 
-// execute runs one instruction and makes sure that metasrv learns the result.
+// execute runs one instruction and arranges for a heartbeat to report the result.
 func (w *instructionWorker) execute(ctx context.Context, instruction *metasrvpb.Instruction) {
 	t := w.task
 	region, replica := instructionTarget(instruction)
 	err := t.cfg.OnInstruction(ctx, instruction)
 	if err == nil {
-		// metasrv repeats the instruction until a report shows its effect.
+		// Send a heartbeat right away, because metasrv resends the instruction until it sees the
+		// effect.
 		t.Beat()
 		return
 	}
@@ -136,8 +137,8 @@ func (w *instructionWorker) execute(ctx context.Context, instruction *metasrvpb.
 	})
 }
 
-// instructionTarget returns the region and the replica of an instruction. It returns zeros if the
-// instruction has none or is unknown to this version.
+// instructionTarget returns the region id and replica id that instruction applies to, or zeros if
+// it has no target or is of an unknown type.
 func instructionTarget(instruction *metasrvpb.Instruction) (region, replica uint64) {
 	switch i := instruction.GetInstruction().(type) {
 	case *metasrvpb.Instruction_DropRegion:

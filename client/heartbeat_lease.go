@@ -6,8 +6,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// addTicket records a request that is about to be sent, so that a lease can be granted for it. The
-// lease starts at this moment, before the request leaves.
+// addTicket records the send time and the replicas of an outgoing heartbeat. A lease granted in
+// response is measured from this time.
 func (s *heartbeatStream) addTicket(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat) {
 	keeper := s.task.cfg.Keeper
 	if keeper == nil {
@@ -20,9 +20,8 @@ func (s *heartbeatStream) addTicket(request *metasrvpb.HeartbeatRequest, stats [
 	s.tickets = append(s.tickets, t)
 }
 
-// handleLease applies the lease in a response. The lease is for the request that the response
-// names. It counts only if metasrv has compared the replicas in that request, which the digest
-// shows.
+// handleLease applies the lease in response to the heartbeat with the same sequence number. It
+// ignores the lease unless the digests match, which proves that metasrv checked the same replicas.
 func (s *heartbeatStream) handleLease(response *metasrvpb.HeartbeatResponse) {
 	keeper := s.task.cfg.Keeper
 	if keeper == nil {
@@ -42,8 +41,9 @@ func clampedDuration(ms uint64) time.Duration {
 	return time.Duration(min(ms, uint64(time.Hour/time.Millisecond))) * time.Millisecond
 }
 
-// ticket returns the ticket of the request that a response names, and discards earlier tickets.
-// Responses arrive in the order of the requests, and a request may get several.
+// ticket returns the lease request with the given sequence number. It discards older entries,
+// because responses arrive in order. It keeps the returned entry, because a request may get several
+// responses.
 func (s *heartbeatStream) ticket(sequence uint64) (ticket, bool) {
 	s.ticketsMu.Lock()
 	defer s.ticketsMu.Unlock()

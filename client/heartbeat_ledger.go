@@ -6,11 +6,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// ledger tracks which reports have reached metasrv. Report intervals follow each other without gaps
-// or overlaps, and each count is in exactly one delivered heartbeat. Counts that a broken stream
-// lost are in the next heartbeat.
+// ledger tracks which usage reports metasrv has acknowledged. It keeps report intervals free of
+// gaps and overlaps, so that each count is in exactly one acknowledged heartbeat. Counts lost on a
+// broken stream are added to the next heartbeat.
 //
-// If only the response was lost, ledger can't tell, and reports the same time again.
+// A lost response looks like a lost request, so its interval is reported twice.
 type ledger struct {
 	// units is HeartbeatConfig.Units. It may be nil.
 	units *UnitCounter
@@ -19,11 +19,11 @@ type ledger struct {
 	start uint64
 	// deliveredEnd is the end of the last interval that metasrv confirmed.
 	deliveredEnd uint64
-	// carried has the counts that the next report adds to its own.
+	// carried holds undelivered counts, which are added to the next report.
 	carried counts
 	// replies has the instruction replies for the next heartbeat.
 	replies []*metasrvpb.InstructionReply
-	// inFlight has the heartbeats without a response, in the order in which they were sent.
+	// inFlight holds the unanswered heartbeats, oldest first.
 	inFlight []sentBeat
 }
 
@@ -35,7 +35,7 @@ type sentBeat struct {
 	replies []*metasrvpb.InstructionReply
 }
 
-// counts has the counters of a report.
+// counts holds the capacity units consumed in one report interval, for the node and per replica.
 type counts struct {
 	node    capacityUnits
 	regions map[replicaKey]capacityUnits
@@ -43,8 +43,8 @@ type counts struct {
 
 type capacityUnits struct {
 	rcus, wcus, ccus uint64
-	// queries is the number of queries in progress. It belongs to one report, and is 0 in counts
-	// that a later report may add.
+	// queries is the number of queries in progress. It is a gauge, so it is never carried over to a
+	// later report.
 	queries uint32
 }
 
@@ -69,21 +69,20 @@ func (c *counts) add(d counts) {
 	}
 }
 
-// reset starts the ledger at the time now.
+// reset clears l and starts the first report interval at now.
 func (l *ledger) reset(now uint64) {
 	*l = ledger{start: now, deliveredEnd: now}
 }
 
-// report adds the report interval and the node's statistics to a request, but not the replicas. It
-// returns the counts of the node and of its replicas, including the counts carried over from
-// earlier reports.
+// report sets the report interval and NodeStat in request. It returns the usage counts of the node
+// and its replicas, including counts carried over from earlier reports.
 func (l *ledger) report(request *metasrvpb.HeartbeatRequest, report HeartbeatReport, now uint64) counts {
 	now = max(now, l.start)
 	total := countsOf(report)
 	total.add(l.carried)
 	l.carried = counts{}
 	if now == l.start {
-		// No rate can be computed over an empty interval, so the next report gets the counts.
+		// Carry the counts over to the next report, because an empty interval has no rate.
 		l.carried, total = total, counts{}
 	} else {
 		total.add(l.units.take())
@@ -99,10 +98,10 @@ func (l *ledger) report(request *metasrvpb.HeartbeatRequest, report HeartbeatRep
 	return total
 }
 
-// postpone adds the counts of a report to the next report, which also covers the time of this one.
+// postpone carries report's counts over to the next report, whose interval will cover both.
 func (l *ledger) postpone(report HeartbeatReport) { l.carried.add(countsOf(report)) }
 
-// sent records that request is being sent, and adds the waiting replies to it.
+// sent records request as in flight, and attaches the pending instruction replies to it.
 func (l *ledger) sent(request *metasrvpb.HeartbeatRequest) {
 	request.InstructionReplies, l.replies = l.replies, nil
 	l.inFlight = append(l.inFlight, sentBeat{
@@ -115,8 +114,7 @@ func (l *ledger) sent(request *metasrvpb.HeartbeatRequest) {
 	})
 }
 
-// delivered records a response to the heartbeat with the given sequence. metasrv then also has all
-// earlier heartbeats.
+// delivered marks all heartbeats up to and including sequence as received by metasrv.
 func (l *ledger) delivered(sequence uint64) {
 	for len(l.inFlight) > 0 && l.inFlight[0].sequence <= sequence {
 		l.deliveredEnd = max(l.deliveredEnd, l.inFlight[0].end)
@@ -124,7 +122,7 @@ func (l *ledger) delivered(sequence uint64) {
 	}
 }
 
-// streamEnded records that the stream has ended. Heartbeats without a response count as lost.
+// streamEnded treats all unanswered heartbeats as lost, and requeues their counts and replies.
 func (l *ledger) streamEnded() {
 	var replies []*metasrvpb.InstructionReply
 	for _, b := range l.inFlight {
@@ -136,7 +134,7 @@ func (l *ledger) streamEnded() {
 	l.start = l.deliveredEnd
 }
 
-// countsOf returns the counts of a report, without the replicas whose counts are 0.
+// countsOf extracts the usage counters from report, omitting idle replicas.
 func countsOf(report HeartbeatReport) counts {
 	node := report.NodeStat
 	c := counts{node: capacityUnits{rcus: node.GetRcus(), wcus: node.GetWcus(), ccus: node.GetCcus()}}

@@ -13,21 +13,21 @@ import (
 // outageLogInterval is the minimum time between two log lines about the same outage.
 const outageLogInterval = 10 * time.Second
 
-// outageLog logs that heartbeats don't reach metasrv: at the start, at intervals during the outage,
-// and at the end. It is not safe for concurrent use.
+// outageLog logs a heartbeat outage: when it starts, periodically while it lasts, and when it ends.
+// It is not safe for concurrent use.
 type outageLog struct {
 	logger  *slog.Logger
 	ongoing bool
 	logged  time.Time
-	// warned is when a member of another cluster was last logged.
+	// warned is when a cluster mismatch was last logged.
 	warned time.Time
 }
 
-// failed records that a member did not accept heartbeats.
+// failed logs, with rate limiting, that heartbeats to member have failed.
 func (o *outageLog) failed(member string, err error) {
 	now := time.Now()
-	// Another cluster at an endpoint gets its own line, or the failures at other endpoints would
-	// hide it.
+	// Rate-limit cluster mismatches separately, so that failures at other endpoints don't hide
+	// them.
 	if _, foreign := errors.AsType[*otherClusterError](err); foreign && now.Sub(o.warned) >= outageLogInterval {
 		o.warned = now
 	} else if o.ongoing && now.Sub(o.logged) < outageLogInterval {
@@ -37,7 +37,7 @@ func (o *outageLog) failed(member string, err error) {
 	o.logger.Warn("heartbeats don't reach metasrv", "member", member, "reason", shortMessage(err))
 }
 
-// recovered records that a member responded.
+// recovered logs the end of the current outage, if there is one.
 func (o *outageLog) recovered(member string) {
 	if o.ongoing {
 		o.ongoing = false
@@ -45,9 +45,9 @@ func (o *outageLog) recovered(member string) {
 	}
 }
 
-// shortMessage returns the message of err without the text that gRPC adds. For a failed connection
-// it returns only the reason of the operating system, because the address is logged separately. For
-// a call with several attempts it returns the last response. It keeps the hint of withHint.
+// shortMessage returns err's message without gRPC's boilerplate. For a connection failure it
+// returns only the OS error, because the address is logged separately. For a retried call it uses
+// the last attempt's error. A trailing tlsHint is preserved.
 func shortMessage(err error) string {
 	if e, ok := errors.AsType[*Error](err); ok {
 		err = e.status.Err()

@@ -8,23 +8,23 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// A metasrv leader that is paused or partitioned does not respond, while another member may lead
-// already. Waiting until the stream counts as broken takes about as long as a lease. So the node
-// asks other members earlier for the metasrv leader, and switches to it. A leader that is only slow
-// keeps its nodes, because the other members still name it.
+// This file detects a leader change while the heartbeat stream hangs on a paused or partitioned
+// metasrv leader. The stream timeout is about as long as a lease, so waiting for it could cost the
+// node its lease. The node therefore asks other members for the leader earlier, and switches if it
+// has changed. A leader that is merely slow keeps its nodes.
 
-// askOthersAfter is the number of half heartbeat intervals without a response after which the node
-// asks other members.
+// askOthersAfter is how long a stream may be silent before the node asks other members who leads.
+// The unit is half a heartbeat interval.
 const askOthersAfter = 3
 
-// otherLeaderError ends the stream to a silent member when another member leads.
+// otherLeaderError is the cause for cancelling an unresponsive stream after a leader change.
 type otherLeaderError struct{ leader string }
 
 func (e *otherLeaderError) Error() string {
 	return "the member doesn't respond, and the metasrv leader is now " + e.leader
 }
 
-// recordResponse records that a response has arrived.
+// recordResponse sets the time of the last response to now.
 func (s *heartbeatStream) recordResponse() { s.lastResponse.Store(int64(time.Since(s.task.began))) }
 
 // silence returns the time since the last response.
@@ -32,8 +32,8 @@ func (s *heartbeatStream) silence() time.Duration {
 	return time.Since(s.task.began) - time.Duration(s.lastResponse.Load())
 }
 
-// checkSilence asks other members for the metasrv leader while the stream's member is silent. It
-// ends the stream if another member leads.
+// checkSilence polls other members for the metasrv leader whenever the stream is unresponsive. It
+// cancels the stream if the leader has changed.
 func (s *heartbeatStream) checkSilence(ctx context.Context, end context.CancelCauseFunc) {
 	timer := time.NewTimer(s.task.currentInterval() * askOthersAfter / 2)
 	defer timer.Stop()
@@ -57,8 +57,8 @@ func (s *heartbeatStream) checkSilence(ctx context.Context, end context.CancelCa
 	}
 }
 
-// askForLeader asks the next member who leads. It skips the member except. It returns "" if the
-// member names no leader within limit.
+// askForLeader asks one member other than except for the metasrv leader's address. It returns "" on
+// an error or a timeout, or if no leader is known.
 func (t *HeartbeatTask) askForLeader(ctx context.Context, except string, limit time.Duration) string {
 	member := t.client.members.rotate(except)
 	if member == except {
@@ -68,7 +68,7 @@ func (t *HeartbeatTask) askForLeader(ctx context.Context, except string, limit t
 	return leader
 }
 
-// askMember returns the address of the metasrv leader that a member names, or "" if it knows none.
+// askMember asks member for the metasrv leader's address, which is "" if member knows no leader.
 func (t *HeartbeatTask) askMember(ctx context.Context, member string, limit time.Duration) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -83,12 +83,12 @@ func (t *HeartbeatTask) askMember(ctx context.Context, member string, limit time
 	return response.GetLeader().GetAddr(), err
 }
 
-// probePeriod is the time between two attempts to reach a member that was silent.
+// probePeriod is the interval between probes of an unreachable member.
 const probePeriod = 10 * time.Second
 
-// probeUnreachable calls the members that the node failed to reach, until each responds or ctx
-// ends. A leader that stepped down because nodes couldn't reach it learns from the call that it is
-// reachable again.
+// probeUnreachable periodically probes each unreachable member until it responds or ctx is done. A
+// member may have stepped down as leader because nodes couldn't reach it. The probe shows that
+// member that it is reachable again.
 func (t *HeartbeatTask) probeUnreachable(ctx context.Context) {
 	for pause(ctx, probePeriod) {
 		t.mu.Lock()
@@ -103,7 +103,7 @@ func (t *HeartbeatTask) probeUnreachable(ctx context.Context) {
 	}
 }
 
-// markUnreachable records that the node failed to reach a member with its heartbeats.
+// markUnreachable adds member to the addresses that probeUnreachable probes.
 func (t *HeartbeatTask) markUnreachable(member string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -18,14 +18,14 @@ type sentReplica struct {
 	size, rows, logEpoch, logSequence uint64
 	table                             metasrv.TableName
 	queries                           uint32
-	// sum is the digest of lease.
+	// sum is this replica's contribution to the heartbeat digest.
 	sum uint64
-	// counted is true if the last report had counters. Then the replica must be sent again without
-	// counters.
+	// counted is true if the last report had non-zero usage counters. The replica must be reported
+	// again to reset them.
 	counted bool
-	// round is the number of the last list with this replica.
+	// round is the deltaEncoder.round of the last report that included this replica.
 	round uint64
-	// extra has the fields that only few replicas use, nil if they are empty.
+	// extra holds the rarely used fields, or is nil if they are empty.
 	extra *extraFields
 }
 
@@ -36,8 +36,8 @@ type extraFields struct {
 
 func (r *sentReplica) key() replicaKey { return replicaKey{r.lease.RegionID, r.lease.ReplicaID} }
 
-// update records the state of a replica that is being sent. It copies everything in s that may
-// change later.
+// update stores s as the last reported state. It makes a deep copy, because s may be modified
+// later.
 func (r *sentReplica) update(s *metasrvpb.RegionStat, units capacityUnits) {
 	r.lease = digest.Stat(s)
 	r.sum = r.lease.Sum()
@@ -57,8 +57,8 @@ func (r *sentReplica) update(s *metasrvpb.RegionStat, units capacityUnits) {
 	}
 }
 
-// unchanged reports whether an idle replica can be left out of a report: its last report had no
-// counts either, and nothing else has changed.
+// unchanged reports whether s equals the last reported state and that report had no usage counts.
+// If so, an idle replica can be omitted from a delta report.
 func (r *sentReplica) unchanged(s *metasrvpb.RegionStat) bool {
 	return !r.counted && r.lease == digest.Stat(s) &&
 		r.size == s.GetApproximateSize() && r.rows == s.GetApproximateRows() &&

@@ -15,7 +15,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxTimeoutDoublings is how often the timeout for the first response of a member may double.
+// maxTimeoutDoublings caps the exponential growth of the timeout for a stream's first response.
 const maxTimeoutDoublings = 3
 
 // maxBeatsPerInterval limits the rate of heartbeats that Beat can trigger.
@@ -23,18 +23,19 @@ const maxBeatsPerInterval = 20
 
 var errSilent = status.Error(codes.Unavailable, "the member doesn't respond")
 
-// heartbeatStream is one stream of a HeartbeatTask.
+// heartbeatStream holds the state of one gRPC heartbeat stream to one member.
 type heartbeatStream struct {
 	task   *HeartbeatTask
 	worker *instructionWorker
 	member string
 	stream metasrvpb.Heartbeat_HeartbeatClient
-	// watchdog ends the stream if no response arrives in time.
+	// watchdog cancels the stream if no response arrives in time.
 	watchdog *time.Timer
-	// intervalChanged signals that the interval has changed.
+	// intervalChanged wakes the sending goroutine when metasrv sets a new heartbeat interval.
 	intervalChanged chan struct{}
 
-	// digests is true if metasrv sends digests. It then accepts reports that have only the changes.
+	// digests is true once a response has contained a digest, which shows that the server accepts
+	// delta reports.
 	digests atomic.Bool
 	// fullWanted is true if metasrv has asked for a full report.
 	fullWanted atomic.Bool
@@ -52,25 +53,27 @@ type heartbeatStream struct {
 	lastBeat time.Time
 	deltas   deltaEncoder
 
-	// ticketsMu guards tickets and groupTickets. tickets has the ticket of the last request that
-	// got a response, and of each later request.
+	// ticketsMu guards the next two fields, which record the last answered heartbeat and all later
+	// ones.
 	ticketsMu sync.Mutex
 	tickets   []ticket
-	// groupTickets has the group tickets of the same requests, by sequence.
+	// groupTickets records heartbeats for the group writer's lease, keyed by sequence number.
 	groupTickets map[uint64]groupTicket
 
-	// responded is set by the receiving goroutine, and read after that goroutine has ended.
+	// responded is true once a response has arrived. It is read only after the receiving goroutine
+	// exits.
 	responded bool
 }
 
-// runStream sends heartbeats to one member until the stream breaks or ctx ends. responded reports
-// whether the member responded. Only the metasrv leader responds.
+// runStream sends heartbeats to w.target until the stream breaks or ctx is done. responded reports
+// whether any response arrived, which implies that the member was the metasrv leader.
 func (t *HeartbeatTask) runStream(ctx context.Context, w *walk, worker *instructionWorker) (responded bool, err error) {
 	var doubting sync.WaitGroup
 	defer doubting.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	// Until the first response, the timeout is the same as for other calls.
+	// Wait for the first response as long as a unary call would: AttemptTimeout, doubled per
+	// failure.
 	timeout := t.client.cfg.AttemptTimeout << min(w.failures, maxTimeoutDoublings)
 	watchdog := time.AfterFunc(timeout, func() { cancel(errSilent) })
 	defer watchdog.Stop()
@@ -111,15 +114,16 @@ func (t *HeartbeatTask) runStream(ctx context.Context, w *walk, worker *instruct
 		cancel(sendErr)
 	}
 	receiving.Wait()
-	// The receiving side knows why the stream ended, unless the sending side ended it.
+	// Send returns only io.EOF for a broken stream, so use Recv's error unless the sender itself
+	// failed.
 	if sendErr != nil && !errors.Is(sendErr, io.EOF) {
 		return s.responded, sendErr
 	}
 	return s.responded, receiveErr
 }
 
-// send sends heartbeats until the receiving side has ended, sending fails, or ctx ends. In the
-// first case it returns nil or io.EOF.
+// send sends heartbeats until sending fails, ctx is done, or the receiving goroutine exits. In the
+// last case it returns nil or io.EOF.
 func (s *heartbeatStream) send(ctx context.Context, ended <-chan struct{}) error {
 	for {
 		if err := s.beat(ctx); err != nil {
@@ -153,7 +157,8 @@ func (s *heartbeatStream) waitForBeat(ctx context.Context, ended <-chan struct{}
 			}
 		case <-s.task.wake:
 			woken = true
-			// The minimum gap limits the number of heartbeats that a failing instruction can cause.
+			// Keep a minimum gap between heartbeats, so that a repeated instruction can't cause a
+			// busy loop.
 			due.Reset(time.Until(s.lastBeat.Add(s.task.currentInterval() / maxBeatsPerInterval)))
 		}
 	}
@@ -232,8 +237,8 @@ func (s *heartbeatStream) receive() error {
 	for {
 		response, err := s.stream.Recv()
 		if errors.Is(err, io.EOF) {
-			// A member ends a stream with a status. A stream without a status ends because the
-			// member shuts down.
+			// EOF without an error status means that the member is shutting down, so return a
+			// retryable error.
 			return status.Error(codes.Unavailable, "the member ended the stream")
 		}
 		if err != nil {
@@ -243,8 +248,8 @@ func (s *heartbeatStream) receive() error {
 		if err != nil {
 			return err
 		}
-		// A member in an earlier incarnation of the cluster may send outdated instructions, such as
-		// dropping a replica. They must not be executed.
+		// Reject responses from a member that predates a cluster restore or recovery. Its
+		// instructions, such as dropping a replica, may be outdated.
 		if err := s.task.client.observe(s.member, response); err != nil {
 			return err
 		}
@@ -259,7 +264,8 @@ func (s *heartbeatStream) receive() error {
 	}
 }
 
-// handle processes one response. learned reports whether the response told the node its cluster.
+// handle processes one response. learned is true if the node has just adopted the response's
+// cluster id.
 func (s *heartbeatStream) handle(response *metasrvpb.HeartbeatResponse, learned bool) {
 	t := s.task
 	t.mu.Lock()

@@ -24,22 +24,21 @@ const silentIntervals = 3
 
 // HeartbeatReport is what a node reports in one heartbeat.
 type HeartbeatReport struct {
-	// NodeStat has the node's gauges, and its counters (rcus, wcus, ccus) since the previous call
-	// of Collect. Leave out what HeartbeatConfig.Units counts.
+	// NodeStat holds the node's gauges, and its counters (rcus, wcus, ccus) since the previous
+	// Collect. Exclude usage that is already counted by HeartbeatConfig.Units.
 	NodeStat *metasrvpb.NodeStat
 	// RegionStats lists every replica that the node can serve, with its counters since the previous
 	// call of Collect. Leave out the replicas on a disk that refuses writes, and count them in
 	// NodeStat.UnlistedReplicas. metasrv then elects other nodes for their regions, and keeps the
 	// last copy of each region.
 	RegionStats []*metasrvpb.RegionStat
-	// IsLeader says that the node is the writer of its group. If there is a GroupKeeper, the keeper
-	// sets this field.
+	// IsLeader is true if the node is the writer of its group. A GroupKeeper overrides this field.
 	IsLeader bool
-	// ReplicaStats describes all followers of a group writer. It requests an in-sync set: the
-	// writer and all followers that are in_sync and not is_learner. See GroupKeeper.Require.
+	// ReplicaStats lists all followers of a group's writer. It also proposes the in-sync set: the
+	// writer plus every non-learner that is marked in_sync. See GroupKeeper.Require.
 	ReplicaStats []*metasrvpb.ReplicaStat
-	// LogEpoch and LogSequence are the epoch and the number of the last write in the log of a node
-	// in a group. metasrv elects the in-sync node with the longest log.
+	// LogEpoch and LogSequence identify the last entry in the node's log, for nodes in a group.
+	// metasrv elects the in-sync node with the longest log.
 	LogEpoch, LogSequence uint64
 }
 
@@ -56,53 +55,52 @@ type HeartbeatConfig struct {
 	NodeInfo *metasrvpb.NodeInfo
 	// Interval is the time between heartbeats until metasrv sets another interval. Default 5 s.
 	Interval time.Duration
-	// Collect returns the report for the time since its previous call. The task does not keep or
-	// change the report. Counts that a broken stream lost are added to the next report. If Collect
-	// returns an error, the heartbeat says only that the node is alive. Default: empty reports.
+	// Collect returns the report for the time since its previous call. The task does not retain or
+	// modify the report. Counts lost on a broken stream are added to the next report. If Collect
+	// fails, the heartbeat is sent without a report. Default: empty reports.
 	Collect func(ctx context.Context) (HeartbeatReport, error)
-	// Describe returns what the node has stored with a replica that Collect has just reported. It
-	// is called only after metasrv was restored, and must not wait for long.
+	// Describe returns the persisted metadata of a replica that Collect has just reported. It is
+	// called only after metasrv was restored from a backup, and must not block for long.
 	//
-	// Default: tables that were created after the backup don't come back, and regions that have
-	// changed since wait for all datanodes.
+	// If Describe is nil, tables created after the backup are not recovered. Regions changed after
+	// the backup are recovered only once all datanodes have reported.
 	Describe func(ctx context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) ReplicaDescription
-	// Units counts the capacity units that the node serves. Heartbeats report them, in addition to
-	// the counters in the reports of Collect. Default: only the latter.
+	// Units optionally counts the capacity units that the node serves. Heartbeats add its counts to
+	// the counters returned by Collect.
 	Units *UnitCounter
-	// OnInstruction executes an instruction. It does not block the receiving goroutine.
-	// Instructions run one at a time, unless InstructionWorkers allows more.
+	// OnInstruction executes an instruction from metasrv, on a worker goroutine. Instructions run
+	// one at a time, unless InstructionWorkers allows more.
 	//
-	// metasrv repeats an instruction until the node's reports show its effect, so executing an
-	// instruction twice must do no harm. Errors are reported with the next heartbeat. Default:
-	// every instruction is refused.
+	// It must be idempotent, because metasrv resends an instruction until the node's reports show
+	// its effect. Errors are reported with the next heartbeat. Default: every instruction is
+	// refused.
 	OnInstruction func(ctx context.Context, instruction *metasrvpb.Instruction) error
 	// InstructionWorkers is the maximum number of instructions that run at the same time.
 	// Instructions for the same region always run one after the other. Default 1.
 	InstructionWorkers int
-	// Keeper tracks the leases under which the node leads its regions. The node must ask the keeper
-	// before and after each write, and must execute every kind of instruction. A DemoteRegion ends
-	// the leadership in the keeper before OnInstruction is called.
+	// Keeper tracks the node's region leader leases. If it is set, the node must check it before
+	// and after each write, and must support every kind of instruction. A DemoteRegion is applied
+	// to Keeper before OnInstruction is called.
 	//
-	// Default: the node leads regions without leases. metasrv then never elects another node for
-	// these regions.
+	// If Keeper is nil, the node leads regions without leases, and metasrv never fails them over.
 	Keeper *RegionKeeper
-	// GroupKeeper tracks the lease under which the node writes for its group. NodeInfo names the
-	// group. A node in a group has no leases of regions, so it can't have a Keeper.
+	// GroupKeeper tracks the node's lease as the writer of NodeInfo.group. It can't be combined
+	// with Keeper, because a node in a group has no per-region leases.
 	GroupKeeper *GroupKeeper
-	// OnGroup is called when the status of the node's group has changed. It does not block the
-	// receiving goroutine. It gets the newest status and may miss earlier ones. It is required with
-	// a GroupKeeper.
+	// OnGroup is called on a separate goroutine when the group's status changes. Rapid changes may
+	// be coalesced. It is required with a GroupKeeper.
 	//
-	// A node becomes the writer if the status names it and the group is not being handed over. The
-	// node then makes the epoch durable, begins to write, and calls GroupKeeper.Lead, unless it
-	// already writes under this epoch. Any other node follows the writer. When the status names
-	// another writer, the keeper stops the old one before OnGroup is called.
+	// If this node is status.writer and no handover is in progress, the node persists the epoch,
+	// starts writing, and calls GroupKeeper.Lead. It skips this if it already writes in that epoch.
+	// Every other node follows the writer. On a replaced writer, the GroupKeeper stops writes
+	// before OnGroup is called.
 	OnGroup func(ctx context.Context, status *metasrvpb.GroupStatus)
-	// OnInSyncResult gets the result of each HeartbeatTask.ChangeInSync. It blocks the processing
-	// of responses.
+	// OnInSyncResult is called with the result of each HeartbeatTask.ChangeInSync. No responses are
+	// processed while it runs.
 	OnInSyncResult func(result *metasrvpb.InSyncResult)
-	// OnRegistered gets the node's incarnation after each registration. It is called again if
-	// metasrv names its cluster only later. It blocks the processing of responses.
+	// OnRegistered is called with the node's incarnation number after each registration. It is
+	// called again if the cluster id arrives only in a later response. No responses are processed
+	// while it runs.
 	OnRegistered func(incarnation uint64)
 	// Logger receives messages about failed heartbeats and instructions, with the node_id. Default:
 	// the logger of the client.
@@ -137,7 +135,8 @@ func (c HeartbeatConfig) Validate() error {
 // HeartbeatTask keeps a node registered with metasrv. It reports the node's state to the metasrv
 // leader and passes instructions to the node. It finds a new metasrv leader by itself.
 type HeartbeatTask struct {
-	// cluster is the first cluster that has responded. Each request to the node reads it.
+	// cluster is the id of the first cluster that responded. It is atomic, because every request
+	// that the datanode serves reads it.
 	cluster atomic.Uint64
 
 	client *Client
@@ -146,7 +145,7 @@ type HeartbeatTask struct {
 	// began is the start time of the task. Report times are this wall-clock time plus the monotonic
 	// time since then.
 	began time.Time
-	// wake requests a heartbeat at once.
+	// wake triggers an immediate heartbeat.
 	wake chan struct{}
 	// groupChanged signals that OnGroup must be called.
 	groupChanged chan struct{}
@@ -157,17 +156,18 @@ type HeartbeatTask struct {
 	mu          sync.Mutex
 	incarnation uint64
 	interval    time.Duration
-	// digests is true if the last response had a digest.
+	// digests is true if the last response contained a digest, so a new stream may start with
+	// digest-only heartbeats.
 	digests bool
 	ledger  ledger
-	// inSync has the changes of in-sync sets without a result.
+	// inSync holds the ChangeInSync requests that are waiting for a result.
 	inSync map[replicaKey]*inSyncRequest
-	// unreachable has the addresses that probeUnreachable calls.
+	// unreachable lists the members that heartbeats failed to reach. See probeUnreachable.
 	unreachable []string
 }
 
-// NewHeartbeatTask returns a task that sends heartbeats while Run runs. A process uses one task for
-// its node, because the node's incarnation belongs to the task.
+// NewHeartbeatTask returns a HeartbeatTask. Call Run to start it. Create only one task per node and
+// process, because each task registers as a separate incarnation of the node.
 func NewHeartbeatTask(c *Client, cfg HeartbeatConfig) *HeartbeatTask {
 	info := &metasrvpb.NodeInfo{}
 	if cfg.NodeInfo != nil {
@@ -302,15 +302,17 @@ func endsHeartbeats(err error) bool {
 	return false
 }
 
-// Incarnation returns the incarnation of the node's registration, 0 before it is registered.
+// Incarnation returns the number that metasrv assigned to this process at registration, or 0 before
+// that.
 func (t *HeartbeatTask) Incarnation() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.incarnation
 }
 
-// Beat requests a heartbeat at once, for example after a region was created or dropped. It does not
-// wait. Several calls may cause one heartbeat, whose report is collected after the last call.
+// Beat triggers an immediate heartbeat, for example after a region was created or dropped. It does
+// not block. Calls may be coalesced into one heartbeat, whose report is collected after the last
+// call.
 func (t *HeartbeatTask) Beat() {
 	select {
 	case t.wake <- struct{}{}:
@@ -324,7 +326,7 @@ func (t *HeartbeatTask) currentInterval() time.Duration {
 	return t.interval
 }
 
-// nowMillis returns the time for report intervals, in ms since 1970. It never goes back.
+// nowMillis returns the Unix time in ms for report intervals. It is monotonic.
 func (t *HeartbeatTask) nowMillis() uint64 {
 	return uint64(t.began.UnixMilli() + time.Since(t.began).Milliseconds())
 }

@@ -15,8 +15,8 @@ const (
 	DefaultHolderTTL = 10 * time.Second
 	// holderRenewals is the number of renewals in one TTL.
 	holderRenewals = 3
-	// The client's clock may run up to 5 % slower than the clock of metasrv. So a holder relies on
-	// only 20/21 of its TTL.
+	// A Holder treats only 20/21 of its TTL as safe, because the client's clock may run up to 5 %
+	// slower than metasrv's.
 	safeTTLNumerator, safeTTLDenominator = 20, 21
 )
 
@@ -24,37 +24,39 @@ const (
 type HolderConfig struct {
 	// TTL is how long the holder lives after its last renewal. Default 10 s, minimum 500 ms.
 	TTL time.Duration
-	// Name describes the holder to operators who look for the owner of a lock.
+	// Name is a label that helps operators identify the owner of a lock.
 	Name string
 }
 
-// Holder claims locks and takes part in elections. It renews itself in the background until it is
-// closed. It is safe for concurrent use.
+// Holder is a session that owns locks and election candidacies, like an etcd lease. It renews
+// itself in the background until it is closed. It is safe for concurrent use.
 type Holder struct {
 	client *Client
 	id     uint64
 	ttl    time.Duration
-	// incarnation is the result of Client.incarnationNumber when the holder was opened.
+	// incarnation is Client.incarnationNumber at open time. A different value means that the
+	// cluster was restored or recovered since.
 	incarnation uint64
-	// alive ends when the holder is lost.
+	// alive is cancelled when the Holder may have expired.
 	alive context.Context
 	lost  context.CancelFunc
-	// running ends when the holder is lost or closed, or its client is closed.
+	// running is cancelled when the Holder expires or is closed, or when its Client is closed.
 	running context.Context
 	end     context.CancelFunc
 	ended   chan struct{}
-	// claims has the names that this holder has or asks for.
+	// claims tracks the locks and elections that this Holder holds or is waiting for.
 	claims claims
 
 	mu sync.Mutex
-	// until is the time by leaseClock at which the holder may expire.
+	// until is the earliest time, on leaseClock, at which the Holder may expire.
 	until time.Duration
-	// expiry marks the holder as lost at that time, even during a renewal.
+	// expiry marks the Holder as lost when validUntil passes, even if a renewal is in flight.
 	expiry *time.Timer
 	err    error
 }
 
-// OpenHolder opens a holder. The caller must close it.
+// OpenHolder opens a Holder, a self-renewing session for locks and elections. The caller must close
+// it.
 func (c *Client) OpenHolder(ctx context.Context, cfg HolderConfig) (*Holder, error) {
 	if cfg.TTL == 0 {
 		cfg.TTL = DefaultHolderTTL
@@ -91,9 +93,9 @@ func (h *Holder) ID() uint64 { return h.id }
 // paused notices the loss late, so also call Valid.
 func (h *Holder) Lost() <-chan struct{} { return h.alive.Done() }
 
-// Valid returns nil while no other holder can have the locks of this holder. After that it returns
-// metasrv.ErrHolderNotFound. The result may be outdated when the caller acts on it. Use fencing
-// tokens to protect actions that must not happen twice.
+// Valid returns nil as long as h's locks can't have passed to another Holder, and
+// metasrv.ErrHolderNotFound afterwards. The result may be outdated by the time the caller acts on
+// it. Use fencing tokens to protect actions that must not happen twice.
 func (h *Holder) Valid() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -107,8 +109,8 @@ func (h *Holder) Valid() error {
 	return h.err
 }
 
-// Close ends the holder and releases its locks. If it returns an error, the locks may stay taken
-// until the holder's TTL has passed.
+// Close stops renewing h and releases its locks. If it fails, the locks may stay held until the TTL
+// expires.
 func (h *Holder) Close(ctx context.Context) error {
 	h.end()
 	<-h.ended
@@ -121,7 +123,7 @@ func (h *Holder) Close(ctx context.Context) error {
 	return err
 }
 
-// keepAlive renews the holder until ctx ends or the holder is lost.
+// keepAlive renews h until ctx is done or h has expired.
 func (h *Holder) keepAlive(ctx context.Context) {
 	interval := h.ttl / holderRenewals
 	wait := interval
@@ -147,8 +149,8 @@ func (h *Holder) keepAlive(ctx context.Context) {
 	}
 }
 
-// renewal is the time at which a renewal was sent. Timers need the monotonic clock, which stands
-// still while the machine is suspended. Valid uses the lease clock, which doesn't.
+// renewal is the send time of a keep-alive on two clocks. Timers use the monotonic clock, which
+// stops during system suspend. Valid uses the lease clock, which keeps running.
 type renewal struct {
 	monotonic time.Time
 	lease     time.Duration
@@ -156,7 +158,7 @@ type renewal struct {
 
 func renewalNow() renewal { return renewal{time.Now(), leaseClock()} }
 
-// extend records a successful renewal.
+// extend extends h's validity after a successful keep-alive, counting from the time it was sent.
 func (h *Holder) extend(sent renewal) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -175,7 +177,7 @@ func (h *Holder) errExpired() error {
 	return metasrv.ErrHolderNotFound.With("holder %d could not be renewed for %s", h.id, h.ttl)
 }
 
-// markLost marks the holder as lost. The caller holds h.mu.
+// markLost invalidates h with the given error and closes the Lost channel. The caller holds h.mu.
 func (h *Holder) markLost(why error) {
 	if h.err == nil {
 		h.err = why

@@ -14,8 +14,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// identity is one incarnation of a cluster. A new incarnation begins when the cluster is
-// restored or recovered.
+// identity identifies a cluster and its incarnation. Each restore or recovery starts a new
+// incarnation.
 type identity struct {
 	cluster, incarnation uint64
 	// generation is the number of earlier incarnations.
@@ -24,8 +24,8 @@ type identity struct {
 	restoredAt uint64
 }
 
-// compare returns -1 or 1 if i began before or after known, and 0 if that can't be told. Each
-// restore of one backup has the same generation, so the time comes first.
+// compare returns -1 if i is older than known, 1 if it is newer, and 0 if the order is unknown. It
+// compares restore times first, because all restores of one backup share a generation.
 func (i identity) compare(known identity) int {
 	if i.restoredAt != 0 && i.restoredAt != known.restoredAt {
 		return cmp.Compare(i.restoredAt, known.restoredAt)
@@ -33,23 +33,22 @@ func (i identity) compare(known identity) int {
 	return cmp.Compare(i.generation, known.generation)
 }
 
-// identityTracker tracks the current incarnation of the cluster by the headers of responses.
-// Revisions, routes and sessions of one incarnation are not used in the next one, where they may
-// mean something else. Responses from an earlier incarnation are rejected, because its members may
-// still run for a moment.
+// identityTracker detects a cluster restore or recovery (a new incarnation) from response headers.
+// Revisions, routes and sessions are valid only within one incarnation. Members of an earlier
+// incarnation may still be running, so their responses are rejected.
 type identityTracker struct {
 	logger *slog.Logger
-	// changed is called when a new incarnation has begun.
+	// changed is called after a cluster restore or recovery is detected.
 	changed func()
 
 	current atomic.Pointer[identity]
-	// number counts the changes of current.
+	// number counts the detected restores and recoveries.
 	number atomic.Uint64
 	mu     sync.Mutex
 }
 
-// observe learns the incarnation from a member's response. If it returns an error, the response
-// must not be used.
+// observe updates the tracked cluster identity from member's response. If it returns an error, the
+// response must be discarded.
 func (l *identityTracker) observe(member string, response any) error {
 	now := identityOf(responseHeader(response))
 	if now.cluster == 0 {
@@ -61,9 +60,9 @@ func (l *identityTracker) observe(member string, response any) error {
 	return l.compare(member, now)
 }
 
-// check returns an error if a response is not from the current incarnation. Unlike observe, it
-// never adopts a new incarnation. That is left to the calls of the program: a write that is based
-// on reads from the previous incarnation must be refused.
+// check returns an error if h is not from the current cluster incarnation. Unlike observe, it never
+// adopts a new incarnation, so background requests use it. Adopting one unnoticed would let the
+// application write on the basis of reads from before a restore.
 func (l *identityTracker) check(member string, h *metasrvpb.ResponseHeader) error {
 	known := l.current.Load()
 	switch now := identityOf(h); {
@@ -125,12 +124,12 @@ func (l *identityTracker) incarnation() uint64 {
 	return 0
 }
 
-// incarnationNumber returns a number that changes when a new incarnation of the cluster begins.
+// incarnationNumber returns a counter that increases whenever the client detects a cluster restore
+// or recovery.
 func (c *Client) incarnationNumber() uint64 { return c.identities.number.Load() }
 
-// checkIncarnation asks a member for its incarnation after it refused a request with
-// ErrClusterMismatch, because the refusal has the incarnation only in its text. It returns an error
-// if responses of this member must not be used.
+// checkIncarnation fetches member's cluster incarnation after an ErrClusterMismatch, which doesn't
+// carry it in machine-readable form. It returns an error if member's responses must be discarded.
 func (c *Client) checkIncarnation(ctx context.Context, member string) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.AttemptTimeout)
 	defer cancel()
@@ -141,8 +140,8 @@ func (c *Client) checkIncarnation(ctx context.Context, member string) error {
 	return c.identities.observe(member, response)
 }
 
-// errIncarnationEnded returns the error of a write that began in an earlier incarnation of the
-// cluster.
+// errIncarnationEnded returns the error for a write that was interrupted by a cluster restore or
+// recovery.
 func errIncarnationEnded(method string) error {
 	e := metasrv.ErrClusterMismatch.With("%s was not executed, because the cluster was restored or recovered meanwhile. Read the data again on which the request depends", method)
 	return newError(method, status.Error(codes.FailedPrecondition, e.Message), nil, e)

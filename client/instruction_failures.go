@@ -5,11 +5,12 @@ import (
 	"time"
 )
 
-// failureLogPeriod is the minimum time between two log lines for the same failure. metasrv repeats
-// an instruction with each heartbeat, so a full disk would otherwise fill the log.
+// failureLogPeriod is the minimum time between two log lines for the same failure. metasrv resends
+// a failed instruction with each heartbeat, so a persistent error would flood the log.
 const failureLogPeriod = time.Minute
 
-// instructionFailures has the failures that were logged in the last failureLogPeriod, by replica.
+// instructionFailures remembers each replica's last logged instruction error, to suppress
+// duplicates for failureLogPeriod.
 type instructionFailures struct {
 	mu     sync.Mutex
 	logged map[uint64]loggedFailure

@@ -8,7 +8,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Lock is a lock that a Holder has.
+// Lock is a distributed lock acquired by a Holder.
 type Lock struct {
 	holder *Holder
 	name   string
@@ -16,9 +16,9 @@ type Lock struct {
 	token  uint64
 }
 
-// Lock waits until the holder has the lock. It returns metasrv.ErrHolderNotFound if the holder
-// expires first. If ctx ends first, Lock withdraws the claim, unless another call of the holder has
-// the lock or is still waiting.
+// Lock blocks until h acquires the named lock. It returns metasrv.ErrHolderNotFound if h expires
+// first. If ctx is done first, h leaves the lock's queue, unless another call on h holds the lock
+// or is still waiting.
 func (h *Holder) Lock(ctx context.Context, name string) (*Lock, error) {
 	l := &Lock{holder: h, name: name}
 	return l.acquire(ctx, func(ctx context.Context, r *claimRequest) error {
@@ -26,7 +26,8 @@ func (h *Holder) Lock(ctx context.Context, name string) (*Lock, error) {
 	})
 }
 
-// TryLock returns the lock if it is free, and metasrv.ErrNotHeld if it is not.
+// TryLock acquires the named lock without waiting. It returns metasrv.ErrNotHeld if the lock is
+// taken.
 func (h *Holder) TryLock(ctx context.Context, name string) (*Lock, error) {
 	if err := h.Valid(); err != nil {
 		return nil, err
@@ -44,7 +45,7 @@ func (l *Lock) acquire(ctx context.Context, take func(context.Context, *claimReq
 	return l, nil
 }
 
-// lockCall returns the call that requests the lock.
+// lockCall returns a function that sends the Lock RPC and stores the fencing token in l.
 func (l *Lock) lockCall(noWait bool) claimCall {
 	return func(ctx context.Context, header *metasrvpb.RequestHeader) error {
 		r, err := l.holder.client.Locks().Lock(ctx, &metasrvpb.LockRequest{
@@ -67,20 +68,20 @@ func (l *Lock) claim() claimName { return claimName{name: l.name} }
 // that it has seen.
 func (l *Lock) FencingToken() uint64 { return l.token }
 
-// Valid returns nil while no other holder can have the lock. See Holder.Valid. It returns
-// metasrv.ErrNotHeld if this holder has released the lock.
+// Valid returns nil as long as the lock can't have passed to another Holder. See Holder.Valid.
+// After Unlock it returns metasrv.ErrNotHeld.
 func (l *Lock) Valid() error { return l.holder.validClaim(l.claim(), l.use) }
 
-// Lost returns the channel of Holder.Lost.
+// Lost returns a channel that is closed when the Holder may have expired. See Holder.Lost.
 func (l *Lock) Lost() <-chan struct{} { return l.holder.Lost() }
 
-// Unlock releases the lock. A holder has each lock only once, so all calls of the holder that got
-// the lock lose it.
+// Unlock releases the lock. Acquisitions are not counted, so this also invalidates every other Lock
+// with the same Holder and name.
 func (l *Lock) Unlock(ctx context.Context) error {
 	return l.holder.releaseClaim(ctx, l.claim(), l.use, l.giveBack)
 }
 
-// wait repeats ask until it succeeds, is permanently refused, ctx ends, or the holder is lost.
+// wait retries ask until it succeeds, fails permanently, ctx is done, or h expires.
 func (h *Holder) wait(ctx context.Context, ask func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -9,8 +9,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// members tracks the addresses that calls can use: the configured endpoints, the members that the
-// cluster has named, and the metasrv leader. It never forgets the configured endpoints.
+// members tracks the addresses that calls can use: the configured endpoints, the discovered
+// members, and the metasrv leader. It never drops a configured endpoint.
 type members struct {
 	logger     *slog.Logger
 	minBackoff time.Duration
@@ -22,31 +22,32 @@ type members struct {
 
 	mu      sync.Mutex
 	learned []string // other members, as named by the cluster
-	// ids has the members that the cluster has named, by their address.
+	// ids maps each address in the cluster's member list to the ids of the members that advertise
+	// it.
 	ids         map[string][]string
 	listVersion listVersion // version of the list in learned
 	leader      string      // empty if unknown
-	// hint is the last address of a metasrv leader that was not followed. See reachable.
+	// hint is the last leader address from a redirect that shouldFollowRedirect rejected.
 	hint string
 	// lastResponder is the member that responded last.
 	lastResponder string
 	cursor        int // index of the next member to ask, in endpoints and then learned
-	// health has the results of earlier attempts, by address.
+	// health tracks the reachability of each address.
 	health map[string]addrHealth
 }
 
-// listVersion is the version of a list of members.
+// listVersion orders ListMembers responses, so that an old member list never replaces a newer one.
 type listVersion struct{ configuration, revision uint64 }
 
-// addrHealth has the results of earlier attempts to use an address.
+// addrHealth records the outcome of past attempts to reach one address.
 type addrHealth struct {
-	// responded is true if the last attempt got a response. everResponded is true if any attempt
-	// did. This client may be unable to reach a learned address, such as the address of a
-	// container.
+	// responded is true if the last attempt got a response, and everResponded if any attempt did. A
+	// discovered address may never respond, for example if it is internal to a container network.
 	responded, everResponded bool
-	// avoidUntil is when the address stops ranking lower because it failed.
+	// avoidUntil deprioritizes the address until this time, after a failure.
 	avoidUntil time.Time
-	// foreignUntil is when the address stops ranking lower because another cluster uses it.
+	// foreignUntil deprioritizes the address until this time, after another cluster responded
+	// there.
 	foreignUntil time.Time
 }
 
@@ -60,9 +61,9 @@ const (
 )
 
 const (
-	// avoidTime is how long an address ranks lower after a failure.
+	// avoidTime is how long an address is deprioritized after a failure.
 	avoidTime = 2 * time.Second
-	// foreignTime is how long an address ranks lower after another cluster responded there.
+	// foreignTime is how long an address is deprioritized after another cluster responded there.
 	foreignTime = time.Minute
 )
 
@@ -71,9 +72,8 @@ const (
 	rankReachable = iota
 	rankAvoided
 	rankForeign
-	// rankUnverified is the rank of learned addresses that have never responded, or did not respond
-	// to the last attempt. A call asks them only if no other member responds. Meanwhile the client
-	// tests them in the background.
+	// rankUnverified is the rank of discovered addresses that are untried or didn't respond last
+	// time. Calls use them only as a last resort. The client probes them in the background.
 	rankUnverified
 	ranks
 )
@@ -89,7 +89,8 @@ func newMembers(cfg Config) *members {
 	}
 }
 
-// rankLocked returns the rank of an address. The index i counts endpoints first, then learned.
+// rankLocked returns the rank of the i-th address, counting m.endpoints first and then
+// m.discovered.
 func (m *members) rankLocked(i int, now time.Time) int {
 	c, known := m.health[m.addrLocked(i)]
 	configured := i < len(m.endpoints)
@@ -113,9 +114,8 @@ func (m *members) addrLocked(i int) string {
 	return m.learned[i-len(m.endpoints)]
 }
 
-// pick returns the member with the best rank that is not in asked, and advances the round-robin
-// cursor. It returns an empty string if there is none. It includes members of rankUnverified only
-// if unverified is set.
+// pick returns the best-ranked address that is not in asked, or "" if there is none. It advances
+// the round-robin cursor. It considers addresses of rankUnverified only if unverified is true.
 func (m *members) pick(asked []string, unverified bool) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -156,8 +156,8 @@ func (m *members) bestLocked(asked []string, unverified bool) (index int, addr s
 	return at, m.addrLocked(at)
 }
 
-// rotate returns the next member in round-robin order whose address is not the given one. If there
-// is no other member, it returns the given address.
+// rotate returns the next member in round-robin order, skipping except. If there is no other
+// member, it returns except.
 func (m *members) rotate(not string) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -196,8 +196,8 @@ func (m *members) nearest() string {
 	return m.rotateLocked("")
 }
 
-// markResponded records that a cluster member responded at addr. It reports whether this is the
-// first response of the cluster.
+// markResponded records a response from addr. It reports whether this is the client's first
+// response from any member.
 func (m *members) markResponded(addr string) (first bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -208,7 +208,8 @@ func (m *members) markResponded(addr string) (first bool) {
 	return first
 }
 
-// failed records that a member could not serve a call. silent means that it did not respond at all.
+// failed records that the member at addr could not serve a call. silent means that it did not
+// respond at all.
 func (m *members) failed(addr string, silent bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -232,8 +233,9 @@ func (m *members) allForeign() bool {
 	return !slices.ContainsFunc(m.endpoints, func(addr string) bool { return !now.Before(m.health[addr].foreignUntil) })
 }
 
-// reachable reports whether a call should follow a redirect to addr. It should not if earlier
-// attempts at addr never got a response. The client may reach the same member at another address.
+// reachable reports whether a call should follow a redirect to addr. It returns false if addr is
+// not a configured endpoint, was tried, and has never responded. The same member may be reachable
+// at another address.
 func (m *members) reachable(addr string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -245,7 +247,8 @@ func (m *members) reachable(addr string) bool {
 	return false
 }
 
-// unverified returns the addresses that the cluster has named and that do not respond so far.
+// unverified returns the discovered addresses that need a probe, because they are not known to
+// respond.
 func (m *members) unverified() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -297,7 +300,7 @@ func (m *members) forgetLeader(addr string) {
 	}
 }
 
-// learn replaces the learned members, unless the current list is newer.
+// learn replaces the discovered members with listed, unless the current list is newer.
 func (m *members) learn(listed []*metasrvpb.Member, now listVersion) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -319,8 +322,8 @@ func (m *members) learn(listed []*metasrvpb.Member, now listVersion) {
 	}
 }
 
-// resetListVersion lets the next list replace the current one, whatever their versions are. It is
-// called after the cluster was restored or recovered.
+// resetListVersion makes the client accept the next member list regardless of its version. Versions
+// can go backwards when the cluster is restored or recovered.
 func (m *members) resetListVersion() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -330,7 +333,7 @@ func (m *members) resetListVersion() {
 // isConfigured reports whether addr is a configured endpoint.
 func (m *members) isConfigured(addr string) bool { return slices.Contains(m.endpoints, addr) }
 
-// isKnown reports whether an idle connection to addr should stay open.
+// isKnown reports whether addr is a configured endpoint, a discovered member or the metasrv leader.
 func (m *members) isKnown(addr string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -11,18 +11,18 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// methodKind says how an RPC may be retried.
+// methodKind determines how an RPC may be retried.
 type methodKind = metasrvpb.MethodSpec_Retry
 
 const (
-	// once: the RPC is unknown to this version. It is retried only if it certainly was not
-	// executed.
+	// once applies to RPCs that this client version doesn't know. They are retried only if they
+	// certainly were not executed.
 	once = metasrvpb.MethodSpec_RETRY_UNSPECIFIED
-	// read: executing the RPC twice changes nothing.
+	// read applies to read-only RPCs, which are always safe to retry.
 	read = metasrvpb.MethodSpec_RETRY_READ
-	// write: the RPC is executed at most once, under a request id that the client sets.
+	// write applies to writes that the cluster deduplicates by a request id, which the client sets.
 	write = metasrvpb.MethodSpec_RETRY_WITH_REQUEST_ID
-	// repeatable: a write that can be executed twice without harm, so it gets no request id.
+	// repeatable applies to idempotent writes, which are retried without a request id.
 	repeatable = metasrvpb.MethodSpec_RETRY_IDEMPOTENT
 )
 
@@ -38,11 +38,11 @@ func (c *Client) firstTargetOf(method string, kind methodKind, request proto.Mes
 	return firstRoundRobin
 }
 
-// methodKindOf returns how a request may be retried. For some RPCs this depends on the request.
+// methodKindOf returns the retry policy for the given method and request.
 //
-// Writing the same value again changes nothing, so such a write needs no request id. But if its
-// response is lost and the client repeats it, other clients may see this value, then a later value,
-// and then this value again. To exclude that, callers use Once or a transaction with a comparison.
+// Plain puts and deletes count as idempotent and get no request id. However, a retry after a lost
+// response can overwrite another client's newer write. To prevent this, callers use Once or a
+// conditional transaction.
 func methodKindOf(method string, request proto.Message, opts []grpc.CallOption) methodKind {
 	kind := rpcspec.Of(method).Retry
 	if kind != write || headerOf(request).GetRequestId() != nil || slices.ContainsFunc(opts, isOnce) {
@@ -87,8 +87,8 @@ func readsOnly(r *metasrvpb.TxnRequest) bool {
 	return true
 }
 
-// Once returns a call option for Store.Put, BatchPut and BatchDelete. With it, the write is
-// executed at most once, even if its response is lost. This costs the cluster two more records.
+// Once returns a call option for Store.Put, BatchPut and BatchDelete. It makes the write execute at
+// most once, even if the response is lost. The deduplication costs the cluster two extra records.
 func Once() grpc.CallOption { return onceOption{} }
 
 type onceOption struct{ grpc.EmptyCallOption }
@@ -111,13 +111,13 @@ func headerOf(m proto.Message) *metasrvpb.RequestHeader {
 	return header
 }
 
-// isStale reports whether any member may serve the request.
+// isStale reports whether m requests a stale read, which any member may serve.
 func isStale(m proto.Message) bool {
 	return headerOf(m).GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_STALE
 }
 
-// withHeader returns a copy of m with its own request header, and that header. The copy shares all
-// other fields with m. m does not change. The header is nil if messages of this type have none.
+// withHeader returns a shallow copy of m and the copy's request header, which is safe to modify. If
+// m's type has no header, it returns m and nil.
 func withHeader(m proto.Message) (proto.Message, *metasrvpb.RequestHeader) {
 	src := m.ProtoReflect()
 	fd := src.Descriptor().Fields().ByName(headerField)

@@ -12,9 +12,9 @@ import (
 // defaultPageSize is the number of entries per call if the request has no limit.
 const defaultPageSize = 1000
 
-// ListTables returns all tables that match a request, in the order of their ids. It fetches them in
-// pages of req.Limit tables, or of 1000 if req.Limit is 0. The response has the header of the last
-// page, with the greatest age of all pages.
+// ListTables returns all tables that match req, ordered by id. It fetches them in pages of
+// req.Limit tables, or 1000 if req.Limit is 0. The response carries the last page's header, with
+// age_ms set to the maximum over all pages.
 func (c *Client) ListTables(ctx context.Context, req *metasrvpb.ListTablesRequest) (*metasrvpb.ListTablesResponse, error) {
 	page, all := proto.CloneOf(req), &metasrvpb.ListTablesResponse{}
 	page.Limit = cmp.Or(page.Limit, defaultPageSize)
@@ -30,8 +30,7 @@ func (c *Client) ListTables(ctx context.Context, req *metasrvpb.ListTablesReques
 	return all, nil
 }
 
-// ListRegions returns all regions that match a request. It fetches them in pages, as ListTables
-// does.
+// ListRegions returns all regions that match req. It paginates like ListTables.
 func (c *Client) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsRequest) (*metasrvpb.ListRegionsResponse, error) {
 	page, all := proto.CloneOf(req), &metasrvpb.ListRegionsResponse{}
 	page.Limit = cmp.Or(page.Limit, defaultPageSize)
@@ -47,7 +46,7 @@ func (c *Client) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsRequ
 	return all, nil
 }
 
-// ListNodes returns all nodes that match a request. It fetches them in pages, as ListTables does.
+// ListNodes returns all nodes that match req. It paginates like ListTables.
 func (c *Client) ListNodes(ctx context.Context, req *metasrvpb.ListNodesRequest) (*metasrvpb.ListNodesResponse, error) {
 	page, all := proto.CloneOf(req), &metasrvpb.ListNodesResponse{}
 	page.Limit = cmp.Or(page.Limit, defaultPageSize)
@@ -69,8 +68,8 @@ type listPage interface {
 	GetNextPageToken() string
 }
 
-// allPages calls get until it has returned the last page. Before each call, it sets the token of
-// the request. It returns the header for all pages.
+// allPages calls get once per page, and stores the next page token in *token after each call. It
+// returns the merged header of all pages.
 func allPages(token *string, get func() (listPage, error)) (header *metasrvpb.ResponseHeader, err error) {
 	for {
 		page, err := get()
@@ -84,8 +83,8 @@ func allPages(token *string, get func() (listPage, error)) (header *metasrvpb.Re
 	}
 }
 
-// headerOfPages combines the header of the earlier pages with the header of the last page. The age
-// is unknown if it is unknown for any page.
+// headerOfPages returns last, with AgeMs set to the larger AgeMs of both headers. AgeMs is nil
+// (unknown) if it is nil in either.
 func headerOfPages(before, last *metasrvpb.ResponseHeader) *metasrvpb.ResponseHeader {
 	switch {
 	case before == nil || last == nil:

@@ -4,7 +4,7 @@ import (
 	"github.com/metasrv/metasrv/router/partition"
 )
 
-// Preference says which replicas of a region a query asks first.
+// Preference selects whether a query tries a region's leader or its followers first.
 type Preference int
 
 // Values of Preference.
@@ -15,19 +15,19 @@ const (
 	LeaderFirst
 )
 
-// ReadTask is a region that a query must read.
+// ReadTask is a region that a query must read, with the replicas that can serve it.
 type ReadTask struct {
 	Region *Region
-	// Endpoints has the replicas to ask, at least one. Ask them in this order until one responds.
+	// Endpoints lists the replicas to try, in order, until one responds. It is never empty.
 	Endpoints []Endpoint
 }
 
-// PlanSelect returns the regions that may have rows that match all conditions, in the order of
-// their partitions. It returns no region if the conditions contradict each other, and all regions
-// if the table's partitions are unknown.
+// PlanSelect returns a ReadTask for each region of r that may contain rows matching all conditions,
+// in partition order. It returns none if the conditions are contradictory, and all regions if the
+// partition rule is unknown.
 //
-// The first follower to ask changes with each call for the same route, and from region to region.
-// This spreads the load. If a region has no replica, PlanSelect returns ErrRegionUnavailable.
+// To spread the load, the follower order rotates per call and per region. If a region has no
+// replica, PlanSelect returns ErrRegionUnavailable.
 func PlanSelect(r *TableRoute, conditions []partition.Condition, preference Preference) ([]ReadTask, error) {
 	turn := r.nextCursor()
 	var tasks []ReadTask
@@ -54,7 +54,8 @@ func (r *TableRoute) prune(conditions []partition.Condition) []int {
 	return every
 }
 
-// endpoints returns the region's replicas in the order in which to ask them.
+// endpoints returns the region's replicas in the order to try them. rotation selects the first
+// follower.
 func (r *Region) endpoints(preference Preference, turn uint64) []Endpoint {
 	endpoints := make([]Endpoint, 0, len(r.Followers)+1)
 	if preference == LeaderFirst && r.HasLeader() {

@@ -10,16 +10,16 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// An address doesn't always lead to the same member. A host name may resolve to an old IP address,
-// and a load balancer chooses a member for each connection. gRPC keeps a working connection
-// forever. So the client replaces a connection that leads to a member which is of no use.
+// This file replaces connections that lead to the wrong member. That happens when a host name
+// resolved to an outdated IP address, or a load balancer picked the member. gRPC never drops a
+// healthy connection, so the client must redial.
 
 const (
-	// wrongMemberAge is the minimum age at which a connection is replaced because another member
-	// than expected responds on it. Such responses are valid, so there is no hurry.
+	// wrongMemberAge is how old a connection must be before it is replaced for reaching an
+	// unexpected member. It can be long, because that member's responses are still valid.
 	wrongMemberAge = time.Second
-	// minRedialAge is the minimum age at which needsRedial replaces a connection. While followers
-	// redirect to a failed leader, it prevents a new connection for each redirect.
+	// minRedialAge is how old a connection must be before an error can cause a redial. Without it,
+	// every redirect to a failed leader would open a new connection.
 	minRedialAge = 100 * time.Millisecond
 )
 
@@ -35,7 +35,8 @@ func (m *members) needsRedial(addr string, err error) bool {
 	if v.leader == addr {
 		return true
 	}
-	// This client can't reach the leader's address, and addr may be a load balancer.
+	// Redial if the leader is unreachable and addr is not a member's own address. addr may be a
+	// load balancer, so a new connection may reach the leader.
 	if !m.isSilent(v.leader) {
 		return false
 	}
@@ -44,7 +45,7 @@ func (m *members) needsRedial(addr string, err error) bool {
 	return len(m.ids[addr]) == 0
 }
 
-// isSilent reports whether the last attempt at an address got no response.
+// isSilent reports whether the last attempt to reach addr got no response.
 func (m *members) isSilent(addr string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -52,15 +53,15 @@ func (m *members) isSilent(addr string) bool {
 	return tried && !c.responded
 }
 
-// isWrongMember reports whether a member has responded at the address of another member.
+// isWrongMember reports whether the member list assigns addr to a member other than id.
 func (m *members) isWrongMember(addr, id string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return id != "" && len(m.ids[addr]) > 0 && !slices.Contains(m.ids[addr], id)
 }
 
-// checkOrigin replaces the connection cc to addr if a response on it is from another cluster, or
-// from a member with another address.
+// checkOrigin replaces the connection cc if the response header h comes from another cluster, or
+// from a member other than the one listed for addr.
 func (c *Client) checkOrigin(addr string, cc *grpc.ClientConn, h *metasrvpb.ResponseHeader) {
 	own := c.identities.cluster()
 	if own != 0 && h.GetClusterId() != 0 && h.GetClusterId() != own || c.members.isWrongMember(addr, h.GetMember()) {

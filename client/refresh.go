@@ -11,24 +11,23 @@ import (
 )
 
 const (
-	// refreshPeriod is the longest mean time between two requests for the list of members. It is
-	// shorter than the time that it takes to replace all members of a cluster one by one.
+	// refreshPeriod is the mean interval between member list refreshes in the steady state. It must
+	// be shorter than a rolling replacement of all members.
 	refreshPeriod = 30 * time.Second
-	// firstPeriod is the first mean time between two requests. It doubles with each request. It is
-	// short because the members of a new cluster publish their addresses one by one.
+	// firstPeriod is the initial mean interval between member list refreshes, which doubles up to
+	// refreshPeriod. It is short, because the members of a new cluster publish their addresses one
+	// by one.
 	firstPeriod = time.Second
-	// searchPeriod is the minimum time between two requests while calls search for a member that
-	// responds.
+	// searchPeriod is the minimum interval between member list refreshes triggered by failed calls.
 	searchPeriod = 2 * time.Second
-	// announcedPeriod is the minimum time between two requests that a changed members_digest
-	// triggers. Lagging members send other digests than the rest.
+	// announcedPeriod is the minimum interval between refreshes triggered by a changed
+	// members_digest. The limit is needed because the digest flaps while some members lag.
 	announcedPeriod = 100 * time.Millisecond
-	// maxStateAge is the maximum age of a member's state for its list of members to count as
-	// current.
+	// maxStateAge is the maximum staleness of a member list that still counts as current.
 	maxStateAge = 10 * time.Second
 )
 
-// refresh schedules the requests for the list of members.
+// refresh schedules refreshes of the cluster's member list.
 type refresh struct {
 	mu      sync.Mutex
 	last    time.Time
@@ -36,14 +35,14 @@ type refresh struct {
 	stopped bool
 	// digest is the latest ResponseHeader.members_digest.
 	digest atomic.Uint32
-	// announcer is the address of a member that sent a new digest and must be asked for its list,
-	// or "". following is set while a goroutine asks such members.
+	// announcer is the address of a member that sent a new digest, whose member list must be
+	// fetched next, or "". fetching is true while a goroutine fetches these lists.
 	announcer string
 	following bool
 }
 
-// begin reports whether a request is due, and records its start. No request is due if the last one
-// began within the given minimum period.
+// begin reports whether a refresh may start, and if so records its start time. It returns false if
+// the last refresh started less than minPeriod ago.
 func (r *refresh) begin(minPeriod time.Duration) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -83,8 +82,8 @@ func (r *refresh) stop() {
 	}
 }
 
-// observe processes the header of a member's response. If it returns an error, the response must
-// not be used. The first response starts the periodic requests for the list of members.
+// observe processes the header of a response from member. If it returns an error, the response must
+// be discarded. The first response starts the periodic member list refresh.
 func (c *Client) observe(member string, response any) error {
 	if err := c.identities.observe(member, response); err != nil {
 		return err
@@ -100,8 +99,8 @@ func (c *Client) observe(member string, response any) error {
 	return nil
 }
 
-// followMembers requests the list of members from the member at addr, in the background, because it
-// has announced a change.
+// followMembers fetches the member list from addr in the background, after addr has sent a new
+// members_digest.
 func (c *Client) followMembers(addr string) {
 	r := &c.refresh
 	r.mu.Lock()
@@ -123,7 +122,7 @@ func (c *Client) followMembers(addr string) {
 	}()
 }
 
-// nextAnnouncer returns the member to ask next. If there is none, the caller must stop asking.
+// nextAnnouncer returns and clears r.announcer. If it returns "", the fetching goroutine must exit.
 func (r *refresh) nextAnnouncer() (addr string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -132,9 +131,9 @@ func (r *refresh) nextAnnouncer() (addr string) {
 	return addr
 }
 
-// refreshMembers requests the list of members in the background, if a request is due. It also tests
-// the learned addresses that do not respond, if calls are searching for members or reads are spread
-// over them.
+// refreshMembers refreshes the member list in the background. searching means that a failed call
+// triggered the refresh, which is then rate-limited. With searching or ReadFromAny, it also probes
+// the unverified addresses.
 func (c *Client) refreshMembers(searching bool) {
 	minPeriod := time.Duration(0)
 	if searching {
@@ -166,8 +165,8 @@ func (c *Client) refreshMembers(searching bool) {
 	}()
 }
 
-// askMembers learns the members from the member at addr. It reports whether that member's list is
-// current.
+// askMembers updates the client's member list from the member at addr. It reports whether the
+// fetched list is current.
 func (c *Client) askMembers(ctx context.Context, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.AttemptTimeout)
 	defer cancel()
@@ -194,7 +193,7 @@ func (c *Client) askMembers(ctx context.Context, addr string) bool {
 	return h != nil && h.AgeMs != nil && time.Duration(h.GetAgeMs())*time.Millisecond <= maxStateAge
 }
 
-// listMembers returns the list of members that the member at addr has.
+// listMembers sends ListMembers to the member at addr, as a stale read.
 func (c *Client) listMembers(ctx context.Context, addr string) (*metasrvpb.ListMembersResponse, error) {
 	cc, release, err := c.conns.use(addr)
 	if err != nil {

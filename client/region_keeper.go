@@ -18,57 +18,58 @@ import (
 //	… number the write in w.Epoch(), store it here and on all other in-sync replicas …
 //	err = w.End()                         // ErrOutcomeUnknown: don't acknowledge the write
 //
-// The keeper's clock includes the time in which the machine was suspended, if the operating system
-// has such a clock. A lease covers a region under two conditions. A request reported the region as
-// led in its epoch, after Lead was called. And metasrv granted a lease for that request or a later
-// one.
+// The lease clock keeps running during system suspend, if the operating system supports that. After
+// Lead, a region is covered by a lease once two things have happened. First, a heartbeat has
+// reported this node as the leader in that epoch. Second, metasrv has granted a lease for that
+// heartbeat or a later one.
 type RegionKeeper struct {
-	// now returns the time of the lease clock since an arbitrary start.
+	// now returns the current time on the lease clock, which has an arbitrary origin.
 	now func() time.Duration
 
-	// regions has the *leadership of each metasrv.RegionID, for BeginWrite. It is changed only with
-	// mu held.
+	// regions maps metasrv.RegionID to *regionLeadership. BeginWrite reads it without a lock;
+	// writers hold mu.
 	regions sync.Map
 	mu      sync.Mutex
-	// led has the same leaderships in any order. listed has the leadership of each replica in the
-	// last report, by its index there. An entry is nil or has ended if the node does not lead the
-	// region. Most reports keep their order, so listed usually saves the lookup in regions.
+	// led holds the values of regions, unordered. byReportIndex caches them by the replica's index
+	// in the last heartbeat report, which saves most map lookups. A cached entry is nil or outdated
+	// if the node does not lead that region.
 	led, listed []*leadership
-	// number counts the requests of all streams. leased is the number of the request for which the
-	// current lease was granted.
+	// number counts heartbeat requests across all streams. leased is the number of the request for
+	// which the current lease was granted.
 	number, leased uint64
-	// lapses counts how often the lease of a region ended before the next one was granted.
+	// lapses counts how often a region's lease expired before it was renewed.
 	lapses uint64
-	// firstLease is closed and replaced when a leadership gets its first lease.
+	// firstLease is closed and replaced whenever a newly led region gets its first lease.
 	firstLease chan struct{}
 }
 
-// leadership is one region that the node leads in one epoch.
+// leadership holds the lease state of one region that this node leads in one epoch.
 type leadership struct {
 	region, replica, epoch uint64
-	// until is the end of the lease on the keeper's clock, in ns. It is 0 before the first lease
-	// and after the leadership has ended.
+	// until is the lease expiry on the lease clock, in ns. It is 0 before the first lease and after
+	// the node stops leading.
 	until atomic.Int64
-	// reported is the last request that reported the leadership. since is the first request of the
-	// unbroken series that ends there, or 0 if the latest request did not report the leadership.
-	// The keeper's mu guards both.
+	// All heartbeats numbered firstReported to lastReported listed this node as the region's
+	// leader. firstReported is 0 if the latest heartbeat did not. Both are guarded by
+	// RegionKeeper.mu.
 	since, reported uint64
-	// index is the index in led, -1 after the leadership has ended. The keeper's mu guards it.
+	// index is the position in RegionKeeper.leaderships, or -1 after removal. It is guarded by
+	// RegionKeeper.mu.
 	index int
-	// requested has the last conf_version at which the node has asked for an in-sync set with each
-	// replica. The keeper's mu guards it.
+	// requested maps a replica id to the highest conf_version of any ChangeInSync request that
+	// included the replica. It is guarded by RegionKeeper.mu.
 	requested map[uint64]uint64
 }
 
-// NewRegionKeeper returns the keeper of a node that leads no region.
+// NewRegionKeeper returns a RegionKeeper with no regions.
 func NewRegionKeeper() *RegionKeeper {
 	return &RegionKeeper{now: leaseClock, firstLease: make(chan struct{})}
 }
 
-// Lead says that a replica of this node leads its region from now on, in an epoch that the node has
-// made durable. The node can acknowledge writes after it has reported the leadership and metasrv
-// has granted a lease. Lead does nothing if the replica already leads the region in this epoch, or
-// if the node leads it in a later epoch.
+// Lead records that replica, on this node, leads region in the given epoch, which the node must
+// have persisted. Writes can be acknowledged once a heartbeat has reported this and metasrv has
+// granted a lease. Lead does nothing if replica already leads in this epoch, or if the node leads
+// in a later epoch.
 func (k *RegionKeeper) Lead(region metasrv.RegionID, replica metasrv.ReplicaID, epoch uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -83,7 +84,7 @@ func (k *RegionKeeper) Lead(region metasrv.RegionID, replica metasrv.ReplicaID, 
 	k.regions.Store(region, l)
 }
 
-// end removes a leadership from led. The caller holds k.mu.
+// end revokes l's lease and removes l from k.leaderships. The caller holds k.mu.
 func (k *RegionKeeper) end(l *leadership) {
 	l.until.Store(0)
 	last := len(k.led) - 1
@@ -92,7 +93,7 @@ func (k *RegionKeeper) end(l *leadership) {
 	l.index = -1
 }
 
-// Stop says that the node has stopped leading a region. Writes in progress must not be
+// Stop records that the node has stopped leading region. Writes in progress must not be
 // acknowledged.
 func (k *RegionKeeper) Stop(region metasrv.RegionID) {
 	k.mu.Lock()
@@ -115,10 +116,9 @@ func (k *RegionKeeper) leadership(region metasrv.RegionID) *leadership {
 	return l.(*leadership)
 }
 
-// BeginWrite checks that this node may write to a region. It returns metasrv.ErrNotRegionLeader if
-// the node does not lead the region. It returns metasrv.ErrNoLease if the node leads the region but
-// has no lease at the moment. Then either metasrv could not be reached in time, or it has not
-// checked the leadership yet.
+// BeginWrite checks that this node may write to region. It returns metasrv.ErrNotRegionLeader if
+// the node is not the region's leader. It returns metasrv.ErrNoLease if the leader's lease has
+// expired or has not been granted yet.
 func (k *RegionKeeper) BeginWrite(region metasrv.RegionID) (Write, error) {
 	l := k.leadership(region)
 	if l == nil {
@@ -130,12 +130,11 @@ func (k *RegionKeeper) BeginWrite(region metasrv.RegionID) (Write, error) {
 	return Write{keeper: k, leadership: l}, nil
 }
 
-// AwaitFirstLease waits until this node has had a lease for a region in the given epoch or a later
-// one. It returns the error of ctx if ctx ends first. It does not wait for the renewal of a lease
-// that has ended.
+// AwaitFirstLease blocks until this node has been granted a lease for region in the given epoch or
+// a later one. The lease may have expired since. If ctx is done first, it returns ctx.Err().
 //
-// Frontends may learn of a new region leader before the leader itself does. AwaitFirstLease lets
-// the datanode hold their requests until then.
+// Frontends may learn of a new region leader before the leader itself does. A datanode uses
+// AwaitFirstLease to delay these early requests.
 func (k *RegionKeeper) AwaitFirstLease(ctx context.Context, region metasrv.RegionID, epoch uint64) error {
 	for {
 		k.mu.Lock()
@@ -160,7 +159,7 @@ type Write struct {
 	leadership *leadership
 }
 
-// Epoch returns the leader epoch under which the write is numbered.
+// Epoch returns the region's leader epoch at the time of BeginWrite.
 func (w Write) Epoch() uint64 { return w.leadership.epoch }
 
 // End checks that a write may be acknowledged. Call it when all in-sync replicas have stored the
@@ -177,15 +176,16 @@ func (w Write) End() error {
 		metasrv.RegionID(w.leadership.region), w.leadership.epoch)
 }
 
-// ticket identifies a sent request, so that its response can grant a lease.
+// ticket records a sent heartbeat. A lease granted in response is measured from sentAt.
 type ticket struct {
-	// sequence is the number of the request on its stream. number is its number in the keeper.
+	// sequence numbers the heartbeat within its stream, and number across all streams.
 	sequence, number uint64
 	sentAt           time.Duration
 	digest           uint64
 }
 
-// newTicket records a request that reports the replicas in stats and is about to be sent.
+// newTicket numbers and timestamps an outgoing heartbeat, and records which regions stats reports
+// as led.
 func (k *RegionKeeper) newTicket(stats []*metasrvpb.RegionStat) ticket {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -217,10 +217,10 @@ func (k *RegionKeeper) newTicket(stats []*metasrvpb.RegionStat) ticket {
 	return ticket{number: k.number, sentAt: k.now()}
 }
 
-// applyLease applies the lease that metasrv granted for a request. The lease covers each region
-// that this request and all later ones reported as led, except the replicas in ungranted. It
-// replaces the previous lease, so regions that it does not cover lose their lease when it ends, or
-// earlier. It returns false and changes nothing if the keeper has the lease of a later request.
+// applyLease applies the lease that metasrv granted for heartbeat t. It covers the regions reported
+// as led in every heartbeat since t, except those in ungranted. Other regions keep their old
+// expiry, capped at the new one. If a later heartbeat's lease is already applied, applyLease does
+// nothing and returns false.
 func (k *RegionKeeper) applyLease(t ticket, lease time.Duration, ungranted []*metasrvpb.ReplicaRef) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -254,7 +254,7 @@ func (k *RegionKeeper) applyLease(t ticket, lease time.Duration, ungranted []*me
 	return true
 }
 
-// demote ends the leadership that a DemoteRegion names, before the instruction is executed.
+// demote stops leading the region in d, without waiting for the instruction to be executed.
 func (k *RegionKeeper) demote(d *metasrvpb.DemoteRegion) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

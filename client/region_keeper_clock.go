@@ -2,8 +2,8 @@ package client
 
 import "time"
 
-// NewRegionKeeperWithClock returns a RegionKeeper with another lease clock, for simulated time. now
-// returns the time since an arbitrary start, and never goes back.
+// NewRegionKeeperWithClock returns a RegionKeeper that uses now as its lease clock, for simulated
+// time. now must be monotonic, and may have any origin.
 func NewRegionKeeperWithClock(now func() time.Duration) *RegionKeeper {
 	k := NewRegionKeeper()
 	k.now = now

@@ -5,15 +5,15 @@ type KeeperStats struct {
 	// Led is the number of regions that the node leads. Covered is the number of these regions that
 	// have a lease at the moment.
 	Led, Covered int
-	// Lapsed is the number of regions whose lease has ended. They accept no writes until the next
-	// lease.
+	// Lapsed is the number of regions whose lease has expired. They reject writes until it is
+	// renewed.
 	Lapsed int
-	// Lapses counts how often the lease of a region ended before the next one was granted. It never
-	// decreases. A lease that was not followed by another one does not count.
+	// Lapses counts how often a region's lease was renewed only after it had expired. It never
+	// decreases.
 	Lapses uint64
 }
 
-// Stats returns the current statistics. It looks at every region.
+// Stats returns the current statistics. Its cost is linear in the number of led regions.
 func (k *RegionKeeper) Stats() KeeperStats {
 	k.mu.Lock()
 	defer k.mu.Unlock()

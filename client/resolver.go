@@ -9,16 +9,16 @@ import (
 	"google.golang.org/grpc/resolver"
 )
 
-// dnsBuilder resolves the host names of members for gRPC. gRPC's own resolver looks a name up at
-// most once in 30 seconds, which is too late for a member that has moved.
+// dnsBuilder builds the gRPC resolvers for members' host names. gRPC's own DNS resolver re-resolves
+// at most every 30 seconds, which is too slow after a member's IP address changes.
 type dnsBuilder struct {
 	resolver *net.Resolver
-	// pause is the time between two lookups of a name.
+	// pause is the minimum time between two lookups of the same host name.
 	pause time.Duration
 }
 
-// lookupTimeout limits one lookup. The system waits 5 seconds for a nameserver by default, before
-// it asks the next one.
+// lookupTimeout limits one DNS lookup. It leaves time to try several nameservers, each of which
+// times out after 5 seconds by default.
 const lookupTimeout = 30 * time.Second
 
 // dnsScheme is the scheme of the targets that dnsBuilder resolves.
@@ -80,8 +80,7 @@ func (w *hostResolver) run(ctx context.Context) {
 	}
 }
 
-// lookUp passes all addresses of the name to gRPC. If an address does not respond, gRPC also tries
-// the next one.
+// lookUp resolves the host name and passes all its addresses to gRPC, which tries them in turn.
 func (w *hostResolver) lookUp(ctx context.Context) {
 	bounded, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -95,6 +94,6 @@ func (w *hostResolver) lookUp(ctx context.Context) {
 	for _, host := range hosts {
 		state.Addresses = append(state.Addresses, resolver.Address{Addr: net.JoinHostPort(host, w.port)})
 	}
-	// gRPC refuses only an empty list.
+	// Ignore the error: UpdateState fails only for an empty address list.
 	_ = w.conn.UpdateState(state)
 }

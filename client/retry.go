@@ -24,23 +24,24 @@ const (
 	renewSession                 // the session has expired; the caller of run decides whether to open a new one
 )
 
-// retryDecision says how a call continues after a failed attempt.
+// retryDecision describes how a call continues after a failed attempt.
 type retryDecision struct {
 	action action
-	// leader is the address to follow.
+	// leader is the redirect target for followRedirect.
 	leader string
-	// delay is the minimum pause that the member asks for, 0 if it asks for none.
+	// delay is the minimum retry delay requested by the server, or 0.
 	delay time.Duration
 	// unknown is true if the request may have been executed, or may still be executed.
 	unknown bool
-	// settled is true if the error is the outcome of the request, even if earlier attempts left the
-	// outcome unknown.
+	// settled is true if the error is the request's definitive result, even if an earlier attempt
+	// had an unknown outcome.
 	settled bool
 	// silent is true if the member did not respond.
 	silent bool
 }
 
-// classify implements the retry policy. err is the error of one attempt. The call still has time.
+// classify decides how to continue after an attempt has failed with err. It ignores the call's
+// deadline.
 func classify(err error) retryDecision {
 	if _, ok := errors.AsType[*otherClusterError](err); ok {
 		return retryDecision{action: otherCluster}
@@ -63,8 +64,8 @@ func classify(err error) retryDecision {
 		v.action = retrySame
 		return v
 	case metasrv.ErrStatesDiffer.Reason, metasrv.ErrClusterMismatch.Reason:
-		// A retry is useless. The member refuses this attempt before it writes to the log, but an
-		// earlier attempt may have been executed.
+		// Give up, because a retry would fail again. The result is not definitive: this attempt was
+		// rejected before reaching the log, but an earlier one may have been executed.
 		return v
 	case metasrv.ErrNotReady.Reason:
 		v.action = tryAnother
@@ -76,27 +77,28 @@ func classify(err error) retryDecision {
 	v.settled = d.reason != ""
 	switch st.Code() {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
-		// Lost connections, timeouts, and members that shut down. If there is a reason, only newer
-		// members know it. Then the outcome is just as unknown.
+		// A lost connection, a timeout or a member shutdown leaves the outcome unknown. The same
+		// goes for an unrecognized reason from a newer server.
 		v.action, v.unknown, v.settled, v.silent = tryAnother, true, false, d.reason == ""
 	case codes.Internal, codes.Unknown, codes.DataLoss:
-		// An internal error, perhaps after the write to the log. A retry could cause it again.
+		// An internal error may occur after the write was logged, so the outcome is unknown. Don't
+		// retry, because that could trigger the error again.
 		v.unknown, v.settled = true, false
 	case codes.ResourceExhausted:
 		switch {
 		case d.hasRetryInfo:
 			v.action = retrySame
 		case d.reason == "":
-			// The error comes from gRPC itself: a message is too large, so a retry is useless. It
-			// may be the response, and then the request was executed.
+			// gRPC itself rejected an oversized message, so don't retry. The outcome is unknown,
+			// because that message may have been the response.
 			v.unknown = true
 		}
 	}
 	return v
 }
 
-// classify extends the function classify: it retries a request with an invalid token if the token
-// has changed since the attempt. tokens is the value of c.token.changes before the attempt.
+// classify is like classifyError, but also retries Unauthenticated if the token file has changed.
+// tokenChanges is the value of c.token.changes before the attempt.
 func (c *Client) classify(err error, tokens uint64) retryDecision {
 	v := classify(err)
 	if v.action == giveUp && status.Code(err) == codes.Unauthenticated && c.token.changedSince(tokens) {
@@ -105,7 +107,7 @@ func (c *Client) classify(err error, tokens uint64) retryDecision {
 	return v
 }
 
-// details has the parts of a status that the client uses.
+// details holds the fields that the client extracts from the details of a gRPC status.
 type details struct {
 	reason       string
 	field        string

@@ -23,39 +23,40 @@ type RouterSource interface {
 type RouteCache struct {
 	router metasrvpb.RouterClient
 	logger *slog.Logger
-	// catchUp is how long a fetch is repeated if metasrv does not have the required version yet.
+	// catchUp is how long to retry a fetch while metasrv returns an older route version than
+	// required.
 	catchUp time.Duration
 
-	// incarnationNumber changes when a new incarnation of the cluster begins. The cached routes are
-	// then invalid.
+	// incarnationNumber returns a counter that changes when the cluster is restored or recovered,
+	// which invalidates all cached routes.
 	incarnationNumber func() uint64
 
 	mu      sync.Mutex
 	seen    uint64 // incarnationNumber for which the entries are valid
 	entries map[metasrv.TableName]*entry
 	names   map[metasrv.TableID]metasrv.TableName // names of the entries with a route
-	// floor is the revision from which Run has seen all changes. Routes that were read at a lower
-	// revision may be outdated.
+	// floor is the revision since which Run has seen every change. Routes read at a lower revision
+	// may be outdated.
 	floor uint64
-	// moves has the nodes whose addresses have changed since floor.
+	// moves holds the node address changes that Run has seen since watchedSince.
 	moves map[metasrv.NodeID]addressChange
 }
 
 // entry is the cache entry of one table name.
 type entry struct {
 	route *TableRoute // nil before the first fetch has ended
-	// stale is true if the route must be fetched before its next use. The new route needs at least
-	// minVersion, if its table is still minVersionTable.
+	// stale is true if the route must be refetched before its next use. The fetched route must have
+	// at least minVersion, unless its table id differs from minVersionTable.
 	stale           bool
 	minVersion      uint64
 	minVersionTable metasrv.TableID
-	// retryAt is when to fetch a stale route again after metasrv could not be reached. The stale
-	// route is used until then. retryAt is zero if the last fetch got a response.
+	// retryAt is the time of the next fetch after a failed one. Until then the stale route is
+	// served. It is zero if the last fetch succeeded.
 	retryAt time.Time
-	// flight is the fetch in progress. A fetch that was detached from its entry still serves the
-	// callers that wait for it.
+	// flight is the fetch in progress, or nil. Clearing it keeps the result out of the cache, but
+	// callers that are already waiting still receive it.
 	flight *flight
-	// changed is closed when route is replaced. It is nil if no caller waits for that.
+	// changed is closed when route is replaced. RouteCache.Changed creates it on demand.
 	changed chan struct{}
 }
 
@@ -63,8 +64,8 @@ func (e *entry) isBehind(r *TableRoute) bool {
 	return r.ID == e.minVersionTable && r.Version < e.minVersion
 }
 
-// servesStale reports whether to use a stale route. This is so if metasrv could not be reached a
-// moment ago, or is being asked again after a failure.
+// servesStale reports whether to serve the stale route. That is the case after a failed fetch,
+// during both the backoff and the retry.
 func (e *entry) servesStale(now time.Time) bool {
 	return now.Before(e.retryAt) || e.flight != nil && !e.retryAt.IsZero()
 }
@@ -75,8 +76,8 @@ type RouteCacheOption func(*RouteCache)
 // WithRouteLogger sets the logger for Run. By default, Run logs nothing.
 func WithRouteLogger(l *slog.Logger) RouteCacheOption { return func(c *RouteCache) { c.logger = l } }
 
-// WithCatchUp sets how long Get waits for the version that was given to Invalidate. After that, Get
-// accepts the version that metasrv has. Default 1 s.
+// WithCatchUp sets how long Get waits for metasrv to reach the route version passed to Invalidate.
+// After that, Get accepts an older version. Default 1 s.
 func WithCatchUp(d time.Duration) RouteCacheOption { return func(c *RouteCache) { c.catchUp = d } }
 
 // NewRouteCache returns an empty cache.
@@ -113,13 +114,12 @@ func (c *RouteCache) resetIfRestored() {
 	}
 }
 
-// Get returns the route of a table. If the table does not exist, Get returns the error of
-// Router.Route. With a Client, this is metasrv.ErrTableNotFound. The cache does not remember
-// missing tables.
+// Get returns the route of the named table. If the table does not exist, Get returns the error of
+// Router.Route, which is metasrv.ErrTableNotFound with a Client. Negative results are not cached.
 //
-// If a route is stale and metasrv can't be reached, Get returns the stale route after 2 s, or after
-// half of the time of ctx. This is safe because datanodes refuse requests that use an outdated
-// route. Fresh never returns a stale route.
+// If the route is stale and metasrv is unreachable, Get falls back to the stale route. It waits 2 s
+// first, or half of ctx's remaining time if that is less. This is safe because datanodes reject
+// requests that use an outdated route. Fresh never returns a stale route.
 func (c *RouteCache) Get(ctx context.Context, name metasrv.TableName) (*TableRoute, error) {
 	if r := c.cached(name); r != nil {
 		return r, nil
@@ -128,8 +128,7 @@ func (c *RouteCache) Get(ctx context.Context, name metasrv.TableName) (*TableRou
 	return routes[name], err
 }
 
-// Fresh returns the route as metasrv has it at some moment after the call. If that is impossible,
-// it returns an error.
+// Fresh is like Get, but always fetches the route from metasrv and never falls back to a stale one.
 func (c *RouteCache) Fresh(ctx context.Context, name metasrv.TableName) (*TableRoute, error) {
 	c.Invalidate(name, 0)
 	routes, err := c.getAll(ctx, true, name)
@@ -147,9 +146,9 @@ func (c *RouteCache) cached(name metasrv.TableName) *TableRoute {
 	return nil
 }
 
-// GetAll returns the routes of several tables. It fetches the missing routes in one call. If some
-// routes can't be fetched, the error names these tables with the reasons, and the map has the other
-// routes. GetAll uses stale routes as Get does.
+// GetAll returns the routes of the named tables, and fetches the missing ones in one call. On
+// partial failure, it returns the available routes and an error for each failed table. It falls
+// back to stale routes as Get does.
 func (c *RouteCache) GetAll(ctx context.Context, names ...metasrv.TableName) (map[metasrv.TableName]*TableRoute, error) {
 	return c.getAll(ctx, false, names...)
 }
@@ -202,9 +201,9 @@ func (c *RouteCache) getAll(ctx context.Context, fresh bool, names ...metasrv.Ta
 	return routes, errors.Join(errs...)
 }
 
-// lookUpAll adds the cached routes to routes, and returns a flight for each other table that is not
-// in failed. The caller must fetch the flights in led. Other callers already fetch the flights in
-// joined.
+// lookUpAll adds the cached routes of names to routes, and returns a fetch for each remaining table
+// that is not in failed. The caller must run the fetches in owned. Those in joined are run by other
+// callers.
 func (c *RouteCache) lookUpAll(
 	names []metasrv.TableName, fresh bool, routes map[metasrv.TableName]*TableRoute, failed map[metasrv.TableName]error,
 ) (led, joined map[metasrv.TableName]*flight) {
@@ -235,7 +234,7 @@ func (c *RouteCache) lookUpAll(
 	return led, joined
 }
 
-// store stores r as the route of an entry. The caller holds c.mu.
+// store caches r in e and marks the entry as fresh. The caller holds c.mu.
 func (c *RouteCache) store(name metasrv.TableName, e *entry, r *TableRoute) {
 	if e.route != nil && e.route.ID != r.ID {
 		delete(c.names, e.route.ID)
@@ -250,7 +249,7 @@ func (c *RouteCache) store(name metasrv.TableName, e *entry, r *TableRoute) {
 	c.names[r.ID] = name
 }
 
-// drop removes an entry and detaches its fetch. The caller holds c.mu.
+// drop removes the entry for name. A fetch in progress will not be cached. The caller holds c.mu.
 func (c *RouteCache) drop(name metasrv.TableName) {
 	if e := c.entries[name]; e != nil && e.route != nil {
 		delete(c.names, e.route.ID)
@@ -259,15 +258,14 @@ func (c *RouteCache) drop(name metasrv.TableName) {
 	delete(c.entries, name)
 }
 
-// Invalidate marks the cached route of a table as outdated. Call it when a datanode returns
-// InvalidRoute, with the version that the datanode names. If the cached route is older, the next
-// Get fetches at least this version, and waits for it as long as WithCatchUp allows.
+// Invalidate marks the cached route of the named table as outdated. Call it when a datanode returns
+// InvalidRoute, with the route version from that error. If the cached route is older, the next Get
+// fetches at least this version, and waits for it as long as WithCatchUp allows.
 //
-// Also call Invalidate when a datanode can't be reached, with version 0. The datanode's address may
-// have changed, which does not change the route's version. With version 0, the next Get always
-// fetches the route.
+// Also call Invalidate with version 0 when a datanode is unreachable, because an address change
+// does not bump the route version. With version 0, the next Get always fetches the route.
 //
-// A fetch in progress then serves only the callers that already wait for it.
+// The result of a fetch already in progress goes to its waiting callers, but is not cached.
 func (c *RouteCache) Invalidate(name metasrv.TableName, atLeastRouteVersion uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

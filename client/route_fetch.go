@@ -16,25 +16,27 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// flight is one fetch of one route. All fields except done are set before done is closed.
+// flight is a fetch of one route, shared by concurrent callers. Its results are set before done is
+// closed.
 type flight struct {
 	done  chan struct{}
 	route *TableRoute
 	err   error
 	// old is the cached route at the start of the fetch, nil if there was none.
 	old *TableRoute
-	// abandoned is true if the fetch failed because the context of its caller ended. Other callers
-	// that wait for it must fetch again.
+	// abandoned is true if the fetch failed because its initiator's context was done. Other waiting
+	// callers must start a new fetch.
 	abandoned bool
-	// shortTimeout is true if the fetch had a short timeout, because an old route can be used.
+	// shortTimeout is true if the fetch was limited by fetchTimeout, because a stale route was
+	// available as a fallback.
 	shortTimeout bool
 }
 
-// useOldRoute reports whether to use the old route, because metasrv could not be reached.
+// useOldRoute reports whether a failed fetch should fall back to the stale cached route.
 func (f *flight) useOldRoute() bool { return f.old != nil && !f.abandoned && !isNotFound(f.err) }
 
-// join waits for the fetch of another caller. If an old route can be used and fresh is not set,
-// join waits only for fetchTimeout. Then it returns false without an error.
+// join waits for f, a fetch started by another caller. If a stale route is available and fresh is
+// false, it gives up after fetchTimeout and returns false, nil.
 func (c *RouteCache) join(ctx context.Context, f *flight, fresh bool) (landed bool, err error) {
 	waiting := ctx
 	if !fresh && f.old != nil {
@@ -51,14 +53,15 @@ func (c *RouteCache) join(ctx context.Context, f *flight, fresh bool) (landed bo
 }
 
 const (
-	// staleFetchTimeout is how long to wait for a response of metasrv if an old route can be used.
+	// staleFetchTimeout is how long to wait for metasrv, beyond the WithCatchUp time, before
+	// falling back to a stale route.
 	staleFetchTimeout = time.Second
-	// routeRetry is how long to use the old route before asking metasrv again.
+	// routeRetry is how long to serve a stale route after a failed fetch before fetching again.
 	routeRetry = time.Second
 )
 
-// fetchTimeout returns how long to wait for metasrv if an old route can be used. It leaves half of
-// the time of ctx for using the route.
+// fetchTimeout returns how long to wait for metasrv before falling back to a stale route. It is at
+// most half of ctx's remaining time, so that the caller can still use the route.
 func (c *RouteCache) fetchTimeout(ctx context.Context) time.Duration {
 	timeout := c.catchUp + staleFetchTimeout
 	if deadline, ok := ctx.Deadline(); ok {
@@ -72,11 +75,11 @@ const (
 	maxCatchUpPause   = 200 * time.Millisecond
 )
 
-// errNotFetched is the error of flights whose fetch panicked.
+// errNotFetched is the result of a fetch that panicked.
 var errNotFetched = errors.New("the fetch was given up")
 
-// fetch completes each flight with a route or an error. If every flight has an old route and fresh
-// is not set, the fetch has a short timeout.
+// fetch runs the given fetches and completes each with a route or an error. If all have a stale
+// route to fall back on and fresh is false, it waits at most fetchTimeout.
 func (c *RouteCache) fetch(caller context.Context, led map[metasrv.TableName]*flight, fresh bool) {
 	ctx, brief := caller, !fresh
 	for _, f := range led {
@@ -124,9 +127,8 @@ func (c *RouteCache) fetch(caller context.Context, led map[metasrv.TableName]*fl
 	}
 }
 
-// endedBy reports whether ctx may be the reason for err. An error may be due to the deadline
-// shortly before the deadline passes, because a Client gives up when there is no time for another
-// attempt.
+// endedBy reports whether err may have been caused by ctx. That is possible even before the
+// deadline, because a Client gives up when there is no time for another attempt.
 func endedBy(ctx context.Context, err error) bool {
 	if ctx.Err() != nil {
 		return true
@@ -135,7 +137,8 @@ func endedBy(ctx context.Context, err error) bool {
 	return bounded && (errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded)
 }
 
-// isBehind reports whether a fetch must go on, because a datanode knows a newer version than r.
+// isBehind reports whether f must be retried, because r is older than the version passed to
+// Invalidate.
 func (c *RouteCache) isBehind(name metasrv.TableName, f *flight, r *TableRoute) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -143,8 +146,8 @@ func (c *RouteCache) isBehind(name metasrv.TableName, f *flight, r *TableRoute) 
 	return e != nil && e.flight == f && e.isBehind(r)
 }
 
-// completeFlight completes a flight. It also stores the result in the cache, unless the flight was
-// detached.
+// completeFlight delivers the result to f's waiters. It also caches the result, unless the entry
+// was invalidated or dropped meanwhile.
 func (c *RouteCache) completeFlight(name metasrv.TableName, f *flight, got fetchResult, abandoned bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -173,18 +176,18 @@ func (c *RouteCache) completeFlight(name metasrv.TableName, f *flight, got fetch
 	}
 }
 
-// fetchResult is the result for one table.
+// fetchResult is the fetched route of one table, or the error.
 type fetchResult struct {
 	route *TableRoute
 	err   error
 }
 
-// maxSingleFetches limits the concurrent calls after a call for several tables was refused.
+// maxSingleFetches limits the concurrency when a rejected batch is retried table by table.
 const maxSingleFetches = 8
 
-// routes asks metasrv for routes. A call for several tables fails if one of them does not exist.
-// Then routes asks for each table separately, so that the other tables succeed. If the response
-// would be too large, it asks for each half separately.
+// routes fetches the routes of names in one batch. One missing table fails the whole batch, so it
+// retries a rejected batch table by table. If the response is too large, it splits the batch in
+// half.
 func (c *RouteCache) routes(ctx context.Context, names map[metasrv.TableName]struct{}) map[metasrv.TableName]fetchResult {
 	return c.routesOf(ctx, slices.Collect(maps.Keys(names)))
 }
@@ -261,13 +264,13 @@ func (c *RouteCache) call(
 	return routes, nil
 }
 
-// isNotFound reports whether metasrv says that the table, its schema or its catalog does not exist.
+// isNotFound reports whether err means that the table, its schema or its catalog does not exist.
 func isNotFound(err error) bool {
 	return kindOf(err) == metasrv.KindNotFound
 }
 
-// isRefused reports whether metasrv refused a call because of the requested tables. A call for some
-// of these tables may succeed.
+// isRefused reports whether err was caused by a missing or invalid table name, so that the other
+// tables of the batch may succeed.
 func isRefused(err error) bool {
 	return err != nil && (isNotFound(err) || kindOf(err) == metasrv.KindInvalidArgument)
 }

@@ -8,7 +8,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// session assigns request ids in one session of the cluster.
+// session assigns the request ids with which the cluster deduplicates retried writes.
 type session struct {
 	id uint64
 
@@ -17,7 +17,7 @@ type session struct {
 	// will be sent again.
 	last         uint64
 	acknowledged uint64
-	// ended has the sequences above the watermark whose requests will not be sent again.
+	// ended holds the sequence numbers of finished requests above the acknowledged watermark.
 	ended map[uint64]struct{}
 	// replaced is true if another session has replaced this one.
 	replaced bool
@@ -27,7 +27,7 @@ func newSession(id uint64) *session {
 	return &session{id: id, ended: map[uint64]struct{}{}}
 }
 
-// begin assigns the next sequence. It returns false if the session was replaced.
+// begin allocates the next sequence number. It returns false if the session was replaced.
 func (s *session) begin() (uint64, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,38 +53,39 @@ func (s *session) end(sequence uint64) (done bool) {
 	}
 }
 
-// maxUnacknowledged limits the number of results that the cluster must keep because of one slow
-// request. It is well below the limit at which the cluster refuses requests.
+// maxUnacknowledged is the number of unacknowledged requests at which the client switches to a new
+// session. One slow request blocks the acknowledgement of all later ones, whose results the cluster
+// must keep. The value is well below the server's limit.
 const maxUnacknowledged = 2048
 
-// isBacklogged reports whether a slow request holds back the watermark for too many later requests.
+// isBacklogged reports whether the session has reached maxUnacknowledged requests.
 func (s *session) isBacklogged() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.last-s.acknowledged >= maxUnacknowledged
 }
 
-// markReplaced records that the session gets no more requests.
+// markReplaced closes the session to new requests.
 func (s *session) markReplaced() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.replaced = true
 }
 
-// requestID returns the request id for an attempt, with the current watermark.
+// requestID returns the RequestId for sequence, including the current acknowledgement watermark.
 func (s *session) requestID(sequence uint64) *metasrvpb.RequestId {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return &metasrvpb.RequestId{Session: s.id, Sequence: sequence, Acknowledged: s.acknowledged}
 }
 
-// sessions has the client's current session. It opens a session on first use. It replaces a session
-// that has expired, or in which a slow request holds up too many others (see isBacklogged).
+// sessions manages the client's current session. It opens one on first use, and replaces it when it
+// expires or has too many unacknowledged requests.
 type sessions struct {
 	open    func(ctx context.Context) (id uint64, err error)
 	current atomic.Pointer[session]
-	// openSlot is held by the call that opens a session. The ctx of this call limits the attempt.
-	// If the attempt fails, the next waiting call tries with its own ctx.
+	// openSlot is a semaphore that lets one call at a time open a session, under its own context.
+	// If that call fails, the next waiting call tries.
 	openSlot chan struct{}
 }
 
@@ -92,7 +93,7 @@ func newSessions(open func(ctx context.Context) (uint64, error)) *sessions {
 	return &sessions{open: open, openSlot: make(chan struct{}, 1)}
 }
 
-// forget drops the current session, because it belonged to an earlier incarnation of the cluster.
+// forget drops the current session, which is invalid after a cluster restore or recovery.
 func (s *sessions) forget() {
 	if old := s.current.Swap(nil); old != nil {
 		old.markReplaced()

@@ -13,14 +13,13 @@ import (
 // other columns may be left out. Its result refers to rows by index.
 type Insert struct {
 	Table metasrv.TableName
-	// Columns has the names of the values in each row. It must include the partition columns. Rows
-	// must have values for them, with defaults filled in.
+	// Columns lists the column names, in the order of each row's values. It must include the
+	// partition columns, whose defaults the caller must already have filled in.
 	Columns []string
 	Rows    [][]partition.Value
 }
 
-// WriteGroup has the rows of one Insert that belong to one region. One request to a datanode can
-// carry them.
+// WriteGroup holds the rows of one Insert that belong to one region, to be sent in one request.
 type WriteGroup struct {
 	// Insert is the index of the Insert in the batch.
 	Insert int
@@ -28,12 +27,12 @@ type WriteGroup struct {
 	Region *Region
 	// Endpoint is the region leader, which accepts the write.
 	Endpoint Endpoint
-	// Rows has indexes into Rows of the Insert, in ascending order.
+	// Rows holds ascending indexes into Insert.Rows.
 	Rows []int
 }
 
-// leaderlessAge is how old a route may be if it says that a region has no leader. An older route is
-// fetched again, because no datanode can report that it is outdated.
+// leaderlessAge is how long a cached route with a leaderless region is trusted. It must expire by
+// age, because there is no leader that could report it as outdated.
 const leaderlessAge = 200 * time.Millisecond
 
 // SplitInsert splits a batch of rows by region. It returns one group for each region of each
@@ -103,7 +102,7 @@ func splitByRoute(i int, insert *Insert, r *TableRoute) ([]WriteGroup, error) {
 	return groups, nil
 }
 
-// leaderless returns a region without a leader, nil if every region has one.
+// leaderless returns the first region in groups that has no leader, or nil.
 func leaderless(groups []WriteGroup) *Region {
 	for i := range groups {
 		if !groups[i].Region.HasLeader() {

@@ -32,8 +32,8 @@ func (c *Client) openStream(
 	return s, nil
 }
 
-// plainStream passes all messages through. When the stream fails, it records what the error says
-// about the metasrv leader.
+// plainStream wraps a stream that is not retried. On failure it updates the client's cached leader
+// address from the error.
 type plainStream struct {
 	grpc.ClientStream
 	client *Client
@@ -71,8 +71,8 @@ func (s *plainStream) RecvMsg(m any) error {
 	return newError(s.method, err, nil)
 }
 
-// watchStream is a stream with one request. CloseSend opens it, because the request is known then.
-// Until the first response, the stream is opened again after errors that a retry may cure.
+// watchStream is a server-streaming RPC that is retried on other members until the first response
+// arrives. The underlying stream is opened in CloseSend, once the request is known.
 type watchStream struct {
 	client *Client
 	ctx    context.Context
@@ -84,8 +84,7 @@ type watchStream struct {
 	request proto.Message
 	walk    *walk
 	trail   attemptLog
-	// searchDeadline is when the search for a member that responds is given up. It is zero before
-	// the first error.
+	// searchDeadline is when to stop retrying. It is zero before the first error.
 	searchDeadline time.Time
 	responded      bool
 	// tokens is the value of token.changes when the stream was opened.
@@ -103,7 +102,7 @@ func (c *Client) newWatchStream(
 	if err != nil {
 		return nil, err
 	}
-	// The caller may end the stream just by cancelling its context.
+	// Unregister the call on cancellation, because the caller may never call RecvMsg again.
 	context.AfterFunc(ctx, done)
 	return &watchStream{client: c, ctx: ctx, done: done, desc: desc, method: method, opts: opts}, nil
 }
@@ -127,8 +126,7 @@ func (s *watchStream) CloseSend() error {
 	return s.search()
 }
 
-// search opens the stream at the next member of the walk. It tries further members after errors
-// that a retry may cure.
+// search opens the stream, and tries other members after retryable errors.
 func (s *watchStream) search() error {
 	for {
 		err := s.open()
@@ -141,19 +139,18 @@ func (s *watchStream) search() error {
 	}
 }
 
-// open sends the request to the next member of the walk.
+// open opens a stream to the currently selected member and sends the request.
 func (s *watchStream) open() error {
 	ctx, cancel := context.WithCancel(s.ctx)
 	s.tokens = s.client.token.changes.Load()
-	// The stream outlives this function, but the wait for a connection is limited by
-	// AttemptTimeout.
+	// Limit the connection wait with a timer, because a context deadline would also end the stream.
 	late := time.AfterFunc(s.client.cfg.AttemptTimeout, cancel)
 	stream, err := s.client.openStream(ctx, s.walk.target, s.desc, s.method, s.opts)
 	if err == nil && !late.Stop() {
 		err = status.Error(codes.Unavailable, "no connection was made in time")
 	}
 	if err == nil {
-		// After io.EOF, RecvMsg returns the actual error.
+		// Ignore io.EOF here, because RecvMsg will return the stream's actual error.
 		if err = stream.SendMsg(s.request); errors.Is(err, io.EOF) {
 			err = nil
 		}
@@ -172,8 +169,8 @@ func (s *watchStream) open() error {
 	return nil
 }
 
-// retry decides whether to try again after err. It waits and returns nil if the next member of the
-// walk should be tried. Otherwise it returns the final error.
+// retry selects the next member, backs off and returns nil if err is retryable and there is time
+// left. Otherwise it returns the final error.
 func (s *watchStream) retry(err error) error {
 	now := time.Now()
 	if s.searchDeadline.IsZero() {

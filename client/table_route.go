@@ -45,8 +45,8 @@ type Region struct {
 	Leader Endpoint
 	// Followers are the other replicas that serve reads.
 	Followers []Endpoint
-	// LeaderEpoch is the epoch of the region leader. Each write has it, so that a datanode can
-	// refuse outdated writes.
+	// LeaderEpoch increases with each region leader election. Send it with each write, so that
+	// datanodes can reject writes that use an outdated route.
 	LeaderEpoch uint64
 	// ConfVersion rises with every change of the region's replicas.
 	ConfVersion uint64
@@ -63,8 +63,8 @@ type Endpoint struct {
 	ReplicaID metasrv.ReplicaID
 }
 
-// NewTableRoute converts a route of the Router service. peers must come from the same response. It
-// returns metasrv.ErrInternal if the response contradicts itself.
+// NewTableRoute converts the protobuf message route to a TableRoute. peers must come from the same
+// response. It returns metasrv.ErrInternal if a peer index is out of range.
 func NewTableRoute(route *metasrvpb.TableRoute, peers []*metasrvpb.Peer) (*TableRoute, error) {
 	t := route.GetTable()
 	r := &TableRoute{
@@ -95,8 +95,8 @@ func NewTableRoute(route *metasrvpb.TableRoute, peers []*metasrvpb.Peer) (*Table
 	return r, nil
 }
 
-// checkPartitions returns an error unless Regions[i] has partition i of the rule. Tables that were
-// created over the GreptimeDB protocol have regions without a rule.
+// checkPartitions returns an error unless the regions match the partition rule one to one. Tables
+// created over the GreptimeDB protocol can fail this check, because they have no rule.
 func (r *TableRoute) checkPartitions() error {
 	if got, want := len(r.Regions), r.partitioner.Len(); got != want {
 		return fmt.Errorf("it has %d regions, but a rule for %d partitions", got, want)
@@ -109,8 +109,8 @@ func (r *TableRoute) checkPartitions() error {
 	return nil
 }
 
-// Partitioner returns the table's partition rule. It returns ErrUnknownPartitions if this version
-// does not know the rule. It does the same if the regions follow no rule, as in tables that were
+// Partitioner returns the table's partition rule. It returns ErrUnknownPartitions if this client
+// version doesn't support the rule, or if the regions follow no rule. The latter applies to tables
 // created over the GreptimeDB protocol.
 func (r *TableRoute) Partitioner() (*partition.Partitioner, error) {
 	if r.partitioner == nil {
@@ -119,11 +119,11 @@ func (r *TableRoute) Partitioner() (*partition.Partitioner, error) {
 	return r.partitioner, nil
 }
 
-// nextCursor returns the number of earlier calls.
+// nextCursor returns 0, 1, 2, … on successive calls, for round-robin reads from followers.
 func (r *TableRoute) nextCursor() uint64 { return r.cursor.Add(1) - 1 }
 
-// withAddresses returns a copy of r in which each endpoint has the address that the function
-// address returns. If no address changes, it returns r itself.
+// withAddresses returns a copy of r with each endpoint's Addr replaced by address(endpoint). If no
+// address changes, it returns r itself.
 func (r *TableRoute) withAddresses(address func(Endpoint) string) *TableRoute {
 	changed := false
 	moved := func(e Endpoint) Endpoint {
@@ -203,6 +203,7 @@ func protoOf(n metasrv.TableName) *metasrvpb.TableName {
 var (
 	// ErrRegionUnavailable: a region has no leader to write to, or no replica to read from.
 	ErrRegionUnavailable = &metasrv.Error{Kind: metasrv.KindUnavailable, Reason: "REGION_UNAVAILABLE"}
-	// ErrUnknownPartitions: the table's regions follow no partition rule that this version knows.
+	// ErrUnknownPartitions: the table's partition rule is missing or unsupported by this client
+	// version.
 	ErrUnknownPartitions = &metasrv.Error{Kind: metasrv.KindFailedPrecondition, Reason: "UNKNOWN_PARTITIONS"}
 )

@@ -4,8 +4,8 @@ package client
 
 import "time"
 
-// threadClock measures the elapsed time, because this system has no CPU clocks that other threads
-// can read.
+// threadClock approximates a thread's CPU time by elapsed time. This platform can't read another
+// thread's CPU clock.
 type threadClock struct{}
 
 func newThreadClock() threadClock { return threadClock{} }

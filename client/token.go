@@ -16,22 +16,21 @@ import (
 
 const authorizationKey = "authorization"
 
-// bearer sends a token with each call. If the context of a call has its own authorization, bearer
-// adds no token.
+// bearer adds a bearer token to each call, unless the call already has authorization metadata.
 type bearer struct {
 	token *token
-	// allowPlaintext also sends tokens that others on the network can read.
+	// allowPlaintext permits sending the token to remote hosts without encryption.
 	allowPlaintext bool
 }
 
 var _ credentials.PerRPCCredentials = bearer{}
 
-// ownToken is the key of a context value that WithToken sets.
+// ownToken is the context key that marks a call as carrying a token from WithToken.
 type ownToken struct{}
 
-// GetRequestMetadata returns the metadata with the token. It returns an error if others on the
-// network could read the token. Authorizations that are not from this package may be for others,
-// such as a proxy, so they are not checked.
+// GetRequestMetadata returns the authorization metadata. It fails if a token would go unencrypted
+// to a remote host. Authorization metadata set outside this package is not checked, because it may
+// be meant for a proxy.
 func (b bearer) GetRequestMetadata(ctx context.Context, uri ...string) (map[string]string, error) {
 	own, value := ctx.Value(ownToken{}) != nil, ""
 	if md, ok := metadata.FromOutgoingContext(ctx); !own && ok && len(md.Get(authorizationKey)) > 0 {
@@ -53,21 +52,21 @@ func (b bearer) GetRequestMetadata(ctx context.Context, uri ...string) (map[stri
 	return map[string]string{authorizationKey: "Bearer " + value}, nil
 }
 
-// isNeeded reports whether connections to addr need the bearer. It also refuses the tokens of
-// WithToken.
+// isNeeded reports whether connections to addr need b. Even without a configured token, b is needed
+// to keep WithToken tokens off unencrypted remote connections.
 func (b bearer) isNeeded(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	return b.token.isSet() || !b.allowPlaintext && (err != nil || !isLoopback(host))
 }
 
-// plaintextAdvice says how to send a token. The field of Config has the name of the flag.
+// plaintextAdvice is appended to the error about sending a token without encryption.
 const plaintextAdvice = "Use TLS; or, if that network is trusted, allow it with AllowPlaintextToken (--allow-plaintext-token)"
 
 // RequireTransportSecurity returns false, because members on loopback need no encryption.
 // GetRequestMetadata checks other connections.
 func (bearer) RequireTransportSecurity() bool { return false }
 
-// hostOf returns the host in the URI of a service.
+// hostOf returns the host name in the first of the URIs that gRPC passes to GetRequestMetadata.
 func hostOf(uri []string) string {
 	if len(uri) == 0 {
 		return ""
@@ -84,9 +83,8 @@ func isLoopback(host string) bool {
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// WithToken returns a context whose calls send a token. It is for calls with another token than
-// that of Config. On connections that don't belong to a Client, the token is also sent without
-// encryption.
+// WithToken returns a context whose calls send token in place of the token in Config. On
+// connections not managed by a Client, nothing prevents it from being sent unencrypted.
 func WithToken(ctx context.Context, token string) context.Context {
 	if token == "" {
 		return ctx
@@ -94,8 +92,8 @@ func WithToken(ctx context.Context, token string) context.Context {
 	return metadata.AppendToOutgoingContext(context.WithValue(ctx, ownToken{}, true), authorizationKey, "Bearer "+token)
 }
 
-// ValidateToken returns metasrv.ErrInvalidArgument if a token can't be sent. An empty token is
-// valid and means none.
+// ValidateToken returns metasrv.ErrInvalidArgument if token contains spaces or anything but
+// printable ASCII. An empty token is valid and means none.
 func ValidateToken(token string) error {
 	if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return metasrv.InvalidArgument("Token", "has a space, a line break or another character that a token can't have")

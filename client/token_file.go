@@ -12,7 +12,8 @@ import (
 	"github.com/metasrv/metasrv/internal/tokentext"
 )
 
-// token is the token of a client. If it comes from a file, it changes with the file.
+// token supplies the client's auth token: a fixed value, or a file that is reloaded when it
+// changes.
 type token struct {
 	file string
 	log  *slog.Logger
@@ -22,13 +23,14 @@ type token struct {
 
 	mu    sync.Mutex
 	value string
-	// version is the version of the file that value was read from.
+	// version is the token file's metadata at the last read, used to detect changes.
 	version os.FileInfo
 	// lastError is the last error that was logged.
 	lastError string
 }
 
-// openToken returns a fixed token, or the token in a file. Both may be empty.
+// openToken returns a source for the token in file, or for the fixed value if file is empty. Both
+// may be empty.
 func openToken(value, file string, log *slog.Logger) (*token, error) {
 	t := &token{value: value, file: file, log: log}
 	if file == "" {
@@ -57,7 +59,7 @@ func (t *token) current() string {
 
 // read reads the file if it has changed.
 func (t *token) read() error {
-	// Stat comes before the read, so the next call notices a concurrent change.
+	// Stat before reading, so that the next call detects a change made during the read.
 	version, err := os.Stat(t.file)
 	if err != nil {
 		return fmt.Errorf("token file: %w", err)
@@ -83,11 +85,13 @@ func (t *token) read() error {
 	return nil
 }
 
-// changedSince reports whether the counter changes differs from an earlier value.
+// changedSince reloads the token file and reports whether the token has changed. changes is an
+// earlier value of t.changes.
 func (t *token) changedSince(changes uint64) bool {
 	t.current()
 	return t.changes.Load() != changes
 }
 
-// isSet reports whether there is a token. Without a file, value never changes.
+// isSet reports whether a token is configured. It needs no lock, because t.value is constant if
+// there is no file.
 func (t *token) isSet() bool { return t.file != "" || t.value != "" }

@@ -17,16 +17,16 @@ import (
 	"github.com/metasrv/metasrv/internal/rpcspec"
 )
 
-// tracer creates the spans of all clients. They are recorded if the process has set a tracer
-// provider, before or after this package was loaded. gRPC's own hooks for spans would slow down
-// every call, also without a tracer provider.
+// tracer creates the spans of all clients, using the global tracer provider whenever one is set.
+// The client avoids gRPC's tracing hooks, because they slow down every call even when tracing is
+// off.
 var tracer = otel.Tracer("github.com/metasrv/metasrv/client")
 
-// noSpan does nothing.
+// noSpan is a no-op span for calls that are not traced.
 var noSpan = trace.SpanFromContext(context.Background())
 
-// traceCall begins the span of a call, which has all attempts of the call below it. The renewals of
-// a Holder run in the background, and get no span.
+// traceCall starts the parent span for all attempts of a call. Background RPCs, such as a Holder's
+// keep-alives, get no span.
 func traceCall(ctx context.Context, method string) (context.Context, trace.Span) {
 	if rpcspec.Of(method).NoClientSpan {
 		return ctx, noSpan
@@ -40,8 +40,8 @@ func traceCall(ctx context.Context, method string) (context.Context, trace.Span)
 	return ctx, span
 }
 
-// traceAttempt begins the span of a request to one member, and adds it to the metadata that the
-// member gets. A request that belongs to no trace gets no span.
+// traceAttempt starts the span for one attempt, and injects the trace context into the outgoing
+// metadata. It does nothing if ctx is not part of a trace.
 func traceAttempt(ctx context.Context, method, addr string) (context.Context, trace.Span) {
 	if !trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx, noSpan
@@ -61,8 +61,8 @@ func traceAttempt(ctx context.Context, method, addr string) (context.Context, tr
 	return ctx, span
 }
 
-// endSpan ends a span. If err is not nil, the span gets the name of the error, but not its message,
-// which may contain names and keys.
+// endSpan ends span. If err is not nil, it records only the reason or code, because the message may
+// contain user data such as keys.
 func endSpan(span trace.Span, err error) {
 	if err != nil && span.IsRecording() {
 		reason := Reason(err)

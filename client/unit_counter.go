@@ -18,22 +18,23 @@ const (
 	computeUnit = time.Millisecond
 )
 
-// UnitCounter counts the capacity units that a datanode serves. If HeartbeatConfig.Units has a
-// UnitCounter, heartbeats report what it has counted. The zero value is ready for use. Its methods
-// are safe for concurrent use.
+// UnitCounter counts a datanode's load in read, write and compute capacity units. Set it as
+// HeartbeatConfig.Units to have heartbeats report the counts. The zero value is ready for use. Its
+// methods are safe for concurrent use.
 type UnitCounter struct {
 	mu sync.Mutex
-	// active has the replicas that have served something since the last report, or serve a query.
+	// active lists the replicas with unreported counts or a running query.
 	active []*ReplicaCounter
 }
 
-// Replica returns a counter for a replica on the datanode. Keep the counter with the replica. If
-// there are several counters for a replica, heartbeats report their sum.
+// Replica returns a new counter for the given replica, which the caller should keep and reuse. If a
+// replica has several counters, heartbeats report their sum.
 func (c *UnitCounter) Replica(region metasrv.RegionID, replica metasrv.ReplicaID) *ReplicaCounter {
 	return &ReplicaCounter{parent: c, key: replicaKey{uint64(region), uint64(replica)}}
 }
 
-// take returns what was counted since the last call, and the number of queries in progress.
+// take returns and resets the counts of all replicas. It also returns the number of running
+// queries.
 func (c *UnitCounter) take() counts {
 	if c == nil {
 		return counts{}
@@ -65,33 +66,32 @@ type ReplicaCounter struct {
 	listed atomic.Bool
 
 	mu sync.Mutex
-	// measured has the queries in progress whose CPU time Query measures.
+	// measured lists the running calls of Query.
 	measured []*measuredQuery
 }
 
-// Wrote counts a write that the replica has stored. bytes is the size of all rows in the write. The
-// write takes one write capacity unit for each KB or part of it. Count it on followers, too,
-// but not what a new replica catches up with.
+// Wrote counts a stored write whose rows total the given number of bytes. It charges one write
+// capacity unit per KB, rounded up. Call it on followers too, but not for a new replica's catch-up
+// traffic.
 func (r *ReplicaCounter) Wrote(bytes int) {
 	r.wcus.Add(unitsOf(bytes, writeUnit))
 	r.markActive()
 }
 
-// Read counts a read that the replica has served. bytes is the size of all rows that were read. The
-// read takes one read capacity unit for each 4 KB or part of it.
+// Read counts a served read whose rows total the given number of bytes. It charges one read
+// capacity unit per 4 KB, rounded up.
 func (r *ReplicaCounter) Read(bytes int) {
 	r.rcus.Add(unitsOf(bytes, readUnit))
 	r.markActive()
 }
 
-// Query runs a query in the calling goroutine, and returns its error. It counts one compute
-// capacity unit for each millisecond of CPU time that the goroutine uses. Heartbeats report a long
-// query while it runs. On other systems than Linux, elapsed time counts as CPU time.
+// Query calls run and returns its error. It charges one compute capacity unit per millisecond of
+// the calling goroutine's CPU time, or of elapsed time outside Linux. Heartbeats report a long
+// query while it runs.
 //
-// The query holds an operating system thread until run returns, also while it waits. So limit how
-// many queries run at the same time, and let the others wait before they call Query.
+// run is locked to an OS thread even while it blocks, so limit the number of concurrent calls.
 //
-// If other goroutines or processes work for the query, call BeginQuery and EndQuery.
+// For a query that uses other goroutines or processes, use BeginQuery and EndQuery.
 func (r *ReplicaCounter) Query(run func() error) error {
 	runtime.LockOSThread() // so that the CPU time of the thread belongs to the query
 	defer runtime.UnlockOSThread()
@@ -134,7 +134,7 @@ func (r *ReplicaCounter) markActive() {
 	r.parent.active = append(r.parent.active, r)
 }
 
-// take returns the counts since the last call.
+// take returns and resets the replica's counts.
 func (r *ReplicaCounter) take() capacityUnits {
 	r.listed.Store(false) // first, so that a count that comes later lists the replica again
 	r.mu.Lock()
@@ -159,14 +159,15 @@ func unitsOf(bytes, unit int) uint64 {
 	return uint64(max(1, (bytes+unit-1)/unit))
 }
 
-// measuredQuery is a query that runs on one thread.
+// measuredQuery tracks the CPU time of a query that is locked to one OS thread.
 type measuredQuery struct {
 	clock threadClock
-	// counted is the time of the clock up to which the query was counted.
+	// counted is the clock reading up to which CPU time has been charged.
 	counted time.Duration
 }
 
-// take returns the CPU time since the last call. ReplicaCounter.mu is held, so the thread exists.
+// take returns the CPU time used since the last call. The caller holds ReplicaCounter.mu, which
+// keeps the query's thread from exiting.
 func (q *measuredQuery) take() time.Duration {
 	now := q.clock.now()
 	used := max(0, now-q.counted)

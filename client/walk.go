@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// maxHops is the number of redirects that a call follows before it pauses. Two members may each
-// name the other one as the metasrv leader.
+// maxHops is the number of redirects that a call follows before it backs off. It breaks redirect
+// loops between members.
 const maxHops = 4
 
-// backoffGrowth is the factor between two successive pauses of a call.
+// backoffGrowth is the multiplier of the exponential backoff.
 const backoffGrowth = 1.25
 
 // walk chooses the member for each attempt of one call, and the backoff between attempts.
@@ -19,21 +19,21 @@ type walk struct {
 	members *members
 	// target is the member to ask next.
 	target string
-	// failures counts the pauses so far.
+	// failures counts the backoffs so far.
 	failures int
 	hops     int
-	// asked has the members that could not serve the call since the last pause. responded is true
-	// if at least one of them gave a response.
+	// asked lists the members tried since the last backoff. responded is true if any of them
+	// responded.
 	asked     []string
 	responded bool
-	// silent has the members that gave no response. The call pauses before it follows a redirect to
-	// one of them.
+	// silent is the set of members that didn't respond. The call backs off before following a
+	// redirect to one of them.
 	silent map[string]bool
-	// foreign is the first error from a member of another cluster since the last pause.
+	// foreign is the first cluster mismatch error since the last backoff.
 	foreign error
 }
 
-// walk returns a walk that begins at the selected member.
+// walk returns the member selection state for one call, starting at the given target.
 func (m *members) walk(at firstTarget) *walk {
 	w := &walk{members: m}
 	switch at {
@@ -47,7 +47,7 @@ func (m *members) walk(at firstTarget) *walk {
 	return w
 }
 
-// mismatch records the error of an attempt. It returns a non-nil error if the call is hopeless:
+// mismatch records a cluster mismatch, if err is one. It returns an error if retrying is pointless:
 // every configured endpoint belongs to another cluster, and no other member responds.
 func (w *walk) mismatch(v retryDecision, err error) error {
 	if v.action == otherCluster {
@@ -65,11 +65,12 @@ func (w *walk) mismatch(v retryDecision, err error) error {
 	return w.foreign
 }
 
-// next chooses the next member after a failed attempt, and returns the pause before asking it.
+// next selects the next target after a failed attempt, and returns how long to wait before trying
+// it.
 func (w *walk) next(v retryDecision) time.Duration {
 	failed := w.target
-	// A member that names the address at which it was asked was reached by mistake: see
-	// needsRedial.
+	// Don't follow a redirect to an unreachable address or back to the same address. The latter
+	// means that the connection leads to the wrong member: see needsRedial.
 	if v.action == followRedirect && (v.leader == failed || !w.members.reachable(v.leader)) {
 		v.action = tryAnother
 	}
@@ -88,7 +89,7 @@ func (w *walk) next(v retryDecision) time.Duration {
 	case tryAnother, otherCluster:
 		w.members.forgetLeader(failed)
 		w.markFailed(v)
-		// Every member is asked once before a pause, so that an unavailable member does not delay
+		// Try every member once before backing off, so that one unavailable member doesn't delay
 		// the call.
 		if w.target = w.members.pick(w.asked, !w.responded); w.target != "" {
 			return v.delay
@@ -105,7 +106,7 @@ func (w *walk) next(v retryDecision) time.Duration {
 	return max(v.delay, w.backoff())
 }
 
-// addAsked adds the target to asked.
+// addAsked records that the current target has been tried.
 func (w *walk) addAsked() {
 	if !slices.Contains(w.asked, w.target) {
 		w.asked = append(w.asked, w.target)
@@ -128,10 +129,9 @@ func (w *walk) markFailed(v retryDecision) {
 	}
 }
 
-// backoff returns the pause before the next attempt. The upper bound of the pause grows by a
-// quarter each time, from MinBackoff to MaxBackoff. So if the cluster was unavailable for a time T,
-// the call reaches it at most about T/4 after its return. The pause is random within the upper half
-// of the bound, so that clients that failed together do not return together.
+// backoff returns the delay before the next attempt. It grows by 25 % each time, from MinBackoff to
+// MaxBackoff, so a call resumes within about T/4 after an outage of length T. Jitter shortens it by
+// up to half, so that clients don't retry in lockstep.
 func (w *walk) backoff() time.Duration {
 	pause := w.members.maxBackoff
 	if p := float64(w.members.minBackoff) * math.Pow(backoffGrowth, float64(w.failures)); p < float64(pause) {
@@ -141,7 +141,7 @@ func (w *walk) backoff() time.Duration {
 	return pause/2 + rand.N(pause/2+1)
 }
 
-// restart clears the record of failures after the target has responded.
+// restart resets the backoff and the failure history after the target has responded.
 func (w *walk) restart() {
 	w.failures, w.hops, w.asked, w.responded, w.silent, w.foreign = 0, 0, nil, false, nil, nil
 }

@@ -18,12 +18,12 @@ const (
 	maxWatchPause = 2 * time.Second
 )
 
-// Run watches the changes of routes and keeps the cached routes up to date. It ignores tables that
-// are not in the cache. While metasrv can't be reached, the cache keeps serving its routes. The
-// cache also works without Run.
+// Run watches route changes and keeps the cached routes up to date. It ignores tables that are not
+// cached. While metasrv is unreachable, the cache keeps serving its routes. Calling Run is
+// optional.
 //
-// Run returns the cause of ctx when ctx ends. If the cluster does not support Router.Watch, Run
-// returns an error at once.
+// Run returns context.Cause(ctx) when ctx is done. It fails immediately if the cluster does not
+// support Router.Watch.
 func (c *RouteCache) Run(ctx context.Context) error {
 	var next uint64 // next revision to watch, 0 if the routes must be read again
 	wait := minWatchPause
@@ -42,7 +42,7 @@ func (c *RouteCache) Run(ctx context.Context) error {
 			wait = minWatchPause
 		}
 		c.logger.Info("the watch of routes was interrupted", "revision", next, "error", shortMessage(err))
-		// Half of the pause is random, because all frontends lose a member at the same time.
+		// Add jitter, because all frontends reconnect at the same time when a member fails.
 		if !pause(ctx, wait/2+rand.N(wait/2)) {
 			<-ctx.Done()
 			return context.Cause(ctx)
@@ -76,7 +76,7 @@ func (c *RouteCache) follow(ctx context.Context, next *uint64) error {
 	}
 }
 
-// errNoRevision is the error for a member that sends no revisions, and so can't be watched.
+// errNoRevision means that a response had no header, so there is no revision to watch from.
 var errNoRevision = errors.New("metasrv responded without a revision")
 
 // resync returns the current revision. It marks routes with a lower revision as stale, because
@@ -111,7 +111,8 @@ func (c *RouteCache) apply(m *metasrvpb.WatchRoutesResponse) {
 		case *metasrvpb.RouteEvent_Updated:
 			r, err := NewTableRoute(change.Updated, m.GetPeers())
 			if err != nil {
-				// The next Get fetches the route, and returns this error if it persists.
+				// Invalidate the route, so that the next Get refetches it and surfaces the error if
+				// it persists.
 				table := change.Updated.GetTable()
 				c.logger.Warn("a route was not understood", "table_id", table.GetId(), "error", err)
 				c.Invalidate(nameOf(table.GetTableName()), 0)
@@ -128,8 +129,8 @@ func (c *RouteCache) apply(m *metasrvpb.WatchRoutesResponse) {
 	}
 }
 
-// update replaces the route of a table. It does nothing if the cache does not have the table, or
-// has a newer route.
+// update replaces a cached route with r. It does nothing if r's table is not cached, or if the
+// cached route is newer.
 func (c *RouteCache) update(r *TableRoute) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,7 +141,7 @@ func (c *RouteCache) update(r *TableRoute) {
 	if e == nil || e.route != nil && e.route.Revision > r.Revision {
 		return
 	}
-	// The fetch that Invalidate asked for is still needed, unless r has the required version.
+	// Keep an invalidated entry stale, unless r has the version that was passed to Invalidate.
 	stale, minVersion := e.stale && (e.minVersion == 0 || e.isBehind(r)), e.minVersion
 	c.store(r.Name, e, c.relocate(r))
 	if stale {
@@ -148,8 +149,8 @@ func (c *RouteCache) update(r *TableRoute) {
 	}
 }
 
-// remove drops a table from the cache, unless its route was read after the removal. It also
-// detaches a first fetch, which may have read the table before the removal.
+// remove evicts a table that was removed at revision, unless the cached route is newer. It also
+// discards a pending initial fetch, which may have read the table before the removal.
 func (c *RouteCache) remove(id metasrv.TableID, name metasrv.TableName, revision uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -161,9 +162,8 @@ func (c *RouteCache) remove(id metasrv.TableID, name metasrv.TableName, revision
 	}
 }
 
-// updateAddress sets the new address of a node in all routes that were read before the change,
-// including routes that are being fetched. The routes keep their revision, because they may lack
-// other changes before this one.
+// updateAddress applies node's new address to all routes read before revision, including fetches in
+// progress. It doesn't advance their Revision, because they may lack other, earlier changes.
 func (c *RouteCache) updateAddress(node *metasrvpb.Peer, revision uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -185,8 +185,7 @@ type addressChange struct {
 	revision uint64
 }
 
-// relocate returns a route with the addresses that nodes have got since it was read. The caller
-// holds c.mu.
+// relocate returns r with all node address changes after r.Revision applied. The caller holds c.mu.
 func (c *RouteCache) relocate(r *TableRoute) *TableRoute {
 	if len(c.moves) == 0 {
 		return r

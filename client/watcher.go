@@ -14,28 +14,25 @@ import (
 
 // Update is one message of a watch.
 type Update[E any] struct {
-	// Begins is true if the update starts a listing of the whole current state. Everything that was
-	// known before is then void. The listing consists of this update and all updates up to the
-	// first one that is Complete.
+	// Begins is true if this update starts a full snapshot, so the receiver must discard its
+	// earlier state. The snapshot ends with the first update that is Complete.
 	Begins bool
 	// Events are in the order of their revisions. An update without events only reports progress.
 	Events []E
-	// Complete is true if the watch has delivered all changes up to Revision. Updates with changes
-	// are always complete. Only a listing of the current state may be split into incomplete
-	// updates.
+	// Complete is true if the watch has delivered all changes up to Revision. It is false only for
+	// the non-final parts of a snapshot.
 	Complete bool
 	// Revision is the last revision that was delivered completely.
 	Revision uint64
 }
 
-// WatchStore calls f with the current pairs of a range, and then with each change, once and in
-// order. With StartRevision or ChangesOnly, it begins with the changes.
+// WatchStore calls f with a snapshot of the requested key range, and then with each change, exactly
+// once and in order. StartRevision or ChangesOnly skips the snapshot.
 //
-// After lost connections, elections and restarts of members, WatchStore resumes by itself. If the
-// cluster has forgotten some of the missed changes, f gets the whole current state again, in an
-// update with Begins.
+// WatchStore resumes automatically after lost connections, elections and member restarts. If missed
+// changes have been compacted, f receives a new snapshot, marked by Update.Begins.
 //
-// WatchStore returns when ctx ends, when f returns an error, or when the request is refused.
+// WatchStore returns when ctx is done, when f returns an error, or when the request is rejected.
 func (c *Client) WatchStore(ctx context.Context, request *metasrvpb.WatchRequest, f func(Update[*metasrvpb.WatchEvent]) error) error {
 	return resumingWatch[*metasrvpb.WatchEvent, *metasrvpb.WatchResponse]{
 		begins: request.GetStartRevision() == 0 && !request.GetChangesOnly(),
@@ -86,9 +83,9 @@ func (c *Client) WatchNodes(
 	}.run(ctx, request.GetStartRevision(), c)
 }
 
-// position is the point from which a watch is opened.
+// position is the point at which a watch starts or resumes.
 type position struct {
-	// start is the first revision to deliver. 0 means the current state first.
+	// start is the first revision to deliver. 0 requests an initial snapshot.
 	start uint64
 	// minRevision is the revision that the member must have reached, so that the watch never goes
 	// back.
@@ -108,11 +105,11 @@ type watchMessage[E any] interface {
 type resumingWatch[E any, M watchMessage[E]] struct {
 	open   func(context.Context, position) (receiver[M], error)
 	handle func(Update[E]) error
-	// begins is true if the watch delivers the current state first.
+	// begins is true if the watch starts with a snapshot of the current state.
 	begins bool
 }
 
-// handlerError is an error of the caller's function. It ends the watch.
+// handlerError wraps an error from the user's callback, which stops the watch without a retry.
 type handlerError struct{ error }
 
 func (f resumingWatch[E, M]) run(ctx context.Context, start uint64, c *Client) error {
@@ -137,7 +134,7 @@ func (f resumingWatch[E, M]) run(ctx context.Context, start uint64, c *Client) e
 			wait = minWatchPause
 		}
 		c.cfg.Logger.Debug("a watch was interrupted", "revision", at.start, "error", err)
-		// Half of the pause is random, because all watchers lose a member at the same time.
+		// Add jitter, because all watchers reconnect at the same time when a member fails.
 		if !pause(ctx, wait/2+rand.N(wait/2)) {
 			<-ctx.Done()
 			return context.Cause(ctx)
@@ -146,7 +143,7 @@ func (f resumingWatch[E, M]) run(ctx context.Context, start uint64, c *Client) e
 	}
 }
 
-// isRefusal reports whether a retry of the watch would get the same response.
+// isRefusal reports whether err is permanent, so that reopening the watch would fail again.
 func isRefusal(err error) bool {
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.Unimplemented, codes.PermissionDenied, codes.Unauthenticated:
@@ -157,13 +154,13 @@ func isRefusal(err error) bool {
 	return Reason(err) == metasrv.ErrClusterMismatch.Reason
 }
 
-// mayGetToken reports whether err only means that the token is no longer valid, and that its file
-// may get a new one. neverAccepted is set if the earlier token was never accepted.
+// mayGetToken reports whether err is an authentication failure that a rotated token file may fix.
+// It returns false if neverAccepted is true, meaning that the watch has never been authenticated.
 func (c *Client) mayGetToken(err error, neverAccepted bool) bool {
 	return !neverAccepted && c.cfg.TokenFile != "" && status.Code(err) == codes.Unauthenticated
 }
 
-// follow watches from a position until the watch breaks, and advances the position.
+// follow runs one watch stream from *at until it breaks, and advances *at.
 func (f resumingWatch[E, M]) follow(ctx context.Context, at *position) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the stream
@@ -171,8 +168,8 @@ func (f resumingWatch[E, M]) follow(ctx context.Context, at *position) error {
 	if err != nil {
 		return err
 	}
-	// Each message of the current state is delivered at once. The messages of one revision are
-	// collected and delivered together.
+	// Deliver snapshot messages immediately, but buffer change events until their revision is
+	// complete.
 	listing, fresh := at.start == 0 && (f.begins || !at.first), true
 	var events []E
 	for {
@@ -182,8 +179,8 @@ func (f resumingWatch[E, M]) follow(ctx context.Context, at *position) error {
 		}
 		u := Update[E]{Begins: listing && fresh, Events: m.GetEvents(), Revision: at.minRevision}
 		fresh = false
-		// A message without a revision but with events is only a part. A cluster without any
-		// changes is at revision 0.
+		// A non-zero revision marks the last part of an update. So does an empty message, because a
+		// cluster without any writes is at revision 0.
 		if revision := m.GetRevision(); revision > 0 || len(m.GetEvents()) == 0 {
 			u.Complete, u.Revision = true, revision
 			*at = position{start: revision + 1, minRevision: revision}

@@ -1,5 +1,5 @@
-// Package clienttest helps to test a whole metasrv. It has datanodes that store no rows, and the
-// steps with which a frontend creates a table on them.
+// Package clienttest supports end-to-end tests of metasrv. It provides fake datanodes that store no
+// rows, and helpers that create tables on them as a frontend would.
 package clienttest
 
 import (
@@ -29,7 +29,7 @@ type Datanode struct {
 	mu               sync.Mutex
 	replicas         map[uint64]*metasrvpb.RegionStat
 	failInstructions bool
-	// rcus and wcus are served by each replica between two heartbeats.
+	// rcus and wcus are the read and write capacity units that each replica reports per heartbeat.
 	rcus, wcus uint64
 }
 
@@ -66,7 +66,7 @@ func StartDatanode(t testing.TB, c *client.Client, id uint64) *Datanode {
 	return d
 }
 
-// Stop ends the heartbeats.
+// Stop stops sending heartbeats.
 func (d *Datanode) Stop() {
 	d.stopped.Do(func() {
 		d.end()
@@ -76,10 +76,10 @@ func (d *Datanode) Stop() {
 	})
 }
 
-// Incarnation returns the incarnation of the datanode's registration.
+// Incarnation returns the number that metasrv assigned to this datanode process at registration.
 func (d *Datanode) Incarnation() uint64 { return d.task.Incarnation() }
 
-// Create creates a replica, as a frontend would request it.
+// Create adds a replica to the datanode, as if a frontend had requested it.
 func (d *Datanode) Create(region, replica, epoch, conf uint64) {
 	d.mu.Lock()
 	d.replicas[region] = &metasrvpb.RegionStat{RegionId: region, ReplicaId: replica, LeaderEpoch: epoch, ConfVersion: conf}
@@ -87,7 +87,7 @@ func (d *Datanode) Create(region, replica, epoch, conf uint64) {
 	d.task.Beat()
 }
 
-// Replicas returns the replica id of each region that the datanode has.
+// Replicas returns the datanode's replica ids, keyed by region id.
 func (d *Datanode) Replicas() map[uint64]uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -98,7 +98,7 @@ func (d *Datanode) Replicas() map[uint64]uint64 {
 	return have
 }
 
-// Serve sets the capacity units that each replica serves between two heartbeats.
+// Serve sets the read and write capacity units that each replica reports per heartbeat.
 func (d *Datanode) Serve(rcus, wcus uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -32,8 +32,8 @@ func HashTable(name string, regions, replicas uint32) *metasrvpb.CreateRequest {
 	}
 }
 
-// CreateReplicas creates the replicas of a reserved table on the datanodes. nodes has the datanodes
-// by node id. It returns the request for CommitTable.
+// CreateReplicas creates the replicas listed in creation, the response of Router.Create. nodes is
+// keyed by node id. It returns the request for CommitTable.
 func CreateReplicas(creation *metasrvpb.RouteResponse, nodes map[uint64]*Datanode) (*metasrvpb.CommitTableRequest, error) {
 	route := creation.TableRoutes[0]
 	commit := &metasrvpb.CommitTableRequest{TableId: route.Table.Id, CreationToken: route.CreationToken}

@@ -9,12 +9,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Feed keeps the latest revisions in memory for readers. Readers ask for revisions, so a slow
-// reader costs nothing. If it is too slow, it gets ErrCompacted. The feed has a limit in bytes, and
-// returns its revisions without copying them.
+// Feed is a size-limited, in-memory log of recent state changes, for watches. Readers pull
+// revisions, which are not copied, so a slow reader costs nothing. A reader that falls too far
+// behind gets ErrCompacted.
 type Feed struct {
 	mu sync.Mutex
-	// ring has the latest revisions without a gap, the oldest first.
+	// ring holds consecutive revisions, oldest first.
 	ring []state.Revision
 	// last is the latest revision of the state.
 	last  uint64
@@ -27,7 +27,7 @@ type Feed struct {
 // NewFeed returns a feed for a state at the given revision. It keeps up to limit bytes of changes.
 func NewFeed(revision uint64, limit int) *Feed { return &Feed{last: revision, limit: limit} }
 
-// Publish appends the next revisions.
+// Publish appends revisions, which must directly follow the last one, and wakes waiting readers.
 func (f *Feed) Publish(revisions []state.Revision) {
 	if len(revisions) == 0 {
 		return
@@ -43,8 +43,8 @@ func (f *Feed) Publish(revisions []state.Revision) {
 	f.wake()
 }
 
-// trim removes at least a quarter of the limit when the feed exceeds it, so that the ring is seldom
-// copied. The latest revision stays, however large it is.
+// trim drops the oldest revisions if the feed is over its limit. It shrinks the feed to 3/4 of the
+// limit, so that trimming is rare. It always keeps the latest revision.
 func (f *Feed) trim() {
 	if f.bytes <= f.limit {
 		return
@@ -60,7 +60,8 @@ func (f *Feed) trim() {
 	f.ring = append(make([]state.Revision, 0, len(kept)+drop*5/4), kept...)
 }
 
-// Reset removes all revisions, because the state was replaced by one at the given revision.
+// Reset empties the feed and restarts it at the given revision. Call it when the whole state is
+// replaced.
 func (f *Feed) Reset(revision uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -75,8 +76,8 @@ func (f *Feed) wake() {
 	}
 }
 
-// Remembered returns the oldest revision that can be read, and the memory that the feed uses, in
-// bytes. For an empty feed, the oldest revision is the next one.
+// Remembered returns the oldest readable revision and the feed's memory use in bytes. If the feed
+// is empty, oldest is the next revision to be published.
 func (f *Feed) Remembered() (oldest uint64, bytes int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -85,7 +86,7 @@ func (f *Feed) Remembered() (oldest uint64, bytes int) {
 
 func (f *Feed) oldest() uint64 { return f.last + 1 - uint64(len(f.ring)) }
 
-// Read returns whole revisions from the given one on. It waits until there is at least one. The
+// Read returns all revisions numbered from or higher, blocking until there is at least one. The
 // caller must not modify the result.
 func (f *Feed) Read(ctx context.Context, from uint64) ([]state.Revision, error) {
 	for {
@@ -102,7 +103,8 @@ func (f *Feed) Read(ctx context.Context, from uint64) ([]state.Revision, error) 
 	}
 }
 
-// read returns the revisions from the given one on, or a channel to wait for.
+// read is the non-blocking part of Read. If no revision is available yet, it returns a channel that
+// is closed at the next change.
 func (f *Feed) read(from uint64) (found []state.Revision, changed <-chan struct{}, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -118,8 +120,8 @@ func (f *Feed) read(from uint64) (found []state.Revision, changed <-chan struct{
 	return nil, f.changed, nil
 }
 
-// revisionBytes returns the approximate memory that a revision keeps in use. It includes values
-// that are also in the state, because they may be replaced there.
+// revisionBytes estimates the memory that r retains. It also counts values shared with the state,
+// because r keeps them alive after they are overwritten.
 func revisionBytes(r *state.Revision) int {
 	n := 32
 	for i := range r.Changes {

@@ -6,22 +6,21 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// The hash of a state combines its position with the sum, modulo 2^64, of the hashes of its pairs.
-// A command subtracts the hashes of the old pairs and adds the hashes of the new ones. So the cost
-// of the hash doesn't depend on the size of the state, and the order of the writes doesn't matter.
+// The state hash combines the state's Position with the sum, modulo 2^64, of the hashes of all
+// key-value pairs. Each write subtracts the old pair's hash and adds the new one. So updates take
+// constant time, and the order of writes doesn't matter.
 //
-// The hash finds damage, and members with different states. It isn't safe against somebody who
-// constructs collisions.
+// The hash detects corruption and divergence between members. It is not cryptographic.
 
-// These are odd constants of xxhash. They distinguish keys from values, and the numbers of a
-// position from each other.
+// Odd multipliers from xxhash. They make the hash order-sensitive, so that swapping a key and its
+// value, or two Position fields, changes it.
 const (
 	hashKeyFactor   = 0x9E3779B185EBCA87
 	hashValueFactor = 0xC2B2AE3D27D4EB4F
 )
 
-// pairHash returns the hash of one pair. It ignores the message of a refusal, because members of
-// different builds may have different messages.
+// pairHash hashes one key-value pair. For a cached command result it ignores the error text, which
+// may differ between builds.
 func pairHash(key string, value []byte) uint64 {
 	if isResult(key) {
 		value = withoutMessage(value)
@@ -40,7 +39,7 @@ func mix(h uint64) uint64 {
 	return h ^ h>>31
 }
 
-// Hash returns the hash of the state, with its position.
+// Hash returns a hash of v's contents and Position.
 func (v *View) Hash() uint64 { return hashAt(v.sum, v.pos) }
 
 // Hash returns the hash of the current state.
@@ -54,10 +53,10 @@ func hashAt(sum uint64, pos Position) uint64 {
 	return h
 }
 
-// Hasher computes the hash of a state from its pairs, in any order.
+// Hasher computes a state's hash from its key-value pairs, which may be added in any order.
 type Hasher struct{ sum uint64 }
 
-// Add adds a pair.
+// Add adds a key-value pair to the hash.
 func (h *Hasher) Add(key, value []byte) {
 	if isResult(key) {
 		value = withoutMessage(value)
@@ -65,5 +64,5 @@ func (h *Hasher) Add(key, value []byte) {
 	h.sum += mixPair(xxhash.Sum64(key), xxhash.Sum64(value))
 }
 
-// At returns the hash of the state with the added pairs at a position.
+// At returns the hash of a state that consists of the added pairs and has the position pos.
 func (h *Hasher) At(pos Position) uint64 { return hashAt(h.sum, pos) }

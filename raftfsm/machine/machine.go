@@ -14,15 +14,15 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Machine has the state and executes entries. It is not safe for concurrent use, but the views that
-// it returns are.
+// Machine holds the replicated state and applies log entries to it. It is not safe for concurrent
+// use, but the views that it returns are.
 type Machine struct {
 	commands map[storagepb.CommandKind]executor
 	tree     *tree.Map
 	pos      Position
-	// sum is the sum of the hashes of all pairs.
+	// sum is the sum of pairHash over all key-value pairs.
 	sum uint64
-	// results is the approximate size of all results that sessions remember, in bytes.
+	// results is the approximate memory, in bytes, of the command results cached by all sessions.
 	results uint64
 	// maxVersion is the highest command version that the machine executes.
 	maxVersion uint32
@@ -33,29 +33,29 @@ type Machine struct {
 // executor executes the commands of one kind.
 type executor struct {
 	applier state.Applier
-	// since is the command version that introduced the kind.
+	// since is the command version that introduced this kind of command.
 	since uint32
 }
 
-// Outcome is the effect of an entry.
+// Outcome holds the results and state changes from applying one log entry.
 type Outcome struct {
-	// Results has one result for each command. Only results of commands with an id have a payload,
-	// because sessions remember them.
+	// Results holds one result per command. Payload is set only for commands with a request id,
+	// whose results are encoded for deduplication. For other commands, see Messages.
 	Results []*storagepb.Result
-	// Messages has the payloads that are missing in Results. They aren't encoded, because followers
-	// don't need them.
+	// Messages holds, by command index, the result payloads that are not in Results. They are left
+	// unencoded, because followers never read them.
 	Messages []proto.Message
-	// Revisions has the changes for the feed.
+	// Revisions holds the changes to publish to the Feed.
 	Revisions []state.Revision
 	// Written lists the keys that were written. Some may be in the list twice.
 	Written []string
-	// changes has the changes of all revisions in one array, which is cheaper for the garbage
-	// collector than one array for each command.
+	// changes is the shared backing array of Revisions[i].Changes, which saves an allocation per
+	// command.
 	changes []state.Change
 }
 
-// New returns a machine with an empty state. It panics if two appliers have the same kind of
-// command, which is a programming error.
+// New returns a machine with an empty state. It panics if two appliers handle the same kind of
+// command.
 func New(appliers ...state.Applier) *Machine {
 	m := &Machine{commands: make(map[storagepb.CommandKind]executor), maxVersion: EntryVersion}
 	for _, a := range append([]state.Applier{m.systemApplier()}, appliers...) {
@@ -70,7 +70,7 @@ func New(appliers ...state.Applier) *Machine {
 	return m
 }
 
-// Reset replaces the state.
+// Reset replaces the machine's state with v.
 func (m *Machine) Reset(v *View) {
 	m.tree = v.tree.Copy()
 	m.pos = v.pos
@@ -78,10 +78,10 @@ func (m *Machine) Reset(v *View) {
 	m.results = costOfAll(m)
 }
 
-// View returns the current state.
+// View returns an immutable snapshot of the current state.
 func (m *Machine) View() *View { return &View{tree: m.tree.Copy(), pos: m.pos, sum: m.sum} }
 
-// Get returns the value of a key, which must not be modified.
+// Get returns the value of key. The caller must not modify it.
 func (m *Machine) Get(key string) ([]byte, bool) { return m.tree.Get(key) }
 
 // Ascend returns the pairs with from <= key < to, sorted by key. An empty to means no upper limit.
@@ -91,18 +91,17 @@ func (m *Machine) Ascend(from, to string) iter.Seq2[string, []byte] { return asc
 // Revision returns the number of commands that have changed the state.
 func (m *Machine) Revision() uint64 { return m.pos.Revision }
 
-// ClusterVersion returns the command version that every member knows.
+// ClusterVersion returns the highest command version that all members support.
 func (m *Machine) ClusterVersion() uint32 { return m.pos.Version }
 
-// Position returns the position of the current state.
+// Position returns the raft index, term and revision of the current state.
 func (m *Machine) Position() Position { return m.pos }
 
-// SkipTo records that the entries up to index don't affect the state.
+// SkipTo advances the applied index and term past entries that don't affect the state.
 func (m *Machine) SkipTo(index, term uint64) { m.pos.Index, m.pos.Term = index, term }
 
-// Apply executes a log entry. index and term are the entry's own. An error means that this build
-// can't execute the entry. The member must then stop, or its state would differ from the other
-// members' states.
+// Apply executes the encoded log entry data, which has the given index and term. An error means
+// that this build can't execute the entry. The member must then stop, or its state would diverge.
 func (m *Machine) Apply(index, term uint64, data []byte) (Outcome, error) {
 	entry := &storagepb.Entry{}
 	err := state.Decode(data, entry)
@@ -141,7 +140,8 @@ func (m *Machine) Apply(index, term uint64, data []byte) (Outcome, error) {
 	return out, nil
 }
 
-// applyCommand executes a command, at most once if it has an id. It stores the result in dst.
+// applyCommand executes c, deduplicating it if it has a request id. dst is preallocated space for
+// the result.
 func (m *Machine) applyCommand(term uint64, c *storagepb.Command, dst *storagepb.Result, out *Outcome) (*storagepb.Result, proto.Message, error) {
 	if c.Id != nil {
 		result, err := m.executeOnce(term, c, dst, out)
@@ -150,8 +150,8 @@ func (m *Machine) applyCommand(term uint64, c *storagepb.Command, dst *storagepb
 	return m.execute(term, c, dst, out)
 }
 
-// execute executes a command. It returns the result without its payload, and the payload as a
-// message.
+// execute runs c in a transaction. It returns the result and, separately, the result's unencoded
+// payload.
 func (m *Machine) execute(term uint64, c *storagepb.Command, dst *storagepb.Result, out *Outcome) (*storagepb.Result, proto.Message, error) {
 	executor, known := m.commands[c.Kind]
 	if !known {
@@ -177,8 +177,8 @@ func (m *Machine) execute(term uint64, c *storagepb.Command, dst *storagepb.Resu
 	return dst, message, nil
 }
 
-// finish adds the writes of a transaction to the hash and the outcome. It returns the changes for
-// the feed. They have each key once, and not the machine's own keys.
+// finish commits t: it updates the state hash and records the writes in out. It returns one change
+// per written key for the Feed, excluding keys under SystemPrefix.
 func (m *Machine) finish(t *tx, out *Outcome) []state.Change {
 	writes := mergeWrites(t.writes)
 	out.reserve(writes)
@@ -199,9 +199,9 @@ func (m *Machine) finish(t *tx, out *Outcome) []state.Change {
 	return slices.Clip(out.changes[before:])
 }
 
-// reserve ensures capacity for the changes of a command. If the array is full, it allocates a new
-// one. append would copy the old changes, and the old array stays in memory anyway, because
-// revisions use it.
+// reserve makes room in o.changes for writes. If the array is full, it starts an empty one. Growing
+// it with append would needlessly copy changes that earlier revisions still reference in the old
+// array.
 func (o *Outcome) reserve(writes []write) {
 	wanted := 0
 	for i := range writes {
@@ -214,14 +214,14 @@ func (o *Outcome) reserve(writes []write) {
 	}
 }
 
-// Result returns the result of command i for its proposer.
+// Result returns the result or error of the entry's i-th command.
 func (o *Outcome) Result(i int) (state.Result, error) {
 	r, err := ResultOf(o.Results[i])
 	r.Message = o.Messages[i]
 	return r, err
 }
 
-// Encoded returns all results with their encoded payloads.
+// Encoded encodes o.Messages into o.Results, and returns o.Results.
 func (o *Outcome) Encoded() []*storagepb.Result {
 	for i, message := range o.Messages {
 		if message != nil {
@@ -231,8 +231,8 @@ func (o *Outcome) Encoded() []*storagepb.Result {
 	return o.Results
 }
 
-// refusal returns the result for a *metasrv.Error. It returns any other error as an error, which
-// stops the member, because other members may not have the same error.
+// refusal converts a *metasrv.Error to a command result. Any other error may be nondeterministic,
+// so it is returned as is and stops the member.
 func refusal(err error, revision uint64) (*storagepb.Result, error) {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	if !ok {
@@ -244,7 +244,7 @@ func refusal(err error, revision uint64) (*storagepb.Result, error) {
 	}, nil
 }
 
-// ResultOf returns the result for the proposer from a stored result.
+// ResultOf converts the stored result r to the values that Propose returns.
 func ResultOf(r *storagepb.Result) (state.Result, error) {
 	if r.Refusal != nil {
 		return state.Result{Revision: r.Revision}, metasrv.ErrorOf(r.Refusal.Reason, r.Refusal.Message, r.Refusal.Field)

@@ -32,7 +32,8 @@ func putPlan(tx state.Tx, plan *storagepb.MemberPlan) {
 	tx.Put(planKey, state.Encode(plan))
 }
 
-// Plan returns the changes of the members that are still to come. It is empty if there are none.
+// Plan returns the pending membership changes: members to promote and lost voters to replace. It is
+// empty if there are none.
 func Plan(v Getter) *storagepb.MemberPlan {
 	plan := &storagepb.MemberPlan{}
 	read(v, planKey, plan)
@@ -65,7 +66,7 @@ func removeMember(tx state.Tx, c *storagepb.RemoveMember) (*emptypb.Empty, error
 	return &emptypb.Empty{}, nil
 }
 
-// Member returns the record that a member has published.
+// Member returns the record of the member with the given id, and whether it exists.
 func Member(v Getter, id string) (*storagepb.MemberRecord, bool) {
 	record := &storagepb.MemberRecord{}
 	if !read(v, memberPrefix+id, record) {
@@ -86,7 +87,8 @@ func Members(v state.View) []*storagepb.MemberRecord {
 	return members
 }
 
-// Removed returns the record of a removed member.
+// Removed returns the tombstone of the member with the given id, and whether that member was
+// removed.
 func Removed(v Getter, id string) (*storagepb.RemovedMember, bool) {
 	record := &storagepb.RemovedMember{}
 	if !read(v, removedPrefix+id, record) {

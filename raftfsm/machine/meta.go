@@ -7,11 +7,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// firstVersionWithHash is the first version of checkpoints and snapshots that has the hash of the
-// state.
+// firstVersionWithHash is the first checkpoint and snapshot format version that includes the state
+// hash.
 const firstVersionWithHash = 2
 
-// PositionOf returns the position of the state that meta describes. It lacks the cluster version.
+// PositionOf returns the Position recorded in meta. It leaves Position.Version unset.
 func PositionOf(meta *storagepb.ImageMeta) Position {
 	return Position{
 		Index:    meta.Index,
@@ -21,8 +21,8 @@ func PositionOf(meta *storagepb.ImageMeta) Position {
 	}
 }
 
-// CheckHash returns an error if got is not the hash of the state that meta describes. It accepts
-// checkpoints and snapshots of earlier versions, which have no hash.
+// CheckHash returns an error if got differs from meta.StateHash. It skips the check for old format
+// versions, which have no hash.
 func CheckHash(meta *storagepb.ImageMeta, got uint64) error {
 	if meta.Version < firstVersionWithHash || got == meta.StateHash {
 		return nil

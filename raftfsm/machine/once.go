@@ -10,30 +10,30 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Limits for the results that one session remembers. At the limit, a command is refused until the
-// client acknowledges results. All members must have the same limits, so a change needs a new
-// command version.
+// Per-session limits on the command results cached for deduplication. At a limit, commands are
+// rejected until the client acknowledges results. All members must use the same limits, so changing
+// them requires a new command version.
 const (
 	maxResults     = 4096
 	maxResultBytes = 16 << 20
 )
 
-// resultKey returns the key of a remembered result. Results aren't part of the session's record, so
-// that each write is small.
+// resultKey returns the key of a cached command result. Each result has its own key, so that a
+// write doesn't rewrite the session's other results.
 func resultKey(session, sequence uint64) string {
 	return fmt.Sprintf("%s/%016x", sessionKey(session), sequence)
 }
 
-// isResult reports whether a key is the key of a remembered result.
+// isResult reports whether key stores a cached command result.
 func isResult[K string | []byte](key K) bool {
 	return len(key) > len(sessionPrefix)+len("0000000000000000") && string(key[:len(sessionPrefix)]) == sessionPrefix
 }
 
-// refusalField is the number of the field storagepb.Result.refusal.
+// refusalField is the protobuf field number of storagepb.Result.refusal.
 const refusalField = 2
 
-// withoutMessage returns a remembered result without the message of its refusal. Builds may have
-// different messages, so neither commands nor the hash of the state may depend on them.
+// withoutMessage strips the error text from an encoded command result. The text may differ between
+// builds, so it must not affect command execution or the state hash.
 func withoutMessage(value []byte) []byte {
 	if _, refusal := state.Field(value, refusalField); refusal == nil {
 		return value
@@ -48,7 +48,8 @@ func withoutMessage(value []byte) []byte {
 
 func resultBytes(value []byte) uint64 { return uint64(len(withoutMessage(value))) }
 
-// executeOnce executes a command with an id at most once, and remembers its result.
+// executeOnce executes c and caches the result under c.Id. For a duplicate, it returns the cached
+// result.
 func (m *Machine) executeOnce(term uint64, c *storagepb.Command, dst *storagepb.Result, out *Outcome) (*storagepb.Result, error) {
 	session, remembered, err := m.lookupResult(c.Id)
 	switch {
@@ -60,9 +61,9 @@ func (m *Machine) executeOnce(term uint64, c *storagepb.Command, dst *storagepb.
 	case remembered != nil:
 		return remembered, nil
 	}
-	// This transaction is separate from the command's own, which may be rolled back. Don't call
-	// t.Get before the command is executed. t would remember a place in the tree that the command
-	// may change.
+	// Update the session in a separate transaction, because the command's own may be rolled back.
+	// Don't call t.Get before executing the command: Get caches a tree position that the command
+	// may invalidate.
 	t := &tx{tree: m.tree}
 	others := m.results - costOf(session)
 	acknowledge(t, session, c.Id)
@@ -93,8 +94,8 @@ func (m *Machine) executeOnce(term uint64, c *storagepb.Command, dst *storagepb.
 	return result, nil
 }
 
-// isFinal reports whether every retry must get this result. Some refusals don't depend on the
-// content of the command, so a retry with the same id may succeed.
+// isFinal reports whether r should be cached for retries. Transient rejections are not cached, so
+// that a retry with the same id can succeed.
 func isFinal(r *storagepb.Result) bool {
 	switch r.GetRefusal().GetReason() {
 	case metasrv.ErrSessionFull.Reason, // not executed
@@ -105,8 +106,9 @@ func isFinal(r *storagepb.Result) bool {
 	return true
 }
 
-// lookupResult returns the session of a command, and the command's result if it was executed
-// before. It returns ErrSessionExpired if the command must not be executed.
+// lookupResult returns the session of id, and the cached result if the command was already
+// executed. It returns ErrSessionExpired if the session is closed or the result was already
+// acknowledged.
 func (m *Machine) lookupResult(id *storagepb.CommandId) (*storagepb.SessionRecord, *storagepb.Result, error) {
 	value, ok := m.tree.Get(sessionKey(id.Session))
 	if !ok {
@@ -124,8 +126,8 @@ func (m *Machine) lookupResult(id *storagepb.CommandId) (*storagepb.SessionRecor
 	return session, result, err
 }
 
-// Remembered returns the remembered result of the command with an id, or nil. Call it before
-// refusing a proposal, because a retry of an executed command must get its result.
+// Remembered returns the cached result of the command with the given id, or nil. Call it before
+// rejecting a proposal, because a retry of an executed command must get the original result.
 func Remembered(v state.View, id *storagepb.CommandId) (*storagepb.Result, error) {
 	value, ok := v.Get(resultKey(id.GetSession(), id.GetSequence()))
 	if !ok {
@@ -138,8 +140,8 @@ func Remembered(v state.View, id *storagepb.CommandId) (*storagepb.Result, error
 	return result, nil
 }
 
-// acknowledge removes the results that the client has acknowledged. The client can't acknowledge
-// the current command yet.
+// acknowledge deletes the session's cached results up to id.Acknowledged, but never the current
+// command's.
 func acknowledge(t *tx, session *storagepb.SessionRecord, id *storagepb.CommandId) {
 	acknowledged := min(id.Acknowledged, id.Sequence-1)
 	if acknowledged <= session.Acknowledged {

@@ -11,32 +11,32 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// RestoreOptions describes how a cluster starts again with a state that may lack acknowledged
-// changes. The state is a backup, or comes from a member that is left after the majority was lost.
+// RestoreOptions configures the restart of a cluster from a state that may lack acknowledged
+// changes. That state comes from a backup, or from a surviving member after quorum loss.
 type RestoreOptions struct {
-	// Incarnation identifies the new incarnation of the cluster.
+	// Incarnation is the id that distinguishes the restored cluster from its predecessors.
 	Incarnation uint64
-	// Member is the id of the first member.
+	// Member is the id of the restored cluster's first member.
 	Member string
-	// Voters are the ids of the voters that the cluster had.
+	// Voters are the ids of the voters before the restore.
 	Voters []string
-	// KeepIDs says that the ids of all other members must not be used again.
+	// KeepIDs marks all other old members as removed, so that their ids can't be reused.
 	KeepIDs bool
-	// Origin describes, for people, where the state comes from. WallTimeMs is the time of the
-	// restore, from which all numbers continue: see state.Rate.
+	// Origin is a human-readable description of the state's source. WallTimeMs is the time of the
+	// restore, from which new ids and revisions are derived: see state.Rate.
 	Origin     string
 	WallTimeMs int64
-	// Adopters are the restore hooks. They raise the numbers that the packages have assigned, such
-	// as ids.
+	// Adopters are hooks that advance each package's id and version sequences past any values used
+	// after the backup.
 	Adopters []state.RestoreHook
 }
 
-// minRestoredVersion is the lowest cluster version of a restored state. Members of earlier versions
-// would never compare its regions with the datanodes, and so never give them leaders.
+// minRestoredVersion is the minimum cluster version after a restore. Older builds can't reconcile
+// restored regions with the datanodes, so the regions would stay leaderless.
 const minRestoredVersion = 4
 
-// Restore returns the first state of the new incarnation. It raises the revision and all sequences,
-// closes all sessions, and puts the state in quarantine.
+// Restore derives the initial state of a restored cluster from v. It advances the revision and all
+// sequences, closes all sessions, and quarantines the state until an operator confirms it.
 func Restore(v *View, opts RestoreOptions) (*View, error) {
 	t := &tx{tree: v.tree.Copy(), revision: v.pos.Revision, now: v.pos.Now, version: v.pos.Version}
 	cluster := Cluster(t)
@@ -69,14 +69,15 @@ func Restore(v *View, opts RestoreOptions) (*View, error) {
 	return NewView(pos, ascend(t.tree, "", "")), nil
 }
 
-// resetMembers removes the records of all members, and notes which voters are missing. The first
-// member of the new incarnation publishes its record again.
+// resetMembers deletes all member records, and lists the voters to be replaced in the MemberPlan.
+// The restored cluster's first member republishes its own record.
 func resetMembers(t *tx, opts RestoreOptions) {
 	lost := slices.DeleteFunc(slices.Clone(opts.Voters), func(id string) bool { return id == opts.Member })
 	lost = lost[:min(len(lost), max(0, len(opts.Voters)-1))] // a member with a new id replaces one of them
 	putPlan(t, &storagepb.MemberPlan{Lost: lost, Recovered: opts.KeepIDs && len(lost) > 0})
 	if !opts.KeepIDs {
-		// Members of an earlier incarnation can't reach raft in this one, so their ids are free.
+		// Allow the ids of removed members again, because members from before the restore can't
+		// join the new raft group.
 		for key := range t.Ascend(removedPrefix, prefixEnd(removedPrefix)) {
 			t.Delete(key)
 		}
@@ -105,11 +106,12 @@ func endQuarantine(tx state.Tx, c *storagepb.EndQuarantine) (*emptypb.Empty, err
 	return &emptypb.Empty{}, nil
 }
 
-// Quarantined returns where a state in quarantine comes from, or nil for any other state.
+// Quarantined returns the quarantine record if v was restored and no operator has confirmed it yet.
+// Otherwise it returns nil.
 func Quarantined(v Getter) *storagepb.Quarantine { return Cluster(v).GetQuarantine() }
 
-// Lost returns a state that has only the id of a cluster. Restore begins another incarnation from
-// it.
+// Lost returns a state that contains only clusterID. Pass it to Restore to rebuild a cluster
+// without a backup.
 func Lost(clusterID uint64) *View {
 	return NewView(Position{}, func(yield func(string, []byte) bool) {
 		yield(clusterKey, state.Encode(&storagepb.ClusterRecord{ClusterId: clusterID}))

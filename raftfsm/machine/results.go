@@ -10,36 +10,35 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Limits for the results that all sessions remember together. All members must have the same
-// limits, so a change needs a new command version.
+// Cluster-wide limits on the command results cached for deduplication. All members must use the
+// same limits, so changing them requires a new command version.
 //
-// 1,000 frontends with 64 running requests each have 64,000 results. These are small and take 20
-// MiB. Above softResultLimit, only sessions with many results of their own are refused. So a few
-// clients that never acknowledge results can't stop the others.
+// For scale, 1,000 frontends with 64 concurrent requests each need about 20 MiB. Above
+// softResultLimit, only sessions beyond sessionFairShare are rejected. So a few clients that never
+// acknowledge results can't block the others.
 const (
 	maxAllResults   = 128 << 20
 	softResultLimit = maxAllResults / 2
-	// sessionFairShare is the size that a session may always use between softResultLimit and
-	// maxAllResults.
+	// sessionFairShare is the per-session limit in bytes while the total is above softResultLimit.
 	sessionFairShare = 256 << 10
-	// resultCost is the approximate memory for a result in addition to its own bytes: its key, and
-	// its place in the tree.
+	// resultCost is the approximate memory overhead of one cached result: its key and its tree
+	// slot.
 	resultCost = 256
-	// resultsSince is the command version that introduced these limits.
+	// resultsSince is the command version that introduced the cluster-wide result limits.
 	resultsSince = 3
 )
 
-// costOf returns the approximate memory for the results of a session, in bytes.
+// costOf estimates the memory of session s's cached results, in bytes.
 func costOf(s *storagepb.SessionRecord) uint64 { return s.ResultBytes + resultCost*s.Results }
 
-// Numbers of fields in storagepb.SessionRecord.
+// Protobuf field numbers in storagepb.SessionRecord.
 const (
 	sessionResultsField     = 4
 	sessionResultBytesField = 5
 )
 
-// costOfEncoded returns the same as costOf for an encoded record, and 0 if the key is not the key
-// of a session.
+// costOfEncoded is like costOf for an encoded SessionRecord. It returns 0 if key is not a session
+// key.
 func costOfEncoded(key string, value []byte) uint64 {
 	if len(key) != len(sessionPrefix)+len("0000000000000000") || !strings.HasPrefix(key, sessionPrefix) {
 		return 0
@@ -57,7 +56,7 @@ func costOfEncoded(key string, value []byte) uint64 {
 	return costOf(&s)
 }
 
-// costOfAll returns the sum of costOf over all sessions.
+// costOfAll estimates the memory of all sessions' cached results, in bytes.
 func costOfAll(v state.View) (cost uint64) {
 	for _, record := range Sessions(v) {
 		cost += costOf(record)
@@ -65,8 +64,8 @@ func costOfAll(v state.View) (cost uint64) {
 	return cost
 }
 
-// checkResults returns ErrSessionFull if a session can't remember another result. others is the
-// memory for the results of the other sessions.
+// checkResults returns ErrSessionFull if session may not cache another result. others is the memory
+// used by all other sessions' results.
 func (m *Machine) checkResults(id *storagepb.CommandId, session *storagepb.SessionRecord, others uint64) error {
 	if session.Results >= maxResults || session.ResultBytes >= maxResultBytes {
 		return metasrv.ErrSessionFull.With("session %d has %d unacknowledged results of %d bytes. The last acknowledged sequence is %d",

@@ -55,8 +55,8 @@ func forgetSession(tx state.Tx, session uint64) {
 	}
 }
 
-// expireSessions closes the listed sessions that have expired. It checks each of them again. A
-// session may have been used since the command was planned, or the TTL may have become longer.
+// expireSessions closes the sessions listed in c. It rechecks each expiry, because a session may
+// have been used, or the TTL extended, since the command was proposed.
 func expireSessions(tx state.Tx, c *storagepb.ExpireSessions) (*storagepb.ExpireSessionsResult, error) {
 	result := &storagepb.ExpireSessionsResult{}
 	until := expiredUntil(tx, tx.Now())
@@ -90,9 +90,9 @@ func configureSessions(tx state.Tx, c *storagepb.ConfigureSessions) (*storagepb.
 	return config, nil
 }
 
-// SessionTTL returns the time after its last use when a session expires, or 0 if it isn't
-// configured. Clients rely on the old TTL. So a shorter TTL takes effect only when the old one has
-// passed since the change.
+// SessionTTL returns the effective idle timeout of sessions, or 0 if none is configured. A
+// reduction takes effect only after one old TTL has passed, because clients still rely on the old
+// value.
 func SessionTTL(v state.View, now state.LeaderTime) time.Duration {
 	config := &storagepb.SessionConfig{}
 	if !read(v, sessionConfigKey, config) {
@@ -112,9 +112,9 @@ func ConfiguredSessionTTL(v state.View) time.Duration {
 	return time.Duration(config.TtlMs) * time.Millisecond
 }
 
-// expiredUntil returns a leader time. A session has expired if its last use was before that time.
-// It is 0 until the metasrv leader has led for the whole TTL, because clients may have been silent
-// while there was no leader.
+// expiredUntil returns the expiry cutoff in leader time: sessions last used before it have expired.
+// It returns 0 during a new leader's first TTL, because clients couldn't use their sessions while
+// there was no leader.
 func expiredUntil(v state.View, now state.LeaderTime) uint64 {
 	ttl := uint64(SessionTTL(v, now).Milliseconds())
 	leader := &storagepb.LeaderRecord{}
@@ -159,7 +159,7 @@ func SessionsBehind(v state.View, id uint64) iter.Seq2[uint64, *storagepb.Sessio
 	}
 }
 
-// firstSession returns the first session key that isn't less than from, or "".
+// firstSession returns the first session key >= from, or "" if there is none.
 func firstSession(v state.View, from string) string {
 	for key := range v.Ascend(from, prefixEnd(sessionPrefix)) {
 		return key

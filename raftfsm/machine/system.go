@@ -15,8 +15,7 @@ const (
 	leaderKey  = SystemPrefix + "leader"
 )
 
-// systemApplier returns the applier of the machine's own commands, which are about members and
-// sessions.
+// systemApplier returns the applier for the built-in commands, which manage members and sessions.
 func (m *Machine) systemApplier() state.Applier {
 	return state.NewApplier(
 		state.On(storagepb.CommandKind_COMMAND_KIND_LEADER_ESTABLISHED, leaderEstablished),
@@ -59,8 +58,8 @@ func Cluster(v Getter) *storagepb.ClusterRecord {
 	return record
 }
 
-// read decodes the record of a key into record. It panics if the record is damaged, because only
-// the machine writes these keys.
+// read decodes the value of key into record, and reports whether key exists. It panics on a
+// decoding error, which implies corruption, because only this package writes these keys.
 func read(v Getter, key string, record proto.Message) bool {
 	value, ok := v.Get(key)
 	if !ok {

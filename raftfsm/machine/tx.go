@@ -8,33 +8,32 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// tx is the state as one command changes it. All its changes can be undone.
+// tx is the transaction of one command. It writes directly to the tree and keeps an undo log.
 type tx struct {
 	tree     *tree.Map
 	revision uint64
 	now      state.LeaderTime
 	version  uint32
-	// writes has the writes in order.
+	// writes is the undo log, oldest write first.
 	writes []write
-	// lastRead is the place of the key that was read last, if nothing was written since. Usually
-	// that key is written next.
+	// lastRead caches the tree location from the last Get, so that a Put of the same key skips the
+	// search. Any write clears it.
 	lastRead tree.Place
 }
 
-// write is a key with its values before and after. existed and exists distinguish an empty value
-// from a missing one.
+// write records a key's value before and after one write. existed and exists distinguish an empty
+// value from a missing key.
 type write struct {
 	key             string
 	prev, value     []byte
 	existed, exists bool
 }
 
-// maxReusedWrites is the number of writes for which memory is kept between commands. Up to this
-// number, mergeWrites searches the list from the start.
+// maxReusedWrites is the largest tx.writes buffer that is reused between commands. It is also the
+// size above which mergeWrites switches from a linear search to a map.
 const maxReusedWrites = 16
 
-// begin makes t the transaction of the next command. It uses the memory for the list of writes
-// again.
+// begin resets t for the next command, reusing the writes buffer.
 func (t *tx) begin(m *Machine) {
 	writes := t.writes[:0]
 	if cap(writes) > maxReusedWrites {
@@ -87,8 +86,8 @@ func (t *tx) rollback() {
 	t.writes = nil
 }
 
-// mergeWrites merges all writes of a key into one, with the value before the first write and the
-// value after the last. It uses the memory of the list for its result.
+// mergeWrites collapses all writes to the same key into one, with the first old value and the last
+// new value. It works in place.
 func mergeWrites(writes []write) []write {
 	merged := writes[:0]
 	// find returns the index of a key in merged. It returns -1 for a new key, which is then
@@ -127,7 +126,8 @@ func (w *write) change() state.Change {
 	return c
 }
 
-// nonNil returns b, or an empty slice if b is nil, because nil means that there is no value.
+// nonNil converts nil to an empty slice, because nil in a state.Change means that the key doesn't
+// exist.
 func nonNil(b []byte) []byte {
 	if b == nil {
 		return []byte{}

@@ -11,16 +11,15 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// EntryVersion is the highest command version that this build knows. It can execute entries up to
-// this version. The entries that it writes have the cluster version, which is lower while members
-// of an older build exist.
+// EntryVersion is the highest command version that this build can execute. New entries are written
+// at the cluster version, which stays lower until all members are upgraded.
 const EntryVersion = 4
 
-// FirstVersion is the version of records that don't name one.
+// FirstVersion is the initial command version, and the default for records without a version.
 const FirstVersion = 1
 
-// TooOldError means that the state or an entry needs a later build. The member's data isn't
-// damaged.
+// TooOldError means that this build is too old for the state or for a log entry. The member's data
+// is intact.
 type TooOldError struct{ Need, Known uint32 }
 
 func (e *TooOldError) Error() string {
@@ -28,10 +27,10 @@ func (e *TooOldError) Error() string {
 		"Install the release of metasrv that the other members run, and start this member again. Its data is intact", e.Need, e.Known)
 }
 
-// Know sets the highest version that the machine executes, to imitate an older or newer build.
+// Know overrides the highest supported command version, to simulate an older or newer build.
 func (m *Machine) Know(version uint32) { m.maxVersion = version }
 
-// checkVersion returns a TooOldError if the machine doesn't know a version.
+// checkVersion returns a TooOldError if the given command version is not supported.
 func (m *Machine) checkVersion(version uint32) error {
 	if version > m.maxVersion {
 		return &TooOldError{Need: version, Known: m.maxVersion}
@@ -39,17 +38,16 @@ func (m *Machine) checkVersion(version uint32) error {
 	return nil
 }
 
-// Versioned is implemented by appliers with commands of later versions than the first.
+// Versioned is implemented by appliers whose commands were added or extended after FirstVersion.
 type Versioned interface {
-	// Since returns the command version that introduced a kind of command, or 0 for the first.
+	// Since returns the command version that introduced kind. 0 means FirstVersion.
 	Since(kind storagepb.CommandKind) uint32
-	// Needs returns the command version that a command with this payload needs. It is not lower
-	// than the result of Since.
+	// Needs returns the minimum command version for the given payload. It is at least Since(kind).
 	Needs(kind storagepb.CommandKind, payload proto.Message) uint32
 }
 
-// Since returns the command version that introduced a kind of command, or 0 if no applier knows the
-// kind. It is safe for concurrent use.
+// Since returns the command version that introduced kind, or 0 if no applier handles it. It is safe
+// for concurrent use.
 func (m *Machine) Since(kind storagepb.CommandKind) uint32 { return m.commands[kind].since }
 
 func sinceOf(applier state.Applier, kind storagepb.CommandKind) uint32 {
@@ -59,8 +57,8 @@ func sinceOf(applier state.Applier, kind storagepb.CommandKind) uint32 {
 	return FirstVersion
 }
 
-// Needs returns the command version that a command needs, or 0 if no applier knows its kind. It is
-// safe for concurrent use.
+// Needs returns the minimum command version for the given kind and payload, or 0 if no applier
+// handles kind. It is safe for concurrent use.
 func (m *Machine) Needs(kind storagepb.CommandKind, payload proto.Message) uint32 {
 	since := m.Since(kind)
 	if v, ok := m.commands[kind].applier.(Versioned); ok && since > 0 {
@@ -69,7 +67,8 @@ func (m *Machine) Needs(kind storagepb.CommandKind, payload proto.Message) uint3
 	return since
 }
 
-// NewPayload returns an empty payload of a kind of command, or nil if its type is unknown.
+// NewPayload returns an empty payload message for the given command kind, or nil if its type is
+// unknown.
 func (m *Machine) NewPayload(kind storagepb.CommandKind) proto.Message {
 	if a, ok := m.commands[kind].applier.(interface {
 		NewPayload(storagepb.CommandKind) proto.Message
@@ -79,25 +78,24 @@ func (m *Machine) NewPayload(kind storagepb.CommandKind) proto.Message {
 	return nil
 }
 
-// clusterVersionField is the number of the field storagepb.ClusterRecord.version.
+// clusterVersionField is the protobuf field number of storagepb.ClusterRecord.version.
 const clusterVersionField = 10
 
-// recordedVersion returns the cluster version in a state. It reads no other field of the record,
-// because a later build may have written fields that this build doesn't know. The version then
-// explains why.
+// recordedVersion returns the cluster version stored in v. It decodes only that field, so that it
+// also works on a newer build's record, whose unknown fields would fail a full decode.
 func recordedVersion(v Getter) uint32 {
 	record, _ := v.Get(clusterKey)
 	version, _ := state.Field(record, clusterVersionField)
 	return max(uint32(version), FirstVersion)
 }
 
-// CommandVersion returns the highest command version that a member knows, according to its record.
+// CommandVersion returns the highest command version that member supports.
 func CommandVersion(member *storagepb.MemberRecord) uint32 {
 	return max(member.GetCommandVersion(), FirstVersion)
 }
 
-// setClusterVersion raises the cluster version. It never lowers it, because the log has entries of
-// the higher version.
+// setClusterVersion raises the cluster version. Downgrades are rejected, because the log already
+// contains entries of the current version.
 func (m *Machine) setClusterVersion(tx state.Tx, c *storagepb.SetClusterVersion) (*emptypb.Empty, error) {
 	cluster := Cluster(tx)
 	current := tx.ClusterVersion()

@@ -8,15 +8,15 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// SystemPrefix is the prefix of the machine's own keys, such as members and sessions. Their changes
-// are in the state, but have no revision and aren't in the feed.
+// SystemPrefix is the prefix of internal keys, such as member and session records. Writes to them
+// are replicated, but don't advance the revision or appear in the Feed.
 const SystemPrefix = "sys/"
 
 func isSystem(key string) bool { return strings.HasPrefix(key, SystemPrefix) }
 
-// Position identifies a state.
+// Position is the point in the raft log that a state corresponds to.
 type Position struct {
-	// Index and Term are the index and term of the last raft entry in the state.
+	// Index and Term identify the last applied raft entry.
 	Index, Term uint64
 	Revision    uint64
 	Now         state.LeaderTime
@@ -24,15 +24,15 @@ type Position struct {
 	Version uint32
 }
 
-// View is one immutable state.
+// View is an immutable snapshot of the replicated state.
 type View struct {
 	tree *tree.Map
 	pos  Position
-	// sum is the sum of the hashes of all pairs.
+	// sum is the sum of pairHash over all key-value pairs.
 	sum uint64
 }
 
-// NewView returns a state with the given pairs at a position.
+// NewView returns a View with the given position and key-value pairs.
 func NewView(pos Position, pairs iter.Seq2[string, []byte]) *View {
 	v := &View{tree: tree.New(), pos: pos}
 	for key, value := range pairs {
@@ -43,7 +43,7 @@ func NewView(pos Position, pairs iter.Seq2[string, []byte]) *View {
 	return v
 }
 
-// At returns a state with the same pairs at another position.
+// At returns a copy of v with its position set to pos. The cluster version is unchanged.
 func (v *View) At(pos Position) *View {
 	pos.Version = v.pos.Version
 	return &View{tree: v.tree, pos: pos, sum: v.sum}
@@ -61,10 +61,10 @@ func (v *View) Len() int { return v.tree.Len() }
 // Revision returns the number of commands that have changed the state.
 func (v *View) Revision() uint64 { return v.pos.Revision }
 
-// ClusterVersion returns the command version that every member knows.
+// ClusterVersion returns the highest command version that all members support.
 func (v *View) ClusterVersion() uint32 { return v.pos.Version }
 
-// Position returns the position of the state.
+// Position returns the raft index, term and revision of v.
 func (v *View) Position() Position { return v.pos }
 
 func ascend(t *tree.Map, from, to string) iter.Seq2[string, []byte] {
@@ -78,6 +78,6 @@ func ascend(t *tree.Map, from, to string) iter.Seq2[string, []byte] {
 	}
 }
 
-// prefixEnd returns the first key after all keys with a prefix that ends with '/', because '0'
-// follows '/'.
+// prefixEnd returns the exclusive upper bound of the keys with prefix, which must end in '/'. It
+// replaces the '/' with '0', the next ASCII character.
 func prefixEnd(prefix string) string { return prefix[:len(prefix)-1] + "0" }

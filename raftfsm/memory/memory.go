@@ -15,7 +15,7 @@ import (
 
 const feedBytes = 32 << 20
 
-// ClusterID is the cluster id of every node.
+// ClusterID is the fixed cluster id that New and NewAt use.
 const ClusterID = 77
 
 // Node is a single node that keeps its state in memory only. It is its own metasrv leader. Its term
@@ -32,8 +32,8 @@ type Node struct {
 // New returns a node that runs the appliers on an empty state of the latest cluster version.
 func New(appliers ...state.Applier) *Node { return NewAt(machine.EntryVersion, appliers...) }
 
-// NewAt is like New for a cluster of an earlier version. It panics if this build doesn't know the
-// version.
+// NewAt is like New, but starts at the given cluster version. It panics if this build doesn't
+// support that version.
 func NewAt(version uint32, appliers ...state.Applier) *Node {
 	m := machine.New(appliers...)
 	entry := &storagepb.Entry{Version: machine.FirstVersion, Commands: []*storagepb.Command{{
@@ -54,35 +54,35 @@ func NewAt(version uint32, appliers ...state.Applier) *Node {
 	return &Node{machine: m, feed: machine.NewFeed(0, feedBytes), view: m.View(), term: 1}
 }
 
-// From returns a node that continues from a state, such as the result of machine.Restore.
+// From returns a Node whose initial state is view, such as the result of machine.Restore.
 func From(view *machine.View, appliers ...state.Applier) *Node {
 	m, pos := machine.New(appliers...), view.Position()
 	m.Reset(view)
 	return &Node{machine: m, feed: machine.NewFeed(pos.Revision, feedBytes), view: view, term: pos.Term, now: pos.Now}
 }
 
-// Advance moves leader time forward.
+// Advance moves the node's simulated clock forward by d.
 func (n *Node) Advance(d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.now += state.LeaderTime(d.Milliseconds())
 }
 
-// SetTerm changes the term of the entries that follow.
+// SetTerm sets the raft term for subsequent commands.
 func (n *Node) SetTerm(term uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.term = term
 }
 
-// Now returns the leader time.
+// Now returns the node's simulated time. See Advance.
 func (n *Node) Now() state.LeaderTime {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.now
 }
 
-// Propose executes a command.
+// Propose implements state.Proposer by applying p immediately.
 func (n *Node) Propose(ctx context.Context, p state.Proposal) (state.Result, error) {
 	if err := ctx.Err(); err != nil {
 		return state.Result{}, err
@@ -118,7 +118,7 @@ func (n *Node) View() state.View {
 	return n.view
 }
 
-// WaitRevision waits until the state has a revision, and returns the state.
+// WaitRevision blocks until the state has reached the given revision, and returns that state.
 func (n *Node) WaitRevision(ctx context.Context, revision uint64) (state.View, error) {
 	for {
 		view := n.View()
@@ -131,7 +131,7 @@ func (n *Node) WaitRevision(ctx context.Context, revision uint64) (state.View, e
 	}
 }
 
-// Quarantined returns a state that differs from v only by being in quarantine.
+// Quarantined wraps v so that it appears to be in quarantine, as after a restore.
 func Quarantined(v state.View) state.View { return quarantined{v} }
 
 type quarantined struct{ state.View }

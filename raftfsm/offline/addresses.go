@@ -8,9 +8,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm"
 )
 
-// SetAddresses tells a member where it reaches the members of its cluster from its next start on.
-// It is for a cluster whose members get new addresses at the same time. members must name all of
-// them. SetAddresses returns the members of the cluster, as this member knows them, sorted by id.
+// SetAddresses stores new raft addresses for all members in m's data directory, effective at the
+// next start. Use it when all addresses change at once. members must list the whole cluster. It
+// returns each known member's old and new address, sorted by id.
 func (m Member) SetAddresses(members []raftfsm.Server) (changes []raftfsm.AddressChange, err error) {
 	err = m.stopped().SetAddresses(func(known []raftfsm.Server) ([]raftfsm.AddressChange, error) {
 		changes, err = addressChanges(known, members)
@@ -22,9 +22,8 @@ func (m Member) SetAddresses(members []raftfsm.Server) (changes []raftfsm.Addres
 	return changes, nil
 }
 
-// addressChanges returns the changes that a list of members makes to the known members. It ignores
-// members that are not known. This member may have been down when they were added, and
-// will learn of them.
+// addressChanges pairs each server in known with its new address from members. It ignores extra
+// entries in members, which may have joined while this member was down.
 func addressChanges(known, members []raftfsm.Server) ([]raftfsm.AddressChange, error) {
 	var changes []raftfsm.AddressChange
 	var missing []string
@@ -43,8 +42,8 @@ func addressChanges(known, members []raftfsm.Server) ([]raftfsm.AddressChange, e
 	return changes, checkNoAddressSwap(changes)
 }
 
-// checkNoAddressSwap returns an error if members exchange their addresses. Raft changes one address
-// at a time, and two members can't have the same address.
+// checkNoAddressSwap returns an error if members would swap addresses in a cycle. Raft can't apply
+// such a swap, because it changes one address at a time and forbids duplicates.
 func checkNoAddressSwap(changes []raftfsm.AddressChange) error {
 	for _, first := range changes {
 		ring := []string{first.ID}

@@ -24,7 +24,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Member is a member that doesn't run.
+// Member describes a stopped member whose data directory is to be created or changed.
 type Member struct {
 	ID string
 	// RaftAddr is the address at which other members will dial the member.
@@ -34,10 +34,10 @@ type Member struct {
 	Appliers []state.Applier
 	// LogStore is the log format of a restored member. A recovered member keeps its format.
 	LogStore logstore.Kind
-	// Network reaches the other members, to ask whether they run. The default is TCP.
+	// Network is used to check whether other members are running. The default is TCP.
 	Network peernet.Network
-	// Adopters are the restore hooks. They raise the numbers that packages assign, such as ids. The
-	// new numbers are beyond all numbers that the outside world can have seen.
+	// Adopters are hooks that advance each package's id and version sequences past any values that
+	// clients may have seen.
 	Adopters []state.RestoreHook
 }
 
@@ -45,9 +45,9 @@ func (m Member) stopped() raftfsm.Stopped {
 	return raftfsm.Stopped{MemberID: m.ID, RaftAddr: m.RaftAddr, DataDir: m.DataDir, Appliers: m.Appliers, LogStore: m.LogStore}
 }
 
-// Restore creates a data folder from a snapshot. The folder must be absent or empty. Restore
-// refuses the address of an old member while a majority of the old members runs. origin tells
-// people where the state comes from.
+// Restore creates m.DataDir, which must be absent or empty, from the snapshot in r. It fails if m
+// reuses an old member's address while the old cluster still has a quorum. origin is a
+// human-readable description of the snapshot's source.
 func (m Member) Restore(r io.Reader, origin string) (raftfsm.Found, error) {
 	if err := m.stopped().MustBeEmpty(); err != nil {
 		return raftfsm.Found{}, err
@@ -77,16 +77,16 @@ func (m Member) Rebuild(clusterID uint64, origin string) (raftfsm.Found, error) 
 	return lost.Found, m.stopped().Create(lost, machine.RestoreOptions{Origin: origin, Adopters: m.Adopters})
 }
 
-// Recover makes a cluster of one member from a member whose cluster has lost its majority. It
-// refuses if this member and the running members form a majority, or if another member was
-// recovered before. It calls confirm before it replaces any file. kept is the folder with the old
-// files.
+// Recover turns m, a survivor of quorum loss, into a single-member cluster. It fails if m and the
+// running members would form a quorum, or if another member was already recovered. It calls confirm
+// before replacing any file. kept is the directory to which the old files were moved.
 func (m Member) Recover(origin string, confirm func(raftfsm.Found) error) (found raftfsm.Found, kept string, err error) {
 	saved, err := m.stopped().Read()
 	if err != nil {
 		return raftfsm.Found{}, "", err
 	}
-	// Without the id of its cluster, the other members' responses could not be compared either.
+	// Without a cluster id there is nothing to recover, and no way to check whether the cluster
+	// still runs.
 	if saved.ClusterID == 0 {
 		return saved.Found, "", fmt.Errorf("member %s has no state of a cluster: recover another member, or bootstrap a new cluster", m.ID)
 	}

@@ -17,13 +17,13 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// probeTimeout limits how long a member is asked whether it runs.
+// probeTimeout limits each check of whether another member is running.
 const probeTimeout = 2 * time.Second
 
-// refuseIfClusterRuns returns an error if the running members are a majority of the cluster.
-// Another incarnation of the cluster would end them forever, and discard what they have
-// acknowledged. startable is a member that counts as running, or "". refuseIfClusterRuns also
-// returns an error if a member runs in a later incarnation of the cluster.
+// refuseIfClusterRuns returns an error if the old cluster still has a quorum, or was already
+// restored or recovered. Restoring over a live cluster would stop its members permanently and lose
+// acknowledged writes. startable is the id of a stopped member that counts towards the quorum, or
+// "".
 func (m Member) refuseIfClusterRuns(found raftfsm.Found, startable string) error {
 	var voters, live []string
 	for _, old := range found.Members {
@@ -60,8 +60,8 @@ func (m Member) refuseIfClusterRuns(found raftfsm.Found, startable string) error
 	return fmt.Errorf("%s. If you want to give up their data, stop them first", msg)
 }
 
-// askMembers asks members for their histories, except one member. The result omits members that
-// don't respond. If a member runs but can't be asked because of TLS, askMembers returns an error.
+// askMembers sends a HistoryRequest to all members but the one whose id is except. It omits members
+// that don't respond. It returns an error for a TLS failure, because that member may be running.
 func (m Member) askMembers(members []raftfsm.Member, except string) ([]*peerpb.HistoryResponse, error) {
 	network := m.Network
 	if network == nil {
@@ -91,8 +91,8 @@ func (m Member) askMembers(members []raftfsm.Member, except string) ([]*peerpb.H
 	return slices.DeleteFunc(responses, func(a *peerpb.HistoryResponse) bool { return a == nil }), errors.Join(errs...)
 }
 
-// currentMembers returns the members that the running cluster has now. Some may have been added
-// after the backup. The result is empty if no member of the backup responds.
+// currentMembers asks the members listed in the backup for the current membership, which may have
+// changed since. It returns nil if none responds.
 func (m Member) currentMembers(found raftfsm.Found) []raftfsm.Member {
 	responses, _ := m.askMembers(found.Members, "") // refuseIfClusterRuns reports members that can't be asked
 	responses = slices.DeleteFunc(responses, func(a *peerpb.HistoryResponse) bool {
@@ -111,8 +111,8 @@ func (m Member) currentMembers(found raftfsm.Found) []raftfsm.Member {
 	return members
 }
 
-// isDialled reports whether one of the members has this member's address. If so, the others would
-// dial it, learn of the new incarnation, and end.
+// isDialled reports whether m reuses the raft address of one of members. In that case the old
+// members would connect to m, detect the restore, and shut down.
 func (m Member) isDialled(members []raftfsm.Member) bool {
 	return slices.ContainsFunc(members, func(old raftfsm.Member) bool { return old.Record.GetRaftAddr() == m.RaftAddr })
 }

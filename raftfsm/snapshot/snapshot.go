@@ -26,19 +26,18 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Version is the version of the meta records that this build writes, and the highest version that
-// it reads.
+// Version is the snapshot format version that this build writes, and the highest that it reads.
 const Version = 2
 
 const (
 	magic   = "metasrv\x01"
 	maxMeta = 1 << 20
 	maxItem = 64 << 20
-	// itemStep is the number of bytes of a key or value that are read at once.
+	// itemStep is the chunk size for reading a key or value.
 	itemStep = 256 << 10
 )
 
-// ErrDamaged means that the bytes are not a complete snapshot.
+// ErrDamaged means that the snapshot is truncated or corrupt.
 var ErrDamaged = errors.New("snapshot is damaged")
 
 // ErrVersion means that a later build wrote the snapshot or checkpoint.
@@ -46,11 +45,11 @@ var ErrVersion = fmt.Errorf("this build of metasrv knows only versions up to %d.
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Snapshot is a whole state at one moment.
+// Snapshot is a point-in-time copy of the replicated state.
 type Snapshot struct {
-	// Meta describes the state. Its field keys must be the number of pairs.
+	// Meta is the snapshot header. Meta.Keys must equal the number of pairs.
 	Meta *storagepb.ImageMeta
-	// Pairs returns the pairs sorted by key, and the same pairs each time.
+	// Pairs yields the key-value pairs in key order. Every iteration must yield the same pairs.
 	Pairs iter.Seq2[string, []byte]
 }
 
@@ -65,7 +64,7 @@ func (s Snapshot) Size() int64 {
 	return n
 }
 
-// Write writes the snapshot.
+// Write encodes the snapshot to w.
 func (s Snapshot) Write(w io.Writer) error {
 	sum := crc32.New(castagnoli)
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 256<<10)
@@ -91,10 +90,9 @@ func (s Snapshot) Write(w io.Writer) error {
 	return err
 }
 
-// Read reads a snapshot. It passes the meta record to begin and each pair to put. The caller must
-// discard the pairs if Read returns an error, because the checksum is at the end. Read returns
-// ErrDamaged if the bytes are damaged, ErrVersion if a later build wrote them, and the errors of
-// begin and put.
+// Read decodes a snapshot from source. It passes the meta record to begin and each key-value pair
+// to put. The checksum comes last, so the caller must discard all pairs if Read fails. The error is
+// ErrDamaged, ErrVersion, or an error from begin or put.
 func Read(source io.Reader, begin func(*storagepb.ImageMeta) error, put func(key, value []byte) error) error {
 	r := &summingReader{r: bufio.NewReaderSize(source, 256<<10), sum: crc32.New(castagnoli)}
 	meta, err := readMeta(r)
@@ -158,7 +156,8 @@ func readMeta(r io.Reader) (*storagepb.ImageMeta, error) {
 // later build wrote it.
 func DecodeMeta(encoded []byte) (*storagepb.ImageMeta, error) {
 	meta := &storagepb.ImageMeta{}
-	// Check the version first. It gives a better message than unknown fields do.
+	// Check the version first, so that a newer format yields ErrVersion and not an unknown-field
+	// error.
 	if err := proto.Unmarshal(encoded, meta); err == nil && meta.Version > Version {
 		return nil, fmt.Errorf("its format has version %d: %w", meta.Version, ErrVersion)
 	}
@@ -210,7 +209,7 @@ func (s *summingReader) ReadByte() (byte, error) {
 	return b, err
 }
 
-// Begins reports whether r begins like a snapshot. It doesn't check the rest.
+// Begins reports whether r starts with the snapshot magic bytes. It doesn't check the rest.
 func Begins(r io.Reader) bool {
 	start := make([]byte, len(magic))
 	_, err := io.ReadFull(r, start)

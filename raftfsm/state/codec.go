@@ -11,31 +11,32 @@ import (
 	"github.com/metasrv/metasrv/proto/metasrv/storage/wire"
 )
 
-// EncodedByHand is a message with hand-written encoding code, which writes the same bytes as
-// protobuf. Messages that are encoded often have such code, because it is faster. The functions of
-// this file treat them like any other message.
+// EncodedByHand is a message with a hand-written encoder, which is faster than the protobuf library
+// and produces the same bytes. Encode uses it automatically.
 type EncodedByHand interface {
 	proto.Message
-	// WireSize returns the size of the encoding. It returns false if protobuf must encode the
-	// message, because the message has fields that this build doesn't know.
+	// WireSize returns the encoded size. It returns false if the message has unknown fields, which
+	// only the protobuf library can encode.
 	WireSize() (size int, ok bool)
 	// AppendWire appends the encoding to b. The caller must have called WireSize since the last
 	// change of the message.
 	AppendWire(b []byte) []byte
 }
 
-// CodedByHand is a message with hand-written code for decoding, too.
+// CodedByHand is a message with both a hand-written encoder and a hand-written decoder.
 type CodedByHand interface {
 	EncodedByHand
-	// DecodeWire sets all fields of the message from b. The message may then share memory with b,
-	// and uses its old lists again. If b isn't in the form that AppendWire writes, DecodeWire
-	// returns false, and the message may be incomplete.
+	// DecodeWire sets all fields of the message from b. The message may alias b, and reuses its
+	// existing slices. If b isn't in the form that AppendWire produces, DecodeWire returns false
+	// and may leave the message partly filled.
 	DecodeWire(b []byte) bool
-	// LeftToProtobuf returns the messages in this one that protobuf encodes.
+	// LeftToProtobuf returns the nested messages whose encoding is delegated to the protobuf
+	// library.
 	LeftToProtobuf() []proto.Message
 }
 
-// byHand returns m and the size of its encoding if m can be encoded by hand, and otherwise nil.
+// byHand returns m as a CodedByHand, with its encoded size. It returns nil if m needs the protobuf
+// library.
 func byHand(m proto.Message) (CodedByHand, int) {
 	if c, ok := m.(CodedByHand); ok {
 		if size, ok := c.WireSize(); ok {
@@ -45,8 +46,8 @@ func byHand(m proto.Message) (CodedByHand, int) {
 	return nil, 0
 }
 
-// Encode returns the deterministic encoding of a record or a result. It panics if m has invalid
-// UTF-8, which the API refuses.
+// Encode returns the deterministic protobuf encoding of m. It panics on invalid UTF-8, which
+// request validation has already rejected.
 func Encode(m proto.Message) []byte {
 	if e, ok := m.(EncodedByHand); ok {
 		if size, ok := e.WireSize(); ok {
@@ -56,9 +57,9 @@ func Encode(m proto.Message) []byte {
 	return wire.AppendProto(make([]byte, 0, proto.Size(m)), m)
 }
 
-// Decode fills m from an encoded record or command. It refuses fields that this build doesn't know,
-// because it could not give the command the same meaning as other members do. m may share memory
-// with b. Callers that keep a part of m for longer than b must copy it.
+// Decode decodes the record or command in b into m. It rejects unknown fields, because ignoring
+// them could make this member diverge from newer members. m may alias b, so copy any part of m that
+// must outlive b.
 func Decode(b []byte, m proto.Message) error {
 	proto.Reset(m)
 	if len(b) == 0 || decodedByHand(b, m) {
@@ -67,8 +68,8 @@ func Decode(b []byte, m proto.Message) error {
 	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, m); err != nil {
 		return decodeError(m, err)
 	}
-	// Encode writes every field exactly once. So if b comes from Encode, the known fields have the
-	// same size as b. Comparing sizes is cheaper than checking every message for unknown fields.
+	// Fast path: if m re-encodes to the size of b, no unknown fields were discarded. This is
+	// cheaper than searching every nested message for them.
 	if proto.Size(m) == len(b) {
 		return nil
 	}
@@ -81,7 +82,7 @@ func Decode(b []byte, m proto.Message) error {
 	return nil
 }
 
-// DecodeAgain is like Decode, but uses the lists in m again. Their old content is lost.
+// DecodeAgain is like Decode, but reuses and overwrites m's existing slices.
 func DecodeAgain(b []byte, m CodedByHand) error {
 	if len(b) > 0 && m.DecodeWire(b) {
 		return nil
@@ -89,7 +90,8 @@ func DecodeAgain(b []byte, m CodedByHand) error {
 	return Decode(b, m)
 }
 
-// decodedByHand reports whether it has filled m without protobuf. If not, m may be incomplete.
+// decodedByHand decodes b into m with a hand-written decoder, if possible. If it returns false, m
+// may be partly filled.
 func decodedByHand(b []byte, m proto.Message) bool {
 	switch m := m.(type) {
 	case *storagepb.Entry:
@@ -104,14 +106,13 @@ func decodeError(m proto.Message, err error) error {
 	return fmt.Errorf("decode %s: %w", m.ProtoReflect().Descriptor().FullName(), err)
 }
 
-// Known returns an error if a message in m has fields that this build doesn't know. Decode would
-// refuse such a message.
+// Known returns an error if m or a nested message has unknown fields, which Decode would reject.
 func Known(m proto.Message) error {
 	c, _ := byHand(m)
 	return known(m, c)
 }
 
-// known is like Known. c is the result of byHand for m.
+// known implements Known. c is the result of byHand(m).
 func known(m proto.Message, c CodedByHand) error {
 	if c == nil {
 		return knownPart(m)
@@ -131,7 +132,8 @@ func knownPart(m proto.Message) error {
 	return nil
 }
 
-// messageWithUnknown returns the name of a message in m with unknown fields, or "".
+// messageWithUnknown returns the type name of the first message with unknown fields, searching m
+// recursively. It returns "" if there is none.
 func messageWithUnknown(m protoreflect.Message) string {
 	if len(m.GetUnknown()) > 0 {
 		return string(m.Descriptor().FullName())
@@ -164,8 +166,8 @@ func messageWithUnknownIn(m protoreflect.Message, fd protoreflect.FieldDescripto
 	return found
 }
 
-// fieldsOfMessages caches, for each message type, the fields that contain messages. Without the
-// cache, finding these fields would take longer than checking them.
+// fieldsOfMessages caches the message-typed fields of each message descriptor. Finding them would
+// otherwise dominate the check for unknown fields.
 var fieldsOfMessages sync.Map
 
 func messageFields(d protoreflect.MessageDescriptor) []protoreflect.FieldDescriptor {

@@ -10,7 +10,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// Command is one kind of command, with the function that executes it.
+// Command binds a command kind to the function that executes it.
 type Command struct {
 	kind  storagepb.CommandKind
 	since uint32
@@ -20,16 +20,16 @@ type Command struct {
 	payload proto.Message
 }
 
-// Since returns the command with the command version that introduced it. Proposals are refused
-// until every member knows that version.
+// Since returns a copy of c marked as introduced in the given command version. Proposals of c are
+// rejected until all members support that version.
 func (c Command) Since(version uint32) Command {
 	c.since = version
 	return c
 }
 
-// Needing returns the command with a version check for its payload. The function returns the
-// command version that a payload needs, or 0 for the first version. It is for commands whose
-// payload got new fields later. A payload is refused until every member knows its version.
+// Needing returns a copy of c whose minimum command version depends on the payload. Use it when a
+// payload gains new fields. needs returns the minimum version, or 0 for any. A proposal is rejected
+// until all members support that version.
 func Needing[P proto.Message](c Command, needs func(P) uint32) Command {
 	c.needs = func(payload proto.Message) uint32 {
 		p, ok := payload.(P)
@@ -41,9 +41,9 @@ func Needing[P proto.Message](c Command, needs func(P) uint32) Command {
 	return c
 }
 
-// On returns the command of a kind whose payload is a C. The result of apply is the result of the
-// command. If apply returns an error that isn't a *metasrv.Error, the member stops. It also stops
-// if it can't decode a payload, because other members may understand it.
+// On returns a Command that decodes payloads of the given kind into a C and calls apply. An error
+// other than *metasrv.Error stops the member. So does an undecodable payload, because skipping it
+// could make the members diverge.
 func On[C any, P interface {
 	*C
 	proto.Message
@@ -54,11 +54,11 @@ func On[C any, P interface {
 	})
 }
 
-// maxReused is the largest payload whose lists are kept for the next command, in bytes.
+// maxReused is the largest payload, in bytes, that OnReused decodes into its reused message.
 const maxReused = 64 << 10
 
-// OnReused is like On, for a kind that is frequent. All commands are decoded into the same C, and
-// use its lists again. So neither apply nor its result may keep the command or a list in it.
+// OnReused is like On, but saves allocations by decoding every payload into the same C. Neither
+// apply nor its result may retain the message or its slices.
 func OnReused[C any, P interface {
 	*C
 	CodedByHand
@@ -88,9 +88,8 @@ func on[P, R proto.Message](kind storagepb.CommandKind, apply func(Tx, P) (R, er
 	}}
 }
 
-// NewApplier returns an applier of commands for one machine. It must not be shared, because
-// commands may use the memory of earlier ones again. NewApplier panics if two commands have the
-// same kind, which is a programming error.
+// NewApplier returns an Applier that dispatches to the given commands. Don't share it between
+// machines, because commands may reuse buffers. It panics if two commands have the same kind.
 func NewApplier(commands ...Command) Applier {
 	a := make(applier, len(commands))
 	for _, c := range commands {
@@ -106,10 +105,10 @@ type applier map[storagepb.CommandKind]Command
 
 func (a applier) Kinds() []storagepb.CommandKind { return slices.Sorted(maps.Keys(a)) }
 
-// Since returns the command version that introduced a kind of command, or 0 for the first.
+// Since returns the command version that introduced kind, or 0 if kind has always existed.
 func (a applier) Since(kind storagepb.CommandKind) uint32 { return a[kind].since }
 
-// Needs returns the command version that a command needs, or 0 for the first.
+// Needs returns the minimum command version for the given kind and payload, or 0 if any will do.
 func (a applier) Needs(kind storagepb.CommandKind, payload proto.Message) uint32 {
 	c := a[kind]
 	if c.needs == nil {
@@ -118,7 +117,7 @@ func (a applier) Needs(kind storagepb.CommandKind, payload proto.Message) uint32
 	return max(c.since, c.needs(payload))
 }
 
-// NewPayload returns an empty payload of one of the applier's kinds.
+// NewPayload returns an empty payload message for kind, which must be one of a.Kinds.
 func (a applier) NewPayload(kind storagepb.CommandKind) proto.Message {
 	return a[kind].payload.ProtoReflect().New().Interface()
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/metasrv/metasrv/proto/metasrv/storage/wire"
 )
 
-// Entries are encoded and decoded by hand, like the messages in them (CodedByHand). Commands are
-// encoded directly into their entry.
+// This file is the hand-written codec for raft log entries. It encodes commands directly into the
+// entry's buffer.
 
 // decodeEntry fills the empty message m from b. It returns false if b isn't in the form that Append
 // writes. m shares memory with b.
@@ -54,18 +54,16 @@ func decodeCommandID(b []byte, m *storagepb.CommandId) bool {
 	return r.Done()
 }
 
-// Prepared is a proposal that was checked and measured, and can be encoded.
+// Prepared is a validated proposal with its encoded size, ready to be appended to a log entry.
 type Prepared struct {
 	proposal *Proposal
-	// byHand is the payload if it is encoded by hand, and otherwise nil.
-	byHand CodedByHand
-	// payloadSize is the size of the encoded payload.
+	// byHand is the payload if it has a hand-written encoder, and otherwise nil.
+	byHand      CodedByHand
 	payloadSize int
 }
 
-// Prepare prepares a proposal for encoding. The proposal must not change afterwards. Prepare
-// returns the error of Known if the payload has unknown fields, because other members could not
-// decode it.
+// Prepare validates p and computes its encoded size. p must not change afterwards. Prepare fails if
+// the payload has unknown fields, because other members could not decode it.
 func Prepare(p *Proposal) (Prepared, error) {
 	c, size := byHand(p.Payload)
 	if err := known(p.Payload, c); err != nil {
@@ -81,7 +79,8 @@ func Prepare(p *Proposal) (Prepared, error) {
 // EntryHeaderBytes as well.
 func (p Prepared) Size() int { return wire.SizeMessage(commandSize(p.proposal, p.payloadSize)) }
 
-// Append appends the command to an entry. The entry is empty before the first command.
+// Append appends the encoded command to the buffer entry. Pass an empty buffer for an entry's first
+// command.
 func (p Prepared) Append(entry []byte) []byte {
 	size := commandSize(p.proposal, p.payloadSize)
 	if len(entry) == 0 {
@@ -121,12 +120,12 @@ func commandIDSize(id *storagepb.CommandId) int {
 	return wire.SizeVarint(id.Session) + wire.SizeVarint(id.Sequence) + wire.SizeVarint(id.Acknowledged)
 }
 
-// EntryHeaderBytes is the number of bytes that Append leaves free at the beginning of an entry for
-// FinishEntry.
+// EntryHeaderBytes is the space that Append reserves at the start of an entry for the header, which
+// FinishEntry writes.
 const EntryHeaderBytes = 32
 
-// FinishEntry writes the remaining fields of an entry in front of its commands, and returns the
-// encoded entry. The result shares memory with entry.
+// FinishEntry writes the header into the space that Append reserved, and returns the complete
+// encoded entry. The result aliases entry.
 func FinishEntry(entry []byte, version uint32, term uint64, now LeaderTime) []byte {
 	var buf [EntryHeaderBytes]byte
 	header := wire.AppendVarint(buf[:0], 1, uint64(version))

@@ -2,7 +2,7 @@ package state
 
 import "context"
 
-// Change is the change of one key at a revision.
+// Change holds the old and new value of one key.
 type Change struct {
 	Key string
 	// Value is the new value, or nil if the key was deleted.
@@ -20,14 +20,13 @@ type Revision struct {
 	Changes []Change
 }
 
-// Feed returns the changes of the state, revision by revision.
+// Feed is a log of recent state changes, grouped by revision.
 type Feed interface {
-	// Read returns whole revisions from the given one on. It waits until there is at least one. The
-	// caller must not modify the result. A View that is taken afterwards includes these revisions.
-	// Read returns ErrCompacted if the feed has forgotten the revision, or if the state was
-	// replaced. The error names the oldest revision that can be read.
+	// Read returns revisions numbered from or higher, blocking until there is at least one. The
+	// caller must not modify the result. A View taken afterwards includes these revisions. If from
+	// was evicted or the state was replaced, Read returns ErrCompacted with the oldest readable
+	// revision.
 	Read(ctx context.Context, from uint64) ([]Revision, error)
-	// Remembered returns the oldest revision that can be read, and the memory that the feed uses,
-	// in bytes.
+	// Remembered returns the oldest readable revision and the feed's memory use in bytes.
 	Remembered() (oldest uint64, bytes int)
 }

@@ -8,9 +8,8 @@ import (
 
 var errField = errors.New("a stored record can't be read")
 
-// EachField calls f forevery field of an encoded record, with the field's number and its varint or
-// bytes. It is for callers that often need a few fields, because decoding the whole record takes
-// ten times as long. bytes shares memory with the record.
+// EachField calls f for every field of the protobuf-encoded record, with the field's number and its
+// varint or bytes. It is about ten times as fast as a full decode. bytes aliases record.
 func EachField(record []byte, f func(number protowire.Number, varint uint64, bytes []byte) error) error {
 	for b := record; len(b) > 0; {
 		number, kind, n := protowire.Number(b[0]>>3), protowire.Type(b[0]&7), 1
@@ -45,8 +44,8 @@ func EachField(record []byte, f func(number protowire.Number, varint uint64, byt
 	return nil
 }
 
-// Field returns the value of one field of an encoded record, as EachField does. It returns zero
-// values if the record doesn't have the field.
+// Field returns the varint or bytes of the field with the given number in the encoded record. It
+// returns zero values if the field is absent.
 func Field(record []byte, number protowire.Number) (varint uint64, bytes []byte) {
 	_ = EachField(record, func(n protowire.Number, v uint64, b []byte) error {
 		if n == number {

@@ -2,27 +2,32 @@ package state
 
 import "encoding/binary"
 
-// A restored state lacks the numbers that were given out after its backup. It also knows nothing of
-// earlier restores. So numbers continue from the wall time of the restore. That is above all
-// earlier numbers as long as a cluster gives out numbers more slowly than their Rate.
+// A restored state doesn't know which ids and versions were issued after its backup, or after
+// earlier restores. To avoid reusing them, each sequence restarts at a value derived from the wall
+// time of the restore. That value is unused as long as the sequence has grown more slowly than its
+// Rate.
 
 const (
 	restoredKey = "sys/restored"
 	// rateOriginMs is 2025-01-01 UTC.
 	rateOriginMs = 1_735_689_600_000
-	// skippedSeconds is how far numbers jump if the clock is behind them.
+	// skippedSeconds times its Rate is added to a sequence that is already ahead of the wall clock
+	// at a restore.
 	skippedSeconds = 1 << 20
 )
 
-// Rate is how many numbers of a sequence belong to each second of wall time.
+// Rate is the assumed maximum growth of a sequence per second. It converts the time of a restore to
+// a safe restart value.
 type Rate uint64
 
 const (
-	// IDs is the rate of revisions and of 64-bit ids. They stay below 2^53 for 270 years.
+	// IDs is the Rate for revisions and 64-bit ids. At this rate they stay below 2^53 for 270
+	// years.
 	IDs Rate = 1 << 20
-	// Versions is the rate of epochs and versions. Each record has them, so they are kept short.
+	// Versions is the Rate for epochs and versions. It is low to keep their varints short, because
+	// every record stores them.
 	Versions Rate = 1 << 10
-	// TableIDs is the rate of table ids. They have 32 bits, which last until 2059.
+	// TableIDs is the Rate for table ids. At this rate their 32 bits last until 2059.
 	TableIDs Rate = 4
 )
 
@@ -32,8 +37,8 @@ func SetRestoredAt(tx Tx, ms int64) {
 	tx.Put(restoredKey, binary.BigEndian.AppendUint64(nil, max(uint64(max(ms, 0)), RestoredAt(tx)+1)))
 }
 
-// RestoredAt returns the wall time of the latest restore or recovery, in milliseconds since 1970.
-// It returns 0 if there was none, or if an earlier release has made it.
+// RestoredAt returns the time of the latest restore or recovery, in Unix milliseconds. It returns 0
+// if there was none, or if it was done by a release that didn't record the time.
 func RestoredAt(v interface{ Get(string) ([]byte, bool) }) uint64 {
 	if value, _ := v.Get(restoredKey); len(value) == 8 {
 		return binary.BigEndian.Uint64(value)
@@ -41,13 +46,15 @@ func RestoredAt(v interface{ Get(string) ([]byte, bool) }) uint64 {
 	return 0
 }
 
-// Floor returns the lowest value of a sequence after the latest restore, or 0 if there was none.
+// Floor returns the minimum value for a sequence with rate r, derived from the time of the latest
+// restore. It is 0 if v was never restored.
 func (r Rate) Floor(v View) uint64 {
 	ms := max(RestoredAt(v), rateOriginMs) - rateOriginMs
 	return ms/1000*uint64(r) + ms%1000*uint64(r)/1000
 }
 
-// After returns the value of a sequence after a restore, given its stored value n.
+// After returns the value at which a sequence resumes after a restore. n is its value in the
+// backup.
 func (r Rate) After(v View, n uint64) uint64 {
 	if floor := r.Floor(v); floor > n {
 		return floor
@@ -55,12 +62,13 @@ func (r Rate) After(v View, n uint64) uint64 {
 	return n + skippedSeconds*uint64(r)
 }
 
-// Raise advances the sequence under key of a restored state, as After says.
+// Raise advances the sequence stored under key to the value that After computes for it.
 func (r Rate) Raise(tx Tx, key string, first uint64) {
 	Skip(tx, key, first, r.After(tx, Peek(tx, key, first))-1)
 }
 
-// Skip advances the sequence under key, so that it gives out no number up to last.
+// Skip advances the sequence stored under key, if necessary, so that its next number is greater
+// than last.
 func Skip(tx Tx, key string, first, last uint64) {
 	if next := Peek(tx, key, first); next <= last {
 		Raise(tx, key, first, last+1-next)

@@ -21,36 +21,35 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// LeaderTime is the time since the cluster was bootstrapped, in milliseconds. It is measured by the
-// monotonic clocks of the metasrv leaders, one after the other. It never goes back, and doesn't
-// depend on wall clocks.
+// LeaderTime is the cluster's logical clock, in milliseconds since bootstrap. Each metasrv leader
+// advances it with its own monotonic clock. It never goes back, and doesn't depend on wall clocks.
 type LeaderTime uint64
 
-// View reads one immutable state. Callers must not modify what it returns.
+// View is a read-only snapshot of the replicated state. Callers must not modify the returned
+// values.
 type View interface {
 	// Get returns the value of key, and whether it exists.
 	Get(key string) (value []byte, ok bool)
 	// Ascend returns the pairs with from <= key < to, sorted by key. An empty to means no upper
 	// limit.
 	Ascend(from, to string) iter.Seq2[string, []byte]
-	// Revision returns the number of commands that have changed the state. During a command, that
-	// command doesn't count yet.
+	// Revision returns the number of commands that have changed the state, excluding any command in
+	// progress.
 	Revision() uint64
-	// ClusterVersion returns the command version that every member knows. If a later version
-	// changes the meaning of a command, appliers use the old meaning until the cluster version has
-	// reached it.
+	// ClusterVersion returns the highest command version that all members support. Appliers must
+	// not use a version's new behaviour until ClusterVersion has reached that version.
 	ClusterVersion() uint32
 }
 
-// Tx is the state as one command reads and changes it. All changes are undone if the applier
-// returns an error.
+// Tx is the read-write transaction of one command. It is rolled back if the applier returns an
+// error.
 type Tx interface {
 	View
 	// Put sets the value of key. The caller must not modify the value afterwards.
 	Put(key string, value []byte)
 	// Delete removes key, if it exists.
 	Delete(key string)
-	// Now returns the leader time of the command.
+	// Now returns the timestamp that the leader assigned to the command's log entry.
 	Now() LeaderTime
 }
 
@@ -58,9 +57,8 @@ type Tx interface {
 type Applier interface {
 	// Kinds returns the kinds of commands that Apply executes.
 	Kinds() []storagepb.CommandKind
-	// Apply executes one command and returns its result. A *metasrv.Error is the result of a
-	// command that changed nothing, and must be the same on every member. Any other error stops the
-	// member.
+	// Apply executes one command and returns its result. A *metasrv.Error rejects the command
+	// without changing the state, and must be deterministic. Any other error stops the member.
 	Apply(tx Tx, kind storagepb.CommandKind, payload []byte) (proto.Message, error)
 }
 
@@ -68,11 +66,10 @@ type Applier interface {
 type Proposal struct {
 	Kind    storagepb.CommandKind
 	Payload proto.Message
-	// ID identifies the command in its session. If it is nil, a retry may execute the command
-	// again.
+	// ID is the request id for deduplication. If it is nil, a retry may execute the command again.
 	ID *storagepb.CommandId
-	// PlannedTerm is the term in which a leader duty planned the command. It is 0 for commands of
-	// clients.
+	// PlannedTerm, if not 0, makes the command fail unless it is logged in this raft term. The
+	// leader's background loops set it; client commands don't.
 	PlannedTerm uint64
 }
 
@@ -80,14 +77,14 @@ type Proposal struct {
 type Result struct {
 	// Payload is the encoded message that the applier returned. It is nil if Message is set.
 	Payload []byte
-	// Message is the message itself, if it wasn't encoded. It may share memory with the state.
+	// Message is the applier's result in unencoded form, or nil. It may alias the state.
 	Message proto.Message
 	// Revision is the revision of the state after the command.
 	Revision uint64
 }
 
-// Decode fills m with the message of the result. m may then share memory with the result, and may
-// use its old lists again.
+// Decode stores the result's payload in m. m may alias r afterwards, and its existing slices may be
+// reused.
 func (r Result) Decode(m proto.Message) error {
 	if r.Message == nil {
 		return Decode(r.Payload, m)
@@ -107,7 +104,7 @@ func (r Result) Decode(m proto.Message) error {
 	return nil
 }
 
-// Proposer executes commands through the log.
+// Proposer replicates commands through the raft log and executes them.
 type Proposer interface {
 	// Propose returns when the command has been executed on this member. All errors are
 	// *metasrv.Error. ErrNotLeader, ErrNotReady and ErrOverloaded mean that the command was not
@@ -116,7 +113,7 @@ type Proposer interface {
 	Propose(ctx context.Context, p Proposal) (Result, error)
 }
 
-// Barrier makes reads include earlier writes.
+// Barrier provides linearizable reads.
 type Barrier interface {
 	// Barrier returns a view with every command that any member acknowledged before the call. It
 	// succeeds only on the metasrv leader.
@@ -129,12 +126,11 @@ type Viewer interface {
 	View() View
 }
 
-// Next returns the next number of the sequence under key, and advances the sequence. The first
-// number is first.
+// Next allocates the next number of the sequence stored under key. A new sequence starts at first.
 func Next(tx Tx, key string, first uint64) uint64 { return Take(tx, key, first, 1) }
 
-// Take returns the first of the next count numbers of the sequence under key, and advances the
-// sequence by count.
+// Take allocates count consecutive numbers from the sequence stored under key, and returns the
+// lowest.
 func Take(tx Tx, key string, first, count uint64) uint64 {
 	n := Peek(tx, key, first)
 	tx.Put(key, binary.BigEndian.AppendUint64(nil, n+count))
@@ -149,13 +145,12 @@ func Peek(v View, key string, first uint64) uint64 {
 	return first
 }
 
-// Raise advances the sequence under key by the given number.
+// Raise adds by to the sequence stored under key. A new sequence starts at first.
 func Raise(tx Tx, key string, first, by uint64) {
 	tx.Put(key, binary.BigEndian.AppendUint64(nil, Peek(tx, key, first)+by))
 }
 
-// IDKey returns the key of a record: the prefix, and the id as 16 hexadecimal digits. So the keys
-// have the same order as the ids.
+// IDKey returns prefix followed by id as 16 hex digits, so that keys sort in id order.
 func IDKey(prefix string, id uint64) string {
 	const digits = "0123456789abcdef"
 	var buf [48]byte

@@ -16,7 +16,7 @@ type decisionLog struct {
 	all map[uint64]*metasrvpb.Decision
 }
 
-// add adds decisions, and returns a text for each new one.
+// add records decisions, and returns a description of each one not seen before.
 func (c *decisionLog) add(decisions []*metasrvpb.Decision) (news []string) {
 	if c.all == nil {
 		c.all = map[uint64]*metasrvpb.Decision{}
@@ -34,7 +34,7 @@ func (c *decisionLog) add(decisions []*metasrvpb.Decision) (news []string) {
 	return news
 }
 
-// spans returns the times in which decisions were executed.
+// spans returns the execution interval of each finished decision.
 func (c *decisionLog) spans() []span {
 	var spans []span
 	for _, d := range c.all {
@@ -45,7 +45,7 @@ func (c *decisionLog) spans() []span {
 	return spans
 }
 
-// describe says what a decision changes, and why.
+// describe formats d's action and reason for printing.
 func describe(d *metasrvpb.Decision) string {
 	region := fmt.Sprintf("region %s of %s", metasrv.RegionID(d.GetRegionId()), d.GetTableName().GetTableName())
 	what := fmt.Sprintf("split %s", region)

@@ -27,13 +27,13 @@ const (
 	// 10 minutes), and the time between two moves of a region (usually hours).
 	loadWindow = 20 * time.Second
 	cooldown   = 2 * time.Minute
-	// maxCopies is the number of copies at once. It is low, because all datanodes share a disk.
+	// maxCopies limits concurrent replica copies. It is low, because all datanodes share one disk.
 	maxCopies = 1
-	// reportWindow is the time at the end of each phase that the report covers.
+	// reportWindow is the length of the measurement window at the end of each phase.
 	reportWindow = 30 * time.Second
 )
 
-// demo is one run.
+// demo holds the state of one run of the load balancing demo.
 type demo struct {
 	out      *local.StepPrinter
 	bin      local.Binaries
@@ -47,11 +47,12 @@ type demo struct {
 	load    *load
 	changes decisionLog
 	replay  replay
-	// usages records the utilisation of the datanodes. served records only their request load.
+	// usages samples each datanode's utilisation, including CPU. served samples only its request
+	// load.
 	usages, served usages
 }
 
-// run starts the cluster, shows how its load is balanced, and ends it.
+// run starts a cluster, runs the demo on it, and shuts it down.
 func (d *demo) run(ctx context.Context) (err error) {
 	dir, err := os.MkdirTemp("", "metasrv-balance-")
 	if err != nil {
@@ -193,8 +194,9 @@ func (d *demo) balance(ctx context.Context) error {
 	return errors.Join(err, d.reportReplay(ctx, phases{before, balancing, balanced}))
 }
 
-// waitWithoutMoves waits while balancing is off, and returns that time span. A copy can keep a slow
-// datanode busy for seconds, which would hide how even the placement is.
+// waitWithoutMoves turns balancing off for one reportWindow, and returns that interval for
+// measurement. Replica copies would distort the result, because they can keep a slow datanode busy
+// for seconds.
 func (d *demo) waitWithoutMoves(ctx context.Context) (span, error) {
 	if err := d.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
 		return span{}, err
@@ -213,12 +215,13 @@ func (d *demo) waitWithoutMoves(ctx context.Context) (span, error) {
 	return held, d.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
 }
 
-// tailOf returns the last part of a span.
+// tailOf returns the last reportWindow of s, or all of s if it is shorter.
 func tailOf(s span) span {
 	return span{s.end.Add(-min(reportWindow, s.end.Sub(s.begin))), s.end}
 }
 
-// wait sleeps, and returns that time span. It returns an error if a process ends meanwhile.
+// wait sleeps for length and returns the elapsed interval. It fails if a cluster process exits
+// meanwhile.
 func (d *demo) wait(ctx context.Context, length time.Duration) (span, error) {
 	s := span{begin: time.Now()}
 	for end := s.begin.Add(length); time.Now().Before(end); {
@@ -233,7 +236,7 @@ func (d *demo) wait(ctx context.Context, length time.Duration) (span, error) {
 	return s, nil
 }
 
-// watch records every second how busy the datanodes are, and prints new decisions, until ctx is
+// watch samples datanode utilisation every second and prints new scheduler decisions, until ctx is
 // done.
 func (d *demo) watch(ctx context.Context) {
 	for loadgen.Sleep(ctx, time.Second) {
@@ -251,8 +254,8 @@ func (d *demo) watch(ctx context.Context) {
 	}
 }
 
-// report prints the results. It returns an error if they miss the targets. The first two periods
-// are before and after metasrv has balanced the same load.
+// report prints the results, and returns an error if they miss the targets. periods[0] and
+// periods[1] must be the same workload before and after balancing.
 func (d *demo) report(before span, periods []period) error {
 	d.out.PrintRaw("Use of the datanodes, relative to their speed:\n\n" + d.usages.table(speeds, periods))
 	written, moves := &d.load.written, d.changes.spans()
@@ -275,8 +278,8 @@ func (d *demo) report(before span, periods []period) error {
 	return nil
 }
 
-// reportReplay prints the spreads of the cluster and of its replay. It returns an error if they
-// differ too much.
+// reportReplay prints the load imbalance of the real cluster and of its simulation. It returns an
+// error if they differ too much.
 func (d *demo) reportReplay(ctx context.Context, p phases) error {
 	spreads, err := d.replay.compare(ctx, &d.served, p)
 	if err != nil {

@@ -13,23 +13,21 @@ import (
 )
 
 const (
-	// tables is the number of tables, and regions the number of regions of each.
+	// tables is the number of tables. Each has regionsPerTable regions.
 	tables  = 4
 	regions = 16
 	// hosts is the number of hosts that write to each table. A host always writes to the same
 	// region.
 	hosts = 128
-	// writeRows is the number of rows in a write. They take about 1 KB.
-	writeRows = 20
-	// writeTimeout is the timeout of a write.
+	// writeRows is the number of rows per write, about 1 KB in total.
+	writeRows    = 20
 	writeTimeout = 30 * time.Second
 )
 
-// load writes rows at a constant rate. Few hosts write most rows, and half of the rows go to one
-// table.
+// load generates skewed writes at a constant mean rate. A few hosts write most rows, and half of
+// the rows go to one table.
 type load struct {
-	writer local.Writer
-	// perSecond is the number of writes in a second.
+	writer    local.Writer
 	perSecond float64
 	written   writeLog
 
@@ -44,15 +42,15 @@ func newLoad(addr string, perSecond float64) *load {
 	return &load{writer: writer, perSecond: perSecond}
 }
 
-// setHottest makes another table the hottest one.
+// setHottest directs the largest share of the writes to table.
 func (l *load) setHottest(table int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.hottest = table
 }
 
-// run writes until ctx ends. A slow write doesn't delay the next ones, because a sensor doesn't
-// wait either.
+// run sends writes until ctx is done. The load is open-loop, as from real sensors: a slow write
+// doesn't delay later ones.
 func (l *load) run(ctx context.Context) {
 	var writing sync.WaitGroup
 	defer writing.Wait()
@@ -75,7 +73,7 @@ func (l *load) run(ctx context.Context) {
 	}
 }
 
-// lines returns rows of a host as line protocol.
+// lines returns one write's rows for the given table and host, in InfluxDB line protocol.
 func lines(table, host int, at time.Time) string {
 	var rows strings.Builder
 	for i := range writeRows {

@@ -20,8 +20,8 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// minDuration is the shortest useful run. A new metasrv leader moves nothing until it knows the
-// loads.
+// minDuration is the shortest useful run, because metasrv must collect load history before it moves
+// regions.
 const minDuration = 3 * time.Minute
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }

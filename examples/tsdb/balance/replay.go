@@ -14,13 +14,15 @@ import (
 )
 
 const (
-	// timeScale is the ratio of simulated to real time. The simulator uses the default load window.
+	// timeScale is the ratio of simulated to real time. It compensates for the demo's shortened
+	// load window, because the simulator uses the default.
 	timeScale = 10 * time.Minute / loadWindow
-	// tolerance is the largest difference between a real spread and its replay.
+	// tolerance is the maximum allowed difference between the real and the simulated load spread
+	// (coefficient of variation).
 	tolerance = 0.05
 )
 
-// replay records a cluster with metactl, and plays the recording in the simulator.
+// replay records the cluster as a scenario and replays it with metactl simulate.
 type replay struct {
 	// metactl runs metactl, and returns its output.
 	metactl func(ctx context.Context, args ...string) ([]byte, error)
@@ -31,7 +33,7 @@ type replay struct {
 	step     time.Duration
 }
 
-// runner returns a function that runs a program and returns its output.
+// runner returns a function that runs program and returns its standard output.
 func runner(program string) func(context.Context, ...string) ([]byte, error) {
 	return func(ctx context.Context, args ...string) ([]byte, error) {
 		out, err := exec.CommandContext(ctx, program, args...).Output()
@@ -42,7 +44,7 @@ func runner(program string) func(context.Context, ...string) ([]byte, error) {
 	}
 }
 
-// record records the current placement and the loads.
+// record saves the cluster's current region placement and load as the scenario.
 func (r *replay) record(ctx context.Context, endpoint string) error {
 	out, err := r.metactl(ctx, "scenario", "record", "--endpoints", endpoint)
 	if err != nil {
@@ -53,13 +55,14 @@ func (r *replay) record(ctx context.Context, endpoint string) error {
 		return fmt.Errorf("read the recorded scenario: %w", err)
 	}
 	r.step = time.Duration(head.Step) * time.Second
-	// The real spreads are measured while nothing is copied.
+	// Make copies free in the simulation, because the real cluster is measured while no copies run.
 	r.scenario["copy_cost"] = json.RawMessage("0")
 	return nil
 }
 
-// spread returns the simulated spread after a policy has run for the given real time. The simulator
-// prints only the mean of all steps, so spread subtracts two runs that differ by one step.
+// spread returns the simulated load spread after policy has run for the given real time. The
+// simulator prints only the mean over all steps, so the last step's value is the difference of two
+// runs.
 func (r *replay) spread(ctx context.Context, policy string, after time.Duration) (float64, error) {
 	steps := int(after * timeScale / r.step)
 	without, err := r.play(ctx, policy, steps)
@@ -70,7 +73,8 @@ func (r *replay) spread(ctx context.Context, policy string, after time.Duration)
 	return with - without, err
 }
 
-// play returns the sum of the spreads of the first steps.
+// play simulates policy for the given number of steps, and returns the load spread summed over
+// them.
 func (r *replay) play(ctx context.Context, policy string, steps int) (float64, error) {
 	if steps == 0 {
 		return 0, nil
@@ -95,14 +99,14 @@ func (r *replay) play(ctx context.Context, policy string, steps int) (float64, e
 	return stats.Policies[0].CV * float64(steps), nil
 }
 
-// comparison is a spread in the cluster and in its replay.
+// comparison pairs a measured load spread with the simulated one.
 type comparison struct {
 	name           string
 	real, replayed float64
 }
 
-// phases are the time spans of a run that are compared. The scenario is recorded when the phase
-// "before" ends. Replicas move only in the phase "balancing".
+// phases holds the intervals of the demo's three phases. The scenario is recorded at the end of
+// "before". Replicas move only during "balancing".
 type phases struct{ before, balancing, balanced span }
 
 // compare plays the recording, and returns two spreads:
@@ -124,7 +128,7 @@ func (r *replay) compare(ctx context.Context, served *usages, p phases) ([]compa
 	}, err
 }
 
-// comparisonTable returns the spreads as a table.
+// comparisonTable formats the measured and simulated load spreads as a text table.
 func comparisonTable(all []comparison) string {
 	text := fmt.Sprintf("%-22s%10s%11s\n", "", "cluster", "simulator")
 	for _, c := range all {
@@ -133,7 +137,7 @@ func comparisonTable(all []comparison) string {
 	return text
 }
 
-// checkReplay returns an error if a replayed spread is too far from the real one.
+// checkReplay returns an error if a simulated load spread is too far from the measured one.
 func checkReplay(all []comparison) error {
 	for _, c := range all {
 		if !(math.Abs(c.real-c.replayed) <= tolerance) {

@@ -12,7 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// usages remembers how busy each datanode was.
+// usages is a time series of datanode utilisation.
 type usages struct {
 	mu  sync.Mutex
 	all []usage
@@ -44,7 +44,7 @@ func (u *usages) add(at time.Time, nodes []*metasrvpb.Node, metric func(*metasrv
 	u.all = append(u.all, now)
 }
 
-// mean returns the mean utilisation of each datanode in a span.
+// mean returns each datanode's mean utilisation during s.
 func (u *usages) mean(s span) []float64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -80,7 +80,8 @@ func spread(nodes []float64) float64 {
 	return math.Sqrt(max(0, squares/float64(len(nodes))-mean*mean)) / mean
 }
 
-// minImprovement is the fraction by which balancing must reduce the spread.
+// minImprovement is the fraction by which balancing must reduce the load spread (coefficient of
+// variation).
 const minImprovement = 0.2
 
 // checkSpread returns an error unless the spread has fallen by minImprovement.

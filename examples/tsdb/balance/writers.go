@@ -5,18 +5,18 @@ import (
 	"slices"
 )
 
-// writers chooses the table and the host of each write. Like sensors, the hosts write at steady
-// rates. Random choices would add about 5 % of noise to a datanode's load in half a minute. No
-// placement could balance that noise.
+// writers picks the table and host of each write, so that each host writes at a steady rate. Random
+// picks would add about 5 % of noise to a datanode's 30-second load, which no placement could
+// balance.
 type writers struct {
-	// sums has the cumulative share of the writes for each rank of a table and each host.
+	// sums is the cumulative distribution of writes over all (table rank, host) pairs.
 	sums []float64
 	// at is the last point of a low-discrepancy sequence from 0 to 1.
 	at float64
 }
 
-// newWriters returns writers whose shares follow Zipf's law: the second table gets about half as
-// many writes as the first one.
+// newWriters returns a picker with a Zipf distribution: the second table gets about half as many
+// writes as the first.
 func newWriters() *writers {
 	w, sum := &writers{}, 0.0
 	for table := range tables {
@@ -31,7 +31,7 @@ func newWriters() *writers {
 	return w
 }
 
-// next returns the rank of the table, and the host, of the next write.
+// next picks the table and host for the next write. rank 0 is the hottest table.
 func (w *writers) next() (rank, host int) {
 	_, w.at = math.Modf(w.at + math.Phi)
 	i, _ := slices.BinarySearch(w.sums, w.at)

@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// writeLog remembers how long each write took.
+// writeLog records write latencies and failures.
 type writeLog struct {
 	mu     sync.Mutex
 	all    []write

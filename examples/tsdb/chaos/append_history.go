@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// appendHistory tracks the writes of one writer to a table without a primary key. The writer sends
-// the rows 1, 2, 3 and so on, each only once. So a read shows if a row is stored twice.
+// appendHistory tracks one writer's inserts into a table without a primary key. Rows are numbered
+// from 1 and never resent, so any duplicate in a read is a bug.
 type appendHistory struct {
 	writer int
 
@@ -23,7 +23,7 @@ const (
 	acknowledged
 )
 
-// send records that n rows are about to be sent. It returns the first of them.
+// send allocates n row numbers for a write, and returns the first.
 func (s *appendHistory) send(n int) (first int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -32,7 +32,7 @@ func (s *appendHistory) send(n int) (first int) {
 	return first
 }
 
-// acknowledge records that rows were acknowledged.
+// acknowledge marks n rows, starting at row number first, as acknowledged.
 func (s *appendHistory) acknowledge(first, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,15 +53,15 @@ func (s *appendHistory) counts() (all, known int) {
 	return len(s.rows), known
 }
 
-// expectation describes the rows that a read must find if it begins now. from is the first row that
-// the read covers, and must has the acknowledged rows.
+// expectation describes what a read must return. The read covers row numbers starting at from.
+// required lists the rows that were acknowledged before the read began.
 type expectation struct {
 	stream   *appendHistory
 	from     int
 	required []int
 }
 
-// expect returns the expectation for a read of the last rows. If last is 0, the read covers all
+// expect returns the expected result of reading the newest rows. last is their count, or 0 for all
 // rows.
 func (s *appendHistory) expect(last int) expectation {
 	s.mu.Lock()
@@ -78,7 +78,7 @@ func (s *appendHistory) expect(last int) expectation {
 	return e
 }
 
-// check returns an error if the rows that the read has found are wrong.
+// check returns an error if found contains a duplicate or unsent row, or lacks a required one.
 func (e expectation) check(found []int) error {
 	all, _ := e.stream.counts()
 	seen := make(map[int]bool, len(found))
@@ -104,7 +104,7 @@ func (e expectation) check(found []int) error {
 	return nil
 }
 
-// abbreviate returns the first few of many numbers.
+// abbreviate formats list, truncated to its first 8 numbers.
 func abbreviate(list []int) string {
 	if len(list) > 8 {
 		return fmt.Sprint(list[:8]) + " …"

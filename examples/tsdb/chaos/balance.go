@@ -15,18 +15,18 @@ const (
 	// (usually 10 minutes), and the time between two moves of a region (usually hours).
 	loadWindow     = 10 * time.Second
 	regionCooldown = 20 * time.Second
-	// memberFaultPeriod limits faults of members to every third round, because a new metasrv leader
-	// moves nothing until it knows the loads.
+	// memberFaultPeriod limits metasrv member faults to every third round when testing balancing. A
+	// new leader needs time to collect load history before it moves regions.
 	memberFaultPeriod = 3
-	// memberCrash names the datanode fault that also kills the metasrv leader.
+	// memberCrash is the name prefix of the datanode fault that also kills the metasrv leader.
 	memberCrash = "metasrv leader dies"
 )
 
-// balanceSpeeds are the speeds of the datanodes, as fractions of a core. Equal datanodes would give
-// the policy little to do.
+// balanceSpeeds are the datanodes' speeds, as fractions of a core. They are unequal, so that the
+// balancer has work to do.
 var balanceSpeeds = []float64{1, 1, 0.5, 0.5, 0.25}
 
-// allowMoves lets metasrv move regions because of their load, or forbids it.
+// allowMoves sets the mode of the load balancing policies, and shortens their cooldowns.
 func (c *chaos) allowMoves(ctx context.Context, mode metasrvpb.PolicyMode) error {
 	changes := []*metasrvpb.ConfigureSchedulerRequest{{Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: &metasrvpb.SchedulerLimits{
 		MoveRestMs: proto.Uint64(uint64(regionCooldown.Milliseconds())), LeaderRestMs: proto.Uint64(uint64(regionCooldown.Milliseconds())),
@@ -46,8 +46,8 @@ func (c *chaos) allowMoves(ctx context.Context, mode metasrvpb.PolicyMode) error
 	return nil
 }
 
-// endMoves forbids further moves, so that the cluster can settle. It returns an error if a long run
-// had no moves, because the run then hasn't tested them.
+// endMoves turns load balancing off, so that the cluster can settle. It fails if a long run had no
+// moves, because balancing went untested.
 func (c *chaos) endMoves() error {
 	c.faults.retry("metasrv moves no more regions", func(ctx context.Context) error {
 		return c.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF)
@@ -65,8 +65,8 @@ func (c *chaos) endMoves() error {
 	return nil
 }
 
-// countMoves records the moves that metasrv has decided on, because a restore deletes the
-// decisions.
+// countMoves copies the scheduler's move decisions to c.moves, so that they can be counted even
+// after a restore erases them.
 func (c *chaos) countMoves() {
 	if !c.balance {
 		return
@@ -82,8 +82,8 @@ func (c *chaos) countMoves() {
 	})
 }
 
-// skipsMemberFault reports whether a fault is skipped, so that a metasrv leader leads long enough
-// to balance the load. round counts from 0.
+// skipsMemberFault reports whether to skip f in the given round (0-based), so that one metasrv
+// leader lasts long enough to balance the load.
 func (c *chaos) skipsMemberFault(round int, l *lane, f fault) bool {
 	return c.balance && round%memberFaultPeriod != 0 && (l.exclusive != nil || matchesPrefix(f, memberCrash))
 }

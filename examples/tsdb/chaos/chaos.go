@@ -38,8 +38,8 @@ const (
 // printed.
 var errViolation = errors.New("a promise was broken")
 
-// errWrongData is the special case of errViolation in which only rows or journals are wrong. A run
-// with a disabled fence must end with this error.
+// errWrongData is an errViolation in which only rows or datanode journals are wrong. A run with a
+// deliberately disabled safety check must fail with this error.
 var errWrongData = fmt.Errorf("%w: rows or journals are wrong", errViolation)
 
 // chaos is the state of one chaos run.
@@ -53,25 +53,26 @@ type chaos struct {
 	load    *load
 	epochs  *epochs
 	record  *journalIndex
-	// tables has the ids of all regions of the tables.
+	// tables lists the region ids of the workload's tables.
 	tables   []uint64
 	lock     exclusionCheck
 	election exclusionCheck
 	faults   *injector
 	// backups has the paths of the saved backups.
 	backups []string
-	// moves has the states of the decisions to move a region, by their ids.
+	// moves maps the id of each region move decision to its last seen state.
 	moves map[uint64]metasrvpb.DecisionState
 
-	// stopFaults ends the faults. It is called at the end of the run or after the first violation.
+	// stopFaults stops fault injection. It is called at the end of the run or after the first
+	// violation.
 	stopFaults context.CancelFunc
-	// watching has a goroutine for each process, which waits for its end.
+	// watching tracks the goroutines that wait for child processes to exit.
 	watching sync.WaitGroup
 
 	mu sync.Mutex
-	// violations counts all violations, and wrongData the violations by rows or journals.
+	// violations counts all violations. wrongData counts those found in rows or datanode journals.
 	violations, wrongData int
-	// allowed has the processes that may end by themselves, with the reason.
+	// allowed holds the processes whose exit is expected and is not a violation.
 	allowed map[*proc.Process]expectedExit
 }
 
@@ -94,7 +95,7 @@ func (c *chaos) check(err error) {
 	}
 }
 
-// foundWrongData reports a violation by rows or journals, and ends the run.
+// foundWrongData reports a violation found in rows or datanode journals, and stops the run.
 func (c *chaos) foundWrongData(err error) {
 	c.mu.Lock()
 	c.wrongData++
@@ -150,8 +151,8 @@ func (c *chaos) run(ctx context.Context) (err error) {
 	return errors.Join(err, os.RemoveAll(dir))
 }
 
-// exercise starts the cluster, injects faults, and checks the rows. Violations are reported by
-// violationError.
+// exercise starts the cluster, injects faults, and verifies the rows. It does not return
+// violations: call violationError for those.
 func (c *chaos) exercise(ctx context.Context) error {
 	disturbed, end := context.WithCancel(ctx)
 	defer end()
@@ -165,7 +166,8 @@ func (c *chaos) exercise(ctx context.Context) error {
 	return c.verify(ctx)
 }
 
-// checkCoverage returns an error if a check of the run had no data, such as no acknowledged row.
+// checkCoverage returns an error if the run passed vacuously, for example because no row was
+// acknowledged.
 func (c *chaos) checkCoverage() error {
 	_, acknowledged := c.load.rows()
 	for _, n := range []struct {
@@ -196,8 +198,8 @@ func (c *chaos) close() {
 	c.links.Close()
 }
 
-// disturb runs the clients and the faults until the duration is over or the context ends. Then it
-// undoes the faults.
+// disturb runs the workload and injects faults until c.duration has passed or faultCtx is done. It
+// then waits for the cluster to recover.
 func (c *chaos) disturb(ctx, disturbed context.Context) error {
 	clients, stop := context.WithCancel(ctx)
 	defer stop()
@@ -246,7 +248,7 @@ func (c *chaos) disturb(ctx, disturbed context.Context) error {
 	return err
 }
 
-// progress regularly prints the progress of the clients and checks the journals.
+// progress periodically prints workload statistics and verifies the datanode journals.
 func (c *chaos) progress(ctx context.Context) {
 	for n := 1; loadgen.Sleep(ctx, 5*time.Second); n++ {
 		if n%3 == 0 {
@@ -355,8 +357,7 @@ func (c *chaos) prepare(ctx context.Context) error {
 	return err
 }
 
-// discardLogger discards the log of the MySQL driver, which reports every broken connection.
-// Connections break all the time.
+// discardLogger silences the MySQL driver, which would log every connection that a fault breaks.
 type discardLogger struct{}
 
 func (discardLogger) Print(...any) {}
@@ -387,8 +388,8 @@ func (c *chaos) startMember(m *local.Member) error {
 		args = append(args, "--load-window", loadWindow.String())
 	}
 	if c.overloaded {
-		// With the default timeouts, each stall of an overloaded machine would cause elections and
-		// end leases.
+		// Use longer timeouts, so that stalls of an overloaded machine don't trigger elections or
+		// expire leases.
 		args = append(args, "--election-timeout", "2s", "--region-lease", "10s")
 	}
 	if err := c.cluster.StartMember(m, args...); err != nil {
@@ -406,8 +407,7 @@ func (c *chaos) startDatanode(d *local.Datanode) error {
 	return nil
 }
 
-// dial returns a direct connection to a datanode. The address that metasrv knows belongs to a
-// proxy.
+// dial connects directly to d, bypassing the fault-injection proxy at its advertised address.
 func dial(d *local.Datanode) (*grpc.ClientConn, error) {
 	return grpc.NewClient(d.Addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 }
@@ -420,6 +420,6 @@ func (c *chaos) startFrontend(f *local.Frontend) error {
 	return nil
 }
 
-// datanodeName and frontendName return the names of processes in package links.
+// datanodeName and frontendName return the names that identify processes to the links proxies.
 func datanodeName(d *local.Datanode) string { return fmt.Sprintf("d%d", d.ID) }
 func frontendName(f *local.Frontend) string { return fmt.Sprintf("f%d", f.ID) }

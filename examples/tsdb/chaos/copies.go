@@ -15,26 +15,26 @@ import (
 )
 
 const (
-	// maxLostNodes is how many datanodes may be lost for long at the same time. metasrv elects no
-	// region leaders while more than half of the datanodes are silent.
+	// maxLostNodes is the maximum number of datanodes with a lasting fault. It is at most half,
+	// because metasrv suspends failover when more datanodes are down.
 	maxLostNodes = datanodes / 2
-	// settleDelay is how long a killed datanode must be dead before its regions are checked. By
-	// then, metasrv has carried out the last requests of the datanode.
+	// settleDelay is the wait between killing a datanode and checking its regions. It lets metasrv
+	// finish the datanode's last requests.
 	settleDelay = 700 * time.Millisecond
-	// redundancyTimeout limits the wait until a datanode can fail without data loss.
-	// rebuildRedundancyTimeout is the limit in a recovery phase, where metasrv may first have to
-	// rebuild replicas.
+	// redundancyTimeout limits the wait for enough replicas that a datanode can be lost safely.
+	// rebuildRedundancyTimeout applies when metasrv may first have to rebuild replicas.
 	redundancyTimeout, rebuildRedundancyTimeout = 8 * time.Second, 25 * time.Second
 )
 
-// lastingFault is a fault of a datanode that is undone only after the recovery phase.
+// lastingFault is a datanode fault that outlasts its round of faults, and is undone only after the
+// cluster has recovered.
 type lastingFault struct {
 	node *local.Datanode
 	what string
 	undo func()
 }
 
-// regionSnapshot has the regions by id, as metasrv described them at one time.
+// regionSnapshot is the result of one ListRegions call, keyed by region id.
 type regionSnapshot map[uint64]*metasrvpb.RegionInfo
 
 func (f *injector) snapshotRegions(ctx context.Context) regionSnapshot {
@@ -49,11 +49,11 @@ func (f *injector) snapshotRegions(ctx context.Context) regionSnapshot {
 	return all
 }
 
-// loseDisk calls fn, which makes the disk of datanode d unavailable. If a region would lose its
-// last complete copy, loseDisk skips fn and returns the reason.
+// loseDisk calls fn, which takes away d's disk, once that is safe. If a region would lose its last
+// complete replica, it skips fn and returns the reason.
 //
-// The datanode must be dead, so that it acknowledges no more writes. before has the regions from a
-// time when the datanode was still alive. d is nil if all datanodes keep their disks.
+// d must be dead, so that it acknowledges no more writes. before is a snapshot from while d was
+// alive. d is nil if fn affects no datanode's real disk.
 func (f *injector) loseDisk(ctx context.Context, d *local.Datanode, before regionSnapshot, fn func()) (why string) {
 	switch {
 	case before == nil:
@@ -64,8 +64,8 @@ func (f *injector) loseDisk(ctx context.Context, d *local.Datanode, before regio
 	return f.whenRedundant(ctx, d, before, redundancyTimeout, fn)
 }
 
-// whenRedundant calls fn as soon as every region has a complete copy on a datanode other than d.
-// After the timeout, it returns the reason.
+// whenRedundant calls fn as soon as every region has a complete replica on a datanode other than d.
+// On timeout it skips fn and returns the reason.
 func (f *injector) whenRedundant(ctx context.Context, d *local.Datanode, before regionSnapshot, timeout time.Duration, fn func()) (why string) {
 	for deadline := time.Now().Add(timeout); ; {
 		if why = f.ifRedundant(ctx, d, before, fn); why == "" {
@@ -103,17 +103,15 @@ func (f *injector) ifRedundant(ctx context.Context, d *local.Datanode, before re
 	return ""
 }
 
-// survives reports whether a region keeps a complete copy without the datanodes in away. A complete
-// copy is a replica that was in sync. According to the journals, it has every acknowledged write,
-// and its file is on the disk of its node. Datanodes that are disturbed but not away count, because
-// they return with their disks.
+// survives reports whether a region still has a complete replica without the datanodes in away. A
+// replica is complete if it is in sync, its journal shows every acknowledged write, and its file is
+// on disk. Datanodes with temporary faults count, because they return with their disks.
 //
-// If the region still has the same leader, only the current in-sync set counts. The leader may have
-// removed a replica from the earlier set. An election removes only replicas that metasrv can do
-// without. So after an election, the earlier in-sync set counts, too. The checks at the end of the
-// run show whether metasrv was right.
+// If the leader epoch is unchanged, only the current in-sync set counts, because the leader may
+// have dropped a lagging replica. After an election, the set in before counts too, because an
+// election should drop only replicas that metasrv doesn't need. The final checks verify this.
 //
-// A replica that was moved away since doesn't count, because its datanode is about to drop it.
+// A replica that has been moved away doesn't count, because its datanode is about to delete it.
 func (f *injector) survives(before, now *metasrvpb.RegionInfo, away map[uint64]bool) bool {
 	present := map[uint64]bool{}
 	for _, p := range now.GetReplicas() {
@@ -134,7 +132,7 @@ func (f *injector) survives(before, now *metasrvpb.RegionInfo, away map[uint64]b
 	return false
 }
 
-// isOnDisk reports whether the file of a replica is in the datanode's own folder.
+// isOnDisk reports whether the given replica's file exists in node's real data directory.
 func (f *injector) isOnDisk(node, region, replica uint64) bool {
 	id := metasrv.RegionID(region)
 	name := fmt.Sprintf("region-%d-%d-%d.db", id.Table(), id.Number(), replica)
@@ -142,14 +140,15 @@ func (f *injector) isOnDisk(node, region, replica uint64) bool {
 	return err == nil
 }
 
-// folder returns the folder on the datanode's own disk. While that disk is not mounted, d.Dir is
-// another folder.
+// folder returns d's real data directory. It differs from d.Dir during a "volume not mounted"
+// fault.
 func (f *injector) folder(d *local.Datanode) string {
 	return filepath.Join(f.cluster.Dir, fmt.Sprintf("datanode-%d", d.ID))
 }
 
-// keepFaulty extends the fault of a datanode to the end of the recovery phase, if every region has
-// another complete copy. If it returns false, the caller must undo the fault and call releaseNode.
+// keepFaulty keeps fault l on d until the end of the recovery phase, provided that every region has
+// a complete replica elsewhere. If it returns false, the caller must undo the fault and call
+// releaseNode.
 func (f *injector) keepFaulty(ctx context.Context, d *local.Datanode, before regionSnapshot, l lastingFault, maxAway int) bool {
 	l.node = d
 	if f.awayCount() >= maxAway {
@@ -168,7 +167,7 @@ func (f *injector) awayCount() int {
 	return len(f.lasting)
 }
 
-// undoLasting ends the lasting faults.
+// undoLasting undoes the faults that were kept beyond their round, and releases their datanodes.
 func (f *injector) undoLasting() {
 	f.lastingMu.Lock()
 	defer f.lastingMu.Unlock()

@@ -12,20 +12,19 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// epochs has the elected leaders of all regions. A watch of the routes reports them.
+// epochs records the elected leader of every region in every epoch, as seen by a route watch.
 type epochs struct {
 	mu      sync.Mutex
 	leaders map[epoch]elected
-	// numbers has the epochs of each region in leaders, in ascending order.
+	// numbers maps a region id to its epochs that have a known leader, in ascending order.
 	numbers map[uint64][]uint64
 	latest  map[uint64]uint64
 }
 
-// epoch is one leader_epoch of a region.
+// epoch identifies one leader_epoch of one region.
 type epoch struct{ region, number uint64 }
 
-// elected is the replica that leads a region in an epoch. known is when the watch reported the
-// election.
+// elected records the replica that won an epoch, and when the route watch reported it.
 type elected struct {
 	replica uint64
 	known   time.Time
@@ -35,7 +34,7 @@ func newEpochs() *epochs {
 	return &epochs{leaders: map[epoch]elected{}, numbers: map[uint64][]uint64{}, latest: map[uint64]uint64{}}
 }
 
-// watch follows the routes until ctx ends.
+// watch records region leaders from a route watch until ctx is done.
 func (e *epochs) watch(ctx context.Context, cl *client.Client, violated func(error)) {
 	next, seen := uint64(0), uint64(0)
 	for ctx.Err() == nil {
@@ -65,8 +64,8 @@ func (e *epochs) watch(ctx context.Context, cl *client.Client, violated func(err
 	}
 }
 
-// record records the leader in a route. It returns an error if the route contradicts earlier
-// routes.
+// record stores the leader and epoch of r. It fails if the epoch went backwards or already has
+// another leader.
 func (e *epochs) record(r *metasrvpb.RegionRoute, now time.Time) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -89,14 +88,14 @@ func (e *epochs) record(r *metasrvpb.RegionRoute, now time.Time) error {
 	return nil
 }
 
-// knows reports whether the watch has seen an epoch of a region, or a later epoch.
+// knows reports whether the watch has seen a leader for region in the given epoch or a later one.
 func (e *epochs) knows(region, number uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.lastElection(region) >= number
 }
 
-// lastElection returns the last epoch of a region with a known leader, or 0. e.mu is held.
+// lastElection returns region's latest epoch with a known leader, or 0. The caller holds e.mu.
 func (e *epochs) lastElection(region uint64) uint64 {
 	if numbers := e.numbers[region]; len(numbers) > 0 {
 		return numbers[len(numbers)-1]
@@ -104,7 +103,7 @@ func (e *epochs) lastElection(region uint64) uint64 {
 	return 0
 }
 
-// elections returns how often a region got a new leader.
+// elections returns the total number of region leader elections, not counting the initial leaders.
 func (e *epochs) elections() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()

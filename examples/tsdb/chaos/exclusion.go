@@ -13,23 +13,28 @@ import (
 )
 
 const (
-	// waiters is how many clients compete for the lock, and how many for the election.
+	// waiters is the number of clients that compete for the lock. As many again compete in the
+	// election.
 	waiters = 3
 	// holdTime is how long a client keeps the lock or the leadership.
 	holdTime = 200 * time.Millisecond
-	// holderTTL is longer than any outage of metasrv, so no holder expires.
+	// holderTTL is the TTL of the lock sessions. It exceeds any injected metasrv outage, so that
+	// none expires.
 	holderTTL = time.Minute
-	// acquireTimeout is long enough to wait for all other clients, despite all faults.
+	// acquireTimeout limits one acquisition. It allows for queueing behind all other clients during
+	// faults.
 	acquireTimeout = 2 * time.Minute
 )
 
 // exclusionCheck checks mutual exclusion for a lock or an election.
 type exclusionCheck struct {
 	what string
-	// retryTimeouts means that clients try again if metasrv doesn't respond in time.
+	// retryTimeouts makes clients retry after errors such as timeouts, without reporting a
+	// violation.
 	retryTimeouts bool
 
-	// restores counts the beginnings and the ends of restores, so it is odd during one.
+	// restores is incremented at the start and at the end of each restore, so it is odd during a
+	// restore.
 	restores atomic.Int64
 
 	mu     sync.Mutex
@@ -44,8 +49,8 @@ type claim interface{ FencingToken() uint64 }
 // errExclusion means that mutual exclusion was violated.
 var errExclusion = errors.New("mutual exclusion is violated")
 
-// begin records an acquisition. It returns an error if another holder hasn't released its claim, or
-// if the fencing token has not risen.
+// begin records that holder has acquired the lock or won the election. It fails if the previous
+// holder hasn't released it, or if the fencing token has not increased.
 func (t *exclusionCheck) begin(holder, token uint64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -61,7 +66,8 @@ func (t *exclusionCheck) begin(holder, token uint64) error {
 	return nil
 }
 
-// end records a release. It must be called before another holder can acquire the claim.
+// end records a release. Call it before the actual release, so that the next holder can't be
+// recorded first.
 func (t *exclusionCheck) end() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -74,15 +80,16 @@ func (t *exclusionCheck) acquisitions() int {
 	return t.count
 }
 
-// allowErrors accepts errors of clients until done is called, because a restore ends all holders.
+// allowErrors tolerates client errors until done is called. Use it around a restore, which
+// invalidates all lock sessions.
 func (t *exclusionCheck) allowErrors() (done func()) {
 	t.restores.Add(1)
 	return func() { t.restores.Add(1) }
 }
 
-// compete lets one client acquire and release the claim until ctx ends. The client library must
-// hide all faults of metasrv. So any error is a violation, except with retryTimeouts or during a
-// restore.
+// compete acquires and releases the lock or leadership in a loop until ctx is done. The client
+// library must mask metasrv faults, so any error is a violation, except with retryTimeouts or
+// during a restore.
 func (t *exclusionCheck) compete(ctx context.Context, cl *client.Client, claim func(context.Context, *client.Holder) (claim, error), violated func(error)) {
 	for ctx.Err() == nil {
 		before := t.restores.Load()

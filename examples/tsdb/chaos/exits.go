@@ -6,22 +6,22 @@ import (
 	"github.com/metasrv/metasrv/internal/proc"
 )
 
-// expectedExit describes an exit of a process that is not a crash.
+// expectedExit describes a process exit that doesn't count as a crash.
 type expectedExit struct {
 	code int
-	// output matches the output of the process.
+	// output is a pattern that the process's output must match.
 	output *regexp.Regexp
 }
 
 var (
-	// exitOnFullDisk is the refusal of a datanode to start on a full disk.
+	// exitOnFullDisk matches a datanode that exits at startup because its disk is full.
 	exitOnFullDisk = expectedExit{1, regexp.MustCompile(`(?m)^tsdb: data folder.*: file too large$`)}
-	// exitOfRemoved is the exit of a member that was removed.
+	// exitOfRemoved matches a member that exits because it was removed from the cluster.
 	exitOfRemoved = expectedExit{3, regexp.MustCompile(`(?m)^metasrv: .*was removed from the cluster`)}
 )
 
-// watchProcess adds a process to the run. name is its name in package links. The run fails if the
-// process ends by itself, unless allowExit has allowed the reason.
+// watchProcess registers p with the proxies under name, and reports a violation if p exits
+// unexpectedly. See allowExit.
 func (c *chaos) watchProcess(name string, p *proc.Process) {
 	c.links.Started(name, p.PID())
 	c.watching.Go(func() {
@@ -31,7 +31,8 @@ func (c *chaos) watchProcess(name string, p *proc.Process) {
 	})
 }
 
-// allowExit accepts one kind of exit of a process. Call it before the fault that causes the exit.
+// allowExit permits p to exit as described by reason. Call it before injecting the fault that
+// causes the exit.
 func (c *chaos) allowExit(p *proc.Process, reason expectedExit) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -48,8 +49,7 @@ func (c *chaos) isAllowed(p *proc.Process, exit *proc.Exit) bool {
 	return ok && exit.State.ExitCode() == reason.code && reason.output.MatchString(exit.Output)
 }
 
-// killAll kills all processes. When it returns, every process that has ended by itself was
-// reported.
+// killAll kills all processes, and waits until any unexpected exits have been reported.
 func (c *chaos) killAll() {
 	c.cluster.Kill()
 	c.watching.Wait()

@@ -12,8 +12,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// The addresses that processes advertise belong to proxies. A proxy is like a host name: it can
-// lead to another process later, and connections that were made before stay as they are.
+// Processes advertise the addresses of proxies. Redirecting a proxy simulates a DNS change: new
+// connections reach another process, while existing connections are unaffected.
 
 // datanodeAddressFaults restart datanodes at other addresses, as Kubernetes does with pods.
 var datanodeAddressFaults = []fault{
@@ -58,7 +58,8 @@ var memberAddressFaults = []fault{
 			return err
 		})
 		f.restartMember(m)
-		// Until it has stored its new address, the member starts only while another one responds.
+		// Wait until the member has persisted its new address. Before that, it could not restart
+		// while the other members are down.
 		f.awaitReady(m)
 		return m.Name
 	}},
@@ -83,7 +84,8 @@ var memberAddressFaults = []fault{
 	}},
 }
 
-// moveAddress closes the proxy at the address via, and returns the address of a new proxy for addr.
+// moveAddress closes the proxy listening on via, starts a new proxy for addr, and returns its
+// address.
 func (f *injector) moveAddress(via, name, addr string) string {
 	next, err := f.links.Listen(name, addr)
 	if f.check(err); err != nil {

@@ -14,11 +14,11 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// combinedFaults disturb several processes, with a timing that makes recovery harder.
+// combinedFaults hit several processes, timed to make recovery harder.
 var combinedFaults = []fault{
 	{"second datanode dies in a failover", 3, func(ctx context.Context, f *injector, r *rand.Rand) string {
-		// The lease is 3 s. So the second datanode dies before, during or just after the failover
-		// of the first.
+		// A gap of 0 to 5 s spans the 3 s lease, so the second kill lands before, during or just
+		// after the first failover.
 		first, second, gap := killPlan{stays: r.IntN(3) == 0}, killPlan{stays: r.IntN(2) == 0}, randomDuration(r, 0, 5*time.Second)
 		first.downtime, second.downtime = randomDuration(r, 4*time.Second, 9*time.Second), randomDuration(r, 0, 7*time.Second)
 		second.after = gap
@@ -84,23 +84,23 @@ var combinedFaults = []fault{
 	}},
 }
 
-// killPlan describes how one datanode dies.
+// killPlan describes when to kill one datanode and when to restart it.
 type killPlan struct {
-	// after is how long the run waits before it kills the datanode.
+	// after is the delay before the kill.
 	after time.Duration
-	// downtime is how long the datanode is away. If stays is set, the datanode stays away until the
-	// recovery phase is over.
+	// downtime is the time until the restart. If staysDead is set, the restart waits for the end of
+	// the recovery phase.
 	downtime time.Duration
 	stays    bool
 	// onKill is called when the datanode is killed. It may be nil.
 	onKill func()
 }
 
-// staysDead is the end of the log text for a datanode that stays dead.
+// staysDead is the log suffix for a killed datanode that is not restarted in this round.
 const staysDead = "and stays dead"
 
-// kill kills undisturbed datanodes and restarts them. It returns a description, or "" if too few
-// datanodes were undisturbed.
+// kill kills and restarts one fault-free datanode per plan. It returns a log description, or "" if
+// too few datanodes were available.
 func (f *injector) kill(ctx context.Context, r *rand.Rand, deaths ...killPlan) string {
 	var victims []*local.Datanode
 	for range deaths {
@@ -142,8 +142,7 @@ func (f *injector) killOne(ctx context.Context, d *local.Datanode, how killPlan)
 	return fmt.Sprintf("%s died after %s, and was away for %s", datanodeName(d), how.after, time.Since(died).Round(time.Millisecond))
 }
 
-// deadNodeFault returns the lasting fault of a killed datanode. The datanode is restarted after the
-// recovery phase.
+// deadNodeFault returns a lastingFault for the killed datanode d. Undoing it restarts d.
 func (f *injector) deadNodeFault(d *local.Datanode) lastingFault {
 	return lastingFault{what: "dead", undo: func() { f.restart(d) }}
 }

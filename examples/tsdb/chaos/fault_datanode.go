@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// datanodeFaults are the faults of single datanodes. Many of them last about as long as a lease,
-// which is 3 s. So some faults end before the lease, and some end after it.
+// datanodeFaults affect a single datanode. Their random durations span the 3 s lease, so that only
+// some of them cause a failover.
 var datanodeFaults = []fault{
 	{"kill datanode", 4, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
 		away := randomDuration(r, 0, 7*time.Second)
@@ -69,7 +69,8 @@ var datanodeFaults = []fault{
 	})},
 }
 
-// onDatanode makes a fault from a function that disturbs one datanode.
+// onDatanode returns an inject function that reserves a random fault-free datanode and calls do on
+// it.
 func onDatanode(
 	do func(context.Context, *injector, *local.Datanode, *rand.Rand) string,
 ) func(context.Context, *injector, *rand.Rand) string {
@@ -95,8 +96,9 @@ func (f *injector) memberNames() []string {
 	return names
 }
 
-// partition delays the data from a process, to the process, or both. In half of the cases, it then
-// resets the connections, and the delayed data is lost. Otherwise the data arrives late.
+// partition holds back traffic between the process name and others, in the selected directions. In
+// half of the cases it then resets the connections, which drops the held data. Otherwise the data
+// arrives late.
 func (f *injector) partition(ctx context.Context, lasts time.Duration, name string, others []string, to, from bool) {
 	for _, o := range others {
 		if to {

@@ -18,10 +18,10 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// fullDisks has the names of the faults that need FillDisk.
+// fullDisks is a comma-separated list of the faults that need Process.FillDisk.
 const fullDisks = "full disk,disk stays full,rebuild beside a full disk"
 
-// diskFaults are the faults of datanodes' disks.
+// diskFaults wipe, unmount or fill a datanode's disk.
 var diskFaults = []fault{
 	{"empty disk", 2, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, _ *rand.Rand) string {
 		before := f.snapshotRegions(ctx)
@@ -79,16 +79,17 @@ var diskFaults = []fault{
 	}},
 }
 
-// remountTimeout is how long metasrv may take until every region has a complete copy on a disk.
+// remountTimeout limits how long remount waits for every region to have a complete replica on a
+// real disk.
 const remountTimeout = 3 * time.Minute
 
-// remount restarts a datanode on its own disk. It deletes the replicas that the datanode has
-// created in the empty folder. So each region must first have a complete copy on the disk of a
-// datanode. The copy must be in sync now: since the fault began, a migration to the empty folder
-// may have left no other replica in the in-sync set.
+// remount ends a "volume not mounted" fault: it deletes d's temporary directory and restarts d on
+// its real one. A migration may have put a region's only in-sync replica in the temporary
+// directory. So remount first waits until every region has an in-sync, complete replica on a real
+// disk.
 func (f *injector) remount(d *local.Datanode) {
 	for began := time.Now(); ; {
-		// The other datanodes can copy the replicas only while this one runs.
+		// Wait before killing d, because other datanodes can copy its replicas only while it runs.
 		_ = f.whenRedundant(context.Background(), nil, regionSnapshot{}, rebuildRedundancyTimeout, func() {})
 		d.Process.Kill()
 		why := f.loseDisk(context.Background(), nil, regionSnapshot{}, func() {
@@ -108,8 +109,7 @@ func (f *injector) remount(d *local.Datanode) {
 	}
 }
 
-// fullDiskFault returns the lasting fault of a full disk. The disk has space again after the
-// recovery phase.
+// fullDiskFault returns a lastingFault for d's full disk. Undoing it frees the disk.
 func (f *injector) fullDiskFault(d *local.Datanode) lastingFault {
 	return lastingFault{what: "without space", undo: func() { f.freeDisk(d) }}
 }
@@ -125,16 +125,15 @@ func (f *injector) fillDisk(d *local.Datanode, full bool) {
 		f.diskFreedAt = time.Now()
 		f.mu.Unlock()
 	}
-	// FillDisk fails if the process has just exited. The goroutine that waits for the process
-	// reports that exit.
+	// Ignore ESRCH, which means that the process has just exited. watchProcess reports unexpected
+	// exits.
 	if err := d.Process.FillDisk(full); err != nil && !errors.Is(err, syscall.ESRCH) {
 		f.reportViolation(err)
 	}
 }
 
-// freeDisk frees the disk of a datanode. A datanode refuses to start on a full disk, so freeDisk
-// restarts it, like a supervisor. It also restarts a datanode that is still starting. That datanode
-// may have seen the full disk already, and a slow sync may delay its end by seconds.
+// freeDisk ends d's full-disk fault, and restarts d unless it has finished starting. A datanode
+// that starts on a full disk exits, although a slow fsync may delay the exit by seconds.
 func (f *injector) freeDisk(d *local.Datanode) {
 	f.fillDisk(d, false)
 	if f.hasStarted(d) {
@@ -150,8 +149,8 @@ func (f *injector) freeDisk(d *local.Datanode) {
 	f.restart(d)
 }
 
-// hasStarted reports whether a datanode passes its health check. A full disk can end a datanode
-// only before the datanode passes this check.
+// hasStarted reports whether d passes its health check. From then on, a full disk can't make d
+// exit.
 func (f *injector) hasStarted(d *local.Datanode) bool {
 	conn, err := dial(d)
 	if err != nil {

@@ -85,7 +85,7 @@ var memberFaults = []fault{
 	}},
 }
 
-// frontendFaults are the faults of frontends.
+// frontendFaults kill and restart a frontend.
 var frontendFaults = []fault{
 	{"kill frontend", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		e, away := f.cluster.Frontends[r.IntN(len(f.cluster.Frontends))], randomDuration(r, 0, 2*time.Second)
@@ -97,7 +97,7 @@ var frontendFaults = []fault{
 	}},
 }
 
-// randomMember returns a random member. In two of three cases, it returns the metasrv leader.
+// randomMember returns the metasrv leader with probability 2/3, and otherwise any member.
 func (f *injector) randomMember(ctx context.Context, r *rand.Rand) *local.Member {
 	m, leader := f.cluster.Members[r.IntN(len(f.cluster.Members))], r.IntN(3) > 0
 	if leader {
@@ -139,8 +139,8 @@ func (f *injector) stopMembers(members ...*local.Member) time.Duration {
 	return time.Since(began).Round(time.Millisecond)
 }
 
-// replaceMember replaces a member by a new one with an empty folder. Operators do this after they
-// have lost a machine, or to take a working machine out of service.
+// replaceMember removes m from the cluster and adds a new member with an empty data directory. If
+// lost is true, it kills m first, to simulate a lost machine.
 func (f *injector) replaceMember(m *local.Member, lost bool) string {
 	began, old, folder := time.Now(), m.Name, f.cluster.DataDir(m)
 	if lost {
@@ -148,7 +148,8 @@ func (f *injector) replaceMember(m *local.Member, lost bool) string {
 	}
 	f.allowExit(m.Process, exitOfRemoved)
 	f.retry(old+" is removed", func(ctx context.Context) error {
-		// Only two members vote until the new one is promoted.
+		// Removing a live member needs Shrink, because only two voters remain until the replacement
+		// is promoted.
 		_, err := f.client.Maintenance().RemoveMember(ctx, &metasrvpb.RemoveMemberRequest{Id: old, Shrink: !lost})
 		return err
 	})
@@ -165,13 +166,13 @@ func (f *injector) replaceMember(m *local.Member, lost bool) string {
 	return fmt.Sprintf("%s by %s within %s, lost before: %t", old, m.Name, time.Since(began).Round(time.Millisecond), lost)
 }
 
-// rename gives a member an id that no member has had.
+// rename assigns m a member id that has never been used.
 func (f *injector) rename(m *local.Member) {
 	f.replaced++
 	m.Name = fmt.Sprintf("m%d", members+f.replaced)
 }
 
-// join starts a member with an empty folder, and makes it a voter.
+// join starts m with an empty data directory, adds it to the cluster, and promotes it to a voter.
 func (f *injector) join(m *local.Member) {
 	f.restartMember(m)
 	f.retry(m.Name+" is added", func(ctx context.Context) error {

@@ -34,8 +34,7 @@ var operatorFaults = []fault{
 	}},
 }
 
-// drain drains a datanode, and calls watch periodically meanwhile. Then it undrains the datanode,
-// so that it gets replicas again.
+// drain drains d, calling watch periodically until the procedure finishes. It then undrains d.
 func (f *injector) drain(ctx context.Context, d *local.Datanode, watch func(*metasrvpb.Procedure)) string {
 	what := f.runProcedure(ctx, datanodeName(d), 30*time.Second, &metasrvpb.StartProcedureRequest{
 		Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: d.ID}},
@@ -54,8 +53,8 @@ func (f *injector) anyRegion(ctx context.Context, r *rand.Rand) uint64 {
 	return regions[n%len(regions)].GetRegionId()
 }
 
-// runProcedure starts a procedure, and calls the watchers periodically until it has ended. It
-// cancels the procedure after the timeout.
+// runProcedure starts a procedure and polls it until it finishes, passing each state to watch. It
+// cancels the procedure after timeout. It returns a log description, or "" if the start failed.
 func (f *injector) runProcedure(
 	ctx context.Context, on string, timeout time.Duration, request *metasrvpb.StartProcedureRequest, watch ...func(*metasrvpb.Procedure),
 ) string {
@@ -104,7 +103,7 @@ func ended(p *metasrvpb.Procedure) bool {
 	return false
 }
 
-// undrain lets a datanode get replicas again. Otherwise the run would end with a drained datanode.
+// undrain makes d eligible for replicas again, so that no datanode stays drained.
 func (f *injector) undrain(d *local.Datanode) {
 	f.retry(datanodeName(d)+" is undrained", func(ctx context.Context) error {
 		_, err := f.client.Cluster().UndrainNode(ctx, &metasrvpb.UndrainNodeRequest{NodeId: d.ID})
@@ -112,8 +111,8 @@ func (f *injector) undrain(d *local.Datanode) {
 	})
 }
 
-// retry repeats a step until it succeeds, even after the end of the run. It gives up after a
-// minute, or after a violation.
+// retry calls step until it succeeds, even if the run's time is up. It stops after any violation,
+// and reports one itself after a minute plus f.slack.
 func (f *injector) retry(what string, step func(context.Context) error) {
 	var err error
 	for deadline := time.Now().Add(time.Minute + f.slack); time.Now().Before(deadline); {

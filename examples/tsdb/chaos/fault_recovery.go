@@ -13,16 +13,15 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// rebuildTimeout is how long metasrv may take to rebuild the replicas of two datanodes. metasrv
-// begins after repairAfter, which is 10 s. Then it rebuilds 8 replicas at the same time, which
-// takes a few seconds. There are up to 24 replicas.
+// rebuildTimeout is how long metasrv may take to rebuild the up to 24 replicas of two datanodes. It
+// allows for repairAfter (10 s), plus a few seconds for each batch of 8 replicas.
 const rebuildTimeout = 40 * time.Second
 
 // creationBackoff is how long metasrv avoids a datanode that has failed to create a replica.
 const creationBackoff = time.Minute
 
-// recoveryFaults are injected alone, one in each recovery phase. So the run can check how long
-// metasrv takes to recover.
+// recoveryFaults are injected one at a time between rounds, so that the recovery time can be
+// checked without interference.
 var recoveryFaults = []fault{
 	{"datanode dies in the recovery phase", 1, recoveryFault(func(ctx context.Context, f *injector, r *rand.Rand) error {
 		return f.killSequentially(ctx, r, 1)
@@ -54,8 +53,8 @@ func recoveryFault(do func(context.Context, *injector, *rand.Rand) error) func(c
 	}
 }
 
-// killSequentially kills n datanodes, which stay dead. It kills the next datanode as soon as all
-// regions accept writes again.
+// killSequentially kills up to n datanodes without restarting them. After each kill it waits until
+// all regions accept writes again.
 func (f *injector) killSequentially(ctx context.Context, r *rand.Rand, n int) error {
 	for i := range n {
 		died := f.disableNode(ctx, r, max(n, maxLostNodes), f.deadNodeFault, func(d *local.Datanode) { d.Process.Kill() })
@@ -84,7 +83,8 @@ func (f *injector) rebuild(ctx context.Context, r *rand.Rand) error {
 		return errNotPossible
 	}
 	f.mu.Lock()
-	// The only spare datanode may have had a full disk in the round.
+	// Extend the deadline while metasrv avoids a datanode whose disk was recently full, because
+	// that may be the only spare one.
 	paused := max(0, f.diskFreedAt.Add(creationBackoff).Sub(died)).Round(time.Second)
 	f.mu.Unlock()
 	for {
@@ -102,9 +102,9 @@ func (f *injector) rebuild(ctx context.Context, r *rand.Rand) error {
 	}
 }
 
-// disableNode takes a datanode out of service until the recovery phase is over. First it waits
-// until every region has another complete copy. It returns the time of the fault, or the zero time
-// if there was no fault.
+// disableNode injects a fault into a random datanode and keeps it until the recovery phase is over.
+// It first waits until every region has a complete replica elsewhere. It returns the injection
+// time, or the zero time if the fault was not possible.
 func (f *injector) disableNode(
 	ctx context.Context, r *rand.Rand, maxAway int, as func(*local.Datanode) lastingFault, do func(*local.Datanode),
 ) (at time.Time) {
@@ -154,7 +154,8 @@ func (f *injector) underReplicated(ctx context.Context) string {
 	return ""
 }
 
-// isAway reports whether a replica is on a datanode with a lasting fault. lastingMu is held.
+// isAway reports whether replica p is on a datanode with a lasting fault. The caller holds
+// lastingMu.
 func (f *injector) isAway(p *metasrvpb.Replica) bool {
 	for _, l := range f.lasting {
 		if l.node.ID == p.GetPeer().GetId() {

@@ -16,7 +16,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// backupFaults save the backups for restoreFaults.
+// backupFaults save the backups that restoreFaults later restore.
 var backupFaults = []fault{
 	{"save backup", 1, func(ctx context.Context, f *injector, _ *rand.Rand) string {
 		file, err := f.saveBackup(ctx, f.bin.Metactl)
@@ -27,8 +27,8 @@ var backupFaults = []fault{
 	}},
 }
 
-// restoreFaults are injected after a recovery phase. Lasting faults of datanodes are undone only
-// after the restore.
+// restoreFaults restore metasrv from a random backup. They run between rounds, while lasting
+// datanode faults are still active.
 var restoreFaults = []fault{
 	{"restore backup", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		file := f.backups[r.IntN(len(f.backups))]
@@ -48,12 +48,13 @@ func (c *chaos) saveBackup(ctx context.Context, metactl string) (string, error) 
 	return file, nil
 }
 
-// metactl runs a metactl against the cluster.
+// metactl runs the metactl binary at program with the cluster's endpoints and args.
 func (c *chaos) metactl(ctx context.Context, program string, args ...string) error {
 	return c.command(ctx, program, append([]string{"--endpoints", strings.Join(c.cluster.Endpoints(), ",")}, args...)...)
 }
 
-// command runs a program that may call the cluster. Its error has the output.
+// command runs program, and registers it with the proxies as "operator". On failure, the error
+// includes its output.
 func (c *chaos) command(ctx context.Context, program string, args ...string) error {
 	var out strings.Builder
 	cmd := exec.CommandContext(ctx, program, args...)
@@ -69,8 +70,8 @@ func (c *chaos) command(ctx context.Context, program string, args ...string) err
 	return nil
 }
 
-// restore deletes the data of all members, and restores a backup as the manual describes. late is
-// the delay until the faulty datanodes return.
+// restore wipes all members and restores the backup in file, following the documented procedure.
+// late is the delay before the lasting datanode faults are undone.
 func (f *injector) restore(ctx context.Context, file string, late time.Duration) error {
 	f.countMoves()
 	defer f.lock.allowErrors()()
@@ -98,7 +99,8 @@ func (f *injector) restore(ctx context.Context, file string, late time.Duration)
 	f.endQuarantine(false)
 	err := f.awaitWrites(ctx, time.Now())
 	if emptied := f.diskEmptied.Swap(false); err != nil && emptied && f.waitsForMissingReplicas(ctx) {
-		// The other replicas have all rows, so the checks stay as they are.
+		// Accepting data loss is safe here: the other replicas have all rows, so no check needs
+		// relaxing.
 		f.out.Print("  a region waits for a replica on an emptied disk, so the operator accepts the loss")
 		f.endQuarantine(true)
 		err = f.awaitWrites(ctx, time.Now())

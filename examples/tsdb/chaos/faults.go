@@ -14,8 +14,8 @@ import (
 	"github.com/metasrv/metasrv/internal/proc"
 )
 
-// fault is one kind of fault. inject returns when the fault is undone, or when it has become a
-// lasting fault. It returns a description, or "" if the fault was not possible.
+// fault is one kind of fault. inject blocks until the fault is undone or handed over as a
+// lastingFault. It returns a log description, or "" if the fault was not possible.
 type fault struct {
 	name   string
 	weight int
@@ -26,27 +26,27 @@ type fault struct {
 type injector struct {
 	*chaos
 	lanes []*lane
-	// recoveries has the faults of the recovery phases.
+	// recoveries supplies the single fault that is injected in each recovery phase, between rounds.
 	recoveries *lane
-	// restores has the faults that come after a recovery phase.
+	// restores supplies the backup restores, which follow a recovery phase.
 	restores *lane
-	// members is held while members of metasrv are disturbed.
+	// members serializes faults that affect metasrv members.
 	members sync.Mutex
-	// replaced counts the replaced members.
+	// replaced counts the replaced members, to generate unique member ids.
 	replaced int
-	// lastingMu guards lasting. It is also held from the check for complete copies until one copy
-	// has been taken away.
+	// lastingMu guards lasting. It also makes checking a region's redundancy and taking away a
+	// replica atomic.
 	lastingMu sync.Mutex
 	// lasting has the faults that are undone only after the next recovery phase.
 	lasting []lastingFault
-	// diskEmptied is set if a disk was emptied since the last restore.
+	// diskEmptied is true if a datanode's disk was wiped since the last restore.
 	diskEmptied atomic.Bool
 
 	mu       sync.Mutex
 	injected map[string]int
-	// busy has the datanodes that are disturbed.
+	// busy is the set of datanodes that are reserved by a fault.
 	busy map[*local.Datanode]bool
-	// diskFreedAt is when a full disk last got space again.
+	// diskFreedAt is when the last full-disk fault ended.
 	diskFreedAt time.Time
 }
 
@@ -75,9 +75,8 @@ func newFaults(c *chaos) *injector {
 	return f
 }
 
-// filterFaults returns the faults whose names begin with one of the given prefixes. The prefixes
-// are separated by commas, and an empty list selects all faults. Faults that this system can't
-// inject are left out.
+// filterFaults returns the faults whose names start with one of the comma-separated prefixes in
+// only, or all faults if it is empty. It omits faults that this OS doesn't support.
 func filterFaults(all []fault, only string) []fault {
 	return slices.DeleteFunc(slices.Clone(all), func(f fault) bool {
 		return !proc.CanFillDisk && matchesPrefix(f, fullDisks) || only != "" && !matchesPrefix(f, only)
@@ -90,8 +89,8 @@ func matchesPrefix(f fault, list string) bool {
 	})
 }
 
-// reserveRandomNode reserves a random datanode that is not disturbed. It returns nil if all
-// datanodes are disturbed.
+// reserveRandomNode reserves a random datanode for a fault. It returns nil if all are already
+// reserved.
 func (f *injector) reserveRandomNode(r *rand.Rand) *local.Datanode {
 	first := r.IntN(len(f.cluster.Datanodes))
 	f.mu.Lock()
@@ -105,7 +104,7 @@ func (f *injector) reserveRandomNode(r *rand.Rand) *local.Datanode {
 	return nil
 }
 
-// reserveNode reserves a given datanode. It returns false if the datanode is already disturbed.
+// reserveNode reserves d for a fault. It returns false if d is already reserved.
 func (f *injector) reserveNode(d *local.Datanode) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -120,7 +119,7 @@ func (f *injector) releaseNode(d *local.Datanode) {
 	delete(f.busy, d)
 }
 
-// tally returns how often each fault was injected.
+// tally formats the injection count of each kind of fault.
 func (f *injector) tally() string {
 	var parts []string
 	f.forEachFault(func(name string, made int) { parts = append(parts, fmt.Sprintf("%s %d", name, made)) })

@@ -12,15 +12,15 @@ import (
 	"time"
 )
 
-// journalFile returns the path of a datanode's journal. The datanode keeps its journal when it is
-// restarted.
+// journalFile returns the path of the file in which a datanode logs the writes that it stores and
+// acknowledges. The file survives restarts.
 func (c *chaos) journalFile(node uint64) string {
 	return filepath.Join(c.cluster.Dir, fmt.Sprintf("journal-%d", node))
 }
 
-// journalLine is one line of a datanode's journal. The time of an "ack" line is from just before
-// the last check of the lease. The line is written only if the check has passed. A "store" line is
-// written when a follower has stored writes.
+// journalLine is one line of a datanode's write journal. A region leader logs "ack" after its final
+// lease check has passed, with a timestamp from just before that check. A follower logs "store"
+// after storing writes.
 type journalLine struct {
 	kind                             string
 	region, replica, epoch, position uint64
@@ -29,7 +29,7 @@ type journalLine struct {
 	write string
 }
 
-// journalIndex has the content of all journals so far.
+// journalIndex holds the parsed write journals of all datanodes.
 type journalIndex struct {
 	mu sync.Mutex
 	// read is the number of bytes read from each journal, by path.
@@ -48,8 +48,8 @@ func newJournalIndex() *journalIndex {
 	}
 }
 
-// update reads the new lines of a journal. It ignores an incomplete last line until the line is
-// complete.
+// update parses the lines appended to the journal at path. It leaves a partial last line for the
+// next call.
 func (r *journalIndex) update(path string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,11 +86,11 @@ func parseLine(line string) (l journalLine, ok bool) {
 	return l, n == 7 || n == 6 && l.kind == "store"
 }
 
-// add updates acked and stored. A replica that acknowledges a write has also stored it, and all
-// writes before it. Concurrent writes are acknowledged in any order. r.mu is held.
+// add applies l to r.acked and r.stored. An ack implies that the replica has stored that write and
+// all earlier ones. Acks of concurrent writes may be out of order. The caller holds r.mu.
 func (r *journalIndex) add(l journalLine) {
 	has := r.stored[l.replica]
-	// known is true if the replica had stored the write before it acknowledged the write.
+	// known is true for an ack of a position that the journal already shows as stored.
 	known := l.kind == "ack" && l.position <= has.position
 	if l.kind == "ack" && l.position >= r.acked[l.region].position {
 		acked := l
@@ -121,7 +121,7 @@ func (r *journalIndex) lastAck(region uint64) time.Time {
 	return r.acked[region].at
 }
 
-// journals returns the lines of all journals. Each element is the journal of one datanode.
+// journals reads any new journal lines, and returns each datanode's whole journal.
 func (c *chaos) journals() ([][]journalLine, error) {
 	var journals [][]journalLine
 	for _, d := range c.cluster.Datanodes {
@@ -130,7 +130,7 @@ func (c *chaos) journals() ([][]journalLine, error) {
 			return nil, err
 		}
 		c.record.mu.Lock()
-		// Safe to share, because lines are only appended.
+		// The slice needs no copy, because it is append-only.
 		journals = append(journals, c.record.lines[path])
 		c.record.mu.Unlock()
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// checkJournals returns an error if the journals show a violation, given the leaders that metasrv
-// elected. Each element of journals is the journal of one datanode.
+// checkJournals verifies the datanodes' write journals against each other and against the elected
+// leaders in e. It returns the first violation.
 func checkJournals(journals [][]journalLine, e *epochs) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -46,11 +46,11 @@ func checkJournals(journals [][]journalLine, e *epochs) error {
 	return nil
 }
 
-// logPosition is a log position in a region.
+// logPosition identifies one entry in a region's log.
 type logPosition struct{ region, seq uint64 }
 
-// checkAck checks one acknowledgement. before is the previous acknowledgement of the region. e.mu
-// is held.
+// checkAck verifies that the ack l came from the region's leader at that time. before is the
+// region's previous ack. The caller holds e.mu.
 func (e *epochs) checkAck(l, before journalLine) error {
 	leader, ok := e.leaders[epoch{l.region, l.epoch}]
 	switch {

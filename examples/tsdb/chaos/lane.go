@@ -17,12 +17,12 @@ type lane struct {
 	pause  time.Duration
 	faults []fault
 	random *rand.Rand
-	// exclusive is held during each fault. It is nil if other lanes may inject faults at the same
-	// time.
+	// exclusive, if not nil, is locked during each fault of this lane.
 	exclusive sync.Locker
-	// queue has the next faults in random order. Each refill has each fault as often as its weight.
+	// queue holds the upcoming faults, shuffled. A refill adds each fault weight times.
 	queue []fault
-	// skipped has the faults that were not possible. They come first after the next refill.
+	// skipped holds the faults that could not be injected. The next refill puts them at the front
+	// of queue.
 	skipped []fault
 }
 
@@ -41,15 +41,16 @@ func (l *lane) next() fault {
 	return first
 }
 
-// requeue adds a fault that was not possible to the next refill, at most once.
+// requeue schedules f, which could not be injected, for the next refill of the queue. It ignores
+// duplicates.
 func (l *lane) requeue(f fault) {
 	if !slices.ContainsFunc(l.skipped, func(other fault) bool { return other.name == f.name }) {
 		l.skipped = append(l.skipped, f)
 	}
 }
 
-// run injects the faults of a lane in a round, until ctx ends. When run returns, the last fault is
-// undone or has become a lasting fault.
+// run injects l's faults one after another until ctx is done. On return, the last fault is undone
+// or handed over as a lastingFault.
 func (f *injector) run(ctx context.Context, round int, l *lane) {
 	for loadgen.Sleep(ctx, jitter(l.random, l.pause)) {
 		if fault := l.next(); f.skipsMemberFault(round, l, fault) || !f.tryInject(ctx, l, fault) {
@@ -58,10 +59,9 @@ func (f *injector) run(ctx context.Context, round int, l *lane) {
 	}
 }
 
-// tryInject injects a fault of a lane, and reports whether it was possible.
+// tryInject injects, logs and counts fault. It returns false if the fault was not possible.
 func (f *injector) tryInject(ctx context.Context, l *lane, fault fault) bool {
-	// Each fault has its own random generator. So the random numbers that it uses don't change the
-	// faults after it.
+	// Give each fault its own generator, so that its random draws don't affect later faults.
 	r := rand.New(rand.NewPCG(l.random.Uint64(), 0))
 	what := f.injectOne(ctx, l, fault, r)
 	if what == "" {
@@ -79,7 +79,7 @@ func (f *injector) wasInjected(name string) bool {
 	return f.injected[name] > 0
 }
 
-// countFault counts a fault. It ends the faults when the run has injected enough of them.
+// countFault records one injection of the named fault, and stops fault injection at maxFaults.
 func (f *injector) countFault(name string) {
 	f.mu.Lock()
 	f.injected[name]++

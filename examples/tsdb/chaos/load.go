@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// writers is the number of writing clients for each table. There are enough of them to write to
-	// every region, and the checks after a round depend on that.
+	// writers is the number of writing clients per table. It must be large enough to reach every
+	// region, because the recovery check waits for a write to each.
 	writers = 24
 	readers = 4
 	// writePause and readPause are the average pauses of a client between two statements.
 	writePause = 300 * time.Millisecond
 	readPause  = 100 * time.Millisecond
-	// statementTimeout is the timeout of a statement.
+	// statementTimeout limits each SQL statement.
 	statementTimeout = 60 * time.Second
-	// lastRows is how many of a writer's last rows a read checks.
+	// lastRows is the number of a writer's newest rows that each read verifies.
 	lastRows = 200
 )
 
@@ -43,18 +43,18 @@ func replicaCount(table string) int {
 	return 3
 }
 
-// load runs the clients and tracks their results.
+// load runs the SQL writers and readers, and records their histories.
 type load struct {
 	frontends []*sql.DB
 	streams   []*appendHistory
 	latest    []*overwriteHistory
 	// writePause is the average pause of a writer between two statements.
 	writePause time.Duration
-	// violated is called with each violation that a read has found.
+	// violated is called for each violation that a reader detects.
 	violated func(error)
 
 	writes, failedWrites, reads, failedReads atomic.Int64
-	// killed counts the killed frontends. Their statements in progress have failed.
+	// killed counts frontend kills, each of which fails the statements in progress.
 	killed      atomic.Int64
 	slowest     atomic.Int64
 	lastFailure atomic.Pointer[string]
@@ -69,7 +69,8 @@ func newLoad(frontends []*sql.DB, violated func(error)) *load {
 	return l
 }
 
-// writeEvents adds rows for one writer until ctx ends. It doesn't interrupt the last statement.
+// writeEvents runs writer w on the append-only table "events" until ctx is done. It lets the last
+// statement finish.
 func (l *load) writeEvents(ctx context.Context, w int) {
 	l.write(ctx, w, func(random *rand.Rand, frontend int) error {
 		n := 1 + random.IntN(4)
@@ -82,8 +83,8 @@ func (l *load) writeEvents(ctx context.Context, w int) {
 	})
 }
 
-// writeLatest overwrites values for one writer until ctx ends. It doesn't interrupt the last
-// statement.
+// writeLatest runs writer w on the keyed table "latest" until ctx is done. It lets the last
+// statement finish.
 func (l *load) writeLatest(ctx context.Context, w int) {
 	l.write(ctx, w, func(_ *rand.Rand, frontend int) error {
 		key, value := l.latest[w].send()
@@ -93,8 +94,8 @@ func (l *load) writeLatest(ctx context.Context, w int) {
 	})
 }
 
-// write repeatedly calls a function with the index of a frontend. After an error, it switches to
-// the next frontend.
+// write calls writeOne with a frontend index until ctx is done. After an error, it switches to the
+// next frontend.
 func (l *load) write(ctx context.Context, w int, one func(random *rand.Rand, frontend int) error) {
 	random := rand.New(rand.NewPCG(uint64(w), 1))
 	at := w % len(l.frontends)
@@ -131,7 +132,7 @@ func (l *load) exec(frontend int, statement string) error {
 
 func (l *load) recordFailure(failure string) { l.lastFailure.Store(&failure) }
 
-// read runs one reader until ctx ends.
+// read repeatedly reads and verifies a random writer's rows until ctx is done.
 func (l *load) read(ctx context.Context, r int) {
 	random := rand.New(rand.NewPCG(uint64(r), 2))
 	for loadgen.Sleep(ctx, jitter(random, readPause)) {
@@ -161,7 +162,7 @@ func (l *load) read(ctx context.Context, r int) {
 	}
 }
 
-// events reads the rows of a writer, starting at row from.
+// events returns writer w's row numbers in the table "events", starting at from.
 func (l *load) events(frontend, w, from int) (found []int, err error) {
 	err = l.query(frontend, fmt.Sprintf("SELECT seq FROM events WHERE writer = %d AND seq >= %d", w, from), func(rows *sql.Rows) error {
 		var seq int
@@ -172,7 +173,7 @@ func (l *load) events(frontend, w, from int) (found []int, err error) {
 	return found, err
 }
 
-// values reads the values of a writer by key.
+// values returns writer w's key-value pairs in the table "latest".
 func (l *load) values(frontend, w int) (found map[int]int, err error) {
 	found = map[int]int{}
 	err = l.query(frontend, fmt.Sprintf("SELECT k, v FROM latest WHERE writer = %d", w), func(rows *sql.Rows) error {
@@ -209,7 +210,7 @@ func (l *load) rows() (all, known int) {
 	return all, known
 }
 
-// jitter returns a random pause with the average d.
+// jitter returns a random duration between d/2 and 3d/2.
 func jitter(random *rand.Rand, d time.Duration) time.Duration {
 	return d/2 + time.Duration(random.Int64N(int64(d)))
 }

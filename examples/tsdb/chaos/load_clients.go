@@ -11,14 +11,14 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// readFrom is the time of the first row that queries read. There is a row for each host and each of
-// the next readRows seconds. So each query reads the same number of rows.
+// readFrom is the start of the time range that benchmark queries read. The range has one row per
+// host and second, so all queries read the same number of rows.
 var readFrom = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // readRows is the number of rows that a query reads.
 const readRows = 60
 
-// writeQueryRows writes the rows that queries read.
+// writeQueryRows writes the fixed data set for the query benchmark.
 func writeQueryRows(ctx context.Context, w local.Writer) error {
 	for second := range readRows {
 		var body strings.Builder
@@ -46,7 +46,7 @@ func line(to *strings.Builder, host, busy int, at time.Time) {
 	fmt.Fprintf(to, "cpu,host=h%d busy=%d %d\n", host, busy, at.UnixNano())
 }
 
-// reader returns a function that queries the average of one host over the rows of writeQueryRows.
+// reader returns a function that runs one benchmark query: the average over a random host's rows.
 func reader(db *sql.DB) func(context.Context) error {
 	const format = "2006-01-02 15:04:05"
 	from, to := readFrom.Format(format), readFrom.Add(readRows*time.Second).Format(format)

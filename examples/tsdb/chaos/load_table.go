@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// loadTitle is the first row of the results in the table of docs/performance.md.
+// loadTitle is the heading row for this benchmark in the table in docs/performance.md.
 const loadTitle = "| **Example database**, 2 datanodes, 1,000 rows a write | | |\n"
 
-// writeRow returns the row for a number of writers. best is the highest number of rows per second
-// with fewer writers. It is 0 for the first row.
+// writeRow formats a write benchmark result as a Markdown table row. best is the highest rows/s
+// measured with fewer writers, or 0.
 func writeRow(writers int, d loadResult, best float64) string {
 	rate := d.perSecond(batchRows)
 	text := fmt.Sprintf("%s rows/s", formatRate(rate))
@@ -32,7 +32,7 @@ func writeRow(writers int, d loadResult, best float64) string {
 	return fmt.Sprintf("| %d %s | %s | |\n", writers, name, text)
 }
 
-// queryRow returns the row for all numbers of readers.
+// queryRow formats all query benchmark results as one Markdown table row.
 func queryRow(readers []int, results []loadResult) string {
 	var counts, rates, medians []string
 	failed := 0
@@ -76,7 +76,7 @@ func formatThousands(n int) string {
 	return digits
 }
 
-// formatDuration returns a duration in the units of the table, such as "40 ms" and "1.3 s".
+// formatDuration formats d like "40 ms" or "1.3 s".
 func formatDuration(d time.Duration) string {
 	if d < time.Second {
 		return fmt.Sprintf("%d ms", d.Round(time.Millisecond).Milliseconds())

@@ -33,33 +33,31 @@ func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 // config has the settings of a run.
 type config struct {
 	bin local.Binaries
-	// old has the programs of a release. If it is set, the run tests an upgrade from them, without
-	// random faults.
+	// old holds the binaries of an earlier release. If set, the run tests an upgrade from them and
+	// injects no random faults.
 	old      local.Binaries
 	seed     uint64
 	duration time.Duration
 	// maxFaults is the number of faults after which the run ends. 0 means no limit.
 	maxFaults int
-	// only selects the faults whose names begin with one of these prefixes. The prefixes are
-	// separated by commas.
+	// only is a comma-separated list of name prefixes that selects the faults to inject.
 	only string
-	// broken is the name of the fence that the datanodes leave out. They must be built with the tag
-	// "broken".
+	// broken is the safety check ("lease" or "epoch") that datanodes skip, to prove that the run
+	// detects it. It needs the build tag "broken".
 	broken string
-	// slack is added to each time in which the cluster must recover.
+	// slack extends every recovery deadline.
 	slack time.Duration
-	// overloaded means that processes may not run for seconds at a time.
+	// overloaded is true if the machine is so busy that processes may stall for seconds.
 	overloaded bool
-	// balance means that metasrv moves regions because of their load meanwhile.
+	// balance enables load-based region moves during the run.
 	balance bool
-	// keep means that the folder with data and logs is not deleted.
+	// keep preserves the data and log directory after the run.
 	keep bool
 }
 
 func (c config) upgrades() bool { return c.old != local.Binaries{} }
 
-// hasDuration reports whether the time of the run is limited. A run that counts faults needs no
-// duration.
+// hasDuration reports whether the run has a time limit. With -faults, the limit is optional.
 func (c config) hasDuration() bool { return c.duration > 0 || c.maxFaults == 0 }
 
 // length describes how long the run lasts.
@@ -75,10 +73,10 @@ func (c config) length() string {
 	return fmt.Sprintf("%d faults", c.maxFaults)
 }
 
-// caught reports whether a run with a disabled fence has failed as expected.
+// caught reports whether err is the expected failure of a run with -broken.
 func (c config) caught(err error) bool { return c.broken != "" && errors.Is(err, errWrongData) }
 
-// validate returns an error that names an invalid flag.
+// validate returns an error for the first invalid flag.
 func (c config) validate() error {
 	if err := c.old.Check(); c.upgrades() && err != nil {
 		return fmt.Errorf("-upgrade: %w", errors.Unwrap(err))

@@ -8,24 +8,22 @@ import (
 // keysPerWriter is how many keys a writer overwrites in turn.
 const keysPerWriter = 5
 
-// overwriteHistory tracks the writes of one writer to a table with a primary key. The writer
-// overwrites a few keys with rising values. So a read shows if a write was lost, or if an old write
-// came back.
+// overwriteHistory tracks one writer's updates to a table with a primary key. Each key's values
+// increase, so a read reveals lost or resurrected writes.
 //
-// If the outcome of a write is unknown, the write may still be stored later. So the writer replaces
-// the key by a new key.
+// After a write with an unknown outcome, the writer switches to a new key, because that write may
+// still be applied later.
 type overwriteHistory struct {
 	writer int
 
 	mu sync.Mutex
-	// values has the state of each key. current has the keys that the writer uses now.
+	// values is indexed by key. activeKeys lists the keys that are still being overwritten.
 	values  []value
 	current [keysPerWriter]int
 	nextKey int
 }
 
-// value has the highest value that was sent for a key, and the highest acknowledged value. 0 means
-// none.
+// value holds the highest sent and the highest acknowledged value of one key. 0 means none.
 type value struct{ sent, acknowledged int }
 
 func newOverwriteHistory(writer int) *overwriteHistory {
@@ -46,7 +44,7 @@ func (l *overwriteHistory) send() (key, value int) {
 	return key, l.values[key].sent
 }
 
-// recordOutcome records whether a value was acknowledged.
+// recordOutcome records the result of a write. If the write failed, it replaces key with a new key.
 func (l *overwriteHistory) recordOutcome(key, sent int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -69,8 +67,8 @@ func (l *overwriteHistory) expect() []int {
 	return minValues
 }
 
-// check returns an error if the values that a read has found are wrong. minValues is the result of
-// expect from before the read.
+// check returns an error if found has a value that was never sent or is below minValues. Take
+// minValues before the read starts.
 func (l *overwriteHistory) check(minValues []int, found map[int]int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -17,10 +17,10 @@ const (
 	roundDuration = 45 * time.Second
 	// fullCoverageDuration is how long a run must last to inject every kind of fault.
 	fullCoverageDuration = 5 * time.Minute
-	// minRoundDuration is the remaining time that another round needs.
+	// minRoundDuration is the minimum remaining run time for starting another round.
 	minRoundDuration = 15 * time.Second
-	// maxEmptyRounds is the number of rounds without a fault after which a run with -faults gives
-	// up.
+	// maxEmptyRounds is how many rounds a run with -faults may go without any possible fault before
+	// it fails.
 	maxEmptyRounds = 2 * memberFaultPeriod
 	// recoveryTimeout is how long it may take after a round until every region accepts writes
 	// again. It is the sum of these steps:
@@ -33,9 +33,9 @@ const (
 	recoveryTimeout = 3*time.Second + 3*lease + 2*time.Second + 5*time.Second
 )
 
-// runRounds disturbs the cluster until ctx ends, and undoes all faults. After each round, every
-// region must accept writes again, although some datanodes stay disturbed. A backup is restored
-// after every third round, and after the last one.
+// runRounds injects rounds of faults until ctx is done, and then undoes all faults. After each
+// round, every region must accept writes again, even with some datanodes still down. A backup is
+// restored after every third round and after the last.
 func (f *injector) runRounds(ctx context.Context) error {
 	for n := 0; ; n++ {
 		round, end := context.WithTimeout(ctx, roundDuration)
@@ -67,8 +67,8 @@ func (f *injector) runRounds(ctx context.Context) error {
 	}
 }
 
-// injectMissing injects the faults that were never possible during the rounds of a long run. They
-// are possible now, because nothing else is disturbed.
+// injectMissing ends a long run by injecting each kind of fault that was never possible during the
+// rounds. With no other fault active, each should succeed.
 func (f *injector) injectMissing(ctx context.Context) error {
 	if f.duration < fullCoverageDuration {
 		return nil
@@ -98,8 +98,8 @@ func (f *injector) checkAllInjected() error {
 	return nil
 }
 
-// runRecoveryPhase waits until all regions accept writes again. If there is time left, it then
-// makes one more fault.
+// runRecoveryPhase waits until all regions accept writes again. If timeLeft is true, it then
+// injects one of recoveryFaults.
 func (f *injector) runRecoveryPhase(ctx context.Context, timeLeft bool) error {
 	if err := f.awaitWrites(ctx, time.Now()); err != nil || !timeLeft || f.hasViolations() || len(f.recoveries.faults) == 0 {
 		return err
@@ -140,7 +140,7 @@ func (f *injector) regionsWithoutWrites(since time.Time) (waiting []uint64) {
 	return waiting
 }
 
-// describeLasting describes the datanodes with lasting faults.
+// describeLasting lists the datanode faults that are still active, as a suffix for log messages.
 func (f *injector) describeLasting() string {
 	f.lastingMu.Lock()
 	defer f.lastingMu.Unlock()
@@ -151,7 +151,7 @@ func (f *injector) describeLasting() string {
 	return text
 }
 
-// describe returns metasrv's view of the given regions.
+// describe formats metasrv's view of the given regions for an error message.
 func (f *injector) describe(ctx context.Context, ids []uint64) string {
 	now := f.snapshotRegions(ctx)
 	var parts []string
@@ -169,7 +169,7 @@ func (f *injector) describe(ctx context.Context, ids []uint64) string {
 	return strings.Join(parts, "\n  ")
 }
 
-// nodeProblems returns what metasrv says about each datanode, and which procedures run.
+// nodeProblems formats each node's state and the running procedures for an error message.
 func (f *injector) nodeProblems(ctx context.Context) string {
 	nodes, err := f.client.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{})
 	if err != nil {

@@ -109,13 +109,12 @@ func throughput(ctx context.Context, bin local.Binaries, out *local.StepPrinter)
 // loadResult has the results of all clients of one measurement.
 type loadResult struct {
 	latency loadgen.Histogram // of the successful calls
-	// refused counts the calls that the frontend refused because of overload, and failed the other
-	// calls without success.
+	// refused counts the calls rejected because of overload. failed counts all other errors.
 	refused, failed int
 	err             error // the last error
 }
 
-// perSecond returns the number of rows or queries per second. each is their number in one call.
+// perSecond returns the throughput in items per second, given the number of items per call.
 func (d loadResult) perSecond(each int) float64 {
 	return float64(d.latency.Count()) * float64(each) / loadTime.Seconds()
 }
@@ -130,8 +129,8 @@ func (d loadResult) String() string {
 	return text
 }
 
-// runClients runs do repeatedly in each client. It counts only the calls that end in loadTime after
-// warmUp.
+// runClients calls do in a loop from the given number of goroutines. It excludes the warm-up period
+// from the result.
 func runClients(ctx context.Context, clients int, do func(context.Context) error) loadResult {
 	ctx, cancel := context.WithTimeout(ctx, warmUp+loadTime)
 	defer cancel()

@@ -24,18 +24,18 @@ import (
 const (
 	// timedRegions is how many regions a datanode leads when it is killed or drained.
 	timedRegions = 500
-	// kills is how often a datanode is killed. The first kill doesn't count, because it only moves
-	// all regions to one datanode.
+	// kills is the number of failovers. The first is excluded from the result, because it only
+	// gathers all region leaders on one datanode.
 	kills = 6
-	// lease is metasrv's default for the length of leases. slack is how long a failover may take
-	// after the end of a lease.
+	// lease is metasrv's default region lease duration. failoverSlack is the extra time allowed for
+	// a failover after the lease expires.
 	lease, slack = 3 * time.Second, 500 * time.Millisecond
-	// probeAttempts is how often a write to a region is tried. Each attempt may take long, because
-	// the frontend retries by itself.
+	// probeAttempts is the maximum number of attempts per probe write. Few are needed, because the
+	// frontend also retries internally.
 	probeAttempts = 3
 	drainWriters  = 4
-	// electionPoll is how often the run asks metasrv for the region leaders. The interval is long
-	// enough that the responses, which list all regions, cost little.
+	// electionPoll is the interval for polling the region leaders. It is not shorter, because each
+	// poll lists all regions.
 	electionPoll = 100 * time.Millisecond
 	drainTimeout = 5 * time.Minute
 )
@@ -110,7 +110,7 @@ func (t *timingRun) start(ctx context.Context) (err error) {
 	return err
 }
 
-// createTimed returns the statement that creates the table. Row k belongs to region k.
+// createTimed returns the CREATE TABLE statement for the timing test. Key k maps to region k.
 func createTimed() string {
 	bounds := make([]string, timedRegions)
 	for i := range bounds {
@@ -121,8 +121,8 @@ func createTimed() string {
 		strings.Join(bounds, ", ") + ")"
 }
 
-// probe writes one row to each region, all at the same time, and retries after errors. It returns
-// the sorted times until the writes were acknowledged. So it shows when each region accepts writes.
+// probe concurrently writes one row to each region, with retries, and returns the sorted latencies.
+// After a kill, they show how long each region was unavailable.
 func (t *timingRun) probe(ctx context.Context, v int) ([]time.Duration, error) {
 	took, errs := make([]time.Duration, timedRegions), make([]error, timedRegions)
 	var clients sync.WaitGroup
@@ -145,7 +145,7 @@ func (t *timingRun) probe(ctx context.Context, v int) ([]time.Duration, error) {
 	return took, errors.Join(errs...)
 }
 
-// failover kills the two datanodes in turn, each when it leads all regions.
+// failover measures the failover time by repeatedly killing the datanode that leads all regions.
 func (t *timingRun) failover(ctx context.Context) error {
 	var elections, writes []time.Duration
 	for n := range kills {
@@ -157,12 +157,12 @@ func (t *timingRun) failover(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// Measure the same writes without a fault. This also opens the connections.
+		// Measure a fault-free baseline, which also warms up the connections.
 		well, err := t.probe(ctx, n+1)
 		if err != nil {
 			return err
 		}
-		// Wait for a random part of a heartbeat interval.
+		// Kill the datanode at a random point in its heartbeat interval.
 		loadgen.Sleep(ctx, time.Duration(rand.Int64N(int64(time.Second))))
 		victim.Process.Kill()
 		elected := t.awaitElections(ctx, victim.ID)

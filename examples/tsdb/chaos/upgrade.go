@@ -14,8 +14,8 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// upgradeSteps upgrade a cluster from a release to the current build. The last datanode runs only
-// the current build, and starts when an upgraded member leads.
+// upgradeSteps is the script for a rolling upgrade from a release to the current build. The last
+// datanode never runs the release: it joins once an upgraded member leads.
 var upgradeSteps = []fault{
 	step("upgrade a member, and let it lead", func(f *injector) {
 		f.install(f.cluster.Members[0], "")
@@ -43,7 +43,7 @@ var upgradeSteps = []fault{
 	}, onFrontend(0, false), onFrontend(1, false)),
 }
 
-// step returns one step of an upgrade.
+// step wraps parts as a fault, so that the injector can run them as one upgrade step.
 func step(name string, parts ...func(*injector)) fault {
 	return fault{name, 1, func(_ context.Context, f *injector, _ *rand.Rand) string {
 		for _, part := range parts {
@@ -53,12 +53,12 @@ func step(name string, parts ...func(*injector)) fault {
 	}}
 }
 
-// releaseIn returns the programs in a folder.
+// releaseIn returns the paths of the release binaries in dir.
 func releaseIn(dir string) local.Binaries {
 	return local.Binaries{Metasrv: filepath.Join(dir, "metasrv"), Metactl: filepath.Join(dir, "metactl"), TSDB: filepath.Join(dir, "tsdb")}
 }
 
-// useRelease lets the processes begin with the programs of the release.
+// useRelease configures the processes to start with the old release's binaries.
 func (c *chaos) useRelease() {
 	for _, m := range c.cluster.Members {
 		m.ReleaseBinary = c.old.Metasrv
@@ -90,13 +90,15 @@ func (f *injector) upgrade(ctx context.Context) error {
 	return nil
 }
 
-// install restarts a member with the given released binary. "" means the current build.
+// install restarts m with the binary at the path release, or with the current build if release is
+// "".
 func (f *injector) install(m *local.Member, release string) {
 	m.ReleaseBinary = release
 	f.restartGracefully(m)
 }
 
-// installDatanode is install for a datanode. It waits until all replicas are in sync again.
+// installDatanode restarts d with the binary at the path release ("" for the current build), and
+// waits until all replicas are in sync.
 func (f *injector) installDatanode(d *local.Datanode, release string) {
 	f.check(d.Process.Stop())
 	d.ReleaseBinary = release
@@ -104,7 +106,8 @@ func (f *injector) installDatanode(d *local.Datanode, release string) {
 	f.check(errors.Join(f.awaitWrites(context.Background(), time.Now()), f.settle(context.Background())))
 }
 
-// onFrontend returns a step that restarts a frontend with the release, or with the current program.
+// onFrontend returns an action that restarts frontend i with the old release if old is true, and
+// otherwise with the current build.
 func onFrontend(i int, old bool) func(*injector) {
 	return func(f *injector) {
 		e := f.cluster.Frontends[i]
@@ -128,7 +131,7 @@ func (f *injector) transferLeadership(m *local.Member) {
 	})
 }
 
-// upgradeMembers upgrades all members, and waits until the cluster uses their command version.
+// upgradeMembers upgrades all members, and waits until the cluster version has increased.
 func (f *injector) upgradeMembers() {
 	version := func(ctx context.Context) (uint32, error) {
 		s, err := f.client.Cluster().Status(ctx, &metasrvpb.StatusRequest{})

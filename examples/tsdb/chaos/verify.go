@@ -61,7 +61,7 @@ func (c *chaos) settle(ctx context.Context) error {
 	}
 }
 
-// unsettled returns the first problem that settle must wait for, or "".
+// unsettled returns the first reason why the cluster has not fully recovered, or "".
 func (c *chaos) unsettled(ctx context.Context) string {
 	regions, err := c.regions(ctx)
 	if err != nil {
@@ -103,7 +103,7 @@ func (c *chaos) unsettled(ctx context.Context) string {
 		p := running.GetProcedures()[0]
 		return fmt.Sprintf("procedure %d (region %d, node %d) waits for %s", p.GetProcedureId(), p.GetRegionId(), p.GetNodeId(), p.GetWaitingFor())
 	}
-	// A frontend that was just restarted may not listen yet.
+	// Ping the frontends too, because one that was just restarted may not be listening yet.
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	for frontend, db := range c.dbs {
@@ -144,8 +144,8 @@ func (c *chaos) verify(ctx context.Context) error {
 	return err
 }
 
-// verifyJournals checks the journals of the datanodes so far. It returns the number of
-// acknowledgements.
+// verifyJournals checks the datanodes' write journals, and returns the number of acknowledged
+// writes in them.
 func (c *chaos) verifyJournals() (acks int, err error) {
 	journals, err := c.journals()
 	if err != nil {
@@ -165,9 +165,8 @@ func (c *chaos) verifyJournals() (acks int, err error) {
 }
 
 // compareReplicas reads each replica directly and checks that all replicas of a region have the
-// same rows. A datanode may still be starting when the faults end. Its replicas may leave the
-// in-sync set once more, or it may have to connect to others first. Then compareReplicas waits
-// until the cluster has recovered, and tries again.
+// same rows. Reads can fail while a restarted datanode reconnects or drops out of the in-sync set.
+// In that case it waits for the cluster to recover and retries.
 func (c *chaos) compareReplicas(ctx context.Context) error {
 	for deadline := time.Now().Add(settleTimeout + c.slack); ; {
 		err := c.compareReplicasOnce(ctx)
@@ -247,7 +246,7 @@ func (c *chaos) dump(ctx context.Context, r *metasrvpb.RegionInfo, p *metasrvpb.
 	}
 }
 
-// endOfStream returns nil if err is the end of a response.
+// endOfStream returns nil if err is io.EOF, and err otherwise.
 func endOfStream(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil

@@ -13,7 +13,8 @@ import (
 // killDatanode kills the datanode that leads the most regions. It shows that all rows can still be
 // read and written. Then it restarts the datanode.
 func (d *demo) killDatanode(ctx context.Context, w *writer) error {
-	// On a busy machine, a follower may have left the in-sync set. It could not take over.
+	// Wait until all followers are in sync and able to take over. On a busy machine, one may have
+	// fallen behind.
 	inSync := func() bool { return local.AllReplicasInSync(ctx, d.client) }
 	if err := d.wait(ctx, "all replicas to be in sync", inSync); err != nil {
 		return err
@@ -36,7 +37,7 @@ func (d *demo) killDatanode(ctx context.Context, w *writer) error {
 	}
 	d.out.Print("%d rows were read without it, in %s", rows, time.Since(read).Round(time.Millisecond))
 	acknowledged := w.acknowledged.Load()
-	// The current batch may have been sent before the kill, but the next batch was not.
+	// Wait for two batches, because the first may have been sent before the kill.
 	if err := d.wait(ctx, "writes to go on", func() bool { return w.acknowledged.Load() >= acknowledged+2 }); err != nil {
 		return err
 	}

@@ -20,9 +20,8 @@ import (
 const (
 	// loadWindow is the planning interval, which is usually 10 minutes.
 	loadWindow = 10 * time.Second
-	// electionTimeout and diskTimeout are settings of the members. They are longer than usual,
-	// because all processes share a machine that may be busy. A new metasrv leader gives no advice
-	// at first.
+	// electionTimeout and diskTimeout are longer than the defaults, to avoid leader changes on a
+	// busy machine. A leader change would delay the scaling advice.
 	electionTimeout = 3 * time.Second
 	diskTimeout     = time.Minute
 	addLookahead    = time.Minute
@@ -33,17 +32,18 @@ const (
 )
 
 const (
-	// speed is the speed of each datanode, which gives it a capacity of nodeUnits WCU/s.
+	// speed is each datanode's speed, as a fraction of a core. It yields a capacity of nodeCapacity
+	// write capacity units per second (WCU/s).
 	speed     = 0.1
 	nodeUnits = 140
-	// fullLoad is the highest load in WCU/s. It uses 79 % of four datanodes, which is too much, and
-	// 64 % of five.
+	// fullLoad is the peak load in WCU/s. Four datanodes would be 79 % utilised, which triggers
+	// scaling up; five are 64 % utilised.
 	fullLoad = 445
 	// maxDatanodes is the number of datanodes that fullLoad needs.
 	maxDatanodes = 5
 	// loadDuration is how long the load lasts with -stay.
 	loadDuration = 5 * time.Minute
-	// resizeTimeout is how long the cluster may take for a change of its datanodes. Usually that is
+	// resizeTimeout limits the wait for one datanode to be added or removed, which usually takes
 	// two minutes.
 	resizeTimeout = 10 * time.Minute
 )
@@ -70,14 +70,14 @@ func (d *demo) enableAutoscaling(ctx context.Context) error {
 // fleet tracks the datanodes and the scaling decisions.
 type fleet struct {
 	mu sync.Mutex
-	// ids has the datanodes that metasrv knows. sizes is the history of their count.
+	// ids lists the registered datanodes. sizes is the history of their count.
 	ids   []string
 	sizes []int
-	// decisions has the last state of each piece of advice.
+	// decisions maps the id of each scaling decision to its last seen state.
 	decisions map[uint64]metasrvpb.DecisionState
 }
 
-// watch prints each piece of advice, and each change of the datanodes, until ctx is done.
+// watch prints scaling decisions and changes to the set of datanodes until ctx is done.
 func (d *demo) watch(ctx context.Context, f *fleet) {
 	for sleep(ctx, time.Second) == nil {
 		decisions, err := d.client.Scheduler().ListDecisions(ctx, &metasrvpb.ListDecisionsRequest{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY})
@@ -95,7 +95,7 @@ func (d *demo) watch(ctx context.Context, f *fleet) {
 	}
 }
 
-// describeDecisions returns a text for each decision that is new or has ended.
+// describeDecisions returns a log message for each decision that is new or has just finished.
 func (f *fleet) describeDecisions(decisions []*metasrvpb.Decision) (news []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -122,7 +122,8 @@ func (f *fleet) describeDecisions(decisions []*metasrvpb.Decision) (news []strin
 	return news
 }
 
-// changed describes a change of the set of datanodes, or returns "".
+// changed records the current datanodes. It returns a log message if the set has changed, and ""
+// otherwise.
 func (f *fleet) changed(nodes []*metasrvpb.Node) string {
 	var ids []string
 	for _, n := range nodes {
@@ -151,7 +152,7 @@ func (f *fleet) allSizes() []int {
 	return slices.Clone(f.sizes)
 }
 
-// settled reports whether all advice has been followed.
+// settled reports whether no scaling decision is admitted or running.
 func (f *fleet) settled() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -163,7 +164,7 @@ func (f *fleet) settled() bool {
 	return true
 }
 
-// putLoad puts load on the cluster until ctx is done. It returns the number of acknowledged rows.
+// putLoad writes at a rising rate until ctx is done. It returns the number of acknowledged rows.
 func (d *demo) putLoad(ctx context.Context) (int, error) {
 	d.out.Print("clients write more and more, up to %d WCU/s. A datanode can take %d WCU/s", fullLoad, nodeUnits)
 	rows, err := load.Write(ctx, d.db, fullLoad)
@@ -171,8 +172,8 @@ func (d *demo) putLoad(ctx context.Context) (int, error) {
 	return rows, err
 }
 
-// checkAutoscaling checks that the cluster has more datanodes while there is load, and that it
-// keeps all rows.
+// checkAutoscaling checks that the cluster scales up under load and back down afterwards, without
+// losing rows.
 func (d *demo) checkAutoscaling(ctx context.Context) error {
 	f := &fleet{}
 	var background sync.WaitGroup
@@ -214,7 +215,7 @@ func (d *demo) checkAutoscaling(ctx context.Context) error {
 	return nil
 }
 
-// awaitSize waits until the cluster has a number of datanodes, and all advice has been followed.
+// awaitSize waits until the cluster has size datanodes and no scaling decision is in progress.
 func (d *demo) awaitSize(ctx context.Context, f *fleet, size int) error {
 	defer d.out.ReportWaiting(fmt.Sprintf("the cluster to have %d datanodes, which takes minutes", size))()
 	last, since := f.size(), time.Now()

@@ -13,10 +13,10 @@ import (
 	"github.com/shirou/gopsutil/v4/net"
 )
 
-// point is one row of the table metrics.
+// point is one row of the "metrics" table.
 type point struct {
 	metric, device string
-	// at is in whole microseconds, because the MySQL protocol shows no more digits.
+	// at is the timestamp, truncated to the MySQL protocol's microsecond precision.
 	at    time.Time
 	value float64
 }

@@ -43,19 +43,20 @@ const createDeploys = `CREATE TABLE deploys (
 
 var errInterrupted = errors.New("interrupted")
 
-// demo is one run of the demo.
+// demo holds the settings and the cluster of one run.
 type demo struct {
-	// keepRunning means that the cluster runs until it is interrupted. Then an interrupt is not an
+	// keepRunning is true if the cluster runs until Ctrl-C, in which case an interrupt is not an
 	// error.
 	keepRunning bool
 	out         *local.StepPrinter
 	bin         local.Binaries
 	keep        bool
-	// platform starts and ends the datanodes. If it is nil, the demo does that.
+	// platform is the autoscaler process that starts and stops datanodes. If nil, the demo starts
+	// them itself.
 	platform *local.Platform
-	// loaded means that the demo generates load with -stay.
+	// loaded enables the load generator in -stay mode.
 	loaded bool
-	// encrypt means that connections are encrypted.
+	// encrypt enables TLS on all connections.
 	encrypt bool
 
 	cluster *local.Cluster
@@ -125,14 +126,14 @@ func (d *demo) end() error {
 	return errors.Join(errs...)
 }
 
-// wait waits until condition returns true. If that takes more than a moment, it says what it is
-// waiting for.
+// wait polls until condition returns true. During a long wait it prints a progress message with
+// what.
 func (d *demo) wait(ctx context.Context, what string, condition func() bool) error {
 	defer d.out.ReportWaiting(what)()
 	return d.cluster.Wait(ctx, what, condition)
 }
 
-// leader waits until a member is the metasrv leader, and returns the member.
+// leader waits until a metasrv leader is elected, and returns it.
 func (d *demo) leader(ctx context.Context, what string) (leader *local.Member, err error) {
 	err = d.wait(ctx, what, func() bool {
 		leader = d.cluster.Leader(ctx)

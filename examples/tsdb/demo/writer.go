@@ -10,13 +10,13 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// rowKey identifies a row of the table metrics.
+// rowKey is the key of a row in the "metrics" table.
 type rowKey struct {
 	metric, device string
 	micros         int64
 }
 
-// ledger records the written rows.
+// ledger records the acknowledged rows, for the final verification.
 type ledger struct {
 	// acknowledged has the value of each acknowledged row. All of them must be read back.
 	acknowledged map[rowKey]float64
@@ -27,7 +27,7 @@ type ledger struct {
 // writer writes the machine's metrics as line protocol.
 type writer struct {
 	frontend local.Writer
-	// host is the name of the machine, and dir a folder on the disk that is measured.
+	// host is the machine's name. dir selects the file system whose usage is reported.
 	host, dir string
 	interval  time.Duration
 	// acknowledged counts the acknowledged batches. Other goroutines may read it.
@@ -40,8 +40,8 @@ func (d *demo) newWriter(every time.Duration) (*writer, error) {
 	return &writer{frontend: local.Writer{Client: c, URL: url + "/write?precision=us&db=public"}, host: hostName(), dir: d.cluster.Dir, interval: every}, err
 }
 
-// run writes until ctx ends. It repeats a batch until the batch is acknowledged. That is safe,
-// because the rows keep their primary keys.
+// run writes until ctx is done, retrying each batch until it is acknowledged. Retries are
+// idempotent, because they reuse the primary keys.
 func (w *writer) run(ctx context.Context) (*ledger, error) {
 	l := &ledger{acknowledged: map[rowKey]float64{}}
 	ticker := time.NewTicker(w.interval)
@@ -65,7 +65,7 @@ func (w *writer) run(ctx context.Context) (*ledger, error) {
 	}
 }
 
-// batchTimeout is the timeout for a batch.
+// batchTimeout limits how long one batch is retried.
 const batchTimeout = 30 * time.Second
 
 func (w *writer) send(points []point, l *ledger) error {

@@ -20,7 +20,7 @@ func (t *Map) Delete(key string) (prev []byte, existed bool) {
 	return prev, true
 }
 
-// delete removes a key that exists.
+// delete removes key, which must exist, from the subtree *at.
 func (t *Map) delete(at **page, key string) (prev []byte) {
 	p := t.writablePage(at)
 	if p.children == nil {
@@ -37,7 +37,7 @@ func (t *Map) delete(at **page, key string) (prev []byte) {
 	return prev
 }
 
-// remove removes a key from a page, with its value or with the child after it.
+// remove deletes the i-th key, along with its value (leaf) or its right child (inner page).
 func (p *page) remove(i int) {
 	n := int(p.n)
 	copy(p.heads[i:], p.heads[i+1:n])
@@ -53,8 +53,8 @@ func (p *page) remove(i int) {
 	p.n--
 }
 
-// mergeChildren merges the two children around a separator into one page. If they don't fit, it
-// distributes their keys evenly.
+// mergeChildren merges p's children i and i+1. If they don't fit in one page, it rebalances them
+// evenly.
 func (t *Map) mergeChildren(p *page, i int) {
 	left, right := t.writablePage(&p.children[i]), t.writablePage(&p.children[i+1])
 	var keys [2*pageKeys + 1]string

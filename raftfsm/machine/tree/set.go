@@ -19,18 +19,19 @@ func (t *Map) Set(key string, value []byte) (prev []byte, existed bool) {
 	return prev, existed
 }
 
-// split is the new page from splitting a full one.
+// split describes the new right sibling created by splitting a full page.
 type split struct {
 	// key is the lowest key of right.
 	key   string
 	right *page
 }
 
-// Replace does the same as Set for a key that was found at a place, without another search. It also
-// returns the map's own copy of the key. It does nothing and returns false if the leaf is shared,
-// or has another key at that Place.
+// Replace is a fast path for Set that skips the search, given the result of Find(key). It also
+// returns the stored key string, so that the caller can share its memory. It does nothing and
+// returns false if the leaf is shared with a copy, or if at doesn't point to key.
 func (t *Map) Replace(at Place, key string, value []byte) (own string, prev []byte, done bool) {
-	// If a leaf isn't shared, the pages above it aren't either.
+	// Checking the leaf's owner is enough, because the ancestors of an unshared leaf are unshared
+	// too.
 	if at.leaf == nil || at.leaf.owner != t.owner || at.leaf.keys[at.i] != key {
 		return "", nil, false
 	}
@@ -56,7 +57,8 @@ func (t *Map) set(at **page, key string, value []byte) (prev []byte, existed boo
 	return prev, existed, t.insert(p, i, below.key, nil, below.right)
 }
 
-// writablePage returns the page if it isn't shared, and otherwise replaces it by a copy.
+// writablePage returns *at for writing. If the page is shared with another Map, it first replaces
+// *at with a copy.
 func (t *Map) writablePage(at **page) *page {
 	p := *at
 	if p.owner == t.owner {
@@ -72,8 +74,8 @@ func (t *Map) writablePage(at **page) *page {
 	return &mine
 }
 
-// insert inserts a key into a page, with its value or with the child after it. It splits a full
-// page.
+// insert inserts key at index i of p, with its value (leaf) or right child (inner page). If p is
+// full, it splits p and returns the new sibling.
 func (t *Map) insert(p *page, i int, key string, value []byte, child *page) *split {
 	if p.n < pageKeys {
 		p.insert(i, key, value, child)
@@ -92,7 +94,7 @@ func (t *Map) insert(p *page, i int, key string, value []byte, child *page) *spl
 	return s
 }
 
-// split moves the keys of a full page from index middle on to a new page.
+// split moves the keys at index middle and above from the full page p to a new right sibling.
 func (t *Map) split(p *page, middle int) *split {
 	right := &page{owner: t.owner}
 	s := &split{key: p.keys[middle], right: right}

@@ -1,41 +1,40 @@
-// Package tree has the ordered map that holds the replicated state. The map is faster than the
-// B-trees of libraries. docs/performance.md has the comparison.
+// Package tree implements the copy-on-write ordered map that holds the replicated state.
+// docs/performance.md compares it with third-party B-trees, which are slower.
 package tree
 
 import "strings"
 
-// Map is an ordered map with cheap copies. Copies share pages. A map that writes to a shared page
-// copies the page first.
+// Map is an ordered map, implemented as a copy-on-write B+tree. Copies are cheap, because they
+// share pages.
 //
-// It is a B+tree. For each key, a page also has a head: eight bytes of the key, from the position
-// where the page's keys begin to differ. A search compares heads, because fetching each key from
-// another place in memory would take most of its time.
+// Each page stores an inline "head" per key: the eight bytes after the prefix that all keys of the
+// page share. Searches compare heads first, which avoids a cache miss per key.
 type Map struct {
 	root *page
-	// owner identifies the map in pages that aren't shared.
+	// owner tags the pages that this Map may modify in place.
 	owner *owner
 	count int
 }
 
-// owner is identified by its address. It must not have size 0, because Go may give all values of
-// size 0 the same address.
+// owner is a copy-on-write ownership token, compared by address. It has a non-zero size, because
+// zero-size values may share an address.
 type owner struct{ _ byte }
 
 // pageKeys is the number of keys in a full page. A page of this size just fits one of the size
 // classes of Go's allocator (1,792 bytes).
 const pageKeys = 36
 
-// page is either a leaf with keys and values, or has children. Then its keys separate the children:
-// keys[i] is the lowest key that children[i+1] can have.
+// page is a B+tree node. A leaf holds keys and values. In an inner page, keys[i] is the lower bound
+// of children[i+1].
 type page struct {
 	owner *owner
-	// children is nil in a leaf. It is close to the fields that a search reads first.
+	// children is nil in a leaf. It is declared here to share a cache line with the other fields
+	// that a search reads first.
 	children *[pageKeys + 1]*page
 	n        int32
-	// skip is a number of bytes that all keys have in common.
+	// skip is the length of a prefix that all keys in the page share.
 	skip int32
-	// heads has the eight bytes after the first skip bytes of each key, as a number. Missing bytes
-	// are zeros.
+	// heads holds each key's first eight bytes after the shared prefix, big-endian and zero-padded.
 	heads  [pageKeys]uint64
 	keys   [pageKeys]string
 	values [pageKeys][]byte
@@ -47,7 +46,7 @@ func New() *Map { return &Map{owner: new(owner)} }
 // Len returns the number of keys.
 func (t *Map) Len() int { return t.count }
 
-// Copy returns a map with the same pairs. Changes to one map don't affect the other.
+// Copy returns an independent copy of t in constant time.
 func (t *Map) Copy() *Map {
 	t.owner = new(owner)
 	return &Map{root: t.root, owner: new(owner), count: t.count}
@@ -56,14 +55,14 @@ func (t *Map) Copy() *Map {
 // Get returns the value of a key.
 func (t *Map) Get(key string) ([]byte, bool) { return t.Find(key).Value() }
 
-// Place is the position of a key. It is valid until the map changes. The zero value means that
-// there is no such key.
+// Place is the location of a key in a Map, valid until the Map changes. The zero value means "not
+// found".
 type Place struct {
 	leaf *page
 	i    int
 }
 
-// Value returns the value at the place. It returns false if there is no such key.
+// Value returns the value of the key that Find located, or false if it was not found.
 func (at Place) Value() ([]byte, bool) {
 	if at.leaf == nil {
 		return nil, false
@@ -71,7 +70,7 @@ func (at Place) Value() ([]byte, bool) {
 	return at.leaf.values[at.i], true
 }
 
-// Find returns the place of a key.
+// Find returns the location of key, for use with Place.Value and Replace.
 func (t *Map) Find(key string) Place {
 	p := t.root
 	if p == nil {
@@ -86,7 +85,7 @@ func (t *Map) Find(key string) Place {
 	return Place{}
 }
 
-// Ascend calls yield with each pair from a key on, sorted by key, until yield returns false.
+// Ascend calls yield for each pair with key >= from, in key order, until yield returns false.
 func (t *Map) Ascend(from string, yield func(string, []byte) bool) {
 	if t.root != nil {
 		t.root.ascend(from, yield)
@@ -112,7 +111,7 @@ func (p *page) ascend(from string, yield func(string, []byte) bool) bool {
 	return true
 }
 
-// childIndex returns the index of the child that can have a key.
+// childIndex returns the index of the child whose range contains key.
 func (p *page) childIndex(key string) int {
 	i, found := p.search(key)
 	if found {
@@ -121,7 +120,7 @@ func (p *page) childIndex(key string) int {
 	return i
 }
 
-// search returns the index of a key, or the index of the first greater key.
+// search returns the index of the first key >= key, and whether it is an exact match.
 func (p *page) search(key string) (int, bool) {
 	head := headOf(key, int(p.skip))
 	i := p.firstHead(head)
@@ -131,7 +130,7 @@ func (p *page) search(key string) (int, bool) {
 	if p.n == 0 {
 		return 0, false
 	}
-	// The first skip bytes were not compared yet.
+	// Heads omit the page's shared prefix, so check that key has this prefix.
 	if prefix := p.keys[0][:p.skip]; !strings.HasPrefix(key, prefix) {
 		if key < prefix {
 			return 0, false
@@ -141,7 +140,7 @@ func (p *page) search(key string) (int, bool) {
 	return p.searchSameHead(i, head, key)
 }
 
-// firstHead returns the index of the first head that isn't less than the given one.
+// firstHead returns the first index i with p.heads[i] >= head, or p.n.
 func (p *page) firstHead(head uint64) int {
 	low, high := 0, int(p.n)
 	for low < high {
@@ -155,8 +154,8 @@ func (p *page) firstHead(head uint64) int {
 	return low
 }
 
-// searchSameHead searches for a key among the keys with the same head. The first of them is at
-// index low.
+// searchSameHead binary-searches for key in the run of keys that starts at low and has the given
+// head.
 func (p *page) searchSameHead(low int, head uint64, key string) (int, bool) {
 	high := low
 	for high < int(p.n) && p.heads[high] == head {
@@ -176,7 +175,7 @@ func (p *page) searchSameHead(low int, head uint64, key string) (int, bool) {
 	return low, false
 }
 
-// headOf returns the eight bytes after the first skip bytes of a key, as a number.
+// headOf returns key[skip:skip+8] as a big-endian integer, zero-padded if key is shorter.
 func headOf(key string, skip int) uint64 {
 	rest := len(key) - skip
 	switch {
@@ -200,7 +199,7 @@ func bigEndian(s string) uint64 {
 		uint64(s[4])<<24 | uint64(s[5])<<16 | uint64(s[6])<<8 | uint64(s[7])
 }
 
-// refresh computes skip and the heads again.
+// refresh recomputes p.prefixLen and p.heads from p.keys.
 func (p *page) refresh() {
 	p.skip = 0
 	if p.n > 0 {

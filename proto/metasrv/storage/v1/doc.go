@@ -1,4 +1,3 @@
-// Package storagepb has the commands and records that are stored in the log and in the state.
-// Frequent messages are encoded and decoded by hand (package state, CodedByHand), in the same
-// format as protobuf.
+// Package storagepb defines the commands in the raft log and the records in the replicated state.
+// Hot messages have hand-written, protobuf-compatible codecs: see state.CodedByHand.
 package storagepb

@@ -33,8 +33,8 @@ func (m *Put) DecodeWire(b []byte) bool {
 // LeftToProtobuf implements state.CodedByHand.
 func (m *Put) LeftToProtobuf() []proto.Message { return nil }
 
-// ShareWith sets another result to the content of this one, without copying memory. It returns
-// false if the other message is not a KvResult. state.Result.Decode calls it for every write.
+// ShareWith makes other a shallow copy of m. It returns false if other is not a *KvResult. It is a
+// fast path for state.Result.Decode, which runs for every write.
 func (m *KvResult) ShareWith(other proto.Message) bool {
 	to, ok := other.(*KvResult)
 	if ok {

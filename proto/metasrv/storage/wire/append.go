@@ -7,10 +7,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Number is the number of a field.
+// Number is a protobuf field number.
 type Number = protowire.Number
 
-// Fields of proto3 have no presence, so zero values are not written.
+// The Append functions omit zero values, as proto3 does for fields without presence.
 
 // AppendVarint appends a varint field.
 func AppendVarint(b []byte, field protowire.Number, v uint64) []byte {
@@ -53,9 +53,9 @@ func AppendMessage(b []byte, field protowire.Number, m proto.Message) []byte {
 	return AppendProto(AppendHead(b, field, proto.Size(m)), m)
 }
 
-// AppendProto appends the deterministic protobuf encoding of a message. The caller must have called
-// proto.Size since the last change of m. AppendProto panics if m has invalid UTF-8, which the API
-// refuses.
+// AppendProto appends the deterministic protobuf encoding of m. It uses the cached size, so the
+// caller must have called proto.Size since m last changed. It panics on invalid UTF-8, which
+// request validation has already rejected.
 func AppendProto(b []byte, m proto.Message) []byte {
 	b, err := proto.MarshalOptions{Deterministic: true, UseCachedSize: true}.MarshalAppend(b, m)
 	if err != nil {

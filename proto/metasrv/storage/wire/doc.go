@@ -1,9 +1,8 @@
-// Package wire encodes and decodes the fields of protobuf messages by hand. It writes the same
-// bytes as protobuf, in less time. It is for the few messages that are in every write, or that
-// exist for each replica. The code for each message is in the packages that use this one.
-// proto/DESIGN.md has the measurements.
+// Package wire provides helpers for hand-written protobuf codecs, which produce the same bytes as
+// the protobuf library but are faster. They are meant for the few messages that occur in every
+// write or for every replica. proto/DESIGN.md has the measurements.
 //
-// The package reads only what it would write: each field at most once, in the order of field
-// numbers, and with numbers below 16. Callers leave anything else, such as unknown fields, to
-// protobuf.
+// The decoder accepts only the encoder's canonical form: no duplicate fields, ascending field
+// numbers, and field numbers below 16. For anything else, such as unknown fields, callers fall back
+// to the protobuf library.
 package wire

@@ -7,15 +7,15 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Reader reads the fields of a message in the order of their numbers. If the next field in the
-// bytes has another number, the requested field counts as absent. After an unexpected field, Done
-// returns false.
+// Reader decodes a protobuf message whose fields the caller requests in ascending order. A
+// requested field counts as absent unless it is next in the input. Done reports whether any input
+// was unexpected.
 type Reader struct {
 	b      []byte
 	broken bool
 }
 
-// Read returns a reader for an encoded message.
+// Read returns a Reader for the encoded message b.
 func Read(b []byte) Reader { return Reader{b: b} }
 
 func (r *Reader) next(field protowire.Number, kind protowire.Type) bool {
@@ -26,7 +26,7 @@ func (r *Reader) next(field protowire.Number, kind protowire.Type) bool {
 	return true
 }
 
-// Varint returns the value of a field, or 0 if it is absent.
+// Varint reads the given varint field. It returns 0 if the field is absent.
 func (r *Reader) Varint(field protowire.Number) uint64 {
 	if !r.next(field, protowire.VarintType) {
 		return 0
@@ -40,15 +40,15 @@ func (r *Reader) Varint(field protowire.Number) uint64 {
 	return v
 }
 
-// Bool returns the value of a field, or false if it is absent.
+// Bool reads the given bool field. It returns false if the field is absent.
 func (r *Reader) Bool(field protowire.Number) bool {
 	v := r.Varint(field)
 	r.broken = r.broken || v > 1
 	return v == 1
 }
 
-// Bytes returns the value of a field, or nil if it is absent. The result shares memory with the
-// message.
+// Bytes reads the given length-delimited field. It returns nil if the field is absent. The result
+// aliases the input.
 func (r *Reader) Bytes(field protowire.Number) []byte {
 	if !r.next(field, protowire.BytesType) {
 		return nil
@@ -62,7 +62,8 @@ func (r *Reader) Bytes(field protowire.Number) []byte {
 	return v[:len(v):len(v)]
 }
 
-// Count returns how many fields with this number follow directly.
+// Count returns the number of elements of the given repeated field, without consuming them. The
+// field must be next in the input.
 func (r *Reader) Count(field protowire.Number) int {
 	ahead, n := *r, 0
 	for ahead.next(field, protowire.BytesType) {
@@ -80,8 +81,8 @@ func (r *Reader) Count(field protowire.Number) int {
 // Done reports whether the whole message was read, without an unexpected field.
 func (r *Reader) Done() bool { return !r.broken && len(r.b) == 0 }
 
-// Message decodes a message field by protobuf. It returns nil if the field is absent. The last
-// argument only selects the type.
+// Message decodes the given message field with the protobuf library. It returns nil if the field is
+// absent. The last argument is used only for type inference.
 func Message[M any, P interface {
 	*M
 	proto.Message
@@ -97,7 +98,7 @@ func Message[M any, P interface {
 	return m
 }
 
-// Slab allocates many messages at once.
+// Slab allocates messages in batches, to reduce the number of allocations.
 type Slab[T any] struct {
 	free     []T
 	pointers []*T
@@ -106,9 +107,9 @@ type Slab[T any] struct {
 // maxSlabSize limits how many messages are allocated in advance.
 const maxSlabSize = 256
 
-// Take returns a list of n messages. It reuses the messages in used if there are enough. Otherwise
-// it allocates new ones, in advance for the given number of lists. The caller must set every field
-// of the messages.
+// Take returns n messages, reusing those in used if there are enough. lists is the expected number
+// of similar calls, for which Take preallocates. The messages are not zeroed, so the caller must
+// set every field.
 func (s *Slab[T]) Take(used []*T, n, lists int) []*T {
 	if n <= cap(used) && !slices.Contains(used[:n], nil) {
 		return used[:n]

@@ -32,41 +32,42 @@ func SizeBool(v bool) int {
 // SizeMessage returns the size of a message field, given the size of the message.
 func SizeMessage(size int) int { return 1 + protowire.SizeBytes(size) }
 
-// Sizer computes the size of a message that has messages in it.
+// Sizer accumulates the encoded size of a message with nested messages.
 type Sizer struct {
 	n int
-	// needsProtobuf says that protobuf must encode the message.
+	// needsProtobuf is true if the message must fall back to the protobuf library's encoder.
 	needsProtobuf bool
 }
 
-// Size returns the size, and whether the message can be encoded by hand.
+// Size returns the accumulated size, and whether the hand-written encoder can handle the message.
 func (s *Sizer) Size() (n int, ok bool) { return s.n, !s.needsProtobuf }
 
-// Add adds a number of bytes.
+// Add adds n bytes to the size.
 func (s *Sizer) Add(n int) { s.n += n }
 
 // Varint adds the size of a varint field.
 func (s *Sizer) Varint(v uint64) { s.n += SizeVarint(v) }
 
-// Look must be called for each nested message, with false for a nil list element, which can't be
-// encoded by hand. It returns its argument. If that is true, call Unknown for the message.
+// Look records whether a message is non-nil, and returns nonNil. A nil list element forces a
+// fallback to the protobuf library. Call Look for each nested message, followed by Unknown if it
+// returns true.
 func (s *Sizer) Look(nonNil bool) bool {
 	s.needsProtobuf = s.needsProtobuf || !nonNil
 	return nonNil
 }
 
-// Unknown records the unknown fields of a message. A message with unknown fields can't be encoded
-// by hand.
+// Unknown forces a fallback to the protobuf library if fields, a message's unknown fields, is not
+// empty.
 func (s *Sizer) Unknown(fields []byte) { s.needsProtobuf = s.needsProtobuf || len(fields) > 0 }
 
-// Message adds the size of a field for AppendMessage.
+// Message adds the number of bytes that AppendMessage appends for m.
 func (s *Sizer) Message(m proto.Message) {
 	if m.ProtoReflect().IsValid() {
 		s.n += SizeMessage(proto.Size(m))
 	}
 }
 
-// Part adds the size of a message field whose message has a Sizer of its own.
+// Part adds the size of a nested message that was measured with part.
 func (s *Sizer) Part(part Sizer) {
 	s.n += SizeMessage(part.n)
 	s.needsProtobuf = s.needsProtobuf || part.needsProtobuf
