@@ -9,16 +9,16 @@ type Kind int
 const (
 	KindInternal           Kind = iota // a bug or a broken member
 	KindInvalidArgument                // the request can never succeed
-	KindNotFound                       // an object that the request names does not exist
+	KindNotFound                       // a referenced object does not exist
 	KindAlreadyExists                  // the object that the request creates exists already
 	KindFailedPrecondition             // the state must change first
-	KindAborted                        // another change came first: read again, then retry
+	KindAborted                        // conflict with a concurrent change: reread and retry
 	KindUnavailable                    // retry the same request
 	KindResourceExhausted              // retry later
 	KindOutOfRange                     // the requested data is not available any more
 	KindUnimplemented                  // this server does not support the request
-	KindUnauthenticated                // the caller must say who it is
-	KindPermissionDenied               // the caller may not do this
+	KindUnauthenticated                // the caller has no valid credentials
+	KindPermissionDenied               // the caller lacks the permission
 )
 
 // Error is the reason why a request was refused. errors.Is considers two errors equal if they have
@@ -178,7 +178,8 @@ var (
 	// ErrDecisionNotFound: the scheduler decision is neither open nor in the history of recently
 	// finished decisions.
 	ErrDecisionNotFound = define(KindNotFound, "DECISION_NOT_FOUND")
-	// ErrDecisionEnded: it is too late to approve or reject the scheduler decision.
+	// ErrDecisionEnded: the scheduler decision's state doesn't allow the requested review or
+	// execution.
 	ErrDecisionEnded = define(KindFailedPrecondition, "DECISION_ENDED")
 	// ErrDecisionNotAdmitted: the scheduler decision is not allowed to run at the moment.
 	ErrDecisionNotAdmitted = define(KindFailedPrecondition, "DECISION_NOT_ADMITTED")

@@ -86,7 +86,7 @@ func (a Addressee) mismatch(cluster uint64, node metasrv.NodeID) *metasrv.Error 
 	switch {
 	case (cluster == 0 || cluster == own) && (node == 0 || node == a.Node):
 		return nil
-	case own == 0 && node == a.Node: // most likely the addressee, which is starting
+	case own == 0 && node == a.Node: // probably the right datanode, but still starting
 		return metasrv.ErrNotReady.With("node %s has not registered yet", node)
 	case own == 0:
 		return metasrv.ErrWrongNode.With("the request is for node %s of cluster %d, but node %s has this address, and has not registered yet", node, cluster, a.Node)

@@ -62,8 +62,8 @@ func (c *claims) begin(ctx context.Context, name claimName) (*claimUse, error) {
 }
 
 // end records the result of an attempt to acquire the claim. If withdraw is true, the caller must
-// withdraw the claim, then call withdrawn. If again is true, another caller has released the claim
-// in the meantime, and the attempt must be repeated.
+// withdraw the claim, then call finishWithdrawal. If again is true, another caller has released the
+// claim in the meantime, and the attempt must be repeated.
 func (c *claims) end(use *claimUse, got bool) (withdraw, again bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -89,7 +89,7 @@ func (c *claims) withdrawn(name claimName, use *claimUse) {
 }
 
 // release marks the claim as released. If first is true, the caller must withdraw the claim, then
-// call withdrawn. Otherwise it should wait until withdrawing is closed.
+// call finishWithdrawal. Otherwise it should wait until withdrawing is closed.
 func (c *claims) release(use *claimUse) (withdrawing <-chan struct{}, first bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -107,21 +107,21 @@ func (c *claims) isReleased(use *claimUse) bool {
 
 // claim acquires the given lock or election by calling acquire, which may send several requests. If
 // acquire fails, claim calls release, unless another caller holds the claim or is waiting for it.
-func (h *Holder) claim(ctx context.Context, name claimName, take func(context.Context, *claimRequest) error, giveBack claimCall) (*claimUse, error) {
+func (h *Holder) claim(ctx context.Context, name claimName, acquire func(context.Context, *claimRequest) error, giveBack claimCall) (*claimUse, error) {
 	for {
 		use, err := h.claims.begin(ctx, name)
 		if err != nil {
 			return nil, err
 		}
 		request := &claimRequest{client: h.client}
-		err = take(ctx, request)
+		err = acquire(ctx, request)
 		withdraw, again := h.claims.end(use, err == nil)
 		switch {
 		case again:
 			continue
 		case !withdraw:
 			request.settle()
-		case errors.Is(err, metasrv.ErrNotHeld), errors.Is(err, metasrv.ErrInvalidArgument): // there is no claim
+		case errors.Is(err, metasrv.ErrNotHeld), errors.Is(err, metasrv.ErrInvalidArgument): // nothing to withdraw
 			request.settle()
 			h.claims.withdrawn(name, use)
 		default:

@@ -33,7 +33,7 @@ type Client struct {
 	base   context.Context
 	cancel context.CancelFunc
 
-	mu     sync.Mutex // orders the start of calls and Close
+	mu     sync.Mutex // keeps calls from starting during Close
 	closed bool
 	calls  sync.WaitGroup
 

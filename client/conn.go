@@ -119,7 +119,7 @@ const tlsHint = "; if the cluster uses TLS, the client needs it too"
 func (c Config) withHint(err error) error {
 	st, _ := status.FromError(err)
 	if !c.TLS.IsZero() || st.Code() != codes.Unavailable || !strings.Contains(st.Message(), "reading server preface") ||
-		strings.Contains(st.Message(), "use of closed network connection") { // by gRPC, because a member was silent
+		strings.Contains(st.Message(), "use of closed network connection") { // gRPC's own timeout
 		return err
 	}
 	return status.Error(codes.Unavailable, st.Message()+tlsHint)

@@ -82,7 +82,7 @@ func (l *CopyLimiter) reserve(bytes int) time.Duration {
 	}
 	now := time.Now()
 	if earliest := now.Add(-copyStep); l.nextSend.Before(earliest) {
-		l.nextSend = earliest // the time of sending the previous part counts
+		l.nextSend = earliest // credit at most one chunk's worth of idle time
 	}
 	l.nextSend = l.nextSend.Add(time.Duration(float64(bytes) / float64(l.limit) * float64(time.Second)))
 	return max(0, l.nextSend.Sub(now))

@@ -9,37 +9,37 @@
 //	defer c.Close()
 //	response, err := c.Router().Route(ctx, &metasrvpb.RouteRequest{TableNames: names})
 //
-// The stubs of a Client send calls to the metasrv leader. Every other member names the metasrv
-// leader, so the client finds it by asking any member. The client retries a call after lost
-// connections, timeouts, elections and overload. It stops when the call succeeds, is permanently
-// refused, or its context ends. If the context has no deadline, the timeout is Config.CallTimeout.
-// Requests whose header asks for a stale read go to the members in turn.
+// The stubs of a Client send calls to the metasrv leader. Other members redirect the client to the
+// leader. The client retries a call after lost connections, timeouts, elections and overload. It
+// stops when the call succeeds, is permanently refused, or its context ends. If the context has no
+// deadline, the timeout is Config.CallTimeout. Requests whose header asks for a stale read go to
+// the members in turn.
 //
 // # Members
 //
 // One configured endpoint that responds is enough to begin. After the first response, the client
-// asks for the list of members. It repeats this as soon as a response announces a change, about
-// every 30 s, and while it searches for a member that responds. So it follows members that are
-// replaced one by one, even while the program makes no calls. It never forgets the configured
-// endpoints.
+// asks for the list of members. It refreshes the list about every 30 s, after failed calls, and
+// when a response signals a change. So even an idle client survives a rolling replacement of all
+// members. It never forgets the configured endpoints.
 //
-// A learned address may be useless: it may belong to a container, lie behind NAT, or have been
-// given to another cluster. The client tests a learned address in the background before calls use
-// it, as long as another member responds. Members behind NAT are therefore reached only at their
-// configured endpoints, so configure an endpoint for each of them, or one TCP load balancer.
+// A discovered address may be unreachable: it may belong to a container, lie behind NAT, or have
+// been given to another cluster. The client probes a discovered address in the background before
+// calls use it, as long as another member responds. Members behind NAT are therefore reached only
+// at their configured endpoints, so configure an endpoint for each of them, or one TCP load
+// balancer.
 //
-// The client replaces a connection that leads to the wrong member, which resolves the host name
-// again. If it can't reach the address of the metasrv leader, it dials a load balancer again until
-// the leader responds there.
+// If a connection leads to the wrong member, the client resolves the host name again and redials.
+// If the leader's own address is unreachable, it redials a load balancer until it reaches the
+// leader.
 //
 // A client belongs to the cluster that responded first. It rejects responses from other clusters
 // and asks other members. If every configured endpoint belongs to another cluster and no member of
 // the first cluster responds, calls fail with metasrv.ErrClusterMismatch. Create a new client to
 // use the other cluster.
 //
-// The client keeps the learned members in memory only. A file would hide that the configuration is
-// out of date. Update Endpoints after members were replaced, or configure a DNS name that always
-// resolves to the current members.
+// The client keeps the discovered members in memory only, because persisting them would mask an
+// outdated configuration. Update Endpoints after members were replaced, or configure a DNS name
+// that always resolves to the current members.
 //
 // The client connects to the members directly and ignores HTTPS_PROXY. To change that, set
 // grpc.WithContextDialer in Config.DialOptions.
@@ -76,7 +76,8 @@
 //
 // # Locks and elections
 //
-// A Holder claims locks and renews itself in the background until it is closed:
+// A Holder is a lock session, like an etcd lease. It renews itself in the background until it is
+// closed:
 //
 //	h, err := c.OpenHolder(ctx, client.HolderConfig{TTL: 10 * time.Second, Name: "compactor"})
 //	defer h.Close(ctx)
@@ -93,11 +94,11 @@
 // refuses the node for good, for example because another process has taken the node's id.
 //
 // After a restore of metasrv, the task registers the node again. Set HeartbeatConfig.Describe, and
-// store the table's definition with each replica. Then tables that were created after the backup
-// come back.
+// store the table's definition with each replica. This lets metasrv recover tables that were
+// created after the backup.
 //
-// A UnitCounter counts what a datanode reads, writes and computes. Heartbeats report it, and
-// metasrv moves regions by it:
+// A UnitCounter counts what a datanode reads, writes and computes. Heartbeats report the counts,
+// which metasrv uses for load balancing:
 //
 //	units := &client.UnitCounter{} // also set it as HeartbeatConfig.Units
 //	replica := units.Replica(regionID, replicaID)
@@ -110,8 +111,8 @@
 // A RouteCache caches the routes of tables. SplitInsert splits a batch of rows by region.
 // PlanSelect chooses the regions and the datanodes that a query needs.
 //
-// Another datanode may have got the address in a route, even one of another cluster. So name the
-// Addressee on each connection to a datanode, and let datanodes refuse requests for others:
+// An address in a route may have been reassigned to another datanode, even in another cluster. So
+// attach an Addressee to each datanode connection, and let datanodes reject misdirected requests:
 //
 //	to := client.Addressee{Cluster: c.ClusterID, Node: nodeID}
 //	conn, err := grpc.NewClient(addr, credentials, to.DialOption())
@@ -124,7 +125,7 @@
 //
 // # Encrypted connections
 //
-// Config.TLS names the CA of the members, and the certificate of the client:
+// Config.TLS holds the paths of the members' CA certificate and of the client's key pair:
 //
 //	TLS: client.TLSFiles{TrustedCA: "ca.crt", Cert: "frontend.crt", Key: "frontend.key"}
 //

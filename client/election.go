@@ -118,7 +118,7 @@ type electionObserver struct {
 // follow observes the election on one stream until the stream breaks.
 func (o *electionObserver) follow(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the stream
+	defer cancel() // closes the stream
 	stream, err := o.client.Election().Observe(ctx, &metasrvpb.LeaderRequest{
 		Header: &metasrvpb.RequestHeader{MinRevision: o.revision}, Name: o.name,
 	})

@@ -73,10 +73,10 @@ func domainError(st *status.Status) error {
 
 // newError builds the Error for a failed call. err is the last attempt's error. extraCauses precede
 // it in the result of Unwrap.
-func newError(method string, err error, t attemptLog, more ...error) *Error {
+func newError(method string, err error, t attemptLog, extraCauses ...error) *Error {
 	st, _ := status.FromError(err)
 	e := &Error{Method: method, status: st, trail: t}
-	for _, cause := range append(more, domainError(st), err) {
+	for _, cause := range append(extraCauses, domainError(st), err) {
 		if cause != nil {
 			e.causes = append(e.causes, cause)
 		}
@@ -112,7 +112,7 @@ type memberAttempts struct {
 func (t *attemptLog) add(member string, err error) {
 	st, _ := status.FromError(err)
 	message := shortMessage(err)
-	if message == st.Message() { // otherwise it is the reason for a failed connection
+	if message == st.Message() { // append the code, except to shortened connection errors
 		message = fmt.Sprintf("%s (%s)", message, st.Code())
 	}
 	for i := range *t {

@@ -34,9 +34,9 @@ type GroupKeeper struct {
 	self uint64
 	// status is the newest status of the group, nil before the first one.
 	status *metasrvpb.GroupStatus
-	// number counts heartbeat requests across all streams. leased is the number of the request for
-	// which the current lease was granted. statusRequest is the number of the latest request whose
-	// response contained a group status.
+	// number counts heartbeat requests across all streams. leasedRequest is the number of the
+	// request for which the current lease was granted. statusRequest is the number of the latest
+	// request whose response contained a group status.
 	number, leased, statusRequest uint64
 	// requestedSets holds the in-sync sets proposed by unanswered heartbeats, keyed by request
 	// number.
@@ -268,7 +268,7 @@ func (k *GroupKeeper) applyLease(o *writerTerm, t groupTicket, lease time.Durati
 	k.leased = t.number
 	until := int64(t.sentAt + lease)
 	if o.since == 0 || o.since > t.number {
-		until = min(until, o.until.Load()) // the request didn't report this term
+		until = min(until, o.until.Load()) // don't extend: the heartbeat predates this term
 	}
 	o.until.Store(until)
 	return true

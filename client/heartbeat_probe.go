@@ -64,7 +64,7 @@ func (t *HeartbeatTask) askForLeader(ctx context.Context, except string, limit t
 	if member == except {
 		return ""
 	}
-	leader, _ := t.askMember(ctx, member, limit) // an error is the same as a member that knows no leader
+	leader, _ := t.askMember(ctx, member, limit) // on error, leader is ""
 	return leader
 }
 

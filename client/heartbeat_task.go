@@ -208,9 +208,9 @@ func NewHeartbeatTask(c *Client, cfg HeartbeatConfig) *HeartbeatTask {
 	return t
 }
 
-// Run sends heartbeats until ctx ends, and then returns nil. All of its goroutines have ended by
-// then. Run must not be called twice at the same time. It returns an error only if metasrv would
-// refuse all further heartbeats, or if they can't be sent:
+// Run sends heartbeats until ctx is done, waits for its goroutines, and returns nil. Run must not
+// be called twice at the same time. It returns an error only if metasrv would refuse all further
+// heartbeats, or if they can't be sent:
 //
 //   - metasrv.ErrInvalidArgument: HeartbeatConfig.Validate or metasrv refused the configuration
 //   - metasrv.ErrStaleIncarnation: another process has taken the node's id

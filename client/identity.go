@@ -135,7 +135,7 @@ func (c *Client) checkIncarnation(ctx context.Context, member string) error {
 	defer cancel()
 	response, err := c.listMembers(ctx, member)
 	if err != nil {
-		return nil // the caller returns the refusal
+		return nil // the caller reports the original ErrClusterMismatch
 	}
 	return c.identities.observe(member, response)
 }

@@ -11,7 +11,7 @@ import (
 func leaseClock() time.Duration {
 	var now unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &now); err != nil {
-		panic("client: CLOCK_BOOTTIME: " + err.Error()) // every Linux that Go supports has it
+		panic("client: CLOCK_BOOTTIME: " + err.Error()) // available on all supported kernels
 	}
 	return time.Duration(now.Nano())
 }

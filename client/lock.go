@@ -36,8 +36,8 @@ func (h *Holder) TryLock(ctx context.Context, name string) (*Lock, error) {
 	return l.acquire(ctx, func(ctx context.Context, r *claimRequest) error { return r.send(ctx, l.lockCall(true)) })
 }
 
-func (l *Lock) acquire(ctx context.Context, take func(context.Context, *claimRequest) error) (*Lock, error) {
-	use, err := l.holder.claim(ctx, l.claim(), take, l.giveBack)
+func (l *Lock) acquire(ctx context.Context, acquire func(context.Context, *claimRequest) error) (*Lock, error) {
+	use, err := l.holder.claim(ctx, l.claim(), acquire, l.giveBack)
 	if err != nil {
 		return nil, err
 	}

@@ -21,17 +21,17 @@ type members struct {
 	endpoints []string // configured; never changed
 
 	mu      sync.Mutex
-	learned []string // other members, as named by the cluster
+	learned []string // addresses from ListMembers that are not endpoints
 	// ids maps each address in the cluster's member list to the ids of the members that advertise
 	// it.
 	ids         map[string][]string
-	listVersion listVersion // version of the list in learned
+	listVersion listVersion // version of the discovered member list
 	leader      string      // empty if unknown
 	// hint is the last leader address from a redirect that shouldFollowRedirect rejected.
 	hint string
 	// lastResponder is the member that responded last.
 	lastResponder string
-	cursor        int // index of the next member to ask, in endpoints and then learned
+	cursor        int // round-robin index into endpoints followed by discovered
 	// health tracks the reachability of each address.
 	health map[string]addrHealth
 }

@@ -50,7 +50,7 @@ func methodKindOf(method string, request proto.Message, opts []grpc.CallOption) 
 	}
 	switch r := request.(type) {
 	case *metasrvpb.LockRequest:
-		if r.GetHolder() != 0 { // a second request creates no second claim
+		if r.GetHolder() != 0 { // a holder is queued at most once per lock
 			return repeatable
 		}
 	case *metasrvpb.PutRequest:

@@ -92,7 +92,7 @@ func (c *Client) observe(member string, response any) error {
 		c.refresh.start(func() { c.refreshMembers(false) })
 	}
 	if digest := responseHeader(response).GetMembersDigest(); digest != 0 && digest != c.refresh.digest.Load() {
-		if c.refresh.digest.Swap(digest) != 0 { // the first request is under way anyway
+		if c.refresh.digest.Swap(digest) != 0 { // the initial refresh covers the first digest
 			c.followMembers(member)
 		}
 	}

@@ -34,8 +34,8 @@ type RegionKeeper struct {
 	// in the last heartbeat report, which saves most map lookups. A cached entry is nil or outdated
 	// if the node does not lead that region.
 	led, listed []*leadership
-	// number counts heartbeat requests across all streams. leased is the number of the request for
-	// which the current lease was granted.
+	// number counts heartbeat requests across all streams. leasedRequest is the number of the
+	// request for which the current lease was granted.
 	number, leased uint64
 	// lapses counts how often a region's lease expired before it was renewed.
 	lapses uint64

@@ -87,7 +87,7 @@ func (w *hostResolver) lookUp(ctx context.Context) {
 	hosts, err := w.resolver.LookupHost(bounded, w.host)
 	if err != nil {
 		w.conn.ReportError(err)
-		w.ResolveNow(resolver.ResolveNowOptions{}) // gRPC does not ask again without an address
+		w.ResolveNow(resolver.ResolveNowOptions{}) // retry, because gRPC won't without an address
 		return
 	}
 	var state resolver.State

@@ -16,12 +16,12 @@ import (
 type action int
 
 const (
-	giveUp         action = iota // the response is final
-	followRedirect               // ask the metasrv leader that the response names, at once
+	giveUp         action = iota // the error is permanent
+	followRedirect               // retry immediately at the leader address in the error
 	tryAnother                   // ask another member, after a pause
 	retrySame                    // ask the same member, after a pause
 	otherCluster                 // the member belongs to another cluster: ask another member
-	renewSession                 // the session has expired; the caller of run decides whether to open a new one
+	renewSession                 // the session has expired; runAtMostOnce may open a new one
 )
 
 // retryDecision describes how a call continues after a failed attempt.

@@ -34,7 +34,7 @@ type RouteCache struct {
 	mu      sync.Mutex
 	seen    uint64 // incarnationNumber for which the entries are valid
 	entries map[metasrv.TableName]*entry
-	names   map[metasrv.TableID]metasrv.TableName // names of the entries with a route
+	names   map[metasrv.TableID]metasrv.TableName // index of the cached routes
 	// floor is the revision since which Run has seen every change. Routes read at a lower revision
 	// may be outdated.
 	floor uint64
@@ -159,9 +159,9 @@ func (c *RouteCache) getAll(ctx context.Context, fresh bool, names ...metasrv.Ta
 	routes := make(map[metasrv.TableName]*TableRoute, len(names))
 	failed := make(map[metasrv.TableName]error)
 	for again := true; again; {
-		led, joined := c.lookUpAll(names, fresh, routes, failed)
-		if len(led) > 0 {
-			c.fetch(ctx, led, fresh)
+		owned, joined := c.lookUpAll(names, fresh, routes, failed)
+		if len(owned) > 0 {
+			c.fetch(ctx, owned, fresh)
 		}
 		again = false
 		for name, f := range joined {
@@ -174,10 +174,10 @@ func (c *RouteCache) getAll(ctx context.Context, fresh bool, names ...metasrv.Ta
 			case f.abandoned, f.shortTimeout && fresh && f.err != nil:
 				again = true
 			default:
-				led[name] = f
+				owned[name] = f
 			}
 		}
-		for name, f := range led {
+		for name, f := range owned {
 			switch {
 			case f.err == nil:
 				routes[name] = f.route
@@ -206,14 +206,14 @@ func (c *RouteCache) getAll(ctx context.Context, fresh bool, names ...metasrv.Ta
 // callers.
 func (c *RouteCache) lookUpAll(
 	names []metasrv.TableName, fresh bool, routes map[metasrv.TableName]*TableRoute, failed map[metasrv.TableName]error,
-) (led, joined map[metasrv.TableName]*flight) {
+) (owned, joined map[metasrv.TableName]*flight) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.resetIfRestored()
-	led, joined = make(map[metasrv.TableName]*flight), make(map[metasrv.TableName]*flight)
+	owned, joined = make(map[metasrv.TableName]*flight), make(map[metasrv.TableName]*flight)
 	now := time.Now()
 	for _, name := range names {
-		if routes[name] != nil || failed[name] != nil || led[name] != nil {
+		if routes[name] != nil || failed[name] != nil || owned[name] != nil {
 			continue
 		}
 		e := c.entries[name]
@@ -228,10 +228,10 @@ func (c *RouteCache) lookUpAll(
 			joined[name] = e.flight
 		default:
 			e.flight = &flight{done: make(chan struct{}), old: e.route}
-			led[name] = e.flight
+			owned[name] = e.flight
 		}
 	}
-	return led, joined
+	return owned, joined
 }
 
 // store caches r in e and marks the entry as fresh. The caller holds c.mu.
@@ -240,7 +240,7 @@ func (c *RouteCache) store(name metasrv.TableName, e *entry, r *TableRoute) {
 		delete(c.names, e.route.ID)
 	}
 	if before, ok := c.names[r.ID]; ok && before != name {
-		c.drop(before) // renamed
+		c.drop(before) // the table was renamed
 	}
 	if e.route != r {
 		e.notifyChanged()

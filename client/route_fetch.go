@@ -80,9 +80,9 @@ var errNotFetched = errors.New("the fetch was given up")
 
 // fetch runs the given fetches and completes each with a route or an error. If all have a stale
 // route to fall back on and fresh is false, it waits at most fetchTimeout.
-func (c *RouteCache) fetch(caller context.Context, led map[metasrv.TableName]*flight, fresh bool) {
+func (c *RouteCache) fetch(caller context.Context, owned map[metasrv.TableName]*flight, fresh bool) {
 	ctx, brief := caller, !fresh
-	for _, f := range led {
+	for _, f := range owned {
 		brief = brief && f.old != nil
 	}
 	abandoned := func(err error) bool { return endedBy(caller, err) }
@@ -92,27 +92,27 @@ func (c *RouteCache) fetch(caller context.Context, led map[metasrv.TableName]*fl
 		defer cancel()
 		abandoned = func(error) bool { return caller.Err() != nil }
 	}
-	for _, f := range led {
+	for _, f := range owned {
 		f.shortTimeout = brief
 	}
-	left := make(map[metasrv.TableName]struct{}, len(led))
-	for name := range led {
+	left := make(map[metasrv.TableName]struct{}, len(owned))
+	for name := range owned {
 		left[name] = struct{}{}
 	}
 	err := errNotFetched
 	defer func() {
 		for name := range left {
-			c.completeFlight(name, led[name], fetchResult{err: err}, errors.Is(err, errNotFetched) || abandoned(err))
+			c.completeFlight(name, owned[name], fetchResult{err: err}, errors.Is(err, errNotFetched) || abandoned(err))
 		}
 	}()
 	deadline := time.Now().Add(c.catchUp)
 	for wait := firstCatchUpPause; ; wait = min(2*wait, maxCatchUpPause) {
 		late := time.Until(deadline) < wait
 		for name, got := range c.routes(ctx, left) {
-			if got.err == nil && !late && c.isBehind(name, led[name], got.route) {
+			if got.err == nil && !late && c.isBehind(name, owned[name], got.route) {
 				continue
 			}
-			c.completeFlight(name, led[name], got, abandoned(got.err))
+			c.completeFlight(name, owned[name], got, abandoned(got.err))
 			delete(left, name)
 		}
 		if len(left) == 0 {
@@ -224,7 +224,7 @@ func (c *RouteCache) routesEach(ctx context.Context, list []metasrv.TableName) m
 			return nil
 		})
 	}
-	_ = g.Wait() // each name has its own error
+	_ = g.Wait() // errors are returned per table in got
 	return got
 }
 

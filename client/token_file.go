@@ -37,7 +37,7 @@ func openToken(value, file string, log *slog.Logger) (*token, error) {
 		return t, nil
 	}
 	err := t.read()
-	if err != nil && tokentext.Find(file) != "" { // err has the token, and may be logged
+	if err != nil && tokentext.Find(file) != "" { // don't leak the token through err
 		return t, errors.New("token file: a token was given in place of the name of a file")
 	}
 	return t, err

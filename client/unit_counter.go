@@ -136,7 +136,7 @@ func (r *ReplicaCounter) markActive() {
 
 // take returns and resets the replica's counts.
 func (r *ReplicaCounter) take() capacityUnits {
-	r.listed.Store(false) // first, so that a count that comes later lists the replica again
+	r.listed.Store(false) // clear first, so that a concurrent count reactivates the replica
 	r.mu.Lock()
 	for _, q := range r.measured {
 		r.cpu.Add(int64(q.take()))
@@ -144,7 +144,7 @@ func (r *ReplicaCounter) take() capacityUnits {
 	r.mu.Unlock()
 	units := capacityUnits{rcus: r.rcus.Swap(0), wcus: r.wcus.Swap(0)}
 	if whole := r.cpu.Load() / int64(computeUnit); whole > 0 {
-		r.cpu.Add(-whole * int64(computeUnit)) // the rest counts later
+		r.cpu.Add(-whole * int64(computeUnit)) // keep the remainder for the next report
 		units.ccus = uint64(whole)
 	}
 	if queries := r.queries.Load(); queries > 0 {

@@ -54,7 +54,7 @@ func (c *RouteCache) Run(ctx context.Context) error {
 // follow watches from revision *next until the watch breaks, and advances *next.
 func (c *RouteCache) follow(ctx context.Context, next *uint64) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the stream
+	defer cancel() // closes the stream
 	if *next == 0 {
 		revision, err := c.resync(ctx)
 		if err != nil {
@@ -95,7 +95,7 @@ func (c *RouteCache) resync(ctx context.Context) (uint64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.floor = revision
-	clear(c.moves) // routes that were read before are fetched again
+	clear(c.moves) // not needed, because all older routes become stale below
 	for _, e := range c.entries {
 		if e.route != nil && e.route.Revision < revision {
 			e.stale = true
@@ -135,7 +135,7 @@ func (c *RouteCache) update(r *TableRoute) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if before, ok := c.names[r.ID]; ok && before != r.Name {
-		c.drop(before) // renamed
+		c.drop(before) // the table was renamed
 	}
 	e := c.entries[r.Name]
 	if e == nil || e.route != nil && e.route.Revision > r.Revision {

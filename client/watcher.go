@@ -163,7 +163,7 @@ func (c *Client) mayGetToken(err error, neverAccepted bool) bool {
 // follow runs one watch stream from *at until it breaks, and advances *at.
 func (f resumingWatch[E, M]) follow(ctx context.Context, at *position) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the stream
+	defer cancel() // closes the stream
 	stream, err := f.open(ctx, *at)
 	if err != nil {
 		return err

@@ -58,7 +58,7 @@ func StartDatanode(t testing.TB, c *client.Client, id uint64) *Datanode {
 	select {
 	case <-registered:
 	case err := <-d.done:
-		d.done <- nil // for Stop
+		d.done <- nil // so that Stop doesn't block
 		t.Fatalf("datanode %d: %v", id, err)
 	case <-time.After(30 * time.Second):
 		t.Fatalf("datanode %d was not registered within 30 s", id)

@@ -106,7 +106,7 @@ func (m *Machine) Apply(index, term uint64, data []byte) (Outcome, error) {
 	entry := &storagepb.Entry{}
 	err := state.Decode(data, entry)
 	if tooOld := m.checkVersion(entry.Version); tooOld != nil {
-		err = tooOld // a better message than unknown fields
+		err = tooOld // more helpful than an unknown-field error
 	}
 	if err != nil {
 		return Outcome{}, fmt.Errorf("entry %d: %w", index, err)

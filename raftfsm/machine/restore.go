@@ -73,7 +73,7 @@ func Restore(v *View, opts RestoreOptions) (*View, error) {
 // The restored cluster's first member republishes its own record.
 func resetMembers(t *tx, opts RestoreOptions) {
 	lost := slices.DeleteFunc(slices.Clone(opts.Voters), func(id string) bool { return id == opts.Member })
-	lost = lost[:min(len(lost), max(0, len(opts.Voters)-1))] // a member with a new id replaces one of them
+	lost = lost[:min(len(lost), max(0, len(opts.Voters)-1))] // opts.Member replaces one voter
 	putPlan(t, &storagepb.MemberPlan{Lost: lost, Recovered: opts.KeepIDs && len(lost) > 0})
 	if !opts.KeepIDs {
 		// Allow the ids of removed members again, because members from before the restore can't

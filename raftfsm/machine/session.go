@@ -50,7 +50,7 @@ func closeSession(tx state.Tx, c *storagepb.CloseSession) (*emptypb.Empty, error
 
 func forgetSession(tx state.Tx, session uint64) {
 	from := sessionKey(session)
-	for key := range tx.Ascend(from, from+"0") { // the record and its results, because '0' follows '/'
+	for key := range tx.Ascend(from, from+"0") { // covers the record and its "/..." result keys
 		tx.Delete(key)
 	}
 }
@@ -149,7 +149,7 @@ func Sessions(v state.View) iter.Seq2[uint64, *storagepb.SessionRecord] { return
 func SessionsBehind(v state.View, id uint64) iter.Seq2[uint64, *storagepb.SessionRecord] {
 	return func(yield func(uint64, *storagepb.SessionRecord) bool) {
 		from := sessionKey(id + 1)
-		for key := firstSession(v, from); key != ""; key = firstSession(v, key+"0") { // skips the results
+		for key := firstSession(v, from); key != ""; key = firstSession(v, key+"0") { // "0" skips result keys
 			id, err := strconv.ParseUint(key[len(sessionPrefix):], 16, 64)
 			record := &storagepb.SessionRecord{}
 			if err == nil && read(v, key, record) && !yield(id, record) {

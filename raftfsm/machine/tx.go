@@ -60,7 +60,7 @@ func (t *tx) Now() state.LeaderTime  { return t.now }
 func (t *tx) Put(key string, value []byte) {
 	own, prev, existed := t.tree.Replace(t.lastRead, key, value)
 	if existed {
-		key = own // shares the tree's copy of the key with the feed and the next flush
+		key = own // reuse the stored string, so that the feed retains no duplicate
 	} else {
 		prev, existed = t.tree.Set(key, value)
 	}

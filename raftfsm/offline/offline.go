@@ -1,13 +1,13 @@
-// Package offline changes members that don't run, if their cluster can't recover by itself:
+// Package offline modifies stopped members, for clusters that can't recover by themselves:
 //
 //   - Restore creates the first member of a cluster from a snapshot.
 //   - Rebuild does the same without a snapshot.
-//   - Recover makes a cluster of one member that is left after the majority was lost.
-//   - SetAddresses tells a member the new addresses of all members.
+//   - Recover turns a survivor of quorum loss into a single-member cluster.
+//   - SetAddresses stores the new addresses of all members.
 //
-// After Restore and Recover, acknowledged changes may be missing. So the cluster begins another
-// incarnation, in quarantine. Old members that learn of it end forever. So both refuse while a
-// majority of the old members responds.
+// After Restore and Recover, acknowledged changes may be missing. So the cluster starts as a new
+// incarnation, quarantined until an operator confirms it. Old members that contact it shut down
+// permanently. Both operations therefore refuse to run while the old cluster has a quorum.
 //
 // The commands are "metasrv restore", "rebuild", "recover" and "set-addresses". This package
 // decides what happens, and raftfsm.Stopped reads and writes the files.

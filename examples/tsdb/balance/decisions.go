@@ -24,7 +24,7 @@ func (c *decisionLog) add(decisions []*metasrvpb.Decision) (news []string) {
 	slices.SortFunc(decisions, func(a, b *metasrvpb.Decision) int { return cmp.Compare(a.GetDecisionId(), b.GetDecisionId()) })
 	for _, d := range decisions {
 		if d.GetRegionId() == 0 {
-			continue // advice about datanodes
+			continue // skip decisions to add or remove datanodes
 		}
 		if c.all[d.GetDecisionId()] == nil {
 			news = append(news, describe(d))

@@ -109,13 +109,13 @@ type comparison struct {
 // "before". Replicas move only during "balancing".
 type phases struct{ before, balancing, balanced span }
 
-// compare plays the recording, and returns two spreads:
+// compare replays the scenario, and pairs the measured and simulated load spread at two times:
 //
-//   - The spread of the served load before the balancing checks the recording.
-//   - The same after as many load windows of balancing checks the policy.
+//   - Before balancing, which validates the recording.
+//   - After an equal number of load windows of balancing, which validates the policy.
 //
-// The CPU usage is not compared. The simulator's spread is that of the load, and a scenario doesn't
-// record that a write takes more CPU time on a datanode with fewer writes.
+// It compares request load only. The simulator doesn't model CPU usage, which is higher per write
+// on a lightly loaded datanode.
 func (r *replay) compare(ctx context.Context, served *usages, p phases) ([]comparison, error) {
 	still, err := r.spread(ctx, "none", 0)
 	if err != nil {

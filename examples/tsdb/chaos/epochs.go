@@ -58,7 +58,7 @@ func (e *epochs) watch(ctx context.Context, cl *client.Client, violated func(err
 			}
 		}
 		if client.Reason(err) == metasrv.ErrCompacted.Reason {
-			next = 0 // no member has the changes since then, so read all routes again
+			next = 0 // the revision was compacted, so reread all routes
 		}
 		loadgen.Sleep(ctx, 100*time.Millisecond)
 	}
@@ -75,7 +75,7 @@ func (e *epochs) record(r *metasrvpb.RegionRoute, now time.Time) error {
 	}
 	e.latest[region] = number
 	if replica == 0 {
-		return nil // its replicas are being compared after a restore
+		return nil // the region has no leader while a restore reconciles its replicas
 	}
 	at := epoch{region, number}
 	if known, ok := e.leaders[at]; ok && known.replica != replica {

@@ -50,7 +50,7 @@ var memberAddressFaults = []fault{
 		m := f.randomMember(ctx, r)
 		m.Process.Kill()
 		m.DialRaft = f.moveAddress(m.DialRaft, m.ID, m.Raft)
-		if m != f.cluster.Members[0] { // a node that is cut off for long needs one endpoint that stays
+		if m != f.cluster.Members[0] { // keep one stable endpoint for nodes that miss the changes
 			f.cluster.SetAdvertisedAddr(m, f.moveAddress(m.DialGRPC, m.ID, m.GRPC))
 		}
 		f.retry(m.Name+" has its new address", func(ctx context.Context) error {

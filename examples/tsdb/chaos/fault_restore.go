@@ -106,7 +106,7 @@ func (f *injector) restore(ctx context.Context, file string, late time.Duration)
 		err = f.awaitWrites(ctx, time.Now())
 	}
 	for _, d := range f.cluster.Datanodes {
-		f.undrain(d) // the backup may be from the time of a drain
+		f.undrain(d) // the backup may have been taken during a drain
 	}
 	return errors.Join(err, f.settle(ctx))
 }

@@ -149,7 +149,7 @@ func runClients(ctx context.Context, clients int, do func(context.Context) error
 				case time.Now().Before(measured):
 				case err == nil:
 					d.latency.Add(took)
-				case ctx.Err() != nil: // the call was cut off
+				case ctx.Err() != nil: // cancelled at the end of the measurement
 				case local.RetryAfter(err) > 0:
 					d.refused, d.err = d.refused+1, err
 				default:

@@ -256,7 +256,7 @@ func (d *demo) checkFailover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := d.awaitNodes(ctx); err != nil { // a new metasrv leader must first hear from them
+	if err := d.awaitNodes(ctx); err != nil { // the new leader needs their heartbeats first
 		return err
 	}
 	if err := d.createTable(ctx, createDeploys, secondTable, 2); err != nil {

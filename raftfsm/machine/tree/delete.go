@@ -6,7 +6,7 @@ const minPageKeys = pageKeys / 4
 // Delete removes a key, and returns its value.
 func (t *Map) Delete(key string) (prev []byte, existed bool) {
 	if _, existed = t.Get(key); !existed {
-		return nil, false // without copying any page
+		return nil, false // checked first, to avoid copying shared pages
 	}
 	prev = t.delete(&t.root, key)
 	t.count--
@@ -64,7 +64,7 @@ func (t *Map) mergeChildren(p *page, i int) {
 	copy(values[:], left.values[:left.n])
 	if left.children != nil {
 		copy(children[:], left.children[:left.n+1])
-		keys[n] = p.keys[i] // the separator between the two
+		keys[n] = p.keys[i] // pull down the parent's separator
 		n++
 		copy(children[n:], right.children[:right.n+1])
 	}

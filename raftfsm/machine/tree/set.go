@@ -83,7 +83,7 @@ func (t *Map) insert(p *page, i int, key string, value []byte, child *page) *spl
 	}
 	middle := pageKeys / 2
 	if i == pageKeys {
-		middle = pageKeys - 1 // keys that arrive in order leave full pages behind
+		middle = pageKeys - 1 // split at the end, so that ascending inserts keep pages full
 	}
 	s := t.split(p, middle)
 	if i <= int(p.n) {

@@ -183,7 +183,7 @@ func headOf(key string, skip int) uint64 {
 		return bigEndian(key[skip:])
 	case rest <= 0:
 		return 0
-	case len(key) >= 8: // the last eight bytes, without the bytes before skip
+	case len(key) >= 8: // load the last eight bytes and shift out the prefix
 		return bigEndian(key[len(key)-8:]) << (8 * (8 - rest))
 	}
 	head := uint64(0)

@@ -32,7 +32,7 @@ func (r *Reader) Varint(field protowire.Number) uint64 {
 		return 0
 	}
 	v, n := protowire.ConsumeVarint(r.b)
-	if n < 0 || v == 0 { // zeros aren't written
+	if n < 0 || v == 0 { // an explicit zero is not canonical
 		r.broken = true
 		return 0
 	}
