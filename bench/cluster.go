@@ -14,8 +14,8 @@ import (
 	"github.com/metasrv/metasrv/internal/proc"
 )
 
-// members is the number of processes in a cluster.
-const members = 3
+// clusterSize is the number of processes in a cluster.
+const clusterSize = 3
 
 // storeDriver abstracts how a benchmarked store (metasrv or etcd) is started and called.
 type storeDriver interface {
@@ -24,14 +24,14 @@ type storeDriver interface {
 	command(c *cluster, i int) (bin string, args []string)
 	// leader returns the index of the leader, or an error if no leader is ready.
 	leader(ctx context.Context, c *cluster) (int, error)
-	// load runs the workload l against the cluster, in a separate load generator process.
-	load(ctx context.Context, c *cluster, l load) (*loadgen.Report, error)
+	// runWorkload runs the workload l against the cluster, in a separate load generator process.
+	runWorkload(ctx context.Context, c *cluster, l workload) (*loadgen.Report, error)
 	// writer returns a function that writes one key, with the client library of the store.
 	writer(c *cluster) (put func(context.Context) error, end func(), err error)
 }
 
-// load holds the parameters of one benchmark workload.
-type load struct {
+// workload holds the parameters of one benchmark workload.
+type workload struct {
 	op         string
 	clients    int
 	keys       uint64
@@ -58,17 +58,17 @@ type cluster struct {
 
 // newCluster starts a cluster in a new folder in dir, and waits until the cluster is ready.
 func newCluster(ctx context.Context, k storeDriver, dir string) (*cluster, error) {
-	c := &cluster{storeDriver: k, processes: make([]*proc.Process, members)}
+	c := &cluster{storeDriver: k, processes: make([]*proc.Process, clusterSize)}
 	var err error
 	if c.dir, err = os.MkdirTemp(dir, k.name()+"-"); err != nil {
 		return nil, err
 	}
-	addrs, err := ports.Free(2 * members)
+	addrs, err := ports.Free(2 * clusterSize)
 	if err != nil {
 		return nil, err
 	}
-	c.client, c.peer = addrs[:members], addrs[members:]
-	for i := range members {
+	c.client, c.peer = addrs[:clusterSize], addrs[clusterSize:]
+	for i := range clusterSize {
 		if err := c.startMember(i); err != nil {
 			c.close()
 			return nil, err
@@ -82,12 +82,12 @@ func newCluster(ctx context.Context, k storeDriver, dir string) (*cluster, error
 	return c, nil
 }
 
-func (c *cluster) member(i int) string  { return fmt.Sprintf("m%d", i+1) }
-func (c *cluster) dataDir(i int) string { return filepath.Join(c.dir, c.member(i)) }
+func (c *cluster) memberID(i int) string { return fmt.Sprintf("m%d", i+1) }
+func (c *cluster) dataDir(i int) string  { return filepath.Join(c.dir, c.memberID(i)) }
 
 func (c *cluster) startMember(i int) error {
 	bin, args := c.command(c, i)
-	p, err := proc.Start(exec.Command(bin, args...), proc.Config{Dir: c.dir, Name: c.member(i)})
+	p, err := proc.Start(exec.Command(bin, args...), proc.Config{Dir: c.dir, Name: c.memberID(i)})
 	if err != nil {
 		return err
 	}
@@ -105,13 +105,13 @@ func (c *cluster) close() {
 	_ = os.RemoveAll(c.dir)
 }
 
-// electionTimeout is the longest wait for a leader.
-const electionTimeout = 60 * time.Second
+// leaderWaitTimeout is the longest wait for a leader.
+const leaderWaitTimeout = 60 * time.Second
 
 var errNoLeader = errors.New("nobody leads")
 
 func (c *cluster) awaitLeader(ctx context.Context) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, leaderWaitTimeout)
 	defer cancel()
 	for {
 		i, err := c.leader(ctx, c)

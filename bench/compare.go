@@ -36,23 +36,23 @@ var measurements = []struct {
 	run  func(*comparison, context.Context) error
 }{
 	{"empty", (*comparison).measureGRPC},
-	{"put", (*comparison).put},
-	{"put-wal", (*comparison).putWAL},
-	{"range", (*comparison).ranges},
-	{"route", (*comparison).route},
-	{"failover", (*comparison).failover},
+	{"put", (*comparison).benchPut},
+	{"put-wal", (*comparison).benchPutWAL},
+	{"range", (*comparison).benchRange},
+	{"route", (*comparison).benchRoute},
+	{"failover", (*comparison).benchFailover},
 	{"million", (*comparison).measureMillionRegions},
-	{"heartbeat", (*comparison).heartbeat},
+	{"heartbeat", (*comparison).benchHeartbeat},
 }
 
 // comparison holds the state of one benchmark run of metasrv against etcd.
 type comparison struct {
 	options
-	out          io.Writer
-	dir          string
-	clientCounts []int // numbers of clients
-	chosen       []string
-	grpcBaseline *stats // result of the no-op server; nil until measured
+	out                io.Writer
+	dir                string
+	clientCounts       []int // numbers of clients
+	selectedBenchmarks []string
+	grpcBaseline       *stats // result of the no-op server; nil until measured
 }
 
 func compare(ctx context.Context, args []string, out io.Writer) error {
@@ -74,7 +74,7 @@ func compare(ctx context.Context, args []string, out io.Writer) error {
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	if err := c.check(); err != nil {
+	if err := c.validateFlags(); err != nil {
 		return err
 	}
 	var err error
@@ -85,7 +85,7 @@ func compare(ctx context.Context, args []string, out io.Writer) error {
 	c.printf("# %s %s/%s, %d CPUs, %s; %s a measurement in %d rounds", time.Now().UTC().Format(time.RFC3339), runtime.GOOS,
 		runtime.GOARCH, runtime.NumCPU(), loadAverage(), c.duration, c.rounds)
 	for _, m := range measurements {
-		if !slices.Contains(c.chosen, m.name) {
+		if !slices.Contains(c.selectedBenchmarks, m.name) {
 			continue
 		}
 		if err := m.run(c, ctx); err != nil {
@@ -95,7 +95,7 @@ func compare(ctx context.Context, args []string, out io.Writer) error {
 	return nil
 }
 
-func (c *comparison) check() error {
+func (c *comparison) validateFlags() error {
 	if c.quick {
 		c.duration, c.warmup, c.rounds, c.kills = min(c.duration, 2*time.Second), 500*time.Millisecond, 1, 2
 		c.tables, c.keys, c.clients = min(c.tables, 300), min(c.keys, 5000), "16"
@@ -111,11 +111,11 @@ func (c *comparison) check() error {
 	for _, m := range measurements {
 		all = append(all, m.name)
 	}
-	c.chosen = all
+	c.selectedBenchmarks = all
 	if c.only != "" {
-		c.chosen = strings.Split(c.only, ",")
+		c.selectedBenchmarks = strings.Split(c.only, ",")
 	}
-	for _, name := range c.chosen {
+	for _, name := range c.selectedBenchmarks {
 		if !slices.Contains(all, name) {
 			return fmt.Errorf("-only: there is no measurement %q; there are %s", name, strings.Join(all, ", "))
 		}
@@ -134,18 +134,18 @@ func loadAverage() string {
 	return "load " + strings.Join(strings.Fields(string(b))[:3], " ")
 }
 
-func (c *comparison) store() storeDriver {
+func (c *comparison) metasrvDriver() storeDriver {
 	return metasrv{label: "metasrv", bin: c.metasrv, metactl: c.metactl}
 }
 
-// load returns a workload for op with the given number of clients and the configured defaults.
-func (c *comparison) load(op string, clients int) load {
-	return load{op: op, clients: clients, keys: c.keys, valueSize: c.valueSize, warmup: c.warmup, duration: c.duration}
+// newWorkload returns a workload for op with the given number of clients and the configured defaults.
+func (c *comparison) newWorkload(op string, clients int) workload {
+	return workload{op: op, clients: clients, keys: c.keys, valueSize: c.valueSize, warmup: c.warmup, duration: c.duration}
 }
 
-// alternate runs l against each cluster in turn, for c.rounds rounds, and returns the stats per
+// measureInterleaved runs l against each cluster in turn, for c.rounds rounds, and returns the stats per
 // cluster.
-func (c *comparison) alternate(ctx context.Context, clusters []*cluster, l load) ([]*stats, error) {
+func (c *comparison) measureInterleaved(ctx context.Context, clusters []*cluster, l workload) ([]*stats, error) {
 	all := make([]*stats, len(clusters))
 	for i := range all {
 		all[i] = &stats{}
@@ -154,10 +154,10 @@ func (c *comparison) alternate(ctx context.Context, clusters []*cluster, l load)
 		for i, cl := range clusters {
 			// Let the disk writes of the previous run finish, so that they don't slow down this
 			// run.
-			if err := c.settle(ctx); err != nil {
+			if err := c.syncAndPause(ctx); err != nil {
 				return nil, err
 			}
-			r, cpu, err := measure(ctx, cl.pids(), func() (*loadgen.Report, error) { return cl.load(ctx, cl, l) })
+			r, cpu, err := measureCPU(ctx, cl.pids(), func() (*loadgen.Report, error) { return cl.runWorkload(ctx, cl, l) })
 			if err != nil {
 				return nil, err
 			}
@@ -167,7 +167,7 @@ func (c *comparison) alternate(ctx context.Context, clusters []*cluster, l load)
 	return all, nil
 }
 
-func (c *comparison) settle(ctx context.Context) error {
+func (c *comparison) syncAndPause(ctx context.Context) error {
 	// Ignore errors: on a system without the sync command, rely on the pause below.
 	_ = exec.CommandContext(ctx, "sync").Run()
 	pause := 3 * time.Second
@@ -178,8 +178,8 @@ func (c *comparison) settle(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// start starts one cluster per driver. The returned function stops all clusters.
-func (c *comparison) start(ctx context.Context, kinds ...storeDriver) (clusters []*cluster, end func(), err error) {
+// startClusters starts one cluster per driver. The returned function stops all clusters.
+func (c *comparison) startClusters(ctx context.Context, kinds ...storeDriver) (clusters []*cluster, end func(), err error) {
 	end = func() {
 		for _, cl := range clusters {
 			cl.close()

@@ -19,11 +19,11 @@ func TestMeterReadsBetweenSamples(t *testing.T) {
 	for after, want := range map[time.Duration]time.Duration{
 		-time.Second: 0, 0: 0, 500 * time.Millisecond: 50, time.Second: 100, 1500 * time.Millisecond: 200, time.Minute: 300,
 	} {
-		if got := m.at(zero.Add(after)); got != want {
+		if got := m.cpuTimeAt(zero.Add(after)); got != want {
 			t.Errorf("after %v: %v, want %v", after, got, want)
 		}
 	}
-	if got := (&cpuMeter{}).at(zero); got != 0 {
+	if got := (&cpuMeter{}).cpuTimeAt(zero); got != 0 {
 		t.Errorf("without samples: %v", got)
 	}
 }

@@ -20,9 +20,9 @@ type cpuMeter struct {
 	cpu   []time.Duration
 }
 
-// measure calls load, and returns its report and the CPU time per operation of the processes in
+// measureCPU calls load, and returns its report and the CPU time per operation of the processes in
 // pids. The CPU time is 0 if it is unknown.
-func measure(ctx context.Context, pids []int, load func() (*loadgen.Report, error)) (*loadgen.Report, time.Duration, error) {
+func measureCPU(ctx context.Context, pids []int, load func() (*loadgen.Report, error)) (*loadgen.Report, time.Duration, error) {
 	m := &cpuMeter{pids: pids}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -37,7 +37,7 @@ func measure(ctx context.Context, pids []int, load func() (*loadgen.Report, erro
 	if err != nil || r.Operations == 0 {
 		return r, 0, err
 	}
-	return r, (m.at(r.Ended) - m.at(r.Began)) / time.Duration(r.Operations), nil
+	return r, (m.cpuTimeAt(r.Ended) - m.cpuTimeAt(r.Began)) / time.Duration(r.Operations), nil
 }
 
 func (m *cpuMeter) sample() bool {
@@ -53,8 +53,8 @@ func (m *cpuMeter) sample() bool {
 	return true
 }
 
-// at returns the CPU time used until t. It interpolates between two samples.
-func (m *cpuMeter) at(t time.Time) time.Duration {
+// cpuTimeAt returns the CPU time used until t. It interpolates between two samples.
+func (m *cpuMeter) cpuTimeAt(t time.Time) time.Duration {
 	for i := range m.times {
 		if m.times[i].Before(t) {
 			continue

@@ -21,11 +21,11 @@ func (etcd) name() string { return "etcd" }
 
 func (e etcd) command(c *cluster, i int) (string, []string) {
 	var initialMembers []string
-	for j := range members {
-		initialMembers = append(initialMembers, c.member(j)+"=http://"+c.peer[j])
+	for j := range clusterSize {
+		initialMembers = append(initialMembers, c.memberID(j)+"=http://"+c.peer[j])
 	}
 	return e.bin, []string{
-		"--name", c.member(i), "--data-dir", c.dataDir(i),
+		"--name", c.memberID(i), "--data-dir", c.dataDir(i),
 		"--listen-client-urls", "http://" + c.client[i], "--advertise-client-urls", "http://" + c.client[i],
 		"--listen-peer-urls", "http://" + c.peer[i], "--initial-advertise-peer-urls", "http://" + c.peer[i],
 		"--initial-cluster", strings.Join(initialMembers, ","), "--initial-cluster-state", "new",
@@ -53,9 +53,9 @@ func (etcd) leader(ctx context.Context, c *cluster) (int, error) {
 	return 0, errNoLeader
 }
 
-// load runs this program's load generator against the etcd leader. The generator shares its request
+// runWorkload runs this program's load generator against the etcd leader. The generator shares its request
 // loop with metactl bench.
-func (e etcd) load(ctx context.Context, c *cluster, l load) (*loadgen.Report, error) {
+func (e etcd) runWorkload(ctx context.Context, c *cluster, l workload) (*loadgen.Report, error) {
 	i, err := c.awaitLeader(ctx)
 	if err != nil {
 		return nil, err
@@ -63,12 +63,12 @@ func (e etcd) load(ctx context.Context, c *cluster, l load) (*loadgen.Report, er
 	return runLoadProcess(ctx, "etcd", c.client[i], l)
 }
 
-func runLoadProcess(ctx context.Context, target, addr string, l load) (*loadgen.Report, error) {
+func runLoadProcess(ctx context.Context, target, addr string, l workload) (*loadgen.Report, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	return report(exec.CommandContext(ctx, self, loadCommand, "-target", target, "-op", l.op, "-addr", addr,
+	return runLoadCommand(exec.CommandContext(ctx, self, loadCommand, "-target", target, "-op", l.op, "-addr", addr,
 		"-clients", fmt.Sprint(l.clients), "-keys", fmt.Sprint(l.keys), "-value-size", fmt.Sprint(l.valueSize),
 		"-warmup", l.warmup.String(), "-duration", l.duration.String(), "-count", fmt.Sprint(l.count),
 		"-rate", fmt.Sprint(l.rate), fmt.Sprintf("-sequential=%v", l.sequential)))

@@ -31,11 +31,11 @@ func (m metasrv) name() string { return m.label }
 // it also works with earlier releases.
 func (m metasrv) command(c *cluster, i int) (string, []string) {
 	var initialMembers []string
-	for j := range members {
-		initialMembers = append(initialMembers, c.member(j)+"="+c.peer[j])
+	for j := range clusterSize {
+		initialMembers = append(initialMembers, c.memberID(j)+"="+c.peer[j])
 	}
 	return m.bin, append([]string{
-		"server", "--node-id", c.member(i), "--data-dir", c.dataDir(i), "--grpc-addr", c.client[i], "--raft-addr", c.peer[i],
+		"server", "--node-id", c.memberID(i), "--data-dir", c.dataDir(i), "--grpc-addr", c.client[i], "--raft-addr", c.peer[i],
 		"--http-addr", "127.0.0.1:0", "--initial-cluster", strings.Join(initialMembers, ","), "--initial-cluster-state", "new",
 	}, m.serverOptions...)
 }
@@ -55,8 +55,8 @@ func (m metasrv) leader(ctx context.Context, c *cluster) (int, error) {
 	return 0, errNoLeader
 }
 
-// load runs metactl bench.
-func (m metasrv) load(ctx context.Context, c *cluster, l load) (*loadgen.Report, error) {
+// runWorkload runs metactl bench.
+func (m metasrv) runWorkload(ctx context.Context, c *cluster, l workload) (*loadgen.Report, error) {
 	args := []string{
 		"bench", l.op, "--yes", "-o", "json", "--endpoints", strings.Join(c.client, ","), "--clients", fmt.Sprint(l.clients),
 		"--warmup", l.warmup.String(), "--duration", l.duration.String(), "--count", fmt.Sprint(l.count), "--rate", fmt.Sprint(l.rate),
@@ -70,11 +70,11 @@ func (m metasrv) load(ctx context.Context, c *cluster, l load) (*loadgen.Report,
 	if l.keys > 0 {
 		args = append(args, "--keys", fmt.Sprint(l.keys), "--value-size", fmt.Sprint(l.valueSize))
 	}
-	return reportWhile(exec.CommandContext(ctx, m.metactl, append(args, l.extraArgs...)...), l.whileMeasuring)
+	return runLoadCommandWithHook(exec.CommandContext(ctx, m.metactl, append(args, l.extraArgs...)...), l.whileMeasuring)
 }
 
-// report runs the load generator cmd, and parses the JSON report that it prints.
-func report(cmd *exec.Cmd) (*loadgen.Report, error) { return reportWhile(cmd, nil) }
+// runLoadCommand runs the load generator cmd, and parses the JSON report that it prints.
+func runLoadCommand(cmd *exec.Cmd) (*loadgen.Report, error) { return runLoadCommandWithHook(cmd, nil) }
 
 // outputTrigger is an io.Writer that buffers output. It starts callback in a goroutine as soon as
 // the output contains the string in the text field.
@@ -94,11 +94,11 @@ func (a *outputTrigger) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// reportWhile runs the load generator cmd, and parses the JSON report that it prints. It calls the
+// runLoadCommandWithHook runs the load generator cmd, and parses the JSON report that it prints. It calls the
 // callback, if not nil, when the warm-up is over.
-func reportWhile(cmd *exec.Cmd, measuring func()) (*loadgen.Report, error) {
+func runLoadCommandWithHook(cmd *exec.Cmd, onMeasuring func()) (*loadgen.Report, error) {
 	var out bytes.Buffer
-	says := &outputTrigger{text: "measuring", callback: measuring}
+	says := &outputTrigger{text: "measuring", callback: onMeasuring}
 	defer says.work.Wait()
 	cmd.Stdout, cmd.Stderr = &out, says
 	proc.KillWithParent(cmd)

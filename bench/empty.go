@@ -14,38 +14,38 @@ import (
 	"github.com/metasrv/metasrv/internal/proc"
 )
 
-// emptyCommand is the argument that runs this program as a no-op gRPC server.
-const emptyCommand = "empty-server"
+// noopServerCommand is the argument that runs this program as a no-op gRPC server.
+const noopServerCommand = "empty-server"
 
-// emptyWorkers is the number of gRPC stream workers of the no-op server. metasrv uses the same
+// noopServerWorkers is the number of gRPC stream workers of the no-op server. metasrv uses the same
 // number.
-const emptyWorkers = 512
+const noopServerWorkers = 512
 
-type emptyServer struct {
+type noopServer struct {
 	healthpb.UnimplementedHealthServer
 }
 
-func (emptyServer) Check(context.Context, *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+func (noopServer) Check(context.Context, *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
 	return &healthpb.HealthCheckResponse{Status: healthpb.HealthCheckResponse_SERVING}, nil
 }
 
-func serveEmpty(addr string) error {
+func runNoopServer(addr string) error {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return err
 	}
-	s := grpc.NewServer(grpc.NumStreamWorkers(emptyWorkers))
-	healthpb.RegisterHealthServer(s, emptyServer{})
+	s := grpc.NewServer(grpc.NumStreamWorkers(noopServerWorkers))
+	healthpb.RegisterHealthServer(s, noopServer{})
 	return s.Serve(l)
 }
 
-// emptyTarget is a no-op server. It shows the cost of gRPC alone on this machine.
-type emptyTarget struct {
+// noopTarget is a no-op server. It shows the cost of gRPC alone on this machine.
+type noopTarget struct {
 	process *proc.Process
 	addr    string
 }
 
-func newEmptyTarget(dir string) (*emptyTarget, error) {
+func newNoopTarget(dir string) (*noopTarget, error) {
 	addrs, err := ports.Free(1)
 	if err != nil {
 		return nil, err
@@ -54,13 +54,13 @@ func newEmptyTarget(dir string) (*emptyTarget, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := proc.Start(exec.Command(self, emptyCommand, addrs[0]), proc.Config{Dir: dir, Name: "empty"})
+	p, err := proc.Start(exec.Command(self, noopServerCommand, addrs[0]), proc.Config{Dir: dir, Name: "empty"})
 	if err != nil {
 		return nil, err
 	}
-	return &emptyTarget{process: p, addr: addrs[0]}, nil
+	return &noopTarget{process: p, addr: addrs[0]}, nil
 }
 
-func (e *emptyTarget) load(ctx context.Context, l load) (*loadgen.Report, error) {
+func (e *noopTarget) runWorkload(ctx context.Context, l workload) (*loadgen.Report, error) {
 	return runLoadProcess(ctx, "empty", e.addr, l)
 }

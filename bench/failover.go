@@ -15,9 +15,9 @@ import (
 // that etcd accepts while there is no leader would wait for seconds.
 const attemptTimeout = 250 * time.Millisecond
 
-// failovers repeatedly kills the leader of c while one client writes. It returns the time from each
+// measureFailoverTimes repeatedly kills the leader of c while one client writes. It returns the time from each
 // kill to the next acknowledged write.
-func failovers(ctx context.Context, c *cluster, runs int) ([]time.Duration, error) {
+func measureFailoverTimes(ctx context.Context, c *cluster, runs int) ([]time.Duration, error) {
 	put, end, err := c.writer(c)
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (w *steadyWriter) run(ctx context.Context) {
 // killed member.
 func (w *steadyWriter) failover(ctx context.Context, c *cluster) (time.Duration, error) {
 	const steady = 100 // writes before the kill
-	limit := time.Now().Add(electionTimeout)
+	limit := time.Now().Add(leaderWaitTimeout)
 	for begin := w.count.Load(); w.count.Load() < begin+steady; {
 		if time.Now().After(limit) || !loadgen.Sleep(ctx, 10*time.Millisecond) {
 			return 0, fmt.Errorf("%s: writes don't go on", c.name())
@@ -94,8 +94,8 @@ func (w *steadyWriter) failover(ctx context.Context, c *cluster) (time.Duration,
 	select {
 	case at := <-w.acknowledged:
 		took = at.Sub(killed)
-	case <-time.After(electionTimeout):
-		return 0, fmt.Errorf("%s: no write was acknowledged for %s after its leader was killed", c.name(), electionTimeout)
+	case <-time.After(leaderWaitTimeout):
+		return 0, fmt.Errorf("%s: no write was acknowledged for %s after its leader was killed", c.name(), leaderWaitTimeout)
 	}
 	if err := c.startMember(i); err != nil {
 		return 0, err

@@ -10,21 +10,21 @@ import (
 )
 
 // heartbeatLoad returns a workload of simulated datanodes that renew the leases of many regions.
-func (c *comparison) heartbeatLoad() load {
+func (c *comparison) heartbeatLoad() workload {
 	nodes, regions := 1000, 1000
 	if c.quick {
 		nodes, regions = 30, 100
 	}
-	return load{op: "heartbeat", clients: 4, warmup: c.warmup, duration: c.duration, extraArgs: []string{
+	return workload{op: "heartbeat", clients: 4, warmup: c.warmup, duration: c.duration, extraArgs: []string{
 		"--nodes", fmt.Sprint(nodes), "--regions", fmt.Sprint(regions), "--regions-per-table", fmt.Sprint(regions), "--keep",
 	}}
 }
 
-// heartbeat measures the cost of the leases for many regions, and the effect on nodes when the
+// benchHeartbeat measures the cost of the leases for many regions, and the effect on nodes when the
 // leader is killed.
-func (c *comparison) heartbeat(ctx context.Context) error {
+func (c *comparison) benchHeartbeat(ctx context.Context) error {
 	for _, kill := range []bool{false, true} {
-		clusters, end, err := c.start(ctx, c.store())
+		clusters, end, err := c.startClusters(ctx, c.metasrvDriver())
 		if err != nil {
 			return err
 		}
@@ -40,9 +40,9 @@ func (c *comparison) heartbeat(ctx context.Context) error {
 // measureHeartbeats runs the heartbeat workload once. If kill is set, it kills the leader halfway
 // through.
 func (c *comparison) measureHeartbeats(ctx context.Context, cl *cluster, kill bool) error {
-	l, what := c.heartbeatLoad(), "heartbeat"
+	l, title := c.heartbeatLoad(), "heartbeat"
 	if kill {
-		what = "heartbeat with a kill of the leader"
+		title = "heartbeat with a kill of the leader"
 		l.whileMeasuring = func() {
 			if !loadgen.Sleep(ctx, c.duration/2) {
 				return
@@ -52,14 +52,14 @@ func (c *comparison) measureHeartbeats(ctx context.Context, cl *cluster, kill bo
 			}
 		}
 	}
-	r, err := cl.load(ctx, cl, l)
+	r, err := cl.runWorkload(ctx, cl, l)
 	if err != nil {
 		return err
 	}
 	f := &stats{}
 	f.add(r, 0)
-	c.printf("%s%s", resultLine(what, f), formatStats(r))
-	for i, m := range cl.memory()[:members] {
+	c.printf("%s%s", resultLine(title, f), formatStats(r))
+	for i, m := range cl.memory()[:clusterSize] {
 		c.printf("memory member=%d rss=%dMB anon=%dMB", i+1, m.Resident>>20, m.Anonymous>>20)
 	}
 	return nil

@@ -35,12 +35,12 @@ func (c *comparison) measureJoin(ctx context.Context, cl *cluster) error {
 		c.printf("feed: this metactl has no member add")
 		return nil
 	}
-	l := c.load("put", joinClients)
+	l := c.newWorkload("put", joinClients)
 	l.rate, l.duration = joinRate, min(l.duration, maxJoinTime)
 	without, with := &stats{}, &stats{}
 	long := l
 	long.duration *= 2 // cover more checkpoints, which affect p99
-	r, err := cl.load(ctx, cl, long)
+	r, err := cl.runWorkload(ctx, cl, long)
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (c *comparison) measureJoin(ctx context.Context, cl *cluster) error {
 		fed, err = c.addMember(adds, cl)
 		return err
 	})
-	r, err = cl.load(ctx, cl, l)
+	r, err = cl.runWorkload(ctx, cl, l)
 	if err := errors.Join(err, adding.Wait()); err != nil {
 		return err
 	}

@@ -22,8 +22,8 @@ import (
 // loadCommand is the argument that runs this program as a load generator.
 const loadCommand = "load"
 
-// clientLoad generates gRPC requests for etcd or for the no-op server.
-type clientLoad struct {
+// loadGenerator generates gRPC requests for etcd or for the no-op server.
+type loadGenerator struct {
 	target, op, addr string
 	clients, conns   int
 	keys             uint64
@@ -33,7 +33,7 @@ type clientLoad struct {
 }
 
 func runLoad(ctx context.Context, args []string, out io.Writer) error {
-	var l clientLoad
+	var l loadGenerator
 	var cfg loadgen.Config
 	f := flag.NewFlagSet(loadCommand, flag.ContinueOnError)
 	f.StringVar(&l.target, "target", "etcd", "etcd or empty")
@@ -73,7 +73,7 @@ func runLoad(ctx context.Context, args []string, out io.Writer) error {
 	return res.Report(l.op, map[string]any{"target": l.target, "clients": l.clients, "conns": l.conns}, "", 1).WriteJSON(out)
 }
 
-func (l *clientLoad) connect() error {
+func (l *loadGenerator) connect() error {
 	if l.conns == 0 {
 		l.conns = loadgen.DefaultConns(l.clients)
 	}
@@ -87,7 +87,7 @@ func (l *clientLoad) connect() error {
 	return nil
 }
 
-func (l *clientLoad) close() {
+func (l *loadGenerator) close() {
 	for _, conn := range l.connections {
 		conn.Close()
 	}
@@ -95,7 +95,7 @@ func (l *clientLoad) close() {
 
 // operation returns a factory for each client's request function. The functions match metactl
 // bench, except for the message types.
-func (l *clientLoad) operation() (func(int) loadgen.Op, error) {
+func (l *loadGenerator) operation() (func(int) loadgen.Op, error) {
 	names := loadgen.NewKeys("metactl-bench/", l.keys)
 	first := names.Append(nil, 0)
 	method, encoded, minSize := "", []byte(nil), 0

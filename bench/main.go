@@ -25,8 +25,8 @@ func run(ctx context.Context, args []string) error {
 		switch args[0] {
 		case loadCommand:
 			return runLoad(ctx, args[1:], os.Stdout)
-		case emptyCommand:
-			return serveEmpty(args[1])
+		case noopServerCommand:
+			return runNoopServer(args[1])
 		}
 	}
 	return compare(ctx, args, os.Stdout)

@@ -10,44 +10,46 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// manyClients is the client count of the benchmarks that ignore the -clients flag.
-const manyClients = 256
+// fixedClients is the client count of the benchmarks that ignore the -clients flag.
+const fixedClients = 256
 
-func (c *comparison) manyClientCount() int {
+func (c *comparison) fixedClientCount() int {
 	if c.quick {
 		return 16
 	}
-	return manyClients
+	return fixedClients
 }
 
 // measureGRPC measures the cost of gRPC alone.
 func (c *comparison) measureGRPC(ctx context.Context) error {
-	target, err := newEmptyTarget(c.dir)
+	target, err := newNoopTarget(c.dir)
 	if err != nil {
 		return err
 	}
 	defer target.process.Kill()
 	c.grpcBaseline = &stats{}
 	for range c.rounds {
-		if err := c.settle(ctx); err != nil {
+		if err := c.syncAndPause(ctx); err != nil {
 			return err
 		}
-		r, cpu, err := measure(ctx, []int{target.process.PID()}, func() (*loadgen.Report, error) {
-			return target.load(ctx, c.load("empty", c.manyClientCount()))
+		r, cpu, err := measureCPU(ctx, []int{target.process.PID()}, func() (*loadgen.Report, error) {
+			return target.runWorkload(ctx, c.newWorkload("empty", c.fixedClientCount()))
 		})
 		if err != nil {
 			return err
 		}
 		c.grpcBaseline.add(r, cpu)
 	}
-	c.printf("%s", resultLine(fmt.Sprintf("empty clients=%d", c.manyClientCount()), c.grpcBaseline))
+	c.printf("%s", resultLine(fmt.Sprintf("empty clients=%d", c.fixedClientCount()), c.grpcBaseline))
 	return nil
 }
 
-func (c *comparison) put(ctx context.Context) error { return c.puts(ctx, "metasrv", c.store()) }
+func (c *comparison) benchPut(ctx context.Context) error {
+	return c.comparePuts(ctx, "metasrv", c.metasrvDriver())
+}
 
-// putWAL measures writes with --log-store=wal, if the metasrv binary supports that flag.
-func (c *comparison) putWAL(ctx context.Context) error {
+// benchPutWAL measures writes with --log-store=wal, if the metasrv binary supports that flag.
+func (c *comparison) benchPutWAL(ctx context.Context) error {
 	help, err := exec.CommandContext(ctx, c.metasrv, "server", "--help").CombinedOutput()
 	if err != nil {
 		return err
@@ -57,18 +59,18 @@ func (c *comparison) putWAL(ctx context.Context) error {
 		return nil
 	}
 	m := metasrv{label: "metasrv-wal", bin: c.metasrv, metactl: c.metactl, serverOptions: []string{"--log-store=wal"}}
-	return c.puts(ctx, "metasrv-wal", m)
+	return c.comparePuts(ctx, "metasrv-wal", m)
 }
 
-func (c *comparison) puts(ctx context.Context, label string, k storeDriver) error {
+func (c *comparison) comparePuts(ctx context.Context, label string, k storeDriver) error {
 	for _, clients := range c.clientCounts {
 		// Start new clusters for each number of clients, so that the logs of both stores grow
 		// equally.
-		clusters, end, err := c.start(ctx, k, etcd{bin: c.etcd})
+		clusters, end, err := c.startClusters(ctx, k, etcd{bin: c.etcd})
 		if err != nil {
 			return err
 		}
-		all, err := c.alternate(ctx, clusters, c.load("put", clients))
+		all, err := c.measureInterleaved(ctx, clusters, c.newWorkload("put", clients))
 		end()
 		if err != nil {
 			return err
@@ -78,23 +80,23 @@ func (c *comparison) puts(ctx context.Context, label string, k storeDriver) erro
 	return nil
 }
 
-// ranges measures linearizable reads of one key on the leader.
-func (c *comparison) ranges(ctx context.Context) error {
-	clusters, end, err := c.start(ctx, c.store(), etcd{bin: c.etcd})
+// benchRange measures linearizable reads of one key on the leader.
+func (c *comparison) benchRange(ctx context.Context) error {
+	clusters, end, err := c.startClusters(ctx, c.metasrvDriver(), etcd{bin: c.etcd})
 	if err != nil {
 		return err
 	}
 	defer end()
 	for _, cl := range clusters {
-		if err := c.fill(ctx, cl); err != nil {
+		if err := c.populateKeys(ctx, cl); err != nil {
 			return err
 		}
 	}
-	all, err := c.alternate(ctx, clusters, c.load("range", c.manyClientCount()))
+	all, err := c.measureInterleaved(ctx, clusters, c.newWorkload("range", c.fixedClientCount()))
 	if err != nil {
 		return err
 	}
-	c.printf("%s", comparisonLine(fmt.Sprintf("range clients=%d", c.manyClientCount()), "metasrv", all[0], all[1]))
+	c.printf("%s", comparisonLine(fmt.Sprintf("range clients=%d", c.fixedClientCount()), "metasrv", all[0], all[1]))
 	return nil
 }
 
@@ -102,12 +104,12 @@ func (c *comparison) ranges(ctx context.Context) error {
 // machine, because the leader may change.
 const fillAttempts = 5
 
-// fill writes every key once.
-func (c *comparison) fill(ctx context.Context, cl *cluster) error {
-	l := load{op: "put", clients: 64, keys: c.keys, valueSize: c.valueSize, count: c.keys, sequential: true}
+// populateKeys writes every key once.
+func (c *comparison) populateKeys(ctx context.Context, cl *cluster) error {
+	l := workload{op: "put", clients: 64, keys: c.keys, valueSize: c.valueSize, count: c.keys, sequential: true}
 	var failed map[string]uint64
 	for range fillAttempts {
-		r, err := cl.load(ctx, cl, l)
+		r, err := cl.runWorkload(ctx, cl, l)
 		if err != nil {
 			return err
 		}
@@ -121,9 +123,9 @@ func (c *comparison) fill(ctx context.Context, cl *cluster) error {
 // routeTables is the number of tables in the route lookup benchmark. Each table has 10 regions.
 const routeTables = 2000
 
-// route measures lookups of routes on the leader.
-func (c *comparison) route(ctx context.Context) error {
-	clusters, end, err := c.start(ctx, c.store())
+// benchRoute measures lookups of routes on the leader.
+func (c *comparison) benchRoute(ctx context.Context) error {
+	clusters, end, err := c.startClusters(ctx, c.metasrvDriver())
 	if err != nil {
 		return err
 	}
@@ -132,20 +134,20 @@ func (c *comparison) route(ctx context.Context) error {
 		return err
 	}
 	for _, m := range []struct {
-		what string
-		more []string
+		title string
+		more  []string
 	}{
 		{"level=linearizable", nil},
 		{"level=stale", []string{"--read-level", "stale"}},
 		{"level=linearizable tables=100", []string{"--tables-per-call", "100"}},
 	} {
-		l := c.load("route", c.manyClientCount())
+		l := c.newWorkload("route", c.fixedClientCount())
 		l.keys, l.extraArgs = 0, m.more
-		all, err := c.alternate(ctx, clusters, l)
+		all, err := c.measureInterleaved(ctx, clusters, l)
 		if err != nil {
 			return err
 		}
-		line := resultLine(fmt.Sprintf("route clients=%d %s", c.manyClientCount(), m.what), all[0])
+		line := resultLine(fmt.Sprintf("route clients=%d %s", c.fixedClientCount(), m.title), all[0])
 		if c.grpcBaseline != nil && c.grpcBaseline.cpu > 0 {
 			line += fmt.Sprintf(" of_empty=%.2f", float64(all[0].cpu)/float64(c.grpcBaseline.cpu))
 		}
@@ -157,26 +159,26 @@ func (c *comparison) route(ctx context.Context) error {
 // createTables creates about count tables on simulated datanodes. Each table has 10 regions with
 // two replicas.
 func createTables(ctx context.Context, cl *cluster, count uint64) error {
-	r, err := tableLoad(ctx, cl, count)
+	r, err := runCreateTableLoad(ctx, cl, count)
 	if err == nil && r.Operations < count/2 {
 		err = fmt.Errorf("%d of %d tables were created: %v", r.Operations, count, r.Errors)
 	}
 	return err
 }
 
-func tableLoad(ctx context.Context, cl *cluster, count uint64) (*loadgen.Report, error) {
-	return cl.load(ctx, cl, load{op: "create-table", clients: 256, count: count, extraArgs: []string{"--nodes", "10", "--keep"}})
+func runCreateTableLoad(ctx context.Context, cl *cluster, count uint64) (*loadgen.Report, error) {
+	return cl.runWorkload(ctx, cl, workload{op: "create-table", clients: 256, count: count, extraArgs: []string{"--nodes", "10", "--keep"}})
 }
 
-// failover measures how long writes stop when the leader is killed, for both stores.
-func (c *comparison) failover(ctx context.Context) error {
+// benchFailover measures how long writes stop when the leader is killed, for both stores.
+func (c *comparison) benchFailover(ctx context.Context) error {
 	var line []string
-	for _, k := range []storeDriver{c.store(), etcd{bin: c.etcd}} {
-		clusters, end, err := c.start(ctx, k)
+	for _, k := range []storeDriver{c.metasrvDriver(), etcd{bin: c.etcd}} {
+		clusters, end, err := c.startClusters(ctx, k)
 		if err != nil {
 			return err
 		}
-		took, err := failovers(ctx, clusters[0], c.kills)
+		took, err := measureFailoverTimes(ctx, clusters[0], c.kills)
 		end()
 		if err != nil {
 			return err

@@ -21,14 +21,14 @@ const regionsPerTable = 10
 // created, how much memory the members use, and how soon a restarted member responds. It also
 // measures how much longer writes take while a new member receives the state.
 func (c *comparison) measureMillionRegions(ctx context.Context) error {
-	clusters, end, err := c.start(ctx, c.store())
+	clusters, end, err := c.startClusters(ctx, c.metasrvDriver())
 	if err != nil {
 		return err
 	}
 	defer end()
 	cl := clusters[0]
 	before := cl.memory()
-	r, cpu, err := measure(ctx, cl.pids(), func() (*loadgen.Report, error) { return tableLoad(ctx, cl, c.tables) })
+	r, cpu, err := measureCPU(ctx, cl.pids(), func() (*loadgen.Report, error) { return runCreateTableLoad(ctx, cl, c.tables) })
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (c *comparison) measureMillionRegions(ctx context.Context) error {
 // in before.
 func (c *comparison) printMemory(when string, cl *cluster, before []proc.Memory, regions uint64) {
 	perRegion := func(b, a int64) float64 { return float64(a-min(a, b)) / float64(regions) }
-	for i, now := range cl.memory()[:members] {
+	for i, now := range cl.memory()[:clusterSize] {
 		c.printf("memory %s member=%d rss=%dMB anon=%dMB bytes_per_region: rss=%.0f anon=%.0f", when, i+1, now.Resident>>20, now.Anonymous>>20,
 			perRegion(before[i].Resident, now.Resident), perRegion(before[i].Anonymous, now.Anonymous))
 	}
@@ -84,7 +84,7 @@ func (c *comparison) measureRestarts(ctx context.Context, cl *cluster, before []
 	if err != nil {
 		return err
 	}
-	follower := (leader + 1) % members
+	follower := (leader + 1) % clusterSize
 	cl.processes[follower].Kill()
 	began := time.Now()
 	if err := cl.startMember(follower); err != nil {
@@ -102,7 +102,7 @@ func (c *comparison) measureRestarts(ctx context.Context, cl *cluster, before []
 		p.Kill()
 	}
 	began = time.Now()
-	for i := range members {
+	for i := range clusterSize {
 		if err := cl.startMember(i); err != nil {
 			return err
 		}
@@ -116,7 +116,7 @@ func (c *comparison) measureRestarts(ctx context.Context, cl *cluster, before []
 
 // awaitFirstRead sends linearizable reads to a member until one is served.
 func awaitFirstRead(ctx context.Context, addr string) error {
-	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, leaderWaitTimeout)
 	defer cancel()
 	for {
 		err := readOnce(ctx, addr)

@@ -36,7 +36,7 @@ func (f *stats) add(r *loadgen.Report, cpu time.Duration) {
 	}
 }
 
-func (f *stats) micros() float64 { return float64(f.cpu.Nanoseconds()) / 1000 }
+func (f *stats) cpuMicros() float64 { return float64(f.cpu.Nanoseconds()) / 1000 }
 
 // formatErrors returns the errors of a measurement, or "" if there were none.
 func (f *stats) formatErrors(name string) string {
@@ -49,24 +49,24 @@ func (f *stats) formatErrors(name string) string {
 
 // comparisonLine formats the results of metasrv (a) and etcd (b) as one line. Paired values are
 // printed as a/b.
-func comparisonLine(what, label string, a, b *stats) string {
-	line := fmt.Sprintf("%s %s=%.0f/s etcd=%.0f/s ratio=%.2f p50=%.2f/%.2f p99=%.1f/%.1f", what, label, a.perSecond, b.perSecond,
+func comparisonLine(title, label string, a, b *stats) string {
+	line := fmt.Sprintf("%s %s=%.0f/s etcd=%.0f/s ratio=%.2f p50=%.2f/%.2f p99=%.1f/%.1f", title, label, a.perSecond, b.perSecond,
 		ratio(a.perSecond, b.perSecond), a.p50, b.p50, a.p99, b.p99)
 	if a.cpu > 0 && b.cpu > 0 {
-		line += fmt.Sprintf(" cpu_us=%.1f/%.1f", a.micros(), b.micros())
+		line += fmt.Sprintf(" cpu_us=%.1f/%.1f", a.cpuMicros(), b.cpuMicros())
 	}
 	return line + a.formatErrors(label) + b.formatErrors("etcd")
 }
 
 // resultLine formats the results of a single store as one line.
-func resultLine(what string, f *stats) string {
-	line := fmt.Sprintf("%s %.0f/s", what, f.perSecond)
+func resultLine(title string, f *stats) string {
+	line := fmt.Sprintf("%s %.0f/s", title, f.perSecond)
 	if f.items > 0 {
 		line += fmt.Sprintf(" items=%.0f/s", f.items)
 	}
 	line += fmt.Sprintf(" p50=%.2f p99=%.1f", f.p50, f.p99)
 	if f.cpu > 0 {
-		line += fmt.Sprintf(" cpu_us=%.1f", f.micros())
+		line += fmt.Sprintf(" cpu_us=%.1f", f.cpuMicros())
 	}
 	return line + f.formatErrors("requests")
 }

@@ -71,7 +71,7 @@ func parseSince(s string, now time.Time) (int64, error) {
 	if ago, err := time.ParseDuration(s); err == nil && ago >= 0 {
 		return now.Add(-ago).UnixMilli(), nil
 	}
-	if days, ok := cutDays(s); ok {
+	if days, ok := parseDays(s); ok {
 		return now.AddDate(0, 0, -days).UnixMilli(), nil
 	}
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02 15:04:05Z", "2006-01-02 15:04:05", "2006-01-02 15:04", time.DateOnly} {
@@ -82,8 +82,8 @@ func parseSince(s string, now time.Time) (int64, error) {
 	return 0, usagef("--since is %q; it can be how long ago, such as 2h or 7d, or a time in UTC, such as 2026-01-31 or 2026-01-31T15:00", s)
 }
 
-// cutDays parses a number of days, such as 7d.
-func cutDays(s string) (int, bool) {
+// parseDays parses a number of days, such as 7d.
+func parseDays(s string) (int, bool) {
 	if s[len(s)-1] != 'd' {
 		return 0, false
 	}

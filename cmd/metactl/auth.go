@@ -32,15 +32,15 @@ metasrv leadership over. It still votes. Only an admin may call this, and the me
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { printRequired(w, !off) })
+				return a.show(resp, func(w *output.Printer) { printAuthRequired(w, !off) })
 			})
 		},
 	}
 	require.Flags().BoolVar(&off, "off", false, "let members without --auth serve clients again")
-	return group("auth", "Security settings of the members", status, require)
+	return commandGroup("auth", "Security settings of the members", status, require)
 }
 
-func printRequired(w *output.Printer, required bool) {
+func printAuthRequired(w *output.Printer, required bool) {
 	if required {
 		w.Printf("authentication is required: a member without --auth serves no client\n")
 		return
@@ -56,7 +56,7 @@ func (a *app) authStatus(ctx context.Context) error {
 		return err
 	}
 	if a.format == output.FormatJSON {
-		return a.statusJSON(found.healthStatus, found.results, nil)
+		return a.printStatusJSON(found.healthStatus, found.results, nil)
 	}
 	return a.out.Buffered(func(w *output.Printer) {
 		columns := []string{"SETTING"}
@@ -79,11 +79,11 @@ func (a *app) authStatus(ctx context.Context) error {
 		w.Printf("\n")
 		for _, m := range found.results {
 			if m.err != nil {
-				w.Printf("%s\n", m.failure())
+				w.Printf("%s\n", m.failureMessage())
 			}
 		}
 		if known := cmp.Or(leaderOf(found.results), &found.results[0]); known.err == nil {
-			printRequired(w, known.status.GetSecurity().GetAuthRequired())
+			printAuthRequired(w, known.status.GetSecurity().GetAuthRequired())
 		}
 	})
 }

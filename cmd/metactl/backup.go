@@ -14,7 +14,7 @@ import (
 
 func (a *app) backupCommand() *cobra.Command {
 	list := &cobra.Command{
-		Use: "list LOCATION", Args: args(cobra.ExactArgs(1), "the folder or the bucket of the backups"),
+		Use: "list LOCATION", Args: expectArgs(cobra.ExactArgs(1), "the folder or the bucket of the backups"),
 		Short: "List the backups in a folder or a bucket, the oldest first",
 		Long: `Lists the backups that "metasrv server --backup-to" has saved, the oldest first. The location is a folder, or s3://BUCKET/PREFIX
 with credentials in AWS_* variables. The command needs no cluster. Times are in UTC.`,
@@ -25,7 +25,7 @@ with credentials in AWS_* variables. The command needs no cluster. Times are in 
 		},
 	}
 	verify := &cobra.Command{
-		Use: "verify FILE|LOCATION", Args: args(cobra.ExactArgs(1), "a backup, or the folder or the bucket of the backups"),
+		Use: "verify FILE|LOCATION", Args: expectArgs(cobra.ExactArgs(1), "a backup, or the folder or the bucket of the backups"),
 		Short: "Read whole backups, with the checks of a restore",
 		Long: `Reads a whole backup, or all backups in a folder or in s3://BUCKET/PREFIX. It checks the checksum, the hash of the state, and whether
 this release can restore it. It needs no cluster, and exits with 1 if anything is wrong. Files of "metactl snapshot save" are backups, too.`,
@@ -35,7 +35,7 @@ this release can restore it. It needs no cluster, and exits with 1 if anything i
 			return wrapBackupError(a.verifyBackup(cmd.Context(), args[0]))
 		},
 	}
-	return group("backup", "Backups that the metasrv leader saves by schedule", list, verify, a.backupRestoreCommand())
+	return commandGroup("backup", "Backups that the metasrv leader saves by schedule", list, verify, a.backupRestoreCommand())
 }
 
 // backupError wraps an error of the backup store. The cluster is not involved, so metactl skips its
@@ -80,7 +80,7 @@ func (a *app) listBackups(ctx context.Context, location string) error {
 			Snapshots []string      `json:"snapshots,omitempty"`
 		}{saved, snapshots})
 	}
-	defer a.mentionSnapshots(snapshots)
+	defer a.printManualSnapshots(snapshots)
 	if len(saved) == 0 {
 		kind := "backups"
 		if len(snapshots) > 0 {
@@ -97,8 +97,8 @@ func (a *app) listBackups(ctx context.Context, location string) error {
 	return nil
 }
 
-// mentionSnapshots lists the manual snapshots ("metactl snapshot save") found in the backup folder.
-func (a *app) mentionSnapshots(files []string) {
+// printManualSnapshots lists the manual snapshots ("metactl snapshot save") found in the backup folder.
+func (a *app) printManualSnapshots(files []string) {
 	if len(files) == 0 {
 		return
 	}

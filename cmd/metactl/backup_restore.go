@@ -34,7 +34,7 @@ var restoreFlags = []struct{ name, usage string }{
 
 func (a *app) backupRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore FILE|LOCATION", Args: args(cobra.ExactArgs(1), "a backup, or the folder or the bucket of the backups"),
+		Use: "restore FILE|LOCATION", Args: expectArgs(cobra.ExactArgs(1), "a backup, or the folder or the bucket of the backups"),
 		Short: "Create the first member of a new cluster from a backup",
 		Long: `Creates the data folder of a member from a backup, or from the latest one in a folder or in s3://BUCKET/PREFIX. Run it on the machine of
 the new member.
@@ -88,7 +88,7 @@ func (a *app) restoreBackup(ctx context.Context, source string, flags []string) 
 	if a.format == output.FormatJSON {
 		return output.WriteJSON(a.out, b)
 	}
-	a.out.Printf("%s", output.Lines(out.String()))
+	a.out.Printf("%s", output.EscapeLines(out.String()))
 	return nil
 }
 

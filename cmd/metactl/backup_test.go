@@ -109,7 +109,7 @@ func TestEveryKindOfRecordHasAName(t *testing.T) {
 		}
 		for line := range strings.Lines(string(text)) {
 			key, isRecord := strings.CutPrefix(line, `"`)
-			if kind := kindOf(map[string]*snapshotKind{}, []byte(key)); isRecord && kind.Name == "" {
+			if kind := prefixStatsFor(map[string]*prefixStats{}, []byte(key)); isRecord && kind.Name == "" {
 				t.Errorf("prefixes has no name for %s", kind.Prefix)
 			}
 		}

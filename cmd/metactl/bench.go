@@ -25,7 +25,7 @@ repeated. If no request gets a response for --timeout, the command looks for the
 A cluster with nodes, tables or keys is put under load only with --yes.`
 
 func (a *app) benchCommand() *cobra.Command {
-	cmd := group("bench", "Measure how fast a cluster is",
+	cmd := commandGroup("bench", "Measure how fast a cluster is",
 		a.benchPutCommand(), a.benchTxnCommand(), a.benchRangeCommand(), a.benchWatchCommand(),
 		a.benchRouteCommand(), a.benchTableCommand(), a.benchHeartbeatCommand())
 	cmd.Long = "Measures how fast a cluster is." + benchHelp
@@ -34,9 +34,9 @@ func (a *app) benchCommand() *cobra.Command {
 	return cmd
 }
 
-// benchCommandOf returns the bench subcommand that runs m. The flags callback registers the flags
+// newBenchCommand returns the bench subcommand that runs m. The flags callback registers the flags
 // specific to m.
-func (a *app) benchCommandOf(
+func (a *app) newBenchCommand(
 	use, short, long string, m bench.Measurement, flags func(*bench.Options, *pflag.FlagSet),
 ) *cobra.Command {
 	o := &bench.Options{}
@@ -52,7 +52,7 @@ func (a *app) benchCommandOf(
 				o.Warmup = 0
 			}
 			o.Timeout = a.timeout
-			return a.bench(cmd.Context(), cmd.Name(), m, o)
+			return a.runBench(cmd.Context(), cmd.Name(), m, o)
 		},
 	}
 	f := cmd.Flags()
@@ -68,8 +68,8 @@ func (a *app) benchCommandOf(
 	return cmd
 }
 
-// bench runs a measurement and prints the report.
-func (a *app) bench(ctx context.Context, name string, m bench.Measurement, o *bench.Options) error {
+// runBench runs a measurement and prints the report.
+func (a *app) runBench(ctx context.Context, name string, m bench.Measurement, o *bench.Options) error {
 	planned, err := bench.Plan(name, m, *o)
 	if err != nil {
 		return benchError(err)
@@ -78,8 +78,8 @@ func (a *app) bench(ctx context.Context, name string, m bench.Measurement, o *be
 		return err
 	}
 	report, err := planned.Run(ctx, bench.Cluster{
-		Client:   a.config(),
-		HTTPS:    a.https,
+		Client:   a.clientConfig(),
+		HTTPS:    a.httpsConfig,
 		Members:  a.benchMembers,
 		Print:    func(line string) { a.err.Printf("%s\n", line) },
 		Progress: a.benchProgress,
@@ -97,7 +97,7 @@ func (a *app) printReport(report *loadgen.Report) error {
 	if a.format == output.FormatJSON {
 		return report.WriteJSON(a.out.Writer())
 	}
-	return a.out.Buffered(func(w *output.Printer) { w.Printf("%s", output.Lines(report.Text())) })
+	return a.out.Buffered(func(w *output.Printer) { w.Printf("%s", output.EscapeLines(report.Text())) })
 }
 
 // benchError converts a bench.OptionError to a usageError, and returns other errors unchanged.

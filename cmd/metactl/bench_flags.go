@@ -11,27 +11,27 @@ import (
 
 // This file defines the subcommands of "metactl bench" and their flags.
 
-func keepFlag(o *bench.Options, f *pflag.FlagSet) {
+func addKeepFlag(o *bench.Options, f *pflag.FlagSet) {
 	f.BoolVar(&o.Keep, "keep", false, "keep the written data in the cluster")
 }
 
-func readFlags(o *bench.Options, f *pflag.FlagSet) {
+func addReadFlags(o *bench.Options, f *pflag.FlagSet) {
 	f.StringVar(&o.ReadLevel, "read-level", bench.Linearizable, "`LEVEL` read level: linearizable or stale")
 	f.StringVar(&o.Members, "members", bench.MembersLeader, "`WHICH` members that get the requests: leader, followers or all")
 }
 
-func prefixFlag(k *bench.KeySpace, f *pflag.FlagSet) {
+func addPrefixFlag(k *bench.KeySpace, f *pflag.FlagSet) {
 	f.StringVar(&k.Prefix, "prefix", "metactl-bench/", "`TEXT` beginning of all keys")
 }
 
-func valueSizeFlag(k *bench.KeySpace, f *pflag.FlagSet) {
+func addValueSizeFlag(k *bench.KeySpace, f *pflag.FlagSet) {
 	f.IntVar(&k.ValueSize, "value-size", 256, "`BYTES` size of a value")
 }
 
-func keyFlags(k *bench.KeySpace, f *pflag.FlagSet) {
-	prefixFlag(k, f)
+func addKeyFlags(k *bench.KeySpace, f *pflag.FlagSet) {
+	addPrefixFlag(k, f)
 	f.Uint64Var(&k.Keys, "keys", 200_000, "`N` different keys")
-	valueSizeFlag(k, f)
+	addValueSizeFlag(k, f)
 }
 
 func (a *app) benchPutCommand() *cobra.Command {
@@ -49,22 +49,22 @@ func (a *app) benchTxnCommand() *cobra.Command {
 }
 
 func (a *app) benchWriteCommand(use, short, long string, w *bench.Write) *cobra.Command {
-	return a.benchCommandOf(use, short, long, w, func(o *bench.Options, f *pflag.FlagSet) {
-		keyFlags(&w.KeySpace, f)
+	return a.newBenchCommand(use, short, long, w, func(o *bench.Options, f *pflag.FlagSet) {
+		addKeyFlags(&w.KeySpace, f)
 		f.BoolVar(&w.Sequential, "sequential", false, "write the keys in order; if --count equals --keys, each is written once")
-		keepFlag(o, f)
+		addKeepFlag(o, f)
 	})
 }
 
 func (a *app) benchRangeCommand() *cobra.Command {
 	r := &bench.Range{}
-	cmd := a.benchCommandOf("range", "Measure Store.Range: read random keys",
+	cmd := a.newBenchCommand("range", "Measure Store.Range: read random keys",
 		"Measures Store.Range: writes all keys, and then reads random ones, one with each request.",
 		r, func(o *bench.Options, f *pflag.FlagSet) {
-			readFlags(o, f)
-			keyFlags(&r.KeySpace, f)
+			addReadFlags(o, f)
+			addKeyFlags(&r.KeySpace, f)
 			f.BoolVar(&r.Fill, "fill", true, "write the keys first; --fill=false reads keys that an earlier put --keep has left")
-			keepFlag(o, f)
+			addKeepFlag(o, f)
 		})
 	cmd.Example = "  metactl bench range --read-level stale -o json"
 	return cmd
@@ -72,14 +72,14 @@ func (a *app) benchRangeCommand() *cobra.Command {
 
 func (a *app) benchWatchCommand() *cobra.Command {
 	w := &bench.Watch{}
-	cmd := a.benchCommandOf("watch", "Measure Store.Watch: how soon a change is seen",
+	cmd := a.newBenchCommand("watch", "Measure Store.Watch: how soon a change is seen",
 		"Measures Store.Watch: each client writes its own key, and waits until a watch of all keys has seen the change. The\n"+
 			"latency begins when the write is sent. Every watch gets every change.",
 		w, func(o *bench.Options, f *pflag.FlagSet) {
 			f.IntVar(&w.Watches, "watches", 10, "`N` watches of all keys")
-			prefixFlag(&w.KeySpace, f)
-			valueSizeFlag(&w.KeySpace, f)
-			keepFlag(o, f)
+			addPrefixFlag(&w.KeySpace, f)
+			addValueSizeFlag(&w.KeySpace, f)
+			addKeepFlag(o, f)
 		})
 	cmd.Example = "  metactl bench watch"
 	return cmd
@@ -87,11 +87,11 @@ func (a *app) benchWatchCommand() *cobra.Command {
 
 func (a *app) benchRouteCommand() *cobra.Command {
 	r := &bench.Route{}
-	cmd := a.benchCommandOf("route", "Measure Router.Route: look up where tables are",
+	cmd := a.newBenchCommand("route", "Measure Router.Route: look up where tables are",
 		"Measures Router.Route: looks up the routes of random tables in a schema. It writes nothing. To create tables for it, run:\n"+
 			"metactl bench create-table --nodes 3 --keep",
 		r, func(o *bench.Options, f *pflag.FlagSet) {
-			readFlags(o, f)
+			addReadFlags(o, f)
 			f.StringVar(&r.Name, "schema", bench.TableSchema, "`NAME` schema of the tables")
 			f.IntVar(&r.TablesPerCall, "tables-per-call", 1, "`N` tables in one request")
 		})
@@ -105,26 +105,26 @@ func (a *app) benchRouteCommand() *cobra.Command {
 
 func (a *app) benchTableCommand() *cobra.Command {
 	t := &bench.CreateTable{}
-	cmd := a.benchCommandOf("create-table", "Measure the creation of tables",
+	cmd := a.newBenchCommand("create-table", "Measure the creation of tables",
 		"Measures the creation of tables: Router.Create reserves the regions, and Catalog.CommitTable makes the table visible.\n"+
 			"The command simulates datanodes, which store no rows. So it refuses a cluster with real datanodes.",
 		t, func(o *bench.Options, f *pflag.FlagSet) {
 			f.IntVar(&t.Nodes, "nodes", 0, "`N` datanodes to simulate (required)")
 			f.Uint32Var(&t.Regions, "regions", 10, "`N` regions of a table")
 			f.Uint32Var(&t.Replicas, "replicas", 2, "`N` replicas of a region")
-			keepFlag(o, f)
+			addKeepFlag(o, f)
 		})
 	cmd.Example = "  metactl bench create-table --count 1000"
 	return cmd
 }
 
-// creatingClients is the default --clients of "bench heartbeat", whose clients only create tables.
+// heartbeatSetupClients is the default --clients of "bench heartbeat", whose clients only create tables.
 // It is low, because placing tables on many nodes is CPU-intensive for the members.
-const creatingClients = "4"
+const heartbeatSetupClients = "4"
 
 func (a *app) benchHeartbeatCommand() *cobra.Command {
 	h := &bench.Heartbeat{Changed: 5}
-	cmd := a.benchCommandOf("heartbeat", "Measure heartbeats: leases of many regions on many nodes",
+	cmd := a.newBenchCommand("heartbeat", "Measure heartbeats: leases of many regions on many nodes",
 		"Measures heartbeats. Simulated datanodes report their replicas, and keep the leases of the regions that they lead.\n"+
 			"Each uses the client library over its own connection, as real datanodes do. So the command refuses a cluster with\n"+
 			"real datanodes.\n\n"+
@@ -139,10 +139,10 @@ func (a *app) benchHeartbeatCommand() *cobra.Command {
 			f.Uint32Var(&h.RegionsPerTable, "regions-per-table", 10, "`N` regions of a table")
 			f.DurationVar(&h.Interval, "interval", 0, "`TIME` time between two heartbeats; 0: as metasrv asks")
 			f.Var((*percent)(&h.Changed), "changed", "`PERCENT` share of a node's replicas that is written between two heartbeats")
-			keepFlag(o, f)
+			addKeepFlag(o, f)
 			clients := f.Lookup("clients")
-			clients.DefValue = creatingClients
-			_ = clients.Value.Set(creatingClients) // can't fail for this constant
+			clients.DefValue = heartbeatSetupClients
+			_ = clients.Value.Set(heartbeatSetupClients) // can't fail for this constant
 		})
 	cmd.Example = "  metactl bench heartbeat"
 	return cmd

@@ -20,7 +20,7 @@ func (a *app) catalogCommand() *cobra.Command {
 		},
 	}
 	get := &cobra.Command{
-		Use: "get NAME", Args: args(cobra.ExactArgs(1), "the name of a catalog"),
+		Use: "get NAME", Args: expectArgs(cobra.ExactArgs(1), "the name of a catalog"),
 		Short:   "Show one catalog",
 		Example: "  metactl catalog get greptime",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -29,7 +29,7 @@ func (a *app) catalogCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd := group("catalog", "Catalogs, which hold schemas", list, get)
+	cmd := commandGroup("catalog", "Catalogs, which hold schemas", list, get)
 	cmd.Aliases = []string{"catalogs"}
 	return cmd
 }
@@ -40,7 +40,7 @@ func (a *app) listCatalogs(ctx context.Context, c *client.Client) error {
 			return c.Catalog().ListCatalogs(ctx, &metasrvpb.ListCatalogsRequest{Header: a.readHeader(), Limit: pageLimit(token), PageToken: token})
 		},
 		Columns: func(*metasrvpb.ListCatalogsResponse) []string { return catalogColumns },
-		Rows:    func(g *output.Grid, page *metasrvpb.ListCatalogsResponse) { addCatalogs(g, page.Catalogs...) },
+		Rows:    func(g *output.Grid, page *metasrvpb.ListCatalogsResponse) { addCatalogRows(g, page.Catalogs...) },
 	})
 }
 
@@ -51,14 +51,14 @@ func (a *app) getCatalog(ctx context.Context, c *client.Client, name string) err
 	}
 	return a.show(resp, func(w *output.Printer) {
 		g := output.NewGrid(w, catalogColumns...)
-		addCatalogs(g, resp.GetCatalog())
+		addCatalogRows(g, resp.GetCatalog())
 		g.Flush()
 	})
 }
 
 var catalogColumns = []string{"CATALOG", "CREATED"}
 
-func addCatalogs(g *output.Grid, catalogs ...*metasrvpb.CatalogInfo) {
+func addCatalogRows(g *output.Grid, catalogs ...*metasrvpb.CatalogInfo) {
 	for _, c := range catalogs {
 		g.Row(c.GetName(), output.Date(c.GetCreatedAtMs()))
 	}
@@ -78,7 +78,7 @@ func (a *app) schemaCommand() *cobra.Command {
 	}
 	list.Flags().StringVar(&catalog, "catalog", "", "`NAME` only schemas of this catalog")
 	get := &cobra.Command{
-		Use: "get NAME", Args: args(cobra.ExactArgs(1), "the name of a schema"),
+		Use: "get NAME", Args: expectArgs(cobra.ExactArgs(1), "the name of a schema"),
 		Short:   "Show one schema; NAME is catalog.schema or schema",
 		Example: "  metactl schema get public",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -91,7 +91,7 @@ func (a *app) schemaCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd := group("schema", "Schemas, which hold tables", list, get)
+	cmd := commandGroup("schema", "Schemas, which hold tables", list, get)
 	cmd.Aliases = []string{"schemas"}
 	return cmd
 }
@@ -104,7 +104,7 @@ func (a *app) listSchemas(ctx context.Context, c *client.Client, catalog string)
 			})
 		},
 		Columns: func(*metasrvpb.ListSchemasResponse) []string { return schemaColumns },
-		Rows:    func(g *output.Grid, page *metasrvpb.ListSchemasResponse) { addSchemas(g, page.Schemas...) },
+		Rows:    func(g *output.Grid, page *metasrvpb.ListSchemasResponse) { addSchemaRows(g, page.Schemas...) },
 	})
 }
 
@@ -117,14 +117,14 @@ func (a *app) getSchema(ctx context.Context, c *client.Client, catalog, schema s
 	}
 	return a.show(resp, func(w *output.Printer) {
 		g := output.NewGrid(w, schemaColumns...)
-		addSchemas(g, resp.GetSchema())
+		addSchemaRows(g, resp.GetSchema())
 		g.Flush()
 	})
 }
 
 var schemaColumns = []string{"CATALOG", "SCHEMA", "CREATED"}
 
-func addSchemas(g *output.Grid, schemas ...*metasrvpb.SchemaInfo) {
+func addSchemaRows(g *output.Grid, schemas ...*metasrvpb.SchemaInfo) {
 	for _, s := range schemas {
 		g.Row(s.GetCatalogName(), s.GetSchemaName(), output.Date(s.GetCreatedAtMs()))
 	}

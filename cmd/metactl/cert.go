@@ -24,8 +24,8 @@ const (
 	caDays, certDays = 3650, 365
 )
 
-// loopback lists the hosts that are added to every server certificate.
-var loopback = []string{"localhost", "127.0.0.1", "::1"}
+// loopbackHosts lists the hosts that are added to every server certificate.
+var loopbackHosts = []string{"localhost", "127.0.0.1", "::1"}
 
 // certFlags holds the flags of the "metactl cert" commands.
 type certFlags struct {
@@ -33,12 +33,12 @@ type certFlags struct {
 	dir   string
 	days  int
 	renew bool
-	// renewed is the old certificate that --renew replaces. previousOwner sets it.
-	renewed *x509.Certificate
+	// oldCert is the old certificate that --renew replaces. previousOwner sets it.
+	oldCert *x509.Certificate
 }
 
 func (a *app) certCommand() *cobra.Command {
-	cmd := group("cert", "Create certificates for encrypted connections", a.createCACommand(), a.createMemberCommand(), a.createClientCommand(),
+	cmd := commandGroup("cert", "Create certificates for encrypted connections", a.createCACommand(), a.createMemberCommand(), a.createClientCommand(),
 		a.revokeCertCommand())
 	cmd.Long = `Creates the files for encrypted connections. These commands need no cluster.
 
@@ -83,7 +83,7 @@ func (a *app) createCACommand() *cobra.Command {
 			if err := os.MkdirAll(c.dir, 0o700); err != nil {
 				return err
 			}
-			return c.write("ca", ca.Pair)
+			return c.writeKeyPair("ca", ca.Pair)
 		},
 	}
 	c.register(cmd, caDays)
@@ -94,7 +94,7 @@ func (a *app) createMemberCommand() *cobra.Command {
 	c := &certFlags{app: a}
 	var hosts []string
 	cmd := &cobra.Command{
-		Use: "create-member ID", Args: args(cobra.ExactArgs(1), "the id of a member"),
+		Use: "create-member ID", Args: expectArgs(cobra.ExactArgs(1), "the id of a member"),
 		Short: "Create the certificate of a member: ID.crt and ID.key",
 		Long: `Creates the certificate of a member, for clients and for other members. --host names every address at which they reach the
 member, which are the hosts of --advertise-grpc-addr and --advertise-raft-addr. Loopback is always included.
@@ -115,7 +115,7 @@ Clients get the IP address of the member if --grpc-addr has a name, so name both
 			if len(hosts) == 0 {
 				return usagef("--host is needed: name the addresses at which others reach member %s", args[0])
 			}
-			return c.sign(args[0], func(ca *issue.CA, valid time.Duration) (issue.Pair, error) {
+			return c.issueCert(args[0], func(ca *issue.CA, valid time.Duration) (issue.Pair, error) {
 				return ca.Member(args[0], withLoopback(hosts), valid)
 			})
 		},
@@ -132,7 +132,7 @@ func (a *app) createClientCommand() *cobra.Command {
 	var node uint64
 	var hosts []string
 	cmd := &cobra.Command{
-		Use: "create-client NAME", Args: args(cobra.ExactArgs(1), "the name of a client"),
+		Use: "create-client NAME", Args: expectArgs(cobra.ExactArgs(1), "the name of a client"),
 		Short: "Create the certificate of a client: NAME.crt and NAME.key",
 		Long: `Creates the certificate of a person or a process that uses the cluster. The certificate names the client, its role and,
 for a datanode, its node id.
@@ -161,7 +161,7 @@ others reach them. Loopback is always included.`,
 			if len(hosts) > 0 {
 				hosts = withLoopback(hosts)
 			}
-			return c.sign(args[0], func(ca *issue.CA, valid time.Duration) (issue.Pair, error) {
+			return c.issueCert(args[0], func(ca *issue.CA, valid time.Duration) (issue.Pair, error) {
 				return ca.Serving(args[0], role, node, hosts, valid)
 			})
 		},
@@ -185,9 +185,9 @@ func (c *certFlags) validity() (time.Duration, error) {
 	return time.Duration(c.days) * day, nil
 }
 
-// sign loads the CA from c.dir, calls create to issue a certificate, and writes NAME.crt and
+// issueCert loads the CA from c.dir, calls create to issue a certificate, and writes NAME.crt and
 // NAME.key.
-func (c *certFlags) sign(name string, create func(ca *issue.CA, valid time.Duration) (issue.Pair, error)) error {
+func (c *certFlags) issueCert(name string, create func(ca *issue.CA, valid time.Duration) (issue.Pair, error)) error {
 	if err := metasrv.ValidateName("name", name); err != nil || name == "ca" || name != filepath.Base(name) {
 		return usagef("%q can't be the name of a certificate: use letters, digits and '-', for example m1", name)
 	}
@@ -195,19 +195,19 @@ func (c *certFlags) sign(name string, create func(ca *issue.CA, valid time.Durat
 	if err != nil {
 		return err
 	}
-	ca, err := c.ca()
+	ca, err := c.loadCA()
 	if err != nil {
 		return err
 	}
-	pair, err := create(ca.Renewing(c.renewed), valid)
+	pair, err := create(ca.Renewing(c.oldCert), valid)
 	if err != nil {
 		return usagef("%v", err)
 	}
-	return c.write(name, pair)
+	return c.writeKeyPair(name, pair)
 }
 
-// ca loads the CA from ca.crt and ca.key in c.dir.
-func (c *certFlags) ca() (*issue.CA, error) {
+// loadCA loads the CA from ca.crt and ca.key in c.dir.
+func (c *certFlags) loadCA() (*issue.CA, error) {
 	var pair issue.Pair
 	var err error
 	cert, key := c.paths("ca")
@@ -234,8 +234,8 @@ func (c *certFlags) paths(name string) (cert, key string) {
 	return filepath.Join(c.dir, name+".crt"), filepath.Join(c.dir, name+".key")
 }
 
-// write writes a certificate and its key. It replaces existing files only with --renew.
-func (c *certFlags) write(name string, pair issue.Pair) error {
+// writeKeyPair writes a certificate and its key. It replaces existing files only with --renew.
+func (c *certFlags) writeKeyPair(name string, pair issue.Pair) error {
 	cert, key := c.paths(name)
 	for _, path := range []string{cert, key} {
 		if _, err := os.Lstat(path); err == nil && !c.renew {

@@ -40,7 +40,7 @@ func (c *certFlags) previousOwner(name string) (certOwner, error) {
 		return certOwner{}, fmt.Errorf("%s: %w", path, err)
 	}
 	cert := chain[0]
-	c.renewed = cert
+	c.oldCert = cert
 	owner := certOwner{hosts: cert.DNSNames}
 	for _, ip := range cert.IPAddresses {
 		owner.hosts = append(owner.hosts, ip.String())
@@ -63,7 +63,7 @@ func (c *certFlags) kindMismatchError(name, is, command string) error {
 // withLoopback returns hosts plus the loopback names and addresses that it lacks.
 func withLoopback(hosts []string) []string {
 	all := slices.Clone(hosts)
-	for _, host := range loopback {
+	for _, host := range loopbackHosts {
 		if !slices.Contains(all, host) {
 			all = append(all, host)
 		}

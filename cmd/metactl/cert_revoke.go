@@ -15,7 +15,7 @@ const revokedFile = "revoked.crl"
 func (a *app) revokeCertCommand() *cobra.Command {
 	c := &certFlags{app: a}
 	cmd := &cobra.Command{
-		Use: "revoke [NAME]", Args: args(cobra.MaximumNArgs(1), "at most the name of a client"),
+		Use: "revoke [NAME]", Args: expectArgs(cobra.MaximumNArgs(1), "at most the name of a client"),
 		Short: "Refuse the certificate of a client: add NAME.crt to " + revokedFile,
 		Long: `Adds the certificate NAME.crt to the certificate revocation list ` + revokedFile + `. Members that have this file as --client-crl-file
 refuse the certificate. They notice a changed file without a restart. Without a name, the command creates an empty list.
@@ -45,7 +45,7 @@ CAs and members can't be revoked. If somebody else has the key of one, change th
 // revoke adds the named certificate to the revocation list. If name is empty, it writes the list
 // without a new entry.
 func (c *certFlags) revoke(name string) error {
-	ca, err := c.ca()
+	ca, err := c.loadCA()
 	if err != nil {
 		return err
 	}

@@ -48,9 +48,9 @@ type streams struct {
 	out, err io.Writer
 	// interactive is true if standard input is a terminal.
 	interactive bool
-	// size returns the terminal size, or false if standard output is not a terminal. A nil function
+	// terminalSize returns the terminal size, or false if standard output is not a terminal. A nil function
 	// also means no terminal.
-	size func() (width, height int, terminal bool)
+	terminalSize func() (width, height int, terminal bool)
 }
 
 // usageError means that metactl does not understand the command line.
@@ -64,9 +64,9 @@ func usagef(format string, args ...any) error { return &usageError{fmt.Sprintf(f
 type app struct {
 	in io.Reader
 	// interactive and size are copied from streams.
-	interactive bool
-	size        func() (width, height int, terminal bool)
-	out, err    *output.Printer
+	interactive  bool
+	terminalSize func() (width, height int, terminal bool)
+	out, err     *output.Printer
 	// probeTimeout limits the endpoint probes that diagnose a failed command.
 	probeTimeout time.Duration
 	// completionTimeout limits the cluster lookups for shell completion.
@@ -77,15 +77,15 @@ type app struct {
 	endpoints []string
 	// Connection security. The gRPC dial options and the HTTPS configuration are derived from the
 	// TLS files and the token. The HTTPS configuration is nil without TLS.
-	tls      client.TLSFiles
-	caller   credential
-	security []grpc.DialOption
-	https    *tls.Config
-	timeout  time.Duration
-	format   string
-	stale    bool
-	// prepare validates the global flags, and loads the token and TLS files.
-	prepare func(cmd *cobra.Command) error
+	tls         client.TLSFiles
+	credential  credential
+	dialOptions []grpc.DialOption
+	httpsConfig *tls.Config
+	timeout     time.Duration
+	format      string
+	stale       bool
+	// initGlobals validates the global flags, and loads the token and TLS files.
+	initGlobals func(cmd *cobra.Command) error
 	// table is the table that the command is about, if any.
 	table metasrv.TableName
 	// span traces the whole command. It is nil until the command line is parsed.
@@ -94,18 +94,18 @@ type app struct {
 
 func newApp(s streams) *app {
 	a := &app{
-		in: s.in, interactive: s.interactive, size: s.size, out: output.NewPrinter(s.out), err: output.NewPrinter(s.err), probeTimeout: defaultProbeTimeout,
+		in: s.in, interactive: s.interactive, terminalSize: s.terminalSize, out: output.NewPrinter(s.out), err: output.NewPrinter(s.err), probeTimeout: defaultProbeTimeout,
 		completionTimeout: completionTimeout, timeout: defaultTimeout,
 	}
-	if s.size != nil {
-		_, _, a.out.Terminal = s.size()
+	if s.terminalSize != nil {
+		_, _, a.out.Terminal = s.terminalSize()
 	}
 	return a
 }
 
 // run executes one command line and returns the exit code.
 func (a *app) run(ctx context.Context, args []string, getenv func(string) string) int {
-	root := a.command(getenv)
+	root := a.rootCommand(getenv)
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if a.span != nil {
@@ -124,21 +124,21 @@ func (a *app) run(ctx context.Context, args []string, getenv func(string) string
 		a.err.Printf("metactl: %s\nSee: %s --help\n", usage.msg, cmd.CommandPath())
 		return exitUsage
 	}
-	a.err.Printf("metactl: %s\n", output.Text(withoutCodes(string(a.explain(ctx, err)))))
+	a.err.Printf("metactl: %s\n", output.Text(stripGRPCBoilerplate(string(a.explainError(ctx, err)))))
 	if unhealthy, ok := errors.AsType[*unhealthyError](err); ok {
 		return cmp.Or(unhealthy.code, exitFailed)
 	}
-	if interrupted(ctx, err) {
+	if isInterrupted(ctx, err) {
 		return exitInterrupted
 	}
 	return exitFailed
 }
 
-func (a *app) command(getenv func(string) string) *cobra.Command {
-	root := group("metactl", "Look at a metasrv cluster, and change it",
+func (a *app) rootCommand(getenv func(string) string) *cobra.Command {
+	root := commandGroup("metactl", "Look at a metasrv cluster, and change it",
 		a.statusCommand(), a.hashCommand(), a.sessionCommand(), a.memberCommand(), a.authCommand(), a.tokenCommand(), a.auditCommand(), a.snapshotCommand(), a.backupCommand(), a.quarantineCommand(), a.maintenanceCommand(), a.configCommand(), a.nodeCommand(), a.regionCommand(), a.procedureCommand(), a.decisionCommand(getenv), a.schedulerCommand(),
 		a.catalogCommand(), a.schemaCommand(), a.tableCommand(), a.kvCommand(), a.lockCommand(), a.electionCommand(), a.groupCommand(), a.topCommand(), a.benchCommand(), a.simulateCommand(), a.scenarioCommand(), a.certCommand(), a.debugCommand())
-	root.AddCommand(hints()...)
+	root.AddCommand(hintCommands()...)
 	root.Long = `metactl shows the state of a metasrv cluster, and changes it.
 
 The NAME of a table is catalog.schema.table, schema.table or table. The default catalog is greptime, and the default
@@ -155,25 +155,25 @@ state, which may be older. That also works while the cluster has no metasrv lead
 	root.SetErr(a.err.Writer())
 	cli.Setup(root, noArgs())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usagef("%v", cli.FlagError(cmd, err)) })
-	a.prepare = func(cmd *cobra.Command) error {
+	a.initGlobals = func(cmd *cobra.Command) error {
 		if err := a.checkFlags(cmd); err != nil {
 			return err
 		}
-		if err := a.caller.read(getenv); err != nil {
+		if err := a.credential.resolve(getenv); err != nil {
 			return err
 		}
 		var ctx context.Context
 		ctx, a.span = otel.Tracer("github.com/metasrv/metasrv/cmd/metactl").Start(cmd.Context(), cmd.CommandPath())
 		cmd.SetContext(ctx)
-		return a.openSecurity()
+		return a.loadCredentials()
 	}
-	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return a.prepare(cmd) }
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return a.initGlobals(cmd) }
 
 	flags := root.PersistentFlags()
 	flags.StringSliceVar(&a.endpoints, "endpoints", endpointsFrom(getenv),
 		"`HOST:PORT,…` gRPC addresses of members (environment: METACTL_ENDPOINTS or METASRV_ENDPOINTS)")
-	a.tlsFlags(flags, getenv)
-	a.caller.register(flags)
+	a.addTLSFlags(flags, getenv)
+	a.credential.register(flags)
 	flags.StringVarP(&a.format, "output", "o", output.FormatTable, "`FORMAT` output format: table for people, json for programs")
 	flags.DurationVar(&a.timeout, "timeout", a.timeout, "`DURATION` longest wait for a response, such as 500ms or 1m; for a list, for each page")
 	flags.BoolVar(&a.stale, "stale", false, "let any member respond from its own state, however old")
@@ -198,17 +198,17 @@ func endpointsFrom(getenv func(string) string) []string {
 	return []string{defaultEndpoint}
 }
 
-// ownVariables are the environment variables that only metactl reads.
-var ownVariables = []string{
+// metactlVariables are the environment variables that only metactl reads.
+var metactlVariables = []string{
 	endpointVariables[0], tokenVariable, tokenFileVariable, plaintextTokenVariable, caVariable, certVariable, keyVariable,
 }
 
-// warnOfVariables warns about environment variables that are probably misspelt. It skips misspelt
+// warnUnknownVariables warns about environment variables that are probably misspelt. It skips misspelt
 // endpoint variables if the endpoints are configured anyway.
-func (a *app) warnOfVariables() {
+func (a *app) warnUnknownVariables() {
 	isSet := !slices.Equal(a.endpoints, []string{defaultEndpoint})
 	for _, v := range slices.Concat(
-		cli.UnknownVariables(a.environ, "METACTL_", ownVariables), cli.UnknownVariables(a.environ, "METASRV_", endpointVariables[1:]),
+		cli.UnknownVariables(a.environ, "METACTL_", metactlVariables), cli.UnknownVariables(a.environ, "METASRV_", endpointVariables[1:]),
 	) {
 		if v.Suggestion != "" && (!isSet || !slices.Contains(endpointVariables, v.Suggestion)) {
 			a.err.Printf("metactl: warning: %s\n", v)
@@ -217,11 +217,11 @@ func (a *app) warnOfVariables() {
 }
 
 func (a *app) checkFlags(cmd *cobra.Command) error {
-	a.warnOfVariables()
+	a.warnUnknownVariables()
 	switch known := slices.Contains([]string{output.FormatTable, output.FormatJSON}, a.format); {
-	case cmd.Name() == loadCommand && !known && a.format != output.FormatCSV:
+	case cmd.Name() == loadCommandName && !known && a.format != output.FormatCSV:
 		return usagef("--output is %q; it can be table, json or csv", a.format)
-	case cmd.Name() != loadCommand && !known:
+	case cmd.Name() != loadCommandName && !known:
 		return usagef("--output is %q; it can be table or json", a.format)
 	}
 	if a.timeout <= 0 {
@@ -259,7 +259,7 @@ func (a *app) withClient(ctx context.Context, f func(context.Context, *client.Cl
 	if err := a.checkReachable(ctx); err != nil {
 		return err
 	}
-	c, err := a.client()
+	c, err := a.newClient()
 	if err != nil {
 		return err
 	}
@@ -276,9 +276,9 @@ func (a *app) readHeader() *metasrvpb.RequestHeader {
 	return h
 }
 
-// group returns a parent command for children. An unknown subcommand fails with a suggestion,
+// commandGroup returns a parent command for children. An unknown subcommand fails with a suggestion,
 // whereas cobra's default would print the help and exit with 0.
-func group(use, short string, children ...*cobra.Command) *cobra.Command {
+func commandGroup(use, short string, children ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -304,9 +304,9 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	return usagef("%s", msg)
 }
 
-// args wraps the argument validator check, so that it fails with a usageError. want describes the
+// expectArgs wraps the argument validator check, so that it fails with a usageError. want describes the
 // expected arguments.
-func args(check cobra.PositionalArgs, want string) cobra.PositionalArgs {
+func expectArgs(check cobra.PositionalArgs, want string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := check(cmd, args); err != nil {
 			return usagef("%q takes %s, not %d arguments", cmd.CommandPath(), want, len(args))
@@ -315,4 +315,4 @@ func args(check cobra.PositionalArgs, want string) cobra.PositionalArgs {
 	}
 }
 
-func noArgs() cobra.PositionalArgs { return args(cobra.NoArgs, "no argument") }
+func noArgs() cobra.PositionalArgs { return expectArgs(cobra.NoArgs, "no argument") }

@@ -25,11 +25,11 @@ const (
 // error it returns the partial result.
 type nameFinder func(ctx context.Context, c *client.Client, prefix string) ([]cobra.Completion, error)
 
-// complete returns a function that completes a command's first argument by calling find. It offers
+// completeFirstArg returns a function that completes a command's first argument by calling find. It offers
 // no candidates if the cluster is unreachable.
-func (a *app) complete(find nameFinder) cobra.CompletionFunc {
+func (a *app) completeFirstArg(find nameFinder) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) (names []cobra.Completion, _ cobra.ShellCompDirective) {
-		if len(args) == 0 && a.prepare(cmd) == nil {
+		if len(args) == 0 && a.initGlobals(cmd) == nil {
 			a.timeout = min(a.timeout, a.completionTimeout)
 			_ = a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) (err error) {
 				names, err = find(ctx, c, typed)
@@ -42,17 +42,17 @@ func (a *app) complete(find nameFinder) cobra.CompletionFunc {
 
 // completeNodes completes the id of a node.
 func (a *app) completeNodes(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	return a.complete(nodesWithPrefix)(cmd, args, typed)
+	return a.completeFirstArg(nodesWithPrefix)(cmd, args, typed)
 }
 
 // completeRegions completes the id of a region.
 func (a *app) completeRegions(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	return a.complete(regionsWithPrefix)(cmd, args, typed)
+	return a.completeFirstArg(regionsWithPrefix)(cmd, args, typed)
 }
 
 // completeMembers completes the id of a member.
 func (a *app) completeMembers(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	return a.complete(membersWithPrefix)(cmd, args, typed)
+	return a.completeFirstArg(membersWithPrefix)(cmd, args, typed)
 }
 
 // completeNodeFlags registers node id completion for --node, --from and --to on the subcommands of
@@ -73,7 +73,7 @@ func (a *app) completeNodeFlags(group *cobra.Command) {
 
 // completeTables completes the name of a table.
 func (a *app) completeTables(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	return a.complete(tablesWithPrefix)(cmd, args, typed)
+	return a.completeFirstArg(tablesWithPrefix)(cmd, args, typed)
 }
 
 // staleHeader returns the header of a stale read, so that completion works without a metasrv

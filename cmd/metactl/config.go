@@ -14,15 +14,15 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// setting describes a cluster setting that "metactl config set" can change.
-type setting struct {
+// clusterSetting describes a cluster setting that "metactl config set" can change.
+type clusterSetting struct {
 	name string
 	// request parses value, and returns the ConfigureRequest and the value formatted for display.
 	// It returns a usage error for an invalid value.
 	request func(value string) (*metasrvpb.ConfigureRequest, string, error)
 }
 
-var settings = []setting{
+var clusterSettings = []clusterSetting{
 	{"max-failed-percent", func(value string) (*metasrvpb.ConfigureRequest, string, error) {
 		percent, err := strconv.ParseUint(strings.TrimSuffix(value, "%"), 10, 32)
 		if err != nil || percent < 1 || percent > 100 {
@@ -38,7 +38,7 @@ var settings = []setting{
 			err = usagef("a lease must be longer than 0")
 		}
 		shown := lease.String()
-		if lease >= longLease {
+		if lease >= leaseWarningThreshold {
 			shown += fmt.Sprintf(": if a datanode fails, nobody can write to its regions for up to %s, until its last lease has ended", lease)
 		}
 		return &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_LeaseMs{LeaseMs: inMilliseconds(lease)}}, shown, err
@@ -49,8 +49,8 @@ var settings = []setting{
 	}},
 }
 
-// longLease is the lease length at which metactl starts to warn of slow failovers.
-const longLease = 10 * time.Second
+// leaseWarningThreshold is the lease length at which metactl starts to warn of slow failovers.
+const leaseWarningThreshold = 10 * time.Second
 
 // parseMillis parses a non-negative duration that is a whole number of milliseconds.
 func parseMillis(value string) (time.Duration, error) {
@@ -70,7 +70,7 @@ func (a *app) configCommand() *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withTimedClient(cmd.Context(), a.showConfig) },
 	}
 	set := &cobra.Command{
-		Use: "set NAME VALUE", Args: args(cobra.ExactArgs(2), "a name and a value"),
+		Use: "set NAME VALUE", Args: expectArgs(cobra.ExactArgs(2), "a name and a value"),
 		Short: "Change a setting of the whole cluster",
 		Long: `Changes a setting of the whole cluster, at once and without a restart.
 
@@ -86,7 +86,7 @@ repair-after: how long a datanode may be silent before its replicas are rebuilt 
 		Example: "  metactl config set lease 2s\n  metactl config set repair-after 30m",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var names []string
-			for _, s := range settings {
+			for _, s := range clusterSettings {
 				if s.name != args[0] {
 					names = append(names, s.name)
 					continue
@@ -100,7 +100,7 @@ repair-after: how long a datanode may be silent before its replicas are rebuilt 
 			return usagef("there is no setting %q; the settings are %s", args[0], strings.Join(names, ", "))
 		},
 	}
-	return group("config", "Settings of the whole cluster", get, set)
+	return commandGroup("config", "Settings of the whole cluster", get, set)
 }
 
 func (a *app) showConfig(ctx context.Context, c *client.Client) error {

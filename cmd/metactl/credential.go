@@ -36,8 +36,8 @@ func (c *credential) register(flags *pflag.FlagSet) {
 	c.plaintextFlag = flags.Lookup("allow-plaintext-token")
 }
 
-// read fills unset token flags from the environment, and validates the token.
-func (c *credential) read(getenv func(string) string) error {
+// resolve fills unset token flags from the environment, and validates the token.
+func (c *credential) resolve(getenv func(string) string) error {
 	if c.token == "" && c.file == "" {
 		c.token, c.file = getenv(tokenVariable), getenv(tokenFileVariable)
 	}
@@ -51,7 +51,7 @@ func (c *credential) read(getenv func(string) string) error {
 	if c.token != "" && c.file != "" {
 		return usagef("the token and a file with the token are both given; name one of them")
 	}
-	if err := c.readOnce(); err != nil {
+	if err := c.readTokenFromPipe(); err != nil {
 		return err
 	}
 	if err := client.ValidateToken(c.token); err != nil {
@@ -60,9 +60,9 @@ func (c *credential) read(getenv func(string) string) error {
 	return nil
 }
 
-// readOnce loads the token up front if its file is a pipe or device, such as /dev/stdin. Regular
+// readTokenFromPipe loads the token up front if its file is a pipe or device, such as /dev/stdin. Regular
 // files are left to the client library, which reloads them when they change.
-func (c *credential) readOnce() error {
+func (c *credential) readTokenFromPipe() error {
 	if c.file == "" {
 		return nil
 	}

@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	// defaultProfile is the default profiling duration of "metactl debug bundle".
-	defaultProfile = 5 * time.Second
-	maxProfile     = 5 * time.Minute
-	// toStdout is the value of --output for the standard output.
-	toStdout = "-"
+	// defaultProfileDuration is the default profiling duration of "metactl debug bundle".
+	defaultProfileDuration = 5 * time.Second
+	maxProfileDuration     = 5 * time.Minute
+	// stdoutPath is the value of --output for the standard output.
+	stdoutPath = "-"
 )
 
 func (a *app) debugCommand() *cobra.Command {
@@ -47,8 +47,8 @@ you give it to others. Log lines and profiles need the role operator.`,
   metactl debug bundle --duration 30s --output /tmp/slow.tar.gz
   kubectl exec metasrv-0 -- metactl debug bundle --output - > bundle.tar.gz`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if profileDuration < 0 || profileDuration > maxProfile {
-				return usagef("--duration is %v; it can be from 0 to %v", profileDuration, maxProfile)
+			if profileDuration < 0 || profileDuration > maxProfileDuration {
+				return usagef("--duration is %v; it can be from 0 to %v", profileDuration, maxProfileDuration)
 			}
 			return a.saveBundle(cmd.Context(), to, profileDuration)
 		},
@@ -56,9 +56,9 @@ you give it to others. Log lines and profiles need the role operator.`,
 	flags := bundle.Flags()
 	flags.SortFlags = false
 	flags.StringVarP(&to, "output", "o", "", "`FILE` archive to write, or an existing folder for it; -: standard output (default a new name in this folder)")
-	flags.DurationVar(&profileDuration, "duration", defaultProfile, "`TIME` how long to profile the CPU and locks of each member; 0: not at all")
+	flags.DurationVar(&profileDuration, "duration", defaultProfileDuration, "`TIME` how long to profile the CPU and locks of each member; 0: not at all")
 	cli.ReadableDurations(flags)
-	return group("debug", "Collect what helps to find a fault", bundle)
+	return commandGroup("debug", "Collect what helps to find a fault", bundle)
 }
 
 // saveBundle collects a debug bundle, and writes it to a new file or to standard output.
@@ -76,10 +76,10 @@ func (a *app) saveBundle(ctx context.Context, to string, profileDuration time.Du
 		return &unreachableError{results}
 	}
 	name := bundleName(results, time.Now())
-	if to == toStdout {
+	if to == stdoutPath {
 		b := newBundle(a.out.Writer(), name)
-		a.collect(ctx, b, results, profileDuration)
-		return errors.Join(b.close(), interruption(ctx, "the archive"))
+		a.collectBundle(ctx, b, results, profileDuration)
+		return errors.Join(b.close(), errIfInterrupted(ctx, "the archive"))
 	}
 	if info, err := os.Stat(to); to == "" || err == nil && info.IsDir() {
 		to = filepath.Join(to, name+".tar.gz")
@@ -92,15 +92,15 @@ func (a *app) saveBundle(ctx context.Context, to string, profileDuration time.Du
 		return err
 	}
 	b := newBundle(f, name)
-	a.collect(ctx, b, results, profileDuration)
+	a.collectBundle(ctx, b, results, profileDuration)
 	if err := errors.Join(b.close(), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(to))
 	}
 	a.out.Printf("%s\n", to)
-	if missing := b.missing(); missing > 0 {
-		a.err.Printf("%s missing: see manifest.json, or the files *.error.txt\n", isOrAre(missing, "file"))
+	if missing := b.failedFileCount(); missing > 0 {
+		a.err.Printf("%s missing: see manifest.json, or the files *.error.txt\n", countWithVerb(missing, "file"))
 	}
-	return interruption(ctx, to)
+	return errIfInterrupted(ctx, to)
 }
 
 // checkBundlePath validates the --output path of a debug bundle. It rejects values such as "json",
@@ -110,9 +110,9 @@ func (a *app) checkBundlePath(to string) error {
 	switch {
 	case to == "", err == nil && info.IsDir():
 		return nil
-	case to == toStdout && a.out.Terminal:
+	case to == stdoutPath && a.out.Terminal:
 		return usagef("the archive can't be shown on a terminal; send it to a file, such as > bundle.tar.gz")
-	case to == toStdout:
+	case to == stdoutPath:
 		return nil
 	case err == nil:
 		return usagef("%s exists already; name another file with --output", to)
@@ -134,8 +134,8 @@ func bundleName(results []probeResult, now time.Time) string {
 	return name + now.UTC().Format("-20060102T150405Z")
 }
 
-// interruption returns a partialBundleError if ctx is cancelled, and nil otherwise.
-func interruption(ctx context.Context, file string) error {
+// errIfInterrupted returns a partialBundleError if ctx is cancelled, and nil otherwise.
+func errIfInterrupted(ctx context.Context, file string) error {
 	if ctx.Err() == nil {
 		return nil
 	}
@@ -151,8 +151,8 @@ func (e *partialBundleError) Error() string {
 
 func (*partialBundleError) Unwrap() error { return context.Canceled }
 
-// collect adds the per-member and cluster-wide diagnostic files to b.
-func (a *app) collect(ctx context.Context, b *bundle, results []probeResult, profileDuration time.Duration) {
+// collectBundle adds the per-member and cluster-wide diagnostic files to b.
+func (a *app) collectBundle(ctx context.Context, b *bundle, results []probeResult, profileDuration time.Duration) {
 	var wg sync.WaitGroup
 	var saying sync.Mutex
 	say := func(format string, args ...any) {
@@ -186,8 +186,8 @@ func safeFileName(text string) string {
 	return name
 }
 
-// isOrAre returns a count with its noun, followed by "is" or "are".
-func isOrAre(n int, noun string) string {
+// countWithVerb returns a count with its noun, followed by "is" or "are".
+func countWithVerb(n int, noun string) string {
 	if n == 1 {
 		return fmt.Sprintf("1 %s is", noun)
 	}

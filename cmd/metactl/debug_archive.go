@@ -73,8 +73,8 @@ func (b *bundle) write(name string, content []byte) {
 	}
 }
 
-// missing returns the number of files that are missing or incomplete.
-func (b *bundle) missing() (n int) {
+// failedFileCount returns the number of files that are missing or incomplete.
+func (b *bundle) failedFileCount() (n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, f := range b.manifest.Files {

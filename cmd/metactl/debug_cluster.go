@@ -55,9 +55,9 @@ func (a *app) collectCluster(ctx context.Context, b *bundle, leader *probeResult
 			if stale {
 				command += " --stale"
 			}
-			content, failed := a.outputOf(ctx, command)
+			content, failed := a.captureOutput(ctx, command)
 			if f.file == "nodes.json" {
-				content = withoutAttributes(content)
+				content = redactAttributes(content)
 			}
 			b.add("cluster/"+f.file, "metactl "+command, content, failed)
 			return nil
@@ -67,16 +67,16 @@ func (a *app) collectCluster(ctx context.Context, b *bundle, leader *probeResult
 	return output.Textf("cluster: %s", output.Plural(uint64(len(clusterFiles)), "file"))
 }
 
-// outputOf runs a metactl command in-process, and returns its output. On failure, failed contains
+// captureOutput runs a metactl command in-process, and returns its output. On failure, failed contains
 // the error message.
-func (a *app) outputOf(ctx context.Context, command string) (content []byte, failed string) {
+func (a *app) captureOutput(ctx context.Context, command string) (content []byte, failed string) {
 	out, errOut := &limitedBuffer{}, &limitedBuffer{}
 	other := newApp(streams{in: strings.NewReader(""), out: out, err: errOut})
 	code := other.run(ctx, append(strings.Fields(command), "--timeout", a.timeout.String()), func(name string) string {
 		return map[string]string{
 			endpointVariables[0]: strings.Join(a.endpoints, ","),
 			caVariable:           a.tls.TrustedCA, certVariable: a.tls.Cert, keyVariable: a.tls.Key,
-			tokenVariable: a.caller.token, tokenFileVariable: a.caller.file, plaintextTokenVariable: strconv.FormatBool(a.caller.allowPlaintext),
+			tokenVariable: a.credential.token, tokenFileVariable: a.credential.file, plaintextTokenVariable: strconv.FormatBool(a.credential.allowPlaintext),
 		}[name]
 	})
 	switch {
@@ -110,9 +110,9 @@ func (l *limitedBuffer) Write(p []byte) (int, error) {
 // attributeLine matches one "key": value line of indented JSON.
 var attributeLine = regexp.MustCompile(`^(\s*"(?:[^"\\]|\\.)*": ).*?(,?\n?)$`)
 
-// withoutAttributes redacts the attribute values in the JSON output of "node list", because nodes
+// redactAttributes redacts the attribute values in the JSON output of "node list", because nodes
 // may put secrets there. It expects one attribute per line.
-func withoutAttributes(list []byte) []byte {
+func redactAttributes(list []byte) []byte {
 	var shown []byte
 	inside := false
 	for line := range bytes.Lines(list) {

@@ -31,7 +31,7 @@ func (a *app) collectMember(ctx context.Context, b *bundle, folder string, from 
 	}
 	switch {
 	case err != nil:
-		reason := output.Textf("%s", whyNoFiles(err))
+		reason := output.Textf("%s", describeDebugError(err))
 		b.add(folder+"/member", string(source), nil, string(reason))
 		return output.Textf("%s: %s", source, reason)
 	case failed > 0:
@@ -48,7 +48,7 @@ func (a *app) receiveFiles(ctx context.Context, endpoint string, profileDuration
 		return err
 	}
 	defer conn.Close()
-	ctx, progress, cancel := stallContext(ctx, a.timeout+profileDuration)
+	ctx, progress, cancel := withIdleTimeout(ctx, a.timeout+profileDuration)
 	defer cancel()
 	stream, err := metasrvpb.NewMaintenanceClient(conn).Debug(ctx, &metasrvpb.DebugRequest{ProfileMs: uint64(profileDuration.Milliseconds())})
 	if err != nil {
@@ -76,8 +76,8 @@ func (a *app) receiveFiles(ctx context.Context, endpoint string, profileDuration
 	}
 }
 
-// whyNoFiles formats an error of the Debug RPC for the user.
-func whyNoFiles(err error) string {
+// describeDebugError formats an error of the Debug RPC for the user.
+func describeDebugError(err error) string {
 	if status.Code(err) == codes.Unimplemented {
 		return "this member runs an earlier release, which doesn't send its log, settings and profiles"
 	}

@@ -202,7 +202,7 @@ func TestAttributesOfNodesAreHidden(t *testing.T) {
 	if err := output.WriteJSON(output.NewPrinter(&shown), list); err != nil {
 		t.Fatal(err)
 	}
-	got := withoutAttributes(shown.Bytes())
+	got := redactAttributes(shown.Bytes())
 	if !json.Valid(got) || bytes.Contains(got, []byte("secret")) || bytes.Count(got, []byte(`"HIDDEN"`)) != 3 || !bytes.Contains(got, []byte(`"zone": "a"`)) {
 		t.Errorf("the list is %s", got)
 	}

@@ -20,7 +20,7 @@ import (
 const decisionArgHelp = "the id of a decision"
 
 func (a *app) decisionCommand(getenv func(string) string) *cobra.Command {
-	cmd := group("decision", "What metasrv changes because of load, and why",
+	cmd := commandGroup("decision", "What metasrv changes because of load, and why",
 		a.decisionListCommand(), a.decisionGetCommand(),
 		a.reviewCommand("approve", "Let a decision happen that waits for a person", getenv),
 		a.reviewCommand("reject", "Stop a decision that has not begun", getenv),
@@ -131,7 +131,7 @@ func decisionText(kind metasrvpb.DecisionKind, region, from, to uint64) string {
 
 func (a *app) decisionGetCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "get ID", Args: args(cobra.ExactArgs(1), decisionArgHelp),
+		Use: "get ID", Args: expectArgs(cobra.ExactArgs(1), decisionArgHelp),
 		Short: "Show what a decision changes, why, and what came of it",
 		Long: `Shows what a decision changes, why, and what came of it.
 
@@ -150,14 +150,14 @@ INSTEAD has the best other changes. A gain of 90% means that the change would ha
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { decisionDetails(w, resp.Decision) })
+				return a.show(resp, func(w *output.Printer) { printDecision(w, resp.Decision) })
 			})
 		},
 	}
 }
 
-// decisionDetails prints d for "metactl decision get".
-func decisionDetails(w *output.Printer, d *metasrvpb.Decision) {
+// printDecision prints d for "metactl decision get".
+func printDecision(w *output.Printer, d *metasrvpb.Decision) {
 	g := output.NewGrid(w)
 	g.Row("Decision", output.Number(d.DecisionId))
 	g.Row("What", decisionText(d.Kind, d.RegionId, d.FromNodeId, d.ToNodeId))
@@ -169,8 +169,8 @@ func decisionDetails(w *output.Printer, d *metasrvpb.Decision) {
 		g.Row(title, clause)
 		title = " "
 	}
-	g.Row("Policy", policyName(d.Policy)+": "+policyAims[d.Policy])
-	g.Row("State", decisionState(d)+": "+stateText(d))
+	g.Row("Policy", policyName(d.Policy)+": "+policyDescriptions[d.Policy])
+	g.Row("State", decisionState(d)+": "+explainDecisionState(d))
 	if d.Note != "" {
 		g.Row("Note", d.Note)
 	}
@@ -191,7 +191,7 @@ func decisionDetails(w *output.Printer, d *metasrvpb.Decision) {
 		g.Row("Procedure", fmt.Sprintf("%d (metactl procedure get %d)", d.ProcedureId, d.ProcedureId))
 	}
 	g.Flush()
-	decisionLoad(w, d)
+	printDecisionLoad(w, d)
 	if len(d.Alternatives) > 0 {
 		w.Printf("\n")
 		g := output.NewGrid(w, "INSTEAD", "GAIN")
@@ -215,16 +215,16 @@ func decisionDetails(w *output.Printer, d *metasrvpb.Decision) {
 	}
 }
 
-// stateText returns a one-line explanation of d's state.
-func stateText(d *metasrvpb.Decision) string {
+// explainDecisionState returns a one-line explanation of d's state.
+func explainDecisionState(d *metasrvpb.Decision) string {
 	if d.AwaitsAcceptance {
 		return "the platform has got it, but has not accepted it yet"
 	}
-	return stateTexts[d.State]
+	return decisionStateExplanations[d.State]
 }
 
-// stateTexts maps each decision state to its explanation.
-var stateTexts = map[metasrvpb.DecisionState]string{
+// decisionStateExplanations maps each decision state to its explanation.
+var decisionStateExplanations = map[metasrvpb.DecisionState]string{
 	metasrvpb.DecisionState_DECISION_STATE_PROPOSED: "nothing happens until it is approved",
 	metasrvpb.DecisionState_DECISION_STATE_ADMITTED: "it begins as soon as the limits allow it",
 	metasrvpb.DecisionState_DECISION_STATE_RUNNING:  "it is being executed",
@@ -242,9 +242,9 @@ func endTimeText(d *metasrvpb.Decision) string {
 	return output.Date(d.EndedAtMs) + ", after " + output.Duration(time.Duration(d.EndedAtMs-d.StartedAtMs)*time.Millisecond)
 }
 
-// decisionLoad prints the datanode utilisation before d, and the expected and measured utilisation
+// printDecisionLoad prints the datanode utilisation before d, and the expected and measured utilisation
 // after d.
-func decisionLoad(w *output.Printer, d *metasrvpb.Decision) {
+func printDecisionLoad(w *output.Printer, d *metasrvpb.Decision) {
 	if d.Before == nil && d.Expected == nil && d.Measured == nil {
 		return
 	}
@@ -285,7 +285,7 @@ func decisionLoad(w *output.Printer, d *metasrvpb.Decision) {
 func (a *app) reviewCommand(verb, short string, getenv func(string) string) *cobra.Command {
 	req := &metasrvpb.ReviewDecisionRequest{Approve: verb == "approve"}
 	cmd := &cobra.Command{
-		Use: verb + " ID", Args: args(cobra.ExactArgs(1), decisionArgHelp), Short: short,
+		Use: verb + " ID", Args: expectArgs(cobra.ExactArgs(1), decisionArgHelp), Short: short,
 		Example: fmt.Sprintf("  metactl decision %s 12 --reason 'after the release'", verb),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if req.DecisionId, err = parseDecision(args[0]); err != nil {
@@ -301,7 +301,7 @@ func (a *app) reviewCommand(verb, short string, getenv func(string) string) *cob
 				}
 				d := resp.GetDecision()
 				return a.show(resp, func(w *output.Printer) {
-					w.Printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), stateText(d))
+					w.Printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), explainDecisionState(d))
 				})
 			})
 		},
@@ -321,7 +321,7 @@ func parseDecision(s string) (uint64, error) {
 
 func (a *app) regionExplainCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "explain REGION", Args: args(cobra.ExactArgs(1), regionArgHelp),
+		Use: "explain REGION", Args: expectArgs(cobra.ExactArgs(1), regionArgHelp),
 		Short: "Say why the replicas of a region are where they are",
 		Long: "Says why each replica of a region is on its datanode, what holds the region there, and which decisions metasrv has made about it.\n\n" +
 			"A decision in detail: metactl decision get ID",
@@ -337,13 +337,13 @@ func (a *app) regionExplainCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { regionExplanation(w, resp) })
+				return a.show(resp, func(w *output.Printer) { printRegionExplanation(w, resp) })
 			})
 		},
 	}
 }
 
-func regionExplanation(w *output.Printer, resp *metasrvpb.ExplainRegionResponse) {
+func printRegionExplanation(w *output.Printer, resp *metasrvpb.ExplainRegionResponse) {
 	g := output.NewGrid(w, "NODE", "ROLE", "SINCE", "WHY THERE")
 	for _, r := range resp.Replicas {
 		role := "follower"

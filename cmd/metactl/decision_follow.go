@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// followerName is the reviewer and reporter name that "decision follow" records in decisions.
-	followerName = "metactl decision follow"
+	// autoReviewerName is the reviewer and reporter name that "decision follow" records in decisions.
+	autoReviewerName = "metactl decision follow"
 	// ordinalLabel is the label with the position of a datanode in its StatefulSet.
 	ordinalLabel = "ordinal"
 
@@ -34,15 +34,15 @@ It follows approved advice, and all advice if the policy capacity is in mode aut
 		Example: "  metactl decision follow",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				advice, err := adviceToFollow(ctx, c)
+				advice, err := pendingScalingAdvice(ctx, c)
 				if err != nil {
 					return err
 				}
 				steps := make([]string, len(advice))
 				for i, d := range advice {
-					follow := undrainNext
+					follow := applyAddNodeAdvice
 					if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE {
-						follow = drainAdvised
+						follow = applyRemoveNodeAdvice
 					}
 					if steps[i], err = follow(ctx, c, d); err != nil {
 						return err
@@ -61,9 +61,9 @@ It follows approved advice, and all advice if the policy capacity is in mode aut
 	}
 }
 
-// adviceToFollow returns the pending add-datanode and remove-datanode decisions that need no manual
+// pendingScalingAdvice returns the pending add-datanode and remove-datanode decisions that need no manual
 // approval.
-func adviceToFollow(ctx context.Context, c *client.Client) (advice []*metasrvpb.Decision, err error) {
+func pendingScalingAdvice(ctx context.Context, c *client.Client) (advice []*metasrvpb.Decision, err error) {
 	resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{})
 	if err != nil || resp.GetSettings().GetPause() != nil {
 		return nil, err
@@ -84,9 +84,9 @@ func adviceToFollow(ctx context.Context, c *client.Client) (advice []*metasrvpb.
 	return slices.DeleteFunc(advice, func(d *metasrvpb.Decision) bool { return d.Kind == metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE }), nil
 }
 
-// drainAdvised accepts the remove-datanode decision d, and starts draining the node. It returns a
+// applyRemoveNodeAdvice accepts the remove-datanode decision d, and starts draining the node. It returns a
 // status message.
-func drainAdvised(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
+func applyRemoveNodeAdvice(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
 	node, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: d.FromNodeId})
 	if err != nil {
 		return "", err
@@ -95,12 +95,12 @@ func drainAdvised(ctx context.Context, c *client.Client, d *metasrvpb.Decision) 
 		return fmt.Sprintf("node %d is drained, or being drained", d.FromNodeId), nil
 	}
 	if d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
-		if _, err := c.Scheduler().ReviewDecision(ctx, &metasrvpb.ReviewDecisionRequest{DecisionId: d.DecisionId, Approve: true, Reviewer: followerName}); err != nil {
+		if _, err := c.Scheduler().ReviewDecision(ctx, &metasrvpb.ReviewDecisionRequest{DecisionId: d.DecisionId, Approve: true, Reviewer: autoReviewerName}); err != nil {
 			return "", err
 		}
 	}
 	if _, err := c.Scheduler().ReportDecision(ctx, &metasrvpb.ReportDecisionRequest{
-		DecisionId: d.DecisionId, Outcome: metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED, Reporter: followerName,
+		DecisionId: d.DecisionId, Outcome: metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED, Reporter: autoReviewerName,
 	}); err != nil {
 		return "", err
 	}
@@ -111,9 +111,9 @@ func drainAdvised(ctx context.Context, c *client.Client, d *metasrvpb.Decision) 
 	return fmt.Sprintf("procedure %d drains node %d", started.GetProcedure().GetProcedureId(), d.FromNodeId), err
 }
 
-// undrainNext handles the add-datanode decision d by undraining the node that the autoscaler
+// applyAddNodeAdvice handles the add-datanode decision d by undraining the node that the autoscaler
 // restarted. It returns a status message.
-func undrainNext(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
+func applyAddNodeAdvice(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
 	for req := (&metasrvpb.ListNodesRequest{}); ; {
 		list, err := c.Cluster().ListNodes(ctx, req)
 		if err != nil {

@@ -15,7 +15,7 @@ import (
 func (a *app) decisionReportCommand(getenv func(string) string) *cobra.Command {
 	req := &metasrvpb.ReportDecisionRequest{}
 	cmd := &cobra.Command{
-		Use: "report ID OUTCOME", Args: args(cobra.ExactArgs(2), "the id of a decision, and accepted, done or refused"),
+		Use: "report ID OUTCOME", Args: expectArgs(cobra.ExactArgs(2), "the id of a decision, and accepted, done or refused"),
 		Short: "Report what the platform makes of advice about datanodes",
 		Long: `Reports what the platform makes of the advice to add, remove or replace a datanode.
 
@@ -41,7 +41,7 @@ refused:  the platform has not acted, and won't`,
 				}
 				d := resp.GetDecision()
 				return a.show(resp, func(w *output.Printer) {
-					w.Printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), stateText(d))
+					w.Printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), explainDecisionState(d))
 				})
 			})
 		},

@@ -20,8 +20,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
-// advice maps an error's Reason to a hint for the operator.
-var advice = map[string]string{
+// errorHints maps an error's Reason to a hint for the operator.
+var errorHints = map[string]string{
 	metasrv.ErrCatalogNotFound.Reason: "List them with: metactl catalog list",
 	metasrv.ErrSchemaNotFound.Reason:  "List them with: metactl schema list",
 	metasrv.ErrTableNotFound.Reason: "List them with: metactl table list\n" +
@@ -44,13 +44,13 @@ var clusterErrors = []string{
 	metasrv.ErrNotLeader.Reason, metasrv.ErrNotReady.Reason, metasrv.ErrOutcomeUnknown.Reason,
 }
 
-// explain formats err for the operator, with a suggested fix. If the cluster may be at fault, it
+// explainError formats err for the operator, with a suggested fix. If the cluster may be at fault, it
 // probes the endpoints and includes their status.
-func (a *app) explain(ctx context.Context, err error) output.Text {
+func (a *app) explainError(ctx context.Context, err error) output.Text {
 	if left, ok := errors.AsType[*waitAbortedError](err); ok {
 		why := output.Text("interrupted")
-		if !interrupted(ctx, err) {
-			why = a.explain(ctx, left.err)
+		if !isInterrupted(ctx, err) {
+			why = a.explainError(ctx, left.err)
 		}
 		return output.Textf("%s\nProcedure %d goes on. Wait for it: metactl procedure get %d --wait\n"+
 			"Undo it: metactl procedure cancel %d", why, left.id, left.id, left.id)
@@ -59,17 +59,17 @@ func (a *app) explain(ctx context.Context, err error) output.Text {
 		return explainUnreachable(un.results)
 	}
 	if unhealthy, ok := errors.AsType[*unhealthyError](err); ok {
-		faults := make([]string, len(unhealthy.faults))
-		for i, fault := range unhealthy.faults {
+		faults := make([]string, len(unhealthy.problems))
+		for i, fault := range unhealthy.problems {
 			faults[i] = cli.Plain(fault)
 		}
-		return output.Text((&unhealthyError{faults: faults}).Error())
+		return output.Text((&unhealthyError{problems: faults}).Error())
 	}
 	if part, ok := errors.AsType[*output.IncompleteError](err); ok {
 		if ctx.Err() != nil {
 			return "interrupted: the list is not complete"
 		}
-		return output.Textf("the list is not complete, because its next page could not be read: %s", a.explain(ctx, part.Err))
+		return output.Textf("the list is not complete, because its next page could not be read: %s", a.explainError(ctx, part.Err))
 	}
 	if declined, ok := errors.AsType[*declinedError](err); ok {
 		return output.Textf("%s", declined.msg)
@@ -78,9 +78,9 @@ func (a *app) explain(ctx context.Context, err error) output.Text {
 		return output.Textf("%s", part)
 	}
 	if isFileError(err) {
-		return output.Lines(err.Error())
+		return output.EscapeLines(err.Error())
 	}
-	if interrupted(ctx, err) {
+	if isInterrupted(ctx, err) {
 		return "interrupted: a change may have been made or not"
 	}
 	if s := status.Convert(err); s.Code() == codes.Unimplemented && strings.Contains(s.Message(), "unknown method") {
@@ -94,7 +94,7 @@ func (a *app) explain(ctx context.Context, err error) output.Text {
 		}
 	}
 	if isDomain && inTime && !slices.Contains(clusterErrors, domain.Reason) {
-		return withAdvice(output.Textf("%s", errorText(domain)), domain.Reason)
+		return withErrorHint(output.Textf("%s", errorText(domain)), domain.Reason)
 	}
 
 	probe, cancel := context.WithTimeout(ctx, a.probeTimeout)
@@ -104,15 +104,15 @@ func (a *app) explain(ctx context.Context, err error) output.Text {
 		return explainUnreachable(results)
 	}
 	if waitingMember(results) != nil {
-		return noLeader + " yet\n" + output.Text(strings.TrimSuffix(string(endpointTable(results)), "\n"))
+		return msgNoLeader + " yet\n" + output.Text(strings.TrimSuffix(string(endpointTable(results)), "\n"))
 	}
 	if leaderOf(results) == nil {
 		return output.Textf("%s\n%s%sUntil then, writes fail, and reads work only with --stale.",
-			missingLeaderText(results), endpointTable(results), adviceWithoutLeader(results))
+			missingLeaderText(results), endpointTable(results), noLeaderHint(results))
 	}
 	switch {
 	case isDomain:
-		return withAdvice(output.Textf("%s\n%s", textWithCause(domain, err), output.Text(strings.TrimSuffix(string(endpointTable(results)), "\n"))), domain.Reason)
+		return withErrorHint(output.Textf("%s\n%s", textWithCause(domain, err), output.Text(strings.TrimSuffix(string(endpointTable(results)), "\n"))), domain.Reason)
 	case !inTime:
 		return output.Textf("no response within %v\n%sTry again with a longer --timeout.", a.timeout, endpointTable(results))
 	}
@@ -126,15 +126,15 @@ var (
 	rpcConnection = regexp.MustCompile(`connection error: desc = "(?:transport: )?(?:Error while dialing: )?([^"]*)"`)
 )
 
-// withoutCodes strips gRPC boilerplate, such as "rpc error: code = …", from an error message.
-func withoutCodes(text string) string {
+// stripGRPCBoilerplate strips gRPC boilerplate, such as "rpc error: code = …", from an error message.
+func stripGRPCBoilerplate(text string) string {
 	text = rpcMethod.ReplaceAllString(text, "$1")
 	return rpcConnection.ReplaceAllString(rpcCode.ReplaceAllString(text, ""), "$1")
 }
 
-// withoutSubject matches a validation message that starts with a verb ("must be …"), and so needs
+// leadingVerbPattern matches a validation message that starts with a verb ("must be …"), and so needs
 // the field name in front.
-var withoutSubject = regexp.MustCompile(`^(is|has|must|can|can't|needs) `)
+var leadingVerbPattern = regexp.MustCompile(`^(is|has|must|can|can't|needs) `)
 
 // errorText formats e for the user. It prepends the name of the invalid field only if the message
 // starts with a verb.
@@ -142,14 +142,14 @@ func errorText(e *metasrv.Error) string {
 	switch {
 	case e.Field == "" || e.Message == "":
 		return e.Error()
-	case withoutSubject.MatchString(e.Message):
+	case leadingVerbPattern.MatchString(e.Message):
 		return strings.ReplaceAll(e.Field, "_", " ") + " " + e.Message
 	}
 	return e.Message
 }
 
-// interrupted reports whether err results from the cancellation of ctx, such as by Ctrl-C.
-func interrupted(ctx context.Context, err error) bool {
+// isInterrupted reports whether err results from the cancellation of ctx, such as by Ctrl-C.
+func isInterrupted(ctx context.Context, err error) bool {
 	return errors.Is(err, context.Canceled) && ctx.Err() != nil
 }
 
@@ -170,7 +170,7 @@ func textWithCause(domain *metasrv.Error, err error) string {
 	return domain.Error()
 }
 
-const noLeader = "the cluster has no metasrv leader"
+const msgNoLeader = "the cluster has no metasrv leader"
 
 // waitingMember returns the first successful result if all responding members are still waiting to
 // bootstrap or join. Otherwise it returns nil.
@@ -191,21 +191,21 @@ func waitingMember(results []probeResult) *probeResult {
 // missingLeaderText explains why results contain no response from a leader. It distinguishes an
 // unresponsive leader, probes that timed out, and a cluster without a leader.
 func missingLeaderText(results []probeResult) string {
-	if id := namedLeader(results); id != "" {
+	if id := reportedLeaderID(results); id != "" {
 		return "the metasrv leader " + id + " does not respond"
 	}
-	if slow := slices.DeleteFunc(slices.Clone(results), probeResult.inTime); len(slow) > 0 {
+	if slow := slices.DeleteFunc(slices.Clone(results), probeResult.finishedInTime); len(slow) > 0 {
 		return "no metasrv leader was found; " + joinNames(slow) + " did not respond in time, and may be the leader"
 	}
-	return noLeader
+	return msgNoLeader
 }
 
-// namedLeader returns the leader id reported by the member with the highest term, or "" if that
+// reportedLeaderID returns the leader id reported by the member with the highest term, or "" if that
 // member sees no leader.
-func namedLeader(results []probeResult) string {
+func reportedLeaderID(results []probeResult) string {
 	id, term := "", uint64(0)
 	for _, a := range results {
-		if a.err == nil && !a.foreign && a.status.GetTerm() >= term {
+		if a.err == nil && !a.otherCluster && a.status.GetTerm() >= term {
 			id, term = a.status.GetLeader().GetId(), a.status.GetTerm()
 		}
 	}
@@ -220,8 +220,8 @@ func joinNames(results []probeResult) string {
 	return strings.Join(names, ", ")
 }
 
-func adviceWithoutLeader(results []probeResult) output.Text {
-	if namedLeader(results) != "" || slices.ContainsFunc(results, func(a probeResult) bool { return !a.inTime() }) {
+func noLeaderHint(results []probeResult) output.Text {
+	if reportedLeaderID(results) != "" || slices.ContainsFunc(results, func(a probeResult) bool { return !a.finishedInTime() }) {
 		return "If the leader has failed, the other members elect another one within a second or two. If members are only slow,\n" +
 			"try again with a longer --timeout, and look at their logs and disks. If this machine doesn't reach the leader, look at\n" +
 			"the firewalls and proxies between them. This says which it is: metactl status\n"
@@ -234,17 +234,17 @@ func adviceWithoutLeader(results []probeResult) output.Text {
 		"default). Try again in some seconds. If that fails, look at the logs of the members.\n"
 }
 
-func withAdvice(msg output.Text, reason string) output.Text {
-	if do := advice[reason]; do != "" {
+func withErrorHint(msg output.Text, reason string) output.Text {
+	if do := errorHints[reason]; do != "" {
 		return msg + "\n" + output.Text(do)
 	}
 	return msg
 }
 
 func explainUnreachable(results []probeResult) output.Text {
-	if !slices.ContainsFunc(results, func(a probeResult) bool { return a.failureKind() != refusing }) {
+	if !slices.ContainsFunc(results, func(a probeResult) bool { return a.failureKind() != failureRejected }) {
 		if slices.ContainsFunc(results, func(a probeResult) bool { return status.Code(a.err) != codes.Unavailable }) {
-			return "no member accepts this caller\n" + endpointTable(results) + output.Text(advice[metasrv.ErrUnauthenticated.Reason])
+			return "no member accepts this caller\n" + endpointTable(results) + output.Text(errorHints[metasrv.ErrUnauthenticated.Reason])
 		}
 		ofMembers := []health.Refusal{health.MemberLacksAuth, health.MemberExpired}
 		if !slices.ContainsFunc(results, func(a probeResult) bool { return !slices.Contains(ofMembers, causeOf(a.err).refusal) }) {

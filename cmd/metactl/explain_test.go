@@ -31,14 +31,14 @@ func TestWhatIsKnownOfTheLeader(t *testing.T) {
 		want    string
 		line    string
 	}{
-		{"nobody leads", []probeResult{follower("m1", "", 3), follower("m2", "", 3), gone}, noLeader, "none"},
+		{"nobody leads", []probeResult{follower("m1", "", 3), follower("m2", "", 3), gone}, msgNoLeader, "none"},
 		{
 			"others follow one that is slow", []probeResult{follower("m1", "m2", 3), slow("m2")},
 			"the metasrv leader m2 does not respond", "not known",
 		},
 		{
 			"the newest term counts", []probeResult{follower("m1", "m2", 3), follower("m3", "", 4), gone},
-			noLeader, "none",
+			msgNoLeader, "none",
 		},
 		{
 			"one was too slow to say", []probeResult{follower("m1", "", 3), slow("m2"), {endpoint: "m3:3002", err: context.DeadlineExceeded}},

@@ -58,7 +58,7 @@ func TestMembersBehindTunnels(t *testing.T) {
 	c := startCluster(t, "healthy")
 	defer c.stop()
 	a := newTestApp(streams{})
-	a.security = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
+	a.dialOptions = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	for _, m := range c.members {
 		a.endpoints = append(a.endpoints, m.addr)
 		m.addr = listenOnly(t).Addr().String()

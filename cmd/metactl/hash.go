@@ -22,7 +22,7 @@ majority has another state.
 
 Fails if two members of the same release differ, or if a member doesn't respond or can't be compared yet.`,
 		Example: "  metactl hash",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.hash(cmd.Context()) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.compareHashes(cmd.Context()) },
 	}
 }
 
@@ -32,7 +32,7 @@ type hashResult struct {
 	hashes *metasrvpb.HashResponse
 }
 
-func (a *app) hash(ctx context.Context) error {
+func (a *app) compareHashes(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	if err := dialAny(ctx, a.endpoints); err != nil {
@@ -41,31 +41,31 @@ func (a *app) hash(ctx context.Context) error {
 	probe, cancelProbe := context.WithTimeout(ctx, a.timeout/2)
 	defer cancelProbe()
 	members := a.probeCluster(probe).results
-	results := a.askHashes(ctx, members)
-	c := compareAt(results)
+	results := a.fetchHashes(ctx, members)
+	c := hashesAtCommonIndex(results)
 	if err := a.showHashes(results, c); err != nil {
 		return err
 	}
-	if faults := hashFaults(results, c); len(faults) > 0 {
-		return &unhealthyError{faults: faults}
+	if faults := hashProblems(results, c); len(faults) > 0 {
+		return &unhealthyError{problems: faults}
 	}
 	return nil
 }
 
-func (a *app) askHashes(ctx context.Context, members []probeResult) []hashResult {
+func (a *app) fetchHashes(ctx context.Context, members []probeResult) []hashResult {
 	results := make([]hashResult, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
 		results[i].probeResult = m
 		if m.err == nil {
-			wg.Go(func() { results[i].hashes, results[i].err = a.askHash(ctx, m.endpoint) })
+			wg.Go(func() { results[i].hashes, results[i].err = a.fetchHash(ctx, m.endpoint) })
 		}
 	}
 	wg.Wait()
 	return results
 }
 
-func (a *app) askHash(ctx context.Context, endpoint string) (*metasrvpb.HashResponse, error) {
+func (a *app) fetchHash(ctx context.Context, endpoint string) (*metasrvpb.HashResponse, error) {
 	conn, err := a.connect(endpoint)
 	if err != nil {
 		return nil, err
@@ -83,14 +83,14 @@ type hashComparison struct {
 	hashes []*uint64
 }
 
-// compareAt collects the state hashes at the log index that the most members report, preferring the
+// hashesAtCommonIndex collects the state hashes at the log index that the most members report, preferring the
 // latest on a tie. So a member that is still joining, or just installed a snapshot, doesn't block
 // the comparison of the rest.
-func compareAt(results []hashResult) hashComparison {
+func hashesAtCommonIndex(results []hashResult) hashComparison {
 	having := map[uint64]int{}
 	able := 0 // members with a state
 	for _, a := range results {
-		states := a.states()
+		states := a.hashesByIndex()
 		if len(states) > 0 {
 			able++
 		}
@@ -108,15 +108,15 @@ func compareAt(results []hashResult) hashComparison {
 		c.index = 0
 	}
 	for i, a := range results {
-		if hash, has := a.states()[c.index]; has {
+		if hash, has := a.hashesByIndex()[c.index]; has {
 			c.hashes[i] = &hash
 		}
 	}
 	return c
 }
 
-// states returns the member's state hashes, keyed by log index.
-func (a hashResult) states() map[uint64]uint64 {
+// hashesByIndex returns the member's state hashes, keyed by log index.
+func (a hashResult) hashesByIndex() map[uint64]uint64 {
 	states := map[uint64]uint64{}
 	for _, h := range append(a.hashes.GetEarlier(), a.hashes.GetPresent()) {
 		if h.GetIndex() > 0 {
@@ -126,14 +126,14 @@ func (a hashResult) states() map[uint64]uint64 {
 	return states
 }
 
-func hashFaults(results []hashResult, c hashComparison) []string {
+func hashProblems(results []hashResult, c hashComparison) []string {
 	var faults, apart []string
 	first := map[string]int{}
 	for i, a := range results {
 		switch {
 		case a.err != nil:
-			faults = append(faults, a.failure())
-		case len(a.states()) == 0:
+			faults = append(faults, a.failureMessage())
+		case len(a.hashesByIndex()) == 0:
 			faults = append(faults, fmt.Sprintf("%s was not compared, because it has no state yet: it waits until it is added to the cluster and has received the state", a.id))
 		case c.hashes[i] == nil:
 			apart = append(apart, a.id)
@@ -159,7 +159,7 @@ func hashFaults(results []hashResult, c hashComparison) []string {
 
 func (a *app) showHashes(results []hashResult, c hashComparison) error {
 	if a.format == output.FormatJSON {
-		return a.hashJSON(results, c)
+		return a.printHashJSON(results, c)
 	}
 	return a.out.Buffered(func(w *output.Printer) {
 		g := output.NewGrid(w, "MEMBER", "ENDPOINT", "INDEX", "HASH", "COMPARED", "BUILD")
@@ -178,7 +178,7 @@ func (a *app) showHashes(results []hashResult, c hashComparison) error {
 	})
 }
 
-func (a *app) hashJSON(results []hashResult, c hashComparison) error {
+func (a *app) printHashJSON(results []hashResult, c hashComparison) error {
 	type member struct {
 		Endpoint string `json:"endpoint"`
 		Member   string `json:"member,omitempty"`

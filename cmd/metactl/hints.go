@@ -20,16 +20,16 @@ var verbSynonyms = map[string][]string{
 	"add":             {"create", "join"},
 }
 
-// hint maps a command of etcdctl or pd-ctl to its metactl equivalent.
-type hint struct {
-	name, instead string
+// commandHint maps a command of etcdctl or pd-ctl to its metactl equivalent.
+type commandHint struct {
+	name, equivalent string
 	// byArgument overrides the suggestion for specific arguments, as in "endpoint hashkv".
 	byArgument map[string]string
 }
 
-func hints() []*cobra.Command {
+func hintCommands() []*cobra.Command {
 	var cmds []*cobra.Command
-	for _, h := range []hint{
+	for _, h := range []commandHint{
 		{"endpoint", "metactl status", map[string]string{"hashkv": "metactl hash"}},
 		{"health", "metactl status", nil},
 		{"cluster", "metactl status", nil},
@@ -56,7 +56,7 @@ func hints() []*cobra.Command {
 		cmds = append(cmds, &cobra.Command{
 			Use: h.name, Hidden: true, DisableFlagParsing: true,
 			RunE: func(_ *cobra.Command, args []string) error {
-				name, instead := h.name, h.instead
+				name, instead := h.name, h.equivalent
 				for what, command := range h.byArgument {
 					if slices.Contains(args, what) {
 						name, instead = strings.Join([]string{h.name, what}, " "), command

@@ -17,14 +17,14 @@ type kvRange struct {
 	prefix, fromKey bool
 }
 
-func (r *kvRange) flags(cmd *cobra.Command) {
+func (r *kvRange) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&r.prefix, "prefix", false, "all keys that begin with KEY")
 	cmd.Flags().BoolVar(&r.fromKey, "from-key", false, "all keys from KEY on")
 	cmd.MarkFlagsMutuallyExclusive("prefix", "from-key")
 }
 
-// keys returns the range of keys that the arguments and the flags select.
-func (r *kvRange) keys(args []string) (key, end []byte, err error) {
+// bounds returns the range of keys that the arguments and the flags select.
+func (r *kvRange) bounds(args []string) (key, end []byte, err error) {
 	key = []byte(args[0])
 	switch {
 	case len(args) == 2 && (r.prefix || r.fromKey):
@@ -43,12 +43,12 @@ func (r *kvRange) keys(args []string) (key, end []byte, err error) {
 }
 
 func (a *app) kvCommand() *cobra.Command {
-	return group("kv", "Keys and values that the database or an operator stores in metasrv",
+	return commandGroup("kv", "Keys and values that the database or an operator stores in metasrv",
 		a.kvGetCommand(), a.kvPutCommand(), a.kvDelCommand(), a.kvTxnCommand(), a.kvWatchCommand())
 }
 
 func keyArgs() cobra.PositionalArgs {
-	return args(cobra.RangeArgs(1, 2), "a key, and optionally the end of a range")
+	return expectArgs(cobra.RangeArgs(1, 2), "a key, and optionally the end of a range")
 }
 
 func (a *app) kvGetCommand() *cobra.Command {
@@ -60,7 +60,7 @@ func (a *app) kvGetCommand() *cobra.Command {
 		Example: `  metactl kv get config/retention
   metactl kv get config/ --prefix --keys-only`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.Key, req.RangeEnd, err = r.keys(args); err != nil {
+			if req.Key, req.RangeEnd, err = r.bounds(args); err != nil {
 				return err
 			}
 			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
@@ -68,7 +68,7 @@ func (a *app) kvGetCommand() *cobra.Command {
 			})
 		},
 	}
-	r.flags(cmd)
+	r.addFlags(cmd)
 	cmd.Flags().Int64Var(&req.Limit, "limit", 0, "`N` maximum number of keys to print; 0: all")
 	cmd.Flags().BoolVar(&req.KeysOnly, "keys-only", false, "print no values")
 	cmd.Flags().BoolVar(&req.CountOnly, "count-only", false, "print only the number of keys")
@@ -96,17 +96,17 @@ func (a *app) kvGet(ctx context.Context, c *client.Client, req *metasrvpb.RangeR
 // printPair prints the key and the value on separate lines.
 func printPair(w *output.Printer, pair *metasrvpb.KeyValue, keysOnly, valuesOnly bool) {
 	if !valuesOnly {
-		w.Key(pair.GetKey())
+		w.PrintKey(pair.GetKey())
 	}
 	if !keysOnly {
-		w.Value(pair.GetValue())
+		w.PrintValue(pair.GetValue())
 	}
 }
 
 func (a *app) kvPutCommand() *cobra.Command {
 	req := &metasrvpb.PutRequest{}
 	cmd := &cobra.Command{
-		Use: "put KEY [VALUE]", Args: args(cobra.RangeArgs(1, 2), "a key and a value"),
+		Use: "put KEY [VALUE]", Args: expectArgs(cobra.RangeArgs(1, 2), "a key and a value"),
 		Short:   "Write a key; without VALUE, read the value from standard input",
 		Example: "  metactl kv put config/retention 30d",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -160,7 +160,7 @@ func (a *app) kvDelCommand() *cobra.Command {
 		Short:   "Delete keys, and print their number",
 		Example: "  metactl kv del config/retention --prev-kv",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.Key, req.RangeEnd, err = r.keys(args); err != nil {
+			if req.Key, req.RangeEnd, err = r.bounds(args); err != nil {
 				return err
 			}
 			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
@@ -172,7 +172,7 @@ func (a *app) kvDelCommand() *cobra.Command {
 			})
 		},
 	}
-	r.flags(cmd)
+	r.addFlags(cmd)
 	cmd.Flags().BoolVar(&req.PrevKv, "prev-kv", false, "also print the deleted pairs")
 	return cmd
 }
@@ -196,14 +196,14 @@ The watch goes on at other members where one fails, and shows each change once a
 cluster no longer remembers returns the current state, each pair as PRESENT.`,
 		Example: "  metactl kv watch config/ --prefix",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.Key, req.RangeEnd, err = r.keys(args); err != nil {
+			if req.Key, req.RangeEnd, err = r.bounds(args); err != nil {
 				return err
 			}
 			req.ChangesOnly = req.StartRevision == 0
 			return a.kvWatch(cmd.Context(), req)
 		},
 	}
-	r.flags(cmd)
+	r.addFlags(cmd)
 	cmd.Flags().Uint64Var(&req.StartRevision, "rev", 0, "`REVISION` first revision to show; 0: only new changes")
 	cmd.Flags().BoolVar(&req.PrevKv, "prev-kv", false, "also print the pair before each change")
 	return cmd

@@ -49,7 +49,7 @@ func parseCompare(line string) (*metasrvpb.Compare, error) {
 	if !ok {
 		return nil, usagef("%q is not a comparison, such as mod(\"key\") = \"0\"", line)
 	}
-	key, rest, err := unquote(rest)
+	key, rest, err := nextWord(rest)
 	if err != nil {
 		return nil, err
 	}
@@ -76,17 +76,17 @@ func parseCompare(line string) (*metasrvpb.Compare, error) {
 	if c.Operator == metasrvpb.CompareOperator_COMPARE_OPERATOR_UNSPECIFIED {
 		return nil, usagef("%q has none of the operators =, !=, <, >", line)
 	}
-	value, rest, err := unquote(rest)
+	value, rest, err := nextWord(rest)
 	if err != nil {
 		return nil, err
 	}
 	if strings.TrimSpace(rest) != "" {
 		return nil, usagef("%q has more text after the comparison: %q", line, rest)
 	}
-	return c, setTarget(c, strings.TrimSpace(target), value)
+	return c, setCompareTarget(c, strings.TrimSpace(target), value)
 }
 
-func setTarget(c *metasrvpb.Compare, target, value string) error {
+func setCompareTarget(c *metasrvpb.Compare, target, value string) error {
 	if target == "value" || target == "val" {
 		c.Target = &metasrvpb.Compare_Value{Value: []byte(value)}
 		return nil
@@ -108,9 +108,9 @@ func setTarget(c *metasrvpb.Compare, target, value string) error {
 	return nil
 }
 
-// unquote parses the word or quoted string at the start of s, and returns it with the remaining
+// nextWord parses the word or quoted string at the start of s, and returns it with the remaining
 // text.
-func unquote(s string) (word, rest string, err error) {
+func nextWord(s string) (word, rest string, err error) {
 	s = strings.TrimSpace(s)
 	if quoted, err := strconv.QuotedPrefix(s); err == nil {
 		word, err := strconv.Unquote(quoted)
@@ -130,7 +130,7 @@ func unquote(s string) (word, rest string, err error) {
 func splitWords(line string) (out []string, err error) {
 	for line = strings.TrimSpace(line); line != ""; line = strings.TrimSpace(line) {
 		var word string
-		if word, line, err = unquote(line); err != nil {
+		if word, line, err = nextWord(line); err != nil {
 			return nil, err
 		}
 		out = append(out, word)
@@ -170,7 +170,7 @@ func parseTxnOp(line string) (*metasrvpb.TxnOp, error) {
 	if len(args) < 1 || len(args) > 2 {
 		return nil, usagef("%s takes a key, and optionally the end of a range, not %d arguments", command[0], len(args))
 	}
-	key, end, err := r.keys(args)
+	key, end, err := r.bounds(args)
 	if err != nil {
 		return nil, err
 	}

@@ -89,7 +89,7 @@ func TestListThatFailsIsMarkedIncomplete(t *testing.T) {
 		a := newTestApp(streams{out: &out, err: &out})
 		a.format, a.endpoints = format, []string{"127.0.0.1:1"}
 		err := showList(t.Context(), a, procedurePages(5, 1))
-		if !errors.Is(err, errLost) || !strings.HasPrefix(string(a.explain(t.Context(), err)), "the list is not complete") {
+		if !errors.Is(err, errLost) || !strings.HasPrefix(string(a.explainError(t.Context(), err)), "the list is not complete") {
 			t.Errorf("as %s it ends with %v", format, err)
 		}
 		if !strings.Contains(out.String(), "xx") == strings.Contains(out.String(), "xxx") || format == output.FormatJSON && json.Valid(out.Bytes()) {
@@ -97,7 +97,7 @@ func TestListThatFailsIsMarkedIncomplete(t *testing.T) {
 		}
 		ended, end := context.WithCancel(t.Context())
 		end()
-		if got := a.explain(ended, &output.IncompleteError{Err: context.Canceled}); got != "interrupted: the list is not complete" {
+		if got := a.explainError(ended, &output.IncompleteError{Err: context.Canceled}); got != "interrupted: the list is not complete" {
 			t.Errorf("who interrupts a list is told %q", got)
 		}
 		if err := showList(t.Context(), a, procedurePages(5, 0)); !errors.Is(err, errLost) || errors.As(err, new(*output.IncompleteError)) {

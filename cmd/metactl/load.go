@@ -30,21 +30,21 @@ outlives the metasrv leader.
 
 With --last or --resolution, only this part of the history is shown. With -o csv, the history is a table for other programs.`
 
-// loadCommand is the name of the "node load", "region load" and "table load" subcommands, the only
+// loadCommandName is the name of the "node load", "region load" and "table load" subcommands, the only
 // commands with CSV output.
-const loadCommand = "load"
+const loadCommandName = "load"
 
 // historyFlags select the time range and the resolution of the load history.
 type historyFlags struct{ last, resolution time.Duration }
 
-func (f *historyFlags) add(cmd *cobra.Command) *cobra.Command {
+func (f *historyFlags) addTo(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().DurationVar(&f.last, "last", 0, "`DURATION` how much of the history is shown, such as 6h; default: all")
 	cmd.Flags().DurationVar(&f.resolution, "resolution", 0, "`DURATION` length of the intervals, such as 10m; default: the finest that are known")
 	return cmd
 }
 
-// set validates the flags, and copies them to req.
-func (f *historyFlags) set(req *metasrvpb.GetLoadRequest, now time.Time) error {
+// applyTo validates the flags, and copies them to req.
+func (f *historyFlags) applyTo(req *metasrvpb.GetLoadRequest, now time.Time) error {
 	if f.last < 0 || f.resolution < 0 {
 		return usagef("--last and --resolution can't be negative")
 	}
@@ -59,8 +59,8 @@ func (f *historyFlags) set(req *metasrvpb.GetLoadRequest, now time.Time) error {
 
 func (a *app) nodeLoadCommand() *cobra.Command {
 	var history historyFlags
-	return history.add(&cobra.Command{
-		Use: "load ID", Args: args(cobra.ExactArgs(1), "the id of a node"),
+	return history.addTo(&cobra.Command{
+		Use: "load ID", Args: expectArgs(cobra.ExactArgs(1), "the id of a node"),
 		Short:             "Show the load history of a datanode, and a forecast",
 		Long:              "Shows the load of a datanode in the last hour and the last week, and a forecast.\n\n" + loadHelp,
 		Example:           "  metactl node load 3",
@@ -79,8 +79,8 @@ func (a *app) nodeLoadCommand() *cobra.Command {
 
 func (a *app) regionLoadCommand() *cobra.Command {
 	var history historyFlags
-	return history.add(&cobra.Command{
-		Use: "load REGION", Args: args(cobra.ExactArgs(1), regionArgHelp),
+	return history.addTo(&cobra.Command{
+		Use: "load REGION", Args: expectArgs(cobra.ExactArgs(1), regionArgHelp),
 		Short:             "Show the load history of a region, and a forecast",
 		Long:              "Shows the load of a region in the last four days, and a forecast.\n\n" + loadHelp,
 		Example:           "  metactl region load 1024/0",
@@ -101,18 +101,18 @@ func (a *app) tableLoadCommand() *cobra.Command {
 	var history historyFlags
 	cmd := a.newTableCommand("load NAME", "Show the load history of a table, and a forecast",
 		func(ctx context.Context, c *client.Client, name metasrv.TableName) error {
-			return a.showLoad(ctx, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_TableName{TableName: toProto(name)}}, history)
+			return a.showLoad(ctx, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_TableName{TableName: tableNameToProto(name)}}, history)
 		})
 	cmd.Long = "Shows the load of all regions of a table in the last four days, and a forecast.\n\n" + loadHelp
 	cmd.Example = "  metactl table load cpu"
-	return history.add(cmd)
+	return history.addTo(cmd)
 }
 
 func (a *app) showLoad(ctx context.Context, c *client.Client, req *metasrvpb.GetLoadRequest, history historyFlags) error {
-	if err := history.set(req, time.Now()); err != nil {
+	if err := history.applyTo(req, time.Now()); err != nil {
 		return err
 	}
-	chosen := req.FromMs != nil || req.ResolutionMs != nil
+	rangeSelected := req.FromMs != nil || req.ResolutionMs != nil
 	if a.format != output.FormatJSON && req.ResolutionMs == nil {
 		req.ResolutionMs = proto.Uint64(0) // 0 also requests per-minute and hourly data
 	}
@@ -122,15 +122,15 @@ func (a *app) showLoad(ctx context.Context, c *client.Client, req *metasrvpb.Get
 		return err
 	}
 	if a.format == output.FormatCSV {
-		return a.writeLoads(loadHistoryOf(resp))
+		return a.writeLoadCSV(loadHistoryOf(resp))
 	}
 	return a.show(resp, func(w *output.Printer) {
 		switch all := loadHistoryOf(resp); {
 		case len(all) == 0 && resp.Present == nil:
 			w.Printf("no load is known yet. The metasrv leader records datanodes every minute, and regions every 10 minutes\n")
 		default:
-			loadCharts(w, resp, charts(all, chosen))
-			loadForecasts(w, resp, req.GetTableName() != nil)
+			printLoadCharts(w, resp, buildCharts(all, rangeSelected))
+			printLoadForecasts(w, resp, req.GetTableName() != nil)
 		}
 	})
 }
@@ -158,8 +158,8 @@ func loadHistoryOf(resp *metasrvpb.GetLoadResponse) []*metasrvpb.LoadInterval {
 // sampleLength is the length of the intervals in the load history of a region.
 const sampleLength = 10 * time.Minute
 
-// writeLoads writes intervals as CSV.
-func (a *app) writeLoads(history []*metasrvpb.LoadInterval) error {
+// writeLoadCSV writes intervals as CSV.
+func (a *app) writeLoadCSV(history []*metasrvpb.LoadInterval) error {
 	var b strings.Builder
 	w := csv.NewWriter(&b)
 	_ = w.Write([]string{"start", "seconds", "rcus_per_second", "wcus_per_second", "peak_rcus_per_second", "peak_wcus_per_second"})
@@ -175,7 +175,7 @@ func (a *app) writeLoads(history []*metasrvpb.LoadInterval) error {
 		_ = w.Write(row)
 	}
 	w.Flush() // strings.Builder returns no errors
-	return a.out.Raw(b.String())
+	return a.out.PrintRaw(b.String())
 }
 
 // chart is a range of the load history or of the forecast, drawn with one bar for each step.
@@ -186,15 +186,15 @@ type chart struct {
 	bars      int
 }
 
-// charts groups history into charts: a single chart if the user chose a range or resolution,
+// buildCharts groups history into charts: a single chart if the user chose a range or resolution,
 // otherwise one chart per resolution.
-func charts(history []*metasrvpb.LoadInterval, chosen bool) []chart {
-	if chosen && len(history) > 0 {
+func buildCharts(history []*metasrvpb.LoadInterval, rangeSelected bool) []chart {
+	if rangeSelected && len(history) > 0 {
 		last := history[len(history)-1]
-		length := millis(uint64(last.StartMs-history[0].StartMs) + last.LengthMs)
+		length := millisToDuration(uint64(last.StartMs-history[0].StartMs) + last.LengthMs)
 		step := length / 60
 		for _, i := range history {
-			step = max(step, millis(i.LengthMs))
+			step = max(step, millisToDuration(i.LengthMs))
 		}
 		return []chart{{"last " + output.Duration(length), history, step, int(length/step) + 1}}
 	}
@@ -212,7 +212,7 @@ func charts(history []*metasrvpb.LoadInterval, chosen bool) []chart {
 	return all
 }
 
-func loadCharts(w *output.Printer, resp *metasrvpb.GetLoadResponse, history []chart) {
+func printLoadCharts(w *output.Printer, resp *metasrvpb.GetLoadResponse, history []chart) {
 	var ahead []*metasrvpb.LoadInterval
 	for _, f := range resp.Forecasts {
 		ahead = append(ahead, &metasrvpb.LoadInterval{StartMs: int64(f.AheadMs), Mean: f.Load})
@@ -220,16 +220,16 @@ func loadCharts(w *output.Printer, resp *metasrvpb.GetLoadResponse, history []ch
 	g := output.NewGrid(w, "LOAD", "CHART", "LOWEST", "MEAN", "HIGHEST", "PEAK")
 	for _, c := range append(history, chart{"next 24 hours", ahead, time.Hour, 24}) {
 		if len(c.intervals) > 0 {
-			c.row(g, "reads", (*metasrvpb.LoadRate).GetRcusPerSecond)
-			c.row(g, "writes", (*metasrvpb.LoadRate).GetWcusPerSecond)
+			c.addRow(g, "reads", (*metasrvpb.LoadRate).GetRcusPerSecond)
+			c.addRow(g, "writes", (*metasrvpb.LoadRate).GetWcusPerSecond)
 		}
 	}
 	g.Flush()
 }
 
-// row adds a sparkline and summary statistics to g, for the rate (reads or writes) that value
+// addRow adds a sparkline and summary statistics to g, for the rate (reads or writes) that value
 // selects.
-func (c chart) row(g *output.Grid, what string, value func(*metasrvpb.LoadRate) float64) {
+func (c chart) addRow(g *output.Grid, what string, value func(*metasrvpb.LoadRate) float64) {
 	lowest, highest, sum, peak := math.Inf(1), 0.0, 0.0, output.None
 	top := 0.0
 	for _, i := range c.intervals {
@@ -240,12 +240,12 @@ func (c chart) row(g *output.Grid, what string, value func(*metasrvpb.LoadRate) 
 			peak = rateText(top)
 		}
 	}
-	g.Row(what+", "+c.title, sparkline(c.means(value)), rateText(lowest), rateText(sum/float64(len(c.intervals))), rateText(highest), peak)
+	g.Row(what+", "+c.title, sparkline(c.barValues(value)), rateText(lowest), rateText(sum/float64(len(c.intervals))), rateText(highest), peak)
 }
 
-// means returns the mean load for each bar of the chart, or NaN for a bar without data. Leading
+// barValues returns the mean load for each bar of the chart, or NaN for a bar without data. Leading
 // bars without data are dropped.
-func (c chart) means(value func(*metasrvpb.LoadRate) float64) []float64 {
+func (c chart) barValues(value func(*metasrvpb.LoadRate) float64) []float64 {
 	sums, counts := make([]float64, c.bars), make([]float64, c.bars)
 	last := c.intervals[len(c.intervals)-1].GetStartMs() / c.step.Milliseconds()
 	first := c.bars
@@ -287,9 +287,9 @@ func sparkline(values []float64) string {
 	return string(line)
 }
 
-// loadForecasts prints the current load, and the forecasts for 1, 6 and 24 hours ahead with their
+// printLoadForecasts prints the current load, and the forecasts for 1, 6 and 24 hours ahead with their
 // error estimates.
-func loadForecasts(w *output.Printer, resp *metasrvpb.GetLoadResponse, ofTable bool) {
+func printLoadForecasts(w *output.Printer, resp *metasrvpb.GetLoadResponse, isTable bool) {
 	if resp.Present == nil {
 		w.Printf("\nThere is no forecast yet. The first one follows within 11 minutes.\n")
 		return
@@ -298,14 +298,14 @@ func loadForecasts(w *output.Printer, resp *metasrvpb.GetLoadResponse, ofTable b
 	g := output.NewGrid(w, "WHEN", "RCU/S", "WCU/S", "ERROR", "PATTERN")
 	g.Row("now", rateText(resp.Present.RcusPerSecond), rateText(resp.Present.WcusPerSecond), output.None, output.None)
 	for _, f := range resp.Forecasts {
-		ahead := millis(f.AheadMs)
+		ahead := millisToDuration(f.AheadMs)
 		if !slices.Contains([]time.Duration{time.Hour, 6 * time.Hour, 24 * time.Hour}, ahead) {
 			continue
 		}
 		wrong, pattern := output.None, "not tested yet"
 		if f.Error != nil {
 			wrong, pattern = fmt.Sprintf("%.0f%%", 100*f.GetError()), "no daily pattern found"
-			if ofTable {
+			if isTable {
 				wrong = "at most " + wrong
 			}
 		}

@@ -17,10 +17,10 @@ import (
 const defaultLockLimit = 1000
 
 func (a *app) lockCommand() *cobra.Command {
-	list := a.claimsCommand("List locks with their holders, and who waits for them", false)
+	list := a.listClaimsCommand("List locks with their holders, and who waits for them", false)
 	list.Example = "  metactl lock list"
 	release := &cobra.Command{
-		Use: "break NAME", Args: args(cobra.ExactArgs(1), "the name of a lock"),
+		Use: "break NAME", Args: expectArgs(cobra.ExactArgs(1), "the name of a lock"),
 		Short: "Take a lock away from its holder",
 		Long: `Takes a lock away from its holder, and all other locks and elections of this holder. The client that has waited longest gets
 the lock. With --auth, this needs the role operator, unless you own the holder.
@@ -32,19 +32,19 @@ the lower fencing token. A holder that has failed loses its locks automatically,
 			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.breakLock(ctx, c, args[0]) })
 		},
 	}
-	return group("lock", "Locks of clients", list, release)
+	return commandGroup("lock", "Locks of clients", list, release)
 }
 
 func (a *app) electionCommand() *cobra.Command {
-	list := a.claimsCommand("List elections with their winners, and the other candidates", true)
+	list := a.listClaimsCommand("List elections with their winners, and the other candidates", true)
 	list.Example = "  metactl election list"
-	return group("election", "Elections among clients", list)
+	return commandGroup("election", "Elections among clients", list)
 }
 
-func (a *app) claimsCommand(short string, elections bool) *cobra.Command {
+func (a *app) listClaimsCommand(short string, elections bool) *cobra.Command {
 	request := &metasrvpb.ListLocksRequest{Elections: elections, Limit: defaultLockLimit}
 	list := &cobra.Command{
-		Use: "list [PREFIX]", Aliases: []string{"ls"}, Args: args(cobra.MaximumNArgs(1), "at most one prefix"), Short: short,
+		Use: "list [PREFIX]", Aliases: []string{"ls"}, Args: expectArgs(cobra.MaximumNArgs(1), "at most one prefix"), Short: short,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				request.Prefix = []byte(args[0])
@@ -99,13 +99,13 @@ func claimRow(name []byte, claim *metasrvpb.HolderClaim, election bool) []string
 	}
 	since := "-" // only the metasrv leader knows the age
 	if claim.AgeMs > 0 {
-		since = output.Duration(millis(claim.AgeMs))
+		since = output.Duration(millisToDuration(claim.AgeMs))
 	}
 	who := cmp.Or(claim.HolderName, "-")
 	if claim.GetOwner() != "" {
 		who += " (owner " + claim.GetOwner() + ")"
 	}
-	row := []string{strconv.Quote(string(name)), output.Number(claim.Holder), who, token, since, output.Duration(millis(claim.TtlMs))}
+	row := []string{strconv.Quote(string(name)), output.Number(claim.Holder), who, token, since, output.Duration(millisToDuration(claim.TtlMs))}
 	if election {
 		row = append(row, strconv.Quote(string(claim.Value)))
 	}

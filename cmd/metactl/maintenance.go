@@ -14,7 +14,7 @@ import (
 
 func (a *app) maintenanceCommand() *cobra.Command {
 	on := &cobra.Command{
-		Use: "on REASON", Args: args(cobra.ExactArgs(1), "the reason, in quotes"),
+		Use: "on REASON", Args: expectArgs(cobra.ExactArgs(1), "the reason, in quotes"),
 		Short: "Stop automatic failover and repair",
 		Long: `Begins maintenance mode, for the whole cluster. Until "metactl maintenance off", metasrv gives no region of a failed datanode to
 another one, and repairs nothing. So nobody can write to the regions of a datanode that stops, until it is back. Procedures that
@@ -44,7 +44,7 @@ operators start go on. If maintenance mode is on already, the command changes th
 			return a.withTimedClient(cmd.Context(), a.maintenanceStatus)
 		},
 	}
-	return group("maintenance", "Maintenance mode, in which failover and repair are off", on, off, status)
+	return commandGroup("maintenance", "Maintenance mode, in which failover and repair are off", on, off, status)
 }
 
 // beginMaintenance turns maintenance mode on. If the mode was already on, it prints the overwritten

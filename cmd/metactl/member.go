@@ -20,7 +20,7 @@ func (a *app) memberCommand() *cobra.Command {
 			return a.withTimedClient(cmd.Context(), a.listMembers)
 		},
 	}
-	cmd := group("member", "The metasrv processes that form the cluster", list,
+	cmd := commandGroup("member", "The metasrv processes that form the cluster", list,
 		a.memberAddCommand(), a.memberPromoteCommand(), a.memberRemoveCommand(), a.memberUpdateCommand(), a.memberTransferCommand())
 	cmd.Aliases = []string{"members"}
 	return cmd
@@ -78,7 +78,7 @@ func memberState(m *metasrvpb.Member) string {
 	if m.GetVoter() {
 		vote = "voter"
 	}
-	return vote + ", silent for " + output.Duration(millis(m.GetSilentMs()))
+	return vote + ", silent for " + output.Duration(millisToDuration(m.GetSilentMs()))
 }
 
 func memberRole(m *metasrvpb.Member) string {

@@ -11,11 +11,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-const atHelp = "`INDEX` make the change only if the configuration still has this index (see: metactl member list)"
+const atFlagUsage = "`INDEX` make the change only if the configuration still has this index (see: metactl member list)"
 
 func (a *app) memberAddCommand() *cobra.Command {
 	req := &metasrvpb.AddMemberRequest{}
-	cmd := a.memberCommandOf("add ID", "Add a new member, as a non-voter",
+	cmd := a.newMemberCommand("add ID", "Add a new member, as a non-voter",
 		`Adds a new member as a non-voter: it receives the log, and doesn't vote. Promote it when it has caught up. With --promote, the
 metasrv leader does that by itself.
 
@@ -51,7 +51,7 @@ The id of a removed member can't be used again. Adding a member twice changes no
 		})
 	cmd.Flags().StringVar(&req.RaftAddr, "raft-addr", "", "`HOST:PORT` address at which the other members reach it (required)")
 	cmd.Flags().BoolVar(&req.Promote, "promote", false, "make it a voter as soon as it has caught up")
-	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atHelp)
+	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atFlagUsage)
 	cmd.Example = "  metactl member add m4 --raft-addr 10.0.0.4:3003"
 	return cmd
 }
@@ -65,7 +65,7 @@ func isVoter(ctx context.Context, c *client.Client, id string) bool {
 
 func (a *app) memberPromoteCommand() *cobra.Command {
 	req := &metasrvpb.PromoteMemberRequest{}
-	cmd := a.memberCommandOf("promote ID", "Let a non-voter vote, once it has caught up",
+	cmd := a.newMemberCommand("promote ID", "Let a non-voter vote, once it has caught up",
 		"Makes a non-voter a voter. Until the member has caught up, the command fails, and names the number of missing entries.",
 		func(ctx context.Context, c *client.Client, id string) error {
 			req.Id = id
@@ -77,7 +77,7 @@ func (a *app) memberPromoteCommand() *cobra.Command {
 				w.Printf("member %s votes (configuration %d)\n", id, resp.ConfigurationIndex)
 			})
 		})
-	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atHelp)
+	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atFlagUsage)
 	cmd.Example = "  metactl member promote m4"
 	cmd.ValidArgsFunction = a.completeMembers
 	return cmd
@@ -85,7 +85,7 @@ func (a *app) memberPromoteCommand() *cobra.Command {
 
 func (a *app) memberRemoveCommand() *cobra.Command {
 	req, yes := &metasrvpb.RemoveMemberRequest{}, false
-	cmd := a.memberCommandOf("remove ID", "Remove a member forever",
+	cmd := a.newMemberCommand("remove ID", "Remove a member forever",
 		`Removes a member forever. Its process ends. Its id and its data folder can't be used again.
 
 A silent member may only restart. So on a terminal, the command asks before it removes one.
@@ -118,7 +118,7 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask before a silent member is removed")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "don't check whether enough of the remaining voters respond")
 	cmd.Flags().BoolVar(&req.Shrink, "shrink", false, "allow that fewer than three voters remain")
-	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atHelp)
+	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atFlagUsage)
 	cmd.Example = "  metactl member remove m2"
 	cmd.ValidArgsFunction = a.completeMembers
 	return cmd
@@ -141,7 +141,7 @@ func (a *app) confirmRemoval(ctx context.Context, id string) error {
 		return err
 	}
 	a.err.Printf("Member %s has not responded for %s. If it only restarts, wait for it. Removal is forever:\n"+
-		"its id and its data folder can't be used again. Replace it by a new member with an empty folder.\n", id, output.Duration(millis(silent.GetSilentMs())))
+		"its id and its data folder can't be used again. Replace it by a new member with an empty folder.\n", id, output.Duration(millisToDuration(silent.GetSilentMs())))
 	if !a.interactive {
 		return nil
 	}
@@ -151,7 +151,7 @@ func (a *app) confirmRemoval(ctx context.Context, id string) error {
 
 func (a *app) memberUpdateCommand() *cobra.Command {
 	req := &metasrvpb.UpdateMemberRequest{}
-	cmd := a.memberCommandOf("update ID", "Change the address at which the others reach a member",
+	cmd := a.newMemberCommand("update ID", "Change the address at which the others reach a member",
 		"Changes the raft address of a member. Run this command first. Then start the member with the new address.",
 		func(ctx context.Context, c *client.Client, id string) error {
 			if req.RaftAddr == "" {
@@ -167,7 +167,7 @@ func (a *app) memberUpdateCommand() *cobra.Command {
 			})
 		})
 	cmd.Flags().StringVar(&req.RaftAddr, "raft-addr", "", "`HOST:PORT` new address (required)")
-	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atHelp)
+	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atFlagUsage)
 	cmd.Example = "  metactl member update m2 --raft-addr m2.example.org:3003"
 	cmd.ValidArgsFunction = a.completeMembers
 	return cmd
@@ -175,7 +175,7 @@ func (a *app) memberUpdateCommand() *cobra.Command {
 
 func (a *app) memberTransferCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "transfer-leader [ID]", Args: args(cobra.MaximumNArgs(1), "at most the id of a member"),
+		Use: "transfer-leader [ID]", Args: expectArgs(cobra.MaximumNArgs(1), "at most the id of a member"),
 		Short: "Make another member the metasrv leader",
 		Long: `Makes another voter the metasrv leader: the given one, or the best one by its --leader-priority and its log. Any member passes the
 request on, so the command also works while the client port of the leader hangs.
@@ -199,10 +199,10 @@ A working member with a higher --leader-priority takes the leadership back after
 	}
 }
 
-// memberCommandOf returns a command that calls f with its member id argument.
-func (a *app) memberCommandOf(use, short, long string, f func(context.Context, *client.Client, string) error) *cobra.Command {
+// newMemberCommand returns a command that calls f with its member id argument.
+func (a *app) newMemberCommand(use, short, long string, f func(context.Context, *client.Client, string) error) *cobra.Command {
 	return &cobra.Command{
-		Use: use, Args: args(cobra.ExactArgs(1), "the id of a member"), Short: short, Long: long,
+		Use: use, Args: expectArgs(cobra.ExactArgs(1), "the id of a member"), Short: short, Long: long,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return f(ctx, c, args[0]) })
 		},

@@ -40,7 +40,7 @@ func parseSchemaName(s string) (catalog, schema string, err error) {
 	return catalog, schema, nil
 }
 
-func toProto(n metasrv.TableName) *metasrvpb.TableName {
+func tableNameToProto(n metasrv.TableName) *metasrvpb.TableName {
 	return &metasrvpb.TableName{CatalogName: n.Catalog, SchemaName: n.Schema, TableName: n.Table}
 }
 

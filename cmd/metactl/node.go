@@ -33,7 +33,7 @@ func (a *app) nodeCommand() *cobra.Command {
 	}
 	list.Flags().StringVar(&role, "role", "", "`ROLE` only nodes with this role: datanode or frontend")
 	get := &cobra.Command{
-		Use: "get ID", Args: args(cobra.ExactArgs(1), "the id of a node"),
+		Use: "get ID", Args: expectArgs(cobra.ExactArgs(1), "the id of a node"),
 		Short:             "Show one node",
 		Example:           "  metactl node get 3",
 		ValidArgsFunction: a.completeNodes,
@@ -47,7 +47,7 @@ func (a *app) nodeCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd := group("node", "Datanodes and frontends", list, get, a.nodeLoadCommand(),
+	cmd := commandGroup("node", "Datanodes and frontends", list, get, a.nodeLoadCommand(),
 		a.nodeDrainCommand(), a.nodeUndrainCommand(), a.nodeRemoveCommand())
 	cmd.Aliases = []string{"nodes", "datanode", "datanodes"}
 	return cmd
@@ -73,7 +73,7 @@ func (a *app) listNodes(ctx context.Context, c *client.Client, role metasrvpb.No
 		},
 		Columns: func(page *metasrvpb.ListNodesResponse) []string { return nodeColumns(page.Nodes) },
 		Rows: func(g *output.Grid, page *metasrvpb.ListNodesResponse) {
-			addNodes(g, page.Nodes)
+			addNodeRows(g, page.Nodes)
 			for _, n := range page.Nodes {
 				if n.GetProblem() != "" {
 					unhealthy = append(unhealthy, n)
@@ -90,7 +90,7 @@ func (a *app) listNodes(ctx context.Context, c *client.Client, role metasrvpb.No
 	return err
 }
 
-func areGrouped(nodes []*metasrvpb.Node) bool {
+func anyInGroup(nodes []*metasrvpb.Node) bool {
 	return slices.ContainsFunc(nodes, func(n *metasrvpb.Node) bool { return n.GetInfo().GetGroup() != "" })
 }
 
@@ -98,21 +98,21 @@ func areGrouped(nodes []*metasrvpb.Node) bool {
 // belongs to a group.
 func nodeColumns(nodes []*metasrvpb.Node) []string {
 	columns := []string{"NODE", "ADDRESS", "ROLE"}
-	if areGrouped(nodes) {
+	if anyInGroup(nodes) {
 		columns = append(columns, "GROUP")
 	}
 	return append(columns, "STATE", "HEARTBEAT", "REPLICAS", "LEADERS", "CPU", "MEMORY", "DISK", "VERSION")
 }
 
-func addNodes(g *output.Grid, nodes []*metasrvpb.Node) {
-	grouped := areGrouped(nodes)
+func addNodeRows(g *output.Grid, nodes []*metasrvpb.Node) {
+	grouped := anyInGroup(nodes)
 	for _, n := range nodes {
 		row := []string{output.Number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), nodeRole(n)}
 		if grouped {
 			row = append(row, n.GetInfo().GetGroup())
 		}
-		g.Row(append(row, nodeStates(n), lastBeat(n), output.Number(n.Replicas), output.Number(n.RegionLeaders),
-			cpuText(n.Stat), bytesOf(n.GetStat().GetMemoryUsedBytes()), bytesOf(n.GetStat().GetDiskUsedBytes()), n.GetInfo().GetVersion())...)
+		g.Row(append(row, nodeStatusText(n), lastHeartbeatText(n), output.Number(n.Replicas), output.Number(n.RegionLeaders),
+			cpuText(n.Stat), sizeOrNone(n.GetStat().GetMemoryUsedBytes()), sizeOrNone(n.GetStat().GetDiskUsedBytes()), n.GetInfo().GetVersion())...)
 	}
 }
 
@@ -145,8 +145,8 @@ func nodeRole(n *metasrvpb.Node) string {
 
 func nodeState(s metasrvpb.NodeState) string { return output.EnumName(s, "NODE_STATE_") }
 
-// nodeStates formats the liveness and drain status of n, such as "live, drained".
-func nodeStates(n *metasrvpb.Node) string {
+// nodeStatusText formats the liveness and drain status of n, such as "live, drained".
+func nodeStatusText(n *metasrvpb.Node) string {
 	s := nodeState(n.GetState())
 	if n.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED {
 		s += ", " + output.EnumName(n.GetDrain(), "NODE_DRAIN_")
@@ -154,12 +154,12 @@ func nodeStates(n *metasrvpb.Node) string {
 	return s
 }
 
-func lastBeat(n *metasrvpb.Node) string {
+func lastHeartbeatText(n *metasrvpb.Node) string {
 	// An age of 0 without statistics means that no heartbeat has arrived yet.
 	if n.GetLastHeartbeatAgeMs() == 0 && n.GetStat() == nil {
 		return output.None
 	}
-	return output.Ago(millis(n.GetLastHeartbeatAgeMs()))
+	return output.Ago(millisToDuration(n.GetLastHeartbeatAgeMs()))
 }
 
 func cpuText(s *metasrvpb.NodeStat) string {
@@ -169,8 +169,8 @@ func cpuText(s *metasrvpb.NodeStat) string {
 	return fmt.Sprintf("%.0f%%", s.CpuUsage*100)
 }
 
-// bytesOf formats a byte count. It returns output.None for 0, which means "not reported".
-func bytesOf(n uint64) string {
+// sizeOrNone formats a byte count. It returns output.None for 0, which means "not reported".
+func sizeOrNone(n uint64) string {
 	if n == 0 {
 		return output.None
 	}

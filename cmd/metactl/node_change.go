@@ -22,10 +22,10 @@ func parseNode(s string) (uint64, error) {
 // newNodeCommand returns a command that starts a procedure on one node.
 func (a *app) newNodeCommand(use, short, long string, set func(node uint64, req *metasrvpb.StartProcedureRequest)) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: use + " ID", Args: args(cobra.ExactArgs(1), "the id of a node"), Short: short, Long: long,
+		Use: use + " ID", Args: expectArgs(cobra.ExactArgs(1), "the id of a node"), Short: short, Long: long,
 		ValidArgsFunction: a.completeNodes,
 	}
-	return a.startCommand(cmd, func(args []string) (*metasrvpb.StartProcedureRequest, error) {
+	return a.newProcedureCommand(cmd, func(args []string) (*metasrvpb.StartProcedureRequest, error) {
 		id, err := parseNode(args[0])
 		if err != nil {
 			return nil, err
@@ -48,7 +48,7 @@ Afterwards, the node stays drained. "metactl node remove" forgets it, and "metac
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if id, err := parseNode(args[0]); err == nil {
-			a.warnOfDeadNode(cmd.Context(), id)
+			a.warnIfNodeDown(cmd.Context(), id)
 		}
 		return run(cmd, args)
 	}
@@ -56,12 +56,12 @@ Afterwards, the node stays drained. "metactl node remove" forgets it, and "metac
 	return cmd
 }
 
-// warnOfDeadNode explains what a drain does if the node is down.
-func (a *app) warnOfDeadNode(ctx context.Context, id uint64) {
+// warnIfNodeDown explains what a drain does if the node is down.
+func (a *app) warnIfNodeDown(ctx context.Context, id uint64) {
 	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error { // the drain itself reports errors
 		resp, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: id})
 		if n := resp.GetNode(); n.GetState() == metasrvpb.NodeState_NODE_STATE_DOWN {
-			last := lastBeat(n)
+			last := lastHeartbeatText(n)
 			if last == output.None {
 				last = "before the metasrv leader took over"
 			}
@@ -74,7 +74,7 @@ func (a *app) warnOfDeadNode(ctx context.Context, id uint64) {
 
 func (a *app) nodeUndrainCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "undrain ID", Args: args(cobra.ExactArgs(1), "the id of a node"),
+		Use: "undrain ID", Args: expectArgs(cobra.ExactArgs(1), "the id of a node"),
 		Short:             "Let a node have replicas again",
 		Long:              "Lets a node have replicas again, and ends its drain. Moved replicas stay at their new place.",
 		Example:           "  metactl node undrain 3",
@@ -116,15 +116,15 @@ disk is lost forever, add --accept-data-loss, and drop or restore the tables tha
 func (a *app) tableSetReplicasCommand() *cobra.Command {
 	set := &metasrvpb.SetTableReplicas{}
 	cmd := &cobra.Command{
-		Use: "set-replicas NAME N", Args: args(cobra.ExactArgs(2), "the name of a table and a number of replicas"),
+		Use: "set-replicas NAME N", Args: expectArgs(cobra.ExactArgs(2), "the name of a table and a number of replicas"),
 		ValidArgsFunction: a.completeTables,
 		Short:             "Change how many replicas the regions of a table have",
 		Long: `Changes how many replicas each region of a table has, including the region leader. Replicas are added on other nodes, or removed.
 The region leader is never removed.`,
 		Example: "  metactl table set-replicas cpu 3",
 	}
-	return a.startCommand(cmd, func(args []string) (*metasrvpb.StartProcedureRequest, error) {
-		name, err := a.tableNamed(args[0])
+	return a.newProcedureCommand(cmd, func(args []string) (*metasrvpb.StartProcedureRequest, error) {
+		name, err := a.parseTableArg(args[0])
 		if err != nil {
 			return nil, err
 		}
@@ -132,14 +132,14 @@ The region leader is never removed.`,
 		if err != nil || n == 0 {
 			return nil, usagef("%q is not a number of replicas", args[1])
 		}
-		set.TableName, set.Replicas = toProto(name), uint32(n)
+		set.TableName, set.Replicas = tableNameToProto(name), uint32(n)
 		return &metasrvpb.StartProcedureRequest{Procedure: &metasrvpb.StartProcedureRequest_SetTableReplicas{SetTableReplicas: set}}, nil
 	})
 }
 
-// warnOfFewNodes warns if there are fewer datanodes than the requested number of replicas. It does
+// warnIfTooFewNodes warns if there are fewer datanodes than the requested number of replicas. It does
 // nothing if it can't count them.
-func (a *app) warnOfFewNodes(ctx context.Context, replicas uint64) {
+func (a *app) warnIfTooFewNodes(ctx context.Context, replicas uint64) {
 	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Limit: 1000})
 		if err != nil || resp.GetNextPageToken() != "" {

@@ -16,8 +16,8 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 		{"Node", output.Number(n.GetPeer().GetId())},
 		{"Address", n.GetPeer().GetAddr()},
 		{"Role", nodeRole(n)},
-		{"State", nodeStates(n)},
-		{"Last heartbeat", lastBeat(n)},
+		{"State", nodeStatusText(n)},
+		{"Last heartbeat", lastHeartbeatText(n)},
 		{"Incarnation", output.Number(n.GetIncarnation())},
 		{"Registered", output.Date(n.GetRegisteredAtMs())},
 		{"Version", info.GetVersion()},
@@ -27,8 +27,8 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 		{"Leases", leaseText(n)},
 		{"Group", groupText(n)},
 		{"Replicas", replicasText(n)},
-		{"Reads", perSecond(n.GetRcusPerSecond(), "RCU", capacity.GetRcusPerSecond())},
-		{"Writes", perSecond(n.GetWcusPerSecond(), "WCU", capacity.GetWcusPerSecond())},
+		{"Reads", rateWithCapacity(n.GetRcusPerSecond(), "RCU", capacity.GetRcusPerSecond())},
+		{"Writes", rateWithCapacity(n.GetWcusPerSecond(), "WCU", capacity.GetWcusPerSecond())},
 		{"Queries", queriesText(n)},
 		{"CPU", withCapacity(cpuText(stat), uint64(capacity.GetCpuCores()), "%d cores")},
 		{"Memory used", withByteCapacity(stat.GetMemoryUsedBytes(), capacity.GetMemoryBytes())},
@@ -72,7 +72,7 @@ func leaseText(n *metasrvpb.Node) string {
 	case !n.GetKeepsLeases():
 		return output.None
 	case n.GetLeaseLeftMs() > 0:
-		return "end in " + output.Duration(millis(n.GetLeaseLeftMs())) + " at the latest"
+		return "end in " + output.Duration(millisToDuration(n.GetLeaseLeftMs())) + " at the latest"
 	}
 	return "ended"
 }
@@ -117,17 +117,17 @@ func replicasText(n *metasrvpb.Node) string {
 // queriesText returns the CPU time of queries, and how many are in progress.
 func queriesText(n *metasrvpb.Node) string {
 	capacity := n.GetInfo().GetCapacity()
-	text := perSecond(n.GetCcusPerSecond(), "CCU", cmp.Or(capacity.GetCcusPerSecond(), 1000*uint64(capacity.GetCpuCores())))
+	text := rateWithCapacity(n.GetCcusPerSecond(), "CCU", cmp.Or(capacity.GetCcusPerSecond(), 1000*uint64(capacity.GetCpuCores())))
 	return fmt.Sprintf("%s; %d in progress", text, n.GetStat().GetQueries())
 }
 
-func perSecond(value float64, unit string, capacity uint64) string {
+func rateWithCapacity(value float64, unit string, capacity uint64) string {
 	return withCapacity(rateText(value)+" "+unit+"/s", capacity, "%d")
 }
 
 func withByteCapacity(used, capacity uint64) string {
 	if used == 0 || capacity == 0 {
-		return bytesOf(used)
+		return sizeOrNone(used)
 	}
 	return output.Size(used) + " of " + output.Size(capacity)
 }

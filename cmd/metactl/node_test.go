@@ -15,7 +15,7 @@ func TestNodesAreListedWithTheirGroups(t *testing.T) {
 	show := func() []string {
 		var b strings.Builder
 		g := output.NewGrid(output.NewPrinter(&b), nodeColumns(nodes)...)
-		addNodes(g, nodes)
+		addNodeRows(g, nodes)
 		g.Flush()
 		return strings.Split(b.String(), "\n")
 	}

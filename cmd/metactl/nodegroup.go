@@ -24,7 +24,7 @@ read-only. A * marks nodes that have all acknowledged writes. Only one of them c
 	}
 	loseWrites := false
 	elect := &cobra.Command{
-		Use: "elect GROUP NODE", Args: args(cobra.ExactArgs(2), "the name of a group and the id of a node"),
+		Use: "elect GROUP NODE", Args: expectArgs(cobra.ExactArgs(2), "the name of a group and the id of a node"),
 		Short: "Make another node the writer of a group",
 		Long: `Makes another node the writer of a group. Before that, the current writer stops, or its lease ends. If the other node can't take
 over, the current writer goes on. If a writer fails, metasrv elects another one automatically.`,
@@ -40,7 +40,7 @@ over, the current writer goes on. If a writer fails, metasrv elects another one 
 	}
 	elect.Flags().BoolVar(&loseWrites, "lose-writes", false,
 		"if the writer has failed: elect a node that is not in sync; acknowledged writes that it lacks are lost forever")
-	return group("group", "Groups of datanodes that replicate among themselves", list, elect)
+	return commandGroup("group", "Groups of datanodes that replicate among themselves", list, elect)
 }
 
 func (a *app) listGroups(ctx context.Context, c *client.Client) error {
@@ -54,7 +54,7 @@ func (a *app) listGroups(ctx context.Context, c *client.Client) error {
 		},
 		Rows: func(g *output.Grid, page *metasrvpb.ListGroupsResponse) {
 			for _, info := range page.Groups {
-				addGroup(g, info)
+				addGroupRow(g, info)
 				if info.GetProblem() != "" {
 					unhealthy = append(unhealthy, info)
 				}
@@ -68,14 +68,14 @@ func (a *app) listGroups(ctx context.Context, c *client.Client) error {
 	})
 }
 
-func addGroup(g *output.Grid, info *metasrvpb.GroupInfo) {
+func addGroupRow(g *output.Grid, info *metasrvpb.GroupInfo) {
 	s := info.GetStatus()
 	writer, lease := output.None, output.None
 	if s.GetWriter() != nil {
 		writer = nodeText(s.GetWriter())
 	}
 	if info.GetLeaseLeftMs() > 0 {
-		lease = output.Duration(millis(info.GetLeaseLeftMs()))
+		lease = output.Duration(millisToDuration(info.GetLeaseLeftMs()))
 	}
 	g.Row(s.GetName(), writer, groupState(info), output.Number(s.GetEpoch()), lease, groupNodes(s))
 }

@@ -46,7 +46,7 @@ func describePartition(rule *metasrvpb.PartitionRule, region *metasrvpb.Region) 
 			strings.Join(r.Hash.GetColumns(), ", "), r.Hash.GetPartitions(), region.GetPartitionNumber())
 	}
 	if p := region.GetPartition(); len(p.GetColumnList()) > 0 {
-		return fmt.Sprintf("%s < %s", texts(p.GetColumnList()), texts(p.GetValueList()))
+		return fmt.Sprintf("%s < %s", formatBytesTuple(p.GetColumnList()), formatBytesTuple(p.GetValueList()))
 	}
 	return "all rows"
 }
@@ -55,12 +55,12 @@ func describeRange(r *metasrvpb.RangeRule, number int) string {
 	if number >= len(r.GetBounds()) {
 		return "unknown partition " + strconv.Itoa(number)
 	}
-	columns := tuple(r.GetColumns())
+	columns := formatTuple(r.GetColumns())
 	lower, upper := "", ""
 	if number > 0 {
 		lower = boundText(r.Bounds[number-1])
 	}
-	if !isMax(r.Bounds[number]) {
+	if !isMaxBound(r.Bounds[number]) {
 		upper = boundText(r.Bounds[number])
 	}
 	switch {
@@ -74,7 +74,7 @@ func describeRange(r *metasrvpb.RangeRule, number int) string {
 	return lower + " <= " + columns + " < " + upper
 }
 
-func isMax(b *metasrvpb.RangeBound) bool {
+func isMaxBound(b *metasrvpb.RangeBound) bool {
 	for _, v := range b.GetValues() {
 		if _, ok := v.GetKind().(*metasrvpb.Value_MaxValue); !ok {
 			return false
@@ -88,10 +88,10 @@ func boundText(b *metasrvpb.RangeBound) string {
 	for i, v := range b.GetValues() {
 		values[i] = valueText(v)
 	}
-	return tuple(values)
+	return formatTuple(values)
 }
 
-func tuple(parts []string) string {
+func formatTuple(parts []string) string {
 	if len(parts) == 1 {
 		return parts[0]
 	}
@@ -120,10 +120,10 @@ func valueText(v *metasrvpb.Value) string {
 	return "NULL"
 }
 
-func texts(list [][]byte) string {
+func formatBytesTuple(list [][]byte) string {
 	parts := make([]string, len(list))
 	for i, b := range list {
 		parts[i] = string(b)
 	}
-	return tuple(parts)
+	return formatTuple(parts)
 }

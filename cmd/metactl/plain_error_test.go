@@ -73,7 +73,7 @@ func TestWithoutCodes(t *testing.T) {
 		{fmt.Errorf("clean up: %w", refused), "clean up: dial tcp 127.0.0.1:3002: connect: connection refused"},
 		{fmt.Errorf("nothing arrived: %w", context.DeadlineExceeded), "nothing arrived: context deadline exceeded"},
 	} {
-		if got := withoutCodes(test.err.Error()); got != test.want {
+		if got := stripGRPCBoilerplate(test.err.Error()); got != test.want {
 			t.Errorf("%v: %q, want %q", test.err, got, test.want)
 		}
 	}

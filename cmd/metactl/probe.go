@@ -24,11 +24,11 @@ type probeResult struct {
 	id     string
 	status *metasrvpb.StatusResponse
 	err    error
-	// foreign is true if the endpoint belongs to a different cluster than most endpoints.
-	foreign bool
-	// inRaft is true if the member list shows this member as active in raft, even if the probe
+	// otherCluster is true if the endpoint belongs to a different cluster than most endpoints.
+	otherCluster bool
+	// activeInRaft is true if the member list shows this member as active in raft, even if the probe
 	// failed.
-	inRaft bool
+	activeInRaft bool
 }
 
 // probeAll asks all endpoints for their own status at the same time. The responses are in the order
@@ -154,44 +154,44 @@ const (
 type failureKind int
 
 const (
-	// unreached means that the endpoint is unreachable. As the zero value, it is also the kind of a
+	// failureUnreachable means that the endpoint is unreachable. As the zero value, it is also the kind of a
 	// nil error.
-	unreached failureKind = iota
-	// timedOut means that the call timed out. Nothing is known about the endpoint.
-	timedOut
-	// refusing means that a member is reachable, but refuses this caller.
-	refusing
-	// wrongProtocol means that the server is not a member, or that only one side uses TLS.
-	wrongProtocol
+	failureUnreachable failureKind = iota
+	// failureTimeout means that the call timed out. Nothing is known about the endpoint.
+	failureTimeout
+	// failureRejected means that a member is reachable, but refuses this caller.
+	failureRejected
+	// failureWrongProtocol means that the server is not a member, or that only one side uses TLS.
+	failureWrongProtocol
 )
 
 // isReachable reports whether a server responded at all. If so, the reason is phrased to follow the
 // endpoint, as in "HOST has no TLS".
-func (c failureKind) isReachable() bool { return c == refusing || c == wrongProtocol }
+func (c failureKind) isReachable() bool { return c == failureRejected || c == failureWrongProtocol }
 
 // errorReason returns a short explanation of a connection error.
 func errorReason(err error) string {
-	_, reason := classify(err)
+	_, reason := classifyError(err)
 	return reason
 }
 
-// failure formats the probe error, prefixed with the endpoint.
-func (a probeResult) failure() string {
-	c, reason := classify(a.err)
+// failureMessage formats the probe error, prefixed with the endpoint.
+func (a probeResult) failureMessage() string {
+	c, reason := classifyError(a.err)
 	if c.isReachable() {
 		return a.endpoint + " " + reason
 	}
 	return a.endpoint + " does not respond: " + reason
 }
 
-// classify returns the kind of a connection error, and a short explanation.
-func classify(err error) (failureKind, string) {
+// classifyError returns the kind of a connection error, and a short explanation.
+func classifyError(err error) (failureKind, string) {
 	c := causeOf(err)
 	return c.kind, c.reason
 }
 
-// cause is the classification and explanation of a failed call.
-type cause struct {
+// failureCause is the classification and explanation of a failed call.
+type failureCause struct {
 	kind   failureKind
 	reason string
 	// refusal is why the server rejected the call. It is valid only if the endpoint is reachable.
@@ -199,68 +199,68 @@ type cause struct {
 }
 
 // causeOf classifies err by its gRPC code and message.
-func causeOf(err error) cause {
+func causeOf(err error) failureCause {
 	if err == nil {
-		return cause{}
+		return failureCause{}
 	}
 	msg := err.Error()
 	if st, ok := status.FromError(err); ok {
 		msg = st.Message()
 		switch st.Code() {
 		case codes.DeadlineExceeded:
-			return cause{kind: timedOut, reason: msgTimeout}
+			return failureCause{kind: failureTimeout, reason: msgTimeout}
 		case codes.Unimplemented:
-			return cause{wrongProtocol, "responds, but is not metasrv", health.NotAMember}
+			return failureCause{failureWrongProtocol, "responds, but is not metasrv", health.NotAMember}
 		case codes.Unauthenticated, codes.PermissionDenied:
-			return cause{refusing, "refuses this caller: " + msg, health.NeedsToken}
+			return failureCause{failureRejected, "refuses this caller: " + msg, health.NeedsToken}
 		}
 	}
 	for _, known := range []struct {
 		part string
-		cause
+		failureCause
 	}{
-		{health.LacksAuth, cause{refusing, health.LacksAuth + ": restart it with --auth", health.MemberLacksAuth}},
-		{"has no TLS", cause{wrongProtocol, "has no TLS: leave --cacert, --cert and --key out", health.NeedsPlaintext}},
-		{"certificate required", cause{refusing, "asks for a certificate: use --cert and --key", health.NeedsCertificate}},
-		{"expired certificate", cause{refusing, "says that the certificate of --cert has expired or is not valid yet: renew it, or compare the clocks", health.CallerExpired}},
-		{"certificate has expired or is not yet valid", cause{refusing, "has a certificate that has expired or is not valid yet: renew it, or compare the clocks", health.MemberExpired}},
-		{"certificate is valid for", cause{refusing, msgWrongHost, health.OtherHosts}},
-		{"certificate is not valid for any names", cause{refusing, msgWrongHost, health.OtherHosts}},
-		{"doesn't contain any IP SANs", cause{refusing, msgWrongHost, health.OtherHosts}},
-		{"certificate relies on legacy Common Name field", cause{refusing, msgWrongHost, health.OtherHosts}},
-		{"bad certificate", cause{refusing, "does not accept the certificate of --cert", health.NeedsCertificate}},
-		{"unknown certificate authority", cause{refusing, "does not know the CA of --cert", health.NeedsCertificate}},
-		{"signed by unknown authority", cause{refusing, "has a certificate that another CA than --cacert signed", health.NeedsCA}},
-		{"missing selected ALPN property", cause{wrongProtocol, "responds with TLS, but doesn't speak gRPC: is it the HTTP or the raft port, or a proxy without HTTP/2?", health.NotAMember}},
-		{"tls: ", cause{refusing, "", health.NeedsCertificate}},
-		{"connection refused", cause{kind: unreached, reason: msgRefused}},
-		{"no such host", cause{kind: unreached, reason: "no such host"}},
-		{"i/o timeout", cause{kind: timedOut, reason: msgTimeout}},
-		{"deadline exceeded", cause{kind: timedOut, reason: msgTimeout}},
-		{"no route to host", cause{kind: unreached, reason: "no route to host"}},
-		{"network is unreachable", cause{kind: unreached, reason: "network is unreachable"}},
-		{"use of closed network connection", cause{kind: timedOut, reason: msgTimeout}}, // gRPC closed it after a timeout
-		{"error reading server preface", cause{wrongProtocol, msgNoGRPC, health.NeedsCA}},
-		{"failed to read server preface", cause{wrongProtocol, msgNoGRPC, health.NeedsCA}},
-		{"broken pipe", cause{wrongProtocol, msgNoGRPC, health.NeedsCA}}, // a TLS server rejected plaintext
-		{"connection reset", cause{wrongProtocol, "closed the connection: does it need TLS (--cacert)?", health.NeedsCA}},
+		{health.LacksAuth, failureCause{failureRejected, health.LacksAuth + ": restart it with --auth", health.MemberLacksAuth}},
+		{"has no TLS", failureCause{failureWrongProtocol, "has no TLS: leave --cacert, --cert and --key out", health.NeedsPlaintext}},
+		{"certificate required", failureCause{failureRejected, "asks for a certificate: use --cert and --key", health.NeedsCertificate}},
+		{"expired certificate", failureCause{failureRejected, "says that the certificate of --cert has expired or is not valid yet: renew it, or compare the clocks", health.CallerExpired}},
+		{"certificate has expired or is not yet valid", failureCause{failureRejected, "has a certificate that has expired or is not valid yet: renew it, or compare the clocks", health.MemberExpired}},
+		{"certificate is valid for", failureCause{failureRejected, msgWrongHost, health.OtherHosts}},
+		{"certificate is not valid for any names", failureCause{failureRejected, msgWrongHost, health.OtherHosts}},
+		{"doesn't contain any IP SANs", failureCause{failureRejected, msgWrongHost, health.OtherHosts}},
+		{"certificate relies on legacy Common Name field", failureCause{failureRejected, msgWrongHost, health.OtherHosts}},
+		{"bad certificate", failureCause{failureRejected, "does not accept the certificate of --cert", health.NeedsCertificate}},
+		{"unknown certificate authority", failureCause{failureRejected, "does not know the CA of --cert", health.NeedsCertificate}},
+		{"signed by unknown authority", failureCause{failureRejected, "has a certificate that another CA than --cacert signed", health.NeedsCA}},
+		{"missing selected ALPN property", failureCause{failureWrongProtocol, "responds with TLS, but doesn't speak gRPC: is it the HTTP or the raft port, or a proxy without HTTP/2?", health.NotAMember}},
+		{"tls: ", failureCause{failureRejected, "", health.NeedsCertificate}},
+		{"connection refused", failureCause{kind: failureUnreachable, reason: msgRefused}},
+		{"no such host", failureCause{kind: failureUnreachable, reason: "no such host"}},
+		{"i/o timeout", failureCause{kind: failureTimeout, reason: msgTimeout}},
+		{"deadline exceeded", failureCause{kind: failureTimeout, reason: msgTimeout}},
+		{"no route to host", failureCause{kind: failureUnreachable, reason: "no route to host"}},
+		{"network is unreachable", failureCause{kind: failureUnreachable, reason: "network is unreachable"}},
+		{"use of closed network connection", failureCause{kind: failureTimeout, reason: msgTimeout}}, // gRPC closed it after a timeout
+		{"error reading server preface", failureCause{failureWrongProtocol, msgNoGRPC, health.NeedsCA}},
+		{"failed to read server preface", failureCause{failureWrongProtocol, msgNoGRPC, health.NeedsCA}},
+		{"broken pipe", failureCause{failureWrongProtocol, msgNoGRPC, health.NeedsCA}}, // a TLS server rejected plaintext
+		{"connection reset", failureCause{failureWrongProtocol, "closed the connection: does it need TLS (--cacert)?", health.NeedsCA}},
 	} {
 		if strings.Contains(msg, known.part) {
 			known.reason = cmp.Or(known.reason, "refuses the connection: "+msg)
-			return known.cause
+			return known.failureCause
 		}
 	}
-	return cause{kind: unreached, reason: msg}
+	return failureCause{kind: failureUnreachable, reason: msg}
 }
 
 // failureKind returns why the call failed.
 func (a probeResult) failureKind() failureKind {
-	c, _ := classify(a.err)
+	c, _ := classifyError(a.err)
 	return c
 }
 
-// inTime reports whether the probe finished before its timeout, even if it failed.
-func (a probeResult) inTime() bool { return a.failureKind() != timedOut }
+// finishedInTime reports whether the probe finished before its timeout, even if it failed.
+func (a probeResult) finishedInTime() bool { return a.failureKind() != failureTimeout }
 
 // describe returns the response of an endpoint in one line.
 func (a probeResult) describe() string {

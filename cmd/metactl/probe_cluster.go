@@ -18,9 +18,9 @@ type clusterProbe struct {
 	// that didn't. Successes come first, sorted by member.
 	results []probeResult
 	members []*metasrvpb.Member
-	// faults lists the detected misconfigurations: addresses that reach the wrong member, and
+	// problems lists the detected misconfigurations: addresses that reach the wrong member, and
 	// duplicate member processes.
-	faults []health.Problem
+	problems []health.Problem
 }
 
 const (
@@ -58,7 +58,7 @@ func (a *app) probeCluster(ctx context.Context) clusterProbe {
 	asked := make(chan []probeResult, 1)
 	go func() { asked <- a.probeAll(advertised, more) }()
 	current := list
-	naming.Go(func() { current = a.listOfLeader(advertised, list, more) })
+	naming.Go(func() { current = a.fetchLeaderMemberList(advertised, list, more) })
 	asking.Wait()
 	if len(missingMembers(list, given)) > 0 {
 		select {
@@ -67,7 +67,7 @@ func (a *app) probeCluster(ctx context.Context) clusterProbe {
 		case <-time.After(redialAfter):
 		}
 	}
-	behind := a.redial(ctx, list, slices.Concat(given, others))
+	behind := a.probeThroughLoadBalancers(ctx, list, slices.Concat(given, others))
 	if !slices.ContainsFunc(missingMembers(list, slices.Concat(given, behind)), func(m *metasrvpb.Member) bool { return slices.Contains(more, m.GetGrpcAddr()) }) {
 		stopOthers() // the advertised addresses may not be reachable from here
 	}
@@ -82,17 +82,17 @@ func (a *app) probeCluster(ctx context.Context) clusterProbe {
 	return mergeProbes(current, slices.Concat(given, behind), others)
 }
 
-// listOfLeader fetches the leader's version of the member list, if the leader's address is in
+// fetchLeaderMemberList fetches the leader's version of the member list, if the leader's address is in
 // addrs. It falls back to list if the leader doesn't respond, or reports different members or
 // addresses.
-func (a *app) listOfLeader(ctx context.Context, list *metasrvpb.ListMembersResponse, addrs []string) *metasrvpb.ListMembersResponse {
+func (a *app) fetchLeaderMemberList(ctx context.Context, list *metasrvpb.ListMembersResponse, addrs []string) *metasrvpb.ListMembersResponse {
 	for _, m := range list.GetMembers() {
 		if !m.GetLeader() || isFromLeader(list) || !slices.Contains(addrs, m.GetGrpcAddr()) {
 			continue
 		}
 		// Accept the leader's list only if its addresses match list, because the running probes use
 		// those addresses.
-		own := a.membersOf(ctx, m.GetGrpcAddr())
+		own := a.fetchMemberList(ctx, m.GetGrpcAddr())
 		if own.GetHeader().GetClusterId() == list.GetHeader().GetClusterId() && slices.EqualFunc(own.GetMembers(), list.GetMembers(),
 			func(x, y *metasrvpb.Member) bool { return x.GetId() == y.GetId() && x.GetGrpcAddr() == y.GetGrpcAddr() }) {
 			return own
@@ -104,11 +104,11 @@ func (a *app) listOfLeader(ctx context.Context, list *metasrvpb.ListMembersRespo
 // isFrom reports whether the probe succeeded and reached member m of the cluster that list
 // describes.
 func (a probeResult) isFrom(list *metasrvpb.ListMembersResponse, m *metasrvpb.Member) bool {
-	return a.err == nil && a.id == m.GetId() && !a.isForeign(list)
+	return a.err == nil && a.id == m.GetId() && !a.isFromOtherCluster(list)
 }
 
-// isForeign reports whether the response has a different cluster id than list.
-func (a probeResult) isForeign(list *metasrvpb.ListMembersResponse) bool {
+// isFromOtherCluster reports whether the response has a different cluster id than list.
+func (a probeResult) isFromOtherCluster(list *metasrvpb.ListMembersResponse) bool {
 	own, listed := a.status.GetHeader().GetClusterId(), list.GetHeader().GetClusterId()
 	return own != 0 && listed != 0 && own != listed
 }
@@ -125,11 +125,11 @@ func membersAt(members []*metasrvpb.Member, addr string) []*metasrvpb.Member {
 	return slices.DeleteFunc(slices.Clone(members), func(m *metasrvpb.Member) bool { return m.GetGrpcAddr() != addr })
 }
 
-// redial repeatedly probes each endpoint that may be a load balancer, to reach the members missing
+// probeThroughLoadBalancers repeatedly probes each endpoint that may be a load balancer, to reach the members missing
 // from results. It returns the responses of the newly reached members.
-func (a *app) redial(ctx context.Context, list *metasrvpb.ListMembersResponse, results []probeResult) (found []probeResult) {
+func (a *app) probeThroughLoadBalancers(ctx context.Context, list *metasrvpb.ListMembersResponse, results []probeResult) (found []probeResult) {
 	for _, first := range results {
-		if first.err != nil || first.isForeign(list) || len(membersAt(list.GetMembers(), first.endpoint)) == 1 {
+		if first.err != nil || first.isFromOtherCluster(list) || len(membersAt(list.GetMembers(), first.endpoint)) == 1 {
 			continue
 		}
 		balances := false
@@ -157,7 +157,7 @@ func mergeProbes(list *metasrvpb.ListMembersResponse, given, others []probeResul
 		other.id = cmp.Or(other.id, membersAt(c.members, other.endpoint)[0].GetId())
 		known := slices.ContainsFunc(given, func(a probeResult) bool {
 			switch {
-			case a.id != other.id || a.isForeign(list) || other.isForeign(list):
+			case a.id != other.id || a.isFromOtherCluster(list) || other.isFromOtherCluster(list):
 				return false
 			case a.err == nil:
 				return other.err != nil // keep two successes, to detect duplicate processes
@@ -170,22 +170,22 @@ func mergeProbes(list *metasrvpb.ListMembersResponse, given, others []probeResul
 	}
 	for i := range c.results {
 		a := &c.results[i]
-		a.foreign, a.inRaft = a.isForeign(list), isInRaft(list, a.id)
+		a.otherCluster, a.activeInRaft = a.isFromOtherCluster(list), isActiveInRaft(list, a.id)
 	}
 	slices.SortStableFunc(c.results, func(a, b probeResult) int {
-		return cmp.Or(btoi(a.err != nil)-btoi(b.err != nil), btoi(a.foreign)-btoi(b.foreign), cmp.Compare(a.id, b.id))
+		return cmp.Or(btoi(a.err != nil)-btoi(b.err != nil), btoi(a.otherCluster)-btoi(b.otherCluster), cmp.Compare(a.id, b.id))
 	})
 	// Drop duplicate responses from a process that was reached under two addresses.
 	c.results = slices.CompactFunc(c.results, func(a, b probeResult) bool {
-		return a.err == nil && b.err == nil && a.id == b.id && a.id != "" && a.foreign == b.foreign && a.status.GetProcess() == b.status.GetProcess()
+		return a.err == nil && b.err == nil && a.id == b.id && a.id != "" && a.otherCluster == b.otherCluster && a.status.GetProcess() == b.status.GetProcess()
 	})
-	c.faults = slices.Concat(wrongAddressProblems(list, all), duplicateMemberProblems(c.results))
+	c.problems = slices.Concat(wrongAddressProblems(list, all), duplicateMemberProblems(c.results))
 	return c
 }
 
-// isInRaft reports whether list shows member id as active in raft. A follower's list can confirm
+// isActiveInRaft reports whether list shows member id as active in raft. A follower's list can confirm
 // this only for the leader.
-func isInRaft(list *metasrvpb.ListMembersResponse, id string) bool {
+func isActiveInRaft(list *metasrvpb.ListMembersResponse, id string) bool {
 	return slices.ContainsFunc(list.GetMembers(), func(m *metasrvpb.Member) bool {
 		return m.GetId() == id && (m.GetLeader() || isFromLeader(list) && m.GetSilentMs() == 0)
 	})
@@ -208,7 +208,7 @@ func wrongAddressProblems(list *metasrvpb.ListMembersResponse, results []probeRe
 			continue
 		}
 		var cluster uint64
-		if there[0].isForeign(list) {
+		if there[0].isFromOtherCluster(list) {
 			cluster = there[0].status.GetHeader().GetClusterId()
 		}
 		faults = append(faults, health.OtherAtAddress(m.GetId(), m.GetGrpcAddr(), there[0].id, cluster))
@@ -241,7 +241,7 @@ func (a *app) findMembers(ctx context.Context) (best *metasrvpb.ListMembersRespo
 	lists := make([]*metasrvpb.ListMembersResponse, len(a.endpoints))
 	var wg sync.WaitGroup
 	for i, e := range a.endpoints {
-		wg.Go(func() { lists[i] = a.membersOf(ctx, e) })
+		wg.Go(func() { lists[i] = a.fetchMemberList(ctx, e) })
 	}
 	wg.Wait()
 	lists = slices.DeleteFunc(lists, func(l *metasrvpb.ListMembersResponse) bool { return len(l.GetMembers()) == 0 })
@@ -266,8 +266,8 @@ func (a *app) findMembers(ctx context.Context) (best *metasrvpb.ListMembersRespo
 	return best
 }
 
-// membersOf fetches the member list from endpoint. It returns nil on error.
-func (a *app) membersOf(ctx context.Context, endpoint string) *metasrvpb.ListMembersResponse {
+// fetchMemberList fetches the member list from endpoint. It returns nil on error.
+func (a *app) fetchMemberList(ctx context.Context, endpoint string) *metasrvpb.ListMembersResponse {
 	conn, err := a.connect(endpoint)
 	if err != nil {
 		return nil

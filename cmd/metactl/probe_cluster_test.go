@@ -37,8 +37,8 @@ func TestResponsesAreAttributedByMemberID(t *testing.T) {
 		"a copy":          {[]probeResult{m1, m2, m3, says("copy:3002", "m3", 77, 9)}, "member m3 runs at m3:3002 and at copy:3002", 1},
 	} {
 		found := mergeProbes(list, test.results, nil)
-		cluster := clusterOf(found.results, found.members)
-		cluster.Faults = append(found.faults, cluster.Faults...)
+		cluster := healthInput(found.results, found.members)
+		cluster.Faults = append(found.problems, cluster.Faults...)
 		v := health.Evaluate(cluster)
 		if (v.State == health.Healthy) != (test.problem == "") || !strings.HasPrefix(strings.Join(v.Problems, ""), test.problem) || v.MemberFailures != test.spare {
 			t.Errorf("%s: %+v", name, v)
@@ -49,7 +49,7 @@ func TestResponsesAreAttributedByMemberID(t *testing.T) {
 // A member that runs must not be reported as lost or cut off if the cause is known.
 func TestKnownCausesReplaceTheUsualAdvice(t *testing.T) {
 	m1, m2 := &metasrvpb.Member{Id: "m1", GrpcAddr: "m1:3002", Voter: true}, &metasrvpb.Member{Id: "m2", GrpcAddr: "m2:3002", Voter: true}
-	hangs := probeResult{id: "m2", endpoint: "m2:3002", err: status.Error(codes.DeadlineExceeded, "too late"), inRaft: true}
+	hangs := probeResult{id: "m2", endpoint: "m2:3002", err: status.Error(codes.DeadlineExceeded, "too late"), activeInRaft: true}
 	deaf := probeResult{id: "m2", endpoint: "m2:3002", status: &metasrvpb.StatusResponse{Member: m2}}
 	for want, test := range map[string]struct {
 		other    probeResult
@@ -60,7 +60,7 @@ func TestKnownCausesReplaceTheUsualAdvice(t *testing.T) {
 		"member m3 responds at":                     {deaf, []*metasrvpb.Problem{health.OtherAtAddress("m2", "m2:3003", "m3", 0).Of(health.KindWrongAddress, "m2")}},
 	} {
 		leader := probeResult{id: "m1", status: &metasrvpb.StatusResponse{Member: m1, Leader: m1, LeaderReady: true, Problems: test.reported}}
-		v := health.Evaluate(clusterOf([]probeResult{leader, test.other}, []*metasrvpb.Member{m1, m2}))
+		v := health.Evaluate(healthInput([]probeResult{leader, test.other}, []*metasrvpb.Member{m1, m2}))
 		if len(v.Problems) != 1 || !strings.Contains(v.Problems[0], want) || strings.Contains(v.Problems[0], "member remove") {
 			t.Errorf("the problems are %q, want %q", v.Problems, want)
 		}

@@ -20,7 +20,7 @@ import (
 const pollInterval = 250 * time.Millisecond
 
 func (a *app) procedureCommand() *cobra.Command {
-	cmd := group("procedure", "Changes in several steps: migrations, drains, removals",
+	cmd := commandGroup("procedure", "Changes in several steps: migrations, drains, removals",
 		a.procedureListCommand(), a.procedureGetCommand(), a.procedureCancelCommand())
 	cmd.Aliases = []string{"procedures"}
 	a.completeNodeFlags(cmd)
@@ -64,18 +64,18 @@ func (a *app) listProcedures(ctx context.Context, c *client.Client, req *metasrv
 		Columns: func(*metasrvpb.ListProceduresResponse) []string {
 			return []string{"PROCEDURE", "KIND", "WHAT", "STATE", "STEP", "PROGRESS", "AGE", "EXPECTED", "PART OF", "WAITS FOR"}
 		},
-		Rows: addProcedures,
+		Rows: addProcedureRows,
 	})
 }
 
-func addProcedures(g *output.Grid, page *metasrvpb.ListProceduresResponse) {
+func addProcedureRows(g *output.Grid, page *metasrvpb.ListProceduresResponse) {
 	for _, p := range page.Procedures {
 		part := output.None
 		if p.ParentId != 0 {
 			part = output.Number(p.ParentId)
 		}
 		g.Row(output.Number(p.ProcedureId), procedureKind(p), procedureSubject(p), procedureState(p), procedureStep(p),
-			procedureProgress(p), procedureAge(p), procedureExpected(p), part, p.WaitingFor)
+			procedureProgress(p), procedureAge(p), procedureETA(p), part, p.WaitingFor)
 	}
 }
 
@@ -128,20 +128,20 @@ func procedureAge(p *metasrvpb.Procedure) string {
 	if hasEnded(p) {
 		return output.None
 	}
-	return output.Duration(millis(p.AgeMs))
+	return output.Duration(millisToDuration(p.AgeMs))
 }
 
-func procedureExpected(p *metasrvpb.Procedure) string {
+func procedureETA(p *metasrvpb.Procedure) string {
 	if hasEnded(p) || p.ExpectedEndMs == 0 {
 		return output.None
 	}
-	return "in " + output.Duration(millis(p.ExpectedEndMs))
+	return "in " + output.Duration(millisToDuration(p.ExpectedEndMs))
 }
 
 func (a *app) procedureGetCommand() *cobra.Command {
 	wait := false
 	cmd := &cobra.Command{
-		Use: "get ID", Args: args(cobra.ExactArgs(1), "the id of a procedure"),
+		Use: "get ID", Args: expectArgs(cobra.ExactArgs(1), "the id of a procedure"),
 		Short:   "Show the progress and the problems of a procedure",
 		Example: "  metactl procedure get 5 --wait",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -150,22 +150,22 @@ func (a *app) procedureGetCommand() *cobra.Command {
 				return err
 			}
 			if wait {
-				return a.await(cmd.Context(), id, false)
+				return a.awaitProcedure(cmd.Context(), id, false)
 			}
 			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{Header: a.readHeader(), ProcedureId: id})
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { procedureDetails(w, resp.Procedure) })
+				return a.show(resp, func(w *output.Printer) { printProcedure(w, resp.Procedure) })
 			})
 		},
 	}
-	waitFlag(cmd, &wait)
+	addWaitFlag(cmd, &wait)
 	return cmd
 }
 
-func procedureDetails(w *output.Printer, p *metasrvpb.Procedure) {
+func printProcedure(w *output.Printer, p *metasrvpb.Procedure) {
 	g := output.NewGrid(w)
 	g.Row("Procedure", output.Number(p.ProcedureId))
 	g.Row("Kind", procedureKind(p))
@@ -178,11 +178,11 @@ func procedureDetails(w *output.Printer, p *metasrvpb.Procedure) {
 	if !hasEnded(p) {
 		g.Row("Waits for", p.WaitingFor)
 		g.Row("Progress", procedureProgress(p))
-		g.Row("Expected end", procedureExpected(p))
-		g.Row("Age", output.Duration(millis(p.AgeMs)))
-		g.Row("In this step", output.Duration(millis(p.StepAgeMs)))
+		g.Row("Expected end", procedureETA(p))
+		g.Row("Age", output.Duration(millisToDuration(p.AgeMs)))
+		g.Row("In this step", output.Duration(millisToDuration(p.StepAgeMs)))
 		if p.StepTimeoutMs > 0 {
-			g.Row("Given up in", output.Duration(millis(p.StepTimeoutMs)))
+			g.Row("Given up in", output.Duration(millisToDuration(p.StepTimeoutMs)))
 		}
 	}
 	g.Row("Reason", p.Reason)
@@ -193,14 +193,14 @@ func procedureDetails(w *output.Printer, p *metasrvpb.Procedure) {
 	if p.ParentId != 0 {
 		g.Row("Part of", output.Number(p.ParentId))
 	}
-	g.Row("Started", wallClock(p.StartedAtMs))
+	g.Row("Started", formatUTC(p.StartedAtMs))
 	if hasEnded(p) {
-		g.Row("Ended", wallClock(p.EndedAtMs))
+		g.Row("Ended", formatUTC(p.EndedAtMs))
 	}
 	g.Flush()
 }
 
-func wallClock(ms int64) string {
+func formatUTC(ms int64) string {
 	if ms == 0 {
 		return output.None
 	}
@@ -210,7 +210,7 @@ func wallClock(ms int64) string {
 func (a *app) procedureCancelCommand() *cobra.Command {
 	req := &metasrvpb.CancelProcedureRequest{}
 	cmd := &cobra.Command{
-		Use: "cancel ID", Args: args(cobra.ExactArgs(1), "the id of a procedure"),
+		Use: "cancel ID", Args: expectArgs(cobra.ExactArgs(1), "the id of a procedure"),
 		Short: "Undo a running procedure",
 		Long: `Has a procedure undo its changes: it removes the replicas that it has added, and the former region leader leads again. Running
 parts of the procedure are cancelled too. Parts that have ended are not undone.
@@ -252,28 +252,28 @@ type startFlags struct {
 	wait   bool
 }
 
-// startCommand makes cmd start the procedure that request builds, and adds the --reason and --wait
+// newProcedureCommand makes cmd start the procedure that request builds, and adds the --reason and --wait
 // flags.
-func (a *app) startCommand(cmd *cobra.Command, request func(args []string) (*metasrvpb.StartProcedureRequest, error)) *cobra.Command {
+func (a *app) newProcedureCommand(cmd *cobra.Command, request func(args []string) (*metasrvpb.StartProcedureRequest, error)) *cobra.Command {
 	s := &startFlags{}
 	cmd.Flags().StringVar(&s.reason, "reason", "", "`TEXT` reason, which is shown with the procedure")
-	waitFlag(cmd, &s.wait)
+	addWaitFlag(cmd, &s.wait)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req, err := request(args)
 		if err != nil {
 			return err
 		}
 		req.Reason = s.reason
-		return a.start(cmd.Context(), req, s.wait)
+		return a.startProcedure(cmd.Context(), req, s.wait)
 	}
 	return cmd
 }
 
-func waitFlag(cmd *cobra.Command, wait *bool) {
+func addWaitFlag(cmd *cobra.Command, wait *bool) {
 	cmd.Flags().BoolVar(wait, "wait", false, "wait until the procedure has ended, and fail if it was not done")
 }
 
-func (a *app) start(ctx context.Context, req *metasrvpb.StartProcedureRequest, wait bool) error {
+func (a *app) startProcedure(ctx context.Context, req *metasrvpb.StartProcedureRequest, wait bool) error {
 	var id uint64
 	err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Cluster().StartProcedure(ctx, req)
@@ -296,12 +296,12 @@ func (a *app) start(ctx context.Context, req *metasrvpb.StartProcedureRequest, w
 		return err
 	}
 	if set := req.GetSetTableReplicas(); set != nil {
-		a.warnOfFewNodes(ctx, uint64(set.GetReplicas()))
+		a.warnIfTooFewNodes(ctx, uint64(set.GetReplicas()))
 	}
 	if !wait {
 		return nil
 	}
-	return a.await(ctx, id, true)
+	return a.awaitProcedure(ctx, id, true)
 }
 
 // waitAbortedError means that metactl stopped waiting for a procedure that is still running.
@@ -316,22 +316,22 @@ func (e *waitAbortedError) Error() string {
 
 func (e *waitAbortedError) Unwrap() error { return e.err }
 
-// await waits for procedure id to finish, and returns an error unless it succeeded. a.timeout
+// awaitProcedure waits for procedure id to finish, and returns an error unless it succeeded. a.timeout
 // applies to each poll. started is true if the procedure is known to exist.
-func (a *app) await(ctx context.Context, id uint64, started bool) error {
-	p, err := a.follow(ctx, id)
+func (a *app) awaitProcedure(ctx context.Context, id uint64, started bool) error {
+	p, err := a.pollProcedure(ctx, id)
 	switch {
 	case errors.Is(err, metasrv.ErrProcedureNotFound), err != nil && p == nil && !started:
 		return err
 	case err != nil:
 		return &waitAbortedError{id, err}
 	}
-	return endError(p)
+	return procedureResultError(p)
 }
 
-// follow polls procedure id and prints its progress until it finishes. It returns the last polled
+// pollProcedure polls procedure id and prints its progress until it finishes. It returns the last polled
 // state.
-func (a *app) follow(ctx context.Context, id uint64) (p *metasrvpb.Procedure, err error) {
+func (a *app) pollProcedure(ctx context.Context, id uint64) (p *metasrvpb.Procedure, err error) {
 	said := ""
 	for {
 		err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -377,7 +377,7 @@ func procedureLine(p *metasrvpb.Procedure) string {
 	return line
 }
 
-func endError(p *metasrvpb.Procedure) error {
+func procedureResultError(p *metasrvpb.Procedure) error {
 	if p.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
 		return nil
 	}

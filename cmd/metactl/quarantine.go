@@ -25,7 +25,7 @@ func (a *app) quarantineCommand() *cobra.Command {
 			return a.withClient(cmd.Context(), a.showQuarantine)
 		},
 	}
-	return group("quarantine", "A restored or recovered state, before somebody confirms it", show, a.endQuarantineCommand())
+	return commandGroup("quarantine", "A restored or recovered state, before somebody confirms it", show, a.endQuarantineCommand())
 }
 
 // extendTimeout raises the timeout to one minute, unless --timeout is set. Quarantine requests can
@@ -40,7 +40,7 @@ func (a *app) endQuarantineCommand() *cobra.Command {
 	req := &metasrvpb.EndQuarantineRequest{}
 	var tables []string
 	cmd := &cobra.Command{
-		Use: "end CLUSTER-ID", Args: args(cobra.ExactArgs(1), "the id of the cluster, as quarantine show prints it"),
+		Use: "end CLUSTER-ID", Args: expectArgs(cobra.ExactArgs(1), "the id of the cluster, as quarantine show prints it"),
 		Short: "Confirm a restored state, so that failover and repairs go on",
 		Long: `Confirms the state of a cluster that was restored or recovered. From then on, failover, repairs and moves go on, and datanodes drop
 replicas that were removed from their regions. No row is lost by that: regions go on waiting for replicas that may be newer, and
@@ -73,7 +73,7 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 				}
 				return a.show(resp, func(w *output.Printer) {
 					w.Printf("the state of cluster %d is confirmed\n", req.ClusterId)
-					if left := stillWaiting(resp.Report); left != "" {
+					if left := pendingRestoreSummary(resp.Report); left != "" {
 						w.Printf("%s. See: metactl quarantine show\n", left)
 					}
 				})
@@ -85,9 +85,9 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 	return cmd
 }
 
-// stillWaiting summarizes the regions, groups and tables that a restore has not recovered yet, or
+// pendingRestoreSummary summarizes the regions, groups and tables that a restore has not recovered yet, or
 // returns "".
-func stillWaiting(r *metasrvpb.RestoreReport) string {
+func pendingRestoreSummary(r *metasrvpb.RestoreReport) string {
 	var parts []string
 	if n := r.GetWaitingRegions(); n > 0 {
 		parts = append(parts, output.Plural(n, "region")+" without a leader")
@@ -120,7 +120,7 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 			}
 			return page, nil
 		},
-		Header:  quarantineState,
+		Header:  printQuarantineState,
 		Columns: func(*metasrvpb.QuarantineResponse) []string { return []string{"NODE", "REGION", "REPLICA", "WHY"} },
 		Rows: func(g *output.Grid, page *metasrvpb.QuarantineResponse) {
 			for _, u := range page.Unknown {
@@ -132,15 +132,15 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 		},
 		Footer: func(w *output.Printer, last *metasrvpb.QuarantineResponse) {
 			cluster := last.Header.GetClusterId()
-			showRestored(w, last.Report)
+			printRestoredTables(w, last.Report)
 			if n := last.GetRestoredTokens(); n > 0 {
 				w.Printf("\nNo admin has confirmed %s, which may have been revoked after the backup. See: metactl token confirm --help\n", output.Plural(n, "restored token"))
 			}
 			if last.Quarantined {
-				showReporting(w, last.Report)
+				printReportingNodes(w, last.Report)
 			}
-			if last.Quarantined || stillWaiting(last.Report) != "" {
-				showSilent(w, silent, last.Report.GetUnregisteredNodes())
+			if last.Quarantined || pendingRestoreSummary(last.Report) != "" {
+				printSilentNodes(w, silent, last.Report.GetUnregisteredNodes())
 			}
 			if last.Quarantined {
 				w.Printf("\nReplicas to drop after the confirmation: %s\n", output.Number(dropped))
@@ -164,9 +164,9 @@ func showDataLossCommand(w *output.Printer, cluster uint64, r *metasrvpb.Restore
 	}
 }
 
-// showReporting prints how many datanodes have reported their replicas. r is nil if an earlier
+// printReportingNodes prints how many datanodes have reported their replicas. r is nil if an earlier
 // release performed the restore.
-func showReporting(w *output.Printer, r *metasrvpb.RestoreReport) {
+func printReportingNodes(w *output.Printer, r *metasrvpb.RestoreReport) {
 	switch n := r.GetReportedNodes(); {
 	case r == nil:
 	case n == 0:
@@ -176,9 +176,9 @@ func showReporting(w *output.Printer, r *metasrvpb.RestoreReport) {
 	}
 }
 
-// showSilent prints the datanodes without a heartbeat since the restore, separating those in the
+// printSilentNodes prints the datanodes without a heartbeat since the restore, separating those in the
 // backup from those added after it.
-func showSilent(w *output.Printer, registered, later []uint64) {
+func printSilentNodes(w *output.Printer, registered, later []uint64) {
 	if len(registered) > 0 {
 		w.Printf("\nNo heartbeat yet from datanodes %v. Their replicas are not in this list.\n", registered)
 		w.Printf("If one was removed after the backup, remove it again once the state is confirmed: metactl node remove ID --force --accept-data-loss\n")
@@ -188,7 +188,7 @@ func showSilent(w *output.Printer, registered, later []uint64) {
 	}
 }
 
-func quarantineState(w *output.Printer, resp *metasrvpb.QuarantineResponse) {
+func printQuarantineState(w *output.Printer, resp *metasrvpb.QuarantineResponse) {
 	if !resp.Quarantined {
 		w.Printf("cluster %d is not in quarantine\n", resp.Header.GetClusterId())
 		return
@@ -197,8 +197,8 @@ func quarantineState(w *output.Printer, resp *metasrvpb.QuarantineResponse) {
 		resp.Header.GetClusterId(), resp.Origin, output.Date(resp.SinceMs))
 }
 
-// showRestored prints the restore outcome of each table.
-func showRestored(w *output.Printer, r *metasrvpb.RestoreReport) {
+// printRestoredTables prints the restore outcome of each table.
+func printRestoredTables(w *output.Printer, r *metasrvpb.RestoreReport) {
 	if len(r.GetTables()) > 0 {
 		w.Printf("\n")
 		g := output.NewGrid(w, "ID", "TABLE", "STATE", "DETAILS")

@@ -20,18 +20,18 @@ func (a *app) regionCommand() *cobra.Command {
 	req := &metasrvpb.ListRegionsRequest{}
 	list := &cobra.Command{
 		Use: "list [TABLE]", Aliases: []string{"ls"},
-		Args:              args(cobra.MaximumNArgs(1), "at most the name of a table"),
+		Args:              expectArgs(cobra.MaximumNArgs(1), "at most the name of a table"),
 		ValidArgsFunction: a.completeTables,
 		Short:             "List the regions of one table, or of all, with their replicas",
 		Long:              "Lists the regions of one table, or of all, with their replicas.\n\n" + regionHelp,
 		Example:           "  metactl region list --problem",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				name, err := a.tableNamed(args[0])
+				name, err := a.parseTableArg(args[0])
 				if err != nil {
 					return err
 				}
-				req.TableName = toProto(name)
+				req.TableName = tableNameToProto(name)
 			}
 			req.Header = a.readHeader()
 			ofNode := cmd.Flags().Changed("node")
@@ -52,7 +52,7 @@ func (a *app) regionCommand() *cobra.Command {
 	}
 	list.Flags().Uint64Var(&req.NodeId, "node", 0, "`ID` only regions with a replica on this node")
 	list.Flags().BoolVar(&req.OnlyProblems, "problem", false, "only regions with a problem, and what it is")
-	cmd := group("region", "Regions, the parts of tables", list, a.regionGetCommand(), a.regionLoadCommand(), a.regionExplainCommand(), a.regionMigrateCommand(), a.regionTransferCommand(),
+	cmd := commandGroup("region", "Regions, the parts of tables", list, a.regionGetCommand(), a.regionLoadCommand(), a.regionExplainCommand(), a.regionMigrateCommand(), a.regionTransferCommand(),
 		a.regionAddReplicaCommand(), a.regionRemoveReplicaCommand())
 	cmd.Aliases = []string{"regions"}
 	a.completeNodeFlags(cmd)
@@ -68,11 +68,11 @@ func (a *app) listRegions(ctx context.Context, c *client.Client, req *metasrvpb.
 		Columns: func(*metasrvpb.ListRegionsResponse) []string {
 			return []string{"REGION", "TABLE", "STATE", "LEADER", "FOLLOWERS", "LEADER EPOCH", "CONF VERSION", "ROWS", "SIZE"}
 		},
-		Rows: addRegions,
+		Rows: addRegionRows,
 	}
 	if req.OnlyProblems {
 		l.Columns = func(*metasrvpb.ListRegionsResponse) []string { return []string{"REGION", "TABLE", "LEADER", "PROBLEM"} }
-		l.Rows = addProblems
+		l.Rows = addProblemRows
 		l.Empty = "no region has a problem"
 		if a.stale {
 			l.Empty = "no problem is known"
@@ -84,14 +84,14 @@ func (a *app) listRegions(ctx context.Context, c *client.Client, req *metasrvpb.
 	case a.stale:
 		a.err.Printf("Only the metasrv leader knows which datanodes are silent. So problems may be missing: try again without --stale\n")
 	case a.format == output.FormatTable:
-		a.warnOfUnheard(ctx, c)
+		a.warnIfHeartbeatsPending(ctx, c)
 	}
 	return err
 }
 
-// warnOfUnheard warns that the problem list may be incomplete, if a new metasrv leader still lacks
+// warnIfHeartbeatsPending warns that the problem list may be incomplete, if a new metasrv leader still lacks
 // heartbeats from some nodes.
-func (a *app) warnOfUnheard(ctx context.Context, c *client.Client) {
+func (a *app) warnIfHeartbeatsPending(ctx context.Context, c *client.Client) {
 	stats, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.StatsResponse, error) {
 		return c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.readHeader()})
 	})
@@ -100,9 +100,9 @@ func (a *app) warnOfUnheard(ctx context.Context, c *client.Client) {
 	}
 }
 
-func addRegions(g *output.Grid, page *metasrvpb.ListRegionsResponse) {
+func addRegionRows(g *output.Grid, page *metasrvpb.ListRegionsResponse) {
 	for _, r := range page.Regions {
-		leader, followers := replicas(r)
+		leader, followers := leaderAndFollowers(r)
 		stat := leader.GetStat()
 		rows, bytes := output.None, output.None
 		if stat != nil {
@@ -113,9 +113,9 @@ func addRegions(g *output.Grid, page *metasrvpb.ListRegionsResponse) {
 	}
 }
 
-func addProblems(g *output.Grid, page *metasrvpb.ListRegionsResponse) {
+func addProblemRows(g *output.Grid, page *metasrvpb.ListRegionsResponse) {
 	for _, r := range page.Regions {
-		leader, _ := replicas(r)
+		leader, _ := leaderAndFollowers(r)
 		g.Row(metasrv.RegionID(r.RegionId).String(), tableName(r.GetTableName()), replicaText(leader), r.Problem)
 	}
 }
@@ -130,9 +130,9 @@ func regionState(r *metasrvpb.RegionInfo) string {
 	return text
 }
 
-// replicas returns the leader replica of r (nil if there is none), and a formatted list of the
+// leaderAndFollowers returns the leader replica of r (nil if there is none), and a formatted list of the
 // other replicas.
-func replicas(r *metasrvpb.RegionInfo) (leader *metasrvpb.Replica, others string) {
+func leaderAndFollowers(r *metasrvpb.RegionInfo) (leader *metasrvpb.Replica, others string) {
 	var texts []string
 	for _, rep := range r.Replicas {
 		if rep.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {

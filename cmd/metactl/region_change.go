@@ -36,7 +36,7 @@ func parseRegion(s string) (uint64, error) {
 
 func (a *app) regionGetCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "get REGION", Args: args(cobra.ExactArgs(1), regionArgHelp),
+		Use: "get REGION", Args: expectArgs(cobra.ExactArgs(1), regionArgHelp),
 		Short:             "Show one region with its replicas, problems and procedures",
 		Long:              "Shows one region with its replicas.\n\n" + regionHelp,
 		Example:           "  metactl region get 1024/0",
@@ -51,13 +51,13 @@ func (a *app) regionGetCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { regionDetails(w, resp) })
+				return a.show(resp, func(w *output.Printer) { printRegion(w, resp) })
 			})
 		},
 	}
 }
 
-func regionDetails(w *output.Printer, resp *metasrvpb.GetRegionResponse) {
+func printRegion(w *output.Printer, resp *metasrvpb.GetRegionResponse) {
 	r := resp.GetRegion()
 	g := output.NewGrid(w)
 	g.Row("Region", metasrv.RegionID(r.RegionId).String())
@@ -92,10 +92,10 @@ func regionDetails(w *output.Printer, resp *metasrvpb.GetRegionResponse) {
 // newRegionCommand returns a command that starts a procedure on one region.
 func (a *app) newRegionCommand(use, short, long string, set func(region uint64, req *metasrvpb.StartProcedureRequest)) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: use + " REGION", Args: args(cobra.ExactArgs(1), regionArgHelp), Short: short, Long: long,
+		Use: use + " REGION", Args: expectArgs(cobra.ExactArgs(1), regionArgHelp), Short: short, Long: long,
 		ValidArgsFunction: a.completeRegions,
 	}
-	return a.startCommand(cmd, func(args []string) (*metasrvpb.StartProcedureRequest, error) {
+	return a.newProcedureCommand(cmd, func(args []string) (*metasrvpb.StartProcedureRequest, error) {
 		id, err := parseRegion(args[0])
 		if err != nil {
 			return nil, err

@@ -19,7 +19,7 @@ import (
 )
 
 func (a *app) scenarioCommand() *cobra.Command {
-	return group("scenario", "Scenarios of load for metactl simulate", &cobra.Command{
+	return commandGroup("scenario", "Scenarios of load for metactl simulate", &cobra.Command{
 		Use: "record [FILE]", Short: "Write the cluster's own load history as a scenario",
 		Long: `Writes the nodes, the regions and their load in the last days as a scenario. metactl simulate then shows what a policy
 would have made of it. A FILE that ends with .gz is gzipped. Without FILE, the scenario goes to the standard output.
@@ -28,7 +28,7 @@ The last day is played, and the policy knows the days before it. Loads and capac
 computes them. The scenario has the labels of the nodes and the placement rules, but no names of tables and no addresses.`,
 		Example: `  metactl scenario record own.json.gz
   metactl simulate own.json.gz`,
-		Args: args(cobra.MaximumNArgs(1), "at most one FILE"),
+		Args: expectArgs(cobra.MaximumNArgs(1), "at most one FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				record := func(w io.Writer) error { return a.recordScenario(ctx, c, w) }
@@ -47,8 +47,8 @@ computes them. The scenario has the labels of the nodes and the placement rules,
 	})
 }
 
-// scenarioPage is the page size of the list requests of "scenario record".
-const scenarioPage = 1000
+// scenarioPageSize is the page size of the list requests of "scenario record".
+const scenarioPageSize = 1000
 
 // recordScenario writes the cluster's nodes, regions and load history to w as a simulation
 // scenario.
@@ -62,15 +62,15 @@ func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer)
 		return err
 	}
 	positions := nodes.Positions()
-	loads := &loadPages{fetch: func(token string) (*metasrvpb.ListLoadsResponse, error) {
+	loads := &regionLoadIterator{fetch: func(token string) (*metasrvpb.ListLoadsResponse, error) {
 		return withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListLoadsResponse, error) {
-			return c.Cluster().ListLoads(ctx, &metasrvpb.ListLoadsRequest{Header: a.readHeader(), Limit: scenarioPage, PageToken: token})
+			return c.Cluster().ListLoads(ctx, &metasrvpb.ListLoadsRequest{Header: a.readHeader(), Limit: scenarioPageSize, PageToken: token})
 		})
 	}}
 	recorder := simulate.NewRecorder(w, len(positions))
 	for token, first := "", true; first || token != ""; first = false {
 		page, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListRegionsResponse, error) {
-			return c.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: a.readHeader(), Limit: scenarioPage, PageToken: token})
+			return c.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: a.readHeader(), Limit: scenarioPageSize, PageToken: token})
 		})
 		if err != nil {
 			return err
@@ -143,31 +143,31 @@ func recordedRegion(r *metasrvpb.RegionInfo, positions map[uint64]int) simulate.
 	return history
 }
 
-// loadPages iterates over the paginated ListLoads results in region id order.
-type loadPages struct {
-	fetch func(token string) (*metasrvpb.ListLoadsResponse, error)
-	rest  []*metasrvpb.RegionLoads
-	token string
-	begun bool
+// regionLoadIterator iterates over the paginated ListLoads results in region id order.
+type regionLoadIterator struct {
+	fetch    func(token string) (*metasrvpb.ListLoadsResponse, error)
+	buffered []*metasrvpb.RegionLoads
+	token    string
+	started  bool
 }
 
 // get returns the load history of region, or nil if there is none. Call it with increasing region
 // ids.
-func (p *loadPages) get(region uint64) (*metasrvpb.RegionLoads, error) {
+func (p *regionLoadIterator) get(region uint64) (*metasrvpb.RegionLoads, error) {
 	for {
-		for len(p.rest) > 0 && p.rest[0].RegionId < region {
-			p.rest = p.rest[1:]
+		for len(p.buffered) > 0 && p.buffered[0].RegionId < region {
+			p.buffered = p.buffered[1:]
 		}
 		switch {
-		case len(p.rest) > 0 && p.rest[0].RegionId == region:
-			return p.rest[0], nil
-		case len(p.rest) > 0, p.begun && p.token == "":
+		case len(p.buffered) > 0 && p.buffered[0].RegionId == region:
+			return p.buffered[0], nil
+		case len(p.buffered) > 0, p.started && p.token == "":
 			return nil, nil
 		}
 		page, err := p.fetch(p.token)
 		if err != nil {
 			return nil, err
 		}
-		p.rest, p.token, p.begun = page.Regions, page.NextPageToken, true
+		p.buffered, p.token, p.started = page.Regions, page.NextPageToken, true
 	}
 }

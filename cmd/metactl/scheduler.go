@@ -15,8 +15,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// policyAims holds a one-line description of each scheduler policy.
-var policyAims = map[metasrvpb.SchedulerPolicy]string{
+// policyDescriptions holds a one-line description of each scheduler policy.
+var policyDescriptions = map[metasrvpb.SchedulerPolicy]string{
 	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE:  "use all datanodes evenly",
 	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF:   "relieve datanodes that are nearly fully used",
 	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES:    "follow the placement rules",
@@ -41,7 +41,7 @@ func parsePolicy(s string) (metasrvpb.SchedulerPolicy, error) {
 func modeName(m metasrvpb.PolicyMode) string { return output.EnumPhrase(m, "POLICY_MODE_") }
 
 func (a *app) schedulerCommand() *cobra.Command {
-	cmd := group("scheduler", "What metasrv may change because of load, and when",
+	cmd := commandGroup("scheduler", "What metasrv may change because of load, and when",
 		a.schedulerStatusCommand(), a.schedulerSetCommand(), a.schedulerLimitsCommand(), a.schedulerWindowCommand(), a.schedulerRuleCommand(),
 		a.schedulerPauseCommand(), a.schedulerResumeCommand(), a.schedulerExcludeCommand(), a.schedulerIncludeCommand())
 	cmd.Long = "metasrv moves replicas and region leaders by their load. These commands show and set what it may do.\n\n" +
@@ -63,13 +63,13 @@ PROPOSED ones wait for a review, and WAITING ones for the limits.`,
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *output.Printer) { schedulerStatus(w, resp) })
+				return a.show(resp, func(w *output.Printer) { printSchedulerStatus(w, resp) })
 			})
 		},
 	}
 }
 
-func schedulerStatus(w *output.Printer, resp *metasrvpb.GetSchedulerResponse) {
+func printSchedulerStatus(w *output.Printer, resp *metasrvpb.GetSchedulerResponse) {
 	if p := resp.Settings.GetPause(); p != nil {
 		w.Printf("%s\nEnd the pause: metactl scheduler resume\n\n", pauseText(p))
 	}
@@ -97,10 +97,10 @@ func schedulerStatus(w *output.Printer, resp *metasrvpb.GetSchedulerResponse) {
 		w.Printf("\nThe datanodes are used by %s on average. The spread is %.3f (0 is even).\n", percentText(b.MeanUtilisation), b.Spread)
 	}
 	w.Printf("\n")
-	schedulerLimits(w, resp.Settings)
+	printSchedulerLimits(w, resp.Settings)
 	if len(resp.Settings.GetRules()) > 0 {
 		w.Printf("\n")
-		placementRules(w, resp.Settings)
+		printPlacementRules(w, resp.Settings)
 	}
 	if tables := resp.Settings.GetExcludedTables(); len(tables) > 0 {
 		w.Printf("\n")
@@ -112,7 +112,7 @@ func schedulerStatus(w *output.Printer, resp *metasrvpb.GetSchedulerResponse) {
 	}
 }
 
-func schedulerLimits(w *output.Printer, s *metasrvpb.SchedulerSettings) {
+func printSchedulerLimits(w *output.Printer, s *metasrvpb.SchedulerSettings) {
 	copies, speed := "no limit", "no limit"
 	if s.GetCopies() > 0 {
 		copies = output.Number(s.GetCopies())
@@ -131,14 +131,14 @@ func schedulerLimits(w *output.Printer, s *metasrvpb.SchedulerSettings) {
 	g.Row("Copies from and to a datanode at once", output.Number(s.GetCopiesPerNode()))
 	g.Row("Copies in the cluster at once", copies)
 	g.Row("Copied data", speed)
-	g.Row("Rest of a region after a move", output.Duration(millis(s.GetMoveRestMs())))
-	g.Row("Rest after a change of its leader", output.Duration(millis(s.GetLeaderRestMs())))
+	g.Row("Rest of a region after a move", output.Duration(millisToDuration(s.GetMoveRestMs())))
+	g.Row("Rest after a change of its leader", output.Duration(millisToDuration(s.GetLeaderRestMs())))
 	g.Row("Minimum of datanodes", fewest)
 	g.Row("Maximum of datanodes", most)
-	g.Row("Datanodes are added for the next", output.Duration(millis(s.GetAddNodeAheadMs())))
-	g.Row("Datanodes are removed by the last", output.Duration(millis(s.GetRemoveNodePastMs())))
-	g.Row("Rest until another datanode is added", output.Duration(millis(s.GetAddNodeRestMs())))
-	g.Row("Rest until another one is removed", output.Duration(millis(s.GetRemoveNodeRestMs())))
+	g.Row("Datanodes are added for the next", output.Duration(millisToDuration(s.GetAddNodeAheadMs())))
+	g.Row("Datanodes are removed by the last", output.Duration(millisToDuration(s.GetRemoveNodePastMs())))
+	g.Row("Rest until another datanode is added", output.Duration(millisToDuration(s.GetAddNodeRestMs())))
+	g.Row("Rest until another one is removed", output.Duration(millisToDuration(s.GetRemoveNodeRestMs())))
 	times := "at any time"
 	for i, window := range s.GetWindows() {
 		if i == 0 {
@@ -154,7 +154,7 @@ func schedulerLimits(w *output.Printer, s *metasrvpb.SchedulerSettings) {
 func (a *app) schedulerSetCommand() *cobra.Command {
 	reason := ""
 	cmd := &cobra.Command{
-		Use: "set POLICY MODE", Args: args(cobra.ExactArgs(2), "a policy and a mode"),
+		Use: "set POLICY MODE", Args: expectArgs(cobra.ExactArgs(2), "a policy and a mode"),
 		Short: "Choose whether a policy is off, advises, or acts",
 		Example: `  metactl scheduler set balance advise
   metactl scheduler set relief off --reason 'load test until Friday'`,
@@ -181,7 +181,7 @@ func (a *app) schedulerSetCommand() *cobra.Command {
 	var b strings.Builder
 	b.WriteString("Chooses what a policy may do. Running changes go on.\n\n")
 	for n, name := range schedulerPolicies() {
-		b.WriteString(string(output.Textf("%-9s %s\n", name+":", policyAims[metasrvpb.SchedulerPolicy(n+1)])))
+		b.WriteString(string(output.Textf("%-9s %s\n", name+":", policyDescriptions[metasrvpb.SchedulerPolicy(n+1)])))
 	}
 	b.WriteString("\noff:     it decides nothing\nadvise:  its decisions wait for a person: metactl decision approve ID\n" +
 		"auto:    its decisions are executed at once\ndefault: auto for balance, relief and rules, advise for split and capacity")
@@ -245,7 +245,7 @@ Drains, repairs and balancing share one budget of copies and bandwidth. The data
 				return usagef("name at least one limit, such as --copies 4")
 			}
 			return a.configureScheduler(cmd.Context(), &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: l}},
-				schedulerLimits)
+				printSchedulerLimits)
 		},
 	}
 	cmd.Flags().Uint32Var(&perNode, "copies-per-node", 0, "`N` copies from and to a datanode at once (default 2)")

@@ -40,7 +40,7 @@ const maxPause = 30 * 24 * time.Hour
 func pauseText(p *metasrvpb.SchedulerPause) string {
 	text := "the scheduler is paused since " + output.Date(p.GetSinceMs())
 	if p.GetDurationMs() != 0 {
-		text += ", until " + output.Date(p.GetSinceMs()+millis(p.GetDurationMs()).Milliseconds())
+		text += ", until " + output.Date(p.GetSinceMs()+millisToDuration(p.GetDurationMs()).Milliseconds())
 	}
 	if p.GetReason() != "" {
 		text += ": " + p.GetReason()
@@ -79,10 +79,10 @@ func (a *app) schedulerIncludeCommand() *cobra.Command {
 // exclusionCommand returns the "scheduler exclude" or "scheduler include" command.
 func (a *app) exclusionCommand(verb, short, result string, set func(*metasrvpb.ConfigureSchedulerRequest, *metasrvpb.TableName)) *cobra.Command {
 	return &cobra.Command{
-		Use: verb + " TABLE", Args: args(cobra.ExactArgs(1), "the name of a table"), ValidArgsFunction: a.completeTables,
+		Use: verb + " TABLE", Args: expectArgs(cobra.ExactArgs(1), "the name of a table"), ValidArgsFunction: a.completeTables,
 		Short: short, Example: "  metactl scheduler " + verb + " orders",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name, err := a.tableNamed(args[0])
+			name, err := a.parseTableArg(args[0])
 			if err != nil {
 				return err
 			}

@@ -23,7 +23,7 @@ func (a *app) schedulerRuleCommand() *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return a.listRules(cmd.Context()) },
 	}
 	remove := &cobra.Command{
-		Use: "remove NAME", Args: args(cobra.ExactArgs(1), "the name of a rule"),
+		Use: "remove NAME", Args: expectArgs(cobra.ExactArgs(1), "the name of a rule"),
 		Short:   "Remove a placement rule",
 		Example: "  metactl scheduler rule remove near-writers",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -32,7 +32,7 @@ func (a *app) schedulerRuleCommand() *cobra.Command {
 			}, func(w *output.Printer, _ *metasrvpb.SchedulerSettings) { w.Printf("rule %s is removed\n", args[0]) })
 		},
 	}
-	return group("rule", "Where replicas and region leaders should be, by the labels of datanodes", a.ruleSetCommand(), remove, list)
+	return commandGroup("rule", "Where replicas and region leaders should be, by the labels of datanodes", a.ruleSetCommand(), remove, list)
 }
 
 func (a *app) listRules(ctx context.Context) error {
@@ -41,7 +41,7 @@ func (a *app) listRules(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return a.show(resp, func(w *output.Printer) { placementRules(w, resp.Settings) })
+		return a.show(resp, func(w *output.Printer) { printPlacementRules(w, resp.Settings) })
 	})
 }
 
@@ -49,7 +49,7 @@ func (a *app) ruleSetCommand() *cobra.Command {
 	rule := &metasrvpb.PlacementRule{}
 	var table, schema, catalog string
 	cmd := &cobra.Command{
-		Use: "set NAME", Args: args(cobra.ExactArgs(1), "a name for the rule"),
+		Use: "set NAME", Args: expectArgs(cobra.ExactArgs(1), "a name for the rule"),
 		Short: "Add a placement rule, or replace the one with the same name",
 		Long: `Adds a placement rule, or replaces the one with the same name. A rule is about all regions, or about the regions of a table, a schema
 or a catalog. Policy "rules" moves replicas and region leaders to follow it.
@@ -60,14 +60,14 @@ or a catalog. Policy "rules" moves replicas and region leaders to follow it.
   metactl scheduler rule set zones --spread zone`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			rule.Name = args[0]
-			if rule.TableName, err = a.scope(table, schema, catalog); err != nil {
+			if rule.TableName, err = a.parseRuleScope(table, schema, catalog); err != nil {
 				return err
 			}
 			req := &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Rule{Rule: rule}}
-			if err := a.configureScheduler(cmd.Context(), req, placementRules); err != nil {
+			if err := a.configureScheduler(cmd.Context(), req, printPlacementRules); err != nil {
 				return err
 			}
-			a.warnOfUnknownNames(cmd.Context(), rule)
+			a.warnUnknownRuleTargets(cmd.Context(), rule)
 			return nil
 		},
 	}
@@ -82,9 +82,9 @@ or a catalog. Policy "rules" moves replicas and region leaders to follow it.
 	return cmd
 }
 
-// warnOfUnknownNames warns if rule references a table or label that doesn't exist. This is not an
+// warnUnknownRuleTargets warns if rule references a table or label that doesn't exist. This is not an
 // error, because the table or the datanodes may be added later.
-func (a *app) warnOfUnknownNames(ctx context.Context, rule *metasrvpb.PlacementRule) {
+func (a *app) warnUnknownRuleTargets(ctx context.Context, rule *metasrvpb.PlacementRule) {
 	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error { // best effort: the rule is already set
 		if rule.GetTableName().GetTableName() != "" {
 			_, err := c.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{TableName: rule.TableName})
@@ -123,13 +123,13 @@ func unknownLabels(rule *metasrvpb.PlacementRule, nodes []*metasrvpb.Node) []str
 	return slices.Sorted(maps.Keys(unknown))
 }
 
-// scope converts the --table, --schema or --catalog flag to the scope of a placement rule. nil
+// parseRuleScope converts the --table, --schema or --catalog flag to the scope of a placement rule. nil
 // means all regions.
-func (a *app) scope(table, schema, catalog string) (*metasrvpb.TableName, error) {
+func (a *app) parseRuleScope(table, schema, catalog string) (*metasrvpb.TableName, error) {
 	switch {
 	case table != "":
-		name, err := a.tableNamed(table)
-		return toProto(name), err
+		name, err := a.parseTableArg(table)
+		return tableNameToProto(name), err
 	case schema != "":
 		catalog, schema, err := parseSchemaName(schema)
 		return &metasrvpb.TableName{CatalogName: catalog, SchemaName: schema}, err
@@ -139,8 +139,8 @@ func (a *app) scope(table, schema, catalog string) (*metasrvpb.TableName, error)
 	return nil, nil
 }
 
-// placementRules prints the placement rules in s as a table.
-func placementRules(w *output.Printer, s *metasrvpb.SchedulerSettings) {
+// printPlacementRules prints the placement rules in s as a table.
+func printPlacementRules(w *output.Printer, s *metasrvpb.SchedulerSettings) {
 	if len(s.GetRules()) == 0 {
 		w.Printf("there are no placement rules\n")
 		return

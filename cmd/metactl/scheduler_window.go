@@ -15,10 +15,10 @@ func (a *app) schedulerWindowCommand() *cobra.Command {
 	set := func(cmd *cobra.Command, change *metasrvpb.TimeWindows) error {
 		return a.configureScheduler(cmd.Context(), &metasrvpb.ConfigureSchedulerRequest{
 			Change: &metasrvpb.ConfigureSchedulerRequest_Windows{Windows: change},
-		}, schedulerLimits)
+		}, printSchedulerLimits)
 	}
 	add := &cobra.Command{
-		Use: "add WINDOW", Args: args(cobra.RangeArgs(1, 2), "a time of the day, and perhaps days"),
+		Use: "add WINDOW", Args: expectArgs(cobra.RangeArgs(1, 2), "a time of the day, and perhaps days"),
 		Short: "Allow changes in one more part of the day",
 		Long: `Allows changes in one more part of the day. With at least one window, metasrv begins no change outside of the windows. Changes that
 run at the end of a window go on.
@@ -38,7 +38,7 @@ Times are in UTC. If the end is not after the begin, the window ends on the next
 		Example: "  metactl scheduler window clear",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return set(cmd, &metasrvpb.TimeWindows{}) },
 	}
-	return group("window", "When metasrv may begin changes", add, clear)
+	return commandGroup("window", "When metasrv may begin changes", add, clear)
 }
 
 // weekdays lists the day names, indexed by the numbers in TimeWindow.Weekdays.
@@ -52,8 +52,8 @@ func parseWindow(s string) (*metasrvpb.TimeWindow, error) {
 		return nil, wrong
 	}
 	from, to, ok := strings.Cut(fields[0], "-")
-	begin, beginErr := parseMinute(from)
-	end, endErr := parseMinute(to)
+	begin, beginErr := parseMinuteOfDay(from)
+	end, endErr := parseMinuteOfDay(to)
 	if !ok || beginErr != nil || endErr != nil || from == endOfDay {
 		return nil, wrong
 	}
@@ -85,8 +85,8 @@ func parseWindow(s string) (*metasrvpb.TimeWindow, error) {
 // endOfDay is accepted for midnight, but only as the end of a time window.
 const endOfDay = "24:00"
 
-// parseMinute parses an HH:MM time as minutes since midnight.
-func parseMinute(s string) (uint32, error) {
+// parseMinuteOfDay parses an HH:MM time as minutes since midnight.
+func parseMinuteOfDay(s string) (uint32, error) {
 	if s == endOfDay {
 		return 0, nil
 	}

@@ -23,7 +23,7 @@ func (a *app) sessionCommand() *cobra.Command {
 	}
 	list.Flags().Uint32Var(&limit, "limit", limit, "`N` maximum number of sessions to list")
 	ttl := &cobra.Command{
-		Use: "ttl DURATION", Args: args(cobra.ExactArgs(1), "a duration"),
+		Use: "ttl DURATION", Args: expectArgs(cobra.ExactArgs(1), "a duration"),
 		Short: "Change how long a session is kept after its last use",
 		Long: `Changes how long after its last use a session is forgotten, from 10s to 168h.
 
@@ -41,7 +41,7 @@ OUTCOME_UNKNOWN, so the time must outlast their retries. A shorter time counts w
 			})
 		},
 	}
-	return group("session", "Clients whose requests are executed once", list, ttl)
+	return commandGroup("session", "Clients whose requests are executed once", list, ttl)
 }
 
 func (a *app) listSessions(ctx context.Context, c *client.Client, limit uint32) error {
@@ -59,16 +59,16 @@ func (a *app) listSessions(ctx context.Context, c *client.Client, limit uint32) 
 		Columns: func(*metasrvpb.SessionsResponse) []string { return []string{"SESSION", "IDLE", "RESULTS", "BYTES"} },
 		Rows: func(g *output.Grid, page *metasrvpb.SessionsResponse) {
 			for _, s := range page.Sessions {
-				g.Row(output.Number(s.Session), output.Duration(millis(s.IdleMs)), output.Number(s.Results), output.Size(s.ResultBytes))
+				g.Row(output.Number(s.Session), output.Duration(millisToDuration(s.IdleMs)), output.Number(s.Results), output.Size(s.ResultBytes))
 			}
 		},
-		Footer: sessionTimes,
+		Footer: printSessionTTL,
 	})
 }
 
-func sessionTimes(w *output.Printer, resp *metasrvpb.SessionsResponse) {
-	w.Printf("\n%s, kept for %s after the last use\n", output.Plural(resp.Open, "open session"), output.Duration(millis(resp.TtlMs)))
+func printSessionTTL(w *output.Printer, resp *metasrvpb.SessionsResponse) {
+	w.Printf("\n%s, kept for %s after the last use\n", output.Plural(resp.Open, "open session"), output.Duration(millisToDuration(resp.TtlMs)))
 	if resp.ConfiguredTtlMs != resp.TtlMs {
-		w.Printf("%s was set, and takes effect when the longer time has passed since the change\n", output.Duration(millis(resp.ConfiguredTtlMs)))
+		w.Printf("%s was set, and takes effect when the longer time has passed since the change\n", output.Duration(millisToDuration(resp.ConfiguredTtlMs)))
 	}
 }

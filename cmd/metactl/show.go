@@ -37,4 +37,4 @@ func pageLimit(token string) uint32 {
 	return 5000
 }
 
-func millis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
+func millisToDuration(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -47,7 +47,7 @@ It shows how evenly the nodes were used, and what that took. Without --policy it
 		Example: `  metactl simulate monday.json.gz
   metactl simulate monday.json.gz --policy balance --decisions - | head
   metactl simulate monday.json.gz --plot monday.svg`,
-		Args: args(cobra.ExactArgs(1), "one FILE"),
+		Args: expectArgs(cobra.ExactArgs(1), "one FILE"),
 		RunE: func(_ *cobra.Command, args []string) error { return a.simulate(args[0], s) },
 	}
 	flags := cmd.Flags()

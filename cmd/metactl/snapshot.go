@@ -24,7 +24,7 @@ import (
 )
 
 func (a *app) snapshotCommand() *cobra.Command {
-	one := args(cobra.ExactArgs(1), "the path of a snapshot")
+	one := expectArgs(cobra.ExactArgs(1), "the path of a snapshot")
 	yes := false
 	save := &cobra.Command{
 		Use: "save FILE", Args: one,
@@ -74,7 +74,7 @@ With - as FILE, the snapshot goes to the standard output, and is verified on its
 			return usagef("metactl can't restore a snapshot. Run this on the machine of the new member: metasrv restore FILE --member-id ID --data-dir NEW-FOLDER --raft-addr HOST:PORT")
 		},
 	}
-	return group("snapshot", "Backups of the cluster's state", save, inspect, verify, restore)
+	return commandGroup("snapshot", "Backups of the cluster's state", save, inspect, verify, restore)
 }
 
 // saveSnapshot downloads a snapshot to a temporary file, verifies it, and renames it to path.
@@ -177,12 +177,12 @@ func (a *app) receiveSnapshot(ctx context.Context, w io.Writer) error {
 	if err := dialAny(ctx, a.endpoints); err != nil {
 		return err
 	}
-	c, err := a.client()
+	c, err := a.newClient()
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	ctx, progress, cancel := stallContext(ctx, a.timeout)
+	ctx, progress, cancel := withIdleTimeout(ctx, a.timeout)
 	defer cancel()
 	stream, err := c.Maintenance().Snapshot(ctx, &metasrvpb.SnapshotRequest{Header: a.readHeader()}, grpc.MaxCallRecvMsgSize(16<<20))
 	if err != nil {
@@ -224,21 +224,21 @@ var recordKinds = []struct{ prefix, name string }{
 
 // snapshotInfo is the output of "metactl snapshot inspect".
 type snapshotInfo struct {
-	File        string         `json:"file"`
-	Bytes       int64          `json:"bytes"`
-	Version     uint32         `json:"version"`
-	ClusterID   uint64         `json:"clusterId,string"`
-	Incarnation uint64         `json:"clusterIncarnation,string"`
-	Index       uint64         `json:"index,string"`
-	Term        uint64         `json:"term,string"`
-	Revision    uint64         `json:"revision,string"`
-	Hash        string         `json:"stateHash,omitempty"`
-	Keys        uint64         `json:"keys,string"`
-	Kinds       []snapshotKind `json:"kinds"`
+	File        string        `json:"file"`
+	Bytes       int64         `json:"bytes"`
+	Version     uint32        `json:"version"`
+	ClusterID   uint64        `json:"clusterId,string"`
+	Incarnation uint64        `json:"clusterIncarnation,string"`
+	Index       uint64        `json:"index,string"`
+	Term        uint64        `json:"term,string"`
+	Revision    uint64        `json:"revision,string"`
+	Hash        string        `json:"stateHash,omitempty"`
+	Keys        uint64        `json:"keys,string"`
+	Kinds       []prefixStats `json:"kinds"`
 }
 
-// snapshotKind counts the keys and bytes under one key prefix.
-type snapshotKind struct {
+// prefixStats counts the keys and bytes under one key prefix.
+type prefixStats struct {
 	Prefix string `json:"prefix"`
 	Name   string `json:"name,omitempty"`
 	Keys   uint64 `json:"keys,string"`
@@ -257,7 +257,7 @@ func readSnapshot(path string) (*snapshotInfo, error) {
 		return nil, err
 	}
 	s := &snapshotInfo{File: path, Bytes: stat.Size()}
-	kinds := map[string]*snapshotKind{}
+	kinds := map[string]*prefixStats{}
 	err = snapshot.Read(f, func(m *storagepb.ImageMeta) error {
 		s.Version, s.ClusterID, s.Incarnation = m.Version, m.ClusterId, m.ClusterIncarnation
 		s.Index, s.Term, s.Revision, s.Keys = m.Index, m.Term, m.Revision, m.Keys
@@ -266,7 +266,7 @@ func readSnapshot(path string) (*snapshotInfo, error) {
 		}
 		return nil
 	}, func(key, value []byte) error {
-		k := kindOf(kinds, key)
+		k := prefixStatsFor(kinds, key)
 		k.Keys++
 		k.Bytes += uint64(len(key) + len(value))
 		return nil
@@ -277,11 +277,11 @@ func readSnapshot(path string) (*snapshotInfo, error) {
 	for _, k := range kinds {
 		s.Kinds = append(s.Kinds, *k)
 	}
-	slices.SortFunc(s.Kinds, func(a, b snapshotKind) int { return strings.Compare(a.Prefix, b.Prefix) })
+	slices.SortFunc(s.Kinds, func(a, b prefixStats) int { return strings.Compare(a.Prefix, b.Prefix) })
 	return s, nil
 }
 
-func kindOf(kinds map[string]*snapshotKind, key []byte) *snapshotKind {
+func prefixStatsFor(kinds map[string]*prefixStats, key []byte) *prefixStats {
 	prefix, name := "", ""
 	for _, p := range recordKinds {
 		if bytes.HasPrefix(key, []byte(p.prefix)) {
@@ -294,7 +294,7 @@ func kindOf(kinds map[string]*snapshotKind, key []byte) *snapshotKind {
 		prefix = string(before) + "/"
 	}
 	if kinds[prefix] == nil {
-		kinds[prefix] = &snapshotKind{Prefix: prefix, Name: name}
+		kinds[prefix] = &prefixStats{Prefix: prefix, Name: name}
 	}
 	return kinds[prefix]
 }

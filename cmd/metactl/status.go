@@ -40,7 +40,7 @@ WCU is a write of up to 1 KB.`,
 			if wait < 0 {
 				return usagef("--wait is %v; it must not be negative", wait)
 			}
-			return a.status(cmd.Context(), wait)
+			return a.runStatus(cmd.Context(), wait)
 		},
 	}
 	cmd.Flags().DurationVar(&wait, "wait", 0, "`DURATION` longest wait for a healthy cluster, such as 30s or 5m")
@@ -49,12 +49,12 @@ WCU is a write of up to 1 KB.`,
 
 // unhealthyError reports the cluster problems that "metactl status" or "metactl hash" found.
 type unhealthyError struct {
-	faults []string
+	problems []string
 	// code is the exit code. 0 means exitFailed.
 	code int
 }
 
-func (e *unhealthyError) Error() string { return strings.Join(e.faults, "\n         ") }
+func (e *unhealthyError) Error() string { return strings.Join(e.problems, "\n         ") }
 
 // statusInterval is the pause between two checks of status --wait.
 const statusInterval = time.Second
@@ -67,9 +67,9 @@ type healthCheck struct {
 	stats *metasrvpb.StatsResponse
 }
 
-// status prints the cluster status. It first waits for the cluster to become healthy, for at most
+// runStatus prints the cluster status. It first waits for the cluster to become healthy, for at most
 // the given duration.
-func (a *app) status(ctx context.Context, wait time.Duration) error {
+func (a *app) runStatus(ctx context.Context, wait time.Duration) error {
 	found, err := a.awaitHealth(ctx, wait)
 	if err != nil {
 		return err
@@ -81,9 +81,9 @@ func (a *app) status(ctx context.Context, wait time.Duration) error {
 	case health.Healthy:
 		return nil
 	case health.Degraded:
-		return &unhealthyError{faults: found.healthStatus.Problems, code: exitDegraded}
+		return &unhealthyError{problems: found.healthStatus.Problems, code: exitDegraded}
 	}
-	return &unhealthyError{faults: found.healthStatus.Problems, code: exitUnavailable}
+	return &unhealthyError{problems: found.healthStatus.Problems, code: exitUnavailable}
 }
 
 // awaitHealth polls the cluster until it is healthy or the wait duration has passed, and returns
@@ -104,7 +104,7 @@ func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (healthCheck,
 		state, first := "no member responds", ""
 		un, unreachable := errors.AsType[*unreachableError](err)
 		switch {
-		case unreachable && len(un.results) > 0 && un.results[0].failureKind() == refusing:
+		case unreachable && len(un.results) > 0 && un.results[0].failureKind() == failureRejected:
 			state, first = "a member refuses this caller", ": "+un.results[0].describe()
 		case err == nil:
 			state = fmt.Sprintf("%s, %s", found.healthStatus.State, output.Plural(uint64(len(found.healthStatus.Problems)), "problem"))
@@ -138,7 +138,7 @@ func (a *app) checkCluster(ctx context.Context) (healthCheck, error) {
 	defer cancelProbe()
 	found := a.probeCluster(probe)
 	results, members := found.results, found.members
-	if !slices.ContainsFunc(results, probeResult.inTime) {
+	if !slices.ContainsFunc(results, probeResult.finishedInTime) {
 		// All probes timed out. The members may just be slow, so report a timeout rather than an
 		// outage.
 		return healthCheck{}, fmt.Errorf("no member responded: %w", context.DeadlineExceeded)
@@ -148,8 +148,8 @@ func (a *app) checkCluster(ctx context.Context) (healthCheck, error) {
 		return healthCheck{}, &unreachableError{results}
 	}
 
-	cluster := clusterOf(results, members)
-	cluster.Faults = append(found.faults, cluster.Faults...)
+	cluster := healthInput(results, members)
+	cluster.Faults = append(found.problems, cluster.Faults...)
 	if cluster.Leader != nil && len(members) == 0 {
 		cluster.Faults = append(cluster.Faults, health.MembersUnread())
 	}
@@ -168,5 +168,5 @@ func (a *app) checkCluster(ctx context.Context) (healthCheck, error) {
 
 // allFailed reports whether every endpoint returned an error before the timeout.
 func allFailed(results []probeResult) bool {
-	return !slices.ContainsFunc(results, func(a probeResult) bool { return a.err == nil || !a.inTime() })
+	return !slices.ContainsFunc(results, func(a probeResult) bool { return a.err == nil || !a.finishedInTime() })
 }

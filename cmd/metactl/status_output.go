@@ -13,7 +13,7 @@ import (
 
 func (a *app) showStatus(healthStatus health.Status, results []probeResult, stats *metasrvpb.StatsResponse) error {
 	if a.format == output.FormatJSON {
-		return a.statusJSON(healthStatus, results, stats)
+		return a.printStatusJSON(healthStatus, results, stats)
 	}
 	var b strings.Builder
 	w := output.NewPrinter(&b)
@@ -26,12 +26,12 @@ func (a *app) showStatus(healthStatus health.Status, results []probeResult, stat
 		}
 		s := a.status
 		role := a.role()
-		if a.foreign {
+		if a.otherCluster {
 			role = "other cluster"
 		}
 		g.Row(s.GetMember().GetId(), a.endpoint, role, output.Number(s.Term), output.Number(s.GetHeader().GetRevision()),
 			output.Number(s.AppliedIndex), output.Number(s.FlushedIndex), output.Size(uint64(max(0, s.ImageBytes))),
-			output.Duration(millis(s.UptimeMs)), s.GetMember().GetVersion())
+			output.Duration(millisToDuration(s.UptimeMs)), s.GetMember().GetVersion())
 	}
 	g.Flush()
 	w.Printf("\nleader  %s\n", leaderLine(results))
@@ -44,7 +44,7 @@ func (a *app) showStatus(healthStatus health.Status, results []probeResult, stat
 	for _, notice := range healthStatus.Notices {
 		w.Printf("notice  %s\n", notice)
 	}
-	return a.out.Raw(b.String())
+	return a.out.PrintRaw(b.String())
 }
 
 // unknownNodesText returns the suffix for the node counts if some nodes have sent no heartbeat yet.
@@ -59,13 +59,13 @@ func leaderLine(results []probeResult) string {
 	if leader := leaderOf(results); leader != nil {
 		return fmt.Sprintf("%s at %s, in term %d", leader.status.GetMember().GetId(), leader.endpoint, leader.status.Term)
 	}
-	if missingLeaderText(results) == noLeader {
+	if missingLeaderText(results) == msgNoLeader {
 		return "none"
 	}
 	return "not known"
 }
 
-func (a *app) statusJSON(healthStatus health.Status, results []probeResult, stats *metasrvpb.StatsResponse) error {
+func (a *app) printStatusJSON(healthStatus health.Status, results []probeResult, stats *metasrvpb.StatsResponse) error {
 	type member struct {
 		Endpoint string          `json:"endpoint"`
 		Member   string          `json:"member,omitempty"`

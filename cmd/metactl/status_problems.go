@@ -7,23 +7,23 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// clusterOf builds the input of health.Evaluate from the probe results and the member list. It
+// healthInput builds the input of health.Evaluate from the probe results and the member list. It
 // leaves Stats unset.
-func clusterOf(results []probeResult, members []*metasrvpb.Member) health.Cluster {
+func healthInput(results []probeResult, members []*metasrvpb.Member) health.Cluster {
 	var c health.Cluster
 	leader := leaderOf(results)
 	c.Faults = unreachableProblems(results, leader != nil)
 	if leader != nil {
 		c.Leader = leader.status
-		c.Faults = append(c.Faults, cutOffProblems(results, leader)...)
+		c.Faults = append(c.Faults, isolatedMemberProblems(results, leader)...)
 	}
-	if claims := claimProblems(results); len(claims) > 0 {
+	if claims := claimedMemberProblems(results); len(claims) > 0 {
 		c.Faults = append(c.Faults, claims...)
 	} else {
 		// Skip responses from another cluster at a member's advertised address, because
 		// wrongAddressProblems already reports them.
 		c.Faults = append(c.Faults, mixedClusterProblems(slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool {
-			return a.foreign && len(membersAt(members, a.endpoint)) > 0
+			return a.otherCluster && len(membersAt(members, a.endpoint)) > 0
 		}))...)
 	}
 	if leader == nil {
@@ -32,7 +32,7 @@ func clusterOf(results []probeResult, members []*metasrvpb.Member) health.Cluste
 	voters := map[string]bool{}
 	for _, m := range members {
 		voters[m.GetId()] = m.GetVoter()
-		if slices.ContainsFunc(results, func(a probeResult) bool { return a.err == nil && !a.foreign && a.id == m.GetId() }) {
+		if slices.ContainsFunc(results, func(a probeResult) bool { return a.err == nil && !a.otherCluster && a.id == m.GetId() }) {
 			continue
 		}
 		c.Members = append(c.Members, health.Member{ID: m.GetId(), Voter: m.GetVoter(), NonVoter: !m.GetVoter()})
@@ -42,7 +42,7 @@ func clusterOf(results []probeResult, members []*metasrvpb.Member) health.Cluste
 	}
 	for _, a := range results {
 		counted := slices.ContainsFunc(c.Members, func(m health.Member) bool { return m.ID == a.id }) // skip duplicate processes
-		if a.err == nil && !a.foreign && !counted {
+		if a.err == nil && !a.otherCluster && !counted {
 			votes, listed := voters[a.id]
 			c.Members = append(c.Members, health.Member{ID: a.id, Voter: votes, NonVoter: listed && !votes, Status: a.status})
 		}
@@ -55,7 +55,7 @@ func clusterOf(results []probeResult, members []*metasrvpb.Member) health.Cluste
 func leaderOf(results []probeResult) *probeResult {
 	var leader *probeResult
 	for i, a := range results {
-		if a.err == nil && !a.foreign && a.role() == "leader" && (leader == nil || a.status.Term > leader.status.Term) {
+		if a.err == nil && !a.otherCluster && a.role() == "leader" && (leader == nil || a.status.Term > leader.status.Term) {
 			leader = &results[i]
 		}
 	}
@@ -78,15 +78,15 @@ func unreachableProblems(results []probeResult, hasLeader bool) (faults []health
 		switch {
 		case hasLeader && health.IsAuthMissing(leaderOf(results).status.GetProblems(), a.id): // already reported by the leader
 		case a.id == "" && hasLeader:
-			faults = append(faults, health.EndpointUnknown(a.failure(), working))
+			faults = append(faults, health.EndpointUnknown(a.failureMessage(), working))
 		case a.failureKind().isReachable():
-			faults = append(faults, health.CallerRefused(a.id, a.failure(), causeOf(a.err).refusal))
+			faults = append(faults, health.CallerRefused(a.id, a.failureMessage(), causeOf(a.err).refusal))
 		case a.id == "":
-			faults = append(faults, health.EndpointSilent(a.failure()))
-		case a.inRaft && !a.inTime():
-			faults = append(faults, health.ClientPortHangs(a.id, a.failure(), a.id == namedLeader(results)))
+			faults = append(faults, health.EndpointSilent(a.failureMessage()))
+		case a.activeInRaft && !a.finishedInTime():
+			faults = append(faults, health.ClientPortHangs(a.id, a.failureMessage(), a.id == reportedLeaderID(results)))
 		default:
-			faults = append(faults, health.MemberUnreached(a.id, a.failure(), hasLeader))
+			faults = append(faults, health.MemberUnreached(a.id, a.failureMessage(), hasLeader))
 		}
 	}
 	return faults
@@ -95,21 +95,21 @@ func unreachableProblems(results []probeResult, hasLeader bool) (faults []health
 // noLeaderProblem diagnoses why results contain no metasrv leader.
 func noLeaderProblem(results []probeResult) health.Problem {
 	running := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return a.err != nil && !a.failureKind().isReachable() })
-	if namedLeader(results) == "" && 2*len(running) > len(results) && slices.ContainsFunc(results, func(a probeResult) bool { return health.OnlyTLSFails(a.status) }) {
+	if reportedLeaderID(results) == "" && 2*len(running) > len(results) && slices.ContainsFunc(results, func(a probeResult) bool { return health.OnlyTLSFails(a.status) }) {
 		return health.TLSPreventsElection()
 	}
 	if first := waitingMember(results); first != nil {
 		return health.Waiting(first.id, first.status.WaitsFor)
 	}
-	if wrong := missingLeaderText(results); wrong != noLeader {
+	if wrong := missingLeaderText(results); wrong != msgNoLeader {
 		return health.LeaderUnreached(wrong)
 	}
 	return health.NoLeader()
 }
 
-// cutOffProblems returns a problem for each reachable member that sees no leader, although leader
+// isolatedMemberProblems returns a problem for each reachable member that sees no leader, although leader
 // exists. A likely cause is a wrong raft address for that member.
-func cutOffProblems(results []probeResult, leader *probeResult) (faults []health.Problem) {
+func isolatedMemberProblems(results []probeResult, leader *probeResult) (faults []health.Problem) {
 	cluster := leader.status.GetHeader().GetClusterId()
 	for _, a := range results {
 		isMember := a.err == nil && a.status.GetWaitsFor() == "" && a.status.GetHeader().GetClusterId() == cluster
@@ -121,9 +121,9 @@ func cutOffProblems(results []probeResult, leader *probeResult) (faults []health
 	return faults
 }
 
-// claimProblems returns a problem for each process that another cluster claims as its member. This
+// claimedMemberProblems returns a problem for each process that another cluster claims as its member. This
 // explains differing cluster ids even though the endpoints are correct.
-func claimProblems(results []probeResult) (faults []health.Problem) {
+func claimedMemberProblems(results []probeResult) (faults []health.Problem) {
 	for _, a := range results {
 		if claim := a.status.GetClaimedBy(); claim != "" {
 			faults = append(faults, health.MemberClaimed(claim))

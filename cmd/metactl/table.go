@@ -16,7 +16,7 @@ import (
 )
 
 func (a *app) tableCommand() *cobra.Command {
-	cmd := group("table", "Tables and their routes",
+	cmd := commandGroup("table", "Tables and their routes",
 		a.tableListCommand(),
 		a.tableGetCommand(),
 		a.tableRouteCommand(), a.tableLoadCommand(),
@@ -53,10 +53,10 @@ func (a *app) newTableCommand(
 ) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short,
-		Args:              args(cobra.ExactArgs(1), "the name of a table"),
+		Args:              expectArgs(cobra.ExactArgs(1), "the name of a table"),
 		ValidArgsFunction: a.completeTables,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name, err := a.tableNamed(args[0])
+			name, err := a.parseTableArg(args[0])
 			if err != nil {
 				return err
 			}
@@ -74,7 +74,7 @@ func (a *app) tableGetCommand() *cobra.Command {
 }
 
 func (a *app) tableRouteCommand() *cobra.Command {
-	cmd := a.newTableCommand("route NAME", "Show where a table's regions are", a.routeTable)
+	cmd := a.newTableCommand("route NAME", "Show where a table's regions are", a.showTableRoute)
 	cmd.Long = "Shows which rows each region of a table has, and which nodes have its replicas.\n\n" + regionHelp
 	cmd.Example = "  metactl table route greptime.public.cpu"
 	return cmd
@@ -132,7 +132,7 @@ func compareNames(x, y *metasrvpb.TableName) int {
 func tableState(t *metasrvpb.Table) string { return output.EnumName(t.GetState(), "TABLE_STATE_") }
 
 func (a *app) getTable(ctx context.Context, c *client.Client, name metasrv.TableName) error {
-	resp, err := c.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{Header: a.readHeader(), TableName: toProto(name)})
+	resp, err := c.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{Header: a.readHeader(), TableName: tableNameToProto(name)})
 	if err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ func (a *app) routeOf(
 	ctx context.Context, c *client.Client, name metasrv.TableName,
 ) (*metasrvpb.RouteResponse, *metasrvpb.TableRoute, error) {
 	resp, err := c.Router().Route(ctx, &metasrvpb.RouteRequest{
-		Header: a.readHeader(), TableNames: []*metasrvpb.TableName{toProto(name)},
+		Header: a.readHeader(), TableNames: []*metasrvpb.TableName{tableNameToProto(name)},
 	})
 	if err != nil {
 		return nil, nil, err
@@ -191,7 +191,7 @@ func (a *app) routeOf(
 	return resp, resp.TableRoutes[0], nil
 }
 
-func (a *app) routeTable(ctx context.Context, c *client.Client, name metasrv.TableName) error {
+func (a *app) showTableRoute(ctx context.Context, c *client.Client, name metasrv.TableName) error {
 	resp, route, err := a.routeOf(ctx, c, name)
 	if err != nil {
 		return err
@@ -249,7 +249,7 @@ func (a *app) tableDropCommand() *cobra.Command {
 
 // confirmDrop shows which table will be dropped, and asks the user to type its name.
 func (a *app) confirmDrop(ctx context.Context, arg string) error {
-	name, err := a.tableNamed(arg)
+	name, err := a.parseTableArg(arg)
 	if err != nil {
 		return err
 	}
@@ -274,7 +274,7 @@ func (a *app) confirmDrop(ctx context.Context, arg string) error {
 func (a *app) dropTable(ctx context.Context, c *client.Client, name metasrv.TableName) error {
 	// Send an empty header: writes have no read level, and the client library adds the request id.
 	resp, err := c.Router().Delete(ctx, &metasrvpb.DeleteRequest{
-		Header: &metasrvpb.RequestHeader{}, TableName: toProto(name),
+		Header: &metasrvpb.RequestHeader{}, TableName: tableNameToProto(name),
 	})
 	if err != nil {
 		return err

@@ -10,9 +10,9 @@ import (
 	"github.com/metasrv/metasrv/cmd/internal/cli"
 )
 
-// tableNamed parses a table name argument. It saves the name in a.table, for "did you mean"
+// parseTableArg parses a table name argument. It saves the name in a.table, for "did you mean"
 // suggestions.
-func (a *app) tableNamed(arg string) (metasrv.TableName, error) {
+func (a *app) parseTableArg(arg string) (metasrv.TableName, error) {
 	name, err := parseTableName(arg)
 	a.table = name
 	return name, err

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// stallContext returns a context with an idle timeout of limit. Each call of progress resets the
+// withIdleTimeout returns a context with an idle timeout of limit. Each call of progress resets the
 // timeout.
-func stallContext(ctx context.Context, limit time.Duration) (_ context.Context, progress func(), cancel func()) {
+func withIdleTimeout(ctx context.Context, limit time.Duration) (_ context.Context, progress func(), cancel func()) {
 	ctx, end := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(limit, func() { end(fmt.Errorf("no data arrived for %v: %w", limit, context.DeadlineExceeded)) })
 	return ctx, func() { timer.Reset(limit) }, func() {

@@ -28,7 +28,7 @@ until each of them is revoked or confirmed. Look at "metactl token list" first, 
 		Example: "  metactl token confirm",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withTimedClient(cmd.Context(), a.confirmTokens) },
 	}
-	return group("token", "Tokens of callers, and their roles", a.tokenCreateCommand(), list, a.tokenRevokeCommand(), confirm)
+	return commandGroup("token", "Tokens of callers, and their roles", a.tokenCreateCommand(), list, a.tokenRevokeCommand(), confirm)
 }
 
 func (a *app) tokenCreateCommand() *cobra.Command {

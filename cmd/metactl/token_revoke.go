@@ -16,7 +16,7 @@ import (
 func (a *app) tokenRevokeCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "revoke NAME", Args: args(cobra.ExactArgs(1), "the name of a token"),
+		Use: "revoke NAME", Args: expectArgs(cobra.ExactArgs(1), "the name of a token"),
 		Short: "Revoke a token",
 		Long: `Revokes a token. Requests with it are refused at once, and its open streams end with their next message. A member that
 has lost the metasrv leader accepts the token until they are in contact again.

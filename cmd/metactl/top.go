@@ -20,8 +20,8 @@ const (
 	// minTopInterval is the shortest refresh interval of "metactl top". It limits the load on the
 	// cluster.
 	minTopInterval = 200 * time.Millisecond
-	// maxRanked is the region count above which "metactl top" ranks only the regions of one node.
-	maxRanked = 20_000
+	// maxRankedRegions is the region count above which "metactl top" ranks only the regions of one node.
+	maxRankedRegions = 20_000
 )
 
 // topOptions holds the flags of "metactl top".
@@ -34,7 +34,7 @@ type topOptions struct {
 }
 
 func (a *app) topCommand() *cobra.Command {
-	o := topOptions{sort: topKeys[0], rows: 10, interval: 2 * time.Second}
+	o := topOptions{sort: topSortKeys[0], rows: 10, interval: 2 * time.Second}
 	cmd := &cobra.Command{
 		Use: "top", Args: noArgs(),
 		Short: "Watch the load of nodes and the hottest regions",
@@ -42,32 +42,32 @@ func (a *app) topCommand() *cobra.Command {
 
 RCU/S, WCU/S and CCU/S are read, write and compute capacity units per second. One RCU is a read of up to 4 KB, one WCU is a
 write of up to 1 KB, and one CCU is 1 ms of CPU time of a query. The load of a region is the load of its leader. In a cluster
-with more than ` + fmt.Sprint(maxRanked) + ` regions, only the regions of one node are ranked: the busiest one, or --node.`,
+with more than ` + fmt.Sprint(maxRankedRegions) + ` regions, only the regions of one node are ranked: the busiest one, or --node.`,
 		Example: `  metactl top
   metactl top --sort writes -n 5 --interval 1s
   metactl top --once -o json`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.check(); err != nil {
+			if err := o.validate(); err != nil {
 				return err
 			}
-			return a.top(cmd.Context(), o)
+			return a.runTop(cmd.Context(), o)
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.sort, "sort", o.sort, "`KEY` sort order: "+strings.Join(topKeys, ", "))
+	flags.StringVar(&o.sort, "sort", o.sort, "`KEY` sort order: "+strings.Join(topSortKeys, ", "))
 	flags.IntVarP(&o.rows, "rows", "n", o.rows, "`N` maximum number of nodes and regions to show")
 	flags.DurationVar(&o.interval, "interval", o.interval, "`DURATION` time between refreshes, at least "+minTopInterval.String())
 	flags.BoolVar(&o.once, "once", false, "show the load once, and end")
 	flags.Uint64Var(&o.node, "node", 0, "`ID` only regions with a replica on this node")
 	// Ignore the error, which only occurs for an undefined flag.
-	_ = cmd.RegisterFlagCompletionFunc("sort", cobra.FixedCompletions(topKeys, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("sort", cobra.FixedCompletions(topSortKeys, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
-func (o topOptions) check() error {
+func (o topOptions) validate() error {
 	switch {
-	case !slices.Contains(topKeys, o.sort):
-		return usagef("--sort is %q; it can be %s", o.sort, strings.Join(topKeys, ", "))
+	case !slices.Contains(topSortKeys, o.sort):
+		return usagef("--sort is %q; it can be %s", o.sort, strings.Join(topSortKeys, ", "))
 	case o.rows < 1:
 		return usagef("--rows is %d; it must be above zero", o.rows)
 	case o.interval < minTopInterval:
@@ -76,11 +76,11 @@ func (o topOptions) check() error {
 	return nil
 }
 
-// top runs "metactl top". It refreshes the display until ctx is cancelled, and then returns nil.
-func (a *app) top(ctx context.Context, o topOptions) error {
+// runTop runs "metactl top". It refreshes the display until ctx is cancelled, and then returns nil.
+func (a *app) runTop(ctx context.Context, o topOptions) error {
 	// If the first request fails, the command fails. Later failures are only shown, because they
 	// may be temporary.
-	var load *topLoad
+	var load *topSnapshot
 	if err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
 		load, err = a.fetchTop(ctx, c, o)
 		return err
@@ -90,12 +90,12 @@ func (a *app) top(ctx context.Context, o topOptions) error {
 		}
 		return a.showTop(load, o)
 	}
-	c, err := a.client()
+	c, err := a.newClient()
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	end, err := a.beginScreen()
+	end, err := a.enterAltScreen()
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (a *app) top(ctx context.Context, o topOptions) error {
 		case ctx.Err() != nil:
 			return nil
 		case err != nil:
-			load.failure = strings.SplitN(string(a.explain(ctx, err)), "\n", 2)[0]
+			load.refreshError = strings.SplitN(string(a.explainError(ctx, err)), "\n", 2)[0]
 		default:
 			load = fetched
 		}
@@ -124,14 +124,14 @@ func (a *app) top(ctx context.Context, o topOptions) error {
 }
 
 // refreshTop fetches the data for one refresh, within a.timeout.
-func (a *app) refreshTop(ctx context.Context, c *client.Client, o topOptions) (*topLoad, error) {
+func (a *app) refreshTop(ctx context.Context, c *client.Client, o topOptions) (*topSnapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	return a.fetchTop(ctx, c, o)
 }
 
-// topLoad holds the cluster data for one refresh of "metactl top".
-type topLoad struct {
+// topSnapshot holds the cluster data for one refresh of "metactl top".
+type topSnapshot struct {
 	stats   *metasrvpb.StatsResponse
 	nodes   *metasrvpb.ListNodesResponse
 	regions *metasrvpb.ListRegionsResponse
@@ -139,12 +139,12 @@ type topLoad struct {
 	node uint64
 	// stale is true if the data comes from --stale reads.
 	stale bool
-	// failure is the error message of the last refresh, or "" if it succeeded.
-	failure string
+	// refreshError is the error message of the last refresh, or "" if it succeeded.
+	refreshError string
 }
 
-func (a *app) fetchTop(ctx context.Context, c *client.Client, o topOptions) (*topLoad, error) {
-	l := &topLoad{node: o.node, stale: a.stale}
+func (a *app) fetchTop(ctx context.Context, c *client.Client, o topOptions) (*topSnapshot, error) {
+	l := &topSnapshot{node: o.node, stale: a.stale}
 	var err error
 	if l.stats, err = c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.readHeader()}); err != nil {
 		return nil, err
@@ -152,7 +152,7 @@ func (a *app) fetchTop(ctx context.Context, c *client.Client, o topOptions) (*to
 	if l.nodes, err = c.ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.readHeader()}); err != nil {
 		return nil, err
 	}
-	if busiest := rankNodes(l.nodes.GetNodes(), topKeys[0]); l.node == 0 && l.stats.GetRegions() > maxRanked && len(busiest) > 0 {
+	if busiest := rankNodes(l.nodes.GetNodes(), topSortKeys[0]); l.node == 0 && l.stats.GetRegions() > maxRankedRegions && len(busiest) > 0 {
 		l.node = busiest[0].GetPeer().GetId()
 	}
 	l.regions, err = c.ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: a.readHeader(), NodeId: l.node})
@@ -161,12 +161,12 @@ func (a *app) fetchTop(ctx context.Context, c *client.Client, o topOptions) (*to
 
 // showTop prints l as JSON or text. On a terminal it redraws the screen; otherwise it appends to
 // the output.
-func (a *app) showTop(l *topLoad, o topOptions) error {
+func (a *app) showTop(l *topSnapshot, o topOptions) error {
 	if a.format == output.FormatJSON {
-		return a.topJSON(l, o)
+		return a.printTopJSON(l, o)
 	}
-	width, height, terminal := a.screen(o)
-	frame := l.frame(o, height)
+	width, height, terminal := a.screenSize(o)
+	frame := l.renderFrame(o, height)
 	for i, line := range frame {
 		frame[i] = cli.Plain(line)
 	}
@@ -174,15 +174,15 @@ func (a *app) showTop(l *topLoad, o topOptions) error {
 		if !o.once {
 			frame = append(frame, "")
 		}
-		return a.out.Raw(strings.Join(frame, "\n") + "\n")
+		return a.out.PrintRaw(strings.Join(frame, "\n") + "\n")
 	}
-	return a.out.Raw(paint(frame, width, height))
+	return a.out.PrintRaw(redrawSequence(frame, width, height))
 }
 
-// topJSON prints the stats and the top-ranked nodes and regions as JSON.
-func (a *app) topJSON(l *topLoad, o topOptions) error {
+// printTopJSON prints the stats and the top-ranked nodes and regions as JSON.
+func (a *app) printTopJSON(l *topSnapshot, o topOptions) error {
 	nodes := rankNodes(l.nodes.GetNodes(), o.sort)
-	regions := rankRegions(l.regions.GetRegions(), l.periods(), o.sort)
+	regions := rankRegions(l.regions.GetRegions(), l.reportPeriods(), o.sort)
 	l.nodes.Nodes = nodes[:min(len(nodes), o.rows)]
 	l.regions.Regions = regions[:min(len(regions), o.rows)]
 	all := map[string]any{}

@@ -11,9 +11,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// topKeys lists the --sort keys of "metactl top"; the first is the default. For node-only keys such
+// topSortKeys lists the --sort keys of "metactl top"; the first is the default. For node-only keys such
 // as "cpu", regions are sorted by load.
-var topKeys = []string{"load", "reads", "writes", "size", "cpu", "memory", "disk", "leaders", "replicas", "id"}
+var topSortKeys = []string{"load", "reads", "writes", "size", "cpu", "memory", "disk", "leaders", "replicas", "id"}
 
 // rankNodes returns nodes in descending order of the given sort key.
 func rankNodes(nodes []*metasrvpb.Node, key string) []*metasrvpb.Node {
@@ -38,7 +38,7 @@ func rankNodes(nodes []*metasrvpb.Node, key string) []*metasrvpb.Node {
 		}
 		return n.GetRcusPerSecond() + n.GetWcusPerSecond()
 	}
-	return ranked(nodes, value, func(n *metasrvpb.Node) uint64 { return n.GetPeer().GetId() })
+	return sortDescending(nodes, value, func(n *metasrvpb.Node) uint64 { return n.GetPeer().GetId() })
 }
 
 // rankRegions returns regions in descending order of the given sort key.
@@ -51,25 +51,25 @@ func rankRegions(regions []*metasrvpb.RegionInfo, periods map[uint64]float64, ke
 		case "writes":
 			return writes
 		case "size", "disk":
-			leader, _ := replicas(r)
+			leader, _ := leaderAndFollowers(r)
 			return float64(leader.GetStat().GetApproximateSize())
 		case "id":
 			return 0
 		}
 		return reads + writes
 	}
-	return ranked(regions, value, (*metasrvpb.RegionInfo).GetRegionId)
+	return sortDescending(regions, value, (*metasrvpb.RegionInfo).GetRegionId)
 }
 
-func ranked[T any](list []T, value func(T) float64, id func(T) uint64) []T {
+func sortDescending[T any](list []T, value func(T) float64, id func(T) uint64) []T {
 	list = slices.Clone(list)
 	slices.SortFunc(list, func(a, b T) int { return cmp.Or(-cmp.Compare(value(a), value(b)), cmp.Compare(id(a), id(b))) })
 	return list
 }
 
-// periods maps each node id to the seconds that its last heartbeat covers. Dividing a region's
+// reportPeriods maps each node id to the seconds that its last heartbeat covers. Dividing a region's
 // counters by this period yields rates.
-func (l *topLoad) periods() map[uint64]float64 {
+func (l *topSnapshot) reportPeriods() map[uint64]float64 {
 	periods := map[uint64]float64{}
 	for _, n := range l.nodes.GetNodes() {
 		if rate := n.GetRcusPerSecond() + n.GetWcusPerSecond(); rate > 0 {
@@ -81,7 +81,7 @@ func (l *topLoad) periods() map[uint64]float64 {
 
 // regionRates returns the read and write capacity units per second of a region's leader.
 func regionRates(r *metasrvpb.RegionInfo, periods map[uint64]float64) (reads, writes float64) {
-	leader, _ := replicas(r)
+	leader, _ := leaderAndFollowers(r)
 	period := periods[leader.GetPeer().GetId()]
 	if leader.GetStat() == nil || period == 0 {
 		return 0, 0
@@ -89,17 +89,17 @@ func regionRates(r *metasrvpb.RegionInfo, periods map[uint64]float64) (reads, wr
 	return float64(leader.Stat.Rcus) / period, float64(leader.Stat.Wcus) / period
 }
 
-// frame renders l as at most height lines of text. A height of 0 means no limit.
-func (l *topLoad) frame(o topOptions, height int) []string {
+// renderFrame renders l as at most height lines of text. A height of 0 means no limit.
+func (l *topSnapshot) renderFrame(o topOptions, height int) []string {
 	lines := []string{l.summary()}
 	if l.stale && l.stats.GetUnknownNodes() > 0 {
 		lines = append(lines, "With --stale, loads and sizes may be missing: only the metasrv leader knows them")
 	}
-	if l.failure != "" {
-		lines = append(lines, "NOT UP TO DATE: "+l.failure)
+	if l.refreshError != "" {
+		lines = append(lines, "NOT UP TO DATE: "+l.refreshError)
 	}
 	nodes := rankNodes(l.nodes.GetNodes(), o.sort)
-	regions := rankRegions(l.regions.GetRegions(), l.periods(), o.sort)
+	regions := rankRegions(l.regions.GetRegions(), l.reportPeriods(), o.sort)
 	nodeRows, regionRows := min(len(nodes), o.rows), min(len(regions), o.rows)
 	if height > 0 {
 		// Reserve 4 lines for separators and table headers. On a small screen, shrink the region
@@ -123,7 +123,7 @@ func omittedLine(n int, noun string) string {
 	return fmt.Sprintf("… and %s", output.Plural(uint64(n), "more "+noun))
 }
 
-func (l *topLoad) summary() string {
+func (l *topSnapshot) summary() string {
 	s := l.stats
 	at := l.nodes.GetHeader().GetMember()
 	return fmt.Sprintf("from %s · nodes: %d live, %d suspect, %d down%s · %s, %s · %s RCU/s, %s WCU/s",
@@ -135,33 +135,33 @@ func nodeLines(nodes []*metasrvpb.Node) []string {
 	var b strings.Builder
 	g := output.NewGrid(output.NewPrinter(&b), "NODE", "ADDRESS", "STATE", "RCU/S", "WCU/S", "CCU/S", "CPU", "MEMORY", "DISK", "LEADERS", "REPLICAS", "BEAT")
 	for _, n := range nodes {
-		g.Row(output.Number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), nodeStates(n), rateText(n.GetRcusPerSecond()), rateText(n.GetWcusPerSecond()),
-			rateText(n.GetCcusPerSecond()), cpuText(n.GetStat()), bytesOf(n.GetStat().GetMemoryUsedBytes()), bytesOf(n.GetStat().GetDiskUsedBytes()),
-			output.Number(n.GetRegionLeaders()), output.Number(n.GetReplicas()), lastBeat(n))
+		g.Row(output.Number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), nodeStatusText(n), rateText(n.GetRcusPerSecond()), rateText(n.GetWcusPerSecond()),
+			rateText(n.GetCcusPerSecond()), cpuText(n.GetStat()), sizeOrNone(n.GetStat().GetMemoryUsedBytes()), sizeOrNone(n.GetStat().GetDiskUsedBytes()),
+			output.Number(n.GetRegionLeaders()), output.Number(n.GetReplicas()), lastHeartbeatText(n))
 	}
 	g.Flush()
-	return linesOf(b.String())
+	return splitLines(b.String())
 }
 
-func (l *topLoad) regionLines(regions []*metasrvpb.RegionInfo) []string {
+func (l *topSnapshot) regionLines(regions []*metasrvpb.RegionInfo) []string {
 	var b strings.Builder
 	title := "REGION"
 	if l.node != 0 {
 		title = fmt.Sprintf("REGION OF NODE %d", l.node)
 	}
 	g := output.NewGrid(output.NewPrinter(&b), title, "TABLE", "LEADER", "RCU/S", "WCU/S", "ROWS", "SIZE")
-	periods := l.periods()
+	periods := l.reportPeriods()
 	for _, r := range regions {
-		leader, _ := replicas(r)
+		leader, _ := leaderAndFollowers(r)
 		reads, writes := regionRates(r, periods)
 		g.Row(metasrv.RegionID(r.GetRegionId()).String(), tableName(r.GetTableName()), replicaText(leader), rateText(reads), rateText(writes),
 			output.Number(leader.GetStat().GetApproximateRows()), output.Size(leader.GetStat().GetApproximateSize()))
 	}
 	g.Flush()
-	return linesOf(b.String())
+	return splitLines(b.String())
 }
 
-func linesOf(s string) []string { return strings.Split(strings.TrimSuffix(s, "\n"), "\n") }
+func splitLines(s string) []string { return strings.Split(strings.TrimSuffix(s, "\n"), "\n") }
 
 // rateText formats a rate compactly, such as "7.5", "120" or "1.2k".
 func rateText(perSecond float64) string {

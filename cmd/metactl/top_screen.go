@@ -11,36 +11,36 @@ import (
 const (
 	enterScreen = "\x1b[?1049h\x1b[?25l" // the alternate screen, without a cursor
 	leaveScreen = "\x1b[?25h\x1b[?1049l"
-	home        = "\x1b[H"
+	cursorHome  = "\x1b[H"
 	clearLine   = "\x1b[K"
 	clearBelow  = "\x1b[J"
 )
 
-// beginScreen switches the terminal to the alternate screen, and returns a function that switches
+// enterAltScreen switches the terminal to the alternate screen, and returns a function that switches
 // back. It does nothing for JSON or redirected output.
-func (a *app) beginScreen() (end func(), err error) {
-	if _, _, terminal := a.screen(topOptions{}); !terminal || a.format == output.FormatJSON {
+func (a *app) enterAltScreen() (end func(), err error) {
+	if _, _, terminal := a.screenSize(topOptions{}); !terminal || a.format == output.FormatJSON {
 		return func() {}, nil
 	}
-	if err := a.out.Raw(enterScreen); err != nil {
+	if err := a.out.PrintRaw(enterScreen); err != nil {
 		return nil, err
 	}
-	return func() { _ = a.out.Raw(leaveScreen) }, nil
+	return func() { _ = a.out.PrintRaw(leaveScreen) }, nil
 }
 
-// screen returns the terminal size. terminal is false with --once, or if the output is redirected.
-func (a *app) screen(o topOptions) (width, height int, terminal bool) {
-	if a.size == nil || o.once {
+// screenSize returns the terminal size. terminal is false with --once, or if the output is redirected.
+func (a *app) screenSize(o topOptions) (width, height int, terminal bool) {
+	if a.terminalSize == nil || o.once {
 		return 0, 0, false
 	}
-	return a.size()
+	return a.terminalSize()
 }
 
-// paint returns the escape sequences and text that redraw the screen without flicker. It crops
+// redrawSequence returns the escape sequences and text that redraw the screen without flicker. It crops
 // lines to width and height.
-func paint(lines []string, width, height int) string {
+func redrawSequence(lines []string, width, height int) string {
 	var b strings.Builder
-	b.WriteString(home)
+	b.WriteString(cursorHome)
 	for i, line := range lines[:min(len(lines), height)] {
 		if i > 0 {
 			b.WriteString("\r\n")

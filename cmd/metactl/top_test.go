@@ -13,8 +13,8 @@ import (
 )
 
 // manyNodes returns a load of nodes and regions. The last ones have the highest load.
-func manyNodes(nodes, regions int) *topLoad {
-	l := &topLoad{
+func manyNodes(nodes, regions int) *topSnapshot {
+	l := &topSnapshot{
 		stats: &metasrvpb.StatsResponse{LiveNodes: uint64(nodes)}, nodes: &metasrvpb.ListNodesResponse{}, regions: &metasrvpb.ListRegionsResponse{},
 	}
 	for i := range uint64(nodes) {
@@ -36,7 +36,7 @@ func manyNodes(nodes, regions int) *topLoad {
 
 func TestTopFrame(t *testing.T) {
 	l := manyNodes(30, 40)
-	lines := l.frame(topOptions{sort: "load", rows: 10}, 0)
+	lines := l.renderFrame(topOptions{sort: "load", rows: 10}, 0)
 	text := strings.Join(lines, "\n")
 	if len(lines) != 2+11+1+11 {
 		t.Errorf("%d lines:\n%s", len(lines), text)
@@ -48,10 +48,10 @@ func TestTopFrame(t *testing.T) {
 	if hottest := lines[15]; !strings.Contains(hottest, "1024-39") && !strings.Contains(hottest, "39 ") || !strings.Contains(hottest, " 39 ") {
 		t.Errorf("the hottest region is\n%s", hottest)
 	}
-	l.failure = "nobody responds"
+	l.refreshError = "nobody responds"
 	for height := 1; height < 40; height++ {
-		lines := l.frame(topOptions{sort: "writes", rows: 10}, height)
-		if shown := strings.Split(paint(lines, 60, height), "\r\n"); len(shown) > height {
+		lines := l.renderFrame(topOptions{sort: "writes", rows: 10}, height)
+		if shown := strings.Split(redrawSequence(lines, 60, height), "\r\n"); len(shown) > height {
 			t.Fatalf("%d lines on a screen of %d", len(shown), height)
 		}
 		if height >= 12 && (len(lines) > height || !strings.Contains(strings.Join(lines, "\n"), "REGION")) {
@@ -80,7 +80,7 @@ type screenText struct {
 func (s *screenText) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.paints += bytes.Count(b, []byte(home)); s.paints >= s.want && s.seen != nil {
+	if s.paints += bytes.Count(b, []byte(cursorHome)); s.paints >= s.want && s.seen != nil {
 		close(s.seen)
 		s.seen = nil
 	}
@@ -102,7 +102,7 @@ func TestTopOnATerminal(t *testing.T) {
 	defer c.stop()
 	seen := make(chan struct{})
 	out := &screenText{want: 3, seen: seen}
-	a := newTestApp(streams{in: strings.NewReader(""), out: out, err: out, size: func() (int, int, bool) { return 50, 20, true }})
+	a := newTestApp(streams{in: strings.NewReader(""), out: out, err: out, terminalSize: func() (int, int, bool) { return 50, 20, true }})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ended := make(chan int, 1)
@@ -124,7 +124,7 @@ func TestTopOnATerminal(t *testing.T) {
 	if !strings.HasPrefix(text, enterScreen) || !strings.HasSuffix(text, leaveScreen) {
 		t.Errorf("the terminal is left as %q", text[max(0, len(text)-50):])
 	}
-	plain := strings.NewReplacer(enterScreen, "", leaveScreen, "", home, "\r\n", clearLine, "", clearBelow, "").Replace(text)
+	plain := strings.NewReplacer(enterScreen, "", leaveScreen, "", cursorHome, "\r\n", clearLine, "", clearBelow, "").Replace(text)
 	for line := range strings.SplitSeq(plain, "\r\n") {
 		if len([]rune(line)) > 50 || strings.Contains(line, "\x1b") {
 			t.Errorf("a line is too long: %q", line)

@@ -80,7 +80,7 @@ func startOtherPort(t *testing.T) string {
 // not found.
 func TestStatusAtAnotherPort(t *testing.T) {
 	out, says, code := runApp(t, "status", "--endpoints", startOtherPort(t))
-	if code != exitFailed || !strings.Contains(says, "no metasrv responded") || strings.Contains(out+says, noLeader) {
+	if code != exitFailed || !strings.Contains(says, "no metasrv responded") || strings.Contains(out+says, msgNoLeader) {
 		t.Errorf("exit code %d, prints %q, says %q", code, out, says)
 	}
 }
@@ -102,11 +102,11 @@ func TestStatusAtAnotherEncryptedPort(t *testing.T) {
 // After 20 s, gRPC closes the connection to a process that hangs, and reports its own action.
 func TestConnectionThatGRPCHasClosed(t *testing.T) {
 	for text, want := range map[string]failureKind{
-		"read tcp 127.0.0.1:1->127.0.0.1:2: use of closed network connection": timedOut,
-		"EOF": wrongProtocol,
+		"read tcp 127.0.0.1:1->127.0.0.1:2: use of closed network connection": failureTimeout,
+		"EOF": failureWrongProtocol,
 	} {
 		err := status.Error(codes.Unavailable, `connection error: desc = "error reading server preface: `+text+`"`)
-		if got, says := classify(err); got != want {
+		if got, says := classifyError(err); got != want {
 			t.Errorf("%s: %d, %q", text, got, says)
 		}
 	}

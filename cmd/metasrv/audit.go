@@ -6,8 +6,8 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// registerAudit adds the flags for the audit log.
-func registerAudit(flags *pflag.FlagSet, cfg *server.Config) {
+// addAuditFlags adds the flags for the audit log.
+func addAuditFlags(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.StringVar(&cfg.AuditLog, "audit-log", "",
 		"`FILE` file with a line of JSON for each call that changes something or is refused for lack of rights, or \"log\" for the log of this member (default none)")
 	flags.Var((*byteSize)(&cfg.AuditLogMaxSize), "audit-log-max-size", "`SIZE` size at which the file is renamed and a new one begins")

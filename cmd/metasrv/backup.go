@@ -6,9 +6,9 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// registerBackups adds the flags for scheduled backups. The names "interval" and "retain" follow
+// addBackupFlags adds the flags for scheduled backups. The names "interval" and "retain" follow
 // Consul and Vault.
-func registerBackups(flags *pflag.FlagSet, b *server.Backups) {
+func addBackupFlags(flags *pflag.FlagSet, b *server.Backups) {
 	flags.StringVar(&b.To, "backup-to", "",
 		"`LOCATION` where the metasrv leader saves backups: an existing folder, best a network drive that all members share, or "+
 			"s3://BUCKET/PREFIX, with credentials in AWS_* variables (default none)")

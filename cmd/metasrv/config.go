@@ -95,9 +95,9 @@ func inspectConfig(path string) (faults []error, warnings []string, err error) {
 	if _, faulty := errors.AsType[*configfile.Fault](err); err != nil && !faulty {
 		return nil, nil, err
 	}
-	m, flags := flagsOfMember()
-	_, known := flagsOfMember()
-	from := &sources{path: path, file: file}
+	m, flags := newServerFlagSet()
+	_, known := newServerFlagSet()
+	from := &configSources{path: path, file: file}
 	faults = splitErrors(errors.Join(err, file.Apply(flags, known)))
 	cfg, err := m.config()
 	for _, e := range splitErrors(errors.Join(err, cfg.ValidateSettings())) {
@@ -108,7 +108,7 @@ func inspectConfig(path string) (faults []error, warnings []string, err error) {
 		case !inFile && perMemberSettings[wrong.Flag]:
 			warnings = append(warnings, fmt.Sprintf("there is no %s, so a flag or a variable must set it", wrong.Flag))
 		default:
-			faults = append(faults, from.locate(e))
+			faults = append(faults, from.addFilePositions(e))
 		}
 	}
 	if len(warnings) == 0 {
@@ -118,7 +118,7 @@ func inspectConfig(path string) (faults []error, warnings []string, err error) {
 			}
 		}
 	}
-	if why := unreachableForClients(&cfg); why != "" {
+	if why := loopbackAddrWarning(&cfg); why != "" {
 		// A file that sets member-id is specific to one member, so a missing grpc-addr is an error.
 		// In a shared file it is only a warning.
 		isSet := func(flag string) bool { return flags.Changed(flag) || os.Getenv(server.EnvName(flag)) != "" }
@@ -129,13 +129,13 @@ func inspectConfig(path string) (faults []error, warnings []string, err error) {
 		}
 	}
 	warnings = append(warnings, valueWarnings(file, flags)...)
-	slices.SortStableFunc(faults, func(a, b error) int { return cmp.Compare(lineOf(a), lineOf(b)) })
+	slices.SortStableFunc(faults, func(a, b error) int { return cmp.Compare(errorLine(a), errorLine(b)) })
 	return faults, warnings, nil
 }
 
-// lineOf returns the line number of a configuration error. It returns math.MaxInt for errors
+// errorLine returns the line number of a configuration error. It returns math.MaxInt for errors
 // without a line, so that they sort last.
-func lineOf(err error) int {
+func errorLine(err error) int {
 	if fault, ok := errors.AsType[*configfile.Fault](err); ok && fault.Line > 0 {
 		return fault.Line
 	}
@@ -157,11 +157,11 @@ func newConfigDefaultCommand() *cobra.Command {
 
 // defaultConfig returns a configuration file with all settings as comments.
 func defaultConfig() string {
-	_, flags := flagsOfMember()
+	_, flags := newServerFlagSet()
 	return configfile.Template(`Settings of a metasrv member. Remove the "#" before a setting to change it. The values are the defaults, or examples in capitals.
 Flags and METASRV_* variables have the same names, and win over this file.`, flags, func(flag string) string {
 		switch {
-		case !reloadable(flag):
+		case !isReloadable(flag):
 			return ""
 		case strings.HasSuffix(flag, "-file"):
 			return "SIGHUP changes it without a restart, unless it is the first certificate."

@@ -34,9 +34,9 @@ func TestDefaultConfigHasEveryFlag(t *testing.T) {
 		if err := os.WriteFile(file, []byte(line), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, flags := flagsOfMember()
-		from := &sources{path: file}
-		if err := from.fill(flags); err != nil || !flags.Changed(f.Name) {
+		_, flags := newServerFlagSet()
+		from := &configSources{path: file}
+		if err := from.fillUnsetFlags(flags); err != nil || !flags.Changed(f.Name) {
 			t.Errorf("%s: %v", line, err)
 		}
 		if got := flags.Lookup(f.Name).Value.String(); f.DefValue != "" && got != f.DefValue {
@@ -74,7 +74,7 @@ func TestExamples(t *testing.T) {
 
 // Secrets are in files of their own, because configuration files are shown to many people.
 func TestSecretsAreInFiles(t *testing.T) {
-	_, flags := flagsOfMember()
+	_, flags := newServerFlagSet()
 	flags.VisitAll(func(f *pflag.Flag) {
 		if secret := regexp.MustCompile(`secret|token|password|key`).FindString(f.Name); secret != "" && !strings.HasSuffix(f.Name, "-file") {
 			t.Errorf("--%s takes a secret as a value", f.Name)

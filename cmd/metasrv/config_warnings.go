@@ -17,9 +17,9 @@ var (
 	// variablePattern matches $NAME and $(…), which a configuration file doesn't expand. The parser
 	// already rejects ~ and ${NAME}.
 	variablePattern = regexp.MustCompile(`\$[A-Za-z_]\w*|\$\([^)]*\)`)
-	// remoteFolder matches a remote path in mount or scp syntax, such as nas:/export or
+	// remotePathPattern matches a remote path in mount or scp syntax, such as nas:/export or
 	// ann@nas:backups.
-	remoteFolder = regexp.MustCompile(`^[\w.@-]+:`)
+	remotePathPattern = regexp.MustCompile(`^[\w.@-]+:`)
 )
 
 // valueWarnings returns warnings about values that are valid, but probably not what was meant.
@@ -45,15 +45,15 @@ func valueWarning(flag *pflag.Flag, value string) string {
 		return fmt.Sprintf("has %s, which is not replaced in this file. Write the value itself, or set %s in the environment", found, server.EnvName(flag.Name))
 	case flag.Value.Type() == "size" && err == nil && number > 0 && number < 1<<20:
 		return fmt.Sprintf(`is %d bytes, because it has no unit. For megabytes, write "%dMiB"`, number, number)
-	case (flag.Name == "backup-to" || flag.Name == "data-dir") && remoteFolder.MatchString(value) && !strings.Contains(value, "://"):
+	case (flag.Name == "backup-to" || flag.Name == "data-dir") && remotePathPattern.MatchString(value) && !strings.Contains(value, "://"):
 		return fmt.Sprintf("is the local folder ./%s, not a folder on another machine. Mount that folder, and name the mount point", value)
 	}
 	return ""
 }
 
-// unreachableForClients returns a warning if a member of a multi-machine cluster advertises a
+// loopbackAddrWarning returns a warning if a member of a multi-machine cluster advertises a
 // client address that other machines can't reach. Otherwise it returns "".
-func unreachableForClients(cfg *server.Config) string {
+func loopbackAddrWarning(cfg *server.Config) string {
 	isLocal := func(advertised, listen string) bool {
 		if advertised == "" {
 			advertised = listen

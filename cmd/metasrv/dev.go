@@ -49,15 +49,15 @@ func newDevCommand() *cobra.Command {
 	flags.StringVar(&cfg.DataDir, "data-dir", "", "`FOLDER` folder for the data (default a temporary folder, which is removed at the end)")
 	flags.StringVar(&cfg.GRPCAddr, "grpc-addr", cfg.GRPCAddr, "`HOST:PORT` address to listen on for clients")
 	flags.StringVar(&cfg.HTTPAddr, "http-addr", cfg.HTTPAddr, "`HOST:PORT` address of /livez, /readyz and /metrics")
-	registerIntervals(flags, &cfg)
-	registerDisk(flags, &cfg)
+	addIntervalFlags(flags, &cfg)
+	addDiskFlags(flags, &cfg)
 	logs.register(flags, "warn")
-	withSettings(cmd, func(cmd *cobra.Command, _ []string, from *sources) error {
+	runWithConfig(cmd, func(cmd *cobra.Command, _ []string, from *configSources) error {
 		if err := logs.validate(); err != nil {
 			return err
 		}
 		cfg.Version = cli.Version()
-		logs.attach(&cfg, cmd.ErrOrStderr(), settingsOf(cmd.Flags(), from))
+		logs.applyTo(&cfg, cmd.ErrOrStderr(), collectSettings(cmd.Flags(), from))
 		return runDev(cmd, cfg)
 	})
 	return cmd
@@ -82,20 +82,20 @@ func runDev(cmd *cobra.Command, cfg server.Config) (err error) {
 		stop = func() {}
 	}
 	memory := heap.Prepare(cfg.Logger)
-	defer openTraces(cmd, &cfg)()
+	defer startTracing(cmd, &cfg)()
 	s, err := server.Start(cfg)
 	if err != nil {
 		return err
 	}
 	out := cmd.OutOrStdout()
-	printDev(out, s, cfg.DataDir, kept)
+	printDevBanner(out, s, cfg.DataDir, kept)
 	if s.WaitReady(ctx) == nil {
 		_, _ = fmt.Fprintf(out, "\nReady after %d ms.\n", time.Since(started).Milliseconds())
 	}
 	return serve(ctx, s, memory, caught, stop)
 }
 
-func printDev(out io.Writer, s *server.Server, dataDir, kept string) {
+func printDevBanner(out io.Writer, s *server.Server, dataDir, kept string) {
 	_, _ = fmt.Fprintf(out, `metasrv dev: one member, for development.
 
   data   %s (%s)

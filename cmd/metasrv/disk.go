@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// registerDisk adds the --min-free-disk flag, which "metasrv server" and "metasrv dev" share.
-func registerDisk(flags *pflag.FlagSet, cfg *server.Config) {
+// addDiskFlags adds the --min-free-disk flag, which "metasrv server" and "metasrv dev" share.
+func addDiskFlags(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.Var((*byteSize)(&cfg.MinFreeDisk), "min-free-disk",
 		"`SIZE` free space that the disk of --data-dir needs, such as 256MiB or 0; with less, writes are refused, and reads go on")
 }
@@ -19,8 +19,8 @@ func registerDisk(flags *pflag.FlagSet, cfg *server.Config) {
 // byteSize is a flag value for a size in bytes, such as 256MiB.
 type byteSize uint64
 
-// units lists the accepted size suffixes. A bare "M" is rejected, because it could mean MB or MiB.
-var units = []struct {
+// sizeUnits lists the accepted size suffixes. A bare "M" is rejected, because it could mean MB or MiB.
+var sizeUnits = []struct {
 	name  string
 	bytes uint64
 }{
@@ -31,7 +31,7 @@ var units = []struct {
 // Set parses a size, which is a number with or without a unit. Without a unit, it is in bytes.
 func (b *byteSize) Set(s string) error {
 	number, factor := strings.ToLower(strings.TrimSpace(s)), uint64(1)
-	for _, u := range units {
+	for _, u := range sizeUnits {
 		if n, found := strings.CutSuffix(number, strings.ToLower(u.name)); found {
 			number, factor = strings.TrimSpace(n), u.bytes
 			break
@@ -47,7 +47,7 @@ func (b *byteSize) Set(s string) error {
 
 // String returns the size in the largest unit that gives a whole number.
 func (b *byteSize) String() string {
-	for _, u := range units {
+	for _, u := range sizeUnits {
 		if n := uint64(*b); n >= u.bytes && n%u.bytes == 0 {
 			return strconv.FormatUint(n/u.bytes, 10) + u.name
 		}

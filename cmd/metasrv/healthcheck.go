@@ -30,7 +30,7 @@ certificate and no token.`,
 	// Don't read the configuration file, so that an invalid file can't fail the health check of a
 	// running member.
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := fromEnvironment(cmd.Flags()); err != nil {
+		if err := applyEnvironment(cmd.Flags()); err != nil {
 			return err
 		}
 		if dataDir == "" {

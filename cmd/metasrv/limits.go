@@ -6,9 +6,9 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// registerLimits adds the flags for per-client and global resource limits. Their names follow etcd,
+// addLimitFlags adds the flags for per-client and global resource limits. Their names follow etcd,
 // Kubernetes and common databases.
-func registerLimits(flags *pflag.FlagSet, l *server.Limits) {
+func addLimitFlags(flags *pflag.FlagSet, l *server.Limits) {
 	flags.IntVar(&l.Connections, "max-connections", l.Connections, "`N` connections of all clients; 0: no limit")
 	flags.IntVar(&l.ConnectionsPerClient, "max-connections-per-client", l.ConnectionsPerClient, "`N` connections from one IP address; 0: no limit")
 	flags.Uint32Var(&l.ConcurrentStreams, "max-concurrent-streams", l.ConcurrentStreams,

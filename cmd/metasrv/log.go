@@ -34,9 +34,9 @@ func (f *logFlags) validate() error {
 	return nil
 }
 
-// attach sets cfg.Logger to write to w. It also exposes recent log lines and the effective settings
+// applyTo sets cfg.Logger to write to w. It also exposes recent log lines and the effective settings
 // to the Debug RPC. Call validate first.
-func (f *logFlags) attach(cfg *server.Config, w io.Writer, inUse *settings) {
+func (f *logFlags) applyTo(cfg *server.Config, w io.Writer, inUse *effectiveSettings) {
 	last := diagnosis.NewLog(diagnosis.DefaultLogBytes)
 	// Write to the in-memory buffer first, because MultiWriter stops at the first error and w may
 	// be a closed pipe.

@@ -18,12 +18,12 @@ import (
 )
 
 // Exit codes. Restarting after exitUsage (invalid flags or configuration) is pointless. A
-// supervisor must not restart after exitEnded, which means that the member is permanently out of
+// supervisor must not restart after exitNoRestart, which means that the member is permanently out of
 // the cluster.
 const (
-	exitFailed = 1
-	exitUsage  = 2
-	exitEnded  = 3
+	exitFailed    = 1
+	exitUsage     = 2
+	exitNoRestart = 3
 )
 
 func main() {
@@ -57,7 +57,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return exitUsage
 	}
 	if _, ended := errors.AsType[raftfsm.EndedError](err); ended {
-		return exitEnded
+		return exitNoRestart
 	}
 	return exitFailed
 }

@@ -16,34 +16,34 @@ import (
 // minElectionTimeout and maxElectionTimeout limit --election-timeout.
 const minElectionTimeout, maxElectionTimeout = 50 * time.Millisecond, 30 * time.Second
 
-// member holds the flags of "metasrv server". Each flag is automatically also an environment
+// serverFlags holds the flags of "metasrv server". Each flag is automatically also an environment
 // variable and a configuration file key.
-type member struct {
+type serverFlags struct {
 	cfg                    server.Config
 	logs                   logFlags
 	initialCluster         commaList
 	initialState, logStore string
 	logEntries             uint64
-	election               time.Duration
+	electionTimeout        time.Duration
 	priority               uint32
 }
 
-func newMember() *member { return &member{cfg: server.Default()} }
+func newServerFlags() *serverFlags { return &serverFlags{cfg: server.Default()} }
 
-// flagsOfMember returns all flags of "metasrv server" that a configuration file can set.
-func flagsOfMember() (*member, *pflag.FlagSet) {
-	m, flags := newMember(), pflag.NewFlagSet("server", pflag.ContinueOnError)
+// newServerFlagSet returns all flags of "metasrv server" that a configuration file can set.
+func newServerFlagSet() (*serverFlags, *pflag.FlagSet) {
+	m, flags := newServerFlags(), pflag.NewFlagSet("server", pflag.ContinueOnError)
 	flags.SortFlags = false
 	m.register(flags)
 	return m, flags
 }
 
 // register adds all flags of "metasrv server" to flags.
-func (m *member) register(flags *pflag.FlagSet) {
+func (m *serverFlags) register(flags *pflag.FlagSet) {
 	cfg := &m.cfg
-	registerMember(flags, cfg)
-	registerTLS(flags, cfg)
-	registerAudit(flags, cfg)
+	addMemberFlags(flags, cfg)
+	addTLSFlags(flags, cfg)
+	addAuditFlags(flags, cfg)
 	flags.Var(&m.initialCluster, "initial-cluster", "`ID=RAFT-ADDR,…` initial members of a new cluster (default this member alone)")
 	flags.StringVar(&m.initialState, "initial-cluster-state", "",
 		"`STATE` what a member without data does: bootstrap a cluster (new), or wait until it is added to one (existing). "+
@@ -52,11 +52,11 @@ func (m *member) register(flags *pflag.FlagSet) {
 		"`STORE` format of the log: boltdb, or wal, which is faster and newer. An existing data folder keeps its format")
 	flags.Uint64Var(&m.logEntries, "log-entries", cfg.Log.Trailing,
 		"`N` log entries that are kept for members that lag, up to 1 GiB. A member that lags by more receives the whole state")
-	registerIntervals(flags, cfg)
-	registerDisk(flags, cfg)
-	registerLimits(flags, &cfg.Limits)
-	registerBackups(flags, &cfg.Backups)
-	flags.DurationVar(&m.election, "election-timeout", cfg.Timing.Election,
+	addIntervalFlags(flags, cfg)
+	addDiskFlags(flags, cfg)
+	addLimitFlags(flags, &cfg.Limits)
+	addBackupFlags(flags, &cfg.Backups)
+	flags.DurationVar(&m.electionTimeout, "election-timeout", cfg.Timing.Election,
 		"`DURATION` time without contact after which members elect another metasrv leader. The same for all members")
 	flags.Uint32Var(&m.priority, "leader-priority", raftfsm.DefaultLeaderPriority,
 		"`N` the working member with the highest number becomes the metasrv leader. 0: this member leads only if no other can")
@@ -73,7 +73,7 @@ func (m *member) register(flags *pflag.FlagSet) {
 
 // config builds the server configuration from the flags, without a logger. The error joins one
 // ConfigError per invalid flag.
-func (m *member) config() (server.Config, error) {
+func (m *serverFlags) config() (server.Config, error) {
 	cfg := m.cfg
 	initialMembers, err := server.ParseInitialCluster(m.initialCluster.String())
 	errs := []error{err, m.logs.validate()}
@@ -81,20 +81,20 @@ func (m *member) config() (server.Config, error) {
 		errs = append(errs, &server.ConfigError{Flag: "log-entries", Message: fmt.Sprintf(
 			"is %d; it must be at least %d, because so many entries may be on their way to other members", m.logEntries, logstore.MinEntries)})
 	}
-	if m.election < minElectionTimeout || m.election > maxElectionTimeout {
+	if m.electionTimeout < minElectionTimeout || m.electionTimeout > maxElectionTimeout {
 		errs = append(errs, &server.ConfigError{Flag: "election-timeout", Message: fmt.Sprintf(
-			"%s is not between %s and %s", m.election, minElectionTimeout, maxElectionTimeout)})
+			"%s is not between %s and %s", m.electionTimeout, minElectionTimeout, maxElectionTimeout)})
 	}
 	cfg.InitialCluster, cfg.InitialClusterState = initialMembers, raftfsm.ClusterState(m.initialState)
-	cfg.Timing = cfg.Timing.WithElection(m.election)
+	cfg.Timing = cfg.Timing.WithElection(m.electionTimeout)
 	cfg.LogStore, cfg.Log = logstore.Kind(m.logStore), logstore.RetainEntries(m.logEntries)
 	cfg.Version, cfg.LeaderPriority = cli.Version(), new(m.priority)
 	return cfg, errors.Join(errs...)
 }
 
-// registerMember adds the flags for the name, the folder and the addresses of the member.
-func registerMember(flags *pflag.FlagSet, cfg *server.Config) {
-	registerMemberID(flags, &cfg.NodeID, "`NAME` name of this member, which never changes (required)")
+// addMemberFlags adds the flags for the name, the folder and the addresses of the member.
+func addMemberFlags(flags *pflag.FlagSet, cfg *server.Config) {
+	addMemberIDFlag(flags, &cfg.NodeID, "`NAME` name of this member, which never changes (required)")
 	flags.StringVar(&cfg.DataDir, "data-dir", "", "`FOLDER` data folder of this member, on a local disk (required)")
 	flags.StringVar(&cfg.GRPCAddr, "grpc-addr", cfg.GRPCAddr, "`HOST:PORT` address to listen on for clients")
 	flags.StringVar(&cfg.RaftAddr, "raft-addr", cfg.RaftAddr, "`HOST:PORT` address to listen on for other members")
@@ -108,9 +108,9 @@ func registerMember(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.BoolVar(&cfg.Insecure, "insecure", false, "allow connections from other machines without certificates")
 }
 
-// registerIntervals adds the heartbeat, lease and timeout flags that "metasrv server" and "metasrv
+// addIntervalFlags adds the heartbeat, lease and timeout flags that "metasrv server" and "metasrv
 // dev" share.
-func registerIntervals(flags *pflag.FlagSet, cfg *server.Config) {
+func addIntervalFlags(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.DurationVar(&cfg.HeartbeatInterval, "heartbeat-interval", cfg.HeartbeatInterval, "`DURATION` time between two heartbeats of a node")
 	flags.DurationVar(&cfg.SuspectAfter, "suspect-after", cfg.SuspectAfter, "`DURATION` silence after which a datanode gets no new regions")
 	flags.DurationVar(&cfg.RepairAfter, "repair-after", cfg.RepairAfter,

@@ -11,22 +11,22 @@ import (
 
 const (
 	memberIDFlag = "member-id"
-	// olderMemberIDFlag is a hidden alias of --member-id, kept for existing scripts.
-	olderMemberIDFlag = "node-id"
+	// legacyMemberIDFlag is a hidden alias of --member-id, kept for existing scripts.
+	legacyMemberIDFlag = "node-id"
 )
 
-// registerMemberID adds --member-id and its hidden alias --node-id.
-func registerMemberID(flags *pflag.FlagSet, id *string, usage string) {
+// addMemberIDFlag adds --member-id and its hidden alias --node-id.
+func addMemberIDFlag(flags *pflag.FlagSet, id *string, usage string) {
 	flags.StringVar(id, memberIDFlag, "", usage)
-	flags.String(olderMemberIDFlag, "", "older name of --"+memberIDFlag)
-	_ = flags.MarkHidden(olderMemberIDFlag) // it fails only if the flag doesn't exist
+	flags.String(legacyMemberIDFlag, "", "older name of --"+memberIDFlag)
+	_ = flags.MarkHidden(legacyMemberIDFlag) // it fails only if the flag doesn't exist
 }
 
 // resolveMemberID sets --member-id from the flag, its alias --node-id, or their environment
 // variables. The command line takes precedence. It is an error if one source sets the two names to
 // different values.
 func resolveMemberID(flags *pflag.FlagSet) error {
-	if flags.Lookup(olderMemberIDFlag) == nil {
+	if flags.Lookup(legacyMemberIDFlag) == nil {
 		return nil
 	}
 	for _, source := range []struct {
@@ -43,8 +43,8 @@ func resolveMemberID(flags *pflag.FlagSet) error {
 		},
 	} {
 		id, given := source.value(memberIDFlag)
-		older, olderGiven := source.value(olderMemberIDFlag)
-		current, former := source.name(memberIDFlag), source.name(olderMemberIDFlag)
+		older, olderGiven := source.value(legacyMemberIDFlag)
+		current, former := source.name(memberIDFlag), source.name(legacyMemberIDFlag)
 		switch {
 		case given && olderGiven && id != older:
 			return &usageError{fmt.Errorf("%s is %q, but %s is %q. %s is the older name of %s: give only one of them",

@@ -36,11 +36,11 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 		Example: `  metasrv recover --member-id m1 --data-dir /var/lib/metasrv --raft-addr 10.0.0.1:3003`,
 		Args:    noArgs,
 	}
-	registerOffline(cmd, &cfg)
-	registerLongestLease(cmd, &cfg)
+	addOfflineFlags(cmd, &cfg)
+	addLongestLeaseFlag(cmd, &cfg)
 	cmd.Flags().StringVar(&confirmed, "i-understand-that-writes-may-be-lost", "",
 		"`CLUSTER-ID` id of the cluster, to confirm without a question")
-	withSettings(cmd, func(cmd *cobra.Command, _ []string, from *sources) error {
+	runWithConfig(cmd, func(cmd *cobra.Command, _ []string, from *configSources) error {
 		out := cmd.OutOrStdout()
 		found, kept, err := server.Recover(&cfg, func(found raftfsm.Found) error {
 			printStateSummary(out, &cfg, found)

@@ -89,7 +89,7 @@ func flagRows(t *testing.T) string {
 		}
 		placeholder, usage := pflag.UnquoteUsage(f)
 		reloads := ""
-		if reloadable(f.Name) {
+		if isReloadable(f.Name) {
 			reloads = "yes"
 		}
 		rows.WriteString(tableRow(strings.TrimSpace("--"+f.Name+" "+placeholder),

@@ -12,33 +12,33 @@ import (
 
 // reloader reloads the configuration of a running member on SIGHUP.
 type reloader struct {
-	sources *sources
+	sources *configSources
 	server  *server.Server
 	logs    *logFlags
 	log     *slog.Logger
-	// used maps each flag name to its currently effective value.
-	used map[string]string
-	// inUse holds the effective settings as debug bundles show them.
-	inUse *settings
+	// currentValues maps each flag name to its currently effective value.
+	currentValues map[string]string
+	// effective holds the effective settings as debug bundles show them.
+	effective *effectiveSettings
 }
 
-// reloadable reports whether a flag can change while a member runs.
-func reloadable(flag string) bool { return flag == "log-level" || server.Reloadable(flag) }
+// isReloadable reports whether a flag can change while a member runs.
+func isReloadable(flag string) bool { return flag == "log-level" || server.Reloadable(flag) }
 
 // reload reloads the configuration file and the certificates. If either is invalid, it logs the
 // errors and keeps the current settings.
 func (r *reloader) reload() {
-	m, flags := flagsOfMember()
+	m, flags := newServerFlagSet()
 	from, err := r.sources.reload(flags)
 	if err == nil {
 		cfg, wrong := m.config()
-		if err = from.locate(errors.Join(wrong, cfg.ValidateSettings())); err == nil {
-			err = from.locate(r.server.Reload(&cfg))
+		if err = from.addFilePositions(errors.Join(wrong, cfg.ValidateSettings())); err == nil {
+			err = from.addFilePositions(r.server.Reload(&cfg))
 		}
 		if err == nil {
 			level := m.logs.minLevel.Level()
 			r.logs.minLevel.Set(min(level, slog.LevelInfo)) // log the reload at any --log-level
-			r.report(flags, from, &cfg)
+			r.recordChanges(flags, from, &cfg)
 			r.logs.minLevel.Set(level)
 			return
 		}
@@ -48,17 +48,17 @@ func (r *reloader) reload() {
 	}
 }
 
-// report records and logs the applied changes, and warns about changes that need a restart.
-func (r *reloader) report(flags *pflag.FlagSet, from *sources, cfg *server.Config) {
+// recordChanges records and logs the applied changes, and warns about changes that need a restart.
+func (r *reloader) recordChanges(flags *pflag.FlagSet, from *configSources, cfg *server.Config) {
 	var changed, later []string
 	flags.VisitAll(func(f *pflag.Flag) {
 		value := f.Value.String()
 		switch {
-		case value == r.used[f.Name]:
+		case value == r.currentValues[f.Name]:
 		case f.Name == "log-level" || r.server.Reloadable(f.Name, cfg):
 			changed = append(changed, f.Name+"="+value)
-			r.used[f.Name] = value
-			r.inUse.change(f, from)
+			r.currentValues[f.Name] = value
+			r.effective.update(f, from)
 		default:
 			later = append(later, f.Name)
 		}
@@ -69,8 +69,8 @@ func (r *reloader) report(flags *pflag.FlagSet, from *sources, cfg *server.Confi
 	}
 }
 
-// valuesOf returns the current flag values, keyed by flag name.
-func valuesOf(flags *pflag.FlagSet) map[string]string {
+// flagValues returns the current flag values, keyed by flag name.
+func flagValues(flags *pflag.FlagSet) map[string]string {
 	values := map[string]string{}
 	flags.VisitAll(func(f *pflag.Flag) { values[f.Name] = f.Value.String() })
 	return values

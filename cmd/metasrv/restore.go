@@ -15,20 +15,20 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// registerOffline adds the flags that the offline commands restore, rebuild and recover share.
-func registerOffline(cmd *cobra.Command, cfg *server.Config) {
+// addOfflineFlags adds the flags that the offline commands restore, rebuild and recover share.
+func addOfflineFlags(cmd *cobra.Command, cfg *server.Config) {
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	registerMemberID(flags, &cfg.NodeID, "`NAME` name of the member (required)")
+	addMemberIDFlag(flags, &cfg.NodeID, "`NAME` name of the member (required)")
 	flags.StringVar(&cfg.DataDir, "data-dir", "", "`FOLDER` data folder of the member (required)")
 	flags.StringVar(&cfg.RaftAddr, "raft-addr", cfg.RaftAddr, "`HOST:PORT` address at which other members will reach it")
 	flags.StringVar(&cfg.AdvertiseRaftAddr, "advertise-raft-addr", "", "`HOST:PORT` the same, if the member listens on another address (default --raft-addr)")
-	registerPeerFiles(flags, &cfg.PeerTLS)
+	addPeerTLSFlags(flags, &cfg.PeerTLS)
 }
 
-// registerLongestLease adds --longest-lease, which is needed if the lease duration was raised after
+// addLongestLeaseFlag adds --longest-lease, which is needed if the lease duration was raised after
 // the backup.
-func registerLongestLease(cmd *cobra.Command, cfg *server.Config) {
+func addLongestLeaseFlag(cmd *cobra.Command, cfg *server.Config) {
 	cmd.Flags().DurationVar(&cfg.LongestLease, "longest-lease", 0,
 		"`DURATION` longest lease that was set after the backup, if leases were made longer. Silent datanodes keep their regions for so long")
 }
@@ -68,7 +68,7 @@ in quarantine, without failover and repairs, until somebody confirms the state w
 			return nil
 		},
 	}
-	return withNewFolder(cmd, func(out io.Writer, cfg *server.Config, file string) (found raftfsm.Found, err error) {
+	return setUpRestoreCommand(cmd, func(out io.Writer, cfg *server.Config, file string) (found raftfsm.Found, err error) {
 		if file == "-" {
 			found, err = server.RestoreFrom(cfg, cmd.InOrStdin(), "the standard input")
 		} else {
@@ -100,7 +100,7 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 			return nil
 		},
 	}
-	return withNewFolder(cmd, func(out io.Writer, cfg *server.Config, cluster string) (raftfsm.Found, error) {
+	return setUpRestoreCommand(cmd, func(out io.Writer, cfg *server.Config, cluster string) (raftfsm.Found, error) {
 		id, err := strconv.ParseUint(cluster, 10, 64)
 		if err != nil || id == 0 {
 			return raftfsm.Found{}, &usageError{fmt.Errorf("%q is not the id of a cluster, which is a number", cluster)}
@@ -113,15 +113,15 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 	})
 }
 
-// withNewFolder adds the flags and the RunE that "restore" and "rebuild" share. create builds the
+// setUpRestoreCommand adds the flags and the RunE that "restore" and "rebuild" share. create builds the
 // new data folder from the command's argument.
-func withNewFolder(cmd *cobra.Command, create func(out io.Writer, cfg *server.Config, arg string) (raftfsm.Found, error)) *cobra.Command {
+func setUpRestoreCommand(cmd *cobra.Command, create func(out io.Writer, cfg *server.Config, arg string) (raftfsm.Found, error)) *cobra.Command {
 	cfg := server.Default()
 	var logStore string
-	registerOffline(cmd, &cfg)
-	registerLongestLease(cmd, &cfg)
+	addOfflineFlags(cmd, &cfg)
+	addLongestLeaseFlag(cmd, &cfg)
 	cmd.Flags().StringVar(&logStore, "log-store", string(logstore.Bolt), "`STORE` format of the log: boltdb or wal, as for metasrv server")
-	withSettings(cmd, func(cmd *cobra.Command, args []string, from *sources) error {
+	runWithConfig(cmd, func(cmd *cobra.Command, args []string, from *configSources) error {
 		cfg.LogStore = logstore.Kind(logStore)
 		if cfg.LogStore != logstore.Bolt && cfg.LogStore != logstore.WAL {
 			return &usageError{fmt.Errorf("--log-store is %q; it can be %s or %s", logStore, logstore.Bolt, logstore.WAL)}
@@ -143,7 +143,7 @@ func withNewFolder(cmd *cobra.Command, create func(out io.Writer, cfg *server.Co
 
 // printNextSteps prints the commands that the operator must run after a restore, rebuild or
 // recovery.
-func printNextSteps(out io.Writer, cfg *server.Config, found raftfsm.Found, from *sources) {
+func printNextSteps(out io.Writer, cfg *server.Config, found raftfsm.Found, from *configSources) {
 	for _, warning := range found.Warnings {
 		_, _ = fmt.Fprintf(out, "\nWarning: %s\n", cli.Plain(warning))
 	}
@@ -158,7 +158,7 @@ func printNextSteps(out io.Writer, cfg *server.Config, found raftfsm.Found, from
 	for _, f := range []struct{ name, value string }{
 		{"member-id", cfg.NodeID}, {"data-dir", cfg.DataDir}, {"raft-addr", cfg.RaftAddr}, {"advertise-raft-addr", cfg.AdvertiseRaftAddr}, {"log-store", logStore},
 	} {
-		if f.value != "" && !from.fromFile(f.name) {
+		if f.value != "" && !from.isFromFile(f.name) {
 			start += " --" + f.name + " " + f.value
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 func newServerCommand() *cobra.Command {
-	m := newMember()
+	m := newServerFlags()
 	cmd := &cobra.Command{
 		Use:   "server",
 		Short: "Run a member of a cluster",
@@ -29,18 +29,18 @@ func newServerCommand() *cobra.Command {
 	}
 	cmd.Flags().SortFlags = false
 	m.register(cmd.Flags())
-	withSettings(cmd, func(cmd *cobra.Command, _ []string, from *sources) error {
+	runWithConfig(cmd, func(cmd *cobra.Command, _ []string, from *configSources) error {
 		cfg, err := m.config()
 		if err != nil {
 			return errors.Join(err, cfg.Validate())
 		}
-		inUse := settingsOf(cmd.Flags(), from)
-		m.logs.attach(&cfg, cmd.ErrOrStderr(), inUse)
+		inUse := collectSettings(cmd.Flags(), from)
+		m.logs.applyTo(&cfg, cmd.ErrOrStderr(), inUse)
 		ctx, caught := catchSignals(cmd.Context(), cmd.ErrOrStderr(), cfg.Logger)
 		defer caught.release()
 		memory := heap.Prepare(cfg.Logger)
-		defer openTraces(cmd, &cfg)()
-		if why := unreachableForClients(&cfg); why != "" {
+		defer startTracing(cmd, &cfg)()
+		if why := loopbackAddrWarning(&cfg); why != "" {
 			cfg.Logger.Warn(why)
 		}
 		s, err := server.Start(cfg)
@@ -49,7 +49,7 @@ func newServerCommand() *cobra.Command {
 		}
 		cfg.Logger.Info("member started", "member", cfg.NodeID, "version", cfg.Version, "config", from.path, "data_dir", cfg.DataDir,
 			"grpc_addr", s.GRPCAddr(), "raft_addr", s.RaftAddr(), "http_addr", s.HTTPAddr())
-		r := &reloader{sources: from, server: s, logs: &m.logs, log: cfg.Logger, used: valuesOf(cmd.Flags()), inUse: inUse}
+		r := &reloader{sources: from, server: s, logs: &m.logs, log: cfg.Logger, currentValues: flagValues(cmd.Flags()), effective: inUse}
 		ctx, stop := context.WithCancel(ctx)
 		var telling sync.WaitGroup
 		telling.Go(func() { notifySystemd(ctx, s, cfg.Logger) })
@@ -60,9 +60,9 @@ func newServerCommand() *cobra.Command {
 	return cmd
 }
 
-// openTraces enables trace export as configured by the OTEL_* environment variables. The returned
+// startTracing enables trace export as configured by the OTEL_* environment variables. The returned
 // function flushes the remaining spans.
-func openTraces(cmd *cobra.Command, cfg *server.Config) (end func()) {
+func startTracing(cmd *cobra.Command, cfg *server.Config) (end func()) {
 	spans := tracing.Open(cmd.Context(), tracing.Config{
 		Service: "metasrv", Version: cfg.Version, Instance: cfg.NodeID, Console: cmd.OutOrStdout(), Logger: cfg.Logger,
 	})
@@ -75,7 +75,7 @@ func openTraces(cmd *cobra.Command, cfg *server.Config) (end func()) {
 
 // serve blocks until s stops. Meanwhile, it tunes the garbage collector, and calls reload on
 // SIGHUP. It returns an abortedError if a signal such as SIGABRT caused the stop.
-func serve(ctx context.Context, s *server.Server, memory *heap.Heap, caught *signals, reload func()) error {
+func serve(ctx context.Context, s *server.Server, memory *heap.Heap, caught *signalHandler, reload func()) error {
 	ctx, stop := context.WithCancel(ctx)
 	var tending sync.WaitGroup
 	tending.Go(func() { memory.Tune(ctx) })

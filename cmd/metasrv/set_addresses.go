@@ -31,10 +31,10 @@ too. The metasrv leader logs the members that don't answer.`,
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	registerMemberID(flags, &cfg.NodeID, "`NAME` name of the member (required)")
+	addMemberIDFlag(flags, &cfg.NodeID, "`NAME` name of the member (required)")
 	flags.StringVar(&cfg.DataDir, "data-dir", "", "`FOLDER` data folder of the member (required)")
 	flags.StringVar(&members, "members", "", "`ID=RAFT-ADDR,…` all members of the cluster, with their new addresses (required)")
-	withSettings(cmd, func(cmd *cobra.Command, _ []string, from *sources) error {
+	runWithConfig(cmd, func(cmd *cobra.Command, _ []string, from *configSources) error {
 		changes, err := server.SetAddresses(&cfg, members)
 		if err != nil {
 			return err
@@ -44,7 +44,7 @@ too. The metasrv leader logs the members that don't answer.`,
 	return cmd
 }
 
-func printAddresses(out io.Writer, member string, changes []raftfsm.AddressChange, from *sources) error {
+func printAddresses(out io.Writer, member string, changes []raftfsm.AddressChange, from *configSources) error {
 	var own string
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	_, _ = fmt.Fprintln(w, "MEMBER\tRAFT-ADDR\tBEFORE")
@@ -58,7 +58,7 @@ func printAddresses(out io.Writer, member string, changes []raftfsm.AddressChang
 		return err
 	}
 	start := "--raft-addr " + own
-	if from.fromFile("raft-addr") {
+	if from.isFromFile("raft-addr") {
 		start = fmt.Sprintf("raft-addr = %q in %s", own, from.path)
 	}
 	_, err := fmt.Fprintf(out, `

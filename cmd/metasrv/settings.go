@@ -13,59 +13,59 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// settings records the effective settings of the process and their sources, for debug bundles.
-type settings struct {
-	mu   sync.Mutex
-	used []usedSetting
+// effectiveSettings records the effective settings of the process and their sources, for debug bundles.
+type effectiveSettings struct {
+	mu      sync.Mutex
+	entries []effectiveSetting
 }
 
-type usedSetting struct {
+type effectiveSetting struct {
 	name string
 	// line is the setting in configuration file syntax, with secrets redacted.
 	line string
-	// from is the source of the value, such as "command line". It is empty for a default.
-	from string
+	// source is the source of the value, such as "command line". It is empty for a default.
+	source string
 }
 
-// settingsOf collects the effective settings from flags, omitting empty values.
-func settingsOf(flags *pflag.FlagSet, from *sources) *settings {
-	s := &settings{}
+// collectSettings collects the effective settings from flags, omitting empty values.
+func collectSettings(flags *pflag.FlagSet, from *configSources) *effectiveSettings {
+	s := &effectiveSettings{}
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Name != configFlag && f.Name != "help" && f.Value.String() != "" {
-			s.used = append(s.used, usedSettingOf(f, from))
+			s.entries = append(s.entries, newEffectiveSetting(f, from))
 		}
 	})
 	return s
 }
 
-func usedSettingOf(f *pflag.Flag, from *sources) usedSetting {
-	return usedSetting{name: f.Name, line: configfile.Line(f, withoutSecrets), from: from.origin(f)}
+func newEffectiveSetting(f *pflag.Flag, from *configSources) effectiveSetting {
+	return effectiveSetting{name: f.Name, line: configfile.Line(f, redactURL), source: from.origin(f)}
 }
 
-// change records the new value of f after a configuration reload.
-func (s *settings) change(f *pflag.Flag, from *sources) {
+// update records the new value of f after a configuration reload.
+func (s *effectiveSettings) update(f *pflag.Flag, from *configSources) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i, old := range s.used {
+	for i, old := range s.entries {
 		if old.name == f.Name {
-			s.used[i] = usedSettingOf(f, from)
+			s.entries[i] = newEffectiveSetting(f, from)
 			return
 		}
 	}
-	s.used = append(s.used, usedSettingOf(f, from))
+	s.entries = append(s.entries, newEffectiveSetting(f, from))
 }
 
 // text returns the settings as a configuration file. The defaults come last.
-func (s *settings) text() []byte {
+func (s *effectiveSettings) text() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var set, defaults bytes.Buffer
-	for _, one := range s.used {
-		if one.from == "" {
+	for _, one := range s.entries {
+		if one.source == "" {
 			defaults.WriteString(one.line + "\n")
 			continue
 		}
-		fmt.Fprintf(&set, "%s  # %s\n", one.line, one.from)
+		fmt.Fprintf(&set, "%s  # %s\n", one.line, one.source)
 	}
 	return fmt.Appendf(nil, "# The settings in use. What follows the host in a URL is replaced by %s, because it may have secrets.\n%s\n# Defaults:\n%s",
 		redacted, &set, &defaults)
@@ -73,7 +73,7 @@ func (s *settings) text() []byte {
 
 // origin returns the source of f's value: "command line", FILE:LINE or an environment variable. It
 // returns "" for a default.
-func (s *sources) origin(f *pflag.Flag) string {
+func (s *configSources) origin(f *pflag.Flag) string {
 	if !f.Changed {
 		return ""
 	}
@@ -82,7 +82,7 @@ func (s *sources) origin(f *pflag.Flag) string {
 			return "command line"
 		}
 	}
-	if s.fromFile(f.Name) {
+	if s.isFromFile(f.Name) {
 		setting, _ := s.file.Get(f.Name)
 		return fmt.Sprintf("%s:%d", s.path, setting.Line)
 	}
@@ -92,10 +92,10 @@ func (s *sources) origin(f *pflag.Flag) string {
 // redacted is the placeholder for the parts of a value that may contain secrets.
 const redacted = "HIDDEN"
 
-// withoutSecrets redacts everything but the scheme and host of a URL, because --platform-url may
+// redactURL redacts everything but the scheme and host of a URL, because --platform-url may
 // embed a token. Other values, including s3:// locations, contain no secrets and are returned
 // unchanged.
-func withoutSecrets(value string) string {
+func redactURL(value string) string {
 	if !strings.Contains(value, "://") || strings.HasPrefix(value, "s3://") {
 		return value
 	}

@@ -17,15 +17,15 @@ func TestSettingsInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("METASRV_MIN_FREE_DISK", "1 GiB")
-	_, flags := flagsOfMember()
+	_, flags := newServerFlagSet()
 	if err := flags.Parse([]string{"--member-id", "m1"}); err != nil {
 		t.Fatal(err)
 	}
-	from := &sources{path: file, commandLine: commandLineFlags(flags)}
-	if err := from.fill(flags); err != nil {
+	from := &configSources{path: file, commandLine: commandLineFlags(flags)}
+	if err := from.fillUnsetFlags(flags); err != nil {
 		t.Fatal(err)
 	}
-	inUse := settingsOf(flags, from)
+	inUse := collectSettings(flags, from)
 	for _, want := range []string{
 		"member-id = \"m1\"  # command line\n",
 		"platform-url = \"https://hooks.example.org/HIDDEN\"  # " + file + ":2\n",
@@ -37,11 +37,11 @@ func TestSettingsInUse(t *testing.T) {
 			t.Errorf("the settings lack %s:\n%s", want, inUse.text())
 		}
 	}
-	_, next := flagsOfMember()
+	_, next := newServerFlagSet()
 	if err := next.Parse([]string{"--log-level", "debug"}); err != nil {
 		t.Fatal(err)
 	}
-	inUse.change(next.Lookup("log-level"), &sources{commandLine: commandLineFlags(next)})
+	inUse.update(next.Lookup("log-level"), &configSources{commandLine: commandLineFlags(next)})
 	if want := "log-level = \"debug\"  # command line\n"; !strings.Contains(string(inUse.text()), want) {
 		t.Errorf("after a change, the settings lack %s:\n%s", want, inUse.text())
 	}
@@ -50,8 +50,8 @@ func TestSettingsInUse(t *testing.T) {
 	if err := os.WriteFile(again, inUse.text(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_, flags = flagsOfMember()
-	if err := (&sources{path: again}).fill(flags); err != nil {
+	_, flags = newServerFlagSet()
+	if err := (&configSources{path: again}).fillUnsetFlags(flags); err != nil {
 		t.Errorf("the settings can't be read again: %v", err)
 	}
 }
@@ -68,7 +68,7 @@ func TestSecretsInURLs(t *testing.T) {
 		"http://platform/pass":     "http://platform/HIDDEN",
 		"http://pass\x7f":          "HIDDEN",
 	} {
-		if got := withoutSecrets(value); got != want {
+		if got := redactURL(value); got != want {
 			t.Errorf("%q is shown as %q, want %q", value, got, want)
 		}
 	}

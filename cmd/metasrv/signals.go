@@ -24,7 +24,7 @@ const (
 	stackDumpTimeout = 10 * time.Second
 )
 
-// signals handles OS signals, so that they stop a member only through a graceful shutdown:
+// signalHandler handles OS signals, so that they stop a member only through a graceful shutdown:
 //
 //   - SIGINT, SIGTERM and SIGPWR start the shutdown by cancelling the command's context. Repeating
 //     them has no effect.
@@ -35,15 +35,15 @@ const (
 //
 // SIGKILL and the C library's signals 32 to 34 can't be caught. A real fault, such as an invalid
 // memory access, still crashes the process.
-type signals struct {
+type signalHandler struct {
 	// hangups receives a value on SIGHUP. Signals that arrive in quick succession are coalesced.
 	hangups chan struct{}
 	caught  chan os.Signal
 	// aborts receives the abortSignals. It is a separate channel, because a blocked log write may
 	// stall the goroutine that handles the other signals.
 	aborts chan os.Signal
-	// ended waits for both signal handler goroutines to exit.
-	ended func()
+	// waitForHandlers waits for both signal handler goroutines to exit.
+	waitForHandlers func()
 }
 
 // abortedError reports that a signal such as SIGABRT stopped the member. It causes a non-zero exit
@@ -88,9 +88,9 @@ func ignoredSignals() []os.Signal {
 
 // catchSignals handles signals until release is called. Goroutine dumps go to w. The returned
 // context is cancelled with parent, or by an abort signal.
-func catchSignals(parent context.Context, w io.Writer, log *slog.Logger) (context.Context, *signals) {
+func catchSignals(parent context.Context, w io.Writer, log *slog.Logger) (context.Context, *signalHandler) {
 	ctx, abort := context.WithCancelCause(parent)
-	s := &signals{hangups: make(chan struct{}, 1), caught: make(chan os.Signal, 8), aborts: make(chan os.Signal, 8)}
+	s := &signalHandler{hangups: make(chan struct{}, 1), caught: make(chan os.Signal, 8), aborts: make(chan os.Signal, 8)}
 	// Ignore SIGPIPE, so that the member survives the exit of its log collector. Ignore SIGTTIN and
 	// SIGTTOU, so that a terminal can't suspend a background member.
 	signal.Ignore(syscall.SIGPIPE, syscall.SIGTTIN, syscall.SIGTTOU)
@@ -106,7 +106,7 @@ func catchSignals(parent context.Context, w io.Writer, log *slog.Logger) (contex
 		}
 	})
 	acting.Go(func() { s.handle(w, log) })
-	s.ended = acting.Wait
+	s.waitForHandlers = acting.Wait
 	return ctx, s
 }
 
@@ -122,7 +122,7 @@ func dumpAndStop(w io.Writer, log *slog.Logger, name string, stop context.Cancel
 	stop(&abortedError{name})
 }
 
-func (s *signals) handle(w io.Writer, log *slog.Logger) {
+func (s *signalHandler) handle(w io.Writer, log *slog.Logger) {
 	stopping := false
 	for caught := range s.caught {
 		switch caught {
@@ -147,7 +147,7 @@ func (s *signals) handle(w io.Writer, log *slog.Logger) {
 
 // release stops the signal handlers after shutdown. Later signals are ignored, so that they can't
 // change the exit code.
-func (s *signals) release() {
+func (s *signalHandler) release() {
 	signal.Ignore(append(stopSignals(), syscall.SIGHUP, syscall.SIGQUIT)...)
 	signal.Ignore(ignoredSignals()...)
 	signal.Ignore(abortSignals()...)
@@ -155,7 +155,7 @@ func (s *signals) release() {
 	signal.Stop(s.aborts)
 	close(s.caught)
 	close(s.aborts)
-	s.ended()
+	s.waitForHandlers()
 }
 
 // signalName returns the conventional name of sig, such as SIGABRT.

@@ -17,9 +17,9 @@ import (
 
 const configFlag = "config"
 
-// sources tracks where each setting comes from. The order of precedence is command line,
+// configSources tracks where each setting comes from. The order of precedence is command line,
 // environment, configuration file.
-type sources struct {
+type configSources struct {
 	// commandLine lists the flags that were set on the command line.
 	commandLine []commandLineFlag
 	// path is the configuration file, or "" if there is none.
@@ -37,18 +37,18 @@ type commandLineFlag struct {
 	isList bool
 }
 
-// withSettings adds --config to cmd, and installs run as its action. Before run is called, unset
+// runWithConfig adds --config to cmd, and installs run as its action. Before run is called, unset
 // flags are filled from METASRV_* variables and the configuration file.
-func withSettings(cmd *cobra.Command, run func(cmd *cobra.Command, args []string, from *sources) error) {
+func runWithConfig(cmd *cobra.Command, run func(cmd *cobra.Command, args []string, from *configSources) error) {
 	cmd.Flags().String(configFlag, "", "`FILE` configuration file. It can have all flags of \"metasrv server\": see \"metasrv config --help\"")
 	cli.ReadableDurations(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		warnOfVariables(cmd)
-		s := &sources{commandLine: commandLineFlags(cmd.Flags())}
-		if err := s.fill(cmd.Flags()); err != nil {
+		warnUnknownVariables(cmd)
+		s := &configSources{commandLine: commandLineFlags(cmd.Flags())}
+		if err := s.fillUnsetFlags(cmd.Flags()); err != nil {
 			return err
 		}
-		return s.locate(run(cmd, args, s))
+		return s.addFilePositions(run(cmd, args, s))
 	}
 }
 
@@ -68,7 +68,7 @@ func commandLineFlags(flags *pflag.FlagSet) (typed []commandLineFlag) {
 
 // reload fills a fresh flag set from the saved command line, the environment and the re-read file.
 // It returns the updated sources.
-func (s *sources) reload(flags *pflag.FlagSet) (*sources, error) {
+func (s *configSources) reload(flags *pflag.FlagSet) (*configSources, error) {
 	for _, t := range s.commandLine {
 		if f := flags.Lookup(t.name); f != nil {
 			if err := configfile.SetValues(f, t.values, t.isList); err != nil {
@@ -76,14 +76,14 @@ func (s *sources) reload(flags *pflag.FlagSet) (*sources, error) {
 			}
 		}
 	}
-	next := &sources{commandLine: s.commandLine, path: s.path}
-	return next, next.fill(flags)
+	next := &configSources{commandLine: s.commandLine, path: s.path}
+	return next, next.fillUnsetFlags(flags)
 }
 
-// fill fills the unset flags from the environment, and then from the configuration file. It joins
+// fillUnsetFlags fills the unset flags from the environment, and then from the configuration file. It joins
 // the errors of all invalid settings.
-func (s *sources) fill(flags *pflag.FlagSet) error {
-	errs := []error{fromEnvironment(flags)}
+func (s *configSources) fillUnsetFlags(flags *pflag.FlagSet) error {
+	errs := []error{applyEnvironment(flags)}
 	if f := flags.Lookup(configFlag); f != nil {
 		s.path = f.Value.String()
 	}
@@ -99,19 +99,19 @@ func (s *sources) fill(flags *pflag.FlagSet) error {
 	}
 	s.overridden = map[string]bool{}
 	flags.VisitAll(func(f *pflag.Flag) { s.overridden[f.Name] = f.Changed })
-	_, known := flagsOfMember()
+	_, known := newServerFlagSet()
 	return errors.Join(append(errs, s.file.Apply(flags, known))...)
 }
 
-// fromFile reports whether a setting has its value from the configuration file.
-func (s *sources) fromFile(flag string) bool {
+// isFromFile reports whether a setting has its value from the configuration file.
+func (s *configSources) isFromFile(flag string) bool {
 	_, found := s.file.Get(flag)
 	return found && !s.overridden[flag]
 }
 
-// locate annotates each ConfigError in err with the configuration file and line, unless a flag or
+// addFilePositions annotates each ConfigError in err with the configuration file and line, unless a flag or
 // variable set the value.
-func (s *sources) locate(err error) error {
+func (s *configSources) addFilePositions(err error) error {
 	if s.file == nil {
 		return err
 	}
@@ -147,13 +147,13 @@ func splitErrors(err error) []error {
 	return all
 }
 
-// fromEnvironment fills the unset flags from METASRV_* environment variables, ignoring empty
+// applyEnvironment fills the unset flags from METASRV_* environment variables, ignoring empty
 // variables.
-func fromEnvironment(flags *pflag.FlagSet) error {
+func applyEnvironment(flags *pflag.FlagSet) error {
 	errs := []error{resolveMemberID(flags)}
 	flags.VisitAll(func(f *pflag.Flag) {
 		value := os.Getenv(server.EnvName(f.Name))
-		if f.Changed || value == "" || f.Name == olderMemberIDFlag {
+		if f.Changed || value == "" || f.Name == legacyMemberIDFlag {
 			return
 		}
 		if err := flags.Set(f.Name, value); err != nil {
@@ -166,9 +166,9 @@ func fromEnvironment(flags *pflag.FlagSet) error {
 	return errors.Join(errs...)
 }
 
-// warnOfVariables warns about METASRV_* variables that no command reads. Its suggestions are
+// warnUnknownVariables warns about METASRV_* variables that no command reads. Its suggestions are
 // limited to the variables of cmd.
-func warnOfVariables(cmd *cobra.Command) {
+func warnUnknownVariables(cmd *cobra.Command) {
 	known := knownVariables(cmd.Root().Commands()...)
 	unknown := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")

@@ -64,7 +64,7 @@ func TestSystemdUnit(t *testing.T) {
 	if err := cmd.ParseFlags(args); err != nil || cmd.Flags().Lookup("config").Value.String() != "/etc/metasrv/metasrv.toml" {
 		t.Errorf("%q: %v", line, err)
 	}
-	for _, want := range []string{"Type=notify", "WatchdogSec=60", fmt.Sprintf("RestartPreventExitStatus=%d", exitEnded)} {
+	for _, want := range []string{"Type=notify", "WatchdogSec=60", fmt.Sprintf("RestartPreventExitStatus=%d", exitNoRestart)} {
 		if !strings.Contains(string(unit), "\n"+want+"\n") {
 			t.Errorf("the unit lacks %s", want)
 		}

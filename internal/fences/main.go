@@ -31,7 +31,7 @@ type fence struct {
 	module, file, pkg, test string
 	// The source text of the safety check, which must occur in file exactly once, and the text that
 	// replaces it.
-	with, without string
+	original, mutated string
 	// env lists extra environment variables for the test.
 	env []string
 }
@@ -40,38 +40,38 @@ var fences = []fence{
 	{
 		name:   "the lease is checked before a write is acknowledged",
 		module: "examples/tsdb", file: "datanode/write_group.go", pkg: "./datanode", test: "TestNoLease",
-		with: `err := lease.End(); err != nil && !isFenceDisabled("lease")`, without: `err := lease.End(); err != nil && false`,
+		original: `err := lease.End(); err != nil && !isFenceDisabled("lease")`, mutated: `err := lease.End(); err != nil && false`,
 	},
 	{
 		name:   "a region that is being taken away is in no grant",
 		module: ".", file: "heartbeat/lease.go", pkg: "./heartbeat", test: "TestWithhold",
-		with: "range ns.withheld {\n\t\tfor _, r", without: "range map[metasrv.RegionID]withheldRegion(nil) {\n\t\tfor _, r",
+		original: "range ns.withheld {\n\t\tfor _, r", mutated: "range map[metasrv.RegionID]withheldRegion(nil) {\n\t\tfor _, r",
 	},
 	{
 		name:   "a lease is waited for until its node has replaced it",
 		module: ".", file: "heartbeat/grants.go", pkg: "./heartbeat", test: "TestLeaseIsReplacedByAShorterOne",
-		with: "g.leases[0].sequence < sequence", without: "true",
+		original: "g.leases[0].sequence < sequence", mutated: "true",
 	},
 	{
 		name:   "metasrv waits longer for the end of a lease than its node counts",
 		module: ".", file: "heartbeat/lease.go", pkg: "./server/regionsim", test: "TestRegions",
-		with: "return lease + lease/leaseMarginDivisor", without: "return lease",
+		original: "return lease + lease/leaseMarginDivisor", mutated: "return lease",
 		env: []string{"KINDS=metasrv-leader,pause,deaf,transfer", "FIRST=1", "SEED=", "SCHEDULES=10"},
 	},
 	{
 		name:   "a change of a region compares conf_version",
 		module: ".", file: "router/change.go", pkg: "./router", test: "TestStaleChange",
-		with: " || cmd.ConfVersion != region.ConfVersion", without: "",
+		original: " || cmd.ConfVersion != region.ConfVersion", mutated: "",
 	},
 	{
 		name:   "followers refuse an older epoch",
 		module: "examples/tsdb", file: "store/replay.go", pkg: "./store", test: "TestReplay",
-		with: `epoch < s.LeaderEpoch && !isFenceDisabled("epoch")`, without: "false",
+		original: `epoch < s.LeaderEpoch && !isFenceDisabled("epoch")`, mutated: "false",
 	},
 	{
 		name:   "DropRegion names the replica",
 		module: "examples/tsdb", file: "datanode/instruct.go", pkg: "./datanode", test: "TestLateDrop",
-		with: "case uint64(r.ID()) != replica:", without: "case false:",
+		original: "case uint64(r.ID()) != replica:", mutated: "case false:",
 	},
 }
 
@@ -81,7 +81,7 @@ func main() {
 	flag.Parse()
 	do := run
 	if *random {
-		do = search
+		do = runRandomSchedules
 	}
 	err := do(ctx, os.Stdout)
 	stop()
@@ -146,11 +146,11 @@ func (f fence) writeOverlay(dir string) (overlay string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if n := strings.Count(string(source), f.with); n != 1 {
-		return "", fmt.Errorf("%q stands %d times in %s, want once: name it as the source has it now", f.with, n, path)
+	if n := strings.Count(string(source), f.original); n != 1 {
+		return "", fmt.Errorf("%q stands %d times in %s, want once: name it as the source has it now", f.original, n, path)
 	}
 	without := filepath.Join(dir, "without.go")
-	if err := os.WriteFile(without, []byte(strings.Replace(string(source), f.with, f.without, 1)), 0o600); err != nil {
+	if err := os.WriteFile(without, []byte(strings.Replace(string(source), f.original, f.mutated, 1)), 0o600); err != nil {
 		return "", err
 	}
 	text, err := json.Marshal(map[string]any{"Replace": map[string]string{path: without}})

@@ -11,25 +11,25 @@ import (
 // must be detected.
 const maxSchedules = "2000"
 
-// searchedFences lists the safety checks that -random removes. Each removal must make some random
+// randomScheduleFences lists the safety checks that -random removes. Each removal must make some random
 // fault schedule fail.
-var searchedFences = []fence{
+var randomScheduleFences = []fence{
 	{
 		name: "a restored region waits until its replicas are compared",
-		file: "router/restore_hook.go", with: "if !isRetired(current) {", without: "if current == metasrvpb.TableState_TABLE_STATE_CREATING {",
+		file: "router/restore_hook.go", original: "if !isRetired(current) {", mutated: "if current == metasrvpb.TableState_TABLE_STATE_CREATING {",
 	},
 	{
 		name: "replicas from after the backup are adopted",
-		file: "scheduler/restore/region.go", with: "leader := ranked[0]",
-		without: "leader := ranked[0]; if old := configOf(c.backup); old != nil && findReplicaConfig(old, leader.id()) == nil { return c.backup }",
+		file: "scheduler/restore/region.go", original: "leader := ranked[0]",
+		mutated: "leader := ranked[0]; if old := configOf(c.backup); old != nil && findReplicaConfig(old, leader.id()) == nil { return c.backup }",
 	},
 	{
 		name: "a replica on an unmounted disk stays in sync until its successor leads",
-		file: "heartbeat/succession/succession.go", with: "c == SetBack || c == Removed", without: "c == SetBack || c == OtherStorage || c == Removed",
+		file: "heartbeat/succession/succession.go", original: "c == SetBack || c == Removed", mutated: "c == SetBack || c == OtherStorage || c == Removed",
 	},
 	{
 		name: "a follower whose log has shrunk is not in sync",
-		file: "heartbeat/watermark.go", with: "if r.Log() == (succession.Log{}) {", without: "if !r.Leads() || r.Log() == (succession.Log{}) {",
+		file: "heartbeat/watermark.go", original: "if r.Log() == (succession.Log{}) {", mutated: "if !r.Leads() || r.Log() == (succession.Log{}) {",
 	},
 }
 
@@ -37,10 +37,10 @@ var searchedFences = []fence{
 // output of TestRegions.
 var failurePattern = regexp.MustCompile(`(?s)(seed (\d+): [^\n]*).* (\d+) schedules from seed`)
 
-// search removes each check in searchedFences, and prints how many random schedules passed before
+// runRandomSchedules removes each check in randomScheduleFences, and prints how many random schedules passed before
 // one failed.
-func search(ctx context.Context, out io.Writer) error {
-	for _, f := range searchedFences {
+func runRandomSchedules(ctx context.Context, out io.Writer) error {
+	for _, f := range randomScheduleFences {
 		f.module, f.pkg, f.test = ".", "./server/regionsim", "TestRegions"
 		f.env = []string{"SCHEDULES=" + maxSchedules, "QUIET=1", "KINDS=", "SEED=", "GO_ON="}
 		output, err := f.runWithoutGuard(ctx, "-timeout", "0")

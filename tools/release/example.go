@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// metasrv is the path of the main module.
-	metasrv = "github.com/metasrv/metasrv"
-	// example is the folder of the example database's module.
-	example = "examples/tsdb"
+	// modulePath is the path of the main module.
+	modulePath = "github.com/metasrv/metasrv"
+	// exampleDir is the folder of the example database's module.
+	exampleDir = "examples/tsdb"
 )
 
 // commitExample creates a child commit of parent, in which the example module requires the given
@@ -38,7 +38,7 @@ func (r repository) commitExample(ctx context.Context, parent, version string) (
 	if err := requireRelease(files, version); err != nil {
 		return "", err
 	}
-	for _, name := range []string{example + "/go.mod", example + "/go.sum"} {
+	for _, name := range []string{exampleDir + "/go.mod", exampleDir + "/go.sum"} {
 		blob, err := r.git(ctx, "hash-object", "-w", filepath.Join(files, name))
 		if err != nil {
 			return "", err
@@ -57,7 +57,7 @@ func (r repository) commitExample(ctx context.Context, parent, version string) (
 // requireRelease edits the example's go.mod and go.sum in a checkout. It drops the replace
 // directive, and requires the given metasrv version.
 func requireRelease(files, version string) error {
-	mod, sum := filepath.Join(files, example, "go.mod"), filepath.Join(files, example, "go.sum")
+	mod, sum := filepath.Join(files, exampleDir, "go.mod"), filepath.Join(files, exampleDir, "go.sum")
 	text, err := os.ReadFile(mod)
 	if err != nil {
 		return err
@@ -66,15 +66,15 @@ func requireRelease(files, version string) error {
 	if err != nil {
 		return err
 	}
-	if err := f.DropReplace(metasrv, ""); err != nil {
+	if err := f.DropReplace(modulePath, ""); err != nil {
 		return err
 	}
-	if err := f.AddRequire(metasrv, version); err != nil {
+	if err := f.AddRequire(modulePath, version); err != nil {
 		return err
 	}
 	f.Cleanup()
 	if len(f.Replace)+len(f.Exclude) > 0 {
-		return fmt.Errorf("%s/go.mod replaces or excludes other modules than metasrv, which go install refuses", example)
+		return fmt.Errorf("%s/go.mod replaces or excludes other modules than metasrv, which go install refuses", exampleDir)
 	}
 	if text, err = f.Format(); err != nil {
 		return err
@@ -82,7 +82,7 @@ func requireRelease(files, version string) error {
 	if err := os.WriteFile(mod, text, 0o600); err != nil {
 		return err
 	}
-	hashes, err := hashesOf(files, version)
+	hashes, err := goSumLines(files, version)
 	if err != nil {
 		return err
 	}
@@ -92,10 +92,10 @@ func requireRelease(files, version string) error {
 	return os.WriteFile(sum, addHashes(string(text), hashes), 0o600)
 }
 
-// hashesOf computes the go.sum lines for the checked-out metasrv module at the given version.
-func hashesOf(files, version string) ([]string, error) {
+// goSumLines computes the go.sum lines for the checked-out metasrv module at the given version.
+func goSumLines(files, version string) ([]string, error) {
 	packed := files + ".zip"
-	if err := pack(metasrv, version, files, packed); err != nil {
+	if err := writeModuleZip(modulePath, version, files, packed); err != nil {
 		return nil, err
 	}
 	ofZip, err := dirhash.HashZip(packed, dirhash.Hash1)
@@ -103,18 +103,18 @@ func hashesOf(files, version string) ([]string, error) {
 		return nil, err
 	}
 	ofMod, err := dirhash.Hash1([]string{"go.mod"}, func(string) (io.ReadCloser, error) { return os.Open(filepath.Join(files, "go.mod")) })
-	return []string{metasrv + " " + version + " " + ofZip, metasrv + " " + version + "/go.mod " + ofMod}, err
+	return []string{modulePath + " " + version + " " + ofZip, modulePath + " " + version + "/go.mod " + ofMod}, err
 }
 
 // addHashes inserts metasrv's hashes into the go.sum content sum, keeping it sorted.
 func addHashes(sum string, hashes []string) []byte {
 	lines := strings.SplitAfter(sum, "\n")
-	at := slices.IndexFunc(lines, func(line string) bool { return line == "" || line > metasrv })
+	at := slices.IndexFunc(lines, func(line string) bool { return line == "" || line > modulePath })
 	return []byte(strings.Join(slices.Insert(lines, at, strings.Join(hashes, "\n")+"\n"), ""))
 }
 
-// pack writes the module in folder as a zip file in the format of the Go module proxy.
-func pack(path, version, folder, to string) error {
+// writeModuleZip writes the module in folder as a zip file in the format of the Go module proxy.
+func writeModuleZip(path, version, folder, to string) error {
 	f, err := os.Create(to)
 	if err != nil {
 		return err

@@ -34,9 +34,9 @@ func TestInstall(t *testing.T) {
 		t.Fatal(err)
 	}
 	proxy, bin := t.TempDir(), t.TempDir()
-	repo.serve(t, proxy, metasrv, version, commit, "")
-	repo.serve(t, proxy, metasrv+"/"+example, version, ofExample, example)
-	install(t, proxy, bin, version, metasrv+"/cmd/metasrv", metasrv+"/"+example+"/cmd/tsdb")
+	repo.serve(t, proxy, modulePath, version, commit, "")
+	repo.serve(t, proxy, modulePath+"/"+exampleDir, version, ofExample, exampleDir)
+	install(t, proxy, bin, version, modulePath+"/cmd/metasrv", modulePath+"/"+exampleDir+"/cmd/tsdb")
 
 	for name, want := range map[string]string{
 		"metasrv": fmt.Sprintf("metasrv %s (%s)\n", version, now.UTC().Format(time.DateOnly)),
@@ -74,7 +74,7 @@ func (r repository) serve(t *testing.T, proxy, path, version, commit, folder str
 	if _, err := r.checkout(t.Context(), commit, files); err != nil {
 		t.Fatal(err)
 	}
-	if err := pack(path, version, filepath.Join(files, folder), served+".zip"); err != nil {
+	if err := writeModuleZip(path, version, filepath.Join(files, folder), served+".zip"); err != nil {
 		t.Fatal(err)
 	}
 	mod, err := os.ReadFile(filepath.Join(files, folder, "go.mod"))
@@ -132,7 +132,7 @@ func install(t *testing.T, proxy, bin, version string, packages ...string) {
 // forget removes a version of both modules from the module cache, whose files are read-only.
 func forget(t *testing.T, cache, version string) {
 	t.Helper()
-	for _, path := range []string{metasrv, metasrv + "/" + example} {
+	for _, path := range []string{modulePath, modulePath + "/" + exampleDir} {
 		folder := filepath.Join(cache, path+"@"+version)
 		_ = filepath.WalkDir(folder, func(name string, d os.DirEntry, err error) error {
 			if err == nil && d.IsDir() {

@@ -45,7 +45,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	tags := []string{version, example + "/" + version}
+	tags := []string{version, exampleDir + "/" + version}
 	if found, err := repo.git(ctx, append([]string{"tag", "--list"}, tags...)...); err != nil || found != "" {
 		return errors.Join(err, fmt.Errorf("there is a tag %s already", strings.ReplaceAll(found, "\n", " and ")))
 	}

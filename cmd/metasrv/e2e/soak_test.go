@@ -49,7 +49,7 @@ func TestSoak(t *testing.T) {
 		}
 	}
 	t.Logf("seed %d: %d rounds in %s; faults: %s\n%s", s.seed, rounds, time.Since(began).Round(time.Second), s.tally(), &total)
-	if err := total.Inconclusive(); err != nil {
+	if err := total.CheckConclusive(); err != nil {
 		t.Error(err)
 	}
 }

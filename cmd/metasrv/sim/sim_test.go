@@ -67,7 +67,7 @@ func TestSchedules(t *testing.T) {
 		total.Add(runSchedule(t, newSchedule(first+done)))
 	}
 	t.Logf("%d schedules from seed %d on: %s", done, first, &total)
-	if err := total.Inconclusive(); err != nil {
+	if err := total.CheckConclusive(); err != nil {
 		t.Error(err)
 	}
 }

@@ -38,12 +38,12 @@ func main() { unitchecker.Main(analyzer) }
 func run(pass *analysis.Pass) (any, error) {
 	for _, file := range pass.Files {
 		name := filepath.Base(pass.Fset.Position(file.Pos()).Filename)
-		if !isPure(pass.Pkg.Path(), name) || ast.IsGenerated(file) {
+		if !mustBeDeterministic(pass.Pkg.Path(), name) || ast.IsGenerated(file) {
 			continue
 		}
-		excused := excusedLines(pass.Fset, file)
+		excused := exemptLines(pass.Fset, file)
 		ast.Inspect(file, func(n ast.Node) bool {
-			if why := impure(pass.TypesInfo, n); why != "" && !excused[pass.Fset.Position(n.Pos()).Line] {
+			if why := nondeterminismReason(pass.TypesInfo, n); why != "" && !excused[pass.Fset.Position(n.Pos()).Line] {
 				pass.Reportf(n.Pos(), "apply code is pure: %s", why)
 			}
 			return true
@@ -52,8 +52,8 @@ func run(pass *analysis.Pass) (any, error) {
 	return nil, nil
 }
 
-// excusedLines returns the numbers of the lines that a "purity:allow REASON" comment exempts.
-func excusedLines(fset *token.FileSet, file *ast.File) map[int]bool {
+// exemptLines returns the numbers of the lines that a "purity:allow REASON" comment exempts.
+func exemptLines(fset *token.FileSet, file *ast.File) map[int]bool {
 	lines := map[int]bool{}
 	for _, group := range file.Comments {
 		for _, c := range group.List {
@@ -65,7 +65,7 @@ func excusedLines(fset *token.FileSet, file *ast.File) map[int]bool {
 	return lines
 }
 
-func isPure(pkg, file string) bool {
+func mustBeDeterministic(pkg, file string) bool {
 	switch {
 	case strings.HasSuffix(file, "_test.go"):
 		return false
@@ -75,8 +75,8 @@ func isPure(pkg, file string) bool {
 	return mixedPackages.MatchString(pkg) && pureFiles.MatchString(file)
 }
 
-// impure returns why the AST node n may be nondeterministic, or "".
-func impure(info *types.Info, n ast.Node) string {
+// nondeterminismReason returns why the AST node n may be nondeterministic, or "".
+func nondeterminismReason(info *types.Info, n ast.Node) string {
 	switch n := n.(type) {
 	case *ast.GoStmt:
 		return "no goroutines"
@@ -85,18 +85,18 @@ func impure(info *types.Info, n ast.Node) string {
 	case *ast.SendStmt:
 		return "no channels"
 	case *ast.RangeStmt:
-		if _, ok := under(info, n.X).(*types.Map); ok {
+		if _, ok := underlyingType(info, n.X).(*types.Map); ok {
 			return "the order of a map is random; range over slices.Sorted(maps.Keys(m))"
 		}
 	case *ast.BinaryExpr:
-		if isArithmetic(n.Op) && isFloat(under(info, n)) {
+		if isArithmetic(n.Op) && isFloat(underlyingType(info, n)) {
 			return "no arithmetic on floats"
 		}
 	}
 	return ""
 }
 
-func under(info *types.Info, e ast.Expr) types.Type {
+func underlyingType(info *types.Info, e ast.Expr) types.Type {
 	if t := info.TypeOf(e); t != nil {
 		return t.Underlying()
 	}

@@ -13,14 +13,14 @@ const columnGap = 2
 // Grid is a text table with aligned columns. Column widths carry over from one Flush to the next,
 // and only grow.
 type Grid struct {
-	to     *Printer
+	out    *Printer
 	rows   [][]string
 	widths []int
 }
 
 // NewGrid returns a Grid with the given column headers. Without columns, it has no header row.
 func NewGrid(to *Printer, columns ...string) *Grid {
-	g := &Grid{to: to}
+	g := &Grid{out: to}
 	if len(columns) > 0 {
 		g.Row(columns...)
 	}
@@ -58,5 +58,5 @@ func (g *Grid) Flush() {
 		b.WriteByte('\n')
 	}
 	g.rows = slices.Delete(g.rows, 0, len(g.rows))
-	g.to.Printf("%s", Text(b.String()))
+	g.out.Printf("%s", Text(b.String()))
 }

@@ -43,9 +43,9 @@ type pageWriter[P Page] interface {
 // Show writes each page of the list as soon as it arrives. So the first lines appear early, and
 // memory use doesn't depend on the length of the list.
 func (l List[P]) Show(ctx context.Context, r Renderer) error {
-	var to pageWriter[P] = &tablePages[P]{List: l, r: r}
+	var to pageWriter[P] = &tablePageWriter[P]{List: l, r: r}
 	if r.Format == FormatJSON {
-		to = &jsonPages[P]{to: r.Out, headerLast: r.Stale}
+		to = &jsonPageWriter[P]{out: r.Out, headerLast: r.Stale}
 	}
 	var header *metasrvpb.ResponseHeader
 	var page P
@@ -58,7 +58,7 @@ func (l List[P]) Show(ctx context.Context, r Renderer) error {
 		if err != nil {
 			return err
 		}
-		header = olderHeader(header, page.GetHeader())
+		header = mergeHeaders(header, page.GetHeader())
 		if err := to.write(page); err != nil {
 			return err
 		}
@@ -74,9 +74,9 @@ func (e *IncompleteError) Error() string { return "the list is not complete: " +
 
 func (e *IncompleteError) Unwrap() error { return e.Err }
 
-// olderHeader merges two response headers. The result is last, with the larger AgeMs of the two, or
+// mergeHeaders merges two response headers. The result is last, with the larger AgeMs of the two, or
 // with no AgeMs if either lacks it.
-func olderHeader(before, last *metasrvpb.ResponseHeader) *metasrvpb.ResponseHeader {
+func mergeHeaders(before, last *metasrvpb.ResponseHeader) *metasrvpb.ResponseHeader {
 	if before == nil || last == nil {
 		return last
 	}
@@ -89,8 +89,8 @@ func olderHeader(before, last *metasrvpb.ResponseHeader) *metasrvpb.ResponseHead
 	return last
 }
 
-// tablePages writes pages as a text table. It starts a new table whenever the columns change.
-type tablePages[P Page] struct {
+// tablePageWriter writes pages as a text table. It starts a new table whenever the columns change.
+type tablePageWriter[P Page] struct {
 	List[P]
 	r       Renderer
 	grid    *Grid
@@ -98,7 +98,7 @@ type tablePages[P Page] struct {
 	shown   bool
 }
 
-func (t *tablePages[P]) write(page P) error {
+func (t *tablePageWriter[P]) write(page P) error {
 	if t.grid == nil && t.Header != nil {
 		t.Header(t.r.Out, page)
 	}
@@ -118,7 +118,7 @@ func (t *tablePages[P]) write(page P) error {
 	return t.r.Out.err
 }
 
-func (t *tablePages[P]) end(last P, header *metasrvpb.ResponseHeader) error {
+func (t *tablePageWriter[P]) end(last P, header *metasrvpb.ResponseHeader) error {
 	switch {
 	case t.shown, t.Header != nil:
 	case t.Empty != "":

@@ -12,10 +12,10 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// jsonPages streams all pages as a single JSON response. If a page fails, the JSON stays
+// jsonPageWriter streams all pages as a single JSON response. If a page fails, the JSON stays
 // unterminated, so that scripts can't mistake it for the complete list.
-type jsonPages[P Page] struct {
-	to *Printer
+type jsonPageWriter[P Page] struct {
+	out *Printer
 	// headerLast moves the response header after the entries. A multi-page stale read needs this,
 	// because its maximum staleness is only known at the end.
 	headerLast bool
@@ -36,7 +36,7 @@ type jsonField struct {
 	value json.RawMessage
 }
 
-func (j *jsonPages[P]) write(page P) error {
+func (j *jsonPageWriter[P]) write(page P) error {
 	if j.entries == nil {
 		if err := j.begin(page); err != nil {
 			return err
@@ -44,7 +44,7 @@ func (j *jsonPages[P]) write(page P) error {
 	}
 	list := page.ProtoReflect().Get(j.entries).List()
 	for i := range list.Len() {
-		if err := j.entry(list.Get(i).Message().Interface()); err != nil {
+		if err := j.writeEntry(list.Get(i).Message().Interface()); err != nil {
 			return err
 		}
 	}
@@ -52,9 +52,9 @@ func (j *jsonPages[P]) write(page P) error {
 }
 
 // begin writes the part of the document before the entries.
-func (j *jsonPages[P]) begin(first P) error {
+func (j *jsonPageWriter[P]) begin(first P) error {
 	j.headerLast = j.headerLast && first.GetNextPageToken() != ""
-	before, _, err := j.otherFields(first)
+	before, _, err := j.nonListFields(first)
 	if err != nil {
 		return err
 	}
@@ -63,18 +63,18 @@ func (j *jsonPages[P]) begin(first P) error {
 		if f.name == headerName && j.headerLast {
 			continue
 		}
-		if err := j.field(f, ","); err != nil {
+		if err := j.writeField(f, ","); err != nil {
 			return err
 		}
 	}
-	j.name(j.entries.JSONName())
+	j.writeName(j.entries.JSONName())
 	j.buf.WriteByte('[')
 	return nil
 }
 
-// otherFields returns the JSON fields that precede and follow the repeated field of page, with the
+// nonListFields returns the JSON fields that precede and follow the repeated field of page, with the
 // page token cleared. It also sets j.entries.
-func (j *jsonPages[P]) otherFields(page P) (before, after []jsonField, err error) {
+func (j *jsonPageWriter[P]) nonListFields(page P) (before, after []jsonField, err error) {
 	from, all := page.ProtoReflect(), page.ProtoReflect().Descriptor().Fields()
 	rest := from.New()
 	for i := range all.Len() {
@@ -106,15 +106,15 @@ func (j *jsonPages[P]) otherFields(page P) (before, after []jsonField, err error
 	return before, after, nil
 }
 
-func (j *jsonPages[P]) name(s string) { j.buf.WriteString("\n  " + strconv.Quote(s) + ": ") }
+func (j *jsonPageWriter[P]) writeName(s string) { j.buf.WriteString("\n  " + strconv.Quote(s) + ": ") }
 
-// field writes f, followed by the given separator.
-func (j *jsonPages[P]) field(f jsonField, after string) error {
-	j.name(f.name)
-	return j.value(f.value, "  ", after)
+// writeField writes f, followed by the given separator.
+func (j *jsonPageWriter[P]) writeField(f jsonField, after string) error {
+	j.writeName(f.name)
+	return j.writeValue(f.value, "  ", after)
 }
 
-func (j *jsonPages[P]) entry(m proto.Message) (err error) {
+func (j *jsonPageWriter[P]) writeEntry(m proto.Message) (err error) {
 	if j.encoded, err = (protojson.MarshalOptions{EmitDefaultValues: true}).MarshalAppend(j.encoded[:0], m); err != nil {
 		return err
 	}
@@ -123,11 +123,11 @@ func (j *jsonPages[P]) entry(m proto.Message) (err error) {
 	}
 	j.written = true
 	j.buf.WriteString("\n    ")
-	return j.value(j.encoded, "    ", "")
+	return j.writeValue(j.encoded, "    ", "")
 }
 
-// value writes a value in the format of json.MarshalIndent.
-func (j *jsonPages[P]) value(encoded []byte, indent, after string) error {
+// writeValue writes a value in the format of json.MarshalIndent.
+func (j *jsonPageWriter[P]) writeValue(encoded []byte, indent, after string) error {
 	var safe bytes.Buffer
 	json.HTMLEscape(&safe, encoded)
 	if err := json.Indent(&j.buf, safe.Bytes(), indent, "  "); err != nil {
@@ -137,8 +137,8 @@ func (j *jsonPages[P]) value(encoded []byte, indent, after string) error {
 	return nil
 }
 
-func (j *jsonPages[P]) end(last P, header *metasrvpb.ResponseHeader) error {
-	_, after, err := j.otherFields(last)
+func (j *jsonPageWriter[P]) end(last P, header *metasrvpb.ResponseHeader) error {
+	_, after, err := j.nonListFields(last)
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (j *jsonPages[P]) end(last P, header *metasrvpb.ResponseHeader) error {
 	j.buf.WriteByte(']')
 	for _, f := range after {
 		j.buf.WriteByte(',')
-		if err := j.field(f, ""); err != nil {
+		if err := j.writeField(f, ""); err != nil {
 			return err
 		}
 	}
@@ -164,7 +164,7 @@ func (j *jsonPages[P]) end(last P, header *metasrvpb.ResponseHeader) error {
 }
 
 // flush writes and resets the buffer.
-func (j *jsonPages[P]) flush() error {
+func (j *jsonPageWriter[P]) flush() error {
 	defer j.buf.Reset()
-	return j.to.Raw(j.buf.String())
+	return j.out.PrintRaw(j.buf.String())
 }

@@ -73,5 +73,5 @@ func WriteJSON(to *Printer, v any) error {
 	if err != nil {
 		return fmt.Errorf("encode the response: %w", err)
 	}
-	return to.Raw(string(b) + "\n")
+	return to.PrintRaw(string(b) + "\n")
 }

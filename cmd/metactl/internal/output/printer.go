@@ -29,29 +29,29 @@ func (p *Printer) Writer() io.Writer { return p.w }
 func (p *Printer) Err() error { return p.err }
 
 // Printf writes formatted text, with the control characters in args escaped.
-func (p *Printer) Printf(format string, args ...any) { _ = p.Raw(string(Textf(format, args...))) }
+func (p *Printer) Printf(format string, args ...any) { _ = p.PrintRaw(string(Textf(format, args...))) }
 
-// Raw writes s without escaping, for JSON or terminal control sequences. After a failed write, it
+// PrintRaw writes s without escaping, for JSON or terminal control sequences. After a failed write, it
 // always returns that write's error.
-func (p *Printer) Raw(s string) error {
+func (p *Printer) PrintRaw(s string) error {
 	if p.err == nil {
 		_, p.err = io.WriteString(p.w, s)
 	}
 	return p.err
 }
 
-// Key prints a key of the key-value store, followed by a newline. Control characters are escaped
+// PrintKey prints a key of the key-value store, followed by a newline. Control characters are escaped
 // only on a terminal.
-func (p *Printer) Key(b []byte) { p.printStored(b, Textf("%s", b)) }
+func (p *Printer) PrintKey(b []byte) { p.printStored(b, Textf("%s", b)) }
 
-// Value is like Key, but keeps the line breaks in b.
-func (p *Printer) Value(b []byte) { p.printStored(b, Lines(string(b))) }
+// PrintValue is like Key, but keeps the line breaks in b.
+func (p *Printer) PrintValue(b []byte) { p.printStored(b, EscapeLines(string(b))) }
 
 func (p *Printer) printStored(b []byte, plain Text) {
 	if p.Terminal {
 		b = []byte(plain)
 	}
-	_ = p.Raw(string(b) + "\n")
+	_ = p.PrintRaw(string(b) + "\n")
 }
 
 // Text is text whose control characters are already escaped. It may have several lines, and is
@@ -64,21 +64,21 @@ func Textf(format string, args ...any) Text {
 		switch arg.(type) {
 		case Text, int, uint32, uint64, float64: // safe, and %* needs a real int
 		default:
-			args[i] = plainArg{arg}
+			args[i] = escapedArg{arg}
 		}
 	}
 	return Text(fmt.Sprintf(format, args...))
 }
 
-// plainArg is a fmt.Formatter that escapes control characters in the formatted value.
-type plainArg struct{ value any }
+// escapedArg is a fmt.Formatter that escapes control characters in the formatted value.
+type escapedArg struct{ value any }
 
-func (a plainArg) Format(f fmt.State, verb rune) {
+func (a escapedArg) Format(f fmt.State, verb rune) {
 	_, _ = io.WriteString(f, cli.Plain(fmt.Sprintf(fmt.FormatString(f, verb), a.value)))
 }
 
-// Lines escapes the control characters in s, except for newlines.
-func Lines(s string) Text {
+// EscapeLines escapes the control characters in s, except for newlines.
+func EscapeLines(s string) Text {
 	all := strings.Split(s, "\n")
 	for i, line := range all {
 		all[i] = cli.Plain(line)
@@ -90,5 +90,5 @@ func Lines(s string) Text {
 func (p *Printer) Buffered(f func(w *Printer)) error {
 	var buf bytes.Buffer
 	f(&Printer{w: &buf, Terminal: p.Terminal})
-	return p.Raw(buf.String())
+	return p.PrintRaw(buf.String())
 }

@@ -13,24 +13,24 @@ import (
 
 // Report is the result of a linearizability check.
 type Report struct {
-	// Illegal lists the history partitions that are not linearizable.
-	Illegal []string
+	// NonLinearizable lists the history partitions that are not linearizable.
+	NonLinearizable []string
 	// Undecided lists the partitions whose check hit the step limit.
 	Undecided []string
 	// Problems lists violated guarantees for revisions and ids.
 	Problems []string
-	// Pages lists the debug files written on failure: HTML visualizations of non-linearizable
+	// DebugFiles lists the debug files written on failure: HTML visualizations of non-linearizable
 	// partitions, and the operation log.
-	Pages []string
+	DebugFiles []string
 	// Ops is the number of operations. Unknown is the number of operations with an unknown outcome.
 	Ops, Unknown int
-	// Parts is the total number of checked partitions.
-	Parts int
+	// Partitions is the total number of checked partitions.
+	Partitions int
 }
 
 // Add merges the counts and the undecided partitions of other into r.
 func (r *Report) Add(other *Report) {
-	r.Ops, r.Unknown, r.Parts = r.Ops+other.Ops, r.Unknown+other.Unknown, r.Parts+other.Parts
+	r.Ops, r.Unknown, r.Partitions = r.Ops+other.Ops, r.Unknown+other.Unknown, r.Partitions+other.Partitions
 	r.Undecided = append(r.Undecided, other.Undecided...)
 }
 
@@ -38,21 +38,21 @@ func (r *Report) Add(other *Report) {
 // passing run.
 const maxUndecidedPercent = 10
 
-// Inconclusive returns an error if no partition was checked, or too many hit the step limit. Call
+// CheckConclusive returns an error if no partition was checked, or too many hit the step limit. Call
 // it on the merged report of a whole test run.
-func (r *Report) Inconclusive() error {
+func (r *Report) CheckConclusive() error {
 	switch {
-	case r.Parts == 0:
+	case r.Partitions == 0:
 		return errors.New("no part of a history was checked")
-	case 100*len(r.Undecided) > maxUndecidedPercent*r.Parts:
-		return fmt.Errorf("%d of %d parts are undecided, more than %d %%", len(r.Undecided), r.Parts, maxUndecidedPercent)
+	case 100*len(r.Undecided) > maxUndecidedPercent*r.Partitions:
+		return fmt.Errorf("%d of %d parts are undecided, more than %d %%", len(r.Undecided), r.Partitions, maxUndecidedPercent)
 	}
 	return nil
 }
 
 // Failed reports whether the check found a violation. Undecided partitions don't count as
 // violations.
-func (r *Report) Failed() bool { return len(r.Illegal)+len(r.Problems) > 0 }
+func (r *Report) Failed() bool { return len(r.NonLinearizable)+len(r.Problems) > 0 }
 
 // maxProblems limits the problems that String lists, because a single bug can cause many.
 const maxProblems = 8
@@ -60,11 +60,11 @@ const maxProblems = 8
 // String summarizes the report, including the violations and the paths of the debug files.
 func (r *Report) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d operations, %d of unknown outcome; %d parts, %d undecided", r.Ops, r.Unknown, r.Parts, len(r.Undecided))
+	fmt.Fprintf(&b, "%d operations, %d of unknown outcome; %d parts, %d undecided", r.Ops, r.Unknown, r.Partitions, len(r.Undecided))
 	for _, part := range r.Undecided {
 		fmt.Fprintf(&b, "\nundecided: %s", part)
 	}
-	for _, part := range r.Illegal {
+	for _, part := range r.NonLinearizable {
 		fmt.Fprintf(&b, "\nnot linearizable: %s", part)
 	}
 	for i, p := range r.Problems {
@@ -74,7 +74,7 @@ func (r *Report) String() string {
 		}
 		b.WriteString("\n" + p)
 	}
-	for _, page := range r.Pages {
+	for _, page := range r.DebugFiles {
 		fmt.Fprintf(&b, "\nsee %s", page)
 	}
 	return b.String()
@@ -86,13 +86,13 @@ const maxSteps = 20_000_000
 
 // Check verifies that the history ops is linearizable. On failure, it writes HTML visualizations of
 // the non-linearizable partitions to dir, creating dir if needed. An empty dir disables this.
-func Check(ops []Op, dir string) (*Report, error) { return checkWithin(ops, maxSteps, dir) }
+func Check(ops []Op, dir string) (*Report, error) { return checkWithStepLimit(ops, maxSteps, dir) }
 
-// checkWithin is like Check, with a custom step limit per partition.
-func checkWithin(ops []Op, limit int, dir string) (*Report, error) {
+// checkWithStepLimit is like Check, with a custom step limit per partition.
+func checkWithStepLimit(ops []Op, limit int, dir string) (*Report, error) {
 	r := &Report{Ops: len(ops)}
 	for _, op := range ops {
-		if !op.Known() {
+		if !op.HasResponse() {
 			r.Unknown++
 		}
 	}
@@ -113,7 +113,7 @@ func checkWithin(ops []Op, limit int, dir string) (*Report, error) {
 		ops   []Op
 	}{
 		{"store", kvModel, current},
-		{"store-by-revision", kvModel, byRevision(ops)},
+		{"store-by-revision", kvModel, orderByRevision(ops)},
 		{"tables", tableModel, tables},
 	} {
 		if err := r.check(part.name, part.model, part.ops, limit, dir); err != nil {
@@ -142,7 +142,7 @@ func (r *Report) writeOps(ops []Op, dir string) error {
 		return err
 	}
 	page := filepath.Join(dir, "operations.txt")
-	r.Pages = append(r.Pages, page)
+	r.DebugFiles = append(r.DebugFiles, page)
 	return os.WriteFile(page, []byte(b.String()), 0o600)
 }
 
@@ -154,34 +154,34 @@ func (r *Report) check(name string, model porcupine.Model, ops []Op, limit int, 
 	for _, part := range model.Partition(history) {
 		alone := model
 		alone.Partition = nil
-		r.Parts++
-		switch checkPart(alone, part, limit) {
+		r.Partitions++
+		switch checkPartition(alone, part, limit) {
 		case porcupine.Ok:
 			continue
 		case porcupine.Unknown:
-			r.Undecided = append(r.Undecided, fmt.Sprintf("%s %s", name, partName(part)))
+			r.Undecided = append(r.Undecided, fmt.Sprintf("%s %s", name, partitionName(part)))
 			continue
 		}
-		r.Illegal = append(r.Illegal, fmt.Sprintf("%s %s", name, partName(part)))
+		r.NonLinearizable = append(r.NonLinearizable, fmt.Sprintf("%s %s", name, partitionName(part)))
 		if dir == "" {
 			continue
 		}
 		if err := os.MkdirAll(dir, 0o750); err != nil {
 			return err
 		}
-		page := filepath.Join(dir, fmt.Sprintf("%s-%s.html", name, partName(part)))
+		page := filepath.Join(dir, fmt.Sprintf("%s-%s.html", name, partitionName(part)))
 		_, info := porcupine.CheckOperationsVerbose(alone, part, 0)
 		if err := porcupine.VisualizePath(alone, info, page); err != nil {
 			return err
 		}
-		r.Pages = append(r.Pages, page)
+		r.DebugFiles = append(r.DebugFiles, page)
 	}
 	return nil
 }
 
-// checkPart checks one partition of a history. It returns Unknown if the search exceeds limit
+// checkPartition checks one partition of a history. It returns Unknown if the search exceeds limit
 // steps.
-func checkPart(model porcupine.Model, part []porcupine.Operation, limit int) porcupine.CheckResult {
+func checkPartition(model porcupine.Model, part []porcupine.Operation, limit int) porcupine.CheckResult {
 	steps, step := 0, model.Step
 	model.Step = func(state, in, out any) (bool, any) {
 		if steps++; steps > limit {
@@ -198,7 +198,7 @@ func checkPart(model porcupine.Model, part []porcupine.Operation, limit int) por
 	return porcupine.Illegal
 }
 
-func partName(part []porcupine.Operation) string {
+func partitionName(part []porcupine.Operation) string {
 	switch in := part[0].Input.(type) {
 	case KVCall:
 		return in.Group

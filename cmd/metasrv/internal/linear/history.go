@@ -22,8 +22,8 @@ type Op struct {
 	Member string
 }
 
-// Known reports whether the operation got a response.
-func (o *Op) Known() bool { return o.Out != nil }
+// HasResponse reports whether the operation got a response.
+func (o *Op) HasResponse() bool { return o.Out != nil }
 
 // History collects operations. It is safe for concurrent use, and its zero value is ready to use.
 type History struct {
@@ -32,22 +32,22 @@ type History struct {
 	ops   []Op
 }
 
-// Pending is an operation that has been invoked but has not returned yet.
-type Pending struct {
+// PendingOp is an operation that has been invoked but has not returned yet.
+type PendingOp struct {
 	h  *History
 	op Op
 }
 
 // Begin records that a client starts an operation.
-func (h *History) Begin(client int, in any) *Pending {
+func (h *History) Begin(client int, in any) *PendingOp {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.clock++
-	return &Pending{h: h, op: Op{Client: client, Call: h.clock, In: in}}
+	return &PendingOp{h: h, op: Op{Client: client, Call: h.clock, In: in}}
 }
 
 // End records the response. If meta is not nil, End calls it to fill in further fields of the Op.
-func (p *Pending) End(out any, meta func(*Op)) {
+func (p *PendingOp) End(out any, meta func(*Op)) {
 	p.h.mu.Lock()
 	defer p.h.mu.Unlock()
 	p.h.clock++
@@ -58,8 +58,8 @@ func (p *Pending) End(out any, meta func(*Op)) {
 	p.h.ops = append(p.h.ops, p.op)
 }
 
-// Unknown records that the client stopped waiting, and doesn't know whether its change was made.
-func (p *Pending) Unknown() {
+// EndUnknown records that the client stopped waiting, and doesn't know whether its change was made.
+func (p *PendingOp) EndUnknown() {
 	p.h.mu.Lock()
 	defer p.h.mu.Unlock()
 	p.op.Return = math.MaxInt64

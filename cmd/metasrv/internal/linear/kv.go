@@ -7,16 +7,16 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Slots is the number of keys in a key group. Each KV operation touches only one group, and a slot
+// KeysPerGroup is the number of keys in a key group. Each KV operation touches only one group, and a slot
 // is a key's index in the group.
-const Slots = 3
+const KeysPerGroup = 3
 
 // KVState holds the values of one key group. "" means a missing key, because the workload never
 // writes empty values.
-type KVState [Slots]string
+type KVState [KeysPerGroup]string
 
-// All is the Slot value that selects every key of a key group.
-const All = -1
+// AllSlots is the Slot value that selects every key of a key group.
+const AllSlots = -1
 
 // Action is one step of a KVCall. It is a read unless Put, Delete or Move is set.
 type Action struct {
@@ -44,7 +44,7 @@ type Compare struct {
 func (c Compare) holds(s KVState) bool {
 	there, all := false, true
 	for i, value := range s {
-		if value != "" && covers(c.Slot, i) {
+		if value != "" && selectsKey(c.Slot, i) {
 			there = true
 			all = all && (value == c.Value) != c.Not
 		}
@@ -55,8 +55,8 @@ func (c Compare) holds(s KVState) bool {
 	return there && all
 }
 
-// covers reports whether slot, which may be All, selects the given key index.
-func covers(slot, key int) bool { return slot == All || slot == key }
+// selectsKey reports whether slot, which may be All, selects the given key index.
+func selectsKey(slot, key int) bool { return slot == AllSlots || slot == key }
 
 // KVCall is an operation on one group of keys. It executes Then if all comparisons hold, and
 // otherwise Else. Each action sees the effects of the previous ones.
@@ -77,8 +77,8 @@ type KVResponse struct {
 	Found []KVState
 }
 
-// Writes reports whether the operation can change anything.
-func (c *KVCall) Writes() bool {
+// MayWrite reports whether the operation can change anything.
+func (c *KVCall) MayWrite() bool {
 	for _, a := range append(c.Then[:len(c.Then):len(c.Then)], c.Else...) {
 		if a.Put || a.Delete || a.Move {
 			return true
@@ -95,22 +95,22 @@ func (c *KVCall) executedBranch(a *KVResponse) []Action {
 	return c.Then
 }
 
-// run applies c to the model state s, and returns the new state and the expected response.
-func (c *KVCall) run(s KVState) (KVState, KVResponse) {
+// apply applies c to the model state s, and returns the new state and the expected response.
+func (c *KVCall) apply(s KVState) (KVState, KVResponse) {
 	var response KVResponse
 	for _, cmp := range c.Compare {
 		response.Else = response.Else || !cmp.holds(s)
 	}
 	for _, a := range c.executedBranch(&response) {
 		var found KVState
-		s, found = a.run(s)
+		s, found = a.apply(s)
 		response.Found = append(response.Found, found)
 	}
 	return s, response
 }
 
-// run applies the action to s, and returns the new state and the values that the action read.
-func (a Action) run(s KVState) (after, found KVState) {
+// apply applies the action to s, and returns the new state and the values that the action read.
+func (a Action) apply(s KVState) (after, found KVState) {
 	after = s
 	if a.Move {
 		told := a.Slot
@@ -124,7 +124,7 @@ func (a Action) run(s KVState) (after, found KVState) {
 		return after, found
 	}
 	for i := range s {
-		if !covers(a.Slot, i) {
+		if !selectsKey(a.Slot, i) {
 			continue
 		}
 		if !a.Blind {
@@ -137,16 +137,16 @@ func (a Action) run(s KVState) (after, found KVState) {
 	return after, found
 }
 
-// Known updates a client's view of the key group, before, with the reads and writes that response
+// UpdateView updates a client's view of the key group, before, with the reads and writes that response
 // confirms.
-func (c *KVCall) Known(before KVState, response KVResponse) KVState {
+func (c *KVCall) UpdateView(before KVState, response KVResponse) KVState {
 	for i, a := range c.executedBranch(&response) {
 		for slot, value := range response.Found[i] {
-			if covers(a.Slot, slot) && !a.Blind || value != "" {
+			if selectsKey(a.Slot, slot) && !a.Blind || value != "" {
 				before[slot] = value
 			}
 		}
-		before, _ = a.run(before)
+		before, _ = a.apply(before)
 	}
 	return before
 }
@@ -163,8 +163,8 @@ func (a *KVResponse) equal(b *KVResponse) bool {
 	return true
 }
 
-// changed reports whether response shows that c modified the store.
-func changed(c *KVCall, response *KVResponse) bool {
+// modifiedStore reports whether response shows that c modified the store.
+func modifiedStore(c *KVCall, response *KVResponse) bool {
 	for i, a := range c.executedBranch(response) {
 		switch found := response.Found[i]; {
 		case a.Put, a.Delete && (a.Blind || found != KVState{}), a.Move && a.Slot != a.To && found[a.Slot] != "":
@@ -180,7 +180,7 @@ var kvModel = porcupine.Model{
 	Init:      func() any { return KVState{} },
 	Step: func(s, in, out any) (bool, any) {
 		call := in.(KVCall)
-		after, response := call.run(s.(KVState))
+		after, response := call.apply(s.(KVState))
 		if out == nil {
 			return true, after
 		}
@@ -242,7 +242,7 @@ func describeActions(b *strings.Builder, actions []Action) {
 }
 
 func slotName(slot int) string {
-	if slot == All {
+	if slot == AllSlots {
 		return "*"
 	}
 	return fmt.Sprint(slot)

@@ -55,12 +55,12 @@ func TestHistories(t *testing.T) {
 			s.do(KVCall{Name: "get", Group: "h", Then: []Action{{}}}, found(""), at(1, "b"))
 		}, "a linearizable answer is of revision 1 after one of 2"},
 		{"a write that may come later", func(s *script) {
-			s.Begin(2, put("1")).Unknown()
+			s.Begin(2, put("1")).EndUnknown()
 			s.do(get(), found(""), at(1, "a"))
 			s.do(get(), found("1"), at(2, "a"))
 		}, ""},
 		{"a write that comes twice", func(s *script) {
-			s.Begin(2, put("1")).Unknown()
+			s.Begin(2, put("1")).EndUnknown()
 			s.do(get(), found("1"), at(1, "a"))
 			s.do(put("2"), found(""), at(2, "a"))
 			s.do(get(), found("2"), at(2, "a"))
@@ -94,20 +94,20 @@ func TestHistories(t *testing.T) {
 			p.End(found(""), at(1, "a"))
 		}, "two changes have revision 1"},
 		{"a transaction", func(s *script) {
-			txn := KVCall{Name: "txn", Group: "g", Compare: []Compare{{0, "", false}}, Then: []Action{{Put: true, Value: "1"}, {Slot: All}}, Else: []Action{{Slot: All}}}
+			txn := KVCall{Name: "txn", Group: "g", Compare: []Compare{{0, "", false}}, Then: []Action{{Put: true, Value: "1"}, {Slot: AllSlots}}, Else: []Action{{Slot: AllSlots}}}
 			s.do(txn, KVResponse{Found: []KVState{{""}, {"1"}}}, at(1, "a"))
 			s.do(txn, KVResponse{Else: true, Found: []KVState{{"1"}}}, at(1, "a"))
 		}, ""},
 		{"a transaction by half", func(s *script) {
 			txn := KVCall{Name: "txn", Group: "g", Then: []Action{{Put: true, Value: "1"}, {Put: true, Slot: 1, Value: "2"}}}
 			s.do(txn, KVResponse{Found: []KVState{{}, {}}}, at(1, "a"))
-			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: All}}}, KVResponse{Found: []KVState{{"1", ""}}}, at(1, "a"))
+			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: AllSlots}}}, KVResponse{Found: []KVState{{"1", ""}}}, at(1, "a"))
 		}, "not linearizable"},
 		{"a session that expires in time", func(s *script) {
-			s.do(Expiry{Session: 4, Idle: time.Second, TTL: time.Second}, struct{}{}, nil)
+			s.do(SessionExpiry{Session: 4, Idle: time.Second, TTL: time.Second}, struct{}{}, nil)
 		}, ""},
 		{"a session that expires too early", func(s *script) {
-			s.do(Expiry{Session: 4, Idle: time.Second, TTL: time.Minute}, struct{}{}, nil)
+			s.do(SessionExpiry{Session: 4, Idle: time.Second, TTL: time.Minute}, struct{}{}, nil)
 		}, "session 4 had expired 1s after its last use"},
 		{"comparisons", func(s *script) {
 			s.do(put("1"), found(""), at(1, "a"))
@@ -118,7 +118,7 @@ func TestHistories(t *testing.T) {
 				{Compare{0, "1", false}, true}, {Compare{0, "2", false}, false}, {Compare{0, "", false}, false}, {Compare{1, "", false}, true},
 				{Compare{0, "2", true}, true}, {Compare{0, "1", true}, false}, {Compare{0, "", true}, true}, {Compare{1, "", true}, false},
 				{Compare{1, "1", false}, false}, {Compare{1, "1", true}, false}, // a missing value doesn't count as another one
-				{Compare{All, "1", false}, true}, {Compare{All, "2", false}, false}, {Compare{All, "", false}, false}, {Compare{All, "", true}, true},
+				{Compare{AllSlots, "1", false}, true}, {Compare{AllSlots, "2", false}, false}, {Compare{AllSlots, "", false}, false}, {Compare{AllSlots, "", true}, true},
 			} {
 				read := KVCall{Name: "txn", Group: "g", Compare: []Compare{c.compare}, Then: []Action{{}}, Else: []Action{{}}}
 				s.do(read, KVResponse{Else: !c.holds, Found: []KVState{{"1"}}}, at(1, "a"))
@@ -131,12 +131,12 @@ func TestHistories(t *testing.T) {
 			s.do(move, found("1"), at(2, "a"))
 			s.do(move, KVResponse{Found: []KVState{{"", "1"}}}, at(2, "a"))
 			s.do(KVCall{Name: "move-value", Group: "g", Then: []Action{{Move: true, Slot: 1, To: 1}}}, KVResponse{Found: []KVState{{"", "1"}}}, at(2, "a"))
-			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: All}}}, KVResponse{Found: []KVState{{"", "1"}}}, at(2, "a"))
+			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: AllSlots}}}, KVResponse{Found: []KVState{{"", "1"}}}, at(2, "a"))
 		}, ""},
 		{"a move that leaves the old key", func(s *script) {
 			s.do(put("1"), found(""), at(1, "a"))
 			s.do(KVCall{Name: "move-value", Group: "g", Then: []Action{{Move: true, To: 1}}}, found("1"), at(2, "a"))
-			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: All}}}, KVResponse{Found: []KVState{{"1", "1"}}}, at(2, "a"))
+			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: AllSlots}}}, KVResponse{Found: []KVState{{"1", "1"}}}, at(2, "a"))
 		}, "not linearizable"},
 		{"the life of a table", func(s *script) {
 			s.do(TableCall{Op: CreateTable, Name: "t"}, TableResponse{ID: 1024}, nil)
@@ -144,7 +144,7 @@ func TestHistories(t *testing.T) {
 			s.do(TableCall{Op: CreateTable, Name: "t"}, TableResponse{Refused: true}, nil)
 			s.do(TableCall{Op: CommitTable, Name: "t", ID: 1024}, TableResponse{ID: 1024}, nil)
 			s.do(TableCall{Op: GetTable, Name: "t"}, TableResponse{ID: 1024}, nil)
-			s.Begin(2, TableCall{Op: DropTable, Name: "t"}).Unknown()
+			s.Begin(2, TableCall{Op: DropTable, Name: "t"}).EndUnknown()
 			s.do(TableCall{Op: CreateTable, Name: "t"}, TableResponse{ID: 1025}, nil)
 			s.do(TableCall{Op: CommitTable, Name: "t", ID: 1024}, TableResponse{Refused: true}, nil)
 			s.do(TableCall{Op: AbortTable, Name: "t", ID: 1025}, TableResponse{ID: 1025}, nil)
@@ -193,17 +193,17 @@ func TestUndecidedParts(t *testing.T) {
 		for i := range test.easy + test.hard {
 			var s script
 			for client := 0; i < test.hard && client < 30; client++ { // each subset of them must be tried
-				s.Begin(2+client, TableCall{Op: DropTable, Name: "t"}).Unknown()
+				s.Begin(2+client, TableCall{Op: DropTable, Name: "t"}).EndUnknown()
 			}
 			s.do(TableCall{Op: GetTable, Name: "t"}, TableResponse{Refused: i >= test.hard}, nil)
-			r, err := checkWithin(s.Ops(), 1000, "")
+			r, err := checkWithStepLimit(s.Ops(), 1000, "")
 			if err != nil || r.Failed() {
 				t.Fatalf("report %v, %v", r, err)
 			}
 			total.Add(r)
 		}
 		got := ""
-		if err := total.Inconclusive(); err != nil {
+		if err := total.CheckConclusive(); err != nil {
 			got = err.Error()
 		}
 		if got != test.want || len(total.Undecided) != test.hard {
@@ -218,10 +218,10 @@ func TestIllegalHistoriesAreShown(t *testing.T) {
 	s.do(put("1"), found(""), at(1, "a"))
 	s.do(get(), found(""), at(1, "a"))
 	r, err := Check(s.Ops(), t.TempDir())
-	if err != nil || len(r.Pages) != 3 {
+	if err != nil || len(r.DebugFiles) != 3 {
 		t.Fatalf("report %v, %v", r, err)
 	}
-	for _, page := range r.Pages {
+	for _, page := range r.DebugFiles {
 		if text, err := os.ReadFile(page); err != nil || !strings.Contains(string(text), "put 0=1") {
 			t.Errorf("%s doesn't show the operations: %v", page, err)
 		}
@@ -236,7 +236,7 @@ func TestKnownAfterAResponse(t *testing.T) {
 		found  KVState
 		want   KVState
 	}{
-		{Action{Slot: All}, KVState{"4", "", "5"}, KVState{"4", "", "5"}},
+		{Action{Slot: AllSlots}, KVState{"4", "", "5"}, KVState{"4", "", "5"}},
 		{Action{Put: true, Value: "4"}, KVState{"0"}, KVState{"4", "2", "3"}},
 		{Action{Put: true, Value: "4", Blind: true}, KVState{}, KVState{"4", "2", "3"}},
 		{Action{Delete: true, Slot: 1}, KVState{"", "9"}, KVState{"1", "", "3"}},
@@ -244,7 +244,7 @@ func TestKnownAfterAResponse(t *testing.T) {
 		{Action{Move: true, To: 1}, KVState{"", "7"}, KVState{"", "7", "3"}},
 	} {
 		call := KVCall{Then: []Action{test.action}}
-		if got := call.Known(before, KVResponse{Found: []KVState{test.found}}); got != test.want {
+		if got := call.UpdateView(before, KVResponse{Found: []KVState{test.found}}); got != test.want {
 			t.Errorf("%s with the answer %s: %s, want %s", &call, test.found, got, test.want)
 		}
 	}

@@ -17,7 +17,7 @@ type IDResponse struct{ ID uint64 }
 func checkIDs(ops []Op) (problems []string) {
 	sequences := map[string][]Op{}
 	for _, op := range ops {
-		if call, ok := op.In.(IDCall); ok && op.Known() {
+		if call, ok := op.In.(IDCall); ok && op.HasResponse() {
 			sequences[call.Sequence] = append(sequences[call.Sequence], op)
 		}
 	}
@@ -75,7 +75,7 @@ func checkRevisions(ops []Op) (problems []string) {
 	changes := map[uint64]*Op{}
 	for i := range ops {
 		op := &ops[i]
-		if !op.Known() || op.Revision == 0 {
+		if !op.HasResponse() || op.Revision == 0 {
 			continue
 		}
 		if op.Revision < op.MinRevision {
@@ -85,10 +85,10 @@ func checkRevisions(ops []Op) (problems []string) {
 			linearizable = append(linearizable, *op)
 		}
 		call, kv := op.In.(KVCall)
-		if kv && !call.Writes() {
+		if kv && !call.MayWrite() {
 			members[op.Member] = append(members[op.Member], *op)
 		}
-		if !kv || !madeRevision(op) {
+		if !kv || !createdRevision(op) {
 			continue
 		}
 		if other := changes[op.Revision]; other != nil {
@@ -98,7 +98,7 @@ func checkRevisions(ops []Op) (problems []string) {
 	}
 	revision := func(op *Op) uint64 { return op.Revision }
 	problems = append(problems, checkOrder(linearizable, func(before, after *Op) string {
-		if before.Revision < after.Revision || before.Revision == after.Revision && !madeRevision(after) {
+		if before.Revision < after.Revision || before.Revision == after.Revision && !createdRevision(after) {
 			return ""
 		}
 		return fmt.Sprintf("a linearizable answer is of revision %d after one of %d: %s (by %s); %s (by %s)",
@@ -115,14 +115,14 @@ func checkRevisions(ops []Op) (problems []string) {
 	return problems
 }
 
-// madeRevision reports whether op is a KV write that definitely created a new revision.
-func madeRevision(op *Op) bool {
+// createdRevision reports whether op is a KV write that definitely created a new revision.
+func createdRevision(op *Op) bool {
 	call, ok := op.In.(KVCall)
 	if !ok {
 		return false
 	}
 	response := op.Out.(KVResponse)
-	return changed(&call, &response)
+	return modifiedStore(&call, &response)
 }
 
 func describe(op *Op) string {
@@ -135,13 +135,13 @@ func describe(op *Op) string {
 	return fmt.Sprintf("%v → %v", op.In, op.Out)
 }
 
-// byRevision returns the KV operations, including stale reads, with timestamps derived from their
+// orderByRevision returns the KV operations, including stale reads, with timestamps derived from their
 // revisions. Checking this history verifies that a read at revision R reflects exactly the writes
 // up to R. A write with an unknown outcome is ordered after all revisions observed before its call.
-func byRevision(ops []Op) []Op {
+func orderByRevision(ops []Op) []Op {
 	var known []Op
 	for _, op := range ops {
-		if _, kv := op.In.(KVCall); kv && op.Known() && op.Revision > 0 && !op.Stale {
+		if _, kv := op.In.(KVCall); kv && op.HasResponse() && op.Revision > 0 && !op.Stale {
 			known = append(known, op)
 		}
 	}
@@ -159,7 +159,7 @@ func byRevision(ops []Op) []Op {
 			continue
 		}
 		switch {
-		case !op.Known():
+		case !op.HasResponse():
 			at, _ := slices.BinarySearchFunc(known, op.Call, func(o Op, t int64) int { return int(o.Return - t) })
 			op.Call, op.Return = 0, math.MaxInt64
 			if at > 0 {
@@ -167,7 +167,7 @@ func byRevision(ops []Op) []Op {
 			}
 		case op.Revision == 0:
 			continue
-		case madeRevision(&op):
+		case createdRevision(&op):
 			op.Call = 2 * int64(op.Revision)
 			op.Return = op.Call
 		default:

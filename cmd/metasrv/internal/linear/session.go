@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Expiry records that a client found its session expired. It has an empty response.
-type Expiry struct {
+// SessionExpiry records that a client found its session expired. It has an empty response.
+type SessionExpiry struct {
 	Session uint64
 	// Idle is the time since the last confirmed use of the session. TTL is the session's idle
 	// timeout.
@@ -19,7 +19,7 @@ const timeTolerance = 5 * time.Millisecond
 // checkExpiries returns the sessions that expired too early.
 func checkExpiries(ops []Op) (problems []string) {
 	for _, op := range ops {
-		if e, ok := op.In.(Expiry); ok && e.Idle+timeTolerance < e.TTL {
+		if e, ok := op.In.(SessionExpiry); ok && e.Idle+timeTolerance < e.TTL {
 			problems = append(problems, fmt.Sprintf("session %d had expired %s after its last use, it was to live for %s", e.Session, e.Idle, e.TTL))
 		}
 	}

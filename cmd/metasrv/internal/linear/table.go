@@ -63,7 +63,7 @@ var tableModel = porcupine.Model{
 }
 
 func stepTable(s tableState, call TableCall, out any) (bool, tableState) {
-	after, want := runTable(s, call)
+	after, want := applyTableCall(s, call)
 	if out == nil {
 		return true, after
 	}
@@ -74,7 +74,7 @@ func stepTable(s tableState, call TableCall, out any) (bool, tableState) {
 	return got == want, after
 }
 
-func runTable(s tableState, call TableCall) (tableState, TableResponse) {
+func applyTableCall(s tableState, call TableCall) (tableState, TableResponse) {
 	refused := TableResponse{Refused: true}
 	switch call.Op {
 	case CreateTable:

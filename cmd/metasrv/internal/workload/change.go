@@ -4,113 +4,113 @@ import "github.com/metasrv/metasrv/cmd/metasrv/internal/linear"
 
 // Request types of the KV workload, as stored in KVCall.Name.
 const (
-	get           = "get"
-	rangeOfKeys   = "range"
-	batchGet      = "batch-get"
-	put           = "put"
-	batchPut      = "batch-put"
-	compareAndPut = "compare-and-put"
-	deleteRange   = "delete"
-	batchDelete   = "batch-delete"
-	moveValue     = "move-value"
-	txn           = "txn"
+	opGet           = "get"
+	opRange         = "range"
+	opBatchGet      = "batch-get"
+	opPut           = "put"
+	opBatchPut      = "batch-put"
+	opCompareAndPut = "compare-and-put"
+	opDeleteRange   = "delete"
+	opBatchDelete   = "batch-delete"
+	opMoveValue     = "move-value"
+	opTxn           = "txn"
 )
 
 // randomRead returns a random read-only operation on the given key group.
 func (w *worker) randomRead(group string) linear.KVCall {
-	switch n := w.percent(); {
+	switch n := w.randomPercent(); {
 	case n < 40:
-		return linear.KVCall{Name: rangeOfKeys, Group: group, Then: []linear.Action{{Slot: linear.All}}}
+		return linear.KVCall{Name: opRange, Group: group, Then: []linear.Action{{Slot: linear.AllSlots}}}
 	case n < 46:
-		return linear.KVCall{Name: txn, Group: group, Compare: w.comparisons(group), Then: []linear.Action{{Slot: linear.All}}, Else: []linear.Action{{Slot: w.slot()}}}
+		return linear.KVCall{Name: opTxn, Group: group, Compare: w.randomComparisons(group), Then: []linear.Action{{Slot: linear.AllSlots}}, Else: []linear.Action{{Slot: w.randomSlot()}}}
 	case n < 51:
-		return linear.KVCall{Name: batchGet, Group: group, Then: w.randomActions(func(slot int) linear.Action { return linear.Action{Slot: slot} })}
+		return linear.KVCall{Name: opBatchGet, Group: group, Then: w.randomActions(func(slot int) linear.Action { return linear.Action{Slot: slot} })}
 	}
-	return linear.KVCall{Name: get, Group: group, Then: []linear.Action{{Slot: w.slot()}}}
+	return linear.KVCall{Name: opGet, Group: group, Then: []linear.Action{{Slot: w.randomSlot()}}}
 }
 
 // randomWrite returns a random write operation on the given key group.
 func (w *worker) randomWrite(group string) linear.KVCall {
-	slot, blind := w.slot(), w.chance(50)
+	slot, blind := w.randomSlot(), w.chance(50)
 	call := linear.KVCall{Group: group}
-	switch n := w.percent(); {
+	switch n := w.randomPercent(); {
 	case n < 25:
-		call.Name, call.Then = put, []linear.Action{{Put: true, Slot: slot, Value: w.value(), Blind: blind}}
+		call.Name, call.Then = opPut, []linear.Action{{Put: true, Slot: slot, Value: w.nextValue(), Blind: blind}}
 	case n < 47:
-		call.Name, call.Compare = compareAndPut, []linear.Compare{{Slot: slot, Value: w.known[group][slot]}}
-		call.Then, call.Else = []linear.Action{{Put: true, Slot: slot, Value: w.value(), Blind: true}}, []linear.Action{{Slot: slot}}
+		call.Name, call.Compare = opCompareAndPut, []linear.Compare{{Slot: slot, Value: w.lastSeen[group][slot]}}
+		call.Then, call.Else = []linear.Action{{Put: true, Slot: slot, Value: w.nextValue(), Blind: true}}, []linear.Action{{Slot: slot}}
 	case n < 68:
-		call.Name, call.Compare = txn, w.comparisons(group)
-		call.Then, call.Else = w.writes(), []linear.Action{{Slot: linear.All}}
+		call.Name, call.Compare = opTxn, w.randomComparisons(group)
+		call.Then, call.Else = w.randomTxnBranch(), []linear.Action{{Slot: linear.AllSlots}}
 		if w.chance(50) {
-			call.Else = w.writes()
+			call.Else = w.randomTxnBranch()
 		}
 	case n < 78:
-		call.Name = batchPut
+		call.Name = opBatchPut
 		call.Then = w.randomActions(func(slot int) linear.Action {
-			return linear.Action{Put: true, Slot: slot, Value: w.value(), Blind: blind}
+			return linear.Action{Put: true, Slot: slot, Value: w.nextValue(), Blind: blind}
 		})
 	case n < 87:
-		call.Name, call.Then = moveValue, []linear.Action{{Move: true, Slot: slot, To: w.slot()}}
+		call.Name, call.Then = opMoveValue, []linear.Action{{Move: true, Slot: slot, To: w.randomSlot()}}
 	case n < 91:
-		call.Name = batchDelete
+		call.Name = opBatchDelete
 		call.Then = w.randomActions(func(slot int) linear.Action { return linear.Action{Delete: true, Slot: slot} })
 	case n < 98:
-		call.Name, call.Then = deleteRange, []linear.Action{{Delete: true, Slot: slot}}
+		call.Name, call.Then = opDeleteRange, []linear.Action{{Delete: true, Slot: slot}}
 	default:
-		call.Name, call.Then = deleteRange, []linear.Action{{Delete: true, Slot: linear.All}}
+		call.Name, call.Then = opDeleteRange, []linear.Action{{Delete: true, Slot: linear.AllSlots}}
 	}
 	return call
 }
 
-func (w *worker) slot() int { return w.random.IntN(linear.Slots) }
+func (w *worker) randomSlot() int { return w.random.IntN(linear.KeysPerGroup) }
 
 // randomActions returns an action for each of one or more random keys, in random order.
 func (w *worker) randomActions(action func(slot int) linear.Action) []linear.Action {
 	var actions []linear.Action
-	for _, slot := range w.random.Perm(linear.Slots)[:1+w.slot()] {
+	for _, slot := range w.random.Perm(linear.KeysPerGroup)[:1+w.randomSlot()] {
 		actions = append(actions, action(slot))
 	}
 	return actions
 }
 
-// comparisons returns up to two random transaction conditions. They use the last seen values, so
+// randomComparisons returns up to two random transaction conditions. They use the last seen values, so
 // that they often succeed.
-func (w *worker) comparisons(group string) []linear.Compare {
+func (w *worker) randomComparisons(group string) []linear.Compare {
 	var all []linear.Compare
 	for range w.random.IntN(3) {
-		slot := w.slot()
-		c := linear.Compare{Slot: slot, Value: w.known[group][slot]}
-		switch n := w.percent(); {
+		slot := w.randomSlot()
+		c := linear.Compare{Slot: slot, Value: w.lastSeen[group][slot]}
+		switch n := w.randomPercent(); {
 		case n < 20:
-			c.Not, c.Value = true, w.known[group][w.slot()]
+			c.Not, c.Value = true, w.lastSeen[group][w.randomSlot()]
 		case n < 36:
-			c = linear.Compare{Slot: linear.All, Not: w.chance(80)}
+			c = linear.Compare{Slot: linear.AllSlots, Not: w.chance(80)}
 		case n < 42:
-			c.Slot, c.Not = linear.All, w.chance(50)
+			c.Slot, c.Not = linear.AllSlots, w.chance(50)
 		}
 		all = append(all, c)
 	}
 	return all
 }
 
-// writes returns a random transaction branch. The branch writes each key at most once, and may
+// randomTxnBranch returns a random transaction branch. The branch writes each key at most once, and may
 // include reads before and after the writes.
-func (w *worker) writes() []linear.Action {
+func (w *worker) randomTxnBranch() []linear.Action {
 	list := w.randomActions(func(slot int) linear.Action {
 		if w.chance(30) {
 			return linear.Action{Delete: true, Slot: slot}
 		}
-		return linear.Action{Put: true, Slot: slot, Value: w.value(), Blind: w.chance(50)}
+		return linear.Action{Put: true, Slot: slot, Value: w.nextValue(), Blind: w.chance(50)}
 	})
 	if w.chance(10) {
-		list = []linear.Action{{Delete: true, Slot: linear.All}}
+		list = []linear.Action{{Delete: true, Slot: linear.AllSlots}}
 	}
 	if w.chance(30) {
-		list = append([]linear.Action{{Slot: w.slot()}}, list...)
+		list = append([]linear.Action{{Slot: w.randomSlot()}}, list...)
 	}
 	if w.chance(50) {
-		list = append(list, linear.Action{Slot: linear.All})
+		list = append(list, linear.Action{Slot: linear.AllSlots})
 	}
 	return list
 }

@@ -15,34 +15,34 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// key returns the store key for the given slot of a key group.
-func key(group string, slot int) []byte { return []byte(group + "/" + strconv.Itoa(slot)) }
+// slotKey returns the store key for the given slot of a key group.
+func slotKey(group string, slot int) []byte { return []byte(group + "/" + strconv.Itoa(slot)) }
 
-func bounds(group string) (from, to []byte) { return []byte(group + "/"), []byte(group + "0") }
+func groupRange(group string) (from, to []byte) { return []byte(group + "/"), []byte(group + "0") }
 
 // send executes call as a single RPC on conn. It returns the response and its revision.
 func send(ctx context.Context, conn grpc.ClientConnInterface, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVResponse, uint64, error) {
 	store, first := metasrvpb.NewStoreClient(conn), call.Then[0]
-	from, to := rangeOf(call.Group, first.Slot)
+	from, to := slotRange(call.Group, first.Slot)
 	switch call.Name {
-	case get, rangeOfKeys:
+	case opGet, opRange:
 		r, err := store.Range(ctx, &metasrvpb.RangeRequest{Header: header, Key: from, RangeEnd: to})
 		return resultWithPairs(call, r.GetKvs()...), r.GetHeader().GetRevision(), err
-	case put:
+	case opPut:
 		r, err := store.Put(ctx, &metasrvpb.PutRequest{Header: header, Key: from, Value: []byte(first.Value), PrevKv: !first.Blind}, client.Once())
 		return resultWithPairs(call, r.GetPrevKv()), r.GetHeader().GetRevision(), err
-	case deleteRange:
+	case opDeleteRange:
 		r, err := store.DeleteRange(ctx, &metasrvpb.DeleteRangeRequest{Header: header, Key: from, RangeEnd: to, PrevKv: true})
 		if err == nil && int(r.GetDeleted()) != len(r.GetPrevKvs()) {
 			panic(fmt.Sprintf("deleted %d keys and returned %d", r.GetDeleted(), len(r.GetPrevKvs())))
 		}
 		return resultWithPairs(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
-	case moveValue:
-		r, err := store.MoveValue(ctx, &metasrvpb.MoveValueRequest{Header: header, FromKey: from, ToKey: key(call.Group, first.To)})
+	case opMoveValue:
+		r, err := store.MoveValue(ctx, &metasrvpb.MoveValueRequest{Header: header, FromKey: from, ToKey: slotKey(call.Group, first.To)})
 		return resultWithPairs(call, r.GetKv()), r.GetHeader().GetRevision(), err
-	case compareAndPut:
+	case opCompareAndPut:
 		return sendCompareAndPut(ctx, store, call, header)
-	case txn:
+	case opTxn:
 		return sendTxn(ctx, store, call, header)
 	}
 	return sendBatch(ctx, store, call, header)
@@ -51,7 +51,7 @@ func send(ctx context.Context, conn grpc.ClientConnInterface, call *linear.KVCal
 func sendCompareAndPut(ctx context.Context, store metasrvpb.StoreClient, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVResponse, uint64, error) {
 	put := call.Then[0]
 	r, err := store.CompareAndPut(ctx, &metasrvpb.CompareAndPutRequest{
-		Header: header, Key: key(call.Group, put.Slot), Expect: []byte(call.Compare[0].Value), Value: []byte(put.Value),
+		Header: header, Key: slotKey(call.Group, put.Slot), Expect: []byte(call.Compare[0].Value), Value: []byte(put.Value),
 	})
 	result := resultWithPairs(call)
 	if !r.GetSuccess() {
@@ -65,28 +65,28 @@ func sendBatch(ctx context.Context, store metasrvpb.StoreClient, call *linear.KV
 	var keys [][]byte
 	var pairs []*metasrvpb.KeyValue
 	for _, a := range call.Then {
-		keys = append(keys, key(call.Group, a.Slot))
-		pairs = append(pairs, &metasrvpb.KeyValue{Key: key(call.Group, a.Slot), Value: []byte(a.Value)})
+		keys = append(keys, slotKey(call.Group, a.Slot))
+		pairs = append(pairs, &metasrvpb.KeyValue{Key: slotKey(call.Group, a.Slot), Value: []byte(a.Value)})
 	}
 	switch call.Name {
-	case batchGet:
+	case opBatchGet:
 		r, err := store.BatchGet(ctx, &metasrvpb.BatchGetRequest{Header: header, Keys: keys})
 		return resultWithPairs(call, r.GetKvs()...), r.GetHeader().GetRevision(), err
-	case batchPut:
+	case opBatchPut:
 		r, err := store.BatchPut(ctx, &metasrvpb.BatchPutRequest{Header: header, Kvs: pairs, PrevKv: !call.Then[0].Blind}, client.Once())
 		return resultWithPairs(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
-	case batchDelete:
+	case opBatchDelete:
 		r, err := store.BatchDelete(ctx, &metasrvpb.BatchDeleteRequest{Header: header, Keys: keys, PrevKv: true})
 		return resultWithPairs(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
 	}
 	panic("no request is called " + call.Name)
 }
 
-func rangeOf(group string, slot int) (from, to []byte) {
-	if slot == linear.All {
-		return bounds(group)
+func slotRange(group string, slot int) (from, to []byte) {
+	if slot == linear.AllSlots {
+		return groupRange(group)
 	}
-	return key(group, slot), nil
+	return slotKey(group, slot), nil
 }
 
 // resultWithPairs builds the model response for call's Then branch. It assigns each returned pair
@@ -94,9 +94,9 @@ func rangeOf(group string, slot int) (from, to []byte) {
 func resultWithPairs(call *linear.KVCall, pairs ...*metasrvpb.KeyValue) linear.KVResponse {
 	var result linear.KVResponse
 	for _, a := range call.Then {
-		own := valuesOf(call.Group, pairs)
+		own := pairsToState(call.Group, pairs)
 		for slot := range own {
-			if slot != a.Slot && a.Slot != linear.All && (!a.Move || slot != a.To) {
+			if slot != a.Slot && a.Slot != linear.AllSlots && (!a.Move || slot != a.To) {
 				own[slot] = ""
 			}
 		}
@@ -105,12 +105,12 @@ func resultWithPairs(call *linear.KVCall, pairs ...*metasrvpb.KeyValue) linear.K
 	return result
 }
 
-// valuesOf converts the pairs of the given key group to a KVState.
-func valuesOf(group string, pairs []*metasrvpb.KeyValue) linear.KVState {
+// pairsToState converts the pairs of the given key group to a KVState.
+func pairsToState(group string, pairs []*metasrvpb.KeyValue) linear.KVState {
 	var s linear.KVState
 	for _, pair := range pairs {
 		for slot := range s {
-			if pair != nil && bytes.Equal(pair.GetKey(), key(group, slot)) {
+			if pair != nil && bytes.Equal(pair.GetKey(), slotKey(group, slot)) {
 				s[slot] = string(pair.GetValue())
 			}
 		}
@@ -118,8 +118,8 @@ func valuesOf(group string, pairs []*metasrvpb.KeyValue) linear.KVState {
 	return s
 }
 
-// errUnknown means that the operation may or may not have been executed.
-var errUnknown = errors.New("outcome unknown")
+// errOutcomeUnknown means that the operation may or may not have been executed.
+var errOutcomeUnknown = errors.New("outcome unknown")
 
 // errRefused means that the operation was not executed, and never will be.
 var errRefused = errors.New("refused")
@@ -135,16 +135,16 @@ func isRefused(err error) bool {
 	case "":
 		return errors.Is(err, errRefused)
 	}
-	return !errors.Is(err, errUnknown)
+	return !errors.Is(err, errOutcomeUnknown)
 }
 
-// libraryError maps an error of the client library to errUnknown or errRefused.
-func libraryError(err error) error {
+// classifyClientError maps an error of the client library to errOutcomeUnknown or errRefused.
+func classifyClientError(err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, metasrv.ErrOutcomeUnknown):
-		return errUnknown
+		return errOutcomeUnknown
 	case errors.Is(err, metasrv.ErrInvalidArgument):
 		panic(err)
 	}

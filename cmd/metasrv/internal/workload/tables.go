@@ -19,25 +19,25 @@ const creationTimeoutMs = 24 * 60 * 60 * 1000
 func (w *worker) tableOperation(ctx context.Context) {
 	name := w.Tables[w.random.IntN(len(w.Tables))]
 	switch {
-	case len(w.creations) > 0 && w.chance(70):
-		first := w.creations[0]
-		w.creations = w.creations[1:]
-		w.endCreation(ctx, first)
+	case len(w.pendingTables) > 0 && w.chance(70):
+		first := w.pendingTables[0]
+		w.pendingTables = w.pendingTables[1:]
+		w.commitOrAbort(ctx, first)
 	case w.chance(35):
-		w.create(ctx, name)
+		w.createTable(ctx, name)
 	case w.chance(50):
-		w.drop(ctx, name)
+		w.dropTable(ctx, name)
 	default:
-		w.get(ctx, name)
+		w.getTable(ctx, name)
 	}
 }
 
-func (w *worker) create(ctx context.Context, name string) {
+func (w *worker) createTable(ctx context.Context, name string) {
 	request := clienttest.HashTable(name, 1, 1)
 	request.CreationTimeoutMs = creationTimeoutMs
 	p := w.History.Begin(w.id, linear.TableCall{Op: linear.CreateTable, Name: name})
 	result, err := w.Client.Router().Create(ctx, request)
-	if !w.endTable(p, result.GetTableRoutes(), err, metasrv.ErrTableExists) {
+	if !w.recordRouteOutcome(p, result.GetTableRoutes(), err, metasrv.ErrTableExists) {
 		return
 	}
 	route := result.GetTableRoutes()[0]
@@ -48,11 +48,11 @@ func (w *worker) create(ctx context.Context, name string) {
 			RegionId: r.GetRegion().GetId(), ReplicaId: r.GetLeaderReplicaId(), NodeId: node, Incarnation: w.Incarnation(node),
 		})
 	}
-	w.creations = append(w.creations, creation{name, commit})
+	w.pendingTables = append(w.pendingTables, pendingTable{name, commit})
 }
 
-// endCreation commits the pending table c, or aborts it with a probability of 20%.
-func (w *worker) endCreation(ctx context.Context, c creation) {
+// commitOrAbort commits the pending table c, or aborts it with a probability of 20%.
+func (w *worker) commitOrAbort(ctx context.Context, c pendingTable) {
 	id := c.commit.GetTableId()
 	if w.chance(20) {
 		p := w.History.Begin(w.id, linear.TableCall{Op: linear.AbortTable, Name: c.name, ID: id})
@@ -67,17 +67,17 @@ func (w *worker) endCreation(ctx context.Context, c creation) {
 	w.recordOutcome(p, id, err, metasrv.ErrCreationEnded, metasrv.ErrTableNotFound)
 }
 
-func (w *worker) drop(ctx context.Context, name string) {
+func (w *worker) dropTable(ctx context.Context, name string) {
 	p := w.History.Begin(w.id, linear.TableCall{Op: linear.DropTable, Name: name})
 	result, err := w.Client.Router().Delete(ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name)})
-	w.endTable(p, result.GetTableRoutes(), err, metasrv.ErrTableNotFound)
+	w.recordRouteOutcome(p, result.GetTableRoutes(), err, metasrv.ErrTableNotFound)
 }
 
-// get looks up the named table on a random member. A failed read isn't recorded.
-func (w *worker) get(ctx context.Context, name string) {
+// getTable looks up the named table on a random member. A failed read isn't recorded.
+func (w *worker) getTable(ctx context.Context, name string) {
 	request := &metasrvpb.GetTableRequest{TableName: clienttest.TableName(name)}
 	p := w.History.Begin(w.id, linear.TableCall{Op: linear.GetTable, Name: name})
-	result, err := metasrvpb.NewCatalogClient(w.member().Conn).GetTable(ctx, request)
+	result, err := metasrvpb.NewCatalogClient(w.randomMember().Conn).GetTable(ctx, request)
 	switch {
 	case err == nil:
 		p.End(linear.TableResponse{ID: result.GetTable().GetId()}, nil)
@@ -86,7 +86,7 @@ func (w *worker) get(ctx context.Context, name string) {
 	}
 }
 
-func (w *worker) endTable(p *linear.Pending, routes []*metasrvpb.TableRoute, err error, refusals ...error) bool {
+func (w *worker) recordRouteOutcome(p *linear.PendingOp, routes []*metasrvpb.TableRoute, err error, refusals ...error) bool {
 	var id uint64
 	if err == nil {
 		id = routes[0].GetTable().GetId()
@@ -97,13 +97,13 @@ func (w *worker) endTable(p *linear.Pending, routes []*metasrvpb.TableRoute, err
 // recordOutcome records the result of a table operation, and reports whether it succeeded. refusals
 // lists the errors that the model expects. Other definite failures have no effect, so they aren't
 // recorded.
-func (w *worker) recordOutcome(p *linear.Pending, id uint64, err error, refusals ...error) (done bool) {
+func (w *worker) recordOutcome(p *linear.PendingOp, id uint64, err error, refusals ...error) (done bool) {
 	switch {
 	case err == nil:
 		p.End(linear.TableResponse{ID: id}, nil)
 		return true
 	case errors.Is(err, metasrv.ErrOutcomeUnknown):
-		p.Unknown()
+		p.EndUnknown()
 		return false
 	}
 	for _, refusal := range refusals {
@@ -114,8 +114,8 @@ func (w *worker) recordOutcome(p *linear.Pending, id uint64, err error, refusals
 	return false
 }
 
-// creation is a table that has been created but not committed yet.
-type creation struct {
+// pendingTable is a table that has been created but not committed yet.
+type pendingTable struct {
 	name   string
 	commit *metasrvpb.CommitTableRequest
 }

@@ -11,7 +11,7 @@ import (
 func sendTxn(ctx context.Context, store metasrvpb.StoreClient, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVResponse, uint64, error) {
 	request := &metasrvpb.TxnRequest{Header: header, Success: txnOps(call.Group, call.Then), Failure: txnOps(call.Group, call.Else)}
 	for _, c := range call.Compare {
-		request.Compare = append(request.Compare, comparison(call.Group, c))
+		request.Compare = append(request.Compare, compareToProto(call.Group, c))
 	}
 	r, err := store.Txn(ctx, request)
 	if err != nil {
@@ -28,13 +28,13 @@ func sendTxn(ctx context.Context, store metasrvpb.StoreClient, call *linear.KVCa
 		case *metasrvpb.TxnOpResponse_DeleteRange:
 			pairs = response.DeleteRange.GetPrevKvs()
 		}
-		result.Found = append(result.Found, valuesOf(call.Group, pairs))
+		result.Found = append(result.Found, pairsToState(call.Group, pairs))
 	}
 	return result, r.GetHeader().GetRevision(), nil
 }
 
-func comparison(group string, c linear.Compare) *metasrvpb.Compare {
-	from, to := rangeOf(group, c.Slot)
+func compareToProto(group string, c linear.Compare) *metasrvpb.Compare {
+	from, to := slotRange(group, c.Slot)
 	compare := &metasrvpb.Compare{Key: from, RangeEnd: to, Target: &metasrvpb.Compare_Value{Value: []byte(c.Value)}}
 	switch {
 	case c.Value == "":
@@ -48,7 +48,7 @@ func comparison(group string, c linear.Compare) *metasrvpb.Compare {
 func txnOps(group string, actions []linear.Action) []*metasrvpb.TxnOp {
 	var ops []*metasrvpb.TxnOp
 	for _, a := range actions {
-		from, to := rangeOf(group, a.Slot)
+		from, to := slotRange(group, a.Slot)
 		switch {
 		case a.Put:
 			ops = append(ops, &metasrvpb.TxnOp{Op: &metasrvpb.TxnOp_Put{Put: &metasrvpb.PutRequest{Key: from, Value: []byte(a.Value), PrevKv: !a.Blind}}})

@@ -13,9 +13,9 @@ import (
 // member. It records the reads in the history, so that the later check detects lost writes. It
 // returns an error if the cluster doesn't respond.
 func Verify(ctx context.Context, cfg *Config) error {
-	w := cfg.worker(cfg.Workers + cfg.TableWorkers)
+	w := cfg.newWorker(cfg.Workers + cfg.TableWorkers)
 	for _, group := range cfg.Groups {
-		call := linear.KVCall{Name: rangeOfKeys, Group: group, Then: []linear.Action{{Slot: linear.All}}}
+		call := linear.KVCall{Name: opRange, Group: group, Then: []linear.Action{{Slot: linear.AllSlots}}}
 		if err := w.retry(ctx, func(ctx context.Context) error {
 			_, revision, err := send(ctx, cfg.Client, &call, &metasrvpb.RequestHeader{})
 			w.maxRevision = max(w.maxRevision, revision)
@@ -26,11 +26,11 @@ func Verify(ctx context.Context, cfg *Config) error {
 		w.sendRead(ctx, call, cfg.Client, nil, &metasrvpb.RequestHeader{})
 	}
 	for _, name := range cfg.Tables {
-		w.get(ctx, name)
+		w.getTable(ctx, name)
 	}
 	for _, m := range cfg.Members {
 		for _, group := range cfg.Groups {
-			call := linear.KVCall{Name: rangeOfKeys, Group: group, Then: []linear.Action{{Slot: linear.All}}}
+			call := linear.KVCall{Name: opRange, Group: group, Then: []linear.Action{{Slot: linear.AllSlots}}}
 			header := &metasrvpb.RequestHeader{MinRevision: w.maxRevision}
 			if err := w.retry(ctx, func(ctx context.Context) error {
 				_, _, err := send(ctx, m.Conn, &call, header)

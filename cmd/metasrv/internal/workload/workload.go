@@ -51,11 +51,11 @@ type Config struct {
 func Run(ctx context.Context, cfg *Config) {
 	var workers sync.WaitGroup
 	for i := range cfg.Workers {
-		w := cfg.worker(i)
+		w := cfg.newWorker(i)
 		workers.Go(func() { w.run(ctx, w.storeOperation) })
 	}
 	for i := range cfg.TableWorkers {
-		w := cfg.worker(cfg.Workers + i)
+		w := cfg.newWorker(cfg.Workers + i)
 		workers.Go(func() { w.run(ctx, w.tableOperation) })
 	}
 	workers.Wait()
@@ -66,25 +66,25 @@ type worker struct {
 	*Config
 	id     int
 	random *rand.Rand
-	// values counts the generated values, to make each one unique.
-	values int
+	// valueCount counts the generated values, to make each one unique.
+	valueCount int
 	// maxRevision is the highest revision that the worker has seen. The map below caches the last
 	// seen values of each key group.
 	maxRevision uint64
-	known       map[string]linear.KVState
+	lastSeen    map[string]linear.KVState
 	// session and sequence form the request id with which the server deduplicates the worker's own
 	// retries.
 	session, sequence uint64
 	// sessionUsedAt is a lower bound for the time of the session's last successful use.
 	sessionUsedAt time.Time
-	// creations lists the tables that the worker has created but not committed yet.
-	creations []creation
+	// pendingTables lists the tables that the worker has created but not committed yet.
+	pendingTables []pendingTable
 }
 
-func (c *Config) worker(id int) *worker {
+func (c *Config) newWorker(id int) *worker {
 	return &worker{
 		Config: c, id: id, random: rand.New(rand.NewPCG(c.Seed, uint64(id))),
-		known: map[string]linear.KVState{},
+		lastSeen: map[string]linear.KVState{},
 	}
 }
 
@@ -101,18 +101,18 @@ func (w *worker) run(ctx context.Context, operation func(context.Context)) {
 	}
 }
 
-func (w *worker) value() string {
-	w.values++
-	return fmt.Sprintf("%d.%d", w.id, w.values)
+func (w *worker) nextValue() string {
+	w.valueCount++
+	return fmt.Sprintf("%d.%d", w.id, w.valueCount)
 }
 
-func (w *worker) member() Member { return w.Members[w.random.IntN(len(w.Members))] }
+func (w *worker) randomMember() Member { return w.Members[w.random.IntN(len(w.Members))] }
 
 // chance returns true with the given probability in percent.
-func (w *worker) chance(percent int) bool { return w.percent() < percent }
+func (w *worker) chance(percent int) bool { return w.randomPercent() < percent }
 
-// percent returns a random number below 100.
-func (w *worker) percent() int { return w.random.IntN(100) }
+// randomPercent returns a random number below 100.
+func (w *worker) randomPercent() int { return w.random.IntN(100) }
 
 // storeOperation performs a random read or write on a key group, or opens a session.
 func (w *worker) storeOperation(ctx context.Context) {
@@ -144,13 +144,13 @@ func (w *worker) read(ctx context.Context, group string) {
 	case w.chance(25):
 		w.sendRead(ctx, call, w.Client, nil, &metasrvpb.RequestHeader{})
 	case w.chance(60):
-		m := w.member()
+		m := w.randomMember()
 		w.sendRead(ctx, call, m.Conn, m.ProcessName, &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE})
 	case w.chance(50):
-		m := w.member()
+		m := w.randomMember()
 		w.sendRead(ctx, call, m.Conn, m.ProcessName, &metasrvpb.RequestHeader{MinRevision: w.maxRevision})
 	default:
-		m := w.member()
+		m := w.randomMember()
 		w.sendRead(ctx, call, m.Conn, m.ProcessName, &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE})
 	}
 }
@@ -179,7 +179,7 @@ func (w *worker) sendRead(ctx context.Context, call linear.KVCall, conn grpc.Cli
 			op.Member = before
 		}
 	})
-	w.remember(&call, &result, revision)
+	w.cacheResult(&call, &result, revision)
 }
 
 func processNameOf(processName func() string) string {
@@ -189,10 +189,10 @@ func processNameOf(processName func() string) string {
 	return processName()
 }
 
-// remember updates the worker's cached values and maxRevision from result.
-func (w *worker) remember(call *linear.KVCall, result *linear.KVResponse, revision uint64) {
+// cacheResult updates the worker's cached values and maxRevision from result.
+func (w *worker) cacheResult(call *linear.KVCall, result *linear.KVResponse, revision uint64) {
 	w.maxRevision = max(w.maxRevision, revision)
-	w.known[call.Group] = call.Known(w.known[call.Group], *result)
+	w.lastSeen[call.Group] = call.UpdateView(w.lastSeen[call.Group], *result)
 }
 
 // write executes call in one of three random ways. It uses the client library, a single RPC without
@@ -205,10 +205,10 @@ func (w *worker) write(ctx context.Context, call linear.KVCall) {
 	switch {
 	case w.chance(40):
 		result, revision, err = send(ctx, w.Client, &call, &metasrvpb.RequestHeader{})
-		err = libraryError(err)
+		err = classifyClientError(err)
 	case w.session == 0 || w.chance(40):
 		attempt, cancel := context.WithTimeout(ctx, w.AttemptTimeout)
-		result, revision, err = send(attempt, w.member().Conn, &call, &metasrvpb.RequestHeader{})
+		result, revision, err = send(attempt, w.randomMember().Conn, &call, &metasrvpb.RequestHeader{})
 		cancel()
 	default:
 		result, revision, err = w.sendWithRetries(ctx, &call)
@@ -216,9 +216,9 @@ func (w *worker) write(ctx context.Context, call linear.KVCall) {
 	switch {
 	case err == nil:
 		p.End(result, func(op *linear.Op) { op.Revision = revision })
-		w.remember(&call, &result, revision)
+		w.cacheResult(&call, &result, revision)
 	case !isRefused(err):
-		p.Unknown()
+		p.EndUnknown()
 	}
 }
 
@@ -231,17 +231,17 @@ func (w *worker) sendWithRetries(ctx context.Context, call *linear.KVCall) (line
 	for {
 		// Use a short timeout, so that retries overlap with slow earlier attempts.
 		attempt, cancel := context.WithTimeout(ctx, w.AttemptTimeout)
-		result, revision, err := send(attempt, w.member().Conn, call, header)
+		result, revision, err := send(attempt, w.randomMember().Conn, call, header)
 		cancel()
 		switch {
 		case err == nil:
 			w.sessionUsedAt = began
 			return result, revision, nil
 		case client.Reason(err) == metasrv.ErrSessionExpired.Reason:
-			w.History.Begin(w.id, linear.Expiry{Session: w.session, Idle: time.Since(w.sessionUsedAt), TTL: w.SessionTTL}).End(struct{}{}, nil)
+			w.History.Begin(w.id, linear.SessionExpiry{Session: w.session, Idle: time.Since(w.sessionUsedAt), TTL: w.SessionTTL}).End(struct{}{}, nil)
 			w.session = 0
 			if unknown {
-				return result, 0, errUnknown
+				return result, 0, errOutcomeUnknown
 			}
 			return result, 0, err
 		}
@@ -250,7 +250,7 @@ func (w *worker) sendWithRetries(ctx context.Context, call *linear.KVCall) (line
 		case <-time.After(w.Pause / 2):
 		case <-ctx.Done():
 			if unknown {
-				return result, 0, errUnknown
+				return result, 0, errOutcomeUnknown
 			}
 			return result, 0, err
 		}
