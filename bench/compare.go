@@ -138,13 +138,14 @@ func (c *comparison) metasrvDriver() storeDriver {
 	return metasrv{label: "metasrv", bin: c.metasrv, metactl: c.metactl}
 }
 
-// newWorkload returns a workload for op with the given number of clients and the configured defaults.
+// newWorkload returns a workload for op with the given number of clients and the configured
+// defaults.
 func (c *comparison) newWorkload(op string, clients int) workload {
 	return workload{op: op, clients: clients, keys: c.keys, valueSize: c.valueSize, warmup: c.warmup, duration: c.duration}
 }
 
-// measureInterleaved runs l against each cluster in turn, for c.rounds rounds, and returns the stats per
-// cluster.
+// measureInterleaved runs l against each cluster in turn, for c.rounds rounds, and returns the
+// stats per cluster.
 func (c *comparison) measureInterleaved(ctx context.Context, clusters []*cluster, l workload) ([]*stats, error) {
 	all := make([]*stats, len(clusters))
 	for i := range all {

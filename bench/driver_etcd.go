@@ -53,8 +53,8 @@ func (etcd) leader(ctx context.Context, c *cluster) (int, error) {
 	return 0, errNoLeader
 }
 
-// runWorkload runs this program's load generator against the etcd leader. The generator shares its request
-// loop with metactl bench.
+// runWorkload runs this program's load generator against the etcd leader. The generator shares its
+// request loop with metactl bench.
 func (e etcd) runWorkload(ctx context.Context, c *cluster, l workload) (*loadgen.Report, error) {
 	i, err := c.awaitLeader(ctx)
 	if err != nil {

@@ -94,8 +94,8 @@ func (a *outputTrigger) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// runLoadCommandWithHook runs the load generator cmd, and parses the JSON report that it prints. It calls the
-// callback, if not nil, when the warm-up is over.
+// runLoadCommandWithHook runs the load generator cmd, and parses the JSON report that it prints. It
+// calls the callback, if not nil, when the warm-up is over.
 func runLoadCommandWithHook(cmd *exec.Cmd, onMeasuring func()) (*loadgen.Report, error) {
 	var out bytes.Buffer
 	says := &outputTrigger{text: "measuring", callback: onMeasuring}

@@ -15,8 +15,8 @@ import (
 // that etcd accepts while there is no leader would wait for seconds.
 const attemptTimeout = 250 * time.Millisecond
 
-// measureFailoverTimes repeatedly kills the leader of c while one client writes. It returns the time from each
-// kill to the next acknowledged write.
+// measureFailoverTimes repeatedly kills the leader of c while one client writes. It returns the
+// time from each kill to the next acknowledged write.
 func measureFailoverTimes(ctx context.Context, c *cluster, runs int) ([]time.Duration, error) {
 	put, end, err := c.writer(c)
 	if err != nil {

@@ -52,7 +52,7 @@ func runLoad(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	cfg.Clients = l.clients
-	cfg.Reason = func(err error) string {
+	cfg.ErrorLabel = func(err error) string {
 		if st, ok := status.FromError(err); ok {
 			return st.Code().String() + ": " + st.Message()
 		}
@@ -96,7 +96,7 @@ func (l *loadGenerator) close() {
 // operation returns a factory for each client's request function. The functions match metactl
 // bench, except for the message types.
 func (l *loadGenerator) operation() (func(int) loadgen.Op, error) {
-	names := loadgen.NewKeys("metactl-bench/", l.keys)
+	names := loadgen.NewKeyGenerator("metactl-bench/", l.keys)
 	first := names.Append(nil, 0)
 	method, encoded, minSize := "", []byte(nil), 0
 	var err error
@@ -130,7 +130,7 @@ func (l *loadGenerator) operation() (func(int) loadgen.Op, error) {
 				n = random.Uint64()
 			}
 			key = names.Append(key[:0], n%l.keys)
-			if err := loadgen.Call(ctx, conn, method, template.With(key), &resp); err != nil {
+			if err := loadgen.Call(ctx, conn, method, template.Fill(key), &resp); err != nil {
 				return err
 			}
 			if resp.Size < minSize {

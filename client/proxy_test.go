@@ -26,7 +26,7 @@ func TestConnectionsTakeNoProxy(t *testing.T) {
 	}
 	m := startMember(t)
 	newFakeCluster().lead(m)
-	proxy, err := ports.SetTrap()
+	proxy, err := ports.NewTrap()
 	if err != nil {
 		t.Fatal(err)
 	}

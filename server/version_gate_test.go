@@ -25,7 +25,7 @@ func TestNewFieldsOfCommandsHaveVersionGates(t *testing.T) {
 				continue
 			}
 			for sample := range samples(payload.ProtoReflect(), nil) {
-				lacks := release.Lacks(sample.Interface())
+				lacks := release.FindUnknown(sample.Interface())
 				if lacks == "" {
 					continue
 				}

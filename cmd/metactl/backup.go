@@ -97,7 +97,8 @@ func (a *app) listBackups(ctx context.Context, location string) error {
 	return nil
 }
 
-// printManualSnapshots lists the manual snapshots ("metactl snapshot save") found in the backup folder.
+// printManualSnapshots lists the manual snapshots ("metactl snapshot save") found in the backup
+// folder.
 func (a *app) printManualSnapshots(files []string) {
 	if len(files) == 0 {
 		return

@@ -63,7 +63,7 @@ func (a *app) newBenchCommand(
 	f.Uint64Var(&o.Count, "count", 0, "`N` requests to send; without --duration and --warmup, there is no other limit and no warm-up")
 	f.DurationVar(&o.Warmup, "warmup", time.Second, "`TIME` time of load before the measurement")
 	f.Float64Var(&o.Rate, "rate", 0, "`N` requests a second, of all clients together; 0: as many as possible")
-	f.BoolVarP(&o.Yes, "yes", "y", false, "allow load on a cluster with nodes, tables or keys, and overwrite existing keys")
+	f.BoolVarP(&o.Confirmed, "yes", "y", false, "allow load on a cluster with nodes, tables or keys, and overwrite existing keys")
 	flags(o, f)
 	return cmd
 }

@@ -118,12 +118,12 @@ func (a *app) benchTableCommand() *cobra.Command {
 	return cmd
 }
 
-// heartbeatSetupClients is the default --clients of "bench heartbeat", whose clients only create tables.
-// It is low, because placing tables on many nodes is CPU-intensive for the members.
+// heartbeatSetupClients is the default --clients of "bench heartbeat", whose clients only create
+// tables. It is low, because placing tables on many nodes is CPU-intensive for the members.
 const heartbeatSetupClients = "4"
 
 func (a *app) benchHeartbeatCommand() *cobra.Command {
-	h := &bench.Heartbeat{Changed: 5}
+	h := &bench.Heartbeat{ChangedPercent: 5}
 	cmd := a.newBenchCommand("heartbeat", "Measure heartbeats: leases of many regions on many nodes",
 		"Measures heartbeats. Simulated datanodes report their replicas, and keep the leases of the regions that they lead.\n"+
 			"Each uses the client library over its own connection, as real datanodes do. So the command refuses a cluster with\n"+
@@ -138,7 +138,7 @@ func (a *app) benchHeartbeatCommand() *cobra.Command {
 			f.Uint32Var(&h.Replicas, "replicas", 1, "`N` replicas of a region, each on another node")
 			f.Uint32Var(&h.RegionsPerTable, "regions-per-table", 10, "`N` regions of a table")
 			f.DurationVar(&h.Interval, "interval", 0, "`TIME` time between two heartbeats; 0: as metasrv asks")
-			f.Var((*percent)(&h.Changed), "changed", "`PERCENT` share of a node's replicas that is written between two heartbeats")
+			f.Var((*percent)(&h.ChangedPercent), "changed", "`PERCENT` share of a node's replicas that is written between two heartbeats")
 			addKeepFlag(o, f)
 			clients := f.Lookup("clients")
 			clients.DefValue = heartbeatSetupClients

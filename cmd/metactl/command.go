@@ -48,8 +48,8 @@ type streams struct {
 	out, err io.Writer
 	// interactive is true if standard input is a terminal.
 	interactive bool
-	// terminalSize returns the terminal size, or false if standard output is not a terminal. A nil function
-	// also means no terminal.
+	// terminalSize returns the terminal size, or false if standard output is not a terminal. A nil
+	// function also means no terminal.
 	terminalSize func() (width, height int, terminal bool)
 }
 
@@ -203,8 +203,8 @@ var metactlVariables = []string{
 	endpointVariables[0], tokenVariable, tokenFileVariable, plaintextTokenVariable, caVariable, certVariable, keyVariable,
 }
 
-// warnUnknownVariables warns about environment variables that are probably misspelt. It skips misspelt
-// endpoint variables if the endpoints are configured anyway.
+// warnUnknownVariables warns about environment variables that are probably misspelt. It skips
+// misspelt endpoint variables if the endpoints are configured anyway.
 func (a *app) warnUnknownVariables() {
 	isSet := !slices.Equal(a.endpoints, []string{defaultEndpoint})
 	for _, v := range slices.Concat(
@@ -276,8 +276,8 @@ func (a *app) readHeader() *metasrvpb.RequestHeader {
 	return h
 }
 
-// commandGroup returns a parent command for children. An unknown subcommand fails with a suggestion,
-// whereas cobra's default would print the help and exit with 0.
+// commandGroup returns a parent command for children. An unknown subcommand fails with a
+// suggestion, whereas cobra's default would print the help and exit with 0.
 func commandGroup(use, short string, children ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: cobra.ArbitraryArgs,
@@ -299,13 +299,13 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	msg := fmt.Sprintf("there is no command %q", cmd.CommandPath()+" "+name)
 	cmd.SuggestionsMinimumDistance = 2
 	if near := cmd.SuggestionsFor(name); len(near) > 0 {
-		msg += fmt.Sprintf("; did you mean %q?", cmd.CommandPath()+" "+cmp.Or(cli.Nearest(name, near), near[0]))
+		msg += fmt.Sprintf("; did you mean %q?", cmd.CommandPath()+" "+cmp.Or(cli.ClosestMatch(name, near), near[0]))
 	}
 	return usagef("%s", msg)
 }
 
-// expectArgs wraps the argument validator check, so that it fails with a usageError. want describes the
-// expected arguments.
+// expectArgs wraps the argument validator check, so that it fails with a usageError. want describes
+// the expected arguments.
 func expectArgs(check cobra.PositionalArgs, want string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := check(cmd, args); err != nil {

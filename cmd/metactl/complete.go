@@ -25,8 +25,8 @@ const (
 // error it returns the partial result.
 type nameFinder func(ctx context.Context, c *client.Client, prefix string) ([]cobra.Completion, error)
 
-// completeFirstArg returns a function that completes a command's first argument by calling find. It offers
-// no candidates if the cluster is unreachable.
+// completeFirstArg returns a function that completes a command's first argument by calling find. It
+// offers no candidates if the cluster is unreachable.
 func (a *app) completeFirstArg(find nameFinder) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) (names []cobra.Completion, _ cobra.ShellCompDirective) {
 		if len(args) == 0 && a.initGlobals(cmd) == nil {
@@ -86,13 +86,13 @@ func staleHeader() *metasrvpb.RequestHeader {
 func addCompletion(names []cobra.Completion, prefix, name, description string) []cobra.Completion {
 	// Also skip names with control characters, because the shell splits candidates at newlines and
 	// tabs.
-	if len(names) == maxCompletions || !strings.HasPrefix(name, prefix) || cli.Plain(name) != name {
+	if len(names) == maxCompletions || !strings.HasPrefix(name, prefix) || cli.Sanitize(name) != name {
 		return names
 	}
 	if description == "" {
 		return append(names, name)
 	}
-	return append(names, cobra.CompletionWithDesc(name, cli.Plain(description)))
+	return append(names, cobra.CompletionWithDesc(name, cli.Sanitize(description)))
 }
 
 func tablesWithPrefix(ctx context.Context, c *client.Client, prefix string) (names []cobra.Completion, err error) {

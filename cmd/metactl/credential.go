@@ -60,8 +60,8 @@ func (c *credential) resolve(getenv func(string) string) error {
 	return nil
 }
 
-// readTokenFromPipe loads the token up front if its file is a pipe or device, such as /dev/stdin. Regular
-// files are left to the client library, which reloads them when they change.
+// readTokenFromPipe loads the token up front if its file is a pipe or device, such as /dev/stdin.
+// Regular files are left to the client library, which reloads them when they change.
 func (c *credential) readTokenFromPipe() error {
 	if c.file == "" {
 		return nil

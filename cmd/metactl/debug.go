@@ -57,7 +57,7 @@ you give it to others. Log lines and profiles need the role operator.`,
 	flags.SortFlags = false
 	flags.StringVarP(&to, "output", "o", "", "`FILE` archive to write, or an existing folder for it; -: standard output (default a new name in this folder)")
 	flags.DurationVar(&profileDuration, "duration", defaultProfileDuration, "`TIME` how long to profile the CPU and locks of each member; 0: not at all")
-	cli.ReadableDurations(flags)
+	cli.AcceptReadableDurations(flags)
 	return commandGroup("debug", "Collect what helps to find a fault", bundle)
 }
 

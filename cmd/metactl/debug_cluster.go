@@ -67,8 +67,8 @@ func (a *app) collectCluster(ctx context.Context, b *bundle, leader *probeResult
 	return output.Textf("cluster: %s", output.Plural(uint64(len(clusterFiles)), "file"))
 }
 
-// captureOutput runs a metactl command in-process, and returns its output. On failure, failed contains
-// the error message.
+// captureOutput runs a metactl command in-process, and returns its output. On failure, failed
+// contains the error message.
 func (a *app) captureOutput(ctx context.Context, command string) (content []byte, failed string) {
 	out, errOut := &limitedBuffer{}, &limitedBuffer{}
 	other := newApp(streams{in: strings.NewReader(""), out: out, err: errOut})

@@ -242,8 +242,8 @@ func endTimeText(d *metasrvpb.Decision) string {
 	return output.Date(d.EndedAtMs) + ", after " + output.Duration(time.Duration(d.EndedAtMs-d.StartedAtMs)*time.Millisecond)
 }
 
-// printDecisionLoad prints the datanode utilisation before d, and the expected and measured utilisation
-// after d.
+// printDecisionLoad prints the datanode utilisation before d, and the expected and measured
+// utilisation after d.
 func printDecisionLoad(w *output.Printer, d *metasrvpb.Decision) {
 	if d.Before == nil && d.Expected == nil && d.Measured == nil {
 		return

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// autoReviewerName is the reviewer and reporter name that "decision follow" records in decisions.
+	// autoReviewerName is the reviewer and reporter name that "decision follow" records in
+	// decisions.
 	autoReviewerName = "metactl decision follow"
 	// ordinalLabel is the label with the position of a datanode in its StatefulSet.
 	ordinalLabel = "ordinal"
@@ -61,8 +62,8 @@ It follows approved advice, and all advice if the policy capacity is in mode aut
 	}
 }
 
-// pendingScalingAdvice returns the pending add-datanode and remove-datanode decisions that need no manual
-// approval.
+// pendingScalingAdvice returns the pending add-datanode and remove-datanode decisions that need no
+// manual approval.
 func pendingScalingAdvice(ctx context.Context, c *client.Client) (advice []*metasrvpb.Decision, err error) {
 	resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{})
 	if err != nil || resp.GetSettings().GetPause() != nil {
@@ -84,8 +85,8 @@ func pendingScalingAdvice(ctx context.Context, c *client.Client) (advice []*meta
 	return slices.DeleteFunc(advice, func(d *metasrvpb.Decision) bool { return d.Kind == metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE }), nil
 }
 
-// applyRemoveNodeAdvice accepts the remove-datanode decision d, and starts draining the node. It returns a
-// status message.
+// applyRemoveNodeAdvice accepts the remove-datanode decision d, and starts draining the node. It
+// returns a status message.
 func applyRemoveNodeAdvice(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
 	node, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: d.FromNodeId})
 	if err != nil {

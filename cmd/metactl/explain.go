@@ -44,8 +44,8 @@ var clusterErrors = []string{
 	metasrv.ErrNotLeader.Reason, metasrv.ErrNotReady.Reason, metasrv.ErrOutcomeUnknown.Reason,
 }
 
-// explainError formats err for the operator, with a suggested fix. If the cluster may be at fault, it
-// probes the endpoints and includes their status.
+// explainError formats err for the operator, with a suggested fix. If the cluster may be at fault,
+// it probes the endpoints and includes their status.
 func (a *app) explainError(ctx context.Context, err error) output.Text {
 	if left, ok := errors.AsType[*waitAbortedError](err); ok {
 		why := output.Text("interrupted")
@@ -61,7 +61,7 @@ func (a *app) explainError(ctx context.Context, err error) output.Text {
 	if unhealthy, ok := errors.AsType[*unhealthyError](err); ok {
 		faults := make([]string, len(unhealthy.problems))
 		for i, fault := range unhealthy.problems {
-			faults[i] = cli.Plain(fault)
+			faults[i] = cli.Sanitize(fault)
 		}
 		return output.Text((&unhealthyError{problems: faults}).Error())
 	}
@@ -126,14 +126,15 @@ var (
 	rpcConnection = regexp.MustCompile(`connection error: desc = "(?:transport: )?(?:Error while dialing: )?([^"]*)"`)
 )
 
-// stripGRPCBoilerplate strips gRPC boilerplate, such as "rpc error: code = …", from an error message.
+// stripGRPCBoilerplate strips gRPC boilerplate, such as "rpc error: code = …", from an error
+// message.
 func stripGRPCBoilerplate(text string) string {
 	text = rpcMethod.ReplaceAllString(text, "$1")
 	return rpcConnection.ReplaceAllString(rpcCode.ReplaceAllString(text, ""), "$1")
 }
 
-// leadingVerbPattern matches a validation message that starts with a verb ("must be …"), and so needs
-// the field name in front.
+// leadingVerbPattern matches a validation message that starts with a verb ("must be …"), and so
+// needs the field name in front.
 var leadingVerbPattern = regexp.MustCompile(`^(is|has|must|can|can't|needs) `)
 
 // errorText formats e for the user. It prepends the name of the invalid field only if the message
@@ -200,8 +201,8 @@ func missingLeaderText(results []probeResult) string {
 	return msgNoLeader
 }
 
-// reportedLeaderID returns the leader id reported by the member with the highest term, or "" if that
-// member sees no leader.
+// reportedLeaderID returns the leader id reported by the member with the highest term, or "" if
+// that member sees no leader.
 func reportedLeaderID(results []probeResult) string {
 	id, term := "", uint64(0)
 	for _, a := range results {
@@ -246,7 +247,7 @@ func explainUnreachable(results []probeResult) output.Text {
 		if slices.ContainsFunc(results, func(a probeResult) bool { return status.Code(a.err) != codes.Unavailable }) {
 			return "no member accepts this caller\n" + endpointTable(results) + output.Text(errorHints[metasrv.ErrUnauthenticated.Reason])
 		}
-		ofMembers := []health.Refusal{health.MemberLacksAuth, health.MemberExpired}
+		ofMembers := []health.Refusal{health.MemberLacksAuth, health.MemberCertExpired}
 		if !slices.ContainsFunc(results, func(a probeResult) bool { return !slices.Contains(ofMembers, causeOf(a.err).refusal) }) {
 			return "no member can serve clients\n" + endpointTable(results) + "Correct that on the machines of the members."
 		}

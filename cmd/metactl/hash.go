@@ -83,9 +83,9 @@ type hashComparison struct {
 	hashes []*uint64
 }
 
-// hashesAtCommonIndex collects the state hashes at the log index that the most members report, preferring the
-// latest on a tie. So a member that is still joining, or just installed a snapshot, doesn't block
-// the comparison of the rest.
+// hashesAtCommonIndex collects the state hashes at the log index that the most members report,
+// preferring the latest on a tie. So a member that is still joining, or just installed a snapshot,
+// doesn't block the comparison of the rest.
 func hashesAtCommonIndex(results []hashResult) hashComparison {
 	having := map[uint64]int{}
 	able := 0 // members with a state

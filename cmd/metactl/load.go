@@ -30,8 +30,8 @@ outlives the metasrv leader.
 
 With --last or --resolution, only this part of the history is shown. With -o csv, the history is a table for other programs.`
 
-// loadCommandName is the name of the "node load", "region load" and "table load" subcommands, the only
-// commands with CSV output.
+// loadCommandName is the name of the "node load", "region load" and "table load" subcommands, the
+// only commands with CSV output.
 const loadCommandName = "load"
 
 // historyFlags select the time range and the resolution of the load history.
@@ -287,8 +287,8 @@ func sparkline(values []float64) string {
 	return string(line)
 }
 
-// printLoadForecasts prints the current load, and the forecasts for 1, 6 and 24 hours ahead with their
-// error estimates.
+// printLoadForecasts prints the current load, and the forecasts for 1, 6 and 24 hours ahead with
+// their error estimates.
 func printLoadForecasts(w *output.Printer, resp *metasrvpb.GetLoadResponse, isTable bool) {
 	if resp.Present == nil {
 		w.Printf("\nThere is no forecast yet. The first one follows within 11 minutes.\n")

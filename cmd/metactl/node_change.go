@@ -137,8 +137,8 @@ The region leader is never removed.`,
 	})
 }
 
-// warnIfTooFewNodes warns if there are fewer datanodes than the requested number of replicas. It does
-// nothing if it can't count them.
+// warnIfTooFewNodes warns if there are fewer datanodes than the requested number of replicas. It
+// does nothing if it can't count them.
 func (a *app) warnIfTooFewNodes(ctx context.Context, replicas uint64) {
 	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Limit: 1000})

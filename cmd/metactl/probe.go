@@ -26,8 +26,8 @@ type probeResult struct {
 	err    error
 	// otherCluster is true if the endpoint belongs to a different cluster than most endpoints.
 	otherCluster bool
-	// activeInRaft is true if the member list shows this member as active in raft, even if the probe
-	// failed.
+	// activeInRaft is true if the member list shows this member as active in raft, even if the
+	// probe failed.
 	activeInRaft bool
 }
 
@@ -154,8 +154,8 @@ const (
 type failureKind int
 
 const (
-	// failureUnreachable means that the endpoint is unreachable. As the zero value, it is also the kind of a
-	// nil error.
+	// failureUnreachable means that the endpoint is unreachable. As the zero value, it is also the
+	// kind of a nil error.
 	failureUnreachable failureKind = iota
 	// failureTimeout means that the call timed out. Nothing is known about the endpoint.
 	failureTimeout
@@ -219,15 +219,15 @@ func causeOf(err error) failureCause {
 		part string
 		failureCause
 	}{
-		{health.LacksAuth, failureCause{failureRejected, health.LacksAuth + ": restart it with --auth", health.MemberLacksAuth}},
+		{health.MsgAuthMissing, failureCause{failureRejected, health.MsgAuthMissing + ": restart it with --auth", health.MemberLacksAuth}},
 		{"has no TLS", failureCause{failureWrongProtocol, "has no TLS: leave --cacert, --cert and --key out", health.NeedsPlaintext}},
 		{"certificate required", failureCause{failureRejected, "asks for a certificate: use --cert and --key", health.NeedsCertificate}},
-		{"expired certificate", failureCause{failureRejected, "says that the certificate of --cert has expired or is not valid yet: renew it, or compare the clocks", health.CallerExpired}},
-		{"certificate has expired or is not yet valid", failureCause{failureRejected, "has a certificate that has expired or is not valid yet: renew it, or compare the clocks", health.MemberExpired}},
-		{"certificate is valid for", failureCause{failureRejected, msgWrongHost, health.OtherHosts}},
-		{"certificate is not valid for any names", failureCause{failureRejected, msgWrongHost, health.OtherHosts}},
-		{"doesn't contain any IP SANs", failureCause{failureRejected, msgWrongHost, health.OtherHosts}},
-		{"certificate relies on legacy Common Name field", failureCause{failureRejected, msgWrongHost, health.OtherHosts}},
+		{"expired certificate", failureCause{failureRejected, "says that the certificate of --cert has expired or is not valid yet: renew it, or compare the clocks", health.CallerCertExpired}},
+		{"certificate has expired or is not yet valid", failureCause{failureRejected, "has a certificate that has expired or is not valid yet: renew it, or compare the clocks", health.MemberCertExpired}},
+		{"certificate is valid for", failureCause{failureRejected, msgWrongHost, health.CertHostMismatch}},
+		{"certificate is not valid for any names", failureCause{failureRejected, msgWrongHost, health.CertHostMismatch}},
+		{"doesn't contain any IP SANs", failureCause{failureRejected, msgWrongHost, health.CertHostMismatch}},
+		{"certificate relies on legacy Common Name field", failureCause{failureRejected, msgWrongHost, health.CertHostMismatch}},
 		{"bad certificate", failureCause{failureRejected, "does not accept the certificate of --cert", health.NeedsCertificate}},
 		{"unknown certificate authority", failureCause{failureRejected, "does not know the CA of --cert", health.NeedsCertificate}},
 		{"signed by unknown authority", failureCause{failureRejected, "has a certificate that another CA than --cacert signed", health.NeedsCA}},

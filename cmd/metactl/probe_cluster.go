@@ -82,8 +82,8 @@ func (a *app) probeCluster(ctx context.Context) clusterProbe {
 	return mergeProbes(current, slices.Concat(given, behind), others)
 }
 
-// fetchLeaderMemberList fetches the leader's version of the member list, if the leader's address is in
-// addrs. It falls back to list if the leader doesn't respond, or reports different members or
+// fetchLeaderMemberList fetches the leader's version of the member list, if the leader's address is
+// in addrs. It falls back to list if the leader doesn't respond, or reports different members or
 // addresses.
 func (a *app) fetchLeaderMemberList(ctx context.Context, list *metasrvpb.ListMembersResponse, addrs []string) *metasrvpb.ListMembersResponse {
 	for _, m := range list.GetMembers() {
@@ -125,8 +125,8 @@ func membersAt(members []*metasrvpb.Member, addr string) []*metasrvpb.Member {
 	return slices.DeleteFunc(slices.Clone(members), func(m *metasrvpb.Member) bool { return m.GetGrpcAddr() != addr })
 }
 
-// probeThroughLoadBalancers repeatedly probes each endpoint that may be a load balancer, to reach the members missing
-// from results. It returns the responses of the newly reached members.
+// probeThroughLoadBalancers repeatedly probes each endpoint that may be a load balancer, to reach
+// the members missing from results. It returns the responses of the newly reached members.
 func (a *app) probeThroughLoadBalancers(ctx context.Context, list *metasrvpb.ListMembersResponse, results []probeResult) (found []probeResult) {
 	for _, first := range results {
 		if first.err != nil || first.isFromOtherCluster(list) || len(membersAt(list.GetMembers(), first.endpoint)) == 1 {
@@ -183,8 +183,8 @@ func mergeProbes(list *metasrvpb.ListMembersResponse, given, others []probeResul
 	return c
 }
 
-// isActiveInRaft reports whether list shows member id as active in raft. A follower's list can confirm
-// this only for the leader.
+// isActiveInRaft reports whether list shows member id as active in raft. A follower's list can
+// confirm this only for the leader.
 func isActiveInRaft(list *metasrvpb.ListMembersResponse, id string) bool {
 	return slices.ContainsFunc(list.GetMembers(), func(m *metasrvpb.Member) bool {
 		return m.GetId() == id && (m.GetLeader() || isFromLeader(list) && m.GetSilentMs() == 0)
@@ -211,7 +211,7 @@ func wrongAddressProblems(list *metasrvpb.ListMembersResponse, results []probeRe
 		if there[0].isFromOtherCluster(list) {
 			cluster = there[0].status.GetHeader().GetClusterId()
 		}
-		faults = append(faults, health.OtherAtAddress(m.GetId(), m.GetGrpcAddr(), there[0].id, cluster))
+		faults = append(faults, health.WrongMemberAtAddress(m.GetId(), m.GetGrpcAddr(), there[0].id, cluster))
 	}
 	return faults
 }
@@ -223,7 +223,7 @@ func duplicateMemberProblems(results []probeResult) (faults []health.Problem) {
 		a, b := results[i-1], results[i]
 		x, y := a.status.GetHeader(), b.status.GetHeader()
 		if a.id == b.id && x.GetClusterId() != 0 && x.GetClusterId() == y.GetClusterId() && x.GetClusterIncarnation() == y.GetClusterIncarnation() {
-			faults = append(faults, health.MemberCopied(a.id, "at "+a.endpoint+" and at "+b.endpoint))
+			faults = append(faults, health.DuplicateMember(a.id, "at "+a.endpoint+" and at "+b.endpoint))
 		}
 	}
 	return faults

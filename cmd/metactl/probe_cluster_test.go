@@ -38,7 +38,7 @@ func TestResponsesAreAttributedByMemberID(t *testing.T) {
 	} {
 		found := mergeProbes(list, test.results, nil)
 		cluster := healthInput(found.results, found.members)
-		cluster.Faults = append(found.problems, cluster.Faults...)
+		cluster.ProbeProblems = append(found.problems, cluster.ProbeProblems...)
 		v := health.Evaluate(cluster)
 		if (v.State == health.Healthy) != (test.problem == "") || !strings.HasPrefix(strings.Join(v.Problems, ""), test.problem) || v.MemberFailures != test.spare {
 			t.Errorf("%s: %+v", name, v)
@@ -56,8 +56,8 @@ func TestKnownCausesReplaceTheUsualAdvice(t *testing.T) {
 		reported []*metasrvpb.Problem
 	}{
 		"although the other members hear member m2": {other: hangs},
-		"the disk of member m2":                     {deaf, []*metasrvpb.Problem{health.DiskSlow("m2", time.Second).Of(health.KindSlowDisk, "m2")}},
-		"member m3 responds at":                     {deaf, []*metasrvpb.Problem{health.OtherAtAddress("m2", "m2:3003", "m3", 0).Of(health.KindWrongAddress, "m2")}},
+		"the disk of member m2":                     {deaf, []*metasrvpb.Problem{health.DiskSlow("m2", time.Second).ToProto(health.KindSlowDisk, "m2")}},
+		"member m3 responds at":                     {deaf, []*metasrvpb.Problem{health.WrongMemberAtAddress("m2", "m2:3003", "m3", 0).ToProto(health.KindWrongAddress, "m2")}},
 	} {
 		leader := probeResult{id: "m1", status: &metasrvpb.StatusResponse{Member: m1, Leader: m1, LeaderReady: true, Problems: test.reported}}
 		v := health.Evaluate(healthInput([]probeResult{leader, test.other}, []*metasrvpb.Member{m1, m2}))

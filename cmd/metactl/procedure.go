@@ -252,8 +252,8 @@ type startFlags struct {
 	wait   bool
 }
 
-// newProcedureCommand makes cmd start the procedure that request builds, and adds the --reason and --wait
-// flags.
+// newProcedureCommand makes cmd start the procedure that request builds, and adds the --reason and
+// --wait flags.
 func (a *app) newProcedureCommand(cmd *cobra.Command, request func(args []string) (*metasrvpb.StartProcedureRequest, error)) *cobra.Command {
 	s := &startFlags{}
 	cmd.Flags().StringVar(&s.reason, "reason", "", "`TEXT` reason, which is shown with the procedure")
@@ -316,8 +316,8 @@ func (e *waitAbortedError) Error() string {
 
 func (e *waitAbortedError) Unwrap() error { return e.err }
 
-// awaitProcedure waits for procedure id to finish, and returns an error unless it succeeded. a.timeout
-// applies to each poll. started is true if the procedure is known to exist.
+// awaitProcedure waits for procedure id to finish, and returns an error unless it succeeded.
+// a.timeout applies to each poll. started is true if the procedure is known to exist.
 func (a *app) awaitProcedure(ctx context.Context, id uint64, started bool) error {
 	p, err := a.pollProcedure(ctx, id)
 	switch {
@@ -329,8 +329,8 @@ func (a *app) awaitProcedure(ctx context.Context, id uint64, started bool) error
 	return procedureResultError(p)
 }
 
-// pollProcedure polls procedure id and prints its progress until it finishes. It returns the last polled
-// state.
+// pollProcedure polls procedure id and prints its progress until it finishes. It returns the last
+// polled state.
 func (a *app) pollProcedure(ctx context.Context, id uint64) (p *metasrvpb.Procedure, err error) {
 	said := ""
 	for {

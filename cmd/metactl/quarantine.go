@@ -85,8 +85,8 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 	return cmd
 }
 
-// pendingRestoreSummary summarizes the regions, groups and tables that a restore has not recovered yet, or
-// returns "".
+// pendingRestoreSummary summarizes the regions, groups and tables that a restore has not recovered
+// yet, or returns "".
 func pendingRestoreSummary(r *metasrvpb.RestoreReport) string {
 	var parts []string
 	if n := r.GetWaitingRegions(); n > 0 {
@@ -164,8 +164,8 @@ func showDataLossCommand(w *output.Printer, cluster uint64, r *metasrvpb.Restore
 	}
 }
 
-// printReportingNodes prints how many datanodes have reported their replicas. r is nil if an earlier
-// release performed the restore.
+// printReportingNodes prints how many datanodes have reported their replicas. r is nil if an
+// earlier release performed the restore.
 func printReportingNodes(w *output.Printer, r *metasrvpb.RestoreReport) {
 	switch n := r.GetReportedNodes(); {
 	case r == nil:
@@ -176,8 +176,8 @@ func printReportingNodes(w *output.Printer, r *metasrvpb.RestoreReport) {
 	}
 }
 
-// printSilentNodes prints the datanodes without a heartbeat since the restore, separating those in the
-// backup from those added after it.
+// printSilentNodes prints the datanodes without a heartbeat since the restore, separating those in
+// the backup from those added after it.
 func printSilentNodes(w *output.Printer, registered, later []uint64) {
 	if len(registered) > 0 {
 		w.Printf("\nNo heartbeat yet from datanodes %v. Their replicas are not in this list.\n", registered)

@@ -89,8 +89,8 @@ func (a *app) listRegions(ctx context.Context, c *client.Client, req *metasrvpb.
 	return err
 }
 
-// warnIfHeartbeatsPending warns that the problem list may be incomplete, if a new metasrv leader still lacks
-// heartbeats from some nodes.
+// warnIfHeartbeatsPending warns that the problem list may be incomplete, if a new metasrv leader
+// still lacks heartbeats from some nodes.
 func (a *app) warnIfHeartbeatsPending(ctx context.Context, c *client.Client) {
 	stats, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.StatsResponse, error) {
 		return c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.readHeader()})
@@ -130,8 +130,8 @@ func regionState(r *metasrvpb.RegionInfo) string {
 	return text
 }
 
-// leaderAndFollowers returns the leader replica of r (nil if there is none), and a formatted list of the
-// other replicas.
+// leaderAndFollowers returns the leader replica of r (nil if there is none), and a formatted list
+// of the other replicas.
 func leaderAndFollowers(r *metasrvpb.RegionInfo) (leader *metasrvpb.Replica, others string) {
 	var texts []string
 	for _, rep := range r.Replicas {

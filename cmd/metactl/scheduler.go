@@ -261,7 +261,7 @@ Drains, repairs and balancing share one budget of copies and bandwidth. The data
 	cmd.Flags().DurationVar(&addRest, "add-node-rest", 0, "`DURATION` time after a change of the datanodes until another one is added (default 30m)")
 	cmd.Flags().DurationVar(&removeRest, "remove-node-rest", 0,
 		"`DURATION` time after a change of the datanodes until another one is removed or replaced (default 24h)")
-	cli.ReadableDurations(cmd.Flags())
+	cli.AcceptReadableDurations(cmd.Flags())
 	return cmd
 }
 

@@ -30,7 +30,7 @@ Advice that the platform has got, but has not accepted yet, is withdrawn. Anothe
 	}
 	cmd.Flags().DurationVar(&length, "for", 0, "`DURATION` length of the pause (default until it is ended)")
 	cmd.Flags().StringVar(&reason, "reason", "", "`TEXT` reason, which is shown with the pause")
-	cli.ReadableDurations(cmd.Flags())
+	cli.AcceptReadableDurations(cmd.Flags())
 	return cmd
 }
 

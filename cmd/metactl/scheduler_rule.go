@@ -82,8 +82,8 @@ or a catalog. Policy "rules" moves replicas and region leaders to follow it.
 	return cmd
 }
 
-// warnUnknownRuleTargets warns if rule references a table or label that doesn't exist. This is not an
-// error, because the table or the datanodes may be added later.
+// warnUnknownRuleTargets warns if rule references a table or label that doesn't exist. This is not
+// an error, because the table or the datanodes may be added later.
 func (a *app) warnUnknownRuleTargets(ctx context.Context, rule *metasrvpb.PlacementRule) {
 	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error { // best effort: the rule is already set
 		if rule.GetTableName().GetTableName() != "" {
@@ -123,8 +123,8 @@ func unknownLabels(rule *metasrvpb.PlacementRule, nodes []*metasrvpb.Node) []str
 	return slices.Sorted(maps.Keys(unknown))
 }
 
-// parseRuleScope converts the --table, --schema or --catalog flag to the scope of a placement rule. nil
-// means all regions.
+// parseRuleScope converts the --table, --schema or --catalog flag to the scope of a placement rule.
+// nil means all regions.
 func (a *app) parseRuleScope(table, schema, catalog string) (*metasrvpb.TableName, error) {
 	switch {
 	case table != "":

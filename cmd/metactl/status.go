@@ -67,8 +67,8 @@ type healthCheck struct {
 	stats *metasrvpb.StatsResponse
 }
 
-// runStatus prints the cluster status. It first waits for the cluster to become healthy, for at most
-// the given duration.
+// runStatus prints the cluster status. It first waits for the cluster to become healthy, for at
+// most the given duration.
 func (a *app) runStatus(ctx context.Context, wait time.Duration) error {
 	found, err := a.awaitHealth(ctx, wait)
 	if err != nil {
@@ -149,9 +149,9 @@ func (a *app) checkCluster(ctx context.Context) (healthCheck, error) {
 	}
 
 	cluster := healthInput(results, members)
-	cluster.Faults = append(found.problems, cluster.Faults...)
+	cluster.ProbeProblems = append(found.problems, cluster.ProbeProblems...)
 	if cluster.Leader != nil && len(members) == 0 {
-		cluster.Faults = append(cluster.Faults, health.MembersUnread())
+		cluster.ProbeProblems = append(cluster.ProbeProblems, health.MemberListUnavailable())
 	}
 	if cluster.Leader.GetLeaderReady() {
 		err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
@@ -160,7 +160,7 @@ func (a *app) checkCluster(ctx context.Context) (healthCheck, error) {
 			return err
 		})
 		if err != nil {
-			cluster.Faults = append(cluster.Faults, health.TotalsUnread(err))
+			cluster.ProbeProblems = append(cluster.ProbeProblems, health.StatsUnavailable(err))
 		}
 	}
 	return healthCheck{health.Evaluate(cluster), results, cluster.Stats}, nil

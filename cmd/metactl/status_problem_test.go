@@ -25,64 +25,64 @@ func exampleProblems() map[string][]health.Problem {
 		add      = "a cluster to add it as member m4. Run: metactl member add m4 --raft-addr 10.0.0.4:3003"
 	)
 	all := map[string][]health.Problem{
-		"MemberSilent":         {health.MemberSilent("m3", time.Minute)},
-		"MemberUnreached":      {health.MemberUnreached("m3", silent, true), health.MemberUnreached("m3", silent, false)},
-		"EndpointUnknown":      {health.EndpointUnknown(silent, []string{"10.0.0.1:3002", "10.0.0.2:3002"})},
-		"MemberUnknown":        {health.MemberUnknown("m3")},
-		"MemberNotReady":       {health.MemberNotReady("m3", "its state is old", true), health.MemberNotReady("m4", "its state is old", false)},
-		"MemberWaits":          {health.MemberWaits("m4", add), health.MemberWaits("m4", founders)},
-		"NotPromoted":          {health.NotPromoted("m4")},
-		"MemberWithoutLeader":  {health.MemberWithoutLeader("m3", "10.0.0.3:3002", "10.0.0.3:3003", "m1")},
-		"NoLeader":             {health.NoLeader()},
-		"LeaderUnreached":      {health.LeaderUnreached("the metasrv leader m1 does not respond")},
-		"MembersUnread":        {health.MembersUnread()},
-		"TotalsUnread":         {health.TotalsUnread(errors.New("deadline exceeded"))},
-		"StatesDiffer":         {health.StatesDiffer("m1, m2 and m3 have different states at index 7")},
-		"BackupOld":            {health.BackupOld("/backups", time.Time{}), health.BackupOld("s3://backups/a", time.Unix(1, 0).UTC())},
-		"ProcedureStandsStill": {health.ProcedureStandsStill(5, time.Hour)},
-		"CertificateEnds":      {health.CertificateEnds("m1", []string{"client", "peer"}, time.Time{})},
-		"CAEnds":               {health.CAEnds([]string{"peer"}, time.Time{})},
-		"Quarantined":          {health.Quarantined(77)},
-		"TablesOrphaned":       {health.TablesOrphaned(77, 2)},
-		"TablesRenamed":        {health.TablesRenamed([]string{"greptime.public.t_1024"})},
-		"GroupUnhealthy":       {health.GroupUnhealthy("group g1: its writer, node 1, sends no heartbeats")},
-		"FailoverPaused":       {health.FailoverPaused("maintenance mode is on since 2026-12-21 14:05:10 UTC (new switch); end it with: metactl maintenance off")},
-		"MemberClaimed":        {health.MemberClaimed("member m2 works in cluster 5, but cluster 77 also lists it as a member")},
-		"EndpointSilent":       {health.EndpointSilent(silent)},
-		"ClustersMixed":        {health.ClustersMixed("10.0.0.1:3002", 77, "10.0.0.2:3002", 5)},
+		"MemberSilent":          {health.MemberSilent("m3", time.Minute)},
+		"MemberUnreachable":     {health.MemberUnreachable("m3", silent, true), health.MemberUnreachable("m3", silent, false)},
+		"EndpointUnknown":       {health.EndpointUnknown(silent, []string{"10.0.0.1:3002", "10.0.0.2:3002"})},
+		"MemberAddressUnknown":  {health.MemberAddressUnknown("m3")},
+		"MemberNotReady":        {health.MemberNotReady("m3", "its state is old", true), health.MemberNotReady("m4", "its state is old", false)},
+		"MemberNotJoined":       {health.MemberNotJoined("m4", add), health.MemberNotJoined("m4", founders)},
+		"NotPromoted":           {health.NotPromoted("m4")},
+		"MemberWithoutLeader":   {health.MemberWithoutLeader("m3", "10.0.0.3:3002", "10.0.0.3:3003", "m1")},
+		"NoLeader":              {health.NoLeader()},
+		"LeaderUnreachable":     {health.LeaderUnreachable("the metasrv leader m1 does not respond")},
+		"MemberListUnavailable": {health.MemberListUnavailable()},
+		"StatsUnavailable":      {health.StatsUnavailable(errors.New("deadline exceeded"))},
+		"StatesDiffer":          {health.StatesDiffer("m1, m2 and m3 have different states at index 7")},
+		"BackupOverdue":         {health.BackupOverdue("/backups", time.Time{}), health.BackupOverdue("s3://backups/a", time.Unix(1, 0).UTC())},
+		"ProcedureStalled":      {health.ProcedureStalled(5, time.Hour)},
+		"CertificateExpires":    {health.CertificateExpires("m1", []string{"client", "peer"}, time.Time{})},
+		"CAExpires":             {health.CAExpires([]string{"peer"}, time.Time{})},
+		"Quarantined":           {health.Quarantined(77)},
+		"TablesOrphaned":        {health.TablesOrphaned(77, 2)},
+		"TablesRenamed":         {health.TablesRenamed([]string{"greptime.public.t_1024"})},
+		"GroupUnhealthy":        {health.GroupUnhealthy("group g1: its writer, node 1, sends no heartbeats")},
+		"FailoverPaused":        {health.FailoverPaused("maintenance mode is on since 2026-12-21 14:05:10 UTC (new switch); end it with: metactl maintenance off")},
+		"ClaimedByOtherCluster": {health.ClaimedByOtherCluster("member m2 works in cluster 5, but cluster 77 also lists it as a member")},
+		"EndpointUnreachable":   {health.EndpointUnreachable(silent)},
+		"ClustersMixed":         {health.ClustersMixed("10.0.0.1:3002", 77, "10.0.0.2:3002", 5)},
 		"IncarnationsMixed": {
 			health.IncarnationsMixed(77, health.Incarnation{Endpoint: "10.0.0.1:3002"}, health.Incarnation{Endpoint: "10.0.0.2:3002", ID: 9, Generation: 1}),
 			health.IncarnationsMixed(77, health.Incarnation{Endpoint: "10.0.0.1:3002", ID: 8}, health.Incarnation{Endpoint: "10.0.0.2:3002", ID: 9}),
 		},
-		"EntriesLost":       {health.EntriesLost("m1", errors.New("member m1 has committed entries that the other members have lost"))},
-		"MemberCopied":      {health.MemberCopied("m1", "at 10.0.0.1:3002 and at 10.0.0.2:3002")},
-		"NodesMissMember":   {health.NodesMissMember("m1", "10.0.0.1:3002", []uint64{4, 5})},
-		"ClientPortHangs":   {health.ClientPortHangs("m3", silent, true), health.ClientPortHangs("m3", silent, false)},
-		"OtherAtAddress":    {health.OtherAtAddress("m1", "10.0.0.1:3002", "m2", 5)},
-		"OutOfFiles":        {health.OutOfFiles("m1", 784, 1024)},
-		"OutOfConnections":  {health.OutOfConnections("m1", 100)},
-		"DiskSlow":          {health.DiskSlow("m1", time.Second)},
-		"MembersOnLoopback": {health.MembersOnLoopback([]string{"m1", "m2"}, "127.0.0.1:3002")},
-		"MembersMissing":    {health.MembersMissing(2, []string{"m2", "m3"}, "recovery")},
-		"PromotionDue":      {health.PromotionDue("m4")},
-		"NodesShareAddress": {health.NodesShareAddress([]metasrv.NodeID{1, 2}, "10.0.0.4:4001")},
-		"ClientsMissMember": {health.ClientsMissMember("m1", "10.0.0.1:3002")},
+		"EntriesLost":            {health.EntriesLost("m1", errors.New("member m1 has committed entries that the other members have lost"))},
+		"DuplicateMember":        {health.DuplicateMember("m1", "at 10.0.0.1:3002 and at 10.0.0.2:3002")},
+		"UnreachableFromNodes":   {health.UnreachableFromNodes("m1", "10.0.0.1:3002", []uint64{4, 5})},
+		"ClientPortHangs":        {health.ClientPortHangs("m3", silent, true), health.ClientPortHangs("m3", silent, false)},
+		"WrongMemberAtAddress":   {health.WrongMemberAtAddress("m1", "10.0.0.1:3002", "m2", 5)},
+		"OutOfFiles":             {health.OutOfFiles("m1", 784, 1024)},
+		"OutOfConnections":       {health.OutOfConnections("m1", 100)},
+		"DiskSlow":               {health.DiskSlow("m1", time.Second)},
+		"MembersOnLoopback":      {health.MembersOnLoopback([]string{"m1", "m2"}, "127.0.0.1:3002")},
+		"MembersMissing":         {health.MembersMissing(2, []string{"m2", "m3"}, "recovery")},
+		"PromotionPending":       {health.PromotionPending("m4")},
+		"NodesShareAddress":      {health.NodesShareAddress([]metasrv.NodeID{1, 2}, "10.0.0.4:4001")},
+		"UnreachableFromClients": {health.UnreachableFromClients("m1", "10.0.0.1:3002")},
 		"ReportsImplausible": {
 			health.ReportsImplausible(1, "4294967290 WCUs in 1s", 2),
 		},
-		"OtherAtNodeAddress": {
-			health.OtherAtNodeAddress(1, "10.0.0.4:4001", true, 101, "node 7 has this address", 0),
-			health.OtherAtNodeAddress(1, "10.0.0.4:4001", false, 101, "node 7 has this address", 2),
+		"WrongNodeAtAddress": {
+			health.WrongNodeAtAddress(1, "10.0.0.4:4001", true, 101, "node 7 has this address", 0),
+			health.WrongNodeAtAddress(1, "10.0.0.4:4001", false, 101, "node 7 has this address", 2),
 		},
-		"SchedulerPaused": {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
-		"PolicySetBack":   {health.PolicySetBack("capacity", "the platform responded 410 Gone")},
-		"NodesFlap":       {health.NodesFlap(3, 0), health.NodesFlap(3, 2)},
-		"DropsWait":       {health.DropsWait(2, 7)},
-		"Waiting":         {health.Waiting("m1", founders), health.Waiting("m4", add)},
-		"Starting":        {health.Starting()},
-		"TakingOver":      {health.TakingOver("m1")},
-		"DiskFull":        {health.DiskFull("the disk of member m2 is full")},
-		"LeaseWait":       {health.LeaseWait("regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
+		"SchedulerPaused":   {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
+		"PolicyDowngraded":  {health.PolicyDowngraded("capacity", "the platform responded 410 Gone")},
+		"NodesFlap":         {health.NodesFlap(3, 0), health.NodesFlap(3, 2)},
+		"TableDropsBlocked": {health.TableDropsBlocked(2, 7)},
+		"BootstrapPending":  {health.BootstrapPending("m1", founders), health.BootstrapPending("m4", add)},
+		"MemberStarting":    {health.MemberStarting()},
+		"LeaderNotReady":    {health.LeaderNotReady("m1")},
+		"DiskFull":          {health.DiskFull("the disk of member m2 is full")},
+		"LeaseWait":         {health.LeaseWait("regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
 	}
 	for c := range health.CorrectionExcluded + 1 {
 		all["RuleViolated"] = append(all["RuleViolated"], health.RuleViolated("eu", 2, 1024<<32, "", nil, c), health.RuleViolated("eu", 2, 1024<<32, "no live datanode has zone=eu", nil, c))
@@ -90,15 +90,15 @@ func exampleProblems() map[string][]health.Problem {
 		all["RegionsInOneZone"] = append(all["RegionsInOneZone"], health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3, c))
 	}
 	all["AuthMissing"], all["TLSPreventsElection"] = []health.Problem{health.AuthMissing("m2")}, []health.Problem{health.TLSPreventsElection()}
-	all["NodesMayBeRefused"] = []health.Problem{health.NodesMayBeRefused("m1", "from 10.0.0.7")}
+	all["NodeTLSFailures"] = []health.Problem{health.NodeTLSFailures("m1", "from 10.0.0.7")}
 	all["TokensRestored"] = []health.Problem{health.TokensRestored([]string{"ann (admin)"})}
 	all["SettingsDiffer"] = []health.Problem{health.SettingsDiffer(health.MemberSettings{"m1": {Auth: true}, "m2": {}})}
-	all["AnyCertificateIsMember"] = []health.Problem{health.AnyCertificateIsMember([]string{"m1"})}
+	all["PeerIdentityUnchecked"] = []health.Problem{health.PeerIdentityUnchecked([]string{"m1"})}
 	for _, cause := range []string{"needs TLS", "expired", "unknown authority", "may not be allowed", "is valid for"} {
 		all["PeerTLSFails"] = append(all["PeerTLSFails"], health.PeerTLSFails("m1", "m2", errors.New(cause)))
 	}
 	for _, kind := range health.CredentialKinds() {
-		all["CredentialExpires"] = append(all["CredentialExpires"], health.CredentialExpires(health.Expiry{Kind: kind, Name: "dn7", Role: "datanode", Node: 7}, time.Time{}))
+		all["CredentialExpires"] = append(all["CredentialExpires"], health.CredentialExpires(health.CredentialExpiry{Kind: kind, Name: "dn7", Role: "datanode", Node: 7}, time.Time{}))
 	}
 	for refusal := range health.NotAMember + 1 {
 		for _, id := range []string{"m2", ""} {

@@ -12,22 +12,22 @@ import (
 func healthInput(results []probeResult, members []*metasrvpb.Member) health.Cluster {
 	var c health.Cluster
 	leader := leaderOf(results)
-	c.Faults = unreachableProblems(results, leader != nil)
+	c.ProbeProblems = unreachableProblems(results, leader != nil)
 	if leader != nil {
 		c.Leader = leader.status
-		c.Faults = append(c.Faults, isolatedMemberProblems(results, leader)...)
+		c.ProbeProblems = append(c.ProbeProblems, isolatedMemberProblems(results, leader)...)
 	}
 	if claims := claimedMemberProblems(results); len(claims) > 0 {
-		c.Faults = append(c.Faults, claims...)
+		c.ProbeProblems = append(c.ProbeProblems, claims...)
 	} else {
 		// Skip responses from another cluster at a member's advertised address, because
 		// wrongAddressProblems already reports them.
-		c.Faults = append(c.Faults, mixedClusterProblems(slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool {
+		c.ProbeProblems = append(c.ProbeProblems, mixedClusterProblems(slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool {
 			return a.otherCluster && len(membersAt(members, a.endpoint)) > 0
 		}))...)
 	}
 	if leader == nil {
-		c.Faults = append(c.Faults, noLeaderProblem(results))
+		c.ProbeProblems = append(c.ProbeProblems, noLeaderProblem(results))
 	}
 	voters := map[string]bool{}
 	for _, m := range members {
@@ -36,8 +36,8 @@ func healthInput(results []probeResult, members []*metasrvpb.Member) health.Clus
 			continue
 		}
 		c.Members = append(c.Members, health.Member{ID: m.GetId(), Voter: m.GetVoter(), NonVoter: !m.GetVoter()})
-		if m.GetGrpcAddr() == "" && !health.Explains(c.Leader.GetProblems(), m.GetId()) { // no address to probe
-			c.Faults = append(c.Faults, health.MemberUnknown(m.GetId()))
+		if m.GetGrpcAddr() == "" && !health.HasKnownCause(c.Leader.GetProblems(), m.GetId()) { // no address to probe
+			c.ProbeProblems = append(c.ProbeProblems, health.MemberAddressUnknown(m.GetId()))
 		}
 	}
 	for _, a := range results {
@@ -82,11 +82,11 @@ func unreachableProblems(results []probeResult, hasLeader bool) (faults []health
 		case a.failureKind().isReachable():
 			faults = append(faults, health.CallerRefused(a.id, a.failureMessage(), causeOf(a.err).refusal))
 		case a.id == "":
-			faults = append(faults, health.EndpointSilent(a.failureMessage()))
+			faults = append(faults, health.EndpointUnreachable(a.failureMessage()))
 		case a.activeInRaft && !a.finishedInTime():
 			faults = append(faults, health.ClientPortHangs(a.id, a.failureMessage(), a.id == reportedLeaderID(results)))
 		default:
-			faults = append(faults, health.MemberUnreached(a.id, a.failureMessage(), hasLeader))
+			faults = append(faults, health.MemberUnreachable(a.id, a.failureMessage(), hasLeader))
 		}
 	}
 	return faults
@@ -95,25 +95,25 @@ func unreachableProblems(results []probeResult, hasLeader bool) (faults []health
 // noLeaderProblem diagnoses why results contain no metasrv leader.
 func noLeaderProblem(results []probeResult) health.Problem {
 	running := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return a.err != nil && !a.failureKind().isReachable() })
-	if reportedLeaderID(results) == "" && 2*len(running) > len(results) && slices.ContainsFunc(results, func(a probeResult) bool { return health.OnlyTLSFails(a.status) }) {
+	if reportedLeaderID(results) == "" && 2*len(running) > len(results) && slices.ContainsFunc(results, func(a probeResult) bool { return health.IsBlockedOnlyByTLS(a.status) }) {
 		return health.TLSPreventsElection()
 	}
 	if first := waitingMember(results); first != nil {
-		return health.Waiting(first.id, first.status.WaitsFor)
+		return health.BootstrapPending(first.id, first.status.WaitsFor)
 	}
 	if wrong := missingLeaderText(results); wrong != msgNoLeader {
-		return health.LeaderUnreached(wrong)
+		return health.LeaderUnreachable(wrong)
 	}
 	return health.NoLeader()
 }
 
-// isolatedMemberProblems returns a problem for each reachable member that sees no leader, although leader
-// exists. A likely cause is a wrong raft address for that member.
+// isolatedMemberProblems returns a problem for each reachable member that sees no leader, although
+// leader exists. A likely cause is a wrong raft address for that member.
 func isolatedMemberProblems(results []probeResult, leader *probeResult) (faults []health.Problem) {
 	cluster := leader.status.GetHeader().GetClusterId()
 	for _, a := range results {
 		isMember := a.err == nil && a.status.GetWaitsFor() == "" && a.status.GetHeader().GetClusterId() == cluster
-		if isMember && a.status.GetLeader().GetId() == "" && !health.Explains(slices.Concat(a.status.GetProblems(), leader.status.GetProblems()), a.id) {
+		if isMember && a.status.GetLeader().GetId() == "" && !health.HasKnownCause(slices.Concat(a.status.GetProblems(), leader.status.GetProblems()), a.id) {
 			m := a.status.GetMember()
 			faults = append(faults, health.MemberWithoutLeader(m.GetId(), a.endpoint, m.GetRaftAddr(), leader.status.GetMember().GetId()))
 		}
@@ -121,12 +121,12 @@ func isolatedMemberProblems(results []probeResult, leader *probeResult) (faults 
 	return faults
 }
 
-// claimedMemberProblems returns a problem for each process that another cluster claims as its member. This
-// explains differing cluster ids even though the endpoints are correct.
+// claimedMemberProblems returns a problem for each process that another cluster claims as its
+// member. This explains differing cluster ids even though the endpoints are correct.
 func claimedMemberProblems(results []probeResult) (faults []health.Problem) {
 	for _, a := range results {
 		if claim := a.status.GetClaimedBy(); claim != "" {
-			faults = append(faults, health.MemberClaimed(claim))
+			faults = append(faults, health.ClaimedByOtherCluster(claim))
 		}
 	}
 	return faults

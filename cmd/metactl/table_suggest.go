@@ -49,7 +49,7 @@ func closestTable(name metasrv.TableName, names []string) string {
 			return n
 		}
 	}
-	if near := cli.Nearest(name.Table, inSchema); near != "" {
+	if near := cli.ClosestMatch(name.Table, inSchema); near != "" {
 		return schema + near
 	}
 	return ""

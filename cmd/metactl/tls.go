@@ -25,7 +25,8 @@ func (a *app) addTLSFlags(flags *pflag.FlagSet, getenv func(string) string) {
 	flags.StringVar(&a.tls.Key, "key", getenv(keyVariable), "`FILE` private key of --cert (environment: "+keyVariable+")")
 }
 
-// loadCredentials loads the TLS files, and builds the gRPC dial options and the HTTPS configuration.
+// loadCredentials loads the TLS files, and builds the gRPC dial options and the HTTPS
+// configuration.
 func (a *app) loadCredentials() error {
 	if (a.tls.Cert == "") != (a.tls.Key == "") {
 		return usagef("--cert and --key are needed together")

@@ -61,7 +61,7 @@ func TestFirstAdminGetsAToken(t *testing.T) {
 		t.Errorf("without a token, it says %q", says)
 	}
 	token, says := run(0, "token", "create", "--role", "admin", "--name", "ann", "--token-file", bootstrap)
-	if !strings.HasPrefix(token, tokentext.Start) || strings.Count(token, "\n") != 1 || strings.Contains(says, strings.TrimSpace(token)) {
+	if !strings.HasPrefix(token, tokentext.Prefix) || strings.Count(token, "\n") != 1 || strings.Contains(says, strings.TrimSpace(token)) {
 		t.Errorf("create prints %q and says %q", token, says)
 	}
 	if err := os.Remove(bootstrap); err != nil {
@@ -74,7 +74,7 @@ func TestFirstAdminGetsAToken(t *testing.T) {
 	env[tokenFileVariable] = own
 	out, _ := run(0, "token", "create", "--role", "reader", "--name", "bob", "--ttl", "1h", "-o", "json")
 	var created struct{ Secret string }
-	if err := json.Unmarshal([]byte(out), &created); err != nil || !strings.HasPrefix(created.Secret, tokentext.Start) {
+	if err := json.Unmarshal([]byte(out), &created); err != nil || !strings.HasPrefix(created.Secret, tokentext.Prefix) {
 		t.Errorf("JSON %s: %v", out, err)
 	}
 	if out, _ = run(0, "token", "list"); !strings.Contains(out, "ann") || !strings.Contains(out, "bob") || strings.Contains(out, created.Secret) {

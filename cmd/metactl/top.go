@@ -20,7 +20,8 @@ const (
 	// minTopInterval is the shortest refresh interval of "metactl top". It limits the load on the
 	// cluster.
 	minTopInterval = 200 * time.Millisecond
-	// maxRankedRegions is the region count above which "metactl top" ranks only the regions of one node.
+	// maxRankedRegions is the region count above which "metactl top" ranks only the regions of one
+	// node.
 	maxRankedRegions = 20_000
 )
 
@@ -168,7 +169,7 @@ func (a *app) showTop(l *topSnapshot, o topOptions) error {
 	width, height, terminal := a.screenSize(o)
 	frame := l.renderFrame(o, height)
 	for i, line := range frame {
-		frame[i] = cli.Plain(line)
+		frame[i] = cli.Sanitize(line)
 	}
 	if !terminal {
 		if !o.once {

@@ -11,8 +11,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// topSortKeys lists the --sort keys of "metactl top"; the first is the default. For node-only keys such
-// as "cpu", regions are sorted by load.
+// topSortKeys lists the --sort keys of "metactl top"; the first is the default. For node-only keys
+// such as "cpu", regions are sorted by load.
 var topSortKeys = []string{"load", "reads", "writes", "size", "cpu", "memory", "disk", "leaders", "replicas", "id"}
 
 // rankNodes returns nodes in descending order of the given sort key.
@@ -67,8 +67,8 @@ func sortDescending[T any](list []T, value func(T) float64, id func(T) uint64) [
 	return list
 }
 
-// reportPeriods maps each node id to the seconds that its last heartbeat covers. Dividing a region's
-// counters by this period yields rates.
+// reportPeriods maps each node id to the seconds that its last heartbeat covers. Dividing a
+// region's counters by this period yields rates.
 func (l *topSnapshot) reportPeriods() map[uint64]float64 {
 	periods := map[uint64]float64{}
 	for _, n := range l.nodes.GetNodes() {

@@ -16,8 +16,8 @@ const (
 	clearBelow  = "\x1b[J"
 )
 
-// enterAltScreen switches the terminal to the alternate screen, and returns a function that switches
-// back. It does nothing for JSON or redirected output.
+// enterAltScreen switches the terminal to the alternate screen, and returns a function that
+// switches back. It does nothing for JSON or redirected output.
 func (a *app) enterAltScreen() (end func(), err error) {
 	if _, _, terminal := a.screenSize(topOptions{}); !terminal || a.format == output.FormatJSON {
 		return func() {}, nil
@@ -28,7 +28,8 @@ func (a *app) enterAltScreen() (end func(), err error) {
 	return func() { _ = a.out.PrintRaw(leaveScreen) }, nil
 }
 
-// screenSize returns the terminal size. terminal is false with --once, or if the output is redirected.
+// screenSize returns the terminal size. terminal is false with --once, or if the output is
+// redirected.
 func (a *app) screenSize(o topOptions) (width, height int, terminal bool) {
 	if a.terminalSize == nil || o.once {
 		return 0, 0, false
@@ -36,8 +37,8 @@ func (a *app) screenSize(o topOptions) (width, height int, terminal bool) {
 	return a.terminalSize()
 }
 
-// redrawSequence returns the escape sequences and text that redraw the screen without flicker. It crops
-// lines to width and height.
+// redrawSequence returns the escape sequences and text that redraw the screen without flicker. It
+// crops lines to width and height.
 func redrawSequence(lines []string, width, height int) string {
 	var b strings.Builder
 	b.WriteString(cursorHome)
@@ -45,7 +46,7 @@ func redrawSequence(lines []string, width, height int) string {
 		if i > 0 {
 			b.WriteString("\r\n")
 		}
-		b.WriteString(cli.Cut(line, width))
+		b.WriteString(cli.Truncate(line, width))
 		b.WriteString(clearLine)
 	}
 	b.WriteString(clearBelow)

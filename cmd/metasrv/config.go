@@ -72,12 +72,12 @@ func checkConfig(out io.Writer, path string) error {
 		return err
 	}
 	for _, fault := range faults {
-		_, _ = fmt.Fprintln(out, cli.Plain(fault.Error()))
+		_, _ = fmt.Fprintln(out, cli.Sanitize(fault.Error()))
 	}
 	switch len(faults) {
 	case 0:
 		for _, warning := range warnings {
-			_, _ = fmt.Fprintf(out, "%s: warning: %s\n", path, cli.Plain(warning))
+			_, _ = fmt.Fprintf(out, "%s: warning: %s\n", path, cli.Sanitize(warning))
 		}
 		_, _ = fmt.Fprintf(out, "%s is valid\n", path)
 		return nil
@@ -92,7 +92,7 @@ func checkConfig(out io.Writer, path string) error {
 // err is set only if the file can't be read.
 func inspectConfig(path string) (faults []error, warnings []string, err error) {
 	file, err := configfile.Read(path)
-	if _, faulty := errors.AsType[*configfile.Fault](err); err != nil && !faulty {
+	if _, faulty := errors.AsType[*configfile.ParseError](err); err != nil && !faulty {
 		return nil, nil, err
 	}
 	m, flags := newServerFlagSet()
@@ -123,7 +123,7 @@ func inspectConfig(path string) (faults []error, warnings []string, err error) {
 		// In a shared file it is only a warning.
 		isSet := func(flag string) bool { return flags.Changed(flag) || os.Getenv(server.EnvName(flag)) != "" }
 		if flags.Changed("member-id") && !isSet("grpc-addr") && !isSet("advertise-grpc-addr") {
-			faults = append(faults, &configfile.Fault{Path: path, Message: "grpc-addr is missing: " + why})
+			faults = append(faults, &configfile.ParseError{Path: path, Message: "grpc-addr is missing: " + why})
 		} else {
 			warnings = append(warnings, why)
 		}
@@ -136,7 +136,7 @@ func inspectConfig(path string) (faults []error, warnings []string, err error) {
 // errorLine returns the line number of a configuration error. It returns math.MaxInt for errors
 // without a line, so that they sort last.
 func errorLine(err error) int {
-	if fault, ok := errors.AsType[*configfile.Fault](err); ok && fault.Line > 0 {
+	if fault, ok := errors.AsType[*configfile.ParseError](err); ok && fault.Line > 0 {
 		return fault.Line
 	}
 	return math.MaxInt

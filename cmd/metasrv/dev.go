@@ -81,7 +81,7 @@ func runDev(cmd *cobra.Command, cfg server.Config) (err error) {
 	if underNohup {
 		stop = func() {}
 	}
-	memory := heap.Prepare(cfg.Logger)
+	memory := heap.NewTuner(cfg.Logger)
 	defer startTracing(cmd, &cfg)()
 	s, err := server.Start(cfg)
 	if err != nil {

@@ -19,7 +19,8 @@ func addDiskFlags(flags *pflag.FlagSet, cfg *server.Config) {
 // byteSize is a flag value for a size in bytes, such as 256MiB.
 type byteSize uint64
 
-// sizeUnits lists the accepted size suffixes. A bare "M" is rejected, because it could mean MB or MiB.
+// sizeUnits lists the accepted size suffixes. A bare "M" is rejected, because it could mean MB or
+// MiB.
 var sizeUnits = []struct {
 	name  string
 	bytes uint64

@@ -34,10 +34,10 @@ func (f *logFlags) validate() error {
 	return nil
 }
 
-// applyTo sets cfg.Logger to write to w. It also exposes recent log lines and the effective settings
-// to the Debug RPC. Call validate first.
+// applyTo sets cfg.Logger to write to w. It also exposes recent log lines and the effective
+// settings to the Debug RPC. Call validate first.
 func (f *logFlags) applyTo(cfg *server.Config, w io.Writer, inUse *effectiveSettings) {
-	last := diagnosis.NewLog(diagnosis.DefaultLogBytes)
+	last := diagnosis.NewLogBuffer(diagnosis.DefaultLogBytes)
 	// Write to the in-memory buffer first, because MultiWriter stops at the first error and w may
 	// be a closed pipe.
 	cfg.Logger = f.logger(io.MultiWriter(last, w))

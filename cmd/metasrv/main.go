@@ -18,8 +18,8 @@ import (
 )
 
 // Exit codes. Restarting after exitUsage (invalid flags or configuration) is pointless. A
-// supervisor must not restart after exitNoRestart, which means that the member is permanently out of
-// the cluster.
+// supervisor must not restart after exitNoRestart, which means that the member is permanently out
+// of the cluster.
 const (
 	exitFailed    = 1
 	exitUsage     = 2
@@ -45,7 +45,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return 0
 	}
 	for line := range strings.Lines(err.Error()) {
-		_, _ = fmt.Fprintf(stderr, "metasrv: %s\n", cli.Plain(strings.TrimSpace(line)))
+		_, _ = fmt.Fprintf(stderr, "metasrv: %s\n", cli.Sanitize(strings.TrimSpace(line)))
 	}
 	if _, wrong := errors.AsType[*server.ConfigError](err); wrong {
 		return exitUsage
@@ -53,7 +53,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if _, wrong := errors.AsType[*usageError](err); wrong {
 		return exitUsage
 	}
-	if _, wrong := errors.AsType[*configfile.Fault](err); wrong {
+	if _, wrong := errors.AsType[*configfile.ParseError](err); wrong {
 		return exitUsage
 	}
 	if _, ended := errors.AsType[raftfsm.EndedError](err); ended {

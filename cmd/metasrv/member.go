@@ -68,7 +68,7 @@ func (m *serverFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&cfg.PlatformAuthorizationFile, "platform-authorization-file", "",
 		"`FILE` file with a bearer token for the platform, or with the whole value of the header Authorization (default none)")
 	m.logs.register(flags, "info")
-	cli.ReadableDurations(flags)
+	cli.AcceptReadableDurations(flags)
 }
 
 // config builds the server configuration from the flags, without a logger. The error joins one

@@ -65,7 +65,7 @@ func printStateSummary(out io.Writer, cfg *server.Config, found raftfsm.Found) {
 	var lost []string
 	for _, m := range found.Members {
 		if m.Record.GetId() != cfg.NodeID {
-			lost = append(lost, cli.Plain(m.Record.GetId()+" at "+m.Record.GetRaftAddr()))
+			lost = append(lost, cli.Sanitize(m.Record.GetId()+" at "+m.Record.GetRaftAddr()))
 		}
 	}
 	_, _ = fmt.Fprintf(out, `Member %s in %s has

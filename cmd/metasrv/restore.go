@@ -113,8 +113,8 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 	})
 }
 
-// setUpRestoreCommand adds the flags and the RunE that "restore" and "rebuild" share. create builds the
-// new data folder from the command's argument.
+// setUpRestoreCommand adds the flags and the RunE that "restore" and "rebuild" share. create builds
+// the new data folder from the command's argument.
 func setUpRestoreCommand(cmd *cobra.Command, create func(out io.Writer, cfg *server.Config, arg string) (raftfsm.Found, error)) *cobra.Command {
 	cfg := server.Default()
 	var logStore string
@@ -145,7 +145,7 @@ func setUpRestoreCommand(cmd *cobra.Command, create func(out io.Writer, cfg *ser
 // recovery.
 func printNextSteps(out io.Writer, cfg *server.Config, found raftfsm.Found, from *configSources) {
 	for _, warning := range found.Warnings {
-		_, _ = fmt.Fprintf(out, "\nWarning: %s\n", cli.Plain(warning))
+		_, _ = fmt.Fprintf(out, "\nWarning: %s\n", cli.Sanitize(warning))
 	}
 	start := "metasrv server"
 	if from.path != "" {

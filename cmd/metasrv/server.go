@@ -38,7 +38,7 @@ func newServerCommand() *cobra.Command {
 		m.logs.applyTo(&cfg, cmd.ErrOrStderr(), inUse)
 		ctx, caught := catchSignals(cmd.Context(), cmd.ErrOrStderr(), cfg.Logger)
 		defer caught.release()
-		memory := heap.Prepare(cfg.Logger)
+		memory := heap.NewTuner(cfg.Logger)
 		defer startTracing(cmd, &cfg)()
 		if why := loopbackAddrWarning(&cfg); why != "" {
 			cfg.Logger.Warn(why)
@@ -75,7 +75,7 @@ func startTracing(cmd *cobra.Command, cfg *server.Config) (end func()) {
 
 // serve blocks until s stops. Meanwhile, it tunes the garbage collector, and calls reload on
 // SIGHUP. It returns an abortedError if a signal such as SIGABRT caused the stop.
-func serve(ctx context.Context, s *server.Server, memory *heap.Heap, caught *signalHandler, reload func()) error {
+func serve(ctx context.Context, s *server.Server, memory *heap.Tuner, caught *signalHandler, reload func()) error {
 	ctx, stop := context.WithCancel(ctx)
 	var tending sync.WaitGroup
 	tending.Go(func() { memory.Tune(ctx) })

@@ -13,7 +13,8 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// effectiveSettings records the effective settings of the process and their sources, for debug bundles.
+// effectiveSettings records the effective settings of the process and their sources, for debug
+// bundles.
 type effectiveSettings struct {
 	mu      sync.Mutex
 	entries []effectiveSetting
@@ -39,7 +40,7 @@ func collectSettings(flags *pflag.FlagSet, from *configSources) *effectiveSettin
 }
 
 func newEffectiveSetting(f *pflag.Flag, from *configSources) effectiveSetting {
-	return effectiveSetting{name: f.Name, line: configfile.Line(f, redactURL), source: from.origin(f)}
+	return effectiveSetting{name: f.Name, line: configfile.FormatSetting(f, redactURL), source: from.origin(f)}
 }
 
 // update records the new value of f after a configuration reload.

@@ -169,7 +169,7 @@ func signalName(sig os.Signal) string {
 // allStacks returns the stacks of all goroutines as text, up to maxStackBytes.
 func allStacks() []byte {
 	var text bytes.Buffer
-	if err := diagnosis.Stacks(&text); err != nil {
+	if err := diagnosis.WriteStacks(&text); err != nil {
 		return fmt.Appendln(nil, "the stacks can't be read:", err)
 	}
 	if left := text.Len() - maxStackBytes; left > 0 {

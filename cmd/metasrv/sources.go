@@ -41,7 +41,7 @@ type commandLineFlag struct {
 // flags are filled from METASRV_* variables and the configuration file.
 func runWithConfig(cmd *cobra.Command, run func(cmd *cobra.Command, args []string, from *configSources) error) {
 	cmd.Flags().String(configFlag, "", "`FILE` configuration file. It can have all flags of \"metasrv server\": see \"metasrv config --help\"")
-	cli.ReadableDurations(cmd.Flags())
+	cli.AcceptReadableDurations(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		warnUnknownVariables(cmd)
 		s := &configSources{commandLine: commandLineFlags(cmd.Flags())}
@@ -80,8 +80,8 @@ func (s *configSources) reload(flags *pflag.FlagSet) (*configSources, error) {
 	return next, next.fillUnsetFlags(flags)
 }
 
-// fillUnsetFlags fills the unset flags from the environment, and then from the configuration file. It joins
-// the errors of all invalid settings.
+// fillUnsetFlags fills the unset flags from the environment, and then from the configuration file.
+// It joins the errors of all invalid settings.
 func (s *configSources) fillUnsetFlags(flags *pflag.FlagSet) error {
 	errs := []error{applyEnvironment(flags)}
 	if f := flags.Lookup(configFlag); f != nil {
@@ -92,7 +92,7 @@ func (s *configSources) fillUnsetFlags(flags *pflag.FlagSet) error {
 	}
 	var err error
 	if s.file, err = configfile.Read(s.path); err != nil {
-		if _, faulty := errors.AsType[*configfile.Fault](err); !faulty {
+		if _, faulty := errors.AsType[*configfile.ParseError](err); !faulty {
 			err = &server.ConfigError{Flag: configFlag, Message: err.Error()}
 		}
 		errs = append(errs, err)
@@ -109,8 +109,8 @@ func (s *configSources) isFromFile(flag string) bool {
 	return found && !s.overridden[flag]
 }
 
-// addFilePositions annotates each ConfigError in err with the configuration file and line, unless a flag or
-// variable set the value.
+// addFilePositions annotates each ConfigError in err with the configuration file and line, unless a
+// flag or variable set the value.
 func (s *configSources) addFilePositions(err error) error {
 	if s.file == nil {
 		return err
@@ -119,7 +119,7 @@ func (s *configSources) addFilePositions(err error) error {
 	for _, e := range splitErrors(err) {
 		if wrong, ok := errors.AsType[*server.ConfigError](e); ok && !s.overridden[wrong.Flag] {
 			setting, _ := s.file.Get(wrong.Flag)
-			e = &configfile.Fault{Path: s.path, Line: setting.Line, Message: wrong.Flag + ": " + wrong.Message, Err: wrong}
+			e = &configfile.ParseError{Path: s.path, Line: setting.Line, Message: wrong.Flag + ": " + wrong.Message, Err: wrong}
 		}
 		errs = append(errs, e)
 	}

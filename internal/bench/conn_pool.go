@@ -21,18 +21,18 @@ import (
 // the client library's per-call routing and retries, and rediscovers members only after a failure.
 type connPool struct {
 	members func(context.Context) []Member
-	// security holds the dial options for TLS and the auth token.
-	security     []grpc.DialOption
+	// dialOptions holds the dial options for TLS and the auth token.
+	dialOptions  []grpc.DialOption
 	memberFilter string
 	conns        int
 	timeout      time.Duration
 
-	ctx     context.Context
-	stop    context.CancelFunc
-	helpers sync.WaitGroup
-	current atomic.Pointer[connSet]
-	// searching serializes member discovery.
-	searching sync.Mutex
+	ctx        context.Context
+	stop       context.CancelFunc
+	background sync.WaitGroup
+	current    atomic.Pointer[connSet]
+	// discoveryMu serializes member discovery.
+	discoveryMu sync.Mutex
 
 	// started and completed count calls, so that cancelStalledCalls can detect a hung member.
 	started, completed atomic.Uint64
@@ -40,10 +40,10 @@ type connPool struct {
 
 // connSet is one generation of connections. Each member discovery replaces it.
 type connSet struct {
-	names []string
-	conns []*grpc.ClientConn
-	ctx   context.Context
-	end   context.CancelFunc
+	memberIDs []string
+	conns     []*grpc.ClientConn
+	ctx       context.Context
+	cancel    context.CancelFunc
 
 	mu sync.Mutex
 	// calls counts the calls in flight. Once replaced is set, no new call may start, and idle is
@@ -53,8 +53,8 @@ type connSet struct {
 	idle     chan struct{}
 }
 
-// enter registers a call in flight. It returns false if the set has been replaced.
-func (k *connSet) enter() bool {
+// beginCall registers a call in flight. It returns false if the set has been replaced.
+func (k *connSet) beginCall() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.replaced {
@@ -64,7 +64,7 @@ func (k *connSet) enter() bool {
 	return true
 }
 
-func (k *connSet) leave() {
+func (k *connSet) endCall() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.calls--; k.replaced && k.calls == 0 {
@@ -72,8 +72,9 @@ func (k *connSet) leave() {
 	}
 }
 
-// replace marks the set as replaced. It returns a channel that is closed when all calls have ended.
-func (k *connSet) replace() <-chan struct{} {
+// markReplaced marks the set as replaced. It returns a channel that is closed when all calls have
+// ended.
+func (k *connSet) markReplaced() <-chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.replaced = true; k.calls == 0 {
@@ -85,43 +86,43 @@ func (k *connSet) replace() <-chan struct{} {
 // The retry interval and the timeout of member discovery, and a client's backoff after a rejected
 // request.
 const (
-	searchPause   = 20 * time.Millisecond
-	searchTimeout = 500 * time.Millisecond
-	refusedPause  = 10 * time.Millisecond
+	discoveryRetryInterval = 20 * time.Millisecond
+	discoveryTimeout       = 500 * time.Millisecond
+	rejectionBackoff       = 10 * time.Millisecond
 )
 
 // openConnPool finds the members and connects to them. It gives up after o.Timeout.
-func openConnPool(ctx context.Context, at Cluster, o *Options) (*connPool, error) {
-	security, err := at.Client.SecurityOptions()
+func openConnPool(ctx context.Context, cluster Cluster, o *Options) (*connPool, error) {
+	security, err := cluster.Client.SecurityOptions()
 	if err != nil {
 		return nil, err
 	}
-	l := &connPool{members: at.Members, security: security, memberFilter: o.Members, conns: o.Conns, timeout: o.Timeout}
+	l := &connPool{members: cluster.Members, dialOptions: security, memberFilter: o.Members, conns: o.Conns, timeout: o.Timeout}
 	l.ctx, l.stop = context.WithCancel(ctx)
 	first, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
-	if err := l.search(first); err != nil {
+	if err := l.discoverMembers(first); err != nil {
 		l.stop()
 		return nil, err
 	}
-	l.helpers.Go(l.cancelStalledCalls)
+	l.background.Go(l.cancelStalledCalls)
 	return l, nil
 }
 
 func (l *connPool) close() {
 	l.stop()
-	l.helpers.Wait()
+	l.background.Wait()
 	l.current.Load().close()
 }
 
-// names returns the ids of the members that the pool is connected to.
-func (l *connPool) names() []string { return l.current.Load().names }
+// memberIDs returns the ids of the members that the pool is connected to.
+func (l *connPool) memberIDs() []string { return l.current.Load().memberIDs }
 
 // call sends an encoded request on the connection assigned to the given client index.
 func (l *connPool) call(client int, method string, request []byte, resp *loadgen.Response) error {
-	k := l.enter()
+	k := l.beginCall()
 	err := loadgen.Call(k.ctx, k.conns[client%len(k.conns)], method, request, resp)
-	l.leave(k)
+	l.endCall(k)
 	if err != nil {
 		l.handleError(k, err)
 	}
@@ -131,32 +132,32 @@ func (l *connPool) call(client int, method string, request []byte, resp *loadgen
 // conn returns the connection of the given client index, for use with a generated gRPC stub. The
 // caller must pass the RPC's error, or nil, to done.
 func (l *connPool) conn(client int) (conn *grpc.ClientConn, ctx context.Context, done func(error)) {
-	k := l.enter()
+	k := l.beginCall()
 	return k.conns[client%len(k.conns)], k.ctx, func(err error) {
-		l.leave(k)
+		l.endCall(k)
 		if err != nil {
 			l.handleError(k, err)
 		}
 	}
 }
 
-// enter returns the current connSet, and registers a call in flight on it.
-func (l *connPool) enter() *connSet {
+// beginCall returns the current connSet, and registers a call in flight on it.
+func (l *connPool) beginCall() *connSet {
 	for {
-		if k := l.current.Load(); k.enter() {
+		if k := l.current.Load(); k.beginCall() {
 			l.started.Add(1)
 			return k
 		}
 	}
 }
 
-func (l *connPool) leave(k *connSet) {
+func (l *connPool) endCall(k *connSet) {
 	l.completed.Add(1)
-	k.leave()
+	k.endCall()
 }
 
-// leaderChanged lists the error reasons that indicate a leader change.
-var leaderChanged = []string{
+// leaderChangeReasons lists the error reasons that indicate a leader change.
+var leaderChangeReasons = []string{
 	metasrv.ErrNotLeader.Reason, metasrv.ErrNotReady.Reason, metasrv.ErrOutcomeUnknown.Reason,
 }
 
@@ -164,23 +165,23 @@ var leaderChanged = []string{
 // errors, it backs off briefly.
 func (l *connPool) handleError(k *connSet, err error) {
 	// A leader change calls for rediscovery only if the benchmark targets just the leader.
-	changed := l.memberFilter == MembersLeader && slices.Contains(leaderChanged, client.Reason(err))
+	changed := l.memberFilter == MembersLeader && slices.Contains(leaderChangeReasons, client.Reason(err))
 	if !changed && !isConnectionError(err) {
-		loadgen.Sleep(l.ctx, refusedPause)
+		loadgen.Sleep(l.ctx, rejectionBackoff)
 		return
 	}
-	l.searching.Lock()
-	defer l.searching.Unlock()
+	l.discoveryMu.Lock()
+	defer l.discoveryMu.Unlock()
 	if l.current.Load() != k {
 		return
 	}
 	// Ignore the error: discovery keeps retrying until the benchmark stops.
-	_ = l.search(l.ctx)
+	_ = l.discoverMembers(l.ctx)
 }
 
-// catchUp waits until all target members have applied the current revision, so that stale reads
-// find the prepared keys.
-func (l *connPool) catchUp(ctx context.Context, c *client.Client) error {
+// awaitCurrentRevision waits until all target members have applied the current revision, so that
+// stale reads find the prepared keys.
+func (l *connPool) awaitCurrentRevision(ctx context.Context, c *client.Client) error {
 	now, err := c.Store().Range(ctx, &metasrvpb.RangeRequest{Key: []byte{0}, KeysOnly: true})
 	if err != nil {
 		return err
@@ -200,16 +201,17 @@ func isConnectionError(err error) bool {
 	return client.Reason(err) == "" && slices.Contains([]codes.Code{codes.Unavailable, codes.Canceled, codes.DeadlineExceeded}, status.Code(err))
 }
 
-// search polls the cluster until it has a ready leader, and then connects to the target members.
-func (l *connPool) search(ctx context.Context) error {
+// discoverMembers polls the cluster until it has a ready leader, and then connects to the target
+// members.
+func (l *connPool) discoverMembers(ctx context.Context) error {
 	for {
-		asking, cancel := context.WithTimeout(ctx, searchTimeout)
+		asking, cancel := context.WithTimeout(ctx, discoveryTimeout)
 		members := l.members(asking)
 		cancel()
 		if wanted := l.targets(members); len(wanted) > 0 {
 			return l.connect(wanted)
 		}
-		if !loadgen.Sleep(ctx, searchPause) {
+		if !loadgen.Sleep(ctx, discoveryRetryInterval) {
 			return metasrv.ErrNotLeader.With("no metasrv leader that is ready was found")
 		}
 	}
@@ -230,7 +232,7 @@ func (l *connPool) connect(members []Member) error {
 	for range l.conns {
 		for _, m := range members {
 			conn, err := grpc.NewClient("passthrough:///"+m.Endpoint,
-				append(l.security[:len(l.security):len(l.security)], grpc.WithNoProxy(),
+				append(l.dialOptions[:len(l.dialOptions):len(l.dialOptions)], grpc.WithNoProxy(),
 					grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)))...)
 			if err != nil {
 				k.close()
@@ -240,22 +242,22 @@ func (l *connPool) connect(members []Member) error {
 		}
 	}
 	for _, m := range members {
-		k.names = append(k.names, m.ID)
+		k.memberIDs = append(k.memberIDs, m.ID)
 	}
-	k.ctx, k.end = context.WithCancel(l.ctx)
+	k.ctx, k.cancel = context.WithCancel(l.ctx)
 	if old := l.current.Swap(k); old != nil {
-		l.helpers.Go(func() { l.retire(old) })
+		l.background.Go(func() { l.closeWhenIdle(old) })
 	}
 	return nil
 }
 
-// retire closes the replaced set k once its calls have finished, or after l.timeout. Closing
+// closeWhenIdle closes the replaced set k once its calls have finished, or after l.timeout. Closing
 // immediately would fail calls that the old leader can still answer.
-func (l *connPool) retire(k *connSet) {
+func (l *connPool) closeWhenIdle(k *connSet) {
 	timer := time.NewTimer(l.timeout)
 	defer timer.Stop()
 	select {
-	case <-k.replace():
+	case <-k.markReplaced():
 	case <-timer.C:
 	case <-l.ctx.Done():
 	}
@@ -266,8 +268,8 @@ func (l *connPool) retire(k *connSet) {
 const maxResponseBytes = 256 << 20
 
 func (k *connSet) close() {
-	if k.end != nil {
-		k.end()
+	if k.cancel != nil {
+		k.cancel()
 	}
 	for _, conn := range k.conns {
 		conn.Close()
@@ -291,7 +293,7 @@ func (l *connPool) cancelStalledCalls() {
 			}
 			if now.Sub(since) >= l.timeout {
 				since = now
-				l.current.Load().end()
+				l.current.Load().cancel()
 			}
 		}
 	}

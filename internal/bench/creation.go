@@ -10,9 +10,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// creation holds the fields of a Router.Create response that are needed to commit the table. Its
-// slices are reused between responses.
-type creation struct {
+// createdTable holds the fields of a Router.Create response that are needed to commit the table.
+// Its slices are reused between responses.
+type createdTable struct {
 	tableID, token uint64
 	peers          []uint64 // ids of nodes
 	replicas       []createdReplica
@@ -34,27 +34,27 @@ func fieldNumber(m protoreflect.ProtoMessage, name protoreflect.Name) protowire.
 
 // Protobuf field numbers for the hand-written encoding and decoding below.
 var (
-	responsePeers  = fieldNumber(&metasrvpb.RouteResponse{}, "peers")
-	responseRoutes = fieldNumber(&metasrvpb.RouteResponse{}, "table_routes")
-	peerID         = fieldNumber(&metasrvpb.Peer{}, "id")
-	routeTable     = fieldNumber(&metasrvpb.TableRoute{}, "table")
-	routeRegions   = fieldNumber(&metasrvpb.TableRoute{}, "region_routes")
-	routeToken     = fieldNumber(&metasrvpb.TableRoute{}, "creation_token")
-	tableID        = fieldNumber(&metasrvpb.Table{}, "id")
-	regionRegion   = fieldNumber(&metasrvpb.RegionRoute{}, "region")
-	regionLeader   = fieldNumber(&metasrvpb.RegionRoute{}, "leader_peer_index")
-	regionPeers    = fieldNumber(&metasrvpb.RegionRoute{}, "follower_peer_indexes")
-	leaderReplica  = fieldNumber(&metasrvpb.RegionRoute{}, "leader_replica_id")
-	peerReplicas   = fieldNumber(&metasrvpb.RegionRoute{}, "follower_replica_ids")
-	regionID       = fieldNumber(&metasrvpb.Region{}, "id")
+	fieldResponsePeers       = fieldNumber(&metasrvpb.RouteResponse{}, "peers")
+	fieldResponseRoutes      = fieldNumber(&metasrvpb.RouteResponse{}, "table_routes")
+	fieldPeerID              = fieldNumber(&metasrvpb.Peer{}, "id")
+	fieldRouteTable          = fieldNumber(&metasrvpb.TableRoute{}, "table")
+	fieldRouteRegions        = fieldNumber(&metasrvpb.TableRoute{}, "region_routes")
+	fieldRouteToken          = fieldNumber(&metasrvpb.TableRoute{}, "creation_token")
+	fieldTableID             = fieldNumber(&metasrvpb.Table{}, "id")
+	fieldRegion              = fieldNumber(&metasrvpb.RegionRoute{}, "region")
+	fieldLeaderPeerIndex     = fieldNumber(&metasrvpb.RegionRoute{}, "leader_peer_index")
+	fieldFollowerPeerIndexes = fieldNumber(&metasrvpb.RegionRoute{}, "follower_peer_indexes")
+	fieldLeaderReplicaID     = fieldNumber(&metasrvpb.RegionRoute{}, "leader_replica_id")
+	fieldFollowerReplicaIDs  = fieldNumber(&metasrvpb.RegionRoute{}, "follower_replica_ids")
+	fieldRegionID            = fieldNumber(&metasrvpb.Region{}, "id")
 
-	commitTable    = fieldNumber(&metasrvpb.CommitTableRequest{}, "table_id")
-	commitToken    = fieldNumber(&metasrvpb.CommitTableRequest{}, "creation_token")
-	commitReplicas = fieldNumber(&metasrvpb.CommitTableRequest{}, "replicas")
-	createdRegion  = fieldNumber(&metasrvpb.CreatedReplica{}, "region_id")
-	createdID      = fieldNumber(&metasrvpb.CreatedReplica{}, "replica_id")
-	createdNode    = fieldNumber(&metasrvpb.CreatedReplica{}, "node_id")
-	createdBy      = fieldNumber(&metasrvpb.CreatedReplica{}, "incarnation")
+	fieldCommitTableID      = fieldNumber(&metasrvpb.CommitTableRequest{}, "table_id")
+	fieldCommitToken        = fieldNumber(&metasrvpb.CommitTableRequest{}, "creation_token")
+	fieldCommitReplicas     = fieldNumber(&metasrvpb.CommitTableRequest{}, "replicas")
+	fieldReplicaRegionID    = fieldNumber(&metasrvpb.CreatedReplica{}, "region_id")
+	fieldReplicaID          = fieldNumber(&metasrvpb.CreatedReplica{}, "replica_id")
+	fieldReplicaNodeID      = fieldNumber(&metasrvpb.CreatedReplica{}, "node_id")
+	fieldReplicaIncarnation = fieldNumber(&metasrvpb.CreatedReplica{}, "incarnation")
 )
 
 // forEachField calls read for each field of the encoded protobuf message b. It passes varint fields
@@ -87,21 +87,21 @@ func forEachField(b []byte, read func(number protowire.Number, value uint64, byt
 	return nil
 }
 
-// read decodes only the fields of a RouteResponse that a commit needs. Full decoding would cost as
-// much CPU as the servers spend per table, and they may share the machine.
-func (c *creation) read(response []byte) error {
-	*c = creation{peers: c.peers[:0], replicas: c.replicas[:0]}
+// decode decodes only the fields of a RouteResponse that a commit needs. Full decoding would cost
+// as much CPU as the servers spend per table, and they may share the machine.
+func (c *createdTable) decode(response []byte) error {
+	*c = createdTable{peers: c.peers[:0], replicas: c.replicas[:0]}
 	err := forEachField(response, func(number protowire.Number, _ uint64, bytes []byte) error {
 		switch number {
-		case responsePeers:
+		case fieldResponsePeers:
 			c.peers = append(c.peers, 0)
 			return forEachField(bytes, func(number protowire.Number, id uint64, _ []byte) error {
-				if number == peerID {
+				if number == fieldPeerID {
 					c.peers[len(c.peers)-1] = id
 				}
 				return nil
 			})
-		case responseRoutes:
+		case fieldResponseRoutes:
 			c.routes++
 			return c.readRoute(bytes)
 		}
@@ -116,34 +116,34 @@ func (c *creation) read(response []byte) error {
 	return nil
 }
 
-func (c *creation) readRoute(b []byte) error {
+func (c *createdTable) readRoute(b []byte) error {
 	return forEachField(b, func(number protowire.Number, value uint64, bytes []byte) error {
 		switch number {
-		case routeTable:
-			return readVarint(bytes, tableID, &c.tableID)
-		case routeToken:
+		case fieldRouteTable:
+			return readVarint(bytes, fieldTableID, &c.tableID)
+		case fieldRouteToken:
 			c.token = value
-		case routeRegions:
+		case fieldRouteRegions:
 			return c.readRegion(bytes)
 		}
 		return nil
 	})
 }
 
-func (c *creation) readRegion(b []byte) error {
+func (c *createdTable) readRegion(b []byte) error {
 	leader, region := createdReplica{}, uint64(0)
 	var nodes, replicas []byte
 	err := forEachField(b, func(number protowire.Number, value uint64, bytes []byte) error {
 		switch number {
-		case regionRegion:
-			return readVarint(bytes, regionID, &region)
-		case regionLeader:
+		case fieldRegion:
+			return readVarint(bytes, fieldRegionID, &region)
+		case fieldLeaderPeerIndex:
 			leader.node = value
-		case leaderReplica:
+		case fieldLeaderReplicaID:
 			leader.replica = value
-		case regionPeers:
+		case fieldFollowerPeerIndexes:
 			nodes = bytes
-		case peerReplicas:
+		case fieldFollowerReplicaIDs:
 			replicas = bytes
 		}
 		return nil
@@ -175,12 +175,12 @@ func readVarint(b []byte, field protowire.Number, to *uint64) error {
 	})
 }
 
-// commit returns an encoded CommitTableRequest that reports all replicas as created. The callback
-// looks up a node's incarnation, and returns false for a node that is not simulated.
-func (c *creation) commit(incarnation func(node uint64) (uint64, bool)) ([]byte, error) {
+// encodeCommit returns an encoded CommitTableRequest that reports all replicas as created. The
+// callback looks up a node's incarnation, and returns false for a node that is not simulated.
+func (c *createdTable) encodeCommit(incarnation func(node uint64) (uint64, bool)) ([]byte, error) {
 	b := make([]byte, 0, 32+40*len(c.replicas))
-	b = protowire.AppendVarint(protowire.AppendTag(b, commitTable, protowire.VarintType), c.tableID)
-	b = protowire.AppendVarint(protowire.AppendTag(b, commitToken, protowire.VarintType), c.token)
+	b = protowire.AppendVarint(protowire.AppendTag(b, fieldCommitTableID, protowire.VarintType), c.tableID)
+	b = protowire.AppendVarint(protowire.AppendTag(b, fieldCommitToken, protowire.VarintType), c.token)
 	for _, r := range c.replicas {
 		if r.node >= uint64(len(c.peers)) {
 			return nil, errMalformedCreation
@@ -192,11 +192,11 @@ func (c *creation) commit(incarnation func(node uint64) (uint64, bool)) ([]byte,
 		}
 		var buffer [64]byte
 		replica := buffer[:0]
-		replica = protowire.AppendVarint(protowire.AppendTag(replica, createdRegion, protowire.VarintType), r.region)
-		replica = protowire.AppendVarint(protowire.AppendTag(replica, createdID, protowire.VarintType), r.replica)
-		replica = protowire.AppendVarint(protowire.AppendTag(replica, createdNode, protowire.VarintType), node)
-		replica = protowire.AppendVarint(protowire.AppendTag(replica, createdBy, protowire.VarintType), by)
-		b = protowire.AppendBytes(protowire.AppendTag(b, commitReplicas, protowire.BytesType), replica)
+		replica = protowire.AppendVarint(protowire.AppendTag(replica, fieldReplicaRegionID, protowire.VarintType), r.region)
+		replica = protowire.AppendVarint(protowire.AppendTag(replica, fieldReplicaID, protowire.VarintType), r.replica)
+		replica = protowire.AppendVarint(protowire.AppendTag(replica, fieldReplicaNodeID, protowire.VarintType), node)
+		replica = protowire.AppendVarint(protowire.AppendTag(replica, fieldReplicaIncarnation, protowire.VarintType), by)
+		b = protowire.AppendBytes(protowire.AppendTag(b, fieldCommitReplicas, protowire.BytesType), replica)
 	}
 	return b, nil
 }

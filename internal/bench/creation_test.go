@@ -17,7 +17,7 @@ import (
 func creationOf(table uint64) *metasrvpb.RouteResponse {
 	return &metasrvpb.RouteResponse{
 		Header: &metasrvpb.ResponseHeader{Revision: 300},
-		Peers:  []*metasrvpb.Peer{{Id: firstNode, Addr: "a"}, {Id: firstNode + 300, Addr: "b"}, {Id: firstNode + 1}},
+		Peers:  []*metasrvpb.Peer{{Id: firstNodeID, Addr: "a"}, {Id: firstNodeID + 300, Addr: "b"}, {Id: firstNodeID + 1}},
 		TableRoutes: []*metasrvpb.TableRoute{{
 			Table: &metasrvpb.Table{Id: table, TableName: &metasrvpb.TableName{TableName: "t"}},
 			RegionRoutes: []*metasrvpb.RegionRoute{
@@ -42,13 +42,13 @@ func encodedMessage(t *testing.T, m proto.Message) []byte {
 }
 
 func TestBenchCommitsWhatWasCreated(t *testing.T) {
-	incarnation := func(node uint64) (uint64, bool) { return node - firstNode + 40, true }
-	var c creation
+	incarnation := func(node uint64) (uint64, bool) { return node - firstNodeID + 40, true }
+	var c createdTable
 	for _, table := range []uint64{1025, 1026} { // the second response reuses the lists of the first
-		if err := c.read(encodedMessage(t, creationOf(table))); err != nil {
+		if err := c.decode(encodedMessage(t, creationOf(table))); err != nil {
 			t.Fatal(err)
 		}
-		encoded, err := c.commit(incarnation)
+		encoded, err := c.encodeCommit(incarnation)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -57,10 +57,10 @@ func TestBenchCommitsWhatWasCreated(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := &metasrvpb.CommitTableRequest{TableId: table, CreationToken: 1<<63 | 5, Replicas: []*metasrvpb.CreatedReplica{
-			{RegionId: table << 32, ReplicaId: 7, NodeId: firstNode + 300, Incarnation: 340},
-			{RegionId: table << 32, ReplicaId: 8, NodeId: firstNode, Incarnation: 40},
-			{RegionId: table << 32, ReplicaId: 900, NodeId: firstNode + 1, Incarnation: 41},
-			{RegionId: table<<32 | 1, ReplicaId: 10, NodeId: firstNode, Incarnation: 40},
+			{RegionId: table << 32, ReplicaId: 7, NodeId: firstNodeID + 300, Incarnation: 340},
+			{RegionId: table << 32, ReplicaId: 8, NodeId: firstNodeID, Incarnation: 40},
+			{RegionId: table << 32, ReplicaId: 900, NodeId: firstNodeID + 1, Incarnation: 41},
+			{RegionId: table<<32 | 1, ReplicaId: 10, NodeId: firstNodeID, Incarnation: 40},
 		}}
 		if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 			t.Error(diff)
@@ -70,24 +70,24 @@ func TestBenchCommitsWhatWasCreated(t *testing.T) {
 
 func TestBenchRefusesMalformedCreations(t *testing.T) {
 	nobody := func(uint64) (uint64, bool) { return 0, false }
-	var c creation
-	if err := c.read(encodedMessage(t, creationOf(5))); err != nil {
+	var c createdTable
+	if err := c.decode(encodedMessage(t, creationOf(5))); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.commit(nobody); !errors.Is(err, errUnknownNode) {
+	if _, err := c.encodeCommit(nobody); !errors.Is(err, errUnknownNode) {
 		t.Errorf("replicas on nodes that are not simulated: %v", err)
 	}
 	strange := creationOf(5)
 	strange.Peers = strange.GetPeers()[:1]
-	if err := c.read(encodedMessage(t, strange)); err != nil {
+	if err := c.decode(encodedMessage(t, strange)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.commit(nobody); !errors.Is(err, errMalformedCreation) {
+	if _, err := c.encodeCommit(nobody); !errors.Is(err, errMalformedCreation) {
 		t.Errorf("a peer that is not there: %v", err)
 	}
 	for name, resp := range map[string][]byte{"empty": nil, "cut off": encodedMessage(t, creationOf(5))[:60], "two routes": append(
 		encodedMessage(t, creationOf(5)), encodedMessage(t, creationOf(5))...)} {
-		if err := c.read(resp); !errors.Is(err, errMalformedCreation) {
+		if err := c.decode(resp); !errors.Is(err, errMalformedCreation) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

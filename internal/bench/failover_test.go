@@ -35,7 +35,7 @@ func BenchmarkFailover(b *testing.B) {
 
 func benchmarkFailover(b *testing.B, led uint32) {
 	cfg := server.Default()
-	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", b.TempDir(), discard
+	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", b.TempDir(), discardLogger
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	s, err := server.Start(cfg)
 	if err != nil {
@@ -58,7 +58,7 @@ func benchmarkFailover(b *testing.B, led uint32) {
 		return clean(ctx, c)
 	}
 	if _, err := p.Run(b.Context(), Cluster{
-		Client: client.Config{Endpoints: []string{s.GRPCAddr()}, Logger: discard},
+		Client: client.Config{Endpoints: []string{s.GRPCAddr()}, Logger: discardLogger},
 		Members: func(context.Context) []Member {
 			return []Member{{ID: cfg.NodeID, Endpoint: s.GRPCAddr(), Leader: true, Ready: true}}
 		},

@@ -30,8 +30,9 @@ type Heartbeat struct {
 	// Interval is the heartbeat interval of each node. 0 means the interval that the server
 	// requests.
 	Interval time.Duration
-	// Changed is the percentage of a node's replicas that are written between two heartbeats.
-	Changed float64
+	// ChangedPercent is the percentage of a node's replicas that are written between two
+	// heartbeats.
+	ChangedPercent float64
 
 	tables CreateTable
 	placed []*placedReplicas // by node
@@ -49,7 +50,7 @@ const gcPercent = 300
 
 func (h *Heartbeat) plan(o *Options) (workload, error) {
 	t := &h.tables
-	t.Nodes, t.Regions, t.Replicas, t.placed = h.Nodes, h.RegionsPerTable, h.Replicas, h.recordPlacement
+	t.Nodes, t.Regions, t.Replicas, t.onCreated = h.Nodes, h.RegionsPerTable, h.Replicas, h.recordPlacement
 	switch {
 	case t.Nodes == 0:
 		return workload{}, optionErrorf("--nodes is missing: the number of datanodes to simulate, for example --nodes 100")
@@ -63,20 +64,20 @@ func (h *Heartbeat) plan(o *Options) (workload, error) {
 		return workload{}, optionErrorf("--count and --rate do not apply to heartbeats; use --duration and --interval")
 	}
 	t.prefix = "h" + strconv.FormatInt(time.Now().UnixMilli(), 36) + "_"
-	if err := t.encode(); err != nil {
+	if err := t.buildTemplate(); err != nil {
 		return workload{}, err
 	}
 	return workload{
-		writes:  t.describeWrites(o),
-		prepare: t.prepare,
-		run: func(ctx context.Context, at Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error) {
-			return h.run(ctx, at, c, l, o)
+		writeNotice: t.describeWrites(o),
+		setUp:       t.setUpCluster,
+		run: func(ctx context.Context, cluster Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error) {
+			return h.run(ctx, cluster, c, l, o)
 		},
-		clean: func(ctx context.Context, c *client.Client) ([]string, error) { return h.clean(ctx, c, o) },
-		items: "regions", perOperation: int(h.ReplicasPerNode),
+		clean:    func(ctx context.Context, c *client.Client) ([]string, error) { return h.clean(ctx, c, o) },
+		itemUnit: "regions", itemsPerOp: int(h.ReplicasPerNode),
 		settings: map[string]any{
 			"nodes": t.Nodes, "regions": h.ReplicasPerNode, "replicas": t.Replicas, "regions_per_table": t.Regions,
-			"interval_ms": h.Interval.Milliseconds(), "changed_percent": h.Changed,
+			"interval_ms": h.Interval.Milliseconds(), "changed_percent": h.ChangedPercent,
 		},
 	}, nil
 }
@@ -88,15 +89,15 @@ func (h *Heartbeat) tableCount() uint64 {
 }
 
 // run creates the tables, starts the heartbeats of the nodes, and measures.
-func (h *Heartbeat) run(ctx context.Context, at Cluster, c *client.Client, l *connPool, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
-	h.placed = newPlaced(h.Nodes)
-	if err := h.create(ctx, at, l, o); err != nil {
+func (h *Heartbeat) run(ctx context.Context, cluster Cluster, c *client.Client, l *connPool, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
+	h.placed = newPlacedReplicas(h.Nodes)
+	if err := h.createTables(ctx, cluster, l, o); err != nil {
 		return nil, nil, err
 	}
-	h.tables.nodes.end()
+	h.tables.nodes.stopHeartbeats()
 	// Collect garbage less often, because the simulated nodes keep a large live heap.
 	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
-	if err := h.start(ctx, at); err != nil {
+	if err := h.startHeartbeats(ctx, cluster); err != nil {
 		return nil, nil, err
 	}
 	if err := h.awaitLeases(ctx); err != nil {
@@ -105,20 +106,21 @@ func (h *Heartbeat) run(ctx context.Context, at Cluster, c *client.Client, l *co
 	if !loadgen.Sleep(ctx, o.Warmup) {
 		return nil, nil, ctx.Err()
 	}
-	at.Print(fmt.Sprintf("%d regions have leases; measuring for %v.", h.leaseStats().Led, o.Duration))
-	return h.measure(ctx, at, c, o)
+	cluster.Print(fmt.Sprintf("%d regions have leases; measuring for %v.", h.leaseStats().Led, o.Duration))
+	return h.measure(ctx, cluster, c, o)
 }
 
 // creationRounds is the maximum number of passes to create all tables. Retries are needed because a
 // leader change can fail some creations.
 const creationRounds = 5
 
-// create creates the benchmark's tables, and retries failures for up to creationRounds passes.
-func (h *Heartbeat) create(ctx context.Context, at Cluster, l *connPool, o *Options) error {
+// createTables creates the benchmark's tables, and retries failures for up to creationRounds
+// passes.
+func (h *Heartbeat) createTables(ctx context.Context, cluster Cluster, l *connPool, o *Options) error {
 	missing, named := h.tableCount(), uint64(0)
 	for range creationRounds {
 		created, err := loadgen.Run(ctx, loadgen.Config{
-			Clients: o.Clients, Count: missing, Reason: reasonOf, Progress: at.Progress("creating tables"),
+			Clients: o.Clients, Count: missing, ErrorLabel: errorLabel, Progress: cluster.Progress("creating tables"),
 		}, func(client int) loadgen.Op {
 			create := h.tables.operation(l, client)
 			return func(ctx context.Context, n uint64) error { return create(ctx, named+n) }
@@ -130,17 +132,17 @@ func (h *Heartbeat) create(ctx context.Context, at Cluster, l *connPool, o *Opti
 		if missing -= min(missing, created.Latency.Count()); missing == 0 {
 			return nil
 		}
-		at.Print(fmt.Sprintf("%d tables were not created: %v", missing, created.Errors))
+		cluster.Print(fmt.Sprintf("%d tables were not created: %v", missing, created.Errors))
 	}
 	return fmt.Errorf("%d of %d tables were not created in %d attempts", missing, h.tableCount(), creationRounds)
 }
 
-// start creates the simulated nodes, and starts their heartbeat loops.
-func (h *Heartbeat) start(ctx context.Context, at Cluster) error {
+// startHeartbeats creates the simulated nodes, and starts their heartbeat loops.
+func (h *Heartbeat) startHeartbeats(ctx context.Context, cluster Cluster) error {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	h.stop, h.work = stop, &errgroup.Group{}
 	for i, placed := range h.placed {
-		n, err := h.newNode(at, nodeID(i), placed.replicas)
+		n, err := h.newNode(cluster, nodeID(i), placed.replicas)
 		if err != nil {
 			return err
 		}
@@ -202,16 +204,16 @@ func (h *Heartbeat) takeStats() heartbeatStats {
 	return sum
 }
 
-// checkPeriod is the sampling interval for the longest gap between heartbeat responses.
-const checkPeriod = 20 * time.Millisecond
+// pauseSampleInterval is the sampling interval for the longest gap between heartbeat responses.
+const pauseSampleInterval = 20 * time.Millisecond
 
-func (h *Heartbeat) measure(ctx context.Context, at Cluster, c *client.Client, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
-	before, usedBefore := h.leaseStats(), memberUsages(ctx, at.HTTPS, c)
+func (h *Heartbeat) measure(ctx context.Context, cluster Cluster, c *client.Client, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
+	before, usedBefore := h.leaseStats(), memberUsages(ctx, cluster.HTTPS, c)
 	h.takeStats()
 	began := time.Now()
 	h.lastResponse.Store(began.UnixNano())
 	pause := time.Duration(0)
-	ticker := time.NewTicker(checkPeriod)
+	ticker := time.NewTicker(pauseSampleInterval)
 	defer ticker.Stop()
 	for now := began; now.Sub(began) < o.Duration && ctx.Err() == nil; {
 		select {
@@ -225,7 +227,7 @@ func (h *Heartbeat) measure(ctx context.Context, at Cluster, c *client.Client, o
 	// Detach from ctx, so that the metrics are fetched even after Ctrl-C.
 	asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), o.Timeout)
 	defer cancel()
-	used := memberUsages(asking, at.HTTPS, c)
+	used := memberUsages(asking, cluster.HTTPS, c)
 	h.ended.Store(true)
 	res := &loadgen.Result{Began: began, Ended: ended, Latency: sum.latency, Errors: sum.errors, LongestPause: pause}
 	stats := h.stats(sum, before, after, ended.Sub(began))
@@ -256,15 +258,15 @@ func (h *Heartbeat) clean(ctx context.Context, c *client.Client, o *Options) ([]
 	return h.tables.clean(ctx, c, o)
 }
 
-// committedConf is the conf_version of a region when its table has been committed.
-const committedConf = 2
+// committedConfVersion is the conf_version of a region when its table has been committed.
+const committedConfVersion = 2
 
 // recordPlacement records on which nodes the replicas of a table were placed.
-func (h *Heartbeat) recordPlacement(name []byte, c *creation) error {
+func (h *Heartbeat) recordPlacement(name []byte, c *createdTable) error {
 	table := &metasrvpb.TableName{CatalogName: tableCatalog, SchemaName: TableSchema, TableName: string(name)}
 	leads := uint64(0)
 	for _, r := range c.replicas {
-		i := c.peers[r.node] - firstNode
+		i := c.peers[r.node] - firstNodeID
 		if i >= uint64(len(h.placed)) {
 			return errUnknownNode
 		}
@@ -273,7 +275,7 @@ func (h *Heartbeat) recordPlacement(name []byte, c *creation) error {
 			leads, role = r.region, metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER
 		}
 		h.placed[i].add(&metasrvpb.RegionStat{
-			RegionId: r.region, TableName: table, ReplicaId: r.replica, Role: role, LeaderEpoch: 1, ConfVersion: committedConf,
+			RegionId: r.region, TableName: table, ReplicaId: r.replica, Role: role, LeaderEpoch: 1, ConfVersion: committedConfVersion,
 		})
 	}
 	return nil

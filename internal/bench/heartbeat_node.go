@@ -16,9 +16,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// busyBeats is the number of heartbeats after which a node shifts its simulated writes to a
-// different set of replicas.
-const busyBeats = 60
+// heartbeatsPerHotSet is the number of heartbeats after which a node shifts its simulated writes to
+// a different set of replicas.
+const heartbeatsPerHotSet = 60
 
 // wcusPerHeartbeat is the number of write capacity units that a busy replica uses between two
 // heartbeats.
@@ -36,10 +36,10 @@ type heartbeatNode struct {
 	mu sync.Mutex
 	// replicas is copy-on-write, except that collect updates the counters in place.
 	replicas []*metasrvpb.RegionStat
-	// busy is the index of the first replica that receives simulated writes. collected counts the
-	// heartbeat reports.
-	busy, collected int
-	stats           heartbeatStats
+	// firstBusyReplica is the index of the first replica that receives simulated writes. collected
+	// counts the heartbeat reports.
+	firstBusyReplica, collected int
+	stats                       heartbeatStats
 	// pending maps the sequence number of each unanswered heartbeat to its send time.
 	pending map[uint64]time.Time
 	// lastResponse is when the last response came.
@@ -51,9 +51,9 @@ type heartbeatStats struct {
 	latency loadgen.Histogram
 	errors  map[string]uint64
 	// maxGap is the longest time between two responses.
-	maxGap                                   time.Duration
-	lines, full, fullWanted, pushed, refused uint64
-	instructions                             uint64
+	maxGap                                                                           time.Duration
+	regionReports, fullReports, fullReportRequests, pushedResponses, ungrantedLeases uint64
+	instructions                                                                     uint64
 }
 
 func (f *heartbeatStats) add(o *heartbeatStats) {
@@ -65,11 +65,11 @@ func (f *heartbeatStats) add(o *heartbeatStats) {
 		f.errors[reason] += n
 	}
 	f.maxGap = max(f.maxGap, o.maxGap)
-	f.lines += o.lines
-	f.full += o.full
-	f.fullWanted += o.fullWanted
-	f.pushed += o.pushed
-	f.refused += o.refused
+	f.regionReports += o.regionReports
+	f.fullReports += o.fullReports
+	f.fullReportRequests += o.fullReportRequests
+	f.pushedResponses += o.pushedResponses
+	f.ungrantedLeases += o.ungrantedLeases
 	f.instructions += o.instructions
 }
 
@@ -79,7 +79,7 @@ type placedReplicas struct {
 	replicas []*metasrvpb.RegionStat
 }
 
-func newPlaced(nodes int) []*placedReplicas {
+func newPlacedReplicas(nodes int) []*placedReplicas {
 	placed := make([]*placedReplicas, nodes)
 	for i := range placed {
 		placed[i] = &placedReplicas{}
@@ -93,12 +93,12 @@ func (p *placedReplicas) add(r *metasrvpb.RegionStat) {
 	p.replicas = append(p.replicas, r)
 }
 
-func (b *Heartbeat) newNode(at Cluster, id uint64, replicas []*metasrvpb.RegionStat) (*heartbeatNode, error) {
+func (b *Heartbeat) newNode(cluster Cluster, id uint64, replicas []*metasrvpb.RegionStat) (*heartbeatNode, error) {
 	n := &heartbeatNode{bench: b, id: id, replicas: copyContiguous(replicas), keeper: client.NewRegionKeeper(), pending: map[uint64]time.Time{}}
 	for _, r := range n.replicas {
-		n.lead(r)
+		n.trackLeaseIfLeader(r)
 	}
-	cfg := at.Client
+	cfg := cluster.Client
 	cfg.DialOptions = []grpc.DialOption{grpc.WithStreamInterceptor(n.intercept)}
 	if cfg.TLS.IsZero() {
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -110,7 +110,7 @@ func (b *Heartbeat) newNode(at Cluster, id uint64, replicas []*metasrvpb.RegionS
 	info := nodeInfo(id)
 	info.KeepsLeases = true
 	n.task = client.NewHeartbeatTask(n.client, client.HeartbeatConfig{
-		Peer: &metasrvpb.Peer{Id: id, Addr: nodeName(id)}, NodeInfo: info, Keeper: n.keeper, Logger: discard,
+		Peer: &metasrvpb.Peer{Id: id, Addr: nodeAddr(id)}, NodeInfo: info, Keeper: n.keeper, Logger: discardLogger,
 		Collect: n.collect, OnInstruction: n.execute, Interval: b.Interval,
 	})
 	return n, nil
@@ -128,7 +128,7 @@ func copyContiguous(replicas []*metasrvpb.RegionStat) []*metasrvpb.RegionStat {
 	return list
 }
 
-func (n *heartbeatNode) lead(r *metasrvpb.RegionStat) {
+func (n *heartbeatNode) trackLeaseIfLeader(r *metasrvpb.RegionStat) {
 	if r.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {
 		n.keeper.Lead(metasrv.RegionID(r.RegionId), metasrv.ReplicaID(r.ReplicaId), r.LeaderEpoch)
 	}
@@ -138,12 +138,12 @@ func (n *heartbeatNode) lead(r *metasrvpb.RegionStat) {
 func (n *heartbeatNode) collect(context.Context) (client.HeartbeatReport, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	count := int(float64(len(n.replicas)) * float64(n.bench.Changed) / 100)
-	if n.collected++; n.collected%busyBeats == 0 {
+	count := int(float64(len(n.replicas)) * float64(n.bench.ChangedPercent) / 100)
+	if n.collected++; n.collected%heartbeatsPerHotSet == 0 {
 		for i := range count {
 			n.busyReplica(i).Wcus = 0
 		}
-		n.busy += count
+		n.firstBusyReplica += count
 	}
 	for i := range count {
 		r := n.busyReplica(i)
@@ -159,7 +159,7 @@ func (n *heartbeatNode) collect(context.Context) (client.HeartbeatReport, error)
 }
 
 func (n *heartbeatNode) busyReplica(i int) *metasrvpb.RegionStat {
-	return n.replicas[(n.busy+i)%len(n.replicas)]
+	return n.replicas[(n.firstBusyReplica+i)%len(n.replicas)]
 }
 
 // execute applies a server instruction to the simulated replicas immediately.
@@ -171,13 +171,13 @@ func (n *heartbeatNode) execute(_ context.Context, instruction *metasrvpb.Instru
 		metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER, metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
 	switch i := instruction.GetInstruction().(type) {
 	case *metasrvpb.Instruction_PromoteRegion:
-		n.lead(n.replace(i.PromoteRegion.GetReplicaId(), i.PromoteRegion.GetConfig(), leader))
+		n.trackLeaseIfLeader(n.upsertReplica(i.PromoteRegion.GetReplicaId(), i.PromoteRegion.GetConfig(), leader))
 	case *metasrvpb.Instruction_DemoteRegion:
-		n.replace(i.DemoteRegion.GetReplicaId(), i.DemoteRegion.GetConfig(), follower)
+		n.upsertReplica(i.DemoteRegion.GetReplicaId(), i.DemoteRegion.GetConfig(), follower)
 	case *metasrvpb.Instruction_OpenRegion:
-		n.replace(i.OpenRegion.GetReplicaId(), i.OpenRegion.GetConfig(), follower)
+		n.upsertReplica(i.OpenRegion.GetReplicaId(), i.OpenRegion.GetConfig(), follower)
 	case *metasrvpb.Instruction_AddLearner:
-		n.replace(i.AddLearner.GetReplicaId(), i.AddLearner.GetConfig(), learner)
+		n.upsertReplica(i.AddLearner.GetReplicaId(), i.AddLearner.GetConfig(), learner)
 	case *metasrvpb.Instruction_CatchUpRegion:
 		role := follower
 		for _, r := range i.CatchUpRegion.GetConfig().GetReplicas() {
@@ -185,16 +185,16 @@ func (n *heartbeatNode) execute(_ context.Context, instruction *metasrvpb.Instru
 				role = learner
 			}
 		}
-		n.replace(i.CatchUpRegion.GetReplicaId(), i.CatchUpRegion.GetConfig(), role)
+		n.upsertReplica(i.CatchUpRegion.GetReplicaId(), i.CatchUpRegion.GetConfig(), role)
 	case *metasrvpb.Instruction_DropRegion:
 		n.drop(i.DropRegion)
 	}
 	return nil
 }
 
-// replace sets the role and the configuration of a replica, and creates the replica if it doesn't
-// exist. n.mu is held.
-func (n *heartbeatNode) replace(replica uint64, c *metasrvpb.RegionConfig, role metasrvpb.ReplicaRole) *metasrvpb.RegionStat {
+// upsertReplica sets the role and the configuration of a replica, and creates the replica if it
+// doesn't exist. n.mu is held.
+func (n *heartbeatNode) upsertReplica(replica uint64, c *metasrvpb.RegionConfig, role metasrvpb.ReplicaRole) *metasrvpb.RegionStat {
 	n.replicas = slices.Clone(n.replicas)
 	at := slices.IndexFunc(n.replicas, func(r *metasrvpb.RegionStat) bool {
 		return r.RegionId == c.GetRegionId() && r.ReplicaId == replica
@@ -244,7 +244,7 @@ func (n *heartbeatNode) intercept(
 ) (grpc.ClientStream, error) {
 	stream, err := streamer(ctx, desc, cc, method, opts...)
 	if err != nil {
-		n.failed(ctx, err)
+		n.recordError(ctx, err)
 		return nil, err
 	}
 	n.mu.Lock()
@@ -260,13 +260,13 @@ type measuredStream struct {
 }
 
 func (s *measuredStream) SendMsg(m any) error {
-	s.node.sent(m.(*metasrvpb.HeartbeatRequest))
+	s.node.recordRequest(m.(*metasrvpb.HeartbeatRequest))
 	return s.ClientStream.SendMsg(m)
 }
 
 func (s *measuredStream) RecvMsg(m any) error {
 	if err := s.ClientStream.RecvMsg(m); err != nil {
-		s.node.failed(s.Context(), err)
+		s.node.recordError(s.Context(), err)
 		return err
 	}
 	resp := m.(*metasrvpb.HeartbeatResponse)
@@ -277,13 +277,13 @@ func (s *measuredStream) RecvMsg(m any) error {
 	return nil
 }
 
-func (n *heartbeatNode) sent(req *metasrvpb.HeartbeatRequest) {
+func (n *heartbeatNode) recordRequest(req *metasrvpb.HeartbeatRequest) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.pending[req.GetSequence()] = time.Now()
-	n.stats.lines += uint64(len(req.GetRegionStats()))
+	n.stats.regionReports += uint64(len(req.GetRegionStats()))
 	if req.GetFullReport() {
-		n.stats.full++
+		n.stats.fullReports++
 	}
 }
 
@@ -292,12 +292,12 @@ func (n *heartbeatNode) recordResponse(resp *metasrvpb.HeartbeatResponse) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if resp.GetFullReportWanted() {
-		n.stats.fullWanted++
+		n.stats.fullReportRequests++
 	}
-	n.stats.refused += uint64(len(resp.GetUngranted()))
+	n.stats.ungrantedLeases += uint64(len(resp.GetUngranted()))
 	sent, first := n.pending[resp.GetSequence()]
 	if !first {
-		n.stats.pushed++
+		n.stats.pushedResponses++
 		return
 	}
 	delete(n.pending, resp.GetSequence())
@@ -309,8 +309,9 @@ func (n *heartbeatNode) recordResponse(resp *metasrvpb.HeartbeatResponse) {
 	n.bench.lastResponse.Store(now.UnixNano())
 }
 
-// failed counts a stream error, unless it results from cancellation or the end of the benchmark.
-func (n *heartbeatNode) failed(ctx context.Context, err error) {
+// recordError counts a stream error, unless it results from cancellation or the end of the
+// benchmark.
+func (n *heartbeatNode) recordError(ctx context.Context, err error) {
 	if n.bench.ended.Load() || ctx.Err() != nil && context.Cause(ctx) == context.Canceled { //nolint:errorlint // the cause itself
 		return
 	}
@@ -319,5 +320,5 @@ func (n *heartbeatNode) failed(ctx context.Context, err error) {
 	if n.stats.errors == nil {
 		n.stats.errors = map[string]uint64{}
 	}
-	n.stats.errors[reasonOf(err)]++
+	n.stats.errors[errorLabel(err)]++
 }

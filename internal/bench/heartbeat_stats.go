@@ -31,12 +31,12 @@ func (h *Heartbeat) stats(f heartbeatStats, before, after client.KeeperStats, d 
 	return []loadgen.Stat{
 		{Name: "regions_led", Value: float64(after.Led)},
 		{Name: "leases_lost", Value: float64(lost)},
-		{Name: "replicas_ungranted", Value: float64(f.refused)},
+		{Name: "replicas_ungranted", Value: float64(f.ungrantedLeases)},
 		{Name: "longest_silence_of_a_node_ms", Value: float64(f.maxGap.Milliseconds())},
-		{Name: "lines_per_second", Value: float64(f.lines) / d.Seconds()},
-		{Name: "full_reports", Value: float64(f.full)},
-		{Name: "full_reports_asked_for", Value: float64(f.fullWanted)},
-		{Name: "answers_pushed", Value: float64(f.pushed)},
+		{Name: "lines_per_second", Value: float64(f.regionReports) / d.Seconds()},
+		{Name: "full_reports", Value: float64(f.fullReports)},
+		{Name: "full_reports_asked_for", Value: float64(f.fullReportRequests)},
+		{Name: "answers_pushed", Value: float64(f.pushedResponses)},
 		{Name: "instructions", Value: float64(f.instructions)},
 	}
 }
@@ -64,7 +64,7 @@ func usageStats(before, after map[string]memberUsage, d time.Duration, f heartbe
 	if reports := float64(f.latency.Count()) * float64(replicas) / 1e6; known && reports > 0 {
 		stats = append(stats,
 			loadgen.Stat{Name: "cpu_seconds_per_million_region_reports", Value: cpu / reports},
-			loadgen.Stat{Name: "cpu_seconds_per_million_lines", Value: cpu / (float64(f.lines) / 1e6)})
+			loadgen.Stat{Name: "cpu_seconds_per_million_lines", Value: cpu / (float64(f.regionReports) / 1e6)})
 	}
 	return stats
 }

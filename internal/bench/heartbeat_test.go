@@ -14,8 +14,8 @@ import (
 
 func beatingNodeOf(t *testing.T, replicas ...*metasrvpb.RegionStat) *heartbeatNode {
 	t.Helper()
-	h := &Heartbeat{Changed: 50}
-	n, err := h.newNode(Cluster{Client: client.Config{Endpoints: []string{"127.0.0.1:1"}}}, firstNode, replicas)
+	h := &Heartbeat{ChangedPercent: 50}
+	n, err := h.newNode(Cluster{Client: client.Config{Endpoints: []string{"127.0.0.1:1"}}}, firstNodeID, replicas)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestBeatingNodeWrites(t *testing.T) {
 		}
 		return strings.Join(which, " ")
 	}
-	for i := range busyBeats - 1 {
+	for i := range heartbeatsPerHotSet - 1 {
 		if got := written(); got != "1" {
 			t.Fatalf("in beat %d region %s is written", i, got)
 		}
@@ -88,7 +88,7 @@ func TestBeatingNodeExecutes(t *testing.T) {
 
 func TestHeartbeatStats(t *testing.T) {
 	h := &Heartbeat{}
-	f := heartbeatStats{lines: 4_000_000}
+	f := heartbeatStats{regionReports: 4_000_000}
 	f.latency.Add(time.Millisecond)
 	lost := h.stats(f, client.KeeperStats{Lapses: 3}, client.KeeperStats{Led: 9, Lapsed: 1, Lapses: 5}, 2*time.Second)
 	for _, want := range []struct {

@@ -9,10 +9,10 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// checkLoadAllowed returns an error if the cluster contains nodes, tables or keys, unless o.Yes is
-// set.
+// checkLoadAllowed returns an error if the cluster contains nodes, tables or keys, unless
+// o.Confirmed is set.
 func checkLoadAllowed(ctx context.Context, c *client.Client, o *Options) error {
-	if o.Yes {
+	if o.Confirmed {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)

@@ -21,7 +21,7 @@ type KeySpace struct {
 	ValueSize int
 }
 
-func (k *KeySpace) check() error {
+func (k *KeySpace) validate() error {
 	switch {
 	case k.Prefix == "":
 		return optionErrorf("--prefix is empty; without a prefix, the measurement could overwrite other keys")
@@ -33,7 +33,9 @@ func (k *KeySpace) check() error {
 	return nil
 }
 
-func (k *KeySpace) names() loadgen.Keys { return loadgen.NewKeys(k.Prefix, k.Keys) }
+func (k *KeySpace) keyGenerator() loadgen.KeyGenerator {
+	return loadgen.NewKeyGenerator(k.Prefix, k.Keys)
+}
 
 func (k *KeySpace) settings() map[string]any {
 	return map[string]any{"keys": k.Keys, "value_size": k.ValueSize, "prefix": k.Prefix}
@@ -49,9 +51,10 @@ func (k *KeySpace) describeWrites(o *Options) string {
 	return fmt.Sprintf("Writes up to %d keys %q… with values of %d bytes, %s.", k.Keys, k.Prefix, k.ValueSize, end)
 }
 
-// checkOverwrite returns an error if keys already exist under the prefix, unless o.Yes is set.
+// checkOverwrite returns an error if keys already exist under the prefix, unless o.Confirmed is
+// set.
 func (k *KeySpace) checkOverwrite(ctx context.Context, c *client.Client, o *Options) error {
-	if o.Yes {
+	if o.Confirmed {
 		return nil
 	}
 	resp, err := c.Store().Range(ctx, &metasrvpb.RangeRequest{
@@ -74,7 +77,7 @@ func (k *KeySpace) writeAll(ctx context.Context, c *client.Client, o *Options) e
 	}
 	const writers = 64
 	g, ctx := errgroup.WithContext(ctx)
-	names := k.names()
+	names := k.keyGenerator()
 	for w := range uint64(writers) {
 		g.Go(func() error {
 			value := loadgen.RandomValue(k.ValueSize)
@@ -100,7 +103,7 @@ func (k *KeySpace) clean(ctx context.Context, c *client.Client, o *Options) ([]s
 	if o.Keep {
 		return left, nil
 	}
-	names := k.names()
+	names := k.keyGenerator()
 	for n := uint64(0); n < k.Keys; n += deleteBatchSize {
 		_, err := c.Store().DeleteRange(ctx, &metasrvpb.DeleteRangeRequest{
 			Key: names.Append(nil, n), RangeEnd: append(names.Append(nil, min(n+deleteBatchSize, k.Keys)-1), 0),

@@ -20,7 +20,7 @@ func startMember(t *testing.T) *client.Client {
 	cfg := server.Default()
 	cfg.NodeID, cfg.DataDir = "m1", t.TempDir()
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	cfg.Logger = discard
+	cfg.Logger = discardLogger
 	s, err := server.Start(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -30,7 +30,7 @@ func startMember(t *testing.T) *client.Client {
 			t.Error(err)
 		}
 	})
-	c, err := client.New(client.Config{Endpoints: []string{s.GRPCAddr()}, Logger: discard})
+	c, err := client.New(client.Config{Endpoints: []string{s.GRPCAddr()}, Logger: discardLogger})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func TestKeysOfOthersAreKept(t *testing.T) {
 	if _, wrong := errors.AsType[*OptionError](err); !wrong || !strings.Contains(err.Error(), `"metactl-bench/x"`) {
 		t.Errorf("keys of somebody: %v", err)
 	}
-	if err := k.checkOverwrite(t.Context(), c, &Options{Yes: true}); err != nil {
+	if err := k.checkOverwrite(t.Context(), c, &Options{Confirmed: true}); err != nil {
 		t.Errorf("with --yes: %v", err)
 	}
 }

@@ -12,9 +12,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// firstNode is the id of the first simulated datanode. Real nodes are unlikely to have such
+// firstNodeID is the id of the first simulated datanode. Real nodes are unlikely to have such
 // ids.
-const firstNode = 900_000_001
+const firstNodeID = 900_000_001
 
 // simulatedNodes is a set of fake datanodes. They send heartbeats without replicas, and acknowledge
 // every instruction.
@@ -24,11 +24,11 @@ type simulatedNodes struct {
 	work  *errgroup.Group
 }
 
-func nodeName(id uint64) string {
-	return fmt.Sprintf("metactl-bench-%d.invalid:4001", id-firstNode+1)
+func nodeAddr(id uint64) string {
+	return fmt.Sprintf("metactl-bench-%d.invalid:4001", id-firstNodeID+1)
 }
 
-func nodeID(i int) uint64 { return uint64(firstNode + i) }
+func nodeID(i int) uint64 { return uint64(firstNodeID + i) }
 
 // nodeInfo returns the registration data of a simulated datanode. The nonce depends only on the id,
 // so metasrv sees the same process in each run.
@@ -47,7 +47,7 @@ func checkNoRealDatanodes(ctx context.Context, c *client.Client) error {
 		return err
 	}
 	for _, n := range resp.GetNodes() {
-		if n.GetPeer().GetId() < firstNode && n.GetState() != metasrvpb.NodeState_NODE_STATE_DOWN {
+		if n.GetPeer().GetId() < firstNodeID && n.GetState() != metasrvpb.NodeState_NODE_STATE_DOWN {
 			return optionErrorf("the cluster has real datanodes, such as %s, and would place simulated regions on them. "+
 				"Measure the creation of tables on a cluster without datanodes", fmt.Sprintf("%d (%s)", n.GetPeer().GetId(), n.GetPeer().GetAddr()))
 		}
@@ -66,10 +66,10 @@ func startNodes(ctx context.Context, c *client.Client, count int) (*simulatedNod
 		registered.Add(1)
 		once := sync.OnceFunc(registered.Done)
 		task := client.NewHeartbeatTask(c, client.HeartbeatConfig{
-			Peer: &metasrvpb.Peer{Id: id, Addr: nodeName(id)}, NodeInfo: nodeInfo(id),
+			Peer: &metasrvpb.Peer{Id: id, Addr: nodeAddr(id)}, NodeInfo: nodeInfo(id),
 			OnRegistered:  func(uint64) { once() },
 			OnInstruction: func(context.Context, *metasrvpb.Instruction) error { return nil },
-			Logger:        discard,
+			Logger:        discardLogger,
 		})
 		b.tasks[id] = task
 		b.work.Go(func() error {
@@ -93,18 +93,19 @@ func startNodes(ctx context.Context, c *client.Client, count int) (*simulatedNod
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
-	b.end()
+	b.stopHeartbeats()
 	return nil, err
 }
 
-// end stops the heartbeats. The nodes stay registered and count as down after a while.
-func (b *simulatedNodes) end() {
+// stopHeartbeats stops the heartbeats. The nodes stay registered and count as down after a while.
+func (b *simulatedNodes) stopHeartbeats() {
 	b.stop()
 	_ = b.work.Wait() // an error was reported when it happened
 }
 
-// names describes the node registrations that remain in the cluster after the benchmark.
-func (b *simulatedNodes) names() string {
+// describeRegistrations describes the node registrations that remain in the cluster after the
+// benchmark.
+func (b *simulatedNodes) describeRegistrations() string {
 	ids := make([]uint64, 0, len(b.tasks))
 	for id := range b.tasks {
 		ids = append(ids, id)

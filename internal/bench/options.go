@@ -23,9 +23,9 @@ type Options struct {
 	// Timeout is the longest time without any response. After it, calls are cancelled and the
 	// members are rediscovered.
 	Timeout time.Duration
-	// Yes is the --yes flag. It permits benchmarking a non-empty cluster, and overwriting existing
-	// keys.
-	Yes bool
+	// Confirmed is the --yes flag. It permits benchmarking a non-empty cluster, and overwriting
+	// existing keys.
+	Confirmed bool
 	// Keep leaves the written data in the cluster.
 	Keep bool
 	// Members selects the members that receive the requests. "" means MembersLeader.
@@ -57,8 +57,8 @@ func optionErrorf(format string, args ...any) error {
 	return &OptionError{fmt.Sprintf(format, args...)}
 }
 
-// complete validates o, and fills in the defaults.
-func (o *Options) complete() error {
+// validateAndSetDefaults validates o, and fills in the defaults.
+func (o *Options) validateAndSetDefaults() error {
 	switch {
 	case o.Clients < 1:
 		return optionErrorf("--clients is %d; it must be at least 1", o.Clients)

@@ -17,8 +17,8 @@ const TableSchema = "bench"
 
 const tableCatalog = "greptime"
 
-// routeRequests is the number of different requests that are encoded before the run.
-const routeRequests = 4096
+// routeRequestPoolSize is the number of different requests that are encoded before the run.
+const routeRequestPoolSize = 4096
 
 // Route measures Router.Route with random tables of a schema. It writes nothing.
 type Route struct {
@@ -36,15 +36,15 @@ func (r *Route) plan(o *Options) (workload, error) {
 		return workload{}, optionErrorf("--tables-per-call is %d; it must be at least 1", r.TablesPerCall)
 	}
 	return workload{
-		prepare:   func(ctx context.Context, c *client.Client) error { return r.prepare(ctx, c, o) },
+		setUp:     func(ctx context.Context, c *client.Client) error { return r.encodeRequests(ctx, c, o) },
 		operation: r.operation,
-		items:     "routes", perOperation: r.TablesPerCall,
+		itemUnit:  "routes", itemsPerOp: r.TablesPerCall,
 		settings: map[string]any{"schema": r.Name, "tables_per_call": r.TablesPerCall},
 	}, nil
 }
 
-// prepare encodes requests for random tables.
-func (r *Route) prepare(ctx context.Context, c *client.Client, o *Options) error {
+// encodeRequests encodes requests for random tables.
+func (r *Route) encodeRequests(ctx context.Context, c *client.Client, o *Options) error {
 	resp, err := c.ListTables(ctx, &metasrvpb.ListTablesRequest{CatalogName: r.Catalog, SchemaName: r.Schema})
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func (r *Route) prepare(ctx context.Context, c *client.Client, o *Options) error
 	if len(tables) == 0 {
 		return optionErrorf("schema %s has no tables to look up. Create some: metactl bench create-table --nodes 3 --keep", r.Name)
 	}
-	for range max(routeRequests/r.TablesPerCall, 64) {
+	for range max(routeRequestPoolSize/r.TablesPerCall, 64) {
 		req := &metasrvpb.RouteRequest{Header: o.readHeader()}
 		for range r.TablesPerCall {
 			req.TableNames = append(req.TableNames, tables[rand.IntN(len(tables))].GetTableName())
@@ -68,7 +68,7 @@ func (r *Route) prepare(ctx context.Context, c *client.Client, o *Options) error
 }
 
 func (r *Route) operation(l *connPool, client int) loadgen.Op {
-	random := randomOf(client)
+	random := newClientRand(client)
 	var resp loadgen.Response
 	return func(context.Context, uint64) error {
 		request := r.requests[random.IntN(len(r.requests))]

@@ -46,25 +46,25 @@ type Measurement interface {
 // workload defines the phases of a benchmark. It needs either the per-client operation or a custom
 // run function; the other fields are optional.
 type workload struct {
-	// writes is a notice for the user about the data that the benchmark writes.
-	writes string
-	// prepare sets up the cluster before the load starts.
-	prepare func(ctx context.Context, c *client.Client) error
+	// writeNotice is a notice for the user about the data that the benchmark writes.
+	writeNotice string
+	// setUp sets up the cluster before the load starts.
+	setUp func(ctx context.Context, c *client.Client) error
 	// operation returns the operation that a client repeats.
 	operation func(l *connPool, client int) loadgen.Op
 	// run, if set, replaces the standard client loop. It can return additional stats.
-	run func(ctx context.Context, at Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error)
+	run func(ctx context.Context, cluster Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error)
 	// clean deletes the benchmark's data, and returns descriptions of anything left behind.
 	clean func(ctx context.Context, c *client.Client) (left []string, err error)
-	// items is the unit of a batch operation, such as "routes", and perOperation is the batch size.
-	// Both are unset for single-item operations.
-	items        string
-	perOperation int
-	settings     map[string]any
+	// itemUnit is the unit of a batch operation, such as "routes", and itemsPerOp is the batch
+	// size. Both are unset for single-item operations.
+	itemUnit   string
+	itemsPerOp int
+	settings   map[string]any
 }
 
-// Planned is a validated benchmark that is ready to run.
-type Planned struct {
+// Benchmark is a validated benchmark that is ready to run.
+type Benchmark struct {
 	name     string
 	options  Options
 	workload workload
@@ -72,9 +72,9 @@ type Planned struct {
 
 // Plan validates o for the benchmark m, and returns an OptionError if it is invalid. name labels
 // the report.
-func Plan(name string, m Measurement, o Options) (*Planned, error) {
-	p := &Planned{name: name, options: o}
-	err := p.options.complete()
+func Plan(name string, m Measurement, o Options) (*Benchmark, error) {
+	p := &Benchmark{name: name, options: o}
+	err := p.options.validateAndSetDefaults()
 	if err == nil {
 		p.workload, err = m.plan(&p.options)
 	}
@@ -87,14 +87,14 @@ func Plan(name string, m Measurement, o Options) (*Planned, error) {
 // cleanTimeout limits the cleanup after a benchmark.
 const cleanTimeout = 5 * time.Minute
 
-// discard silences the client library, because the report already counts its errors.
-var discard = slog.New(slog.DiscardHandler)
+// discardLogger silences the client library, because the report already counts its errors.
+var discardLogger = slog.New(slog.DiscardHandler)
 
 // Run runs the benchmark, and then deletes its data. It returns an OptionError if the options don't
 // permit load on this cluster. If only the cleanup fails, it returns both the report and the error.
-func (p *Planned) Run(ctx context.Context, at Cluster) (*loadgen.Report, error) {
+func (p *Benchmark) Run(ctx context.Context, cluster Cluster) (*loadgen.Report, error) {
 	o, w := &p.options, &p.workload
-	cfg := at.Client
+	cfg := cluster.Client
 	cfg.CallTimeout = max(o.Timeout, client.DefaultCallTimeout)
 	c, err := client.New(cfg)
 	if err != nil {
@@ -104,45 +104,45 @@ func (p *Planned) Run(ctx context.Context, at Cluster) (*loadgen.Report, error) 
 	if err := checkLoadAllowed(ctx, c, o); err != nil {
 		return nil, err
 	}
-	l, err := openConnPool(ctx, at, o)
+	l, err := openConnPool(ctx, cluster, o)
 	if err != nil {
 		return nil, err
 	}
 	defer l.close()
-	if w.writes != "" {
-		at.Print(w.writes)
+	if w.writeNotice != "" {
+		cluster.Print(w.writeNotice)
 	}
-	result, stats, err := p.load(ctx, at, c, l)
+	result, stats, err := p.runWorkload(ctx, cluster, c, l)
 	left, cleanErr := w.cleanUp(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	settings := o.settings()
-	settings["asked"] = l.names()
+	settings["asked"] = l.memberIDs()
 	maps.Copy(settings, w.settings)
-	report := result.Report(p.name, settings, w.items, w.perOperation)
+	report := result.Report(p.name, settings, w.itemUnit, w.itemsPerOp)
 	report.LeftBehind = append(report.LeftBehind, left...)
 	report.Stats = stats
 	return report, cleanErr
 }
 
-// load runs the workload's setup phase, and then the measured phase.
-func (p *Planned) load(ctx context.Context, at Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error) {
+// runWorkload runs the workload's setup phase, and then the measured phase.
+func (p *Benchmark) runWorkload(ctx context.Context, cluster Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error) {
 	o, w := &p.options, &p.workload
-	if w.prepare != nil {
-		if err := w.prepare(ctx, c); err != nil {
+	if w.setUp != nil {
+		if err := w.setUp(ctx, c); err != nil {
 			return nil, nil, err
 		}
 	}
-	if err := l.catchUp(ctx, c); err != nil {
+	if err := l.awaitCurrentRevision(ctx, c); err != nil {
 		return nil, nil, err
 	}
 	if w.run != nil {
-		return w.run(ctx, at, c, l)
+		return w.run(ctx, cluster, c, l)
 	}
 	result, err := loadgen.Run(ctx, loadgen.Config{
 		Clients: o.Clients, Duration: o.Duration, Count: o.Count, Warmup: o.Warmup, Rate: o.Rate,
-		Reason: reasonOf, Progress: at.Progress(p.name),
+		ErrorLabel: errorLabel, Progress: cluster.Progress(p.name),
 	}, func(client int) loadgen.Op { return w.operation(l, client) })
 	return result, nil, err
 }
@@ -162,9 +162,9 @@ func (w *workload) cleanUp(ctx context.Context, c *client.Client) ([]string, err
 	return left, nil
 }
 
-// reasonOf returns the label under which the report counts err: its metasrv reason, gRPC code or
+// errorLabel returns the label under which the report counts err: its metasrv reason, gRPC code or
 // message.
-func reasonOf(err error) string {
+func errorLabel(err error) string {
 	if reason := client.Reason(err); reason != "" {
 		return reason
 	}

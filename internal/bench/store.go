@@ -22,15 +22,15 @@ type Write struct {
 }
 
 func (k *Write) plan(o *Options) (workload, error) {
-	if err := k.check(); err != nil {
+	if err := k.validate(); err != nil {
 		return workload{}, err
 	}
 	return workload{
-		writes:    k.describeWrites(o),
-		prepare:   func(ctx context.Context, c *client.Client) error { return k.checkOverwrite(ctx, c, o) },
-		operation: k.operation,
-		clean:     func(ctx context.Context, c *client.Client) ([]string, error) { return k.clean(ctx, c, o) },
-		settings:  k.settings(),
+		writeNotice: k.describeWrites(o),
+		setUp:       func(ctx context.Context, c *client.Client) error { return k.checkOverwrite(ctx, c, o) },
+		operation:   k.operation,
+		clean:       func(ctx context.Context, c *client.Client) ([]string, error) { return k.clean(ctx, c, o) },
+		settings:    k.settings(),
 	}, nil
 }
 
@@ -53,9 +53,9 @@ func (k *Write) operation(l *connPool, client int) loadgen.Op {
 	if k.Txn {
 		method, request = metasrvpb.Store_Txn_FullMethodName, txnRequest
 	}
-	random, names := randomOf(client), k.names()
+	random, names := newClientRand(client), k.keyGenerator()
 	key := names.Append(nil, 0)
-	template, err := templateOf(request(key, loadgen.RandomValue(k.ValueSize)), key)
+	template, err := newRequestTemplate(request(key, loadgen.RandomValue(k.ValueSize)), key)
 	var resp loadgen.Response
 	return func(_ context.Context, n uint64) error {
 		if err != nil {
@@ -65,7 +65,7 @@ func (k *Write) operation(l *connPool, client int) loadgen.Op {
 			n = random.Uint64()
 		}
 		key = names.Append(key[:0], n%k.Keys)
-		return l.call(client, method, template.With(key), &resp)
+		return l.call(client, method, template.Fill(key), &resp)
 	}
 }
 
@@ -77,7 +77,7 @@ type Range struct {
 }
 
 func (k *Range) plan(o *Options) (workload, error) {
-	if err := k.check(); err != nil {
+	if err := k.validate(); err != nil {
 		return workload{}, err
 	}
 	w := workload{
@@ -85,24 +85,24 @@ func (k *Range) plan(o *Options) (workload, error) {
 		settings:  k.settings(),
 	}
 	if k.Fill {
-		w.writes = k.describeWrites(o)
-		w.prepare = func(ctx context.Context, c *client.Client) error { return k.writeAll(ctx, c, o) }
+		w.writeNotice = k.describeWrites(o)
+		w.setUp = func(ctx context.Context, c *client.Client) error { return k.writeAll(ctx, c, o) }
 		w.clean = func(ctx context.Context, c *client.Client) ([]string, error) { return k.clean(ctx, c, o) }
 	}
 	return w, nil
 }
 
 func (k *Range) operation(o *Options, l *connPool, client int) loadgen.Op {
-	random, names := randomOf(client), k.names()
+	random, names := newClientRand(client), k.keyGenerator()
 	key := names.Append(nil, 0)
-	template, err := templateOf(&metasrvpb.RangeRequest{Header: o.readHeader(), Key: key}, key)
+	template, err := newRequestTemplate(&metasrvpb.RangeRequest{Header: o.readHeader(), Key: key}, key)
 	var resp loadgen.Response
 	return func(context.Context, uint64) error {
 		if err != nil {
 			return err
 		}
 		key = names.Append(key[:0], random.Uint64N(k.Keys))
-		if err := l.call(client, metasrvpb.Store_Range_FullMethodName, template.With(key), &resp); err != nil {
+		if err := l.call(client, metasrvpb.Store_Range_FullMethodName, template.Fill(key), &resp); err != nil {
 			return err
 		}
 		if resp.Size < k.ValueSize {
@@ -114,8 +114,8 @@ func (k *Range) operation(o *Options, l *connPool, client int) loadgen.Op {
 
 var errMissingKey = errors.New("the key does not exist")
 
-// templateOf encodes request as a template in which key can be substituted.
-func templateOf(request proto.Message, key []byte) (*loadgen.Template, error) {
+// newRequestTemplate encodes request as a template in which key can be substituted.
+func newRequestTemplate(request proto.Message, key []byte) (*loadgen.Template, error) {
 	b, err := proto.Marshal(request)
 	if err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func templateOf(request proto.Message, key []byte) (*loadgen.Template, error) {
 	return loadgen.NewTemplate(b, key)
 }
 
-// randomOf returns a new random number generator for the given client index.
-func randomOf(client int) *rand.Rand {
+// newClientRand returns a new random number generator for the given client index.
+func newClientRand(client int) *rand.Rand {
 	return rand.New(rand.NewPCG(rand.Uint64(), uint64(client)))
 }

@@ -27,11 +27,11 @@ type CreateTable struct {
 
 	// prefix is the table name prefix that is unique to this run.
 	prefix   string
-	names    loadgen.Keys
+	names    loadgen.KeyGenerator
 	template *loadgen.Template
 	nodes    *simulatedNodes
-	// placed, if not nil, is called for each created table. It must not keep its arguments.
-	placed func(name []byte, c *creation) error
+	// onCreated, if not nil, is called for each created table. It must not keep its arguments.
+	onCreated func(name []byte, c *createdTable) error
 }
 
 func (t *CreateTable) plan(o *Options) (workload, error) {
@@ -44,15 +44,15 @@ func (t *CreateTable) plan(o *Options) (workload, error) {
 		return workload{}, optionErrorf("--regions and --replicas must be at least 1")
 	}
 	t.prefix = "t" + strconv.FormatInt(time.Now().UnixMilli(), 36) + "_"
-	if err := t.encode(); err != nil {
+	if err := t.buildTemplate(); err != nil {
 		return workload{}, err
 	}
 	return workload{
-		writes:    t.describeWrites(o),
-		prepare:   t.prepare,
-		operation: t.operation,
-		clean:     func(ctx context.Context, c *client.Client) ([]string, error) { return t.clean(ctx, c, o) },
-		items:     "regions", perOperation: int(t.Regions),
+		writeNotice: t.describeWrites(o),
+		setUp:       t.setUpCluster,
+		operation:   t.operation,
+		clean:       func(ctx context.Context, c *client.Client) ([]string, error) { return t.clean(ctx, c, o) },
+		itemUnit:    "regions", itemsPerOp: int(t.Regions),
 		settings: map[string]any{"nodes": t.Nodes, "regions": t.Regions, "replicas": t.Replicas},
 	}, nil
 }
@@ -63,10 +63,10 @@ func (t *CreateTable) describeWrites(o *Options) string {
 		end = "and keeps them"
 	}
 	return fmt.Sprintf("Registers %d simulated datanodes, from id %d on, which stay registered. Creates tables %s.%s.%s… on them, %s.",
-		t.Nodes, firstNode, tableCatalog, TableSchema, t.prefix, end)
+		t.Nodes, firstNodeID, tableCatalog, TableSchema, t.prefix, end)
 }
 
-func (t *CreateTable) prepare(ctx context.Context, c *client.Client) error {
+func (t *CreateTable) setUpCluster(ctx context.Context, c *client.Client) error {
 	if err := checkNoRealDatanodes(ctx, c); err != nil {
 		return err
 	}
@@ -98,9 +98,9 @@ func (t *CreateTable) request(name string) *metasrvpb.CreateRequest {
 	}
 }
 
-// encode builds the CreateRequest template, in which only the table name varies.
-func (t *CreateTable) encode() error {
-	t.names = loadgen.NewKeys(t.prefix, 0)
+// buildTemplate builds the CreateRequest template, in which only the table name varies.
+func (t *CreateTable) buildTemplate() error {
+	t.names = loadgen.NewKeyGenerator(t.prefix, 0)
 	first := t.names.Append(nil, 0)
 	encoded, err := proto.Marshal(t.request(string(first)))
 	if err != nil {
@@ -112,24 +112,24 @@ func (t *CreateTable) encode() error {
 
 func (t *CreateTable) operation(l *connPool, client int) loadgen.Op {
 	var name []byte
-	var created creation
+	var created createdTable
 	creating, committing := loadgen.Response{Keep: true}, loadgen.Response{}
 	return func(_ context.Context, n uint64) error {
 		name = t.names.Append(name[:0], n)
-		if err := l.call(client, metasrvpb.Router_Create_FullMethodName, t.template.With(name), &creating); err != nil {
+		if err := l.call(client, metasrvpb.Router_Create_FullMethodName, t.template.Fill(name), &creating); err != nil {
 			return err
 		}
-		if err := created.read(creating.Bytes); err != nil {
+		if err := created.decode(creating.Bytes); err != nil {
 			return err
 		}
-		commit, err := created.commit(t.nodes.incarnation)
+		commit, err := created.encodeCommit(t.nodes.incarnation)
 		if err != nil {
 			return err
 		}
-		if err := l.call(client, metasrvpb.Catalog_CommitTable_FullMethodName, commit, &committing); err != nil || t.placed == nil {
+		if err := l.call(client, metasrvpb.Catalog_CommitTable_FullMethodName, commit, &committing); err != nil || t.onCreated == nil {
 			return err
 		}
-		return t.placed(name, &created)
+		return t.onCreated(name, &created)
 	}
 }
 
@@ -138,9 +138,9 @@ func (t *CreateTable) clean(ctx context.Context, c *client.Client, o *Options) (
 	if t.nodes == nil {
 		return nil, nil // setup failed, so no tables exist
 	}
-	defer t.nodes.end()
+	defer t.nodes.stopHeartbeats()
 	tables := fmt.Sprintf("tables %s.%s.%s…", tableCatalog, TableSchema, t.prefix)
-	left := []string{t.nodes.names()}
+	left := []string{t.nodes.describeRegistrations()}
 	if o.Keep {
 		return append(left, tables), nil
 	}

@@ -23,11 +23,11 @@ type Watch struct {
 	Watches int
 
 	timeout time.Duration
-	// seen holds one channel per client, which receives the revision of each watch event for that
-	// client's key.
-	seen []chan uint64
-	stop context.CancelFunc
-	work *errgroup.Group
+	// eventRevisions holds one channel per client, which receives the revision of each watch event
+	// for that client's key.
+	eventRevisions []chan uint64
+	stop           context.CancelFunc
+	work           *errgroup.Group
 }
 
 func (w *Watch) plan(o *Options) (workload, error) {
@@ -35,30 +35,30 @@ func (w *Watch) plan(o *Options) (workload, error) {
 	if w.Watches < 1 {
 		return workload{}, optionErrorf("--watches is %d; it must be at least 1", w.Watches)
 	}
-	if err := w.check(); err != nil {
+	if err := w.validate(); err != nil {
 		return workload{}, err
 	}
 	return workload{
-		writes:    w.describeWrites(o),
-		prepare:   func(ctx context.Context, c *client.Client) error { return w.prepare(ctx, c, o) },
-		operation: w.operation,
+		writeNotice: w.describeWrites(o),
+		setUp:       func(ctx context.Context, c *client.Client) error { return w.openWatches(ctx, c, o) },
+		operation:   w.operation,
 		clean: func(ctx context.Context, c *client.Client) ([]string, error) {
-			w.end()
+			w.stopWatches()
 			return w.clean(ctx, c, o)
 		},
-		items: "events", perOperation: w.Watches,
+		itemUnit: "events", itemsPerOp: w.Watches,
 		settings: map[string]any{"watches": w.Watches, "value_size": w.ValueSize, "prefix": w.Prefix},
 	}, nil
 }
 
-// prepare opens the watches.
-func (w *Watch) prepare(ctx context.Context, c *client.Client, o *Options) error {
+// openWatches opens the watches.
+func (w *Watch) openWatches(ctx context.Context, c *client.Client, o *Options) error {
 	if err := w.checkOverwrite(ctx, c, o); err != nil {
 		return err
 	}
 	for range o.Clients {
 		// A small buffer suffices, because each client waits for only one write at a time.
-		w.seen = append(w.seen, make(chan uint64, 16))
+		w.eventRevisions = append(w.eventRevisions, make(chan uint64, 16))
 	}
 	watching, stop := context.WithCancel(context.WithoutCancel(ctx))
 	w.stop, w.work = stop, &errgroup.Group{}
@@ -82,7 +82,7 @@ func (w *Watch) prepare(ctx context.Context, c *client.Client, o *Options) error
 	return nil
 }
 
-func (w *Watch) end() {
+func (w *Watch) stopWatches() {
 	if w.stop != nil {
 		w.stop()
 		_ = w.work.Wait() // no error is returned
@@ -94,7 +94,7 @@ func (w *Watch) end() {
 func (w *Watch) watch(ctx context.Context, c *client.Client, index int, open chan<- error) {
 	next, opened := uint64(0), false
 	for ctx.Err() == nil {
-		err := w.follow(ctx, c, index, &next, func() {
+		err := w.receiveEvents(ctx, c, index, &next, func() {
 			if !opened {
 				opened = true
 				open <- nil
@@ -107,11 +107,11 @@ func (w *Watch) watch(ctx context.Context, c *client.Client, index int, open cha
 		if errors.Is(err, metasrv.ErrCompacted) {
 			next = 0
 		}
-		loadgen.Sleep(ctx, searchPause)
+		loadgen.Sleep(ctx, discoveryRetryInterval)
 	}
 }
 
-func (w *Watch) follow(ctx context.Context, c *client.Client, index int, next *uint64, opened func()) error {
+func (w *Watch) receiveEvents(ctx context.Context, c *client.Client, index int, next *uint64, opened func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the stream
 	stream, err := c.Store().Watch(ctx, &metasrvpb.WatchRequest{
@@ -139,20 +139,20 @@ func (w *Watch) follow(ctx context.Context, c *client.Client, index int, next *u
 // watch number index.
 func (w *Watch) notifyClient(index int, kv *metasrvpb.KeyValue) {
 	number, err := strconv.Atoi(strings.TrimPrefix(string(kv.GetKey()), w.Prefix))
-	if err != nil || number >= len(w.seen) || number%w.Watches != index {
+	if err != nil || number >= len(w.eventRevisions) || number%w.Watches != index {
 		return
 	}
 	select {
-	case w.seen[number] <- kv.GetModRevision():
+	case w.eventRevisions[number] <- kv.GetModRevision():
 	default:
 	}
 }
 
-var errNotSeen = errors.New("the watch did not show the change in time")
+var errEventTimeout = errors.New("the watch did not show the change in time")
 
 func (w *Watch) operation(l *connPool, client int) loadgen.Op {
 	request := &metasrvpb.PutRequest{
-		Key: w.names().Append(nil, uint64(client)), Value: loadgen.RandomValue(w.ValueSize),
+		Key: w.keyGenerator().Append(nil, uint64(client)), Value: loadgen.RandomValue(w.ValueSize),
 	}
 	return func(ctx context.Context, _ uint64) error {
 		conn, linkCtx, done := l.conn(client)
@@ -165,12 +165,12 @@ func (w *Watch) operation(l *connPool, client int) loadgen.Op {
 		defer timer.Stop()
 		for {
 			select {
-			case revision := <-w.seen[client]:
+			case revision := <-w.eventRevisions[client]:
 				if revision >= written.GetHeader().GetRevision() {
 					return nil
 				}
 			case <-timer.C:
-				return errNotSeen
+				return errEventTimeout
 			case <-ctx.Done():
 				return ctx.Err()
 			}

@@ -51,7 +51,7 @@ func measureRequests(times map[string]samples) {
 	member := must(proc.Start(exec.Command(must(os.Executable()), "-member", dir+"/data"), proc.Config{Dir: dir, Name: "member"}))
 	defer member.Kill()
 	for !strings.HasPrefix(member.Output(), "127.0.0.1:") {
-		check(member.Running())
+		check(member.CheckRunning())
 		time.Sleep(50 * time.Millisecond)
 	}
 	addr := strings.TrimSpace(member.Output())
@@ -70,7 +70,7 @@ func measureRequests(times map[string]samples) {
 		before = after
 	}
 	load := func(request string, count uint64, m bench.Measurement) {
-		options := bench.Options{Clients: 256, Count: count, Timeout: time.Minute, Yes: true, Keep: true}
+		options := bench.Options{Clients: 256, Count: count, Timeout: time.Minute, Confirmed: true, Keep: true}
 		report := must(must(bench.Plan(request, m, options)).Run(ctx, cluster))
 		if len(report.Errors) > 0 {
 			panic(fmt.Sprint(request, ": ", report.Errors))

@@ -10,7 +10,7 @@ import (
 
 func TestLogKeepsTheLastLines(t *testing.T) {
 	const maxBytes = 1000
-	l := NewLog(maxBytes)
+	l := NewLogBuffer(maxBytes)
 	logger := slog.New(slog.NewTextHandler(l, nil))
 	for i := range 500 {
 		logger.Info("line", "number", i)
@@ -30,7 +30,7 @@ func TestLogKeepsTheLastLines(t *testing.T) {
 }
 
 func TestLogCutsLongLines(t *testing.T) {
-	l := NewLog(100)
+	l := NewLogBuffer(100)
 	line := append(bytes.Repeat([]byte("x"), 1000), '\n')
 	if n, err := l.Write(line); n != len(line) || err != nil {
 		t.Errorf("writing %d bytes returns %d, %v", len(line), n, err)
@@ -44,7 +44,7 @@ func TestLogCutsLongLines(t *testing.T) {
 }
 
 func BenchmarkLog(b *testing.B) {
-	l, line := NewLog(DefaultLogBytes), append(bytes.Repeat([]byte("x"), 200), '\n')
+	l, line := NewLogBuffer(DefaultLogBytes), append(bytes.Repeat([]byte("x"), 200), '\n')
 	for b.Loop() {
 		_, _ = l.Write(line)
 	}

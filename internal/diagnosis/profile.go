@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-// Stacks writes a text dump of all goroutines, with identical stacks merged. The stop-the-world
-// pause is short, regardless of the number of goroutines.
-func Stacks(w io.Writer) error { return pprof.Lookup("goroutine").WriteTo(w, 1) }
+// WriteStacks writes a text dump of all goroutines, with identical stacks merged. The
+// stop-the-world pause is short, regardless of the number of goroutines.
+func WriteStacks(w io.Writer) error { return pprof.Lookup("goroutine").WriteTo(w, 1) }
 
-// Profile writes the named runtime profile, such as "heap", in pprof format.
-func Profile(w io.Writer, name string) error {
+// WriteProfile writes the named runtime profile, such as "heap", in pprof format.
+func WriteProfile(w io.Writer, name string) error {
 	p := pprof.Lookup(name)
 	if p == nil {
 		return fmt.Errorf("Go has no profile %s", name) //nolint:staticcheck // a name
@@ -35,9 +35,9 @@ type Profiles struct {
 	Mutex []byte
 }
 
-// Watch records CPU and mutex profiles for the given duration, or until ctx is done. It fails if
-// another CPU profile is running.
-func Watch(ctx context.Context, duration time.Duration) (Profiles, error) {
+// RecordProfiles records CPU and mutex profiles for the given duration, or until ctx is done. It
+// fails if another CPU profile is running.
+func RecordProfiles(ctx context.Context, duration time.Duration) (Profiles, error) {
 	var cpu, mutex bytes.Buffer
 	if err := pprof.StartCPUProfile(&cpu); err != nil {
 		return Profiles{}, err
@@ -54,10 +54,10 @@ func Watch(ctx context.Context, duration time.Duration) (Profiles, error) {
 	}
 	runtime.SetMutexProfileFraction(before)
 	pprof.StopCPUProfile()
-	err := Profile(&mutex, "mutex")
+	err := WriteProfile(&mutex, "mutex")
 	return Profiles{CPU: cpu.Bytes(), Mutex: mutex.Bytes()}, err
 }
 
-// Blocks reports whether the block profile contains samples. metasrv never enables that profile,
-// but a program that embeds the server may.
-func Blocks() bool { return pprof.Lookup("block").Count() > 0 }
+// BlockProfileEnabled reports whether the block profile contains samples. metasrv never enables
+// that profile, but a program that embeds the server may.
+func BlockProfileEnabled() bool { return pprof.Lookup("block").Count() > 0 }

@@ -21,13 +21,13 @@ func TestWatch(t *testing.T) {
 	}
 	ended := make(chan result, 1)
 	go func() {
-		w, err := Watch(ctx, time.Hour)
+		w, err := RecordProfiles(ctx, time.Hour)
 		ended <- result{w, err}
 	}()
 	for runtime.SetMutexProfileFraction(-1) != mutexProfileFraction {
 		runtime.Gosched()
 	}
-	if _, err := Watch(ctx, 0); err == nil || !strings.Contains(err.Error(), "already in use") {
+	if _, err := RecordProfiles(ctx, 0); err == nil || !strings.Contains(err.Error(), "already in use") {
 		t.Errorf("two CPU profiles at a time succeed (error: %v)", err)
 	}
 	cancel()
@@ -41,7 +41,7 @@ func TestWatch(t *testing.T) {
 }
 
 func TestLook(t *testing.T) {
-	s := Look(t.TempDir(), "/missing")
+	s := ReadSystem(t.TempDir(), "/missing")
 	if s.CPUs == 0 || s.MemoryBytes == 0 || s.Go != runtime.Version() {
 		t.Errorf("the facts are %+v", s)
 	}

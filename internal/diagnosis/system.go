@@ -49,8 +49,9 @@ type Disk struct {
 	Error      string `json:"error,omitempty"`
 }
 
-// Look collects information about this process, its host, and the disk space of the given folders.
-func Look(folders ...string) System {
+// ReadSystem collects information about this process, its host, and the disk space of the given
+// folders.
+func ReadSystem(folders ...string) System {
 	s := System{
 		Time: time.Now().UTC(), PID: os.Getpid(), Go: runtime.Version(), Build: map[string]string{}, OS: runtime.GOOS, Arch: runtime.GOARCH,
 		CPUs: runtime.NumCPU(), GoMaxProcs: runtime.GOMAXPROCS(0), Goroutines: runtime.NumGoroutine(),
@@ -78,12 +79,12 @@ func Look(folders ...string) System {
 		}
 	}
 	for _, folder := range folders {
-		s.Disks = append(s.Disks, diskOf(folder))
+		s.Disks = append(s.Disks, diskUsage(folder))
 	}
 	return s
 }
 
-func diskOf(folder string) Disk {
+func diskUsage(folder string) Disk {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(folder, &st); err != nil {
 		return Disk{Folder: folder, Error: err.Error()}

@@ -11,8 +11,8 @@ import (
 // must be detected.
 const maxSchedules = "2000"
 
-// randomScheduleFences lists the safety checks that -random removes. Each removal must make some random
-// fault schedule fail.
+// randomScheduleFences lists the safety checks that -random removes. Each removal must make some
+// random fault schedule fail.
 var randomScheduleFences = []fence{
 	{
 		name: "a restored region waits until its replicas are compared",
@@ -37,8 +37,8 @@ var randomScheduleFences = []fence{
 // output of TestRegions.
 var failurePattern = regexp.MustCompile(`(?s)(seed (\d+): [^\n]*).* (\d+) schedules from seed`)
 
-// runRandomSchedules removes each check in randomScheduleFences, and prints how many random schedules passed before
-// one failed.
+// runRandomSchedules removes each check in randomScheduleFences, and prints how many random
+// schedules passed before one failed.
 func runRandomSchedules(ctx context.Context, out io.Writer) error {
 	for _, f := range randomScheduleFences {
 		f.module, f.pkg, f.test = ".", "./server/regionsim", "TestRegions"

@@ -46,8 +46,8 @@ type Cluster struct {
 	Leader *metasrvpb.StatusResponse
 	// Members lists all members, including the leader.
 	Members []Member
-	// Faults are the problems that the caller detected itself, such as unreachable members.
-	Faults []Problem
+	// ProbeProblems are the problems that the caller detected itself, such as unreachable members.
+	ProbeProblems []Problem
 	// Stats holds the cluster-wide node and region counts, or nil if they are unavailable.
 	Stats *metasrvpb.StatsResponse
 }
@@ -64,11 +64,11 @@ type Member struct {
 
 // Evaluate returns the health status of a cluster.
 func Evaluate(c Cluster) Status {
-	v := Status{State: Healthy, MemberFailures: c.memberFailures(), Problems: []string{}, Notices: c.notices()}
-	for _, p := range c.Reported() {
+	v := Status{State: Healthy, MemberFailures: c.toleratedMemberFailures(), Problems: []string{}, Notices: c.notices()}
+	for _, p := range c.ReportedProblems() {
 		v.Problems = append(v.Problems, p.GetText())
 	}
-	for _, p := range slices.Concat(c.Faults, c.unreadyProblems(), c.writeRefusals(), leaderProblems(c.Leader), regionProblems(c.Stats)) {
+	for _, p := range slices.Concat(c.ProbeProblems, c.unreadyProblems(), c.writeBlockingProblems(), leaderProblems(c.Leader), regionProblems(c.Stats)) {
 		v.Problems = append(v.Problems, p.String())
 	}
 	if c.Stats != nil {
@@ -83,9 +83,9 @@ func Evaluate(c Cluster) Status {
 	return v
 }
 
-// memberFailures returns the number of further voter failures that the cluster tolerates without
-// losing quorum.
-func (c *Cluster) memberFailures() int {
+// toleratedMemberFailures returns the number of further voter failures that the cluster tolerates
+// without losing quorum.
+func (c *Cluster) toleratedMemberFailures() int {
 	voters, ready := 0, 0
 	for _, m := range c.Members {
 		if !m.Voter {
@@ -109,8 +109,8 @@ func (c *Cluster) unreadyProblems() (problems []Problem) {
 		switch s := m.Status; {
 		case s.GetWaitsFor() != "" && hasTLSProblem(s.GetProblems()), hasProblem(c.Leader.GetProblems(), KindPeerTLS, m.ID), IsAuthMissing(c.Leader.GetProblems(), m.ID): // already reported as a TLS or auth problem
 		case s.GetWaitsFor() != "":
-			problems = append(problems, MemberWaits(m.ID, s.GetWaitsFor()))
-		case s.GetLeader() == nil || s.GetDiskFull() != "" || KeepsEntries(s.GetProblems(), m.ID): // already reported as another problem
+			problems = append(problems, MemberNotJoined(m.ID, s.GetWaitsFor()))
+		case s.GetLeader() == nil || s.GetDiskFull() != "" || HasLogConflict(s.GetProblems(), m.ID): // already reported as another problem
 		case s.GetNotReady() != "":
 			problems = append(problems, MemberNotReady(m.ID, s.GetNotReady(), m.Voter))
 		}
@@ -134,13 +134,13 @@ func (c *Cluster) notices() []string {
 	return notices
 }
 
-// writeRefusals returns the problems that block writes: diverged states and full disks. A full disk
-// is listed once, even if several members report it.
-func (c *Cluster) writeRefusals() (problems []Problem) {
+// writeBlockingProblems returns the problems that block writes: diverged states and full disks. A
+// full disk is listed once, even if several members report it.
+func (c *Cluster) writeBlockingProblems() (problems []Problem) {
 	split, shortage := "", ""
 	for _, m := range c.Members {
 		split = cmp.Or(split, m.Status.GetSplit())
-		if full := m.Status.GetDiskFull(); !namesDisk(full, m.ID) {
+		if full := m.Status.GetDiskFull(); !mentionsDiskOf(full, m.ID) {
 			shortage = cmp.Or(shortage, full)
 		}
 	}
@@ -151,15 +151,15 @@ func (c *Cluster) writeRefusals() (problems []Problem) {
 		problems = append(problems, DiskFull(shortage))
 	}
 	for _, m := range c.Members {
-		if full := m.Status.GetDiskFull(); namesDisk(full, m.ID) && !namesDisk(shortage, m.ID) {
+		if full := m.Status.GetDiskFull(); mentionsDiskOf(full, m.ID) && !mentionsDiskOf(shortage, m.ID) {
 			problems = append(problems, DiskFull(full))
 		}
 	}
 	return problems
 }
 
-// namesDisk reports whether a disk-full message refers to the given member.
-func namesDisk(full, member string) bool {
+// mentionsDiskOf reports whether a disk-full message refers to the given member.
+func mentionsDiskOf(full, member string) bool {
 	return strings.Contains(full, "the disk of member "+member+" is full")
 }
 
@@ -172,7 +172,7 @@ func leaderProblems(s *metasrvpb.StatusResponse) (problems []Problem) {
 	case s.GetQuarantined():
 		problems = append(problems, Quarantined(s.GetHeader().GetClusterId()))
 	case !s.GetLeaderReady():
-		problems = append(problems, TakingOver(s.GetMember().GetId()))
+		problems = append(problems, LeaderNotReady(s.GetMember().GetId()))
 	case s.GetFailoverPaused() != "":
 		problems = append(problems, FailoverPaused(s.GetFailoverPaused()))
 	}

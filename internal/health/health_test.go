@@ -27,11 +27,11 @@ func TestEvaluate(t *testing.T) {
 			Leader: leader, Members: members(leader, ready, ready, ready, ready), Stats: &metasrvpb.StatsResponse{DatanodeFailures: proto.Uint32(1)},
 		},
 		"degraded; no more member may fail": {Leader: leader, Members: members(leader, ready, old)},
-		"degraded; 1 more member may fail":  {Leader: leader, Members: members(leader, ready, ready, ready, nil), Faults: []Problem{MemberSilent("m5", time.Minute)}},
+		"degraded; 1 more member may fail":  {Leader: leader, Members: members(leader, ready, ready, ready, nil), ProbeProblems: []Problem{MemberSilent("m5", time.Minute)}},
 		"degraded; 1 more member may fail, and no more datanode may fail": {
 			Leader: leader, Members: members(leader, ready, ready), Stats: &metasrvpb.StatsResponse{ShortRegions: 2, DatanodeFailures: proto.Uint32(0)},
 		},
-		"unavailable": {Members: members(nil, nil, &metasrvpb.StatusResponse{NotReady: "no leader"}), Faults: []Problem{NoLeader()}},
+		"unavailable": {Members: members(nil, nil, &metasrvpb.StatusResponse{NotReady: "no leader"}), ProbeProblems: []Problem{NoLeader()}},
 	} {
 		if got := Evaluate(c).String(); got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -9,21 +9,21 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// Correction indicates whether the scheduler will fix a placement rule violation automatically, or
-// what prevents it.
-type Correction int
+// CorrectionMode indicates whether the scheduler will fix a placement rule violation automatically,
+// or what prevents it.
+type CorrectionMode int
 
 // The first three values are the modes of the "rules" policy. The last two mean that the scheduler
 // is paused, or that the table is excluded from moves.
 const (
-	CorrectionAuto Correction = iota
+	CorrectionAuto CorrectionMode = iota
 	CorrectionAdvised
 	CorrectionOff
 	CorrectionPaused
 	CorrectionExcluded
 )
 
-func (c Correction) remedy() string {
+func (c CorrectionMode) remedy() string {
 	switch c {
 	case CorrectionAdvised:
 		return "The policy rules only advises. Look at its decisions: metactl decision list --policy rules. Then approve each: metactl decision approve ID"
@@ -41,7 +41,7 @@ func (c Correction) remedy() string {
 // RuleViolated returns the problem of n regions that violate a placement rule. region is an
 // example, and obstacle explains why it can't comply, or is "". others maps further violated rules
 // to their region counts.
-func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle string, others map[string]uint64, c Correction) Problem {
+func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle string, others map[string]uint64, c CorrectionMode) Problem {
 	text := fmt.Sprintf("the placement rule %q is violated by %s, such as %s", rule, plural(n, "region"), region)
 	remedy := c.remedy()
 	if obstacle != "" {
@@ -61,7 +61,7 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 // NodesOverbooked returns the problem of a datanode whose reserved throughput exceeds its capacity.
 // more is the number of other overbooked datanodes. someExcluded is true if any table is excluded
 // from moves.
-func NodesOverbooked(node metasrv.NodeID, more int, c Correction, someExcluded bool) Problem {
+func NodesOverbooked(node metasrv.NodeID, more int, c CorrectionMode, someExcluded bool) Problem {
 	text := fmt.Sprintf("tables reserve more throughput on node %d than it can serve", node)
 	if more > 0 {
 		text += ". The same holds for " + plural(uint64(more), "more node")

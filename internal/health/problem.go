@@ -18,18 +18,18 @@ type Problem struct {
 // systemd commands that the suggested fixes quote. They assume that metasrv was installed from a
 // package.
 const (
-	startMember   = "systemctl start metasrv"
-	stopMember    = "systemctl stop metasrv"
-	restartMember = "systemctl restart metasrv"
-	disableMember = "systemctl disable --now metasrv"
+	cmdStartMember   = "systemctl start metasrv"
+	cmdStopMember    = "systemctl stop metasrv"
+	cmdRestartMember = "systemctl restart metasrv"
+	cmdDisableMember = "systemctl disable --now metasrv"
 )
 
 // Commands that wait for a healthy cluster, as quoted in suggested fixes. One hour is the maximum
 // lease duration.
 const (
-	awaitElection = "metactl status --wait 1m"
-	awaitCatchUp  = "metactl status --wait 10m"
-	awaitLease    = "metactl status --wait 1h"
+	cmdAwaitElection = "metactl status --wait 1m"
+	cmdAwaitCatchUp  = "metactl status --wait 10m"
+	cmdAwaitLease    = "metactl status --wait 1h"
 )
 
 func (p Problem) String() string {
@@ -46,23 +46,23 @@ func (p Problem) String() string {
 func MemberSilent(id string, silent time.Duration) Problem {
 	return Problem{
 		fmt.Sprintf("member %s has not responded for %s", id, silent.Round(time.Second)),
-		fmt.Sprintf("Start it on its machine: %s. If it is lost, replace it: metactl member remove %s", startMember, id),
+		fmt.Sprintf("Start it on its machine: %s. If it is lost, replace it: metactl member remove %s", cmdStartMember, id),
 	}
 }
 
-// MemberUnreached describes a member whose status probe failed with the message failure. It
+// MemberUnreachable describes a member whose status probe failed with the message failure. It
 // suggests removing the member only if hasLeader is true, because removal needs a leader.
-func MemberUnreached(id, failure string, hasLeader bool) Problem {
-	fix := fmt.Sprintf("Start member %s on its machine: %s. If it runs, look at the firewalls and proxies before that address", id, startMember)
+func MemberUnreachable(id, failure string, hasLeader bool) Problem {
+	fix := fmt.Sprintf("Start member %s on its machine: %s. If it runs, look at the firewalls and proxies before that address", id, cmdStartMember)
 	if hasLeader {
 		fix += ". If it is lost, replace it: metactl member remove " + id
 	}
 	return Problem{failure, fix}
 }
 
-// EndpointSilent describes an unresponsive endpoint whose member id is unknown.
-func EndpointSilent(failure string) Problem {
-	return Problem{failure, "Start the member there: " + startMember + ". Or correct --endpoints or METACTL_ENDPOINTS"}
+// EndpointUnreachable describes an unresponsive endpoint whose member id is unknown.
+func EndpointUnreachable(failure string) Problem {
+	return Problem{failure, "Start the member there: " + cmdStartMember + ". Or correct --endpoints or METACTL_ENDPOINTS"}
 }
 
 // EndpointUnknown describes an unresponsive endpoint that is not in the member list. members lists
@@ -80,12 +80,12 @@ func statusCommand(endpoints ...string) string {
 	return "metactl status --endpoints " + strings.Join(endpoints, ",")
 }
 
-// MemberUnknown describes a member that has not published its client address yet.
-func MemberUnknown(id string) Problem {
+// MemberAddressUnknown describes a member that has not published its client address yet.
+func MemberAddressUnknown(id string) Problem {
 	return Problem{
 		fmt.Sprintf("member %s has not told the cluster its address yet", id),
 		fmt.Sprintf("Start it on its machine: %s. If it has just started, wait: %s. If it is lost: metactl member remove %s",
-			startMember, awaitElection, id),
+			cmdStartMember, cmdAwaitElection, id),
 	}
 }
 
@@ -97,23 +97,23 @@ func MemberNotReady(id, reason string, voter bool) Problem {
 	}
 	return Problem{
 		fmt.Sprintf("member %s is not ready: %s", id, reason),
-		fix + ": " + awaitCatchUp + ". If that lasts, look at its log and its metrics: metactl debug bundle",
+		fix + ": " + cmdAwaitCatchUp + ". If that lasts, look at its log and its metrics: metactl debug bundle",
 	}
 }
 
-// MemberWaits describes a running member that has not joined the cluster. reason is what the member
-// is waiting for.
-func MemberWaits(id, reason string) Problem {
+// MemberNotJoined describes a running member that has not joined the cluster. reason is what the
+// member is waiting for.
+func MemberNotJoined(id, reason string) Problem {
 	description := fmt.Sprintf("member %s takes no part in the cluster: it waits for %s", id, reason)
-	if namesCommand(reason) {
-		return Problem{description, "If it is not needed, stop it on its machine: " + disableMember}
+	if needsOperatorCommand(reason) {
+		return Problem{description, "If it is not needed, stop it on its machine: " + cmdDisableMember}
 	}
-	return Problem{description, "To add it to this cluster, set its initial-cluster-state to existing, and start it again: " + restartMember}
+	return Problem{description, "To add it to this cluster, set its initial-cluster-state to existing, and start it again: " + cmdRestartMember}
 }
 
-// namesCommand reports whether a member's wait reason asks the operator to run a metactl command.
-// If not, the member is waiting for the other initial members.
-func namesCommand(reason string) bool { return strings.Contains(reason, "Run: metactl ") }
+// needsOperatorCommand reports whether a member's wait reason asks the operator to run a metactl
+// command. If not, the member is waiting for the other initial members.
+func needsOperatorCommand(reason string) bool { return strings.Contains(reason, "Run: metactl ") }
 
 // NotPromoted describes a non-voter that is ready for promotion. It is only a notice, because
 // permanent non-voters are allowed.
@@ -134,10 +134,10 @@ func MemberWithoutLeader(id, endpoint, raftAddr, leader string) Problem {
 	}
 }
 
-// MemberClaimed describes a process that another cluster lists as its member. claim is the
+// ClaimedByOtherCluster describes a process that another cluster lists as its member. claim is the
 // process's own message, which includes the fix.
-func MemberClaimed(claim string) Problem {
-	return Problem{claim, "To stop a member, run on its machine: " + stopMember}
+func ClaimedByOtherCluster(claim string) Problem {
+	return Problem{claim, "To stop a member, run on its machine: " + cmdStopMember}
 }
 
 // ClustersMixed describes two endpoints that belong to different clusters.
@@ -176,49 +176,49 @@ func IncarnationsMixed(cluster uint64, one, other Incarnation) Problem {
 func NoLeader() Problem {
 	return Problem{
 		"the cluster has no metasrv leader: writes and heartbeats fail until a majority of the members is up and connected",
-		"Start those that don't respond, each on its machine: " + startMember + ". If their disks are lost: metasrv recover",
+		"Start those that don't respond, each on its machine: " + cmdStartMember + ". If their disks are lost: metasrv recover",
 	}
 }
 
-// LeaderUnreached describes a metasrv leader that exists, but has not responded to the caller.
-func LeaderUnreached(description string) Problem {
+// LeaderUnreachable describes a metasrv leader that exists, but has not responded to the caller.
+func LeaderUnreachable(description string) Problem {
 	return Problem{description, "Look at the network between this machine and the leader. If the leader is slow: metactl status --timeout 30s"}
 }
 
-// Waiting describes a member that can't bootstrap or join yet, while no leader is known. reason is
-// what the member is waiting for.
-func Waiting(id, reason string) Problem {
-	if namesCommand(reason) { // a joining member; its cluster may have a leader
-		return MemberWaits(id, reason)
+// BootstrapPending describes a member that can't bootstrap or join yet, while no leader is known.
+// reason is what the member is waiting for.
+func BootstrapPending(id, reason string) Problem {
+	if needsOperatorCommand(reason) { // a joining member; its cluster may have a leader
+		return MemberNotJoined(id, reason)
 	}
 	return Problem{
 		fmt.Sprintf("the cluster has no metasrv leader yet: %s waits for %s", id, reason),
 		fmt.Sprintf("Start the members of --initial-cluster that don't run, each on its machine: %s. "+
-			"Or correct what the member names. Then wait: %s", startMember, awaitElection),
+			"Or correct what the member names. Then wait: %s", cmdStartMember, cmdAwaitElection),
 	}
 }
 
-// TakingOver describes a new metasrv leader that doesn't serve yet.
-func TakingOver(id string) Problem {
-	return Problem{id + " is taking over as metasrv leader", "That takes some seconds. Wait for it: " + awaitElection}
+// LeaderNotReady describes a new metasrv leader that doesn't serve yet.
+func LeaderNotReady(id string) Problem {
+	return Problem{id + " is taking over as metasrv leader", "That takes some seconds. Wait for it: " + cmdAwaitElection}
 }
 
-// Starting describes a member that can't report the cluster's health, because it is starting or
-// stopping.
-func Starting() Problem {
-	return Problem{"the member is starting or stopping", "Ask another member, or wait: " + awaitCatchUp}
+// MemberStarting describes a member that can't report the cluster's health, because it is starting
+// or stopping.
+func MemberStarting() Problem {
+	return Problem{"the member is starting or stopping", "Ask another member, or wait: " + cmdAwaitCatchUp}
 }
 
-// MembersUnread describes a failure to read the member list.
-func MembersUnread() Problem {
+// MemberListUnavailable describes a failure to read the member list.
+func MemberListUnavailable() Problem {
 	return Problem{
 		"the list of the members could not be read, so only the endpoints were asked",
 		"Give it more time: metactl status --timeout 30s",
 	}
 }
 
-// TotalsUnread describes a failed Stats call to the metasrv leader.
-func TotalsUnread(err error) Problem {
+// StatsUnavailable describes a failed Stats call to the metasrv leader.
+func StatsUnavailable(err error) Problem {
 	return Problem{"the totals of the cluster could not be read: " + err.Error(), "Give it more time: metactl status --timeout 30s"}
 }
 
@@ -236,7 +236,7 @@ func StatesDiffer(cause string) Problem {
 // message, which identifies the members.
 func DiskFull(full string) Problem {
 	return Problem{full, fmt.Sprintf("If no space can be made, move the data folder to a larger disk, on the member's machine: "+
-		"%s && mv DATA-DIR NEW-DIR. Then change data-dir in its configuration, and start it: %s", stopMember, startMember)}
+		"%s && mv DATA-DIR NEW-DIR. Then change data-dir in its configuration, and start it: %s", cmdStopMember, cmdStartMember)}
 }
 
 // Quarantined describes a restored or recovered cluster that awaits the operator's confirmation.
@@ -273,17 +273,17 @@ func FailoverPaused(reason string) Problem {
 // LeaseWait describes regions that can't fail over until a datanode's lease expires. Its argument
 // is a message with the datanode and the time.
 func LeaseWait(wait string) Problem {
-	return Problem{wait, "Start that datanode again, and it serves them at once. Otherwise wait: " + awaitLease}
+	return Problem{wait, "Start that datanode again, and it serves them at once. Otherwise wait: " + cmdAwaitLease}
 }
 
 // GroupUnhealthy describes a group that can't be written, or that has nodes out of sync.
 func GroupUnhealthy(description string) Problem {
-	return Problem{description, "Start its nodes, and look at their logs. Who writes, and who is in sync: metactl group list. Then wait for them: " + awaitCatchUp}
+	return Problem{description, "Start its nodes, and look at their logs. Who writes, and who is in sync: metactl group list. Then wait for them: " + cmdAwaitCatchUp}
 }
 
-// BackupOld describes overdue scheduled backups. last is the time of the last successful backup, or
-// zero if there is none.
-func BackupOld(store string, last time.Time) Problem {
+// BackupOverdue describes overdue scheduled backups. last is the time of the last successful
+// backup, or zero if there is none.
+func BackupOverdue(store string, last time.Time) Problem {
 	description := "no good backup is known in " + store
 	if !last.IsZero() {
 		description = fmt.Sprintf("the last good backup in %s is from %s", store, last.Format("2006-01-02 15:04:05 MST"))
@@ -295,35 +295,35 @@ func BackupOld(store string, last time.Time) Problem {
 	}
 }
 
-// ProcedureStandsStill describes a move, a drain or a removal that makes no progress.
-func ProcedureStandsStill(id uint64, still time.Duration) Problem {
+// ProcedureStalled describes a move, a drain or a removal that makes no progress.
+func ProcedureStalled(id uint64, still time.Duration) Problem {
 	return Problem{
 		fmt.Sprintf("procedure %d has made no progress for %s", id, still.Round(time.Minute)),
 		fmt.Sprintf("What it waits for: metactl procedure get %d. To take its changes back: metactl procedure cancel %d", id, id),
 	}
 }
 
-// CertificateEnds describes a member's certificate that expires soon.
-func CertificateEnds(member string, ports []string, end time.Time) Problem {
+// CertificateExpires describes a member's certificate that expires soon.
+func CertificateExpires(member string, ports []string, end time.Time) Problem {
 	return Problem{
-		fmt.Sprintf("the certificate of member %s for its %s ends at %s", member, listOfPorts(ports), formatTime(end)),
+		fmt.Sprintf("the certificate of member %s for its %s ends at %s", member, formatPorts(ports), formatTime(end)),
 		fmt.Sprintf("Renew it, and copy the files to the member: metactl cert create-member %s --renew", member),
 	}
 }
 
-// CAEnds describes a trusted CA that expires soon. The message omits the member id, so that all
+// CAExpires describes a trusted CA that expires soon. The message omits the member id, so that all
 // members produce identical text.
-func CAEnds(ports []string, end time.Time) Problem {
+func CAExpires(ports []string, end time.Time) Problem {
 	return Problem{
-		fmt.Sprintf("the CA for the %s of the members ends at %s", listOfPorts(ports), formatTime(end)),
+		fmt.Sprintf("the CA for the %s of the members ends at %s", formatPorts(ports), formatTime(end)),
 		"Create a new CA, and have all members trust both before you change to it: metactl cert create-ca --dir new",
 	}
 }
 
 func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }
 
-// listOfPorts returns "peer port", or "client and peer ports".
-func listOfPorts(ports []string) string {
+// formatPorts returns "peer port", or "client and peer ports".
+func formatPorts(ports []string) string {
 	text := strings.Join(ports, " and ") + " port"
 	if len(ports) > 1 {
 		text += "s"

@@ -14,12 +14,12 @@ const (
 	NeedsCA
 	// NeedsPlaintext means that the caller uses TLS, and the member doesn't.
 	NeedsPlaintext
-	// CallerExpired means that the certificate of the caller has expired.
-	CallerExpired
-	// MemberExpired means that the certificate of the member has expired.
-	MemberExpired
-	// OtherHosts means that the member's certificate is not valid for the dialled host.
-	OtherHosts
+	// CallerCertExpired means that the certificate of the caller has expired.
+	CallerCertExpired
+	// MemberCertExpired means that the certificate of the member has expired.
+	MemberCertExpired
+	// CertHostMismatch means that the member's certificate is not valid for the dialled host.
+	CertHostMismatch
 	// MemberLacksAuth means that the member runs without --auth, which the cluster requires.
 	MemberLacksAuth
 	// NotAMember means that another program responds at the endpoint.
@@ -40,14 +40,14 @@ func CallerRefused(id, failure string, why Refusal) Problem {
 		fix = "Ask with the CA of its certificate: metactl status --cacert FILE"
 	case NeedsPlaintext:
 		fix = "Ask in plaintext: metactl status --cacert= --cert= --key="
-	case CallerExpired:
+	case CallerCertExpired:
 		fix = "To renew it: metactl cert create-client NAME --renew"
-	case MemberExpired:
+	case MemberCertExpired:
 		fix = "To renew it: " + renew + ". Then copy the files to the member"
-	case OtherHosts:
+	case CertHostMismatch:
 		fix = "Name all hosts of the member: " + renew + " --host HOSTS. Then copy the files to the member"
 	case MemberLacksAuth:
-		fix = "Add --auth to its settings, and restart it on its machine: " + restartMember
+		fix = "Add --auth to its settings, and restart it on its machine: " + cmdRestartMember
 	case NotAMember:
 		fix = "Name the gRPC address of a member: " + statusCommand("HOST:PORT")
 	}

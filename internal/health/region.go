@@ -14,7 +14,7 @@ func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 		p.fix += ". Only if the rows are gone there, restore the tables from a backup of the database"
 		return p
 	}
-	fix := remedy(r, n)
+	fix := remedyText(r, n)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE {
 		fix += ". If that disk is lost for good, restore the tables from a backup of the database, or drop them"
 	}
@@ -23,7 +23,7 @@ func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 
 // RegionsUnserved describes n regions that can't accept writes and can't fail over.
 func RegionsUnserved(n uint64, r *metasrvpb.RegionRemedy) Problem {
-	fix := remedy(r, n)
+	fix := remedyText(r, n)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK {
 		fix = keepDiskAdvice(r, n)
 	}
@@ -32,15 +32,15 @@ func RegionsUnserved(n uint64, r *metasrvpb.RegionRemedy) Problem {
 
 // keepDiskAdvice returns the advice for a disk that may have the only complete replica of a region.
 func keepDiskAdvice(r *metasrvpb.RegionRemedy, regions uint64) string {
-	return withOthers(fmt.Sprintf("Look at the log of node %d, and free or repair its disk. Keep its data, which may be the only complete copy. %s",
-		r.GetNodeId(), awaitRegions), r, regions)
+	return withRemainingRegionsHint(fmt.Sprintf("Look at the log of node %d, and free or repair its disk. Keep its data, which may be the only complete copy. %s",
+		r.GetNodeId(), awaitRegionsAdvice), r, regions)
 }
 
 // RegionsUnderReplicated describes n regions with too few in-sync replicas. needed is true if an
 // unavailable region may depend on the node in r. In that case the advice never suggests replacing
 // the node's disk, or a drain, which could not finish.
 func RegionsUnderReplicated(n uint64, r *metasrvpb.RegionRemedy, needed bool) Problem {
-	fix := remedy(r, n)
+	fix := remedyText(r, n)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK && needed {
 		fix = keepDiskAdvice(r, n)
 	}
@@ -62,27 +62,27 @@ func regionProblems(s *metasrvpb.StatsResponse) (problems []Problem) {
 	}
 	if short > 0 {
 		node := s.GetShortRemedy().GetNodeId()
-		needed := mayNeed(node, unserved, s.GetUnservedRemedy()) || mayNeed(node, lost, s.GetLostRemedy())
+		needed := mayDependOnNode(node, unserved, s.GetUnservedRemedy()) || mayDependOnNode(node, lost, s.GetLostRemedy())
 		problems = append(problems, RegionsUnderReplicated(short, s.GetShortRemedy(), needed))
 	}
 	return problems
 }
 
-// mayNeed reports whether any of the given number of regions may depend on node. It is
+// mayDependOnNode reports whether any of the given number of regions may depend on node. It is
 // conservative: if r doesn't cover all the regions, the rest may depend on any node.
-func mayNeed(node, regions uint64, r *metasrvpb.RegionRemedy) bool {
+func mayDependOnNode(node, regions uint64, r *metasrvpb.RegionRemedy) bool {
 	return regions > 0 && (r.GetNodeId() == node || r.GetRegions() < regions)
 }
 
-// remedy returns the operator advice for the given number of regions. r is the action that fixes
-// the most regions.
-func remedy(r *metasrvpb.RegionRemedy, regions uint64) string {
-	return withOthers(stepText(r), r, regions)
+// remedyText returns the operator advice for the given number of regions. r is the action that
+// fixes the most regions.
+func remedyText(r *metasrvpb.RegionRemedy, regions uint64) string {
+	return withRemainingRegionsHint(stepText(r), r, regions)
 }
 
-// withOthers appends to text a hint for listing the remaining regions, if r fixes only some of
-// them.
-func withOthers(text string, r *metasrvpb.RegionRemedy, regions uint64) string {
+// withRemainingRegionsHint appends to text a hint for listing the remaining regions, if r fixes
+// only some of them.
+func withRemainingRegionsHint(text string, r *metasrvpb.RegionRemedy, regions uint64) string {
 	const list = "metactl region list --problem"
 	switch {
 	case text == "": // unknown action, from another release
@@ -93,21 +93,21 @@ func withOthers(text string, r *metasrvpb.RegionRemedy, regions uint64) string {
 	return text
 }
 
-// awaitRegions ends advice that requires manual work on a datanode, for which metactl has no
+// awaitRegionsAdvice ends advice that requires manual work on a datanode, for which metactl has no
 // command.
-const awaitRegions = "Then wait for the regions: " + awaitCatchUp
+const awaitRegionsAdvice = "Then wait for the regions: " + cmdAwaitCatchUp
 
 // stepText formats r's action as operator advice. It returns "" for an unknown action.
 func stepText(r *metasrvpb.RegionRemedy) string {
 	node, region := r.GetNodeId(), metasrv.RegionID(r.GetRegionId())
 	switch r.GetStep() {
 	case metasrvpb.RegionStep_REGION_STEP_START_NODE:
-		return fmt.Sprintf("Start node %d again, with its data folder. %s", node, awaitRegions)
+		return fmt.Sprintf("Start node %d again, with its data folder. %s", node, awaitRegionsAdvice)
 	case metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE:
 		if r.GetStorageUuid() == "" {
-			return fmt.Sprintf("Put the latest state of its disk back on node %d. %s", node, awaitRegions)
+			return fmt.Sprintf("Put the latest state of its disk back on node %d. %s", node, awaitRegionsAdvice)
 		}
-		return fmt.Sprintf("Start node %d again with the disk that it had before, storage %s. %s", node, r.GetStorageUuid(), awaitRegions)
+		return fmt.Sprintf("Start node %d again with the disk that it had before, storage %s. %s", node, r.GetStorageUuid(), awaitRegionsAdvice)
 	case metasrvpb.RegionStep_REGION_STEP_MEND_DISK:
 		return fmt.Sprintf("Look at the log of node %d, and free or replace its disk. To move its replicas away: metactl node drain %d", node, node)
 	case metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA:
@@ -118,12 +118,12 @@ func stepText(r *metasrvpb.RegionRemedy) string {
 		return fmt.Sprintf("Restore the tables from a backup of the database. One region is %s: metactl region get %s. "+
 			"To give its table up: metactl table drop NAME", region, region)
 	case metasrvpb.RegionStep_REGION_STEP_RESUME_FAILOVER:
-		return "Another datanode can take over as soon as failover works again. What stops it: metactl maintenance status. " + awaitRegions
+		return "Another datanode can take over as soon as failover works again. What stops it: metactl maintenance status. " + awaitRegionsAdvice
 	case metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE:
 		return fmt.Sprintf("Wait until node %d has opened its replicas: %s. If that lasts, look at its log, and see: metactl node get %d",
-			node, awaitCatchUp, node)
+			node, cmdAwaitCatchUp, node)
 	case metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS:
-		return "Their replicas must be compared after the restore, so start all datanodes. Which ones are missing, and what to do if they are gone: metactl quarantine show. " + awaitRegions
+		return "Their replicas must be compared after the restore, so start all datanodes. Which ones are missing, and what to do if they are gone: metactl quarantine show. " + awaitRegionsAdvice
 	case metasrvpb.RegionStep_REGION_STEP_UNSPECIFIED:
 	}
 	return ""

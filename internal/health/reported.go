@@ -29,13 +29,13 @@ const (
 	KindAuthMissing    = "auth_missing"
 )
 
-// Of converts p to its protobuf form. member is empty for a cluster-wide problem.
-func (p Problem) Of(kind, member string) *metasrvpb.Problem {
+// ToProto converts p to its protobuf form. member is empty for a cluster-wide problem.
+func (p Problem) ToProto(kind, member string) *metasrvpb.Problem {
 	return &metasrvpb.Problem{Kind: kind, Member: member, Text: p.String()}
 }
 
-// Reported returns the problems in the status responses of all members, without duplicates.
-func (c *Cluster) Reported() (problems []*metasrvpb.Problem) {
+// ReportedProblems returns the problems in the status responses of all members, without duplicates.
+func (c *Cluster) ReportedProblems() (problems []*metasrvpb.Problem) {
 	all := slices.Clone(c.Leader.GetProblems())
 	for _, m := range c.Members {
 		all = append(all, m.Status.GetProblems()...)
@@ -48,17 +48,17 @@ func (c *Cluster) Reported() (problems []*metasrvpb.Problem) {
 	return problems
 }
 
-// KeepsEntries reports whether member rejects the leader to protect committed entries that the
+// HasLogConflict reports whether member rejects the leader to protect committed entries that the
 // leader lacks. Such a member looks unresponsive, but the usual advice to replace it would lose
 // those entries.
-func KeepsEntries(problems []*metasrvpb.Problem, member string) bool {
+func HasLogConflict(problems []*metasrvpb.Problem, member string) bool {
 	return hasProblem(problems, KindLostEntries, member)
 }
 
-// Explains reports whether problems already contains the cause of member being unresponsive or
+// HasKnownCause reports whether problems already contains the cause of member being unresponsive or
 // leaderless. If so, callers omit the generic advice, which would be wrong.
-func Explains(problems []*metasrvpb.Problem, member string) bool {
-	return KeepsEntries(problems, member) || hasProblem(problems, KindWrongAddress, member) || hasProblem(problems, KindSlowDisk, member) ||
+func HasKnownCause(problems []*metasrvpb.Problem, member string) bool {
+	return HasLogConflict(problems, member) || hasProblem(problems, KindWrongAddress, member) || hasProblem(problems, KindSlowDisk, member) ||
 		hasProblem(problems, KindPeerTLS, member)
 }
 
@@ -78,18 +78,18 @@ func EntriesLost(id string, conflict error) Problem {
 		"To give up the writes of %s, replace it: metactl member remove %s", id, id, id)}
 }
 
-// MemberCopied describes two processes that run as one member, on copies of one data folder.
+// DuplicateMember describes two processes that run as one member, on copies of one data folder.
 // location describes where they run.
-func MemberCopied(id, location string) Problem {
+func DuplicateMember(id, location string) Problem {
 	return Problem{
 		fmt.Sprintf("member %s runs %s. The two processes have copies of one data folder, and accept different writes", id, location),
-		"Save the state of each: metactl snapshot save FILE --endpoints HOST:PORT. Then stop the one that the nodes should not use, on its machine: " + disableMember,
+		"Save the state of each: metactl snapshot save FILE --endpoints HOST:PORT. Then stop the one that the nodes should not use, on its machine: " + cmdDisableMember,
 	}
 }
 
-// NodesMissMember describes a member whose client port is unreachable from the given nodes,
+// UnreachableFromNodes describes a member whose client port is unreachable from the given nodes,
 // although other members are reachable.
-func NodesMissMember(id, addr string, nodes []uint64) Problem {
+func UnreachableFromNodes(id, addr string, nodes []uint64) Problem {
 	return Problem{
 		fmt.Sprintf("%s, such as node %d, could reach other members, but not member %s at %s", plural(uint64(len(nodes)), "node"), nodes[0], id, addr),
 		fmt.Sprintf("Look at the firewalls and proxies before that address, and test it from the machine of the node: %s. "+
@@ -97,8 +97,8 @@ func NodesMissMember(id, addr string, nodes []uint64) Problem {
 	}
 }
 
-// ClientsMissMember is like NodesMissMember, for clients that are not nodes.
-func ClientsMissMember(id, addr string) Problem {
+// UnreachableFromClients is like UnreachableFromNodes, for clients that are not nodes.
+func UnreachableFromClients(id, addr string) Problem {
 	return Problem{
 		fmt.Sprintf("clients could reach other members, but not member %s at %s", id, addr),
 		fmt.Sprintf("Look at the firewalls and proxies before that address, and test it from the machine of a client: %s. "+
@@ -109,22 +109,22 @@ func ClientsMissMember(id, addr string) Problem {
 // ClientPortHangs describes a member that is active in raft, but whose client port times out.
 // failure is the error message.
 func ClientPortHangs(id, failure string, leads bool) Problem {
-	fix := "Look at the firewalls and proxies before that address. Then check it: " + awaitElection
+	fix := "Look at the firewalls and proxies before that address. Then check it: " + cmdAwaitElection
 	if leads {
 		fix = "Let another member lead: metactl member transfer-leader. " + fix
 	}
 	return Problem{fmt.Sprintf("%s, although the other members hear member %s", failure, id), fix}
 }
 
-// OtherAtAddress describes a wrong address: addr belongs to member id, but a different member
+// WrongMemberAtAddress describes a wrong address: addr belongs to member id, but a different member
 // answers there. cluster is the responder's cluster id, or 0 for the same cluster.
-func OtherAtAddress(id, addr, other string, cluster uint64) Problem {
+func WrongMemberAtAddress(id, addr, other string, cluster uint64) Problem {
 	if cluster != 0 {
 		other += fmt.Sprintf(" of another cluster (%d)", cluster)
 	}
 	return Problem{
 		fmt.Sprintf("member %s responds at %s, which is the address of member %s", other, addr, id),
-		fmt.Sprintf("If DNS is out of date, correct it. If %s doesn't run, start it on its machine: %s. Then wait: %s", id, startMember, awaitElection),
+		fmt.Sprintf("If DNS is out of date, correct it. If %s doesn't run, start it on its machine: %s. Then wait: %s", id, cmdStartMember, cmdAwaitElection),
 	}
 }
 
@@ -132,7 +132,7 @@ func OtherAtAddress(id, addr, other string, cluster uint64) Problem {
 func OutOfFiles(id string, connections, files int) Problem {
 	return Problem{
 		fmt.Sprintf("member %s refuses clients: it has the %d connections that its limit of %d open files allows", id, connections, files),
-		"Close unused clients, or raise LimitNOFILE or ulimit -n, and restart it on its machine: " + restartMember,
+		"Close unused clients, or raise LimitNOFILE or ulimit -n, and restart it on its machine: " + cmdRestartMember,
 	}
 }
 
@@ -148,7 +148,7 @@ func OutOfConnections(id string, connections int) Problem {
 func DiskSlow(id string, write time.Duration) Problem {
 	return Problem{
 		fmt.Sprintf("the disk of member %s needs %s for a write, much longer than the others. Writes get as slow if another member fails", id, write.Round(10*time.Millisecond)),
-		"Look for other load on that disk, or move the data folder to a faster one. Then wait: " + awaitElection,
+		"Look for other load on that disk, or move the data folder to a faster one. Then wait: " + cmdAwaitElection,
 	}
 }
 
@@ -156,7 +156,7 @@ func DiskSlow(id string, write time.Duration) Problem {
 func MembersOnLoopback(ids []string, addr string) Problem {
 	return Problem{
 		fmt.Sprintf("the members %s all tell clients the address %s, so clients can't follow redirects to them", strings.Join(ids, ", "), addr),
-		"Set grpc-addr of each to an address of its machine, and restart one at a time: " + restartMember,
+		"Set grpc-addr of each to an address of its machine, and restart one at a time: " + cmdRestartMember,
 	}
 }
 
@@ -171,11 +171,11 @@ func MembersMissing(missing int, lost []string, event string) Problem {
 	}
 }
 
-// PromotionDue describes a non-voter that will be promoted automatically once it has caught up.
-func PromotionDue(id string) Problem {
+// PromotionPending describes a non-voter that will be promoted automatically once it has caught up.
+func PromotionPending(id string) Problem {
 	return Problem{
 		fmt.Sprintf("member %s doesn't vote yet, and is promoted as soon as it has caught up", id),
-		fmt.Sprintf("Wait for it: %s. If that lasts, this says why: metactl member promote %s", awaitCatchUp, id),
+		fmt.Sprintf("Wait for it: %s. If that lasts, this says why: metactl member promote %s", cmdAwaitCatchUp, id),
 	}
 }
 
@@ -183,14 +183,14 @@ func PromotionDue(id string) Problem {
 func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
 	return Problem{
 		fmt.Sprintf("the datanodes %d and %d both advertise %s, so requests for one of them fail", nodes[0], nodes[1], addr),
-		"Restart one of them with the address at which other nodes reach it. Then wait: " + awaitElection,
+		"Restart one of them with the address at which other nodes reach it. Then wait: " + cmdAwaitElection,
 	}
 }
 
-// OtherAtNodeAddress describes a datanode whose address is answered by a different node. caller is
+// WrongNodeAtAddress describes a datanode whose address is answered by a different node. caller is
 // the node that detected this, and refusal is the error it received. more is the number of other
 // affected datanodes.
-func OtherAtNodeAddress(node metasrv.NodeID, addr string, down bool, caller metasrv.NodeID, refusal string, more int) Problem {
+func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller metasrv.NodeID, refusal string, more int) Problem {
 	text := fmt.Sprintf("another node responds at %s, the address of datanode %d. So requests for that datanode fail. Node %d was told: %s", addr, node, caller, refusal)
 	if more > 0 {
 		text += fmt.Sprintf(". The same holds for %s", plural(uint64(more), "more datanode"))
@@ -199,12 +199,12 @@ func OtherAtNodeAddress(node metasrv.NodeID, addr string, down bool, caller meta
 		return Problem{text, fmt.Sprintf("Start node %d again, at a free address. If it is gone for good: metactl node remove %d --force", node, node)}
 	}
 	return Problem{text, fmt.Sprintf("Meanwhile the regions that it leads can't be written. If DNS is out of date, correct it. "+
-		"Otherwise restart node %d with the address at which other nodes reach it. Then wait: %s", node, awaitElection)}
+		"Otherwise restart node %d with the address at which other nodes reach it. Then wait: %s", node, cmdAwaitElection)}
 }
 
 // RegionsInOneZone describes n regions whose replicas are all in one zone. region is an example.
 // The two node ids are the source and the target of a suggested migration.
-func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to metasrv.NodeID, c Correction) Problem {
+func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to metasrv.NodeID, c CorrectionMode) Problem {
 	return Problem{
 		fmt.Sprintf("all replicas of %s are in one zone, although there are datanodes in others. For example, region %s is only in zone %s", plural(n, "region"), region, zone),
 		fmt.Sprintf("%s. To move a replica yourself: metactl region migrate %s --from %d --to %d", c.remedy(), region, from, to),
@@ -222,9 +222,9 @@ func ReportsImplausible(node metasrv.NodeID, example string, more int) Problem {
 		"If they can't be corrected, move its replicas away: metactl node drain %d", node, node)}
 }
 
-// DropsWait describes dropped tables whose cleanup is blocked by datanodes that are down, such as
-// node.
-func DropsWait(tables uint64, node metasrv.NodeID) Problem {
+// TableDropsBlocked describes dropped tables whose cleanup is blocked by datanodes that are down,
+// such as node.
+func TableDropsBlocked(tables uint64, node metasrv.NodeID) Problem {
 	return Problem{
 		fmt.Sprintf("the removal of %s waits for datanodes that are down, such as node %d", plural(tables, "dropped table"), node),
 		fmt.Sprintf("Start that node again. If it is gone for good: metactl node remove %d --force", node),

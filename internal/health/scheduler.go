@@ -19,9 +19,9 @@ func SchedulerPaused(end time.Time, reason string) Problem {
 	return Problem{text, "Failover and repairs go on. To end the pause: metactl scheduler resume"}
 }
 
-// PolicySetBack describes a scheduler policy that metasrv has downgraded from mode "auto" to
+// PolicyDowngraded describes a scheduler policy that metasrv has downgraded from mode "auto" to
 // "advise".
-func PolicySetBack(policy, reason string) Problem {
+func PolicyDowngraded(policy, reason string) Problem {
 	return Problem{
 		fmt.Sprintf("metasrv has set the policy %s back to advise: %s", policy, reason),
 		fmt.Sprintf("Look at its decisions: metactl decision list --policy %[1]s. When the cause is gone: metactl scheduler set %[1]s auto. "+

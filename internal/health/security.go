@@ -9,13 +9,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// LacksAuth is the error text of a member that runs without the required --auth. metactl recognizes
-// the error by this text.
-const LacksAuth = "serves no client, because it runs without --auth and the cluster requires authentication"
+// MsgAuthMissing is the error text of a member that runs without the required --auth. metactl
+// recognizes the error by this text.
+const MsgAuthMissing = "serves no client, because it runs without --auth and the cluster requires authentication"
 
 // AuthMissing describes a member that serves no client, because it lacks --auth.
 func AuthMissing(id string) Problem {
-	return CallerRefused(id, "member "+id+" "+LacksAuth, MemberLacksAuth)
+	return CallerRefused(id, "member "+id+" "+MsgAuthMissing, MemberLacksAuth)
 }
 
 // PeerTLSFails describes a member whose requests to another member fail because of TLS.
@@ -33,7 +33,7 @@ func PeerTLSFails(from, to string, cause error) Problem {
 	var fix string
 	switch {
 	case says("is not encrypted"), says("needs TLS"):
-		fix = "Give both the same --peer-… flags, and restart the changed member: " + restartMember
+		fix = "Give both the same --peer-… flags, and restart the changed member: " + cmdRestartMember
 	case says("expired"):
 		fix = "Compare the clocks, or renew the certificate: " + renew + noRestart
 	case says("authority"):
@@ -51,7 +51,7 @@ func PeerTLSFails(from, to string, cause error) Problem {
 func TLSPreventsElection() Problem {
 	return Problem{
 		"the cluster has no metasrv leader, and TLS between its members fails",
-		"Keep their data folders. Correct the other problems, then wait: " + awaitElection,
+		"Keep their data folders. Correct the other problems, then wait: " + cmdAwaitElection,
 	}
 }
 
@@ -60,15 +60,15 @@ func hasTLSProblem(problems []*metasrvpb.Problem) bool {
 	return slices.ContainsFunc(problems, func(p *metasrvpb.Problem) bool { return p.GetKind() == KindPeerTLS })
 }
 
-// OnlyTLSFails reports whether s shows a peer TLS failure, and the member is not also waiting for
-// an unresponsive peer.
-func OnlyTLSFails(s *metasrvpb.StatusResponse) bool {
+// IsBlockedOnlyByTLS reports whether s shows a peer TLS failure, and the member is not also waiting
+// for an unresponsive peer.
+func IsBlockedOnlyByTLS(s *metasrvpb.StatusResponse) bool {
 	return hasTLSProblem(s.GetProblems()) && !strings.Contains(s.GetWaitsFor(), "does not answer")
 }
 
-// NodesMayBeRefused describes TLS handshake failures on a member, which may explain why some nodes
+// NodeTLSFailures describes TLS handshake failures on a member, which may explain why some nodes
 // send no heartbeats.
-func NodesMayBeRefused(member, refusal string) Problem {
+func NodeTLSFailures(member, refusal string) Problem {
 	return Problem{
 		fmt.Sprintf("nodes are silent, and TLS connections to member %s fail, such as one %s", member, refusal),
 		"If a silent node runs, give it the current CA and a new certificate: metactl cert create-client NAME --renew",
@@ -79,13 +79,13 @@ func NodesMayBeRefused(member, refusal string) Problem {
 func TokensRestored(callers []string) Problem {
 	n := uint64(len(callers))
 	return Problem{
-		fmt.Sprintf("%s of the restored state %s valid, even if revoked after the backup: %s", plural(n, "token"), isOrAre(n), firstNames(callers)),
+		fmt.Sprintf("%s of the restored state %s valid, even if revoked after the backup: %s", plural(n, "token"), isOrAre(n), joinTruncated(callers)),
 		"As an admin, look at them: metactl token list. Revoke again what was revoked: metactl token revoke NAME. Then confirm the others: metactl token confirm",
 	}
 }
 
-// firstNames joins the first five names, for a message.
-func firstNames(names []string) string {
+// joinTruncated joins the first five names, for a message.
+func joinTruncated(names []string) string {
 	const shown = 5
 	if len(names) > shown {
 		return strings.Join(names[:shown], ", ") + " and more"
@@ -106,8 +106,8 @@ func CredentialKinds() []string {
 	return []string{CredentialCA, CredentialCertificate, CredentialToken}
 }
 
-// Expiry describes the earliest-expiring client credential of one kind.
-type Expiry struct {
+// CredentialExpiry describes the earliest-expiring client credential of one kind.
+type CredentialExpiry struct {
 	Kind, Name string
 	At         time.Time
 	// TTL, Role and Node are set only for tokens.
@@ -119,13 +119,13 @@ type Expiry struct {
 }
 
 // CredentialExpires describes client credentials that expire soon or have expired.
-func CredentialExpires(e Expiry, now time.Time) Problem {
+func CredentialExpires(e CredentialExpiry, now time.Time) Problem {
 	when, expired := " expires at "+formatTime(e.At), e.At.Before(now)
 	if expired {
 		when = " has expired at " + formatTime(e.At)
 	}
 	if len(e.Others) > 0 {
-		when += ", followed by " + firstNames(e.Others)
+		when += ", followed by " + joinTruncated(e.Others)
 	}
 	switch e.Kind {
 	case CredentialCA:

@@ -73,7 +73,7 @@ func (all MemberSettings) Notices() (notices []string) {
 	}
 	open := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(id string) bool { return !all[id].GetPeerCertificates() || all[id].GetPeerIdentity() })
 	if len(open) > 0 {
-		notices = append(notices, AnyCertificateIsMember(open).String())
+		notices = append(notices, PeerIdentityUnchecked(open).String())
 	}
 	return notices
 }
@@ -81,7 +81,7 @@ func (all MemberSettings) Notices() (notices []string) {
 // SettingsDiffer describes members with different security settings.
 func SettingsDiffer(all MemberSettings) Problem {
 	var differences []string
-	fix := "Give all members the same files and flags. After a change of its flags, restart a member: " + restartMember
+	fix := "Give all members the same files and flags. After a change of its flags, restart a member: " + cmdRestartMember
 	for _, s := range all.Differences() {
 		var values []string
 		ids := all.byValue(s)
@@ -96,11 +96,11 @@ func SettingsDiffer(all MemberSettings) Problem {
 	return Problem{"the security settings of the members differ: " + strings.Join(differences, "; "), fix}
 }
 
-// AnyCertificateIsMember describes members whose raft port accepts any certificate signed by their
+// PeerIdentityUnchecked describes members whose raft port accepts any certificate signed by their
 // CA as a peer.
-func AnyCertificateIsMember(ids []string) Problem {
+func PeerIdentityUnchecked(ids []string) Problem {
 	return Problem{
 		fmt.Sprintf("the raft port of %s accepts any certificate of its CA as a member, so other workloads of that CA can read and change everything", strings.Join(ids, ", ")),
-		"Give the members certificates with the organization metasrv:member. Or name them in --peer-cert-allowed-cn or --peer-cert-allowed-uri, and restart each: " + restartMember,
+		"Give the members certificates with the organization metasrv:member. Or name them in --peer-cert-allowed-cn or --peer-cert-allowed-uri, and restart each: " + cmdRestartMember,
 	}
 }

@@ -22,7 +22,7 @@ func TestSmallHeapsAreCollectedLessOften(t *testing.T) {
 		{320 << 20, 75},
 		{4 << 30, 75},
 	} {
-		if got := growthOf(c.live); got != c.want {
+		if got := gcPercentFor(c.live); got != c.want {
 			t.Errorf("%d MB may grow by %d percent, want %d", c.live>>20, got, c.want)
 		}
 	}
@@ -35,9 +35,9 @@ func TestCollectionIsPaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
-		go func() { defer close(done); (&Heap{growth: minGrowth}).Tune(ctx) }()
-		time.Sleep(2 * period)
-		if got := currentGCPercent(); got <= minGrowth {
+		go func() { defer close(done); (&Tuner{gcPercent: minGCPercent}).Tune(ctx) }()
+		time.Sleep(2 * tuneInterval)
+		if got := currentGCPercent(); got <= minGCPercent {
 			t.Errorf("the heap may grow by %d percent", got)
 		}
 		stop()
@@ -54,8 +54,8 @@ func TestOperatorsGOGCIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
-		go func() { defer close(done); (&Heap{growth: minGrowth}).Tune(ctx) }()
-		time.Sleep(2 * period)
+		go func() { defer close(done); (&Tuner{gcPercent: minGCPercent}).Tune(ctx) }()
+		time.Sleep(2 * tuneInterval)
 		if got := currentGCPercent(); got != was {
 			t.Errorf("the heap may grow by %d percent, before by %d", got, was)
 		}
@@ -66,7 +66,7 @@ func TestOperatorsGOGCIsKept(t *testing.T) {
 
 // currentGCPercent returns the growth that is set now.
 func currentGCPercent() int {
-	percent := debug.SetGCPercent(minGrowth)
+	percent := debug.SetGCPercent(minGCPercent)
 	debug.SetGCPercent(percent)
 	return percent
 }
@@ -75,7 +75,7 @@ func currentGCPercent() int {
 func TestSizesAreRead(t *testing.T) {
 	block := make([]byte, 8<<20)
 	runtime.GC()
-	if live, held, counted := sizes(); live < 8<<20 || held < live || counted < held {
+	if live, held, counted := readHeapSizes(); live < 8<<20 || held < live || counted < held {
 		t.Errorf("with 8 MB in use, %d bytes are live, %d held and %d counted", live, held, counted)
 	}
 	runtime.KeepAlive(block)

@@ -14,37 +14,37 @@ import (
 	"time"
 )
 
-// period is the interval between heap tuning passes.
-const period = time.Second
+// tuneInterval is the interval between heap tuning passes.
+const tuneInterval = time.Second
 
-// Heap adjusts the garbage collector and the huge pages of the Go heap. Create only one per
+// Tuner adjusts the garbage collector and the huge pages of the Go heap. Create only one per
 // process.
-type Heap struct {
+type Tuner struct {
 	pages pages
-	// growth is the current GOGC value.
-	growth int
+	// gcPercent is the current GOGC value.
+	gcPercent int
 	// limit is the initial memory limit in bytes, or 0. currentLimit is the limit after
 	// adjustLimit.
 	limit, currentLimit int64
 }
 
-// Prepare derives Go's memory limit from the cgroup limit, and returns a Heap. It also requests
+// NewTuner derives Go's memory limit from the cgroup limit, and returns a Tuner. It also requests
 // huge pages for future allocations, if the system supports them.
-func Prepare(logger *slog.Logger) *Heap {
+func NewTuner(logger *slog.Logger) *Tuner {
 	found := setMemoryLimit(logger)
-	h := &Heap{growth: minGrowth, limit: found, currentLimit: found}
+	h := &Tuner{gcPercent: minGCPercent, limit: found, currentLimit: found}
 	h.pages.extend(0)
 	return h
 }
 
 // Tune periodically adjusts the heap settings until ctx is done. It leaves GOGC alone if the
 // environment sets it.
-func (h *Heap) Tune(ctx context.Context) {
+func (h *Tuner) Tune(ctx context.Context) {
 	paced := os.Getenv("GOGC") == ""
 	if paced {
-		defer debug.SetGCPercent(debug.SetGCPercent(h.growth))
+		defer debug.SetGCPercent(debug.SetGCPercent(h.gcPercent))
 	}
-	ticker := time.NewTicker(period)
+	ticker := time.NewTicker(tuneInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -52,7 +52,7 @@ func (h *Heap) Tune(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		live, held, counted := sizes()
+		live, held, counted := readHeapSizes()
 		if paced {
 			h.setGCPercent(live)
 		}
@@ -63,9 +63,9 @@ func (h *Heap) Tune(ctx context.Context) {
 	}
 }
 
-// sizes returns three byte counts: the live heap after the last GC, the memory that the heap
-// retains, and the memory that counts toward Go's limit.
-func sizes() (live, held, counted uint64) {
+// readHeapSizes returns three byte counts: the live heap after the last GC, the memory that the
+// heap retains, and the memory that counts toward Go's limit.
+func readHeapSizes() (live, held, counted uint64) {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"},
 		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/free:bytes"},

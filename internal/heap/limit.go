@@ -35,7 +35,7 @@ const limitStep = 4 << 20
 // adjustLimit lowers Go's memory limit by the resident memory that Go doesn't count. Partly used
 // huge pages are fully resident, which can add a tenth of the heap. Without the adjustment, the
 // kernel could kill a process that is within Go's limit.
-func (h *Heap) adjustLimit(counted uint64) {
+func (h *Tuner) adjustLimit(counted uint64) {
 	if h.limit == 0 {
 		return
 	}

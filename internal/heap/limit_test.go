@@ -49,7 +49,7 @@ func makeGarbageIn(t *testing.T, procs string) {
 	}
 	setMemoryLimit(slog.New(slog.DiscardHandler))
 	fmt.Printf("may use %d MiB\n", debug.SetMemoryLimit(-1)>>20)
-	debug.SetGCPercent(maxGrowth)
+	debug.SetGCPercent(maxGCPercent)
 	state := make([][]byte, 60)
 	for i := range 2000 {
 		state[i%len(state)] = bytes.Repeat([]byte{1}, 1<<20)
@@ -89,7 +89,7 @@ func newCgroup(t *testing.T, bytes int) string {
 func TestOperatorsGOMEMLIMITIsKept(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "3GiB")
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(3 << 30))
-	h := &Heap{limit: setMemoryLimit(slog.New(slog.DiscardHandler))}
+	h := &Tuner{limit: setMemoryLimit(slog.New(slog.DiscardHandler))}
 	h.adjustLimit(0)
 	if got := debug.SetMemoryLimit(-1); got != 3<<30 {
 		t.Errorf("Go's limit of memory is %d, want %d", got, 3<<30)

@@ -22,7 +22,7 @@ import (
 // is used. So extend allocates a large block, requests huge pages for it, and frees it without
 // using it. Later allocations come from these addresses.
 const (
-	hugePage = 2 << 20
+	hugePageSize = 2 << 20
 	// extendBytes is the size of each address range that is marked for huge pages. A range uses no
 	// physical memory until it is touched.
 	extendBytes = 1 << 30
@@ -31,7 +31,7 @@ const (
 // pages tracks the heap address ranges marked with MADV_HUGEPAGE. The Go runtime never unmaps heap
 // addresses, so the ranges stay valid.
 type pages struct {
-	parts []addressRange
+	ranges []addressRange
 	// covered is the total size of the marked ranges, in bytes.
 	covered uint64
 }
@@ -46,7 +46,7 @@ func (p *pages) extend(held uint64) {
 	for p.covered+uint64(size) < held+held/2 {
 		size += extendBytes
 	}
-	if strings.Contains(os.Getenv("GODEBUG"), "disablethp=1") || !addressable(size+extendBytes) {
+	if strings.Contains(os.Getenv("GODEBUG"), "disablethp=1") || !canMap(size+extendBytes) {
 		return
 	}
 	// Suspend the memory limit and the GC, so that the large temporary block triggers neither.
@@ -56,18 +56,18 @@ func (p *pages) extend(held uint64) {
 	block.Grow(size)
 	_ = block.WriteByte(0)
 	first := uintptr(unsafe.Pointer(unsafe.StringData(block.String())))
-	from := (first + hugePage - 1) &^ (hugePage - 1)
-	next := addressRange{from: from, size: (first + uintptr(size) - from) &^ (hugePage - 1)}
+	from := (first + hugePageSize - 1) &^ (hugePageSize - 1)
+	next := addressRange{from: from, size: (first + uintptr(size) - from) &^ (hugePageSize - 1)}
 	if next.advise(unix.MADV_HUGEPAGE) {
-		p.parts, p.covered = append(p.parts, next), p.covered+uint64(size)
+		p.ranges, p.covered = append(p.ranges, next), p.covered+uint64(size)
 	}
 	runtime.KeepAlive(&block)
 	debug.FreeOSMemory()
 }
 
-// addressable reports whether the process can map n more bytes. The check is needed because a
+// canMap reports whether the process can map n more bytes. The check is needed because a
 // failed Go allocation is fatal.
-func addressable(n int) bool {
+func canMap(n int) bool {
 	probe, err := unix.Mmap(-1, 0, n, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	return err == nil && unix.Munmap(probe) == nil
 }

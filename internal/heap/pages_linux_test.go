@@ -15,20 +15,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// After Prepare, new allocations are in memory with huge pages. Prepare itself uses no memory.
+// After NewTuner, new allocations are in memory with huge pages. NewTuner itself uses no memory.
 func TestHeapIsAskedForInHugePages(t *testing.T) {
 	if _, err := os.Stat("/sys/kernel/mm/transparent_hugepage"); err != nil {
 		t.Skip("this kernel has no huge pages")
 	}
 	before := resident(t)
-	h := Prepare(slog.New(slog.DiscardHandler))
+	h := NewTuner(slog.New(slog.DiscardHandler))
 	if now := resident(t); now > before+32<<20 {
 		t.Errorf("the process had %d MB before and has %d MB", before>>20, now>>20)
 	}
 	state := make([][]byte, 32)
 	for i := range state {
-		state[i] = make([]byte, hugePage)
-		for j := 0; j < hugePage; j += 4096 {
+		state[i] = make([]byte, hugePageSize)
+		for j := 0; j < hugePageSize; j += 4096 {
 			state[i][j] = 1
 		}
 	}
@@ -48,9 +48,9 @@ func TestHeapIsAskedForInHugePages(t *testing.T) {
 func TestLimitCountsAllMemory(t *testing.T) {
 	const maxBytes, other = 1 << 30, 128 << 20
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(maxBytes))
-	h := &Heap{limit: maxBytes, currentLimit: maxBytes}
+	h := &Tuner{limit: maxBytes, currentLimit: maxBytes}
 	keep := func() int64 {
-		_, _, counted := sizes()
+		_, _, counted := readHeapSizes()
 		h.adjustLimit(counted)
 		return debug.SetMemoryLimit(-1)
 	}
@@ -75,8 +75,8 @@ func TestLimitCountsAllMemory(t *testing.T) {
 
 func TestOperatorsChoiceOfPagesIsKept(t *testing.T) {
 	t.Setenv("GODEBUG", "disablethp=1")
-	if h := Prepare(slog.New(slog.DiscardHandler)); len(h.pages.parts) > 0 {
-		t.Errorf("huge pages were asked for: %v", h.pages.parts)
+	if h := NewTuner(slog.New(slog.DiscardHandler)); len(h.pages.ranges) > 0 {
+		t.Errorf("huge pages were asked for: %v", h.pages.ranges)
 	}
 }
 

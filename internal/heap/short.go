@@ -2,9 +2,9 @@ package heap
 
 import "runtime/metrics"
 
-// Short reports whether live memory exceeds three quarters of the memory limit. Callers should then
-// postpone work that takes much memory. Without a limit, it returns false.
-func Short() bool {
+// NearLimit reports whether live memory exceeds three quarters of the memory limit. Callers should
+// then postpone work that takes much memory. Without a limit, it returns false.
+func NearLimit() bool {
 	samples := []metrics.Sample{
 		{Name: "/gc/gomemlimit:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/total:bytes"},
 		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/unused:bytes"},

@@ -7,18 +7,18 @@ import (
 )
 
 func TestMemoryIsShortNearItsLimit(t *testing.T) {
-	if Short() {
+	if NearLimit() {
 		t.Error("memory is short without a limit")
 	}
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(400 << 20))
 	block := make([]byte, 310<<20)
 	runtime.GC()
-	if !Short() {
+	if !NearLimit() {
 		t.Error("memory is not short with 310 of 400 MB in use")
 	}
 	runtime.KeepAlive(block)
 	runtime.GC()
-	if Short() {
+	if NearLimit() {
 		t.Error("memory is short although the garbage was collected")
 	}
 }

@@ -19,12 +19,12 @@ type Links struct {
 	// targets maps each proxy's listen address to its target.
 	targets sync.Map
 
-	mu      sync.Mutex
-	held    map[link]chan struct{}
-	conns   map[net.Conn]link
-	closed  bool
-	running sync.WaitGroup
-	ports   []net.Listener
+	mu        sync.Mutex
+	held      map[link]chan struct{}
+	conns     map[net.Conn]link
+	closed    bool
+	running   sync.WaitGroup
+	listeners []net.Listener
 }
 
 // link is one direction of the traffic between two processes.
@@ -38,40 +38,42 @@ func New() *Links { return &Links{held: map[link]chan struct{}{}, conns: map[net
 
 // Listen starts a proxy that forwards to the named process at addr, and returns the proxy's
 // address. The process need not be listening yet.
-func (l *Links) Listen(name, addr string) (via string, err error) {
+func (l *Links) Listen(name, addr string) (proxyAddr string, err error) {
 	port, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.ports = append(l.ports, port)
-	l.Route(port.Addr().String(), name, addr)
+	l.listeners = append(l.listeners, port)
+	l.Redirect(port.Addr().String(), name, addr)
 	l.running.Go(func() { l.accept(port) })
 	return port.Addr().String(), nil
 }
 
-// Route points an existing proxy at a different process. As with a DNS change, open connections are
-// unaffected. With an empty addr, the proxy closes new connections.
-func (l *Links) Route(via, name, addr string) { l.targets.Store(via, target{name, addr}) }
+// Redirect points an existing proxy at a different process. As with a DNS change, open connections
+// are unaffected. With an empty addr, the proxy closes new connections.
+func (l *Links) Redirect(proxyAddr, name, addr string) {
+	l.targets.Store(proxyAddr, target{name, addr})
+}
 
-// Started registers the pid of the named process. The proxies reject connections from unregistered
-// processes.
-func (l *Links) Started(name string, pid int) { l.pids.Store(name, pid) }
+// RegisterProcess registers the pid of the named process. The proxies reject connections from
+// unregistered processes.
+func (l *Links) RegisterProcess(name string, pid int) { l.pids.Store(name, pid) }
 
 // Close breaks all connections, and waits for the goroutines of the proxies.
 func (l *Links) Close() {
 	l.mu.Lock()
 	l.closed = true
-	for _, port := range l.ports {
+	for _, port := range l.listeners {
 		_ = port.Close()
 	}
 	for conn := range l.conns {
 		_ = conn.Close()
 	}
-	for way, held := range l.held {
+	for direction, held := range l.held {
 		close(held)
-		delete(l.held, way)
+		delete(l.held, direction)
 	}
 	l.mu.Unlock()
 	l.running.Wait()
@@ -81,9 +83,9 @@ func (l *Links) Close() {
 func (l *Links) Hold(from, to string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	way := link{from, to}
-	if l.held[way] == nil && !l.closed {
-		l.held[way] = make(chan struct{})
+	direction := link{from, to}
+	if l.held[direction] == nil && !l.closed {
+		l.held[direction] = make(chan struct{})
 	}
 }
 
@@ -91,10 +93,10 @@ func (l *Links) Hold(from, to string) {
 func (l *Links) Release(from, to string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	way := link{from, to}
-	if held := l.held[way]; held != nil {
+	direction := link{from, to}
+	if held := l.held[direction]; held != nil {
 		close(held)
-		delete(l.held, way)
+		delete(l.held, direction)
 	}
 }
 
@@ -102,8 +104,8 @@ func (l *Links) Release(from, to string) {
 func (l *Links) Reset(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for conn, way := range l.conns {
-		if way.from == name || way.to == name {
+	for conn, direction := range l.conns {
+		if direction.from == name || direction.to == name {
 			_ = conn.Close()
 		}
 	}
@@ -129,7 +131,7 @@ func (l *Links) serve(conn net.Conn, to, addr string) {
 	defer conn.Close()
 	from := ""
 	for range 3 { // retry, because reading /proc/net/tcp can miss entries
-		if from = l.owner(conn); from != "" {
+		if from = l.dialerName(conn); from != "" {
 			break
 		}
 	}
@@ -153,12 +155,12 @@ func (l *Links) serve(conn net.Conn, to, addr string) {
 }
 
 // copy forwards data in one direction, pausing while Hold is in effect for that direction.
-func (l *Links) copy(to, from net.Conn, way link) {
+func (l *Links) copy(to, from net.Conn, direction link) {
 	defer func() { _, _ = to.Close(), from.Close() }()
 	buffer := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buffer)
-		l.awaitRelease(way)
+		l.awaitRelease(direction)
 		if n > 0 {
 			if _, err := to.Write(buffer[:n]); err != nil {
 				return
@@ -171,10 +173,10 @@ func (l *Links) copy(to, from net.Conn, way link) {
 }
 
 // awaitRelease blocks while Hold is in effect for the given direction.
-func (l *Links) awaitRelease(way link) {
+func (l *Links) awaitRelease(direction link) {
 	for {
 		l.mu.Lock()
-		held := l.held[way]
+		held := l.held[direction]
 		l.mu.Unlock()
 		if held == nil {
 			return
@@ -183,13 +185,13 @@ func (l *Links) awaitRelease(way link) {
 	}
 }
 
-func (l *Links) track(conn net.Conn, way link) bool {
+func (l *Links) track(conn net.Conn, direction link) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
 		return false
 	}
-	l.conns[conn] = way
+	l.conns[conn] = direction
 	return true
 }
 

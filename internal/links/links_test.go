@@ -74,34 +74,34 @@ func broken(err error) bool {
 func TestLinks(t *testing.T) {
 	l := links.New()
 	defer l.Close()
-	via, err := l.Listen("server", echo(t))
+	proxyAddr, err := l.Listen("server", echo(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := ask(dial(t, via), waitLimit); !broken(err) {
+	if err := ask(dial(t, proxyAddr), waitLimit); !broken(err) {
 		t.Errorf("the connection of a process without a name was not closed: %v", err)
 	}
 
-	l.Started("client", os.Getpid())
-	conn := dial(t, via)
+	l.RegisterProcess("client", os.Getpid())
+	conn := dial(t, proxyAddr)
 	if err := ask(conn, waitLimit); err != nil {
 		t.Fatalf("no response through the proxy: %v", err)
 	}
-	for _, way := range [][2]string{{"client", "server"}, {"server", "client"}} {
-		l.Hold(way[0], way[1])
+	for _, direction := range [][2]string{{"client", "server"}, {"server", "client"}} {
+		l.Hold(direction[0], direction[1])
 		if err := ask(conn, 50*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%s to %s is held, and a read ends with %v", way[0], way[1], err)
+			t.Errorf("%s to %s is held, and a read ends with %v", direction[0], direction[1], err)
 		}
-		l.Release(way[0], way[1])
+		l.Release(direction[0], direction[1])
 		if err := receive(conn, waitLimit); err != nil {
-			t.Errorf("%s to %s was released, and what was held did not come: %v", way[0], way[1], err)
+			t.Errorf("%s to %s was released, and what was held did not come: %v", direction[0], direction[1], err)
 		}
 	}
 	l.Reset("client")
 	if err := ask(conn, waitLimit); !broken(err) {
 		t.Errorf("a connection outlived its reset: %v", err)
 	}
-	if err := ask(dial(t, via), waitLimit); err != nil {
+	if err := ask(dial(t, proxyAddr), waitLimit); err != nil {
 		t.Errorf("no response on a new connection: %v", err)
 	}
 }
@@ -111,7 +111,7 @@ func TestLinks(t *testing.T) {
 func TestConnectionsWithTheSameLocalPort(t *testing.T) {
 	l := links.New()
 	defer l.Close()
-	l.Started("client", os.Getpid())
+	l.RegisterProcess("client", os.Getpid())
 	server := echo(t)
 	dialer := net.Dialer{
 		LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)},
@@ -124,11 +124,11 @@ func TestConnectionsWithTheSameLocalPort(t *testing.T) {
 		},
 	}
 	for i := range 10 {
-		via, err := l.Listen("server", server)
+		proxyAddr, err := l.Listen("server", server)
 		if err != nil {
 			t.Fatal(err)
 		}
-		conn, err := dialer.Dial("tcp", via)
+		conn, err := dialer.Dial("tcp", proxyAddr)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-// owner returns the name of the registered process that dialled conn, or "". It looks up the socket
-// in /proc, because all processes dial from 127.0.0.1.
-func (l *Links) owner(conn net.Conn) string {
-	inode := socketOf(conn.RemoteAddr(), conn.LocalAddr())
+// dialerName returns the name of the registered process that dialled conn, or "". It looks up the
+// socket in /proc, because all processes dial from 127.0.0.1.
+func (l *Links) dialerName(conn net.Conn) string {
+	inode := socketInode(conn.RemoteAddr(), conn.LocalAddr())
 	if inode == "" {
 		return ""
 	}
@@ -30,9 +30,9 @@ func (l *Links) owner(conn net.Conn) string {
 	return owner
 }
 
-// socketOf looks up a socket's inode in /proc/net/tcp. It matches both addresses, because several
-// sockets can share a local address.
-func socketOf(local, remote net.Addr) string {
+// socketInode looks up a socket's inode in /proc/net/tcp. It matches both addresses, because
+// several sockets can share a local address.
+func socketInode(local, remote net.Addr) string {
 	listed := func(addr net.Addr) string { return fmt.Sprintf("0100007F:%04X", addr.(*net.TCPAddr).Port) }
 	from, to := listed(local), listed(remote)
 	list, err := os.Open("/proc/net/tcp")

@@ -16,8 +16,8 @@ import (
 type Template struct {
 	encoded []byte
 	len     int
-	// at lists the byte offsets of the placeholder.
-	at []int
+	// offsets lists the byte offsets of the placeholder.
+	offsets []int
 }
 
 // NewTemplate returns a Template in which each occurrence of part in encoded is a placeholder.
@@ -28,41 +28,41 @@ func NewTemplate(encoded, part []byte) (*Template, error) {
 		if i < 0 {
 			break
 		}
-		t.at = append(t.at, at+i)
+		t.offsets = append(t.offsets, at+i)
 		at += i + len(part)
 	}
-	if len(t.at) == 0 {
+	if len(t.offsets) == 0 {
 		return nil, fmt.Errorf("the request does not contain %q", part)
 	}
 	return t, nil
 }
 
-// With returns a copy of the request with the placeholder replaced by part. It panics if their
+// Fill returns a copy of the request with the placeholder replaced by part. It panics if their
 // lengths differ.
-func (t *Template) With(part []byte) []byte {
+func (t *Template) Fill(part []byte) []byte {
 	if len(part) != t.len {
 		panic(fmt.Sprintf("%q has another length than %d", part, t.len))
 	}
 	b := bytes.Clone(t.encoded)
-	for _, at := range t.at {
+	for _, at := range t.offsets {
 		copy(b[at:], part)
 	}
 	return b
 }
 
-// Keys generates fixed-length keys: a prefix followed by a zero-padded number.
-type Keys struct {
+// KeyGenerator generates fixed-length keys: a prefix followed by a zero-padded number.
+type KeyGenerator struct {
 	prefix string
 	digits int
 }
 
-// NewKeys returns a generator with enough digits for count keys.
-func NewKeys(prefix string, count uint64) Keys {
-	return Keys{prefix: prefix, digits: max(8, len(fmt.Sprint(count)))}
+// NewKeyGenerator returns a generator with enough digits for count keys.
+func NewKeyGenerator(prefix string, count uint64) KeyGenerator {
+	return KeyGenerator{prefix: prefix, digits: max(8, len(fmt.Sprint(count)))}
 }
 
 // Append appends key number n to b.
-func (k Keys) Append(b []byte, n uint64) []byte {
+func (k KeyGenerator) Append(b []byte, n uint64) []byte {
 	b = append(b, k.prefix...)
 	end := len(b) + k.digits
 	for range k.digits {
@@ -85,10 +85,10 @@ type Response struct {
 // Call sends an encoded request. It doesn't decode the response, because that would cost more than
 // the rest of the call.
 func Call(ctx context.Context, conn grpc.ClientConnInterface, method string, request []byte, resp *Response) error {
-	return conn.Invoke(ctx, method, request, resp, rawMessages)
+	return conn.Invoke(ctx, method, request, resp, rawCodecOption)
 }
 
-var rawMessages = grpc.ForceCodecV2(rawCodec{})
+var rawCodecOption = grpc.ForceCodecV2(rawCodec{})
 
 // rawCodec passes encoded protobuf messages through.
 type rawCodec struct{}

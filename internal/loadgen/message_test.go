@@ -6,7 +6,7 @@ import (
 )
 
 func TestTemplate(t *testing.T) {
-	keys := NewKeys("k/", 200)
+	keys := NewKeyGenerator("k/", 200)
 	first := string(keys.Append(nil, 0))
 	if first != "k/00000000" || string(keys.Append(nil, 107)) != "k/00000107" {
 		t.Errorf("keys %q and %q", first, keys.Append(nil, 107))
@@ -16,7 +16,7 @@ func TestTemplate(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if got := string(template.With(keys.Append(nil, 42))); got != "a k/00000042 and k/00000042" {
+		if got := string(template.Fill(keys.Append(nil, 42))); got != "a k/00000042 and k/00000042" {
 			t.Errorf("request %q", got)
 		}
 	}

@@ -103,10 +103,10 @@ func (r *Result) Report(name string, settings map[string]any, items string, perO
 		Name: name, Settings: settings, Began: r.Began, Ended: r.Ended, Seconds: r.Ended.Sub(r.Began).Seconds(),
 		Operations: l.Count(), PerSecond: r.PerSecond(), Items: items,
 		LatencyMS: Latencies{
-			Min: ms(l.Min()), Mean: ms(l.Mean()), P50: ms(l.Quantile(0.5)), P90: ms(l.Quantile(0.9)),
-			P99: ms(l.Quantile(0.99)), P999: ms(l.Quantile(0.999)), Max: ms(l.Max()),
+			Min: toMillis(l.Min()), Mean: toMillis(l.Mean()), P50: toMillis(l.Quantile(0.5)), P90: toMillis(l.Quantile(0.9)),
+			P99: toMillis(l.Quantile(0.99)), P999: toMillis(l.Quantile(0.999)), Max: toMillis(l.Max()),
 		},
-		LongestPauseMS: ms(r.LongestPause), Errors: r.Errors, LeftBehind: []string{}, bars: l.Bars(),
+		LongestPauseMS: toMillis(r.LongestPause), Errors: r.Errors, LeftBehind: []string{}, bars: l.Bars(),
 	}
 	if items != "" {
 		rep.ItemsPerSecond = rep.PerSecond * float64(perOperation)
@@ -116,7 +116,7 @@ func (r *Result) Report(name string, settings map[string]any, items string, perO
 
 func roundTo3(v float64) float64 { return math.Round(v*1000) / 1000 }
 
-func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
+func toMillis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
 // WriteJSON writes the report as one JSON document.
 func (r *Report) WriteJSON(w io.Writer) error {

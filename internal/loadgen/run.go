@@ -28,8 +28,8 @@ type Config struct {
 	// Rate is the total number of operations started per second, or 0 for no limit. With a rate,
 	// latency is measured from each operation's scheduled start, to avoid coordinated omission.
 	Rate float64
-	// Reason maps an error to the label under which the report counts it.
-	Reason func(error) string
+	// ErrorLabel maps an error to the label under which the report counts it.
+	ErrorLabel func(error) string
 	// Progress is called about once a second. It may be nil.
 	Progress func(Progress)
 }
@@ -166,14 +166,14 @@ func (c *client) record(r *run, start, end time.Time, err error) {
 	if c.errors == nil {
 		c.errors = map[string]uint64{}
 	}
-	c.errors[r.reason(err)]++
+	c.errors[r.errorLabel(err)]++
 }
 
-func (c *Config) reason(err error) string {
-	if c.Reason == nil {
+func (c *Config) errorLabel(err error) string {
+	if c.ErrorLabel == nil {
 		return err.Error()
 	}
-	return c.Reason(err)
+	return c.ErrorLabel(err)
 }
 
 // reportProgress calls Progress periodically until ctx is done.

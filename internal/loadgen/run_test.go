@@ -94,7 +94,7 @@ func TestErrorsAreCountedByReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		told := 0
 		cfg := Config{
-			Clients: 2, Duration: 3 * time.Second, Reason: func(err error) string { return strings.ToUpper(err.Error()) },
+			Clients: 2, Duration: 3 * time.Second, ErrorLabel: func(err error) string { return strings.ToUpper(err.Error()) },
 			Progress: func(p Progress) {
 				told++
 				if p.Errors == 0 || p.Operations <= p.Errors || p.RecentPerSecond < 1 {

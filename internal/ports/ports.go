@@ -29,7 +29,7 @@ func Free(n int) ([]string, error) {
 	for tries := 0; len(addrs) < n; tries++ {
 		port := firstPort + rand.IntN(portCount)
 		if err := reserve(port); err == nil {
-			addrs = append(addrs, addr(port))
+			addrs = append(addrs, loopbackAddr(port))
 		} else if tries > 100*n {
 			return nil, err
 		}
@@ -37,17 +37,17 @@ func Free(n int) ([]string, error) {
 	return addrs, nil
 }
 
-func addr(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
+func loopbackAddr(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
 // reserve reserves port until this process exits. It fails if the port is already reserved or in
 // use.
 func reserve(port int) error {
-	socket, err := net.ListenPacket("udp", addr(port))
+	socket, err := net.ListenPacket("udp", loopbackAddr(port))
 	if err != nil {
 		return err
 	}
-	if err := probe(port); err != nil {
-		return errors.Join(fmt.Errorf("%s: %w", addr(port), err), socket.Close())
+	if err := checkBindable(port); err != nil {
+		return errors.Join(fmt.Errorf("%s: %w", loopbackAddr(port), err), socket.Close())
 	}
 	reserved.Lock()
 	defer reserved.Unlock()
@@ -55,9 +55,9 @@ func reserve(port int) error {
 	return nil
 }
 
-// probe returns an error if the TCP port is in use. It binds without listening, because a
+// checkBindable returns an error if the TCP port is in use. It binds without listening, because a
 // concurrently forked child would inherit a listener and block the port until exec.
-func probe(port int) error {
+func checkBindable(port int) error {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)

@@ -90,7 +90,7 @@ func TestPortWithAListenerIsNotReserved(t *testing.T) {
 }
 
 func TestTrapCountsConnections(t *testing.T) {
-	trap, err := SetTrap()
+	trap, err := NewTrap()
 	if err != nil {
 		t.Fatal(err)
 	}

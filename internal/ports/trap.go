@@ -6,13 +6,13 @@ import "net"
 // address, such as a proxy, is never dialled.
 type Trap struct {
 	// Addr is the listen address.
-	Addr     string
-	listener net.Listener
-	caught   chan int
+	Addr      string
+	listener  net.Listener
+	connCount chan int
 }
 
-// SetTrap starts a Trap on a free loopback port.
-func SetTrap() (*Trap, error) {
+// NewTrap starts a Trap on a free loopback port.
+func NewTrap() (*Trap, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
@@ -22,7 +22,7 @@ func SetTrap() (*Trap, error) {
 		for n := 0; ; n++ {
 			conn, err := l.Accept()
 			if err != nil {
-				t.caught <- n
+				t.connCount <- n
 				return
 			}
 			_ = conn.Close()
@@ -34,5 +34,5 @@ func SetTrap() (*Trap, error) {
 // Close stops the listener, and returns the number of connections that it accepted.
 func (t *Trap) Close() int {
 	_ = t.listener.Close()
-	return <-t.caught
+	return <-t.connCount
 }

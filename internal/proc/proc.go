@@ -123,8 +123,9 @@ func (p *Process) State() *os.ProcessState {
 	return p.cmd.ProcessState
 }
 
-// Running returns an error with the last log lines if the process has exited, and nil otherwise.
-func (p *Process) Running() error {
+// CheckRunning returns an error with the last log lines if the process has exited, and nil
+// otherwise.
+func (p *Process) CheckRunning() error {
 	if p.Exited() {
 		return p.exit()
 	}
@@ -135,7 +136,7 @@ func (p *Process) Running() error {
 // before Kill still returns an Exit.
 func (p *Process) Wait() *Exit {
 	<-p.done
-	if p.stopped.Load() || p.killed.Load() && p.endedBy(syscall.SIGKILL) {
+	if p.stopped.Load() || p.killed.Load() && p.wasKilledBy(syscall.SIGKILL) {
 		return nil
 	}
 	return p.exit()
@@ -145,8 +146,8 @@ func (p *Process) exit() *Exit {
 	return &Exit{Name: p.Name, State: p.cmd.ProcessState, Output: p.Output()}
 }
 
-// endedBy reports whether the given signal terminated the process.
-func (p *Process) endedBy(signal syscall.Signal) bool {
+// wasKilledBy reports whether the given signal terminated the process.
+func (p *Process) wasKilledBy(signal syscall.Signal) bool {
 	status, _ := p.cmd.ProcessState.Sys().(syscall.WaitStatus)
 	return status.Signaled() && status.Signal() == signal
 }
@@ -203,7 +204,7 @@ func (p *Process) Stop() error {
 	case <-p.done:
 		// Accept termination by SIGTERM, because a starting process may not have installed its
 		// handler yet.
-		if p.err != nil && !p.endedBy(syscall.SIGTERM) {
+		if p.err != nil && !p.wasKilledBy(syscall.SIGTERM) {
 			return fmt.Errorf("%s, asked to stop, ended with %w; its last lines:\n%s", p.Name, p.err, p.Tail())
 		}
 		return nil

@@ -52,8 +52,8 @@ func (s *Spec) IsHeartbeat() bool { return s.ServedBy == metasrvpb.MethodSpec_SE
 // IsLeaderRead reports whether the RPC reads data that only the metasrv leader has.
 func (s *Spec) IsLeaderRead() bool { return s.ServedBy == metasrvpb.MethodSpec_SERVED_BY_LEADER_READ }
 
-// IsExempt reports whether no admission limit applies to the RPC.
-func (s *Spec) IsExempt() bool { return s.Limits == metasrvpb.MethodSpec_LIMITS_EXEMPT }
+// IsExemptFromLimits reports whether no admission limit applies to the RPC.
+func (s *Spec) IsExemptFromLimits() bool { return s.Limits == metasrvpb.MethodSpec_LIMITS_EXEMPT }
 
 // IsDiagnostic reports whether the RPC is served even on connections that exceed the connection
 // limit.
@@ -68,13 +68,13 @@ func Of(method string) *Spec {
 	if s, ok := specs()[method]; ok {
 		return s
 	}
-	return &unknown
+	return &unknownSpec
 }
 
 // Methods returns the sorted names of all RPCs and HTTP paths.
 func Methods() []string { return slices.Sorted(maps.Keys(specs())) }
 
-var unknown Spec
+var unknownSpec Spec
 
 var specs = sync.OnceValue(func() map[string]*Spec {
 	all := externalSpecs()

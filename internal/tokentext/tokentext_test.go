@@ -10,7 +10,7 @@ func TestFindAndHide(t *testing.T) {
 		{"metasrv_grpc_request_duration_seconds", "", "metasrv_grpc_request_duration_seconds"},
 		{"metasrv_ADMIN", "", "metasrv_ADMIN"},
 	} {
-		if found, hidden := Find(test.text), Hide(test.text); found != test.found || hidden != test.hidden {
+		if found, hidden := Find(test.text), Redact(test.text); found != test.found || hidden != test.hidden {
 			t.Errorf("%q: found %q, hidden %q", test.text, found, hidden)
 		}
 	}

@@ -19,8 +19,8 @@ import (
 // closeTimeout limits how long Close waits for the collector.
 const closeTimeout = time.Second
 
-// errorPeriod is the shortest time between two log messages of the same kind.
-const errorPeriod = 10 * time.Minute
+// errorLogInterval is the shortest time between two log messages of the same kind.
+const errorLogInterval = 10 * time.Minute
 
 // Config identifies the process in exported spans, and sets where output goes.
 type Config struct {
@@ -45,7 +45,7 @@ func Open(ctx context.Context, c Config) *Provider {
 	if !enabled() {
 		return nil
 	}
-	reported := rate.Sometimes{Interval: errorPeriod}
+	reported := rate.Sometimes{Interval: errorLogInterval}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
 		reported.Do(func() { c.Logger.Warn("OpenTelemetry reports an error", "error", redact(err)) })
 	}))
@@ -64,7 +64,7 @@ func Open(ctx context.Context, c Config) *Provider {
 		c.Logger.Warn("traces lack some attributes of this process", "error", err)
 	}
 	return &Provider{log: c.Logger, TracerProvider: sdktrace.NewTracerProvider(sdktrace.WithResource(from),
-		sdktrace.WithBatcher(&loggingExporter{SpanExporter: exporter, log: c.Logger, failures: rate.Sometimes{Interval: errorPeriod}}))}
+		sdktrace.WithBatcher(&loggingExporter{SpanExporter: exporter, log: c.Logger, failures: rate.Sometimes{Interval: errorLogInterval}}))}
 }
 
 // Close sends the remaining spans, for at most closeTimeout.

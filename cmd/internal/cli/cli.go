@@ -22,7 +22,7 @@ func Setup(root *cobra.Command, noArgs cobra.PositionalArgs) {
 		_, err := io.WriteString(cmd.OutOrStderr(), usage(cmd))
 		return err
 	})
-	commit, day := source()
+	commit, day := buildCommit()
 	line := root.Name() + " " + describeBuild(Version(), commit, day) + "\n"
 	root.Version = Version()
 	root.SetVersionTemplate(line)
@@ -41,7 +41,7 @@ func Version() string {
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
 		return info.Main.Version
 	}
-	if commit, _ := source(); len(commit) >= 12 {
+	if commit, _ := buildCommit(); len(commit) >= 12 {
 		return "devel-" + commit[:12]
 	}
 	return "devel"
@@ -71,19 +71,19 @@ var builtFrom, builtOn string
 // v0.1.1-0.20261221093000-0123456789ab.
 var pseudoVersion = regexp.MustCompile(`[-.](\d{4})(\d\d)(\d\d)\d{6}-([0-9a-f]{12})$`)
 
-// source returns the commit hash and commit date (such as 2026-12-21) of this build. Either is ""
-// if unknown.
-func source() (commit, day string) {
+// buildCommit returns the commit hash and commit date (such as 2026-12-21) of this build. Either is
+// "" if unknown.
+func buildCommit() (commit, day string) {
 	commit, day = builtFrom, builtOn
 	info, ok := debug.ReadBuildInfo()
 	if commit != "" || !ok {
 		return commit, day
 	}
-	return sourceOf(info)
+	return commitFromBuildInfo(info)
 }
 
-// sourceOf returns the commit and its date from the build information.
-func sourceOf(info *debug.BuildInfo) (commit, day string) {
+// commitFromBuildInfo returns the commit and its date from the build information.
+func commitFromBuildInfo(info *debug.BuildInfo) (commit, day string) {
 	if of := pseudoVersion.FindStringSubmatch(info.Main.Version); of != nil {
 		commit, day = of[4], strings.Join(of[1:4], "-")
 	}

@@ -133,7 +133,7 @@ func TestSourceOfInstalledProgram(t *testing.T) {
 		"v0.1.0":  " ",
 		"(devel)": " ",
 	} {
-		if commit, day := sourceOf(&debug.BuildInfo{Main: debug.Module{Version: version}}); commit+" "+day != want {
+		if commit, day := commitFromBuildInfo(&debug.BuildInfo{Main: debug.Module{Version: version}}); commit+" "+day != want {
 			t.Errorf("%s is of %q, %q; want %q", version, commit, day, want)
 		}
 	}

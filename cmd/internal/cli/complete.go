@@ -13,7 +13,7 @@ func addCompletion(root *cobra.Command) {
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
 		if cmd.Name() != "completion" {
-			completeFiles(cmd)
+			restrictFileCompletion(cmd)
 			continue
 		}
 		cmd.Short = "Print a script with which a shell completes commands"
@@ -29,11 +29,11 @@ func addCompletion(root *cobra.Command) {
 	}
 }
 
-func completeFiles(cmd *cobra.Command) {
+func restrictFileCompletion(cmd *cobra.Command) {
 	if cmd.ValidArgsFunction == nil && !strings.Contains(cmd.Use, "FILE") && !strings.Contains(cmd.Use, "LOCATION") {
 		cmd.ValidArgsFunction = cobra.NoFileCompletions
 	}
 	for _, sub := range cmd.Commands() {
-		completeFiles(sub)
+		restrictFileCompletion(sub)
 	}
 }

@@ -21,25 +21,25 @@ var goUnits = map[string]string{
 	"h": "h", "hr": "h", "hour": "h",
 }
 
-// ReadableDurations makes all duration flags also accept forms such as "10 s", "5min", "2 hours"
-// and "7d".
-func ReadableDurations(flags *pflag.FlagSet) {
+// AcceptReadableDurations makes all duration flags also accept forms such as "10 s", "5min", "2
+// hours" and "7d".
+func AcceptReadableDurations(flags *pflag.FlagSet) {
 	flags.VisitAll(func(f *pflag.Flag) {
-		if _, done := f.Value.(duration); !done && f.Value.Type() == "duration" {
-			f.Value = duration{f.Value}
+		if _, done := f.Value.(durationValue); !done && f.Value.Type() == "duration" {
+			f.Value = durationValue{f.Value}
 		}
 	})
 }
 
-// duration wraps a duration flag to accept spelled-out units and days.
-type duration struct{ pflag.Value }
+// durationValue wraps a duration flag to accept spelled-out units and days.
+type durationValue struct{ pflag.Value }
 
 // Set parses a duration.
-func (d duration) Set(s string) error { return d.Value.Set(goDuration(s)) }
+func (d durationValue) Set(s string) error { return d.Value.Set(normalizeDuration(s)) }
 
-// goDuration converts s to the syntax of time.ParseDuration. It returns unrecognized input
+// normalizeDuration converts s to the syntax of time.ParseDuration. It returns unrecognized input
 // unchanged.
-func goDuration(s string) string {
+func normalizeDuration(s string) string {
 	var b strings.Builder
 	for rest := s; strings.TrimSpace(rest) != ""; {
 		found := durationPart.FindStringSubmatch(rest)

@@ -16,7 +16,7 @@ func TestReadableDurations(t *testing.T) {
 	} {
 		flags := pflag.NewFlagSet("test", pflag.ContinueOnError)
 		got := flags.Duration("wait", 0, "")
-		ReadableDurations(flags)
+		AcceptReadableDurations(flags)
 		err := flags.Set("wait", text)
 		if refused := want == -1; refused != (err != nil) || !refused && *got != want {
 			t.Errorf("%q is %s, %v; want %s", text, *got, err, want)

@@ -44,7 +44,7 @@ func UnknownVariables(environ []string, prefix string, known []string) []Unknown
 			continue
 		}
 		v := UnknownVariable{Name: name}
-		if meant := Nearest(name[len(prefix):], names); meant != "" {
+		if meant := ClosestMatch(name[len(prefix):], names); meant != "" {
 			v.Suggestion = prefix + meant
 		}
 		unknown = append(unknown, v)

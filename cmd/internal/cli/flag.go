@@ -16,8 +16,8 @@ func FlagError(cmd *cobra.Command, err error) error {
 	if !errors.As(err, &unknown) {
 		return err
 	}
-	typed := typedFlag(unknown)
-	if here := foreignFlagHint(cmd, typed); here != "" {
+	typed := unknownFlagName(unknown)
+	if here := equivalentFlagHint(cmd, typed); here != "" {
 		return fmt.Errorf("%w (%s)", err, here)
 	}
 	var names []string
@@ -26,7 +26,7 @@ func FlagError(cmd *cobra.Command, err error) error {
 			names = append(names, f.Name)
 		}
 	})
-	if meant := Nearest(typed, names); meant != "" {
+	if meant := ClosestMatch(typed, names); meant != "" {
 		return fmt.Errorf("%w (did you mean --%s?)", err, meant)
 	}
 	if _, arguments, takes := strings.Cut(cmd.Use, " "); takes {

@@ -9,8 +9,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// foreignFlags maps flags of etcd, etcdctl and pd-ctl to their equivalents in metasrv and metactl.
-var foreignFlags = map[string][]string{
+// equivalentFlags maps flags of etcd, etcdctl and pd-ctl to their equivalents in metasrv and
+// metactl.
+var equivalentFlags = map[string][]string{
 	"name":                        {"member-id"},
 	"listen-client-urls":          {"grpc-addr"},
 	"advertise-client-urls":       {"advertise-grpc-addr"},
@@ -34,9 +35,9 @@ var foreignFlags = map[string][]string{
 	"key-file":                    {"key"},
 }
 
-// foreignNotes holds hints for the etcd and etcdctl flags that have no equivalent in metasrv or
-// metactl.
-var foreignNotes = map[string]string{
+// unsupportedFlagHints holds hints for the etcd and etcdctl flags that have no equivalent in
+// metasrv or metactl.
+var unsupportedFlagHints = map[string]string{
 	"lease":                 `keys have no lease; for locks and elections, see "metactl lock --help"`,
 	"rev":                   "only the latest state can be read",
 	"user":                  "there are no users and no passwords",
@@ -52,10 +53,10 @@ var foreignNotes = map[string]string{
 	"auto-compaction-retention": "old revisions are removed automatically",
 }
 
-// foreignFlagHint returns a hint if the typed flag belongs to another program, such as etcdctl, or
-// to a subcommand. Otherwise it returns "".
-func foreignFlagHint(cmd *cobra.Command, typed string) string {
-	for _, name := range foreignFlags[typed] {
+// equivalentFlagHint returns a hint if the typed flag belongs to another program, such as etcdctl,
+// or to a subcommand. Otherwise it returns "".
+func equivalentFlagHint(cmd *cobra.Command, typed string) string {
+	for _, name := range equivalentFlags[typed] {
 		if f := cmd.Flags().Lookup(name); f != nil {
 			value, _ := pflag.UnquoteUsage(f)
 			return strings.TrimSpace("here it is --" + name + " " + value)
@@ -64,7 +65,7 @@ func foreignFlagHint(cmd *cobra.Command, typed string) string {
 			return fmt.Sprintf("here it is --%s of %s", name, strings.Join(owners, " and "))
 		}
 	}
-	if note := foreignNotes[typed]; note != "" {
+	if note := unsupportedFlagHints[typed]; note != "" {
 		return note
 	}
 	if owners := commandsWithFlag(cmd, typed); len(owners) > 0 {
@@ -95,7 +96,8 @@ func allCommandsWithFlag(cmd *cobra.Command, flag string) (owners []string) {
 	return owners
 }
 
-// typedFlag returns the name of the unknown flag as the user typed it, without leading dashes.
-func typedFlag(unknown *pflag.NotExistError) string {
+// unknownFlagName returns the name of the unknown flag as the user typed it, without leading
+// dashes.
+func unknownFlagName(unknown *pflag.NotExistError) string {
 	return cmp.Or(unknown.GetSpecifiedShortnames(), unknown.GetSpecifiedName())
 }

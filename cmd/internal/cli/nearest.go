@@ -9,7 +9,7 @@ import (
 // also recognizes etcd flags, and variable names such as METASRV_DATA_DIR.
 func SuggestFlag(typed string, flags []string) string {
 	typed = strings.ReplaceAll(strings.ToLower(strings.TrimLeft(typed, "-")), "_", "-")
-	for _, name := range append([]string{typed}, foreignFlags[typed]...) {
+	for _, name := range append([]string{typed}, equivalentFlags[typed]...) {
 		if slices.Contains(flags, name) {
 			return name
 		}
@@ -17,13 +17,13 @@ func SuggestFlag(typed string, flags []string) string {
 	if _, name, found := strings.Cut(typed, "-"); found && slices.Contains(flags, name) {
 		return name
 	}
-	return Nearest(typed, flags)
+	return ClosestMatch(typed, flags)
 }
 
-// Nearest returns the entry of names most similar to misspelt, or "" if none is similar. A name is
-// similar within an edit distance of 2, or a third of its length. It is also similar if either
-// string is a prefix of the other.
-func Nearest(misspelt string, names []string) string {
+// ClosestMatch returns the entry of names most similar to misspelt, or "" if none is similar. A
+// name is similar within an edit distance of 2, or a third of its length. It is also similar if
+// either string is a prefix of the other.
+func ClosestMatch(misspelt string, names []string) string {
 	best, fewest := "", 0
 	misspelt = strings.ToLower(misspelt)
 	for _, name := range names {

@@ -8,7 +8,7 @@ func TestNearest(t *testing.T) {
 		"grpc-adr": "grpc-addr", "grpc_addr": "grpc-addr", "GRPC-ADDR": "grpc-addr", "grpc-address": "grpc-addr", "raft-addr": "", "grpc": "grpc-addr",
 		"wiat": "wait", "log-stores": "log-store", "zebra": "", "": "",
 	} {
-		if got := Nearest(name, names); got != want {
+		if got := ClosestMatch(name, names); got != want {
 			t.Errorf("nearest to %q is %q, want %q", name, got, want)
 		}
 	}

@@ -9,11 +9,11 @@ import (
 	"golang.org/x/text/width"
 )
 
-// Plain makes text safe to print on one terminal line. Text with control characters (line breaks,
-// escape sequences, bidirectional marks) is quoted and escaped as in Go. All other text, including
-// non-ASCII text, is returned unchanged.
-func Plain(text string) string {
-	if isPlain(text) {
+// Sanitize makes text safe to print on one terminal line. Text with control characters (line
+// breaks, escape sequences, bidirectional marks) is quoted and escaped as in Go. All other text,
+// including non-ASCII text, is returned unchanged.
+func Sanitize(text string) string {
+	if isPrintable(text) {
 		return text
 	}
 	var b strings.Builder
@@ -34,7 +34,7 @@ func Plain(text string) string {
 	return b.String()
 }
 
-func isPlain(text string) bool {
+func isPrintable(text string) bool {
 	for i := range len(text) {
 		if c := text[i]; c < ' ' || c >= 0x7f {
 			return utf8.ValidString(text) && !strings.ContainsFunc(text, isControl)
@@ -75,8 +75,8 @@ func runeWidth(r rune) int {
 	return 1
 }
 
-// Cut truncates text to the given number of terminal columns.
-func Cut(text string, columns int) string {
+// Truncate truncates text to the given number of terminal columns.
+func Truncate(text string, columns int) string {
 	for i, r := range text {
 		if columns -= runeWidth(r); columns < 0 {
 			return text[:i]

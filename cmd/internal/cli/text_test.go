@@ -24,7 +24,7 @@ func TestPlain(t *testing.T) {
 		"\ufeffmark":                    `"\ufeffmark"`,
 		"\x7f":                          `"\x7f"`,
 	} {
-		if got := Plain(text); got != want {
+		if got := Sanitize(text); got != want {
 			t.Errorf("%+q is shown as %s, want %s", text, got, want)
 		}
 	}
@@ -40,7 +40,7 @@ func TestWidth(t *testing.T) {
 
 func TestCut(t *testing.T) {
 	for line, want := range map[string]string{"": "", "abc": "abc", "abcdef": "abcd", "äöüß!": "äöüß", "a中文字": "a中", "中文字": "中文"} {
-		if got := Cut(line, 4); got != want {
+		if got := Truncate(line, 4); got != want {
 			t.Errorf("%q is cut to %q, want %q", line, got, want)
 		}
 	}

@@ -11,7 +11,8 @@ import (
 )
 
 // Apply copies the file's settings into flags, skipping flags that are already set. It returns a
-// Fault for each invalid setting. known contains all valid keys; flags may be a subset of known.
+// ParseError for each invalid setting. known contains all valid keys; flags may be a subset of
+// known.
 //
 // Apply validates each value by setting it on known, so overridden values are checked too.
 func (f *File) Apply(flags, known *pflag.FlagSet) error {
@@ -20,26 +21,26 @@ func (f *File) Apply(flags, known *pflag.FlagSet) error {
 		flag := known.Lookup(s.Name)
 		if outer := known.Lookup(s.Section); outer != nil {
 			if _, isList := outer.Value.(pflag.SliceValue); isList {
-				errs = append(errs, f.fault(s.Line, fmt.Errorf(`%s belongs to a list, which is written as %s = ["%s=VALUE", "NAME=VALUE"]`, s.Name, s.Section, s.Name)))
+				errs = append(errs, f.errorAt(s.Line, fmt.Errorf(`%s belongs to a list, which is written as %s = ["%s=VALUE", "NAME=VALUE"]`, s.Name, s.Section, s.Name)))
 				continue
 			}
 		}
 		if flag == nil || flag.Hidden {
-			errs = append(errs, f.fault(s.Line, unknownSetting(s.Name, known)))
+			errs = append(errs, f.errorAt(s.Line, unknownSettingError(s.Name, known)))
 			continue
 		}
-		if err := s.set(known); err != nil {
-			errs = append(errs, f.fault(s.Line, err))
+		if err := s.applyTo(known); err != nil {
+			errs = append(errs, f.errorAt(s.Line, err))
 			continue
 		}
 		if own := flags.Lookup(s.Name); own != nil && !own.Changed {
-			errs = append(errs, s.set(flags))
+			errs = append(errs, s.applyTo(flags))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func unknownSetting(name string, known *pflag.FlagSet) error {
+func unknownSettingError(name string, known *pflag.FlagSet) error {
 	var names []string
 	known.VisitAll(func(flag *pflag.Flag) {
 		if !flag.Hidden {
@@ -55,8 +56,8 @@ func unknownSetting(name string, known *pflag.FlagSet) error {
 	return fmt.Errorf("there is no setting %s", name)
 }
 
-// set assigns the setting's value to the flag with the same name.
-func (s Setting) set(flags *pflag.FlagSet) error {
+// applyTo assigns the setting's value to the flag with the same name.
+func (s Setting) applyTo(flags *pflag.FlagSet) error {
 	flag := flags.Lookup(s.Name)
 	if err := SetValues(flag, s.Values, s.IsList); err != nil {
 		return fmt.Errorf("%s = %q: %w", s.Name, strings.Join(s.Values, ","), err)

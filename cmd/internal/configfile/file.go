@@ -30,8 +30,8 @@ type Setting struct {
 	IsList bool
 }
 
-// Fault is an error in a configuration file. Its message explains how to fix the error.
-type Fault struct {
+// ParseError is an error in a configuration file. Its message explains how to fix the error.
+type ParseError struct {
 	Path string
 	// Line is the line number, or 0 if the error applies to the whole file.
 	Line    int
@@ -40,14 +40,14 @@ type Fault struct {
 	Err error
 }
 
-func (f *Fault) Error() string {
+func (f *ParseError) Error() string {
 	if f.Line == 0 {
 		return f.Path + ": " + f.Message
 	}
 	return fmt.Sprintf("%s:%d: %s", f.Path, f.Line, f.Message)
 }
 
-func (f *Fault) Unwrap() error { return f.Err }
+func (f *ParseError) Unwrap() error { return f.Err }
 
 // Read parses the configuration file at path, and joins all errors into one. Even on error, the
 // returned File contains the settings that could be parsed.
@@ -73,11 +73,11 @@ func (f *File) Get(name string) (Setting, bool) {
 
 func parse(path string, content []byte) (*File, error) {
 	f := &File{Path: path}
-	text, err := plainText(content)
+	text, err := normalizeEncoding(content)
 	if err != nil {
-		fault, located := errors.AsType[*Fault](err)
+		fault, located := errors.AsType[*ParseError](err)
 		if !located {
-			fault = &Fault{Message: err.Error()}
+			fault = &ParseError{Message: err.Error()}
 		}
 		fault.Path = path
 		return f, fault
@@ -91,8 +91,8 @@ func parse(path string, content []byte) (*File, error) {
 		line, _ := key.Position()
 		name := strings.Join(key.Key(), ".")
 		s := Setting{Name: name, Line: line, Section: sectionAt(text, line)}
-		if err := s.read(values[name]); err != nil {
-			errs = append(errs, f.fault(line, err))
+		if err := s.setFromTOML(values[name]); err != nil {
+			errs = append(errs, f.errorAt(line, err))
 			continue
 		}
 		f.Settings = append(f.Settings, s)
@@ -111,19 +111,19 @@ func keyPositions(text []byte) []toml.DecodeError {
 	return nil
 }
 
-func (f *File) fault(line int, err error) error {
-	return &Fault{Path: f.Path, Line: line, Message: err.Error(), Err: err}
+func (f *File) errorAt(line int, err error) error {
+	return &ParseError{Path: f.Path, Line: line, Message: err.Error(), Err: err}
 }
 
-// read fills s.Values and s.IsList from a decoded TOML value.
-func (s *Setting) read(value any) error {
+// setFromTOML fills s.Values and s.IsList from a decoded TOML value.
+func (s *Setting) setFromTOML(value any) error {
 	list, isList := value.([]any)
 	if !isList {
 		list = []any{value}
 	}
 	s.IsList = isList
 	for _, v := range list {
-		text, err := plainValue(v)
+		text, err := scalarToString(v)
 		if err != nil {
 			return fmt.Errorf("%s %w", s.Name, err)
 		}
@@ -132,8 +132,8 @@ func (s *Setting) read(value any) error {
 	return nil
 }
 
-// plainValue converts a decoded TOML scalar to command-line syntax.
-func plainValue(v any) (string, error) {
+// scalarToString converts a decoded TOML scalar to command-line syntax.
+func scalarToString(v any) (string, error) {
 	switch v := v.(type) {
 	case string:
 		if strings.HasPrefix(v, "~/") || strings.Contains(v, "${") {

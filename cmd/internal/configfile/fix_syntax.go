@@ -12,13 +12,13 @@ import (
 	"github.com/pelletier/go-toml/v2"
 )
 
-// maxFaults limits the number of reported syntax errors. A file with more errors is probably not
-// TOML.
-const maxFaults = 20
+// maxSyntaxErrors limits the number of reported syntax errors. A file with more errors is probably
+// not TOML.
+const maxSyntaxErrors = 20
 
-// assignment loosely matches a "name = value" line. It tolerates common mistakes: missing or
+// assignmentPattern loosely matches a "name = value" line. It tolerates common mistakes: missing or
 // typographic quotes, and ":" for "=".
-var assignment = regexp.MustCompile(`^\s*(?:--)?([\w-]+)\s*[=:]\s*(.*?)\s*$`)
+var assignmentPattern = regexp.MustCompile(`^\s*(?:--)?([\w-]+)\s*[=:]\s*(.*?)\s*$`)
 
 // groupedNumber matches a number with thousands separators.
 var groupedNumber = regexp.MustCompile(`^\d{1,3}(,\d{3})+$`)
@@ -26,16 +26,16 @@ var groupedNumber = regexp.MustCompile(`^\d{1,3}(,\d{3})+$`)
 // quotedWithSuffix matches a quoted string followed by extra text, such as a non-TOML comment.
 var quotedWithSuffix = regexp.MustCompile(`^("[^"]*"|'[^']*')\s*[^\s"'].*$`)
 
-// section matches a TOML section header.
-var section = regexp.MustCompile(`^\s*(\[\[?[\w.\- ]+\]\]?)\s*(?:#.*)?$`)
+// sectionPattern matches a TOML section header.
+var sectionPattern = regexp.MustCompile(`^\s*(\[\[?[\w.\- ]+\]\]?)\s*(?:#.*)?$`)
 
 // fixSyntax reports each syntax error in text, and returns a repaired copy so that validation can
 // continue. It adds missing quotes, and blanks the lines that it can't repair.
 func (f *File) fixSyntax(text []byte) (fixed []byte, errs []error) {
 	lines := bytes.Split(text, []byte("\n"))
 	for i, line := range lines {
-		if header := section.FindSubmatch(line); header != nil {
-			errs = append(errs, f.fault(i+1, fmt.Errorf("this file has no sections; remove the line %s", header[1])))
+		if header := sectionPattern.FindSubmatch(line); header != nil {
+			errs = append(errs, f.errorAt(i+1, fmt.Errorf("this file has no sections; remove the line %s", header[1])))
 			lines[i] = nil
 		}
 	}
@@ -51,7 +51,7 @@ func (f *File) fixSyntax(text []byte) (fixed []byte, errs []error) {
 		message := strings.TrimPrefix(wrong.Error(), "toml: ")
 		// An error on a line that is valid by itself means an unclosed quote or bracket above, so
 		// parsing can't continue. The exception is a duplicate key, the only error that sets Key.
-		unclosed := len(wrong.Key()) == 0 && isValid(line)
+		unclosed := len(wrong.Key()) == 0 && isValidTOML(line)
 		corrected := ""
 		if unclosed {
 			message += "; is a quote or a bracket above this line not closed?"
@@ -60,8 +60,8 @@ func (f *File) fixSyntax(text []byte) (fixed []byte, errs []error) {
 		} else if text, hint := suggestLine(line); hint != "" {
 			corrected, message = text, hint
 		}
-		errs = append(errs, f.fault(number, errors.New(message)))
-		if unclosed || len(errs) >= maxFaults {
+		errs = append(errs, f.errorAt(number, errors.New(message)))
+		if unclosed || len(errs) >= maxSyntaxErrors {
 			return fixed, errs
 		}
 		lines[number-1] = []byte(corrected)
@@ -74,7 +74,7 @@ func sectionAt(text []byte, line int) (name string) {
 		if number+1 >= line {
 			break
 		}
-		if header := section.FindSubmatch(l); header != nil {
+		if header := sectionPattern.FindSubmatch(l); header != nil {
 			name = strings.Trim(string(header[1]), "[] ")
 		}
 	}
@@ -84,19 +84,19 @@ func sectionAt(text []byte, line int) (name string) {
 // lineOfKey returns the number of the first line that sets key, or 0 if there is none.
 func lineOfKey(lines [][]byte, key toml.Key) int {
 	for i, line := range lines {
-		if found := assignment.FindSubmatch(line); found != nil && len(key) == 1 && string(found[1]) == key[0] {
+		if found := assignmentPattern.FindSubmatch(line); found != nil && len(key) == 1 && string(found[1]) == key[0] {
 			return i + 1
 		}
 	}
 	return 0
 }
 
-func isValid(line string) bool { return toml.Unmarshal([]byte(line), new(map[string]any)) == nil }
+func isValidTOML(line string) bool { return toml.Unmarshal([]byte(line), new(map[string]any)) == nil }
 
 // suggestLine guesses the corrected form of an invalid line, and returns a hint for the user.
 // Either result may be "". The hint omits the value, which could be a secret.
 func suggestLine(line string) (corrected, hint string) {
-	if isValid(line) {
+	if isValidTOML(line) {
 		return "", ""
 	}
 	ordinary := strings.Map(func(r rune) rune {
@@ -108,10 +108,10 @@ func suggestLine(line string) (corrected, hint string) {
 		}
 		return r
 	}, line)
-	if isValid(ordinary) {
+	if isValidTOML(ordinary) {
 		return ordinary, "the line has an invisible character that is no ordinary space; type the line again"
 	}
-	found := assignment.FindStringSubmatch(ordinary)
+	found := assignmentPattern.FindStringSubmatch(ordinary)
 	if found == nil {
 		return "", "this is no setting; write NAME = VALUE, with text in quotes"
 	}
@@ -126,11 +126,11 @@ func suggestLine(line string) (corrected, hint string) {
 	if groupedNumber.MatchString(value) {
 		return name + " = " + strings.ReplaceAll(value, ",", ""), "write the number without commas"
 	}
-	if text := quotedWithSuffix.FindStringSubmatch(value); text != nil && isValid(name+" = "+text[1]) {
+	if text := quotedWithSuffix.FindStringSubmatch(value); text != nil && isValidTOML(name+" = "+text[1]) {
 		return name + " = " + text[1], "there is more after the value; a comment begins with #"
 	}
 	value = strings.Trim(value, " ;,“”„‟‘’'\"")
-	if quoted := name + " = " + strconv.Quote(value); value != "" && !strings.ContainsAny(value, `[]{}"\`) && isValid(quoted) {
+	if quoted := name + " = " + strconv.Quote(value); value != "" && !strings.ContainsAny(value, `[]{}"\`) && isValidTOML(quoted) {
 		return quoted, fmt.Sprintf(`write the value in quotes: %s = "…"`, name)
 	}
 	return "", ""

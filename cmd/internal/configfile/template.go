@@ -8,14 +8,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// columns is the line width of comments in the generated template.
-const columns = 100
+// commentWidth is the line width of comments in the generated template.
+const commentWidth = 100
 
 // Template returns a configuration file that lists all flags, commented out, with their
 // descriptions and defaults. note returns an extra sentence for a flag's description, or "".
 func Template(heading string, flags *pflag.FlagSet, note func(flag string) string) string {
 	var b strings.Builder
-	comment(&b, heading)
+	writeComment(&b, heading)
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Hidden {
 			return
@@ -29,7 +29,7 @@ func Template(heading string, flags *pflag.FlagSet, note func(flag string) strin
 		if more := note(f.Name); more != "" {
 			usage += " " + more
 		}
-		comment(&b, strings.ReplaceAll(usage, "--", ""))
+		writeComment(&b, strings.ReplaceAll(usage, "--", ""))
 		fmt.Fprintf(&b, "#%s = %s\n", f.Name, defaultValue(f, placeholder))
 	})
 	return b.String()
@@ -44,28 +44,28 @@ func defaultValue(f *pflag.Flag, placeholder string) string {
 			item, _, _ := strings.Cut(placeholder, ",")
 			items = []string{item, item}
 		}
-		return list(items)
+		return tomlList(items)
 	}
 	if text == "" {
 		text = placeholder
 	}
-	return literal(f, text)
+	return tomlLiteral(f, text)
 }
 
-// Line formats the current value of f as a configuration file line. Each value is first passed
-// through change, for example to redact secrets.
-func Line(f *pflag.Flag, change func(text string) string) string {
+// FormatSetting formats the current value of f as a configuration file line. Each value is first
+// passed through change, for example to redact secrets.
+func FormatSetting(f *pflag.Flag, change func(text string) string) string {
 	if l, isList := f.Value.(pflag.SliceValue); isList {
 		var items []string
 		for _, item := range l.GetSlice() {
 			items = append(items, change(item))
 		}
-		return f.Name + " = " + list(items)
+		return f.Name + " = " + tomlList(items)
 	}
-	return f.Name + " = " + literal(f, change(f.Value.String()))
+	return f.Name + " = " + tomlLiteral(f, change(f.Value.String()))
 }
 
-func list(items []string) string {
+func tomlList(items []string) string {
 	quoted := make([]string, len(items))
 	for i, item := range items {
 		quoted[i] = strconv.Quote(item)
@@ -73,8 +73,8 @@ func list(items []string) string {
 	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
-// literal formats text as a TOML literal of f's type. Numbers and booleans are not quoted.
-func literal(f *pflag.Flag, text string) string {
+// tomlLiteral formats text as a TOML literal of f's type. Numbers and booleans are not quoted.
+func tomlLiteral(f *pflag.Flag, text string) string {
 	switch kind := f.Value.Type(); {
 	case kind == "bool", strings.HasPrefix(kind, "int"), strings.HasPrefix(kind, "uint"), strings.HasPrefix(kind, "float"):
 		return text
@@ -95,12 +95,12 @@ func shortDuration(text string) string {
 	return text
 }
 
-// comment writes text to b as a word-wrapped TOML comment.
-func comment(b *strings.Builder, text string) {
+// writeComment writes text to b as a word-wrapped TOML comment.
+func writeComment(b *strings.Builder, text string) {
 	for paragraph := range strings.SplitSeq(text, "\n") {
 		line := "#"
 		for word := range strings.FieldsSeq(paragraph) {
-			if len(line)+1+len(word) > columns {
+			if len(line)+1+len(word) > commentWidth {
 				b.WriteString(line + "\n")
 				line = "#"
 			}

@@ -14,9 +14,9 @@ var (
 	errUTF16      = errors.New("seems to be in UTF-16 without a byte order mark; save it in UTF-8")
 )
 
-// plainText normalizes content to UTF-8 with LF line endings and no byte order mark (BOM). It also
-// accepts UTF-16 with a BOM, which Windows editors write.
-func plainText(content []byte) ([]byte, error) {
+// normalizeEncoding normalizes content to UTF-8 with LF line endings and no byte order mark (BOM).
+// It also accepts UTF-16 with a BOM, which Windows editors write.
+func normalizeEncoding(content []byte) ([]byte, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), content)
 	if err != nil {
 		return nil, err
@@ -27,7 +27,7 @@ func plainText(content []byte) ([]byte, error) {
 	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
 	text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 	if i := firstInvalidByte(text); i >= 0 {
-		return nil, &Fault{Line: 1 + bytes.Count(text[:i], []byte("\n")), Message: errNotUnicode.Error()}
+		return nil, &ParseError{Line: 1 + bytes.Count(text[:i], []byte("\n")), Message: errNotUnicode.Error()}
 	}
 	return text, nil
 }

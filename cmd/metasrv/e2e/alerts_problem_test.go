@@ -177,7 +177,7 @@ func sharedLoopback(c *cluster) expectedProblem {
 func hangingPort(c *cluster, datanode bool) expectedProblem {
 	l := links.New()
 	c.t.Cleanup(l.Close)
-	l.Started("test", os.Getpid())
+	l.RegisterProcess("test", os.Getpid())
 	var proxies []string
 	for _, m := range c.members {
 		via, err := l.Listen(m.id, m.grpc)

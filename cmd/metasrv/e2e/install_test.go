@@ -22,7 +22,7 @@ func TestWatchesAcrossASnapshotInstall(t *testing.T) {
 	l := newLinks(t, c.members)
 	for _, m := range c.members {
 		c.start(m)
-		l.Started(m.id, m.PID())
+		l.RegisterProcess(m.id, m.PID())
 		c.connect(m)
 	}
 	t.Cleanup(c.end)

@@ -119,7 +119,7 @@ func (s *soak) begin(i int) {
 	m := s.members[i]
 	s.runs[i].Add(1)
 	s.start(m)
-	s.links.Started(m.id, m.PID())
+	s.links.RegisterProcess(m.id, m.PID())
 }
 
 // round lets clients work under faults, waits until the faults are over, and checks the history.

@@ -20,7 +20,7 @@ const maxSchedulesPerFault = 3000
 // A check is worth something only if it can fail. Each of these builds has one fault, which the
 // check must find.
 func TestCheckerBites(t *testing.T) {
-	illegal := func(r *linear.Report) bool { return len(r.Illegal) > 0 }
+	illegal := func(r *linear.Report) bool { return len(r.NonLinearizable) > 0 }
 	executed := func(r *linear.Report) bool {
 		return illegal(r) || says(r, "has executed up to", "has another state", "would answer wrongly")
 	}

@@ -281,7 +281,7 @@ func (c *chaos) start(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	c.links.Started("chaos", os.Getpid())
+	c.links.RegisterProcess("chaos", os.Getpid())
 	for _, m := range c.cluster.Members {
 		if err := c.startMember(m); err != nil {
 			return err

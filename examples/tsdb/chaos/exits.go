@@ -23,7 +23,7 @@ var (
 // watchProcess registers p with the proxies under name, and reports a violation if p exits
 // unexpectedly. See allowExit.
 func (c *chaos) watchProcess(name string, p *proc.Process) {
-	c.links.Started(name, p.PID())
+	c.links.RegisterProcess(name, p.PID())
 	c.watching.Go(func() {
 		if exit := p.Wait(); exit != nil && !c.isAllowed(p, exit) {
 			c.reportViolation(exit)

@@ -37,7 +37,7 @@ var datanodeAddressFaults = []fault{
 		d.DialAddr, other.DialAddr = other.DialAddr, d.DialAddr
 		loadgen.Sleep(ctx, away)
 		for _, n := range []*local.Datanode{d, other} {
-			f.links.Route(n.DialAddr, datanodeName(n), n.Addr)
+			f.links.Redirect(n.DialAddr, datanodeName(n), n.Addr)
 			f.restart(n)
 		}
 		return fmt.Sprintf("%s and %s were away for %s", datanodeName(d), datanodeName(other), away)
@@ -67,8 +67,8 @@ var memberAddressFaults = []fault{
 		stale, members := randomDuration(r, 500*time.Millisecond, 4*time.Second), f.cluster.Members
 		route := func(to []*local.Member) {
 			for i, m := range members {
-				f.links.Route(m.DialGRPC, to[i].ID, to[i].GRPC)
-				f.links.Route(m.DialRaft, to[i].ID, to[i].Raft)
+				f.links.Redirect(m.DialGRPC, to[i].ID, to[i].GRPC)
+				f.links.Redirect(m.DialRaft, to[i].ID, to[i].Raft)
 			}
 		}
 		for _, m := range members {
@@ -91,6 +91,6 @@ func (f *injector) moveAddress(via, name, addr string) string {
 	if f.check(err); err != nil {
 		return via
 	}
-	f.links.Route(via, name, "")
+	f.links.Redirect(via, name, "")
 	return next
 }

@@ -115,7 +115,7 @@ func (f *injector) fullDiskFault(d *local.Datanode) lastingFault {
 }
 
 func (f *injector) fillDisk(d *local.Datanode, full bool) {
-	if d.Process.Running() != nil {
+	if d.Process.CheckRunning() != nil {
 		return
 	}
 	if full {
@@ -139,7 +139,7 @@ func (f *injector) freeDisk(d *local.Datanode) {
 	if f.hasStarted(d) {
 		return
 	}
-	if err := d.Process.Running(); err != nil {
+	if err := d.Process.CheckRunning(); err != nil {
 		lines := strings.Split(err.Error(), "\n")
 		f.out.Print("  %s ended by itself: %s", datanodeName(d), lines[len(lines)-1])
 	} else {

@@ -45,13 +45,13 @@ func TestFreeDisk(t *testing.T) {
 				first.Kill()
 			}
 			f.freeDisk(d)
-			if runs := first.Running() == nil; runs != c.serves {
+			if runs := first.CheckRunning() == nil; runs != c.serves {
 				t.Errorf("the first process runs: %t, want %t", runs, c.serves)
 			}
 			if restarted := d.Process != first; restarted == c.serves {
 				t.Errorf("the datanode was restarted: %t, want %t", restarted, !c.serves)
 			}
-			if err := d.Process.Running(); err != nil {
+			if err := d.Process.CheckRunning(); err != nil {
 				t.Error(err)
 			}
 			if f.killAll(); f.hasViolations() {

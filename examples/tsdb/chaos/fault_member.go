@@ -154,7 +154,7 @@ func (f *injector) replaceMember(m *local.Member, lost bool) string {
 		return err
 	})
 	f.retry(old+" ends once it is removed", func(context.Context) error {
-		if m.Process.Running() == nil {
+		if m.Process.CheckRunning() == nil {
 			return errors.New("it goes on")
 		}
 		return nil

@@ -61,7 +61,7 @@ func (c *chaos) command(ctx context.Context, program string, args ...string) err
 	cmd.Stdout, cmd.Stderr = &out, &out
 	err := cmd.Start()
 	if err == nil {
-		c.links.Started("operator", cmd.Process.Pid)
+		c.links.RegisterProcess("operator", cmd.Process.Pid)
 		err = cmd.Wait()
 	}
 	if err != nil {

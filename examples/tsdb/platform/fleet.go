@@ -180,7 +180,7 @@ func (f *fleet) startupError(id uint64) error {
 	if i < 0 || slices.Contains(f.supervisedIDs, id) {
 		return nil
 	}
-	return f.cluster.Datanodes[i].Process.Running()
+	return f.cluster.Datanodes[i].Process.CheckRunning()
 }
 
 // remove drains a datanode, stops it, removes it from metasrv and deletes its data. It can resume a

@@ -54,7 +54,7 @@ func (f *fleet) exitErrors() map[uint64]error {
 	defer f.mu.Unlock()
 	all := map[uint64]error{}
 	for _, d := range f.cluster.Datanodes {
-		if err := d.Process.Running(); err != nil && slices.Contains(f.supervisedIDs, d.ID) {
+		if err := d.Process.CheckRunning(); err != nil && slices.Contains(f.supervisedIDs, d.ID) {
 			all[d.ID] = err
 		}
 	}

@@ -132,7 +132,7 @@ func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller,
 	}
 	c := &metasrvpb.AuditedCall{
 		TimeMs: time.Now().UnixMilli(), Who: caller.Name, Role: caller.Role, Proof: caller.Proof, Address: CallerAddress(ctx), Method: auth.ShortName(method),
-		Object: tokentext.Hide(trail.ObjectOf(method, req) + owned), Reason: tokentext.Hide(trail.ReasonOf(req)), Outcome: audit.OK,
+		Object: tokentext.Redact(trail.ObjectOf(method, req) + owned), Reason: tokentext.Redact(trail.ReasonOf(req)), Outcome: audit.OK,
 	}
 	if r, ok := req.(interface {
 		GetHeader() *metasrvpb.RequestHeader
@@ -142,7 +142,7 @@ func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller,
 		}
 	}
 	if err != nil {
-		c.Outcome, c.Error = outcomeOf(err), tokentext.Hide(err.Error())
+		c.Outcome, c.Error = outcomeOf(err), tokentext.Redact(err.Error())
 	}
 	record := a.trail.Add(c, bulk || err != nil)
 	if !bulk && !refused && (caller.Role == auth.Admin || caller.Role == auth.Operator) {

@@ -41,5 +41,5 @@ func (a *Authorizer) CheckRead(v state.View) error {
 }
 
 func (a *Authorizer) errAuthMissing() error {
-	return metasrv.ErrNotReady.With("member %s %s", a.member.ID(), health.LacksAuth)
+	return metasrv.ErrNotReady.With("member %s %s", a.member.ID(), health.MsgAuthMissing)
 }

@@ -80,7 +80,7 @@ func (l *Limiter) SetLimits(limits Limits) {
 // ErrOverloaded if a limit is reached.
 func (l *Limiter) Admit(ctx context.Context, method string, stream bool) (end func(), err error) {
 	spec := rpcspec.Of(method)
-	if spec.IsExempt() {
+	if spec.IsExemptFromLimits() {
 		if !stream {
 			return func() {}, nil
 		}
@@ -109,7 +109,7 @@ func (l *Limiter) Admit(ctx context.Context, method string, stream bool) (end fu
 
 // CheckRate returns ErrOverloaded if caller exceeds its request rate limit.
 func (l *Limiter) CheckRate(ctx context.Context, method string, caller auth.Caller) error {
-	if rpcspec.Of(method).IsExempt() {
+	if rpcspec.Of(method).IsExemptFromLimits() {
 		return nil
 	}
 	limit := l.limits.Load().RequestRate
@@ -131,7 +131,7 @@ func (l *Limiter) AddStream(ctx context.Context, method string, caller auth.Call
 	if rpcspec.Of(method).IsHeartbeat() {
 		l.conns.markHeartbeats(ctx)
 	}
-	if rpcspec.Of(method).IsExempt() {
+	if rpcspec.Of(method).IsExemptFromLimits() {
 		return func() {}, nil
 	}
 	name, limit := callerName(ctx, caller), l.limits.Load().streamsPerCaller()

@@ -92,7 +92,7 @@ func (r *Runner) Run(ctx context.Context, l raftfsm.Leadership) error {
 	}
 	term.Expected = t.History.Expected
 	balancing := autoadmin.New(term, t.Moves, t.History, r.BalancerMetrics)
-	balancing.MemoryShort = heap.Short
+	balancing.MemoryShort = heap.NearLimit
 	t.Scheduler = balancing
 	t.Capacity = capacity.New(term, t.History.Node, r.Platform)
 	isFrontend := func(node uint64) bool {

@@ -82,7 +82,7 @@ func (h *healthCache) evaluate() (*healthStatus, error) {
 	if !cluster.Leader.GetLeaderReady() { // the term has just ended
 		return nil, h.monitor.member.NotLeaderError()
 	}
-	result := &healthStatus{Status: health.Evaluate(cluster), stats: stats, reportedProblems: cluster.Reported()}
+	result := &healthStatus{Status: health.Evaluate(cluster), stats: stats, reportedProblems: cluster.ReportedProblems()}
 	result.expiresAt = time.Now().Add(min(maxCacheTTL, max(minCacheTTL, cacheCostFactor*time.Since(began))))
 	h.latest.Store(result)
 	return result, nil
@@ -98,11 +98,11 @@ func (m *Monitor) clusterHealth(ctx context.Context) health.Cluster {
 		switch {
 		case known.ID == m.member.ID():
 			known.Status = own
-		case health.KeepsEntries(own.GetProblems(), known.ID), other.Silent > 0 && health.Explains(own.GetProblems(), known.ID):
+		case health.HasLogConflict(own.GetProblems(), known.ID), other.Silent > 0 && health.HasKnownCause(own.GetProblems(), known.ID):
 		case other.Silent > 0:
-			c.Faults = append(c.Faults, health.MemberSilent(known.ID, other.Silent))
+			c.ProbeProblems = append(c.ProbeProblems, health.MemberSilent(known.ID, other.Silent))
 		case other.Record.GetGrpcAddr() == "":
-			c.Faults = append(c.Faults, health.MemberUnknown(known.ID))
+			c.ProbeProblems = append(c.ProbeProblems, health.MemberAddressUnknown(known.ID))
 		default:
 			known.Status = &metasrvpb.StatusResponse{Leader: own.GetLeader(), NotReady: other.NotReady}
 			if other.DiskFull {
@@ -119,20 +119,20 @@ func (m *Monitor) clusterHealth(ctx context.Context) health.Cluster {
 func (m *Monitor) partialHealth(ctx context.Context, err error) health.Cluster {
 	if m.member.RequireLeader() == nil {
 		c := m.clusterHealth(ctx)
-		c.Faults = append(c.Faults, health.TotalsUnread(err))
+		c.ProbeProblems = append(c.ProbeProblems, health.StatsUnavailable(err))
 		return c
 	}
 	own := m.Status(ctx)
 	c := health.Cluster{Members: []health.Member{{ID: m.member.ID(), Status: own}}}
 	switch {
 	case own.GetLeader() != nil:
-		c.Faults = append(c.Faults, health.TakingOver(own.GetLeader().GetId()))
-	case health.OnlyTLSFails(own):
-		c.Faults = append(c.Faults, health.TLSPreventsElection())
+		c.ProbeProblems = append(c.ProbeProblems, health.LeaderNotReady(own.GetLeader().GetId()))
+	case health.IsBlockedOnlyByTLS(own):
+		c.ProbeProblems = append(c.ProbeProblems, health.TLSPreventsElection())
 	case own.GetWaitsFor() != "":
-		c.Faults = append(c.Faults, health.Waiting(m.member.ID(), own.GetWaitsFor()))
+		c.ProbeProblems = append(c.ProbeProblems, health.BootstrapPending(m.member.ID(), own.GetWaitsFor()))
 	default:
-		c.Faults = append(c.Faults, health.NoLeader())
+		c.ProbeProblems = append(c.ProbeProblems, health.NoLeader())
 	}
 	return c
 }
@@ -157,7 +157,7 @@ func (h *healthCache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case err == nil:
 		status = result.Status
 	case errors.Is(err, errNotStarted):
-		status = health.Status{State: health.Unavailable, Problems: []string{health.Starting().String()}}
+		status = health.Status{State: health.Unavailable, Problems: []string{health.MemberStarting().String()}}
 	default:
 		status = health.Evaluate(h.monitor.partialHealth(r.Context(), err))
 	}

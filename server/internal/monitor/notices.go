@@ -24,7 +24,7 @@ import (
 // metasrv leader.
 func (m *Monitor) Notices(now time.Time) (notices []string) {
 	if last, overdue := m.Backups.Overdue(now); overdue {
-		notices = append(notices, health.BackupOld(m.Backups.Store.String(), last).String())
+		notices = append(notices, health.BackupOverdue(m.Backups.Store.String(), last).String())
 	}
 	if t := m.member.Term(); t != nil {
 		if names := t.Restore.Renamed(m.member.View()); len(names) > 0 {
@@ -36,7 +36,7 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 		nodes, _ := t.Tracker.Nodes(m.member.View(), now) // ignore the error, which ListNodes reports
 		if store := m.Certificates["client"]; store != nil && slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.State != metasrvpb.NodeState_NODE_STATE_LIVE }) {
 			if refusal := store.LastRefusal(); refusal != "" {
-				notices = append(notices, health.NodesMayBeRefused(m.member.ID(), refusal).String())
+				notices = append(notices, health.NodeTLSFailures(m.member.ID(), refusal).String())
 			}
 		}
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
@@ -46,7 +46,7 @@ func (m *Monitor) Notices(now time.Time) (notices []string) {
 			notices = append(notices, health.NodesFlap(flapping[0], len(flapping)-1).String())
 		}
 		if p := m.Progress.Load(); p != nil && p.LongestStall.For > stallThreshold {
-			notices = append(notices, health.ProcedureStandsStill(p.LongestStall.ProcedureID, p.LongestStall.For).String())
+			notices = append(notices, health.ProcedureStalled(p.LongestStall.ProcedureID, p.LongestStall.For).String())
 		}
 	}
 	notices = append(notices, schedulerNotices(m.member.View(), now)...)
@@ -83,10 +83,10 @@ func CertificateNotices(stores map[string]*certs.Store, memberID string, now tim
 		}
 	}
 	for _, end := range slices.SortedFunc(maps.Keys(own), time.Time.Compare) {
-		notices = append(notices, health.CertificateEnds(memberID, own[end], end).String())
+		notices = append(notices, health.CertificateExpires(memberID, own[end], end).String())
 	}
 	for _, end := range slices.SortedFunc(maps.Keys(cas), time.Time.Compare) {
-		notices = append(notices, health.CAEnds(cas[end], end).String())
+		notices = append(notices, health.CAExpires(cas[end], end).String())
 	}
 	return notices
 }
@@ -98,7 +98,7 @@ func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []s
 		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To, c).String())
 	}
 	if r.Undropped > 0 {
-		notices = append(notices, health.DropsWait(r.Undropped, r.Node).String())
+		notices = append(notices, health.TableDropsBlocked(r.Undropped, r.Node).String())
 	}
 	return notices
 }
@@ -112,12 +112,12 @@ func (m *Monitor) expiryNotices(now time.Time) (notices []string) {
 	}
 	slices.SortStableFunc(all, func(a, b *peerpb.Expiry) int { return cmp.Compare(a.GetExpiresMs(), b.GetExpiresMs()) })
 	for _, kind := range health.CredentialKinds() {
-		var e health.Expiry
+		var e health.CredentialExpiry
 		for _, c := range all {
 			switch {
 			case c.GetKind() != kind:
 			case e.Kind == "":
-				e = health.Expiry{Kind: kind, Name: c.GetName(), At: time.UnixMilli(c.GetExpiresMs()), Role: auth.NameOf(c.GetRole()), Node: c.GetNodeId()}
+				e = health.CredentialExpiry{Kind: kind, Name: c.GetName(), At: time.UnixMilli(c.GetExpiresMs()), Role: auth.NameOf(c.GetRole()), Node: c.GetNodeId()}
 				e.TTL = time.Duration(c.GetTtlMs()) * time.Millisecond
 			case c.GetName() != e.Name && !slices.Contains(e.Others, c.GetName()):
 				e.Others = append(e.Others, c.GetName())

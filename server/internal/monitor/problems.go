@@ -36,16 +36,16 @@ func (m *Monitor) FillReport(r *peerpb.MemberReport) {
 
 // localProblems returns the problems of this member, and of its connections to the other members.
 func (m *Monitor) localProblems(status raftfsm.Status) (problems []*metasrvpb.Problem) {
-	add := func(kind string, p health.Problem) { problems = append(problems, p.Of(kind, m.member.ID())) }
+	add := func(kind string, p health.Problem) { problems = append(problems, p.ToProto(kind, m.member.ID())) }
 	if status.Conflict != nil {
 		add(health.KindLostEntries, health.EntriesLost(m.member.ID(), status.Conflict))
 	}
 	if status.Twin != "" {
-		add(health.KindCopiedMember, health.MemberCopied(m.member.ID(), "a second time, with the raft address "+status.Twin))
+		add(health.KindCopiedMember, health.DuplicateMember(m.member.ID(), "a second time, with the raft address "+status.Twin))
 	}
 	peers := m.member.PeerStatus()
 	for _, other := range peers.Strangers {
-		problems = append(problems, health.OtherAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster).Of(health.KindWrongAddress, other.At.ID))
+		problems = append(problems, health.WrongMemberAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster).ToProto(health.KindWrongAddress, other.At.ID))
 	}
 	problems = append(problems, m.tlsProblems(peers.TLSFailures)...)
 	if m.Authorizer.CheckServing() != nil {
@@ -54,9 +54,9 @@ func (m *Monitor) localProblems(status raftfsm.Status) (problems []*metasrvpb.Pr
 	switch missing := m.member.Reachability().StrandedNodes(); {
 	case len(missing) == 0:
 	case len(reach.RealNodeIDs(missing)) == 0:
-		add(health.KindUnreachable, health.ClientsMissMember(m.member.ID(), m.clientAddr()))
+		add(health.KindUnreachable, health.UnreachableFromClients(m.member.ID(), m.clientAddr()))
 	default:
-		add(health.KindUnreachable, health.NodesMissMember(m.member.ID(), m.clientAddr(), reach.RealNodeIDs(missing)))
+		add(health.KindUnreachable, health.UnreachableFromNodes(m.member.ID(), m.clientAddr(), reach.RealNodeIDs(missing)))
 	}
 	if limit, connections := m.Conns.ExceededLimit(); limit == admit.OpenFilesLimit {
 		add(health.KindConnections, health.OutOfFiles(m.member.ID(), connections, m.Conns.Files.Limit))
@@ -83,28 +83,28 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 	for _, other := range members {
 		problems = append(problems, other.Report.GetProblems()...)
 		if id := other.Record.GetId(); other.SlowWrites > 0 {
-			problems = append(problems, health.DiskSlow(id, other.SlowWrites).Of(health.KindSlowDisk, id))
+			problems = append(problems, health.DiskSlow(id, other.SlowWrites).ToProto(health.KindSlowDisk, id))
 		}
 	}
 	if ids, addr := sharedLoopbackAddr(members); len(ids) > 0 {
-		problems = append(problems, health.MembersOnLoopback(ids, addr).Of(health.KindAddresses, ""))
+		problems = append(problems, health.MembersOnLoopback(ids, addr).ToProto(health.KindAddresses, ""))
 	}
 	view := m.member.View()
 	plan := machine.Plan(view)
 	for _, other := range members {
 		if id := other.Record.GetId(); !other.Voter && slices.Contains(plan.GetPromote(), id) {
-			problems = append(problems, health.PromotionDue(id).Of(health.KindPromotion, id))
+			problems = append(problems, health.PromotionPending(id).ToProto(health.KindPromotion, id))
 		}
 	}
 	if lost := missingMemberIDs(plan, members); status.MissingVoters > 0 && len(lost) > 0 && plan.GetRecovered() {
-		problems = append(problems, health.MembersMissing(status.MissingVoters, lost, "recovery").Of(health.KindMissingMembers, ""))
+		problems = append(problems, health.MembersMissing(status.MissingVoters, lost, "recovery").ToProto(health.KindMissingMembers, ""))
 	}
 	if addr, nodes := t.Tracker.SharedAddress(view, time.Now()); addr != "" {
-		problems = append(problems, health.NodesShareAddress(nodes, addr).Of(health.KindSharedAddress, ""))
+		problems = append(problems, health.NodesShareAddress(nodes, addr).ToProto(health.KindSharedAddress, ""))
 	}
 	if all := t.Tracker.WrongAddresses(view, time.Now()); len(all) > 0 {
 		w := all[0]
-		problems = append(problems, health.OtherAtNodeAddress(w.Node, w.Addr, w.Down, w.Caller, w.Refusal, len(all)-1).Of(health.KindNodeAddress, ""))
+		problems = append(problems, health.WrongNodeAtAddress(w.Node, w.Addr, w.Down, w.Caller, w.Refusal, len(all)-1).ToProto(health.KindNodeAddress, ""))
 	}
 	return append(problems, m.violations.Load().problems(view, time.Now())...)
 }

@@ -26,7 +26,7 @@ func schedulerNotices(view state.View, now time.Time) (notices []string) {
 	}
 	for _, p := range set.Policies {
 		if p.SetBack {
-			notices = append(notices, health.PolicySetBack(policyName(p.Policy), p.Reason).String())
+			notices = append(notices, health.PolicyDowngraded(policyName(p.Policy), p.Reason).String())
 		}
 	}
 	return notices

@@ -41,8 +41,8 @@ func (m *Monitor) tlsProblems(failures []raftfsm.TLSFailure) (problems []*metasr
 		failures = slices.Concat(failures, *probed)
 	}
 	for _, f := range failures {
-		if other := cmp.Or(f.Member.ID, f.Member.RaftAddr); !health.Explains(problems, other) {
-			problems = append(problems, health.PeerTLSFails(m.member.ID(), other, f.Err).Of(health.KindPeerTLS, other))
+		if other := cmp.Or(f.Member.ID, f.Member.RaftAddr); !health.HasKnownCause(problems, other) {
+			problems = append(problems, health.PeerTLSFails(m.member.ID(), other, f.Err).ToProto(health.KindPeerTLS, other))
 		}
 	}
 	return problems

@@ -73,17 +73,17 @@ func (v *placementViolations) problems(view state.View, now time.Time) (problems
 	if worst != nil {
 		delete(others, worst.Rule)
 		c := tableCorrectionMode(worst.Table, set, now)
-		problems = append(problems, health.RuleViolated(worst.Rule, worst.Regions, worst.Region, worst.Obstacle, others, c).Of(health.KindViolatedRule, ""))
+		problems = append(problems, health.RuleViolated(worst.Rule, worst.Regions, worst.Region, worst.Obstacle, others, c).ToProto(health.KindViolatedRule, ""))
 	}
 	if n := len(v.overbooked); n > 0 {
-		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, correctionMode(set, now), len(set.ExcludedTables) > 0).Of(health.KindOverbooked, ""))
+		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, correctionMode(set, now), len(set.ExcludedTables) > 0).ToProto(health.KindOverbooked, ""))
 	}
 	return problems
 }
 
 // tableCorrectionMode returns whether and how the scheduler fixes placement violations of the given
 // table.
-func tableCorrectionMode(table metasrv.TableName, set decision.Settings, now time.Time) health.Correction {
+func tableCorrectionMode(table metasrv.TableName, set decision.Settings, now time.Time) health.CorrectionMode {
 	if set.Excludes(table) {
 		return health.CorrectionExcluded
 	}
@@ -92,7 +92,7 @@ func tableCorrectionMode(table metasrv.TableName, set decision.Settings, now tim
 
 // correctionMode returns whether and how the scheduler fixes placement violations, ignoring table
 // exclusions.
-func correctionMode(set decision.Settings, now time.Time) health.Correction {
+func correctionMode(set decision.Settings, now time.Time) health.CorrectionMode {
 	switch mode := set.Mode(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES); {
 	case mode == metasrvpb.PolicyMode_POLICY_MODE_OFF:
 		return health.CorrectionOff

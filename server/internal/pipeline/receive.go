@@ -131,7 +131,7 @@ func (r *unaryReceiver) receive(ctx context.Context, fullMethod string, in messa
 	needed := size
 	if compressed {
 		needed = min(size*maxDeflateRatio, metasrv.MaxRequestBytes)
-		if method, _ := r.resolveMethod(fullMethod); rpcspec.Of(method).IsExempt() { // these requests are small
+		if method, _ := r.resolveMethod(fullMethod); rpcspec.Of(method).IsExemptFromLimits() { // these requests are small
 			needed = max(size, admit.SmallRequestBytes)
 		}
 	}

@@ -65,7 +65,7 @@ func NewBudget(conns ConnLookup) *Budget { return newBudgetForLimit(debug.SetMem
 func newBudgetForLimit(limit int64, conns ConnLookup) *Budget {
 	return &Budget{
 		MaxBytes: int(max(scaleToMemory(limit, maxResponseBytes), minResponseLimit)), PageBytes: 2 << 20,
-		nearMemoryLimit: heap.Short, LargeBytes: defaultLargeBytes, conns: conns,
+		nearMemoryLimit: heap.NearLimit, LargeBytes: defaultLargeBytes, conns: conns,
 		// Allow one extra waiter, for the response that acquires the slot next.
 		LargeSlot: semaphore.New(semaphore.Limits{Capacity: 1, MaxWaiting: scaleToMemory(limit, maxWaitingLargeBytes)/defaultLargeBytes + 1}),
 		Memory:    semaphore.New(semaphore.Limits{Capacity: scaleToMemory(limit, maxBudgetBytes), MaxWaiting: maxWaitingResponses}),

@@ -34,7 +34,7 @@ func (g *Grid) Row(cells ...string) {
 		if c == "" {
 			c = None
 		}
-		row[i] = cli.Plain(c)
+		row[i] = cli.Sanitize(c)
 		if i == len(g.widths) {
 			g.widths = append(g.widths, 0)
 		}

@@ -72,8 +72,8 @@ func (j *jsonPageWriter[P]) begin(first P) error {
 	return nil
 }
 
-// nonListFields returns the JSON fields that precede and follow the repeated field of page, with the
-// page token cleared. It also sets j.entries.
+// nonListFields returns the JSON fields that precede and follow the repeated field of page, with
+// the page token cleared. It also sets j.entries.
 func (j *jsonPageWriter[P]) nonListFields(page P) (before, after []jsonField, err error) {
 	from, all := page.ProtoReflect(), page.ProtoReflect().Descriptor().Fields()
 	rest := from.New()

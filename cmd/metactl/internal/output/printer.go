@@ -10,7 +10,7 @@ import (
 )
 
 // Printer writes all human-readable output. Format strings are trusted. Arguments and table cells
-// are untrusted, so their control characters are escaped with cli.Plain.
+// are untrusted, so their control characters are escaped with cli.Sanitize.
 type Printer struct {
 	w io.Writer
 	// Terminal is true if the output is a terminal rather than a pipe or file.
@@ -31,8 +31,8 @@ func (p *Printer) Err() error { return p.err }
 // Printf writes formatted text, with the control characters in args escaped.
 func (p *Printer) Printf(format string, args ...any) { _ = p.PrintRaw(string(Textf(format, args...))) }
 
-// PrintRaw writes s without escaping, for JSON or terminal control sequences. After a failed write, it
-// always returns that write's error.
+// PrintRaw writes s without escaping, for JSON or terminal control sequences. After a failed write,
+// it always returns that write's error.
 func (p *Printer) PrintRaw(s string) error {
 	if p.err == nil {
 		_, p.err = io.WriteString(p.w, s)
@@ -40,11 +40,11 @@ func (p *Printer) PrintRaw(s string) error {
 	return p.err
 }
 
-// PrintKey prints a key of the key-value store, followed by a newline. Control characters are escaped
-// only on a terminal.
+// PrintKey prints a key of the key-value store, followed by a newline. Control characters are
+// escaped only on a terminal.
 func (p *Printer) PrintKey(b []byte) { p.printStored(b, Textf("%s", b)) }
 
-// PrintValue is like Key, but keeps the line breaks in b.
+// PrintValue is like PrintKey, but keeps the line breaks in b.
 func (p *Printer) PrintValue(b []byte) { p.printStored(b, EscapeLines(string(b))) }
 
 func (p *Printer) printStored(b []byte, plain Text) {
@@ -74,14 +74,14 @@ func Textf(format string, args ...any) Text {
 type escapedArg struct{ value any }
 
 func (a escapedArg) Format(f fmt.State, verb rune) {
-	_, _ = io.WriteString(f, cli.Plain(fmt.Sprintf(fmt.FormatString(f, verb), a.value)))
+	_, _ = io.WriteString(f, cli.Sanitize(fmt.Sprintf(fmt.FormatString(f, verb), a.value)))
 }
 
 // EscapeLines escapes the control characters in s, except for newlines.
 func EscapeLines(s string) Text {
 	all := strings.Split(s, "\n")
 	for i, line := range all {
-		all[i] = cli.Plain(line)
+		all[i] = cli.Sanitize(line)
 	}
 	return Text(strings.Join(all, "\n"))
 }

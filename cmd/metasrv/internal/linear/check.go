@@ -38,8 +38,8 @@ func (r *Report) Add(other *Report) {
 // passing run.
 const maxUndecidedPercent = 10
 
-// CheckConclusive returns an error if no partition was checked, or too many hit the step limit. Call
-// it on the merged report of a whole test run.
+// CheckConclusive returns an error if no partition was checked, or too many hit the step limit.
+// Call it on the merged report of a whole test run.
 func (r *Report) CheckConclusive() error {
 	switch {
 	case r.Partitions == 0:

@@ -10,8 +10,8 @@ type Op struct {
 	Client int
 	// Call and Return are the logical timestamps of the invocation and the response.
 	Call, Return int64
-	// In is a KVCall, TableCall, IDCall or Expiry, and Out is its response. Out is nil if the
-	// outcome is unknown, so the operation may take effect at any later time or never.
+	// In is a KVCall, TableCall, IDCall or SessionExpiry, and Out is its response. Out is nil if
+	// the outcome is unknown, so the operation may take effect at any later time or never.
 	In, Out any
 	// Revision is the revision in the response, or 0 if it has none.
 	Revision uint64
@@ -67,7 +67,7 @@ func (p *PendingOp) EndUnknown() {
 }
 
 // Ops returns the operations in completion order. It omits operations for which neither End nor
-// Unknown was called, such as failed reads and rejected writes.
+// EndUnknown was called, such as failed reads and rejected writes.
 func (h *History) Ops() []Op {
 	h.mu.Lock()
 	defer h.mu.Unlock()

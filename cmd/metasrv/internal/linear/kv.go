@@ -7,8 +7,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// KeysPerGroup is the number of keys in a key group. Each KV operation touches only one group, and a slot
-// is a key's index in the group.
+// KeysPerGroup is the number of keys in a key group. Each KV operation touches only one group, and
+// a slot is a key's index in the group.
 const KeysPerGroup = 3
 
 // KVState holds the values of one key group. "" means a missing key, because the workload never
@@ -29,12 +29,13 @@ type Action struct {
 	Blind bool
 }
 
-// Compare is a condition on a key, or on all keys of a group (All).
+// Compare is a condition on a key, or on all keys of a group (AllSlots).
 //
 //   - With a Value, the key must exist with this value. With Not, it must exist with another value.
-//     For All, at least one key must exist, and the condition must hold for every existing key.
-//   - Without a Value, the key must be missing. With Not, it must exist. For All, every key must be
-//     missing. With Not, at least one must exist.
+//     For AllSlots, at least one key must exist, and the condition must hold for every existing
+//     key.
+//   - Without a Value, the key must be missing. With Not, it must exist. For AllSlots, every key
+//     must be missing. With Not, at least one must exist.
 type Compare struct {
 	Slot  int
 	Value string
@@ -55,7 +56,7 @@ func (c Compare) holds(s KVState) bool {
 	return there && all
 }
 
-// selectsKey reports whether slot, which may be All, selects the given key index.
+// selectsKey reports whether slot, which may be AllSlots, selects the given key index.
 func selectsKey(slot, key int) bool { return slot == AllSlots || slot == key }
 
 // KVCall is an operation on one group of keys. It executes Then if all comparisons hold, and
@@ -137,8 +138,8 @@ func (a Action) apply(s KVState) (after, found KVState) {
 	return after, found
 }
 
-// UpdateView updates a client's view of the key group, before, with the reads and writes that response
-// confirms.
+// UpdateView updates a client's view of the key group, before, with the reads and writes that
+// response confirms.
 func (c *KVCall) UpdateView(before KVState, response KVResponse) KVState {
 	for i, a := range c.executedBranch(&response) {
 		for slot, value := range response.Found[i] {

@@ -135,9 +135,10 @@ func describe(op *Op) string {
 	return fmt.Sprintf("%v → %v", op.In, op.Out)
 }
 
-// orderByRevision returns the KV operations, including stale reads, with timestamps derived from their
-// revisions. Checking this history verifies that a read at revision R reflects exactly the writes
-// up to R. A write with an unknown outcome is ordered after all revisions observed before its call.
+// orderByRevision returns the KV operations, including stale reads, with timestamps derived from
+// their revisions. Checking this history verifies that a read at revision R reflects exactly the
+// writes up to R. A write with an unknown outcome is ordered after all revisions observed before
+// its call.
 func orderByRevision(ops []Op) []Op {
 	var known []Op
 	for _, op := range ops {

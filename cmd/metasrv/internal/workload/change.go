@@ -74,8 +74,8 @@ func (w *worker) randomActions(action func(slot int) linear.Action) []linear.Act
 	return actions
 }
 
-// randomComparisons returns up to two random transaction conditions. They use the last seen values, so
-// that they often succeed.
+// randomComparisons returns up to two random transaction conditions. They use the last seen values,
+// so that they often succeed.
 func (w *worker) randomComparisons(group string) []linear.Compare {
 	var all []linear.Compare
 	for range w.random.IntN(3) {
@@ -94,8 +94,8 @@ func (w *worker) randomComparisons(group string) []linear.Compare {
 	return all
 }
 
-// randomTxnBranch returns a random transaction branch. The branch writes each key at most once, and may
-// include reads before and after the writes.
+// randomTxnBranch returns a random transaction branch. The branch writes each key at most once, and
+// may include reads before and after the writes.
 func (w *worker) randomTxnBranch() []linear.Action {
 	list := w.randomActions(func(slot int) linear.Action {
 		if w.chance(30) {

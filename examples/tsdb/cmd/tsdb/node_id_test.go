@@ -48,7 +48,7 @@ func TestNodeIDIsTaken(t *testing.T) {
 	expectExit(t, second, fmt.Sprintf(refusal, frontendID, addrs[0]))
 	expectExit(t, copied, fmt.Sprintf(refusal, datanodeID, addrs[1]))
 	for _, p := range []*proc.Process{first, original} {
-		if err := p.Running(); err != nil {
+		if err := p.CheckRunning(); err != nil {
 			t.Errorf("the first process did not go on: %v", err)
 		}
 	}

@@ -52,7 +52,7 @@ func TestConnectionsTakeNoProxy(t *testing.T) {
 		datanode.Stop()
 		<-served
 	}()
-	proxy, err := ports.SetTrap()
+	proxy, err := ports.NewTrap()
 	if err != nil {
 		t.Fatal(err)
 	}

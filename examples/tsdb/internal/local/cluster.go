@@ -222,7 +222,7 @@ func (c *Cluster) Kill() {
 // CheckRunning returns an error if a process has exited unexpectedly.
 func (c *Cluster) CheckRunning() error {
 	for _, p := range c.Processes() {
-		if err := p.Running(); err != nil {
+		if err := p.CheckRunning(); err != nil {
 			return err
 		}
 	}

@@ -45,22 +45,22 @@ type debugFile struct {
 // don't depend on the raft node come first.
 func (d *DebugSources) bundleFiles() []debugFile {
 	profile := func(name string) func(io.Writer) error {
-		return func(w io.Writer) error { return diagnosis.Profile(w, name) }
+		return func(w io.Writer) error { return diagnosis.WriteProfile(w, name) }
 	}
 	files := []debugFile{
 		{"log.txt", optionalTextWriter(d.LogLines, "the program that runs this member remembers no log lines")},
 		{"config.toml", optionalTextWriter(d.Settings, "the program that runs this member doesn't tell its settings")},
-		{"goroutines.txt", diagnosis.Stacks},
+		{"goroutines.txt", diagnosis.WriteStacks},
 		{"goroutines.pprof", profile("goroutine")},
 		{"heap.pprof", profile("heap")},
 		{"system.json", func(w io.Writer) error {
 			e := json.NewEncoder(w)
 			e.SetIndent("", "  ")
-			return e.Encode(diagnosis.Look(d.DataDir))
+			return e.Encode(diagnosis.ReadSystem(d.DataDir))
 		}},
 		{"metrics.txt", d.writeMetrics},
 	}
-	if diagnosis.Blocks() {
+	if diagnosis.BlockProfileEnabled() {
 		files = append(files, debugFile{"block.pprof", profile("block")})
 	}
 	return files
@@ -109,7 +109,7 @@ func (s *MaintenanceService) Debug(req *metasrvpb.DebugRequest, stream grpc.Serv
 	if duration == 0 {
 		return nil
 	}
-	profiles, err := diagnosis.Watch(stream.Context(), duration)
+	profiles, err := diagnosis.RecordProfiles(stream.Context(), duration)
 	if ended := stream.Context().Err(); ended != nil {
 		return context.Cause(stream.Context())
 	}
