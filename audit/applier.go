@@ -72,8 +72,8 @@ func recordCalls(tx state.Tx, cmd *storagepb.RecordCalls) (*storagepb.RecordCall
 	return &storagepb.RecordCallsResult{}, nil
 }
 
-// storeCall stores c, and evicts the oldest call if the class is full. Identical denied calls are merged
-// into one record with the sum of their counts.
+// storeCall stores c, and evicts the oldest call if the class is full. Identical denied calls are
+// merged into one record with the sum of their counts.
 func storeCall(tx state.Tx, c *metasrvpb.AuditedCall) error {
 	s := classStores[ClassOf(c)]
 	c.Id = state.Next(tx, sequenceKey, firstSequence)

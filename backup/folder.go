@@ -80,8 +80,8 @@ func (f *folderStore) onDataDisk() bool {
 	return err == nil && same
 }
 
-// bytesPerSync is the number of bytes written between fsyncs. A single large fsync would stall other
-// writes to the same disk.
+// bytesPerSync is the number of bytes written between fsyncs. A single large fsync would stall
+// other writes to the same disk.
 const bytesPerSync = 8 << 20
 
 func writeSnapshotFile(ctx context.Context, path string, s snapshot.Snapshot, progress func()) error {

@@ -85,9 +85,9 @@ func Choose(ctx context.Context, source string) (string, error) {
 	return Path(store, files[len(files)-1].Name), nil
 }
 
-// checkLatestUnambiguous returns an error if the newest file is not clearly the right backup to restore. It
-// detects mixed clusters, histories that diverged after a restore, and clock skew. files must be
-// sorted and not empty.
+// checkLatestUnambiguous returns an error if the newest file is not clearly the right backup to
+// restore. It detects mixed clusters, histories that diverged after a restore, and clock skew.
+// files must be sorted and not empty.
 func checkLatestUnambiguous(files []File) error {
 	latest := files[len(files)-1].Name
 	began := false // true once a backup of latest's incarnation was seen

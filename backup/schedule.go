@@ -40,8 +40,8 @@ type Schedule struct {
 	State func(context.Context) (snapshot.Snapshot, error)
 	Log   *slog.Logger
 
-	// saveLock is a semaphore that allows one backup at a time. A hung call to the store keeps holding
-	// it.
+	// saveLock is a semaphore that allows one backup at a time. A hung call to the store keeps
+	// holding it.
 	saveLock chan struct{}
 	// sameDisk is set if the last backup was on the disk of the data folder. slot guards it.
 	sameDisk bool
@@ -234,8 +234,8 @@ func (s *Schedule) removeOld(ctx context.Context, saved Name) error {
 	return nil
 }
 
-// filterByCluster returns the files with the same cluster id and incarnation as name, preserving their
-// order.
+// filterByCluster returns the files with the same cluster id and incarnation as name, preserving
+// their order.
 func filterByCluster(files []File, name Name) []File {
 	return slices.DeleteFunc(slices.Clone(files), func(f File) bool { return !f.sameCluster(name) })
 }

@@ -97,8 +97,8 @@ func registerNode(tx state.Tx, cmd *storagepb.RegisterNode) (*storagepb.Register
 	return &storagepb.RegisterNodeResult{Node: next}, nil
 }
 
-// nextNodeRecord computes a node's record after the registration cmd. record is the current record or
-// nil, and is returned as is if nothing changes. If fresh is true, the caller must assign a new
+// nextNodeRecord computes a node's record after the registration cmd. record is the current record
+// or nil, and is returned as is if nothing changes. If fresh is true, the caller must assign a new
 // incarnation.
 //
 // A process that has no incarnation yet is identified by its nonce, so it can retry after a lost

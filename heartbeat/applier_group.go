@@ -73,9 +73,9 @@ func electWriter(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.ElectWrit
 	return nil
 }
 
-// electableMember returns the member record of node, or an error if the node is not eligible as writer.
-// It doesn't check the in-sync set. A writer must honor leases, so that it can be replaced safely
-// (docs/correctness.md, rule 28).
+// electableMember returns the member record of node, or an error if the node is not eligible as
+// writer. It doesn't check the in-sync set. A writer must honor leases, so that it can be replaced
+// safely (docs/correctness.md, rule 28).
 func electableMember(tx state.Tx, g *storagepb.GroupRecord, node, incarnation uint64) (*storagepb.GroupMemberRecord, error) {
 	member := memberOf(g, node)
 	if member == nil {
@@ -95,8 +95,8 @@ func electableMember(tx state.Tx, g *storagepb.GroupRecord, node, incarnation ui
 	return member, nil
 }
 
-// beginHandover starts a writer handover by recording the successor. The current writer's lease is not
-// renewed afterwards.
+// beginHandover starts a writer handover by recording the successor. The current writer's lease is
+// not renewed afterwards.
 func beginHandover(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.HandOverGroup) (changed bool, err error) {
 	member, err := electableMember(tx, g, cmd.NodeId, 0)
 	switch {

@@ -12,8 +12,8 @@ const (
 	// maxEarlierStorages is the number of previous data folders that a node record remembers. The
 	// least recently used one is evicted first.
 	maxEarlierStorages = 16
-	// maxStorageUUIDBytes is the maximum length in bytes of a UUID kept in NodeRecord.earlier_storages.
-	// A standard UUID has 36 bytes.
+	// maxStorageUUIDBytes is the maximum length in bytes of a UUID kept in
+	// NodeRecord.earlier_storages. A standard UUID has 36 bytes.
 	maxStorageUUIDBytes = 128
 )
 
@@ -58,7 +58,8 @@ func replaceStorage(record *storagepb.NodeRecord, oldUUID, newUUID string) (gene
 	return generation, earlier[max(0, len(earlier)-maxEarlierStorages):]
 }
 
-// lastStorageUUID returns the last storage UUID that the node reported, or "" if it never reported one.
+// lastStorageUUID returns the last storage UUID that the node reported, or "" if it never reported
+// one.
 func lastStorageUUID(record *storagepb.NodeRecord) string {
 	if uuid := record.GetInfo().GetStorageUuid(); uuid != "" {
 		return uuid

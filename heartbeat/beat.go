@@ -11,7 +11,8 @@ import (
 type beat struct {
 	arrived  time.Time
 	sequence uint64
-	// hasAllReplicas is true if, after this request, the tracker has the node's complete replica list.
+	// hasAllReplicas is true if, after this request, the tracker has the node's complete replica
+	// list.
 	hasAllReplicas bool
 	// digestMatches is true if the replica digest sent by the node equals the digest computed by
 	// the tracker.
@@ -49,8 +50,8 @@ func hasReport(req *metasrvpb.HeartbeatRequest) bool {
 	return req.Group != nil || req.Digest != nil || req.NodeStat != nil || req.GetFullReport() || req.GetIsLeader()
 }
 
-// recordBeat records the heartbeat req, which arrived on s at now. It retains req.NodeStat. It returns
-// ErrStreamReplaced or ErrStaleIncarnation if s is not the node's current stream.
+// recordBeat records the heartbeat req, which arrived on s at now. It retains req.NodeStat. It
+// returns ErrStreamReplaced or ErrStaleIncarnation if s is not the node's current stream.
 func (rs *reportStore) recordBeat(now time.Time, s *stream, lease leaseKind, req *metasrvpb.HeartbeatRequest) (beat, error) {
 	rs.counters.Beats.Add(1)
 	rs.counters.Lines.Add(uint64(len(req.GetRegionStats())))

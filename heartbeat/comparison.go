@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// comparisonState tracks how a node's reported replicas differ from the replicated state. The node's
-// mutex guards it.
+// comparisonState tracks how a node's reported replicas differ from the replicated state. The
+// node's mutex guards it.
 //
 // Only dirty tables are compared. A heartbeat marks a table dirty when its report changes, and the
 // Dispatcher does so when its stored record changes.
@@ -20,8 +20,8 @@ type comparisonState struct {
 	// expected is not nil, a digest comparison is tried first.
 	compareAll bool
 	expected   *expectation
-	// assignedTables lists the tables that have replicas assigned to this node. It is set only while
-	// compareAll is true.
+	// assignedTables lists the tables that have replicas assigned to this node. It is set only
+	// while compareAll is true.
 	assignedTables []metasrv.TableID
 	// digestOnly is true if the node has sent the expected digest, but no list of replicas yet.
 	digestOnly bool
@@ -73,22 +73,22 @@ func (ns *nodeState) compareTables(rules Rules, view state.View, reporter Report
 	return nil
 }
 
-// markTableDirty marks table as dirty, so that it is compared before the next lease is granted. ns.mu is
-// held.
+// markTableDirty marks table as dirty, so that it is compared before the next lease is granted.
+// ns.mu is held.
 func (ns *nodeState) markTableDirty(table metasrv.TableID) {
 	ns.addDirty(table)
 	ns.wake()
 }
 
-// scheduleFullComparison schedules a table-by-table comparison of all the node's replicas, after its record has
-// changed. ns.mu is held.
+// scheduleFullComparison schedules a table-by-table comparison of all the node's replicas, after
+// its record has changed. ns.mu is held.
 func (ns *nodeState) scheduleFullComparison() {
 	ns.compareAll, ns.expected, ns.group.changed = true, nil, true
 	ns.wake()
 }
 
-// setExpectation schedules a comparison of all the node's tables, starting with a digest check against e. e
-// is nil if no replicas are assigned to the node. ns.mu is held.
+// setExpectation schedules a comparison of all the node's tables, starting with a digest check
+// against e. e is nil if no replicas are assigned to the node. ns.mu is held.
 func (ns *nodeState) setExpectation(e *expectation) {
 	ns.compareAll, ns.expected, ns.assignedTables, ns.group.changed = true, e, nil, true
 	if e != nil {
@@ -124,7 +124,8 @@ func (ns *nodeState) markRechecks() {
 	ns.recheck = nil
 }
 
-// markAllTablesDirty marks as dirty every table that the node reports or should report. ns.mu is held.
+// markAllTablesDirty marks as dirty every table that the node reports or should report. ns.mu is
+// held.
 func (ns *nodeState) markAllTablesDirty() {
 	ns.addDirty(ns.assignedTables...)
 	for _, r := range ns.reports {

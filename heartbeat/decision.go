@@ -34,13 +34,13 @@ type reconcileResult struct {
 	// digestOnly is true if the lease is based on the digest alone, because the node has not listed
 	// its replicas yet. wantsFullReport asks the node for that list.
 	digestOnly, wantsFullReport bool
-	// instructions holds the encoded pending instructions, up to maxInstructions. newInstructions holds
-	// only the ones that this decision added.
+	// instructions holds the encoded pending instructions, up to maxInstructions. newInstructions
+	// holds only the ones that this decision added.
 	instructions, newInstructions [][]byte
 	// changed is true if this response differs from the previous one.
 	changed bool
-	// droppedReplicas lists the replicas that the node has finished dropping. Their removal must still be
-	// committed through raft.
+	// droppedReplicas lists the replicas that the node has finished dropping. Their removal must
+	// still be committed through raft.
 	droppedReplicas []*storagepb.DroppedReplica
 	// unfinished is true if the time slice expired before all tables were compared.
 	unfinished bool

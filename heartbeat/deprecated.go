@@ -66,3 +66,38 @@ func (s *Slots) Take(ctx context.Context) error { return s.Acquire(ctx) }
 //
 // Deprecated: Use Release.
 func (s *Slots) Give() { s.Release() }
+
+// CountIn is the former name of SetCounters.
+//
+// Deprecated: Use SetCounters.
+func (t *Tracker) CountIn(c *Counters) {
+	t.SetCounters(c)
+}
+
+// WaitFor is the former name of BlockingLease.
+//
+// Deprecated: Use BlockingLease.
+func (t *Tracker) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now time.Time) (LeaseWait, bool) {
+	return t.BlockingLease(node, region, now)
+}
+
+// MayWait is the former name of BlockedRegions.
+//
+// Deprecated: Use BlockedRegions.
+func (t *Tracker) MayWait(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
+	return t.BlockedRegions(node, now)
+}
+
+// HandedOver is the former name of PendingHandovers.
+//
+// Deprecated: Use PendingHandovers.
+func (t *Tracker) HandedOver() []metasrv.RegionID {
+	return t.PendingHandovers()
+}
+
+// Doubtful is the former name of DoubtfulAfter.
+//
+// Deprecated: Use DoubtfulAfter.
+func (c Config) Doubtful() time.Duration {
+	return c.DoubtfulAfter()
+}

@@ -13,7 +13,8 @@ import (
 // tableDiff describes how a node's reported replicas of one table deviate from the replicated
 // state.
 type tableDiff struct {
-	// instructions holds the encoded instructions that bring the node in line with the replicated state.
+	// instructions holds the encoded instructions that bring the node in line with the replicated
+	// state.
 	instructions [][]byte
 	// deniedLeaders lists the replicas that are reported as region leaders, but get no lease.
 	deniedLeaders []*metasrvpb.ReplicaRef
@@ -21,16 +22,16 @@ type tableDiff struct {
 	absent []timedAbsence
 	// demoting lists the regions that the node leads and is handing over.
 	demoting []metasrv.RegionID
-	// hasOrphans is true if the node has unknown replicas that are not dropped, because they may be newer
-	// than the restored backup.
+	// hasOrphans is true if the node has unknown replicas that are not dropped, because they may be
+	// newer than the restored backup.
 	hasOrphans bool
 }
 
 // timedAbsence is a missing or non-leading replica, with the times at which it was noticed.
 type timedAbsence struct {
 	Absence
-	// since is when the node's current process first reported without the replica, or zero. firstNoticed
-	// is like since, but is not reset when the node restarts.
+	// since is when the node's current process first reported without the replica, or zero.
+	// firstNoticed is like since, but is not reset when the node restarts.
 	since, firstNoticed time.Time
 	// leaseEnd is the expiry of the last lease granted before the replica went missing. Later
 	// leases don't cover the replica, because a lease covers only reported region leaders.
@@ -107,7 +108,7 @@ func (ns *nodeState) recordComparison(table metasrv.TableID, replicas regionRepo
 }
 
 // newTableDiff converts a to a difference, or returns nil if the table matches the replicated
-// state. It also sets the agreed flag on the reports of matching leaders.
+// state. It also sets matchedState on the reports of matching leaders.
 //
 // A region leader with an outdated configuration keeps its lease if the same process matched
 // earlier in this epoch. This is safe because the in-sync set grows only at that process's request,

@@ -169,7 +169,8 @@ func (d *Dispatcher) resyncAllNodes() error {
 	return nil
 }
 
-// setExpectations sets each known node's expected digest, and schedules a full comparison of its tables.
+// setExpectations sets each known node's expected digest, and schedules a full comparison of its
+// tables.
 func (d *Dispatcher) setExpectations(expected map[metasrv.NodeID]*expectation) {
 	for node, ns := range d.nodes.all {
 		ns.mu.Lock()

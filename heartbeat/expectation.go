@@ -30,7 +30,7 @@ type Placement struct {
 type expectation struct {
 	base *baseView
 	// sum and count are the digest and the number of the node's replicas, excluding the tables
-	// listed in inexact.
+	// listed in inexactTables.
 	sum           uint64
 	count         int
 	tables        []metasrv.TableID // ascending

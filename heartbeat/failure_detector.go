@@ -63,8 +63,8 @@ func (f *failureDetector) HasFailed(node metasrv.NodeID, now time.Time) bool {
 	return !now.Before(f.failureDeadline(ns, f.pauses.lastResume()))
 }
 
-// failureDeadline returns when the node will be declared failed if no more heartbeats arrive. since is the
-// end of this process's last pause. ns.mu is held.
+// failureDeadline returns when the node will be declared failed if no more heartbeats arrive. since
+// is the end of this process's last pause. ns.mu is held.
 func (f *failureDetector) failureDeadline(ns *nodeState, since time.Time) time.Time {
 	at := since.Add(graceBeats * f.cfg.initial.Interval)
 	if end := ns.grants.expiry(); end.After(at) {
@@ -86,10 +86,10 @@ func (f *failureDetector) Silence(s NodeStatus, now time.Time) time.Duration {
 	return f.pauses.elapsed(now.Add(-s.Unreported), now)
 }
 
-// Doubtful returns the time without heartbeats after which a node counts as possibly failing. It is
-// one interval less than the failure timeout. So when the first node of a correlated outage fails,
-// the others are already counted.
-func (c Config) Doubtful() time.Duration { return HeldFor(c.Lease) - c.Interval }
+// DoubtfulAfter returns the time without heartbeats after which a node counts as possibly failing.
+// It is one interval less than the failure timeout. So when the first node of a correlated outage
+// fails, the others are already counted.
+func (c Config) DoubtfulAfter() time.Duration { return HeldFor(c.Lease) - c.Interval }
 
 // isConnectedAndLive reports whether the current process of a node has an open stream and is live.
 func (f *failureDetector) isConnectedAndLive(id metasrv.NodeID, now time.Time) bool {
@@ -144,9 +144,9 @@ func (f *failureDetector) stateOf(heard bool, silence time.Duration) metasrvpb.N
 	return metasrvpb.NodeState_NODE_STATE_LIVE
 }
 
-// hasFinalReport reports whether the node is live and has reported after all leases from previous metasrv
-// leaders expired. It adds one interval, because a report is collected before it arrives. ns.mu is
-// held.
+// hasFinalReport reports whether the node is live and has reported after all leases from previous
+// metasrv leaders expired. It adds one interval, because a report is collected before it arrives.
+// ns.mu is held.
 func (f *failureDetector) hasFinalReport(ns *nodeState, now time.Time) bool {
 	return ns.arrivals.lastValidBeat.After(ns.inventory.inheritedLeaseEnd.Add(f.cfg.initial.Interval)) && now.Before(f.failureDeadline(ns, f.pauses.lastResume()))
 }

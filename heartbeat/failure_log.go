@@ -61,8 +61,8 @@ func (b *backoff) recordFailure(why string, now time.Time) (began bool) {
 	return true
 }
 
-// pastFailures returns the number of past failures, excluding the one that started a running backoff
-// period. The count resets to 0 once the last period has been over for maxBackoff.
+// pastFailures returns the number of past failures, excluding the one that started a running
+// backoff period. The count resets to 0 once the last period has been over for maxBackoff.
 func (b *backoff) pastFailures(now time.Time) int {
 	switch {
 	case now.Before(b.until):

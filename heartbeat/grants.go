@@ -12,16 +12,16 @@ type grantedLeases struct {
 	// sorted by ascending sequence number and descending expiry, because add drops leases that a
 	// newer lease outlasts.
 	leases []grantedLease
-	// storageGeneration is the node's current storage generation, and is valid once known is true.
-	// otherStorageEnd is the latest expiry of a lease granted to a process on a different storage.
-	// That process may still be running, so the current process can't replace its lease.
+	// storageGeneration is the node's current storage generation, and is valid once storageKnown is
+	// true. otherStorageEnd is the latest expiry of a lease granted to a process on a different
+	// storage. That process may still be running, so the current process can't replace its lease.
 	storageGeneration uint64
 	storageKnown      bool
 	otherStorageEnd   time.Time
 }
 
-// grantedLease is the lease granted for one heartbeat of the current stream. Sequence 0 represents leases
-// from earlier streams.
+// grantedLease is the lease granted for one heartbeat of the current stream. Sequence 0 represents
+// leases from earlier streams.
 type grantedLease struct {
 	sequence uint64
 	until    time.Time

@@ -46,14 +46,14 @@ type groupState struct {
 	agreedEpoch uint64
 	// withholdCount counts the WithholdWriter calls not yet matched by ReleaseWriter.
 	withholdCount int
-	// inFlightChanges counts in-flight proposals to change the in-sync set. unknownOutcomes counts proposals that
-	// returned without a known outcome. resolvedOutcomes counts the unknown proposals that can't be applied
-	// any more.
+	// inFlightChanges counts in-flight proposals to change the in-sync set. unknownOutcomes counts
+	// proposals that returned without a known outcome. resolvedOutcomes counts the unknown
+	// proposals that can't be applied any more.
 	inFlightChanges, unknownOutcomes, resolvedOutcomes int
 	// changed is true if the group has changed since the node was last told about it.
 	changed bool
-	// watermark is the node's log position before it restarted, or nil. rolledBack is true if the log
-	// has been rolled back behind that position.
+	// watermark is the node's log position before it restarted, or nil. rolledBack is true if the
+	// log has been rolled back behind that position.
 	watermark  *succession.Watermark
 	rolledBack bool
 	// notWritingSince is when the elected writer was first seen not acting as writer. It is zero if
@@ -78,8 +78,8 @@ func (g *groupState) recordReport(req *metasrvpb.HeartbeatRequest) GroupReport {
 	return g.GroupReport
 }
 
-// clearReport clears the report after the node has restarted, and saves its log position as a watermark.
-// The counters of withheld leases and proposals are kept.
+// clearReport clears the report after the node has restarted, and saves its log position as a
+// watermark. The counters of withheld leases and proposals are kept.
 func (g *groupState) clearReport() {
 	if g.Log() != (succession.Log{}) {
 		g.watermark = cmp.Or(g.watermark, &succession.Watermark{})
@@ -229,7 +229,8 @@ func (rc *reconciler) decideGroup(s *stream, viewer state.Viewer, barrierView st
 	return status, nil
 }
 
-// qualifiesForWriterLease reports whether heartbeat b qualifies for the group's writer lease. ns.mu is held.
+// qualifiesForWriterLease reports whether heartbeat b qualifies for the group's writer lease. ns.mu
+// is held.
 //
 // The process must have reported the current group version at least once in this epoch. After that,
 // the in-sync set grows only at its own request, so it knows every member of the set. A restarted

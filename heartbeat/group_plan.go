@@ -122,9 +122,9 @@ func (p groupPlanner) member(id uint64) GroupMember {
 	return GroupMember{}
 }
 
-// planFirstElection plans the election of a group that has no writer or in-sync set yet. It prefers a
-// node that already acts as the writer, from before the group used metasrv. Otherwise it gives all
-// nodes time to report, and picks the longest log.
+// planFirstElection plans the election of a group that has no writer or in-sync set yet. It prefers
+// a node that already acts as the writer, from before the group used metasrv. Otherwise it gives
+// all nodes time to report, and picks the longest log.
 func (p groupPlanner) planFirstElection(known time.Duration) GroupPlan {
 	chosen, ok := p.bestCandidate(func(m GroupMember) bool { return true })
 	switch {
@@ -140,9 +140,9 @@ func (p groupPlanner) planFirstElection(known time.Duration) GroupPlan {
 // group's nodes to report.
 const firstElectionBeats = 3
 
-// planHandover plans the election that completes a handover. The successor is elected once the writer
-// has stopped or its lease has expired. If the successor is unavailable, the writer is re-elected
-// in a new epoch.
+// planHandover plans the election that completes a handover. The successor is elected once the
+// writer has stopped or its lease has expired. If the successor is unavailable, the writer is
+// re-elected in a new epoch.
 func (p groupPlanner) planHandover() GroupPlan {
 	writer, successor := p.member(p.group.WriterNodeId), p.member(p.group.SuccessorNodeId)
 	if !successor.isElectable() || !successor.InSync || successor.ID == writer.ID {
@@ -172,8 +172,8 @@ func (p groupPlanner) hasStopped(writer GroupMember) bool {
 	return writer.Registered && !r.Leads && r.Epoch == p.group.Epoch && r.Version >= p.group.Version
 }
 
-// planFailover plans a failover if the writer has failed and its lease has expired (docs/correctness.md,
-// rule 17).
+// planFailover plans a failover if the writer has failed and its lease has expired
+// (docs/correctness.md, rule 17).
 func (p groupPlanner) planFailover() GroupPlan {
 	writer := p.member(p.group.WriterNodeId)
 	why := ""
@@ -251,10 +251,11 @@ func (p groupPlanner) storageAdvice() string {
 	return ""
 }
 
-// planAfterRestore plans the first election after a restore, which picks the newest log. All members must
-// have reported, because any of them may have been the writer since the backup. An empty log on a
-// different storage doesn't count as a report, because the real disk may be unmounted. If the group
-// is newer than the backup, its last writer must report, because only that node knows all members.
+// planAfterRestore plans the first election after a restore, which picks the newest log. All
+// members must have reported, because any of them may have been the writer since the backup. An
+// empty log on a different storage doesn't count as a report, because the real disk may be
+// unmounted. If the group is newer than the backup, its last writer must report, because only that
+// node knows all members.
 func (p groupPlanner) planAfterRestore(due, acceptLoss bool) GroupPlan {
 	var heard []GroupMember
 	var silent []metasrv.NodeID
@@ -303,9 +304,9 @@ func (p groupPlanner) isSilent(m GroupMember) bool {
 	return m.Silence > max(HeldFor(p.Lease), firstElectionBeats*p.Interval)
 }
 
-// bestCandidate returns the best live member that passes the filter, or false if there is none. It prefers
-// nodes that are not draining, then the longest log, then the lowest id. In the first election, a
-// node that already acts as the writer comes first.
+// bestCandidate returns the best live member that passes the filter, or false if there is none. It
+// prefers nodes that are not draining, then the longest log, then the lowest id. In the first
+// election, a node that already acts as the writer comes first.
 func (p groupPlanner) bestCandidate(filter func(GroupMember) bool) (GroupMember, bool) {
 	var candidates []GroupMember
 	for _, m := range p.members {

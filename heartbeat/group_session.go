@@ -109,8 +109,8 @@ func isDefiniteRefusal(err error) bool {
 	return false
 }
 
-// reportedInSyncSet returns the in-sync set that a writer reports, and whether it differs from the group's.
-// Followers that aren't registered in the group are left out.
+// reportedInSyncSet returns the in-sync set that a writer reports, and whether it differs from the
+// group's. Followers that aren't registered in the group are left out.
 func reportedInSyncSet(g *storagepb.GroupRecord, writer uint64, r GroupReport) (wanted []uint64, differs bool) {
 	if !r.Leads {
 		return nil, false

@@ -28,8 +28,8 @@ type inventory struct {
 	// list has been compared.
 	listedAt         time.Time
 	supportsDescribe bool
-	// requested holds the tables with a pending DescribeTable request. The value is true if the table
-	// definition is needed too.
+	// requested holds the tables with a pending DescribeTable request. The value is true if the
+	// table definition is needed too.
 	requested    map[metasrv.TableID]bool
 	descriptions map[metasrv.TableID]tableDescription
 }
@@ -60,8 +60,8 @@ func (ns *nodeState) descriptionOf(table metasrv.TableID) *metasrvpb.TableDescri
 	return nil
 }
 
-// recordDescriptions stores the table descriptions in req, and ignores any that weren't requested. replicas
-// must already be updated from req.
+// recordDescriptions stores the table descriptions in req, and ignores any that weren't requested.
+// replicas must already be updated from req.
 func (s *inventory) recordDescriptions(req *metasrvpb.HeartbeatRequest, replicas regionReports) {
 	s.supportsDescribe = s.supportsDescribe || req.GetDescribes()
 	for _, d := range req.GetDescriptions() {
@@ -121,8 +121,8 @@ func (c *inventoryCollector) Inventory(node metasrv.NodeID, now time.Time) (Inve
 	return found, !ns.inventory.listedAt.IsZero()
 }
 
-// tablesWithOrphans returns the tables with unknown replicas that are preserved after a restore: see
-// Agreement.Kept. ns.mu is held.
+// tablesWithOrphans returns the tables with unknown replicas that are preserved after a restore:
+// see Agreement.Kept. ns.mu is held.
 func (ns *nodeState) tablesWithOrphans() (tables []metasrv.TableID) {
 	for table, d := range ns.differences {
 		if d.hasOrphans {

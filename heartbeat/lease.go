@@ -16,16 +16,16 @@ type leaseManager struct {
 	liveness *failureDetector
 }
 
-// leaseMarginDivisor is the divisor for the safety margin of a lease. metasrv counts a lease as valid for
-// 1/20 longer than the node does, because their clocks may drift.
+// leaseMarginDivisor is the divisor for the safety margin of a lease. metasrv counts a lease as
+// valid for 1/20 longer than the node does, because their clocks may drift.
 const leaseMarginDivisor = 20
 
 // HeldFor returns the length of a lease plus the margin for clock drift. metasrv counts this time
 // from the arrival of the request.
 func HeldFor(lease time.Duration) time.Duration { return lease + lease/leaseMarginDivisor }
 
-// maxLeaseWithMargin returns the duration of the longest lease that may still be valid, plus the margin
-// for clock drift.
+// maxLeaseWithMargin returns the duration of the longest lease that may still be valid, plus the
+// margin for clock drift.
 func (c Config) maxLeaseWithMargin() time.Duration { return HeldFor(max(c.Lease, c.Longest)) }
 
 // Withhold implements [Tracker.Withhold].
@@ -161,8 +161,8 @@ func (ns *nodeState) acknowledgeLease(sequence uint64) {
 	}
 }
 
-// grantLease records a lease for heartbeat b, and returns the reported region leaders that are excluded
-// from it.
+// grantLease records a lease for heartbeat b, and returns the reported region leaders that are
+// excluded from it.
 //
 // ns.mu must be held from before the comparison until grant returns. This ensures that a concurrent
 // Withhold either excludes its region from the lease, or sees the lease's expiry.

@@ -309,7 +309,7 @@ func TestLeaseIsChanged(t *testing.T) {
 				t.Error("a silent node has not failed after the last lease that it was granted")
 			}
 		}
-		if d := c.tracker.Config().Doubtful(); d != 50*time.Millisecond {
+		if d := c.tracker.Config().DoubtfulAfter(); d != 50*time.Millisecond {
 			t.Errorf("a node is doubtful after %s", d)
 		}
 	})

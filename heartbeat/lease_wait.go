@@ -19,8 +19,8 @@ type LeaseWait struct {
 	Silent bool
 }
 
-// WaitFor implements [Tracker.WaitFor].
-func (m *leaseManager) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now time.Time) (LeaseWait, bool) {
+// BlockingLease implements [Tracker.BlockingLease].
+func (m *leaseManager) BlockingLease(node metasrv.NodeID, region metasrv.RegionID, now time.Time) (LeaseWait, bool) {
 	ns := m.nodes.get(node)
 	if ns == nil {
 		ns = m.nodes.newNode()
@@ -36,8 +36,8 @@ func (m *leaseManager) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now
 	return w, w.Until.After(now)
 }
 
-// MayWait implements [Tracker.MayWait].
-func (m *leaseManager) MayWait(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
+// BlockedRegions implements [Tracker.BlockedRegions].
+func (m *leaseManager) BlockedRegions(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
 	ns := m.nodes.get(node)
 	if ns == nil {
 		ns = m.nodes.newNode()

@@ -26,7 +26,7 @@ type nodeLoad struct {
 	readLoad      float64 // rate of read units with the compute units included
 	computeWeight computeWeight
 	served        servedUnits // since the last call of TakeNodeUnits
-	// samples holds the sorted per-replica counters as of the last SampleRegions call. sampled is
+	// samples holds the sorted per-replica counters as of the last SampleRegions call. sampledAt is
 	// the time of the report that they came from.
 	samples   []loadSample
 	sampledAt time.Time
@@ -61,7 +61,8 @@ func computeWeightOf(c *metasrvpb.Capacity) computeWeight {
 	return computeWeight(float64(c.GetRcusPerSecond()) / float64(ccus))
 }
 
-// computeCapacity returns the compute units that a node can serve in a second, or 0 if that is unknown.
+// computeCapacity returns the compute units that a node can serve in a second, or 0 if that is
+// unknown.
 func computeCapacity(c *metasrvpb.Capacity) uint64 {
 	return cmp.Or(c.GetCcusPerSecond(), 1000*uint64(c.GetCpuCores()))
 }

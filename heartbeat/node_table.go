@@ -40,7 +40,8 @@ func (t *nodeTable) getOrAdd(id metasrv.NodeID) *nodeState {
 	return ns
 }
 
-// lockNode is like getOrAdd, but returns the node with its mutex held. It never returns a removed node.
+// lockNode is like getOrAdd, but returns the node with its mutex held. It never returns a removed
+// node.
 func (t *nodeTable) lockNode(id metasrv.NodeID) *nodeState {
 	for {
 		ns := t.getOrAdd(id)
@@ -138,8 +139,8 @@ func (t *nodeTable) remove(ids iter.Seq[metasrv.NodeID]) {
 	}
 }
 
-// markDropped marks the node as removed from the table, so that no stream can connect to it. It returns
-// false if the node is connected.
+// markDropped marks the node as removed from the table, so that no stream can connect to it. It
+// returns false if the node is connected.
 func (ns *nodeState) markDropped() bool {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()

@@ -30,8 +30,8 @@ func (p *pauseDetector) Tick() {
 	p.lastTick = time.Now()
 }
 
-// detectPause sets p.resumed to the current time if the last tick is more than pauseThreshold ago.
-// p.mu is held.
+// detectPause sets p.resumedAt to the current time if the last tick is more than pauseThreshold
+// ago. p.mu is held.
 func (p *pauseDetector) detectPause() {
 	if now := time.Now(); !p.lastTick.IsZero() && now.Sub(p.lastTick) > pauseThreshold {
 		p.lastTick, p.resumedAt = now, now

@@ -34,9 +34,9 @@ func (a *Anomalies) add(b Anomalies) {
 	a.BadPeriods += b.BadPeriods
 }
 
-// reportPeriod returns the length and end of the interval that a heartbeat's counters cover. The length
-// is 0 if unknown. lastEnd is the end of the previous interval in ms on the node's clock, or 0.
-// elapsed is the local time since the previous report arrived, or 0.
+// reportPeriod returns the length and end of the interval that a heartbeat's counters cover. The
+// length is 0 if unknown. lastEnd is the end of the previous interval in ms on the node's clock, or
+// 0. elapsed is the local time since the previous report arrived, or 0.
 //
 // The reported interval is used even if it overlaps the previous one. A node resends unacknowledged
 // counters with a longer interval, so the rate stays correct.

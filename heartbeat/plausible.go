@@ -19,10 +19,11 @@ const (
 	// Measurements are inexact, and a disk may have grown.
 	maxUsageRatio = 2
 
-	// A node is listed as faulty after faultyReportThreshold implausible reports, with at most faultResetAfter
-	// between consecutive ones.
+	// A node is listed as faulty after faultyReportThreshold implausible reports, with at most
+	// faultResetAfter between consecutive ones.
 	faultyReportThreshold, faultResetAfter = 10, 10 * time.Minute
-	// implausibleLogInterval is the minimum time between log lines about one node's implausible reports.
+	// implausibleLogInterval is the minimum time between log lines about one node's implausible
+	// reports.
 	implausibleLogInterval = time.Minute
 )
 
@@ -54,16 +55,16 @@ type statsFilter struct {
 	// invalidCPUCount counts consecutive reports with an out-of-range CPU usage.
 	invalidCPUCount int
 
-	// implausibleCount counts implausible reports, and restarts after faultResetAfter without any. lastImplausibleAt is the
-	// time of the latest one, and example describes one of its values.
+	// implausibleCount counts implausible reports, and restarts after faultResetAfter without any.
+	// lastImplausibleAt is the time of the latest one, and lastFault describes one of its values.
 	implausibleCount  int
 	lastImplausibleAt time.Time
 	lastFault         string
 	loggedAt          time.Time
 }
 
-// sanitize replaces implausible stats in req with the previous values from stat and known. It returns
-// a description of one replaced value, or "".
+// sanitize replaces implausible stats in req with the previous values from stat and known. It
+// returns a description of one replaced value, or "".
 func (c *statsFilter) sanitize(req *metasrvpb.HeartbeatRequest, period time.Duration, stat *metasrvpb.NodeStat, known regionReports, now time.Time) string {
 	sums, wrong := sanitizeReplicas(req.GetRegionStats(), known)
 	wrong = cmp.Or(c.sanitizeCounters(req, sums, period, known, now), c.sanitizeGauges(req.GetNodeStat(), stat), wrong)
@@ -126,8 +127,8 @@ func (c *statsFilter) sanitizeCounters(req *metasrvpb.HeartbeatRequest, sums uni
 	return wrong
 }
 
-// sanitizeGauges replaces implausible gauges in stat with the values in before. Both arguments may be
-// nil.
+// sanitizeGauges replaces implausible gauges in stat with the values in before. Both arguments may
+// be nil.
 func (c *statsFilter) sanitizeGauges(stat, before *metasrvpb.NodeStat) (wrong string) {
 	if stat == nil {
 		return ""

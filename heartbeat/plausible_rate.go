@@ -7,12 +7,12 @@ import (
 )
 
 const (
-	// maxUnitsPerReport and maxUnitsPerSecond are sanity limits for the capacity units per report and per second.
-	// maxUnitsPerReport also catches wraparound of a 32-bit counter.
+	// maxUnitsPerReport and maxUnitsPerSecond are sanity limits for the capacity units per report
+	// and per second. maxUnitsPerReport also catches wraparound of a 32-bit counter.
 	maxUnitsPerReport, maxUnitsPerSecond = 1 << 30, 1e8
 	// A rate counts as a spike if it exceeds both spikePeakFactor times the recent peak and
-	// spikeCapacityFactor times the node's capacity. If the capacity is unknown, minSpikeRate replaces the
-	// second threshold.
+	// spikeCapacityFactor times the node's capacity. If the capacity is unknown, minSpikeRate
+	// replaces the second threshold.
 	spikePeakFactor, spikeCapacityFactor, minSpikeRate = 5, 2, 1000
 	// peakHalfLife is the half-life of the exponential decay of rateFilter.peak.
 	peakHalfLife = time.Hour
@@ -24,7 +24,8 @@ const (
 	// A recurring burst is accepted up to burstCapacityFactor times the node's capacity. If the
 	// capacity is unknown, the limit is burstThresholdFactor times the spike threshold.
 	burstCapacityFactor, burstThresholdFactor = 10, 100
-	// maxCapacityFactor is the highest accepted rate, as a multiple of the node's declared capacity.
+	// maxCapacityFactor is the highest accepted rate, as a multiple of the node's declared
+	// capacity.
 	maxCapacityFactor = 100
 )
 
@@ -77,8 +78,8 @@ func (f *rateFilter) admit(count uint64, period time.Duration, capacity float64,
 	return true
 }
 
-// confirmSpike records the spike j, and reports whether enough similar spikes preceded it to accept it.
-// burst is the highest rate accepted for spikes that recur but don't persist.
+// confirmSpike records the spike j, and reports whether enough similar spikes preceded it to accept
+// it. burst is the highest rate accepted for spikes that recur but don't persist.
 func (f *rateFilter) confirmSpike(j spike, burst float64) bool {
 	f.spikeBits |= 1
 	copy(f.spikes[1:], f.spikes[:])

@@ -13,8 +13,8 @@ import (
 // node. The old process is gone as soon as its stream closes, or after it misses heartbeats.
 
 const (
-	// takeoverMissedBeats is the number of heartbeats that the registered process must miss to count as
-	// gone.
+	// takeoverMissedBeats is the number of heartbeats that the registered process must miss to
+	// count as gone.
 	takeoverMissedBeats = 2
 	// pollsPerInterval is how many times per heartbeat interval a takeover checks whether the old
 	// process is gone.
@@ -116,7 +116,8 @@ func (f *failureDetector) isRunning(ctx context.Context, id metasrv.NodeID, inca
 	}
 }
 
-// errNodeIDTaken returns the ErrNodeIDTaken for a process whose node id is in use by a running process.
+// errNodeIDTaken returns the ErrNodeIDTaken for a process whose node id is in use by a running
+// process.
 func errNodeIDTaken(record *storagepb.NodeRecord, otherStorage bool) error {
 	storage := ""
 	if otherStorage {

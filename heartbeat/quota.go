@@ -14,8 +14,8 @@ import (
 const (
 	MaxNodes     = 20_000
 	MaxNodeBytes = 64 << 20
-	// quotaExemptGrowthBytes is how much an existing node record may grow without a quota check, so that a
-	// known node can always re-register.
+	// quotaExemptGrowthBytes is how much an existing node record may grow without a quota check, so
+	// that a known node can always re-register.
 	quotaExemptGrowthBytes = 1 << 10
 	// recountInterval is how long the count of the records is cached.
 	recountInterval = time.Second
@@ -29,8 +29,8 @@ type registrationQuota struct {
 	nodes, bytes int
 }
 
-// refreshUsage refreshes the number and total size of node records, at most once per recountInterval. r.mu
-// is held.
+// refreshUsage refreshes the number and total size of node records, at most once per
+// recountInterval. r.mu is held.
 func (r *registrationQuota) refreshUsage(v state.View, now time.Time) {
 	if !r.countedAt.IsZero() && now.Sub(r.countedAt) < recountInterval {
 		return

@@ -86,8 +86,8 @@ func validateGroup(info *metasrvpb.NodeInfo) error {
 	return nil
 }
 
-// updateGroupMembership updates the node's group membership to match its new record, next. record is the
-// previous record, or nil. unleased is RegisterNode.unleased_group_version.
+// updateGroupMembership updates the node's group membership to match its new record, next. record
+// is the previous record, or nil. unleased is RegisterNode.unleased_group_version.
 func updateGroupMembership(tx state.Tx, record, next *storagepb.NodeRecord, unleased uint64) error {
 	prev, now := record.GetInfo().GetGroup(), next.GetInfo().GetGroup()
 	if prev != "" && prev != now {
@@ -149,8 +149,8 @@ func replaceMemberStorage(g *storagepb.GroupRecord, m *storagepb.GroupMemberReco
 	}
 }
 
-// hasDetachedInSyncStorage reports whether some member of g has a detached data folder that still holds all
-// acknowledged writes.
+// hasDetachedInSyncStorage reports whether some member of g has a detached data folder that still
+// holds all acknowledged writes.
 func hasDetachedInSyncStorage(g *storagepb.GroupRecord) bool {
 	return slices.ContainsFunc(g.Members, func(m *storagepb.GroupMemberRecord) bool { return m.CompleteStorageGeneration != nil })
 }

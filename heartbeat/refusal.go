@@ -35,8 +35,8 @@ const (
 	// maxFailureMessageBytes is the length at which the error message of a failed instruction is
 	// truncated.
 	maxFailureMessageBytes = 200
-	// persistentFailureThreshold is the number of failed attempts after which an instruction's failure
-	// counts as persistent. Instructions are retried with every heartbeat.
+	// persistentFailureThreshold is the number of failed attempts after which an instruction's
+	// failure counts as persistent. Instructions are retried with every heartbeat.
 	persistentFailureThreshold = 2
 )
 
@@ -98,8 +98,8 @@ func truncateFailureMessage(text string) string {
 	return strings.ToValidUTF8(text[:maxFailureMessageBytes], "") + "…"
 }
 
-// clearInstructionFailures clears the failed instructions of table, once its replicas match the replicated
-// state. ns.mu is held.
+// clearInstructionFailures clears the failed instructions of table, once its replicas match the
+// replicated state. ns.mu is held.
 func (ns *nodeState) clearInstructionFailures(table metasrv.TableID) {
 	for id, r := range ns.failures.instructions {
 		if r.region.Table() == table {

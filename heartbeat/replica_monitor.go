@@ -52,8 +52,8 @@ func (m *replicaMonitor) listAbsent(unopened bool) []NodeAbsence {
 	return found
 }
 
-// HandedOver implements [Tracker.HandedOver].
-func (m *replicaMonitor) HandedOver() []metasrv.RegionID {
+// PendingHandovers implements [Tracker.PendingHandovers].
+func (m *replicaMonitor) PendingHandovers() []metasrv.RegionID {
 	var found []metasrv.RegionID
 	for _, ns := range m.nodes.all {
 		ns.mu.Lock()
@@ -116,8 +116,8 @@ func (m *replicaMonitor) Unled() []UnledRegion {
 	return found
 }
 
-// recordPromotions updates ns.lastPromotion if a replica with a pending promotion has become leader.
-// ns.mu is held.
+// recordPromotions updates ns.lastPromotion if a replica with a pending promotion has become
+// leader. ns.mu is held.
 func (ns *nodeState) recordPromotions(prev *tableDiff, replicas regionReports, standings []Standing, arrived time.Time) {
 	if prev == nil {
 		return

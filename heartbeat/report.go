@@ -34,8 +34,8 @@ type RegionReport struct {
 	Peers uint16
 	// Demoted is true if the replica led its region and has been told to stop.
 	Demoted bool
-	// matchedState is true if this leader's report has matched the replicated state at least once in its
-	// current epoch. It resets when the node restarts or the metasrv leader changes.
+	// matchedState is true if this leader's report has matched the replicated state at least once
+	// in its current epoch. It resets when the node restarts or the metasrv leader changes.
 	matchedState bool
 	// served has the capacity units since the last call of TakeRegionUnits.
 	served Units
@@ -131,8 +131,8 @@ func (d *reportDelta) recordRemove(r RegionReport) {
 	d.markTable(r.Region)
 }
 
-// recordUpdate records the update of an existing replica's report. It returns the new report, with the
-// served and agreed fields carried over.
+// recordUpdate records the update of an existing replica's report. It returns the new report, with
+// the served and matchedState fields carried over.
 func (d *reportDelta) recordUpdate(prev, now RegionReport) RegionReport {
 	if !prev.sameLeaseFields(now) {
 		d.recordRemove(prev)
@@ -188,8 +188,8 @@ func (r regionReports) applyFull(stats []*metasrvpb.RegionStat, w computeWeight)
 	return append(r[:0], next...), d
 }
 
-// applyIncremental applies an incremental report: stats holds new and changed replicas, and removed holds
-// deleted ones.
+// applyIncremental applies an incremental report: stats holds new and changed replicas, and removed
+// holds deleted ones.
 func (r regionReports) applyIncremental(stats []*metasrvpb.RegionStat, removed []*metasrvpb.ReplicaRef, w computeWeight) (regionReports, reportDelta) {
 	d := reportDelta{computeWeight: w}
 	known := len(r)

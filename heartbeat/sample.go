@@ -40,9 +40,9 @@ func (m *loadMeter) SampleRegions(regions []metasrv.RegionID) []RegionRates {
 	return rates
 }
 
-// sampleRegions adds this node's load for each of regions to the same index in rates, covering the time
-// since the last call. That time is measured between report arrivals, because the counters advance
-// only with reports.
+// sampleRegions adds this node's load for each of regions to the same index in rates, covering the
+// time since the last call. That time is measured between report arrivals, because the counters
+// advance only with reports.
 func (ns *nodeState) sampleRegions(regions []metasrv.RegionID, rates []RegionRates) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()

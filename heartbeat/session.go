@@ -44,8 +44,8 @@ type Session struct {
 	reportedInfo *metasrvpb.NodeInfo
 	info         *metasrvpb.NodeInfo
 
-	// record is the node record that this stream registered, and value is its encoding. Both are
-	// nil until registration.
+	// record is the node record that this stream registered, and encodedRecord is its encoding.
+	// Both are nil until registration.
 	record        *storagepb.NodeRecord
 	encodedRecord []byte
 	stream        *stream
@@ -58,7 +58,8 @@ type Session struct {
 	// lockTakeover.
 	takeoverLock chan struct{}
 
-	// lastBeat is the latest heartbeat. respondedAt is the time at which the latest response was ready.
+	// lastBeat is the latest heartbeat. respondedAt is the time at which the latest response was
+	// ready.
 	lastBeat    beat
 	respondedAt time.Time
 	// warnedEpoch limits warnOfUnelectedWriter to one warning per group epoch. It is the last such
@@ -225,9 +226,9 @@ func (s *Session) sameAsRecorded(cmd *storagepb.RegisterNode) bool {
 	return cmd.Legacy || cmd.Incarnation == s.record.Incarnation && (cmd.Info == s.info || proto.Equal(cmd.Info, s.info))
 }
 
-// proposeRegistration validates and commits the registration cmd, and returns the node's new record. value is
-// the encoded record from the local state. It may safely be stale, because incarnations only
-// increase, so a superseded one stays superseded.
+// proposeRegistration validates and commits the registration cmd, and returns the node's new
+// record. value is the encoded record from the local state. It may safely be stale, because
+// incarnations only increase, so a superseded one stays superseded.
 func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, value []byte, cmd *storagepb.RegisterNode) (*storagepb.NodeRecord, error) {
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	var record *storagepb.NodeRecord
@@ -294,7 +295,8 @@ func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, va
 	return s.commitRegistration(ctx, record, cmd, storageChanged)
 }
 
-// commitRegistration proposes cmd, and returns the node's new record. record is the current record, or nil.
+// commitRegistration proposes cmd, and returns the node's new record. record is the current record,
+// or nil.
 func (s *Session) commitRegistration(ctx context.Context, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, storageChanged bool) (_ *storagepb.NodeRecord, err error) {
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	if storageChanged {
@@ -374,8 +376,8 @@ func (s *Session) connect(id metasrv.NodeID, record *storagepb.NodeRecord) error
 // fail again on every heartbeat.
 const failureLogPeriod = 10 * time.Second
 
-// logFailedInstructions logs failed instructions. A line has the number of failures since the previous line,
-// and one of them as an example.
+// logFailedInstructions logs failed instructions. A line has the number of failures since the
+// previous line, and one of them as an example.
 func (s *Session) logFailedInstructions(replies []*metasrvpb.InstructionReply) {
 	var first *metasrvpb.InstructionReply
 	for _, reply := range replies {

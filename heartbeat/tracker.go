@@ -55,13 +55,13 @@ func NewTracker(cfg Config, term uint64, now time.Time) (*Tracker, error) {
 	t.status = statusReader{cfg: &t.cfg, pauses: &t.pauses, nodes: &t.nodes, records: &t.records, liveness: &t.liveness, leases: &t.leases, failures: &t.failures}
 	t.addresses = addressBook{cfg: &t.cfg, nodes: &t.nodes, records: &t.records, liveness: &t.liveness}
 	t.registrar = registrar{nodes: &t.nodes, records: &t.records, liveness: &t.liveness}
-	t.CountIn(&Counters{})
+	t.SetCounters(&Counters{})
 	return t, nil
 }
 
-// CountIn makes the tracker record its metrics in c, so that they accumulate across terms. It must
-// be called before any other method.
-func (t *Tracker) CountIn(c *Counters) { t.reports.counters, t.reconciler.counters = c, c }
+// SetCounters makes the tracker record its metrics in c, so that they accumulate across terms. It
+// must be called before any other method.
+func (t *Tracker) SetCounters(c *Counters) { t.reports.counters, t.reconciler.counters = c, c }
 
 // Term returns the raft term for which the tracker was created.
 func (t *Tracker) Term() uint64 { return t.term }
@@ -149,16 +149,16 @@ func (t *Tracker) LeaseEnd(node metasrv.NodeID) time.Time { return t.leases.Leas
 // duration. If so, a future metasrv leader needn't wait for an older, longer duration.
 func (t *Tracker) OnlyCurrentLeases() bool { return t.leases.OnlyCurrentLeases() }
 
-// WaitFor returns the lease that must expire before region can get a new leader. It returns false
-// unless the node is silent or the region is withheld, and the lease is still valid.
-func (t *Tracker) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now time.Time) (LeaseWait, bool) {
-	return t.leases.WaitFor(node, region, now)
+// BlockingLease returns the lease that must expire before region can get a new leader. It returns
+// false unless the node is silent or the region is withheld, and the lease is still valid.
+func (t *Tracker) BlockingLease(node metasrv.NodeID, region metasrv.RegionID, now time.Time) (LeaseWait, bool) {
+	return t.leases.BlockingLease(node, region, now)
 }
 
-// MayWait returns the regions of a node for which WaitFor may return a lease. If silent is true,
-// WaitFor may return a lease for any region of the node.
-func (t *Tracker) MayWait(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
-	return t.leases.MayWait(node, now)
+// BlockedRegions returns the regions of a node for which BlockingLease may return a lease. If
+// silent is true, BlockingLease may return a lease for any region of the node.
+func (t *Tracker) BlockedRegions(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
+	return t.leases.BlockedRegions(node, now)
 }
 
 // LongWaits returns the unexpired leases that delay a leader change, at most one per node, sorted
@@ -199,9 +199,9 @@ func (t *Tracker) Unopened() []NodeAbsence { return t.replicas.Unopened() }
 // because they receive no instructions.
 func (t *Tracker) Unled() []UnledRegion { return t.replicas.Unled() }
 
-// HandedOver returns the regions with a leadership handover in progress, whose old leader replica
-// is still reported by its node.
-func (t *Tracker) HandedOver() []metasrv.RegionID { return t.replicas.HandedOver() }
+// PendingHandovers returns the regions with a leadership handover in progress, whose old leader
+// replica is still reported by its node.
+func (t *Tracker) PendingHandovers() []metasrv.RegionID { return t.replicas.PendingHandovers() }
 
 // TakeNodeUnits returns and resets the capacity units that each datanode has served since the last
 // call. It skips datanodes without a new report. A process's first report is not counted, because

@@ -64,8 +64,8 @@ func (ns *nodeState) checkWatermarks(rules Rules, view state.View, table metasrv
 	})
 }
 
-// markRolledBack marks a replica as rolled back: it denies the lease, cancels any promotion, and lists the
-// replica as absent.
+// markRolledBack marks a replica as rolled back: it denies the lease, cancels any promotion, and
+// lists the replica as absent.
 func (a *Agreement) markRolledBack(replicas regionReports, region metasrv.RegionID, replica metasrv.ReplicaID) {
 	if i, _ := replicas.search(region, replica); replicas[i].Leads() {
 		a.Standings[i] = Refused

@@ -22,8 +22,8 @@ const (
 	// a down datanode. The second is longer, because a down node gets fewer requests that would
 	// renew the report.
 	liveReportTTL, downReportTTL = 30 * time.Second, 10 * time.Minute
-	// maxWrongAddresses limits the wrong-address reports accepted per heartbeat. maxAddressErrorChars
-	// limits the length of their error messages, in characters.
+	// maxWrongAddresses limits the wrong-address reports accepted per heartbeat.
+	// maxAddressErrorChars limits the length of their error messages, in characters.
 	maxWrongAddresses, maxAddressErrorChars = 16, 200
 )
 
@@ -99,8 +99,8 @@ func (a *addressBook) WrongAddresses(v state.View, now time.Time) (reports []Wro
 	return reports
 }
 
-// sanitizeMessage truncates text to maxAddressErrorChars characters, and replaces unprintable characters with
-// spaces.
+// sanitizeMessage truncates text to maxAddressErrorChars characters, and replaces unprintable
+// characters with spaces.
 func sanitizeMessage(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {

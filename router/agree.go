@@ -63,8 +63,8 @@ func Agree(
 	return c.Agreement, nil
 }
 
-// tableOrEmpty returns the table and its route regardless of the table's lifecycle state, or an empty
-// Record if it doesn't exist.
+// tableOrEmpty returns the table and its route regardless of the table's lifecycle state, or an
+// empty Record if it doesn't exist.
 func tableOrEmpty(v state.View, id metasrv.TableID) (Record, error) {
 	table, err := catalog.GetTable(v, id)
 	if isNotFound(err) {
@@ -126,7 +126,7 @@ func (c *tableComparison) addInstruction(i *metasrvpb.Instruction) {
 // compareRegion checks the node's replica of region against its report, and adds any needed
 // instructions. The table must be PUBLIC.
 func (c *tableComparison) compareRegion(region *storagepb.RegionRecord) error {
-	if Waits(region) {
+	if AwaitsRestore(region) {
 		return nil // send no instruction: it would overwrite the reported epoch
 	}
 	for _, replica := range region.Replicas {
@@ -249,10 +249,10 @@ func (c *tableComparison) regionConfig(region *storagepb.RegionRecord) *metasrvp
 	return config
 }
 
-// Concerned calls f for each table whose record or route is in changes, with the nodes that have or
-// had its replicas. f must not retain nodes. current returns a view that includes the changes. It
-// is called lazily, because each view makes later writes copy pages.
-func Concerned(current func() state.View, changes []state.Change, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
+// EachChangedTable calls f for each table whose record or route is in changes, with the nodes that
+// have or had its replicas. f must not retain nodes. current returns a view that includes the
+// changes. It is called lazily, because each view makes later writes copy pages.
+func EachChangedTable(current func() state.View, changes []state.Change, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
 	routed := make(map[metasrv.TableID]struct{})
 	for i := range changes {
 		id, isTable, err := ChangedTable(changes[i].Key)

@@ -270,7 +270,7 @@ func TestConcerned(t *testing.T) {
 			keys = append(keys, strings.Split(change.Key, "/")[0])
 		}
 		slices.Sort(keys)
-		if err := router.Concerned(c.View, r.Changes, func(table metasrv.TableID, nodes []metasrv.NodeID) {
+		if err := router.EachChangedTable(c.View, r.Changes, func(table metasrv.TableID, nodes []metasrv.NodeID) {
 			got = append(got, fmt.Sprint(keys, table, slices.Sorted(slices.Values(nodes))))
 		}); err != nil {
 			t.Fatal(err)

@@ -105,7 +105,8 @@ func minVersionForChanges(cmd *storagepb.ChangeRegions) uint32 {
 	return ChangesSince
 }
 
-// minVersionForCreate returns the minimum command version that cmd requires, or 0 if any version works.
+// minVersionForCreate returns the minimum command version that cmd requires, or 0 if any version
+// works.
 func minVersionForCreate(cmd *storagepb.CreateTable) uint32 {
 	if cmd.GetReplicas() > 0 || cmd.GetUncleanFailover() {
 		return ChangesSince

@@ -49,7 +49,7 @@ func BenchmarkStoredRoute(b *testing.B) {
 		}{
 			{"Agree", func() { _, _ = router.Agree(view, reporter, id, report, nil) }},
 			{"Layouts", func() { _ = route.Layouts(func(router.Layout) {}) }},
-			{"Names", func() { route.Names(4) }},
+			{"Names", func() { route.HasReplicaOn(4) }},
 			{"PlacementsOf", func() { _ = router.PlacementsOf(view, id, func(heartbeat.Placement) {}) }},
 			{"Regions", func() { route.Regions() }},
 			{"ReplicasIn", func() { _ = router.ReplicasIn(route.Value, func(uint64, bool) {}) }},

@@ -46,8 +46,8 @@ func (a *applier) changeRegions(tx state.Tx, cmd *storagepb.ChangeRegions) (*sto
 	return result, nil
 }
 
-// regionChanger applies one ChangeRegions command. It caches routes, because one command may change all
-// regions of a table.
+// regionChanger applies one ChangeRegions command. It caches routes, because one command may change
+// all regions of a table.
 type regionChanger struct {
 	tx         state.Tx
 	registered func(metasrv.NodeID) (metasrv.Registration, bool)
@@ -87,8 +87,8 @@ func (c *regionChanger) applyChange(cmd *storagepb.RegionChange, result *storage
 		return metasrv.ErrRegionChanged.With("region %s has changed: it has leader_epoch %d and conf_version %d, but the change was planned for %d and %d",
 			id, region.LeaderEpoch, region.ConfVersion, cmd.LeaderEpoch, cmd.ConfVersion)
 	}
-	if Waits(region) {
-		return ErrWaits(id)
+	if AwaitsRestore(region) {
+		return AwaitsRestoreError(id)
 	}
 	r := regionChange{regionChanger: c, route: table.route, region: region, result: result}
 	changed, err := r.apply(cmd)
@@ -166,7 +166,8 @@ func replicaOf(region *storagepb.RegionRecord, id uint64) *storagepb.ReplicaReco
 	return nil
 }
 
-// isLost reports whether replica was created in a different data folder than its node currently uses.
+// isLost reports whether replica was created in a different data folder than its node currently
+// uses.
 func (r regionChange) isLost(replica *storagepb.ReplicaRecord) bool {
 	current, ok := r.registered(metasrv.NodeID(replica.NodeId))
 	return isLost(replica, current, ok)

@@ -7,8 +7,8 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// keepLostInSyncSince is the first cluster version in which a clean election keeps replicas on detached
-// storage in the in-sync set.
+// keepLostInSyncSince is the first cluster version in which a clean election keeps replicas on
+// detached storage in the in-sync set.
 const keepLostInSyncSince = 4
 
 // elect makes a replica the region leader in the next epoch, and removes failed replicas from the
@@ -107,8 +107,8 @@ func (r regionChange) checkHandover(elected *storagepb.ReplicaRecord) error {
 	return r.checkLeaderUsesLeases()
 }
 
-// checkGroupWriter checks the election of a replica on a group member. The node must be the writer of the
-// old leader's group. This is safe, because the writer election has already fenced the other
+// checkGroupWriter checks the election of a replica on a group member. The node must be the writer
+// of the old leader's group. This is safe, because the writer election has already fenced the other
 // members.
 func (r regionChange) checkGroupWriter(elected *storagepb.ReplicaRecord, next metasrv.Registration) error {
 	if !next.GroupWriter {
@@ -126,8 +126,8 @@ func (r regionChange) checkGroupWriter(elected *storagepb.ReplicaRecord, next me
 	return nil
 }
 
-// checkLeaderUsesLeases returns ErrNodeKeepsNoLease if the region leader is on a node without leases. Such a
-// node would keep serving the region, whatever metasrv decides.
+// checkLeaderUsesLeases returns ErrNodeKeepsNoLease if the region leader is on a node without
+// leases. Such a node would keep serving the region, whatever metasrv decides.
 func (r regionChange) checkLeaderUsesLeases() error {
 	leader, err := r.replica(r.region.LeaderReplicaId)
 	if err != nil {

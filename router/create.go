@@ -87,8 +87,8 @@ func partitionCount(rule *metasrvpb.PartitionRule) int {
 	return 0
 }
 
-// rejectDrainingSince is the cluster version from which a table can't be created on a node that is being
-// drained.
+// rejectDrainingSince is the cluster version from which a table can't be created on a node that is
+// being drained.
 const rejectDrainingSince = 3
 
 // checkPlannedNodes checks that the nodes in cmd can still accept replicas. storageReplaced is true

@@ -5,6 +5,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -131,4 +132,32 @@ func StoredBehind(v state.View, id metasrv.TableID) iter.Seq2[StoredRoute, error
 // Deprecated: Use TablesAfter.
 func TablesBehind(v state.View, id metasrv.TableID) iter.Seq2[Record, error] {
 	return TablesAfter(v, id)
+}
+
+// Concerned is the former name of EachChangedTable.
+//
+// Deprecated: Use EachChangedTable.
+func Concerned(current func() state.View, changes []state.Change, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
+	return EachChangedTable(current, changes, f)
+}
+
+// NodeRemoved is the former name of ConfirmDropsOnNode.
+//
+// Deprecated: Use ConfirmDropsOnNode.
+func NodeRemoved(tx state.Tx, node metasrv.NodeID) error {
+	return ConfirmDropsOnNode(tx, node)
+}
+
+// Names is the former name of HasReplicaOn.
+//
+// Deprecated: Use HasReplicaOn.
+func (r StoredRoute) Names(node metasrv.NodeID) bool {
+	return r.HasReplicaOn(node)
+}
+
+// Succeed is the former name of Successors.
+//
+// Deprecated: Use Successors.
+func Succeed(route *storagepb.RouteRecord, region *storagepb.RegionRecord, condition func(*storagepb.ReplicaRecord) Condition) Succession {
+	return Successors(route, region, condition)
 }

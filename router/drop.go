@@ -20,7 +20,8 @@ func (a *applier) dropTable(tx state.Tx, cmd *storagepb.DropTable) (*storagepb.T
 	return newTableResult(record), a.markDroppedOnRemovedNodes(tx, metasrv.TableID(record.Table.Id))
 }
 
-// markDroppedOnRemovedNodes marks an aborted or dropped table's replicas on unregistered nodes as dropped.
+// markDroppedOnRemovedNodes marks an aborted or dropped table's replicas on unregistered nodes as
+// dropped.
 func (a *applier) markDroppedOnRemovedNodes(tx state.Tx, id metasrv.TableID) error {
 	registered := a.registered.cached(tx)
 	return markDroppedOnNodes(tx, id, func(node uint64) bool {

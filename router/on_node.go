@@ -45,9 +45,9 @@ func OnNode(v state.View, node metasrv.NodeID, f func(*storagepb.RouteRecord, *s
 	return creating, nil
 }
 
-// NodeRemoved marks node's replicas of aborted and dropped tables as dropped. The command that
-// removes the node calls it, because the node will never confirm these drops itself.
-func NodeRemoved(tx state.Tx, node metasrv.NodeID) error {
+// ConfirmDropsOnNode marks node's replicas of aborted and dropped tables as dropped. The command
+// that removes the node calls it, because the node will never confirm these drops itself.
+func ConfirmDropsOnNode(tx state.Tx, node metasrv.NodeID) error {
 	var tables []metasrv.TableID
 	for table, err := range catalog.Pending(tx) {
 		if err != nil {
@@ -65,8 +65,8 @@ func NodeRemoved(tx state.Tx, node metasrv.NodeID) error {
 	return nil
 }
 
-// markDroppedOnNodes marks an aborted or dropped table's replicas as dropped on all nodes that match the
-// predicate.
+// markDroppedOnNodes marks an aborted or dropped table's replicas as dropped on all nodes that
+// match the predicate.
 func markDroppedOnNodes(tx state.Tx, id metasrv.TableID, matches func(node uint64) bool) error {
 	route, err := Route(tx, id)
 	if err != nil {

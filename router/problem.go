@@ -55,7 +55,7 @@ type Health struct {
 	// Condition returns a replica's current availability.
 	Condition func(*storagepb.ReplicaRecord) Condition
 	// Succession returns the candidates for a region's next leader. If it is nil, they are computed
-	// from Condition by Succeed.
+	// from Condition by Successors.
 	Succession func(*storagepb.RouteRecord, *storagepb.RegionRecord) Succession
 	// Storage returns the UUID of the data folder that holds a lost replica, or "" if it is not
 	// recorded.
@@ -84,8 +84,8 @@ func (h Health) describeSilence(node uint64) string {
 	return fmt.Sprintf("node %d has sent %s for %s", node, sends, h.Silence(node).Round(time.Second))
 }
 
-// failureSuffix formats the error of r's last failed instruction in parentheses. It returns "" if there
-// is none.
+// failureSuffix formats the error of r's last failed instruction in parentheses. It returns "" if
+// there is none.
 func (h Health) failureSuffix(r *storagepb.ReplicaRecord) string {
 	if h.Refusal == nil {
 		return ""
@@ -105,7 +105,7 @@ func (h Health) Problem(r Record, region *storagepb.RegionRecord) string {
 	if h.isHealthy(r.Route, region) {
 		return ""
 	}
-	if Waits(region) {
+	if AwaitsRestore(region) {
 		return "it has no leader, so nobody can write; its replicas must be compared after the restore: metactl quarantine show"
 	}
 	p := problemList{Health: h, route: r.Route, region: region}
@@ -230,7 +230,7 @@ func (p *problemList) describeSuccessor() string {
 	if p.Succession != nil {
 		s = p.Succession(p.route, p.region)
 	} else {
-		s = Succeed(p.route, p.region, p.Condition)
+		s = Successors(p.route, p.region, p.Condition)
 	}
 	switch {
 	case len(s.Candidates) > 0 && p.Paused != "":

@@ -91,13 +91,13 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 	return true, nil
 }
 
-// validateRestoredRegions returns ErrInvalidArgument if a region belongs to another table, or has an invalid
-// leader or replica list.
+// validateRestoredRegions returns ErrInvalidArgument if a region belongs to another table, or has
+// an invalid leader or replica list.
 func validateRestoredRegions(table metasrv.TableID, regions []*storagepb.RegionRecord) error {
 	for _, region := range regions {
 		id := metasrv.RegionID(region.RegionId)
 		leader := replicaOf(region, region.LeaderReplicaId)
-		if id.Table() != table || len(region.Replicas) > MaxReplicas || !Waits(region) && (!leader.GetInSync() || leader.Learner) {
+		if id.Table() != table || len(region.Replicas) > MaxReplicas || !AwaitsRestore(region) && (!leader.GetInSync() || leader.Learner) {
 			return metasrv.InvalidArgument("regions", "region %s is of another table than %d, has too many replicas, or its leader is not in sync", id, table)
 		}
 		for i, replica := range region.Replicas {
@@ -122,7 +122,7 @@ func (r *tableRestore) elect() (changed bool) {
 	before := proto.CloneOf(r.outcome)
 	r.waiting.Regions = slices.DeleteFunc(r.waiting.Regions, func(backup *storagepb.RegionRecord) bool {
 		next, region := elected[backup.RegionId], FindRegion(r.Route, metasrv.RegionID(backup.RegionId))
-		if Waits(next) {
+		if AwaitsRestore(next) {
 			return false
 		}
 		region.LeaderEpoch, region.ConfVersion = max(region.LeaderEpoch, next.LeaderEpoch+1), max(region.ConfVersion, next.ConfVersion)+1
@@ -197,8 +197,8 @@ func (r *tableRestore) adopt() (changed bool, err error) {
 	return true, nil
 }
 
-// storeUnreconciledRoute stores the route of a table that becomes PUBLIC, and marks it for reconciliation
-// with datanode reports. backup must list all its regions.
+// storeUnreconciledRoute stores the route of a table that becomes PUBLIC, and marks it for
+// reconciliation with datanode reports. backup must list all its regions.
 func (r *tableRestore) storeUnreconciledRoute(route, backup *storagepb.RouteRecord) {
 	for _, region := range slices.Concat(route.Regions, backup.Regions) {
 		if leader := replicaOf(region, region.LeaderReplicaId); !leader.GetInSync() { // initialize the in-sync set, like commitTable
@@ -228,7 +228,7 @@ func (r *tableRestore) suspend() (changed bool, err error) {
 // routeFromDefinition builds the route for the table definition in r.cmd, whose regions must be in
 // partition order.
 func (r *tableRestore) routeFromDefinition() (*storagepb.RouteRecord, error) {
-	count, err := RegionsIn(r.cmd.Definition)
+	count, err := CountRegions(r.cmd.Definition)
 	if err != nil {
 		return nil, err
 	}
@@ -248,9 +248,9 @@ func (r *tableRestore) routeFromDefinition() (*storagepb.RouteRecord, error) {
 	return route, nil
 }
 
-// RegionsIn validates a table definition, and returns its number of regions. It returns
+// CountRegions validates a table definition, and returns its number of regions. It returns
 // ErrInvalidArgument if the definition is invalid.
-func RegionsIn(definition *metasrvpb.Table) (int, error) {
+func CountRegions(definition *metasrvpb.Table) (int, error) {
 	if id := definition.GetId(); id < uint64(metasrv.FirstTableID) || id >= math.MaxUint32 {
 		return 0, metasrv.InvalidArgument("id", "%d is not the id of a table", id)
 	}

@@ -77,9 +77,9 @@ func suspendRoute(tx state.Tx, route *storagepb.RouteRecord, current metasrvpb.T
 // registrationLookup looks up a node's registration, and returns false if there is none.
 type registrationLookup = func(metasrv.NodeID) (metasrv.Registration, bool)
 
-// markForReconciliation clears a PUBLIC table's region leaders until datanodes report, if they may have
-// moved since the backup. Otherwise it only marks the table as unverified. backup must list all
-// regions. The caller stores route.
+// markForReconciliation clears a PUBLIC table's region leaders until datanodes report, if they may
+// have moved since the backup. Otherwise it only marks the table as unverified. backup must list
+// all regions. The caller stores route.
 func markForReconciliation(tx state.Tx, route, backup *storagepb.RouteRecord, registered registrationLookup) {
 	backup.Regions = slices.DeleteFunc(backup.Regions, func(region *storagepb.RegionRecord) bool {
 		leader := replicaOf(region, region.LeaderReplicaId)
@@ -88,7 +88,7 @@ func markForReconciliation(tx state.Tx, route, backup *storagepb.RouteRecord, re
 	})
 	deleteBackupRoute(tx, metasrv.TableID(route.TableId))
 	mayHaveMoved := func(region *storagepb.RegionRecord) bool {
-		return Waits(region) || Waits(FindRegion(route, metasrv.RegionID(region.RegionId))) || slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
+		return AwaitsRestore(region) || AwaitsRestore(FindRegion(route, metasrv.RegionID(region.RegionId))) || slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
 			current, ok := registered(metasrv.NodeID(r.NodeId))
 			return current.KeepsLeases || r.ReplicaId == region.LeaderReplicaId && (!ok || isLost(r, current, ok))
 		})

@@ -24,13 +24,13 @@ const (
 	restoredEnd      = "restore/table0"
 )
 
-// Waits reports whether region is leaderless after a restore, pending reconciliation with datanode
-// reports. Such a region gets no instructions, and only RESTORE_TABLES can change it.
-func Waits(region *storagepb.RegionRecord) bool { return region.GetLeaderReplicaId() == 0 }
+// AwaitsRestore reports whether region is leaderless after a restore, pending reconciliation with
+// datanode reports. Such a region gets no instructions, and only RESTORE_TABLES can change it.
+func AwaitsRestore(region *storagepb.RegionRecord) bool { return region.GetLeaderReplicaId() == 0 }
 
-// ErrWaits returns the error for an attempt to change a region that is still leaderless after a
-// restore.
-func ErrWaits(region metasrv.RegionID) error {
+// AwaitsRestoreError returns the error for an attempt to change a region that is still leaderless
+// after a restore.
+func AwaitsRestoreError(region metasrv.RegionID) error {
 	return metasrv.ErrReplicaNotInSync.With("region %s waits until its replicas are compared after the restore; see: metactl quarantine show", region)
 }
 

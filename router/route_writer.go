@@ -113,8 +113,8 @@ func (w *routeWriter) writeMessage(field protowire.Number, m proto.Message) {
 	w.endField(start)
 }
 
-// beginField starts a length-prefixed field, and returns the offset of its content. endField fills in the
-// length.
+// beginField starts a length-prefixed field, and returns the offset of its content. endField fills
+// in the length.
 func (w *routeWriter) beginField(field protowire.Number) (start int) {
 	w.b = append(protowire.AppendTag(w.b, field, protowire.BytesType), 0)
 	return len(w.b)
@@ -164,7 +164,8 @@ func (w *routeWriter) writePeers(r *storagepb.RegionRecord) {
 	})
 }
 
-// writeFollowers writes a packed field that holds number(replica) for each follower visible to clients.
+// writeFollowers writes a packed field that holds number(replica) for each follower visible to
+// clients.
 func (w *routeWriter) writeFollowers(field protowire.Number, r *storagepb.RegionRecord, number func(*storagepb.ReplicaRecord) uint64) {
 	before := len(w.b)
 	start := w.beginField(field)

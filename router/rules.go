@@ -25,7 +25,7 @@ func (Rules) PlacementsOf(v state.View, table metasrv.TableID, f func(heartbeat.
 
 // Concerns implements heartbeat.Rules.
 func (Rules) Concerns(current func() state.View, changes []state.Change, f func(metasrv.TableID, []metasrv.NodeID)) error {
-	return Concerned(current, changes, f)
+	return EachChangedTable(current, changes, f)
 }
 
 // Agree implements heartbeat.Rules. During a quarantine it suppresses DropRegion, because the node

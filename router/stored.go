@@ -36,8 +36,9 @@ func Stored(v state.View, id metasrv.TableID) StoredRoute {
 	return StoredRoute{Table: id, Value: routeValue(v, id)}
 }
 
-// Names reports whether the route has a replica on node, including replicas marked as dropped.
-func (r StoredRoute) Names(node metasrv.NodeID) bool {
+// HasReplicaOn reports whether the route has a replica on node, including replicas marked as
+// dropped.
+func (r StoredRoute) HasReplicaOn(node metasrv.NodeID) bool {
 	it := regionIterator{rest: r.Value}
 	for it.next() {
 		for _, replica := range it.replicas() {

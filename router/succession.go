@@ -33,9 +33,9 @@ type Succession struct {
 	Unclean    bool
 }
 
-// Succeed returns the candidates to replace region's failed leader, using succession.Next.
+// Successors returns the candidates to replace region's failed leader, using succession.Next.
 // condition supplies each replica's availability.
-func Succeed(route *storagepb.RouteRecord, region *storagepb.RegionRecord, condition func(*storagepb.ReplicaRecord) Condition) Succession {
+func Successors(route *storagepb.RouteRecord, region *storagepb.RegionRecord, condition func(*storagepb.ReplicaRecord) Condition) Succession {
 	next := succession.Next(region.GetReplicas(), func(r *storagepb.ReplicaRecord) succession.Replica {
 		return succession.Replica{
 			Leads: r.GetReplicaId() == region.GetLeaderReplicaId(), InSync: r.GetInSync(), Learner: r.GetLearner(), Condition: condition(r),

@@ -41,7 +41,7 @@ func TestSucceed(t *testing.T) {
 		for id := uint64(1); id <= 5; id++ {
 			region.Replicas = append(region.Replicas, &storagepb.ReplicaRecord{ReplicaId: id, InSync: id <= 3, Learner: id == 5})
 		}
-		s := router.Succeed(route, region, func(r *storagepb.ReplicaRecord) router.Condition { return c.conditions[r.GetReplicaId()-1] })
+		s := router.Successors(route, region, func(r *storagepb.ReplicaRecord) router.Condition { return c.conditions[r.GetReplicaId()-1] })
 		var candidates ids
 		for _, r := range s.Candidates {
 			candidates = append(candidates, r.GetReplicaId())

@@ -105,8 +105,8 @@ func (c *tableChange) toChange(v state.View, id metasrv.TableID) (Change, bool, 
 	return Change{Updated: &Record{Table: after, Route: route}}, err == nil, err
 }
 
-// tableRecords returns the table's record before and after the revision. A record is nil if the table did
-// not exist.
+// tableRecords returns the table's record before and after the revision. A record is nil if the
+// table did not exist.
 func (c *tableChange) tableRecords(v state.View, id metasrv.TableID) (before, after *storagepb.TableRecord, err error) {
 	if c.table == nil {
 		after, err = catalog.GetTable(v, id)

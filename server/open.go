@@ -98,7 +98,7 @@ func Appliers() []state.Applier {
 		kv.NewApplier(), catalog.NewApplier(), router.NewApplier(new(heartbeat.Registrations).Of), heartbeat.NewApplier(), lock.NewApplier(),
 		procedure.NewApplier(procedure.Effects{
 			ChangeRegions: router.Changer(heartbeat.Registration), SetReplicas: router.SetReplicas,
-			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.NodeRemoved,
+			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.ConfirmDropsOnNode,
 			BeginDecision: decision.Begin, EndDecision: decision.End,
 		}),
 		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(),

@@ -131,8 +131,8 @@ func describeProcedure(r *metasrvpb.StartProcedureRequest) string {
 	return ""
 }
 
-// describeSchedulerChange describes the settings change in r. Scheduler settings contain no secrets, so
-// they are printed in full.
+// describeSchedulerChange describes the settings change in r. Scheduler settings contain no
+// secrets, so they are printed in full.
 func describeSchedulerChange(r *metasrvpb.ConfigureSchedulerRequest) string {
 	switch c := r.GetChange().(type) {
 	case *metasrvpb.ConfigureSchedulerRequest_Policy:

@@ -103,7 +103,8 @@ func (o *outbox) nextBatch() (uint64, []*metasrvpb.AuditedCall) {
 	return o.firstSeq, append([]*metasrvpb.AuditedCall(nil), o.queue[:min(len(o.queue), maxBatch)]...)
 }
 
-// finishAttempt removes the delivered calls from the queue. It logs the first failure and the recovery.
+// finishAttempt removes the delivered calls from the queue. It logs the first failure and the
+// recovery.
 func (o *outbox) finishAttempt(next uint64, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -138,8 +139,8 @@ func (o *outbox) drain(ctx context.Context) int {
 	return len(o.queue)
 }
 
-// waitUntil blocks until the condition is true or ctx is done. It rechecks after each delivery
-// attempt, with o.mu held.
+// waitUntil blocks until cond returns true or ctx is done. It rechecks after each delivery attempt,
+// with o.mu held.
 func (o *outbox) waitUntil(ctx context.Context, cond func() bool) {
 	for {
 		o.mu.Lock()

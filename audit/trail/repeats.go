@@ -27,15 +27,15 @@ const (
 // the connection. A forwarded client address is ignored, because it can be spoofed.
 type repeatKey struct{ who, sender, method, outcome, object string }
 
-// repeatAggregator aggregates repeated calls, so that one caller can't flood the audit log or the state. The
-// first call with each key is recorded at once.
+// repeatAggregator aggregates repeated calls, so that one caller can't flood the audit log or the
+// state. The first call with each key is recorded at once.
 type repeatAggregator struct {
 	mu sync.Mutex
 	// seen maps each key to the aggregate of its repeated calls, or to nil if there was only one
 	// call.
 	seen map[repeatKey]*metasrvpb.AuditedCall
-	// objectCounts counts the distinct Object values per caller, method and outcome. Its keys leave the
-	// object field empty.
+	// objectCounts counts the distinct Object values per caller, method and outcome. Its keys leave
+	// the object field empty.
 	objectCounts map[repeatKey]int
 }
 

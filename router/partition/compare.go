@@ -41,7 +41,8 @@ func sortRank(v Value) int {
 	return regularValueRank
 }
 
-// compareValues is Compare for values that are known to be comparable, such as values of one column.
+// compareValues is Compare for values that are known to be comparable, such as values of one
+// column.
 func compareValues(a, b Value) int {
 	c, _ := Compare(a, b)
 	return c
@@ -127,8 +128,8 @@ type conversionResult int
 const (
 	// exactFit means that the column's type represents the value exactly.
 	exactFit conversionResult = iota
-	// comparableOnly means that the value can be compared with the column but not stored in it, like 1.5
-	// for an integer column.
+	// comparableOnly means that the value can be compared with the column but not stored in it,
+	// like 1.5 for an integer column.
 	comparableOnly
 	// incomparable means that the value can't be compared with the column's values.
 	incomparable

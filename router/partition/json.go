@@ -59,8 +59,8 @@ type timestampJSON struct {
 
 var nanosPerUnit = map[string]int64{"Second": 1e9, "Millisecond": 1e6, "Microsecond": 1e3, "Nanosecond": 1}
 
-// bytesAsNumbers converts the bytes of s to a slice that marshals as a JSON array of numbers, as Rust's
-// serde does.
+// bytesAsNumbers converts the bytes of s to a slice that marshals as a JSON array of numbers, as
+// Rust's serde does.
 func bytesAsNumbers(s string) []uint16 {
 	n := make([]uint16, len(s))
 	for i := range len(s) {
@@ -114,7 +114,8 @@ func decodeJSON(b []byte) (Value, error) {
 	return decodeVariant(variant, payload)
 }
 
-// decodeSingleEntry parses a JSON object that must have exactly one non-null entry, and returns that entry.
+// decodeSingleEntry parses a JSON object that must have exactly one non-null entry, and returns
+// that entry.
 func decodeSingleEntry(b []byte) (key string, value json.RawMessage, err error) {
 	var object map[string]json.RawMessage
 	if err := json.Unmarshal(b, &object); err != nil {

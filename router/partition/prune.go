@@ -35,8 +35,8 @@ type Condition struct {
 	Values []Value
 }
 
-// maxHashCombinations limits the combinations of values that Prune tries for a hash rule with several
-// columns.
+// maxHashCombinations limits the combinations of values that Prune tries for a hash rule with
+// several columns.
 const maxHashCombinations = 4096
 
 // Prune returns the partitions that may contain rows matching all conditions, in ascending order.
@@ -82,8 +82,8 @@ func (p *Partitioner) pruneRange(sets []columnSet) []int {
 	return left
 }
 
-// mayOverlapRange reports whether a row allowed by sets may fall in the range [lower, upper). Rows are
-// ordered lexicographically, and a nil bound is unlimited. No set may be empty.
+// mayOverlapRange reports whether a row allowed by sets may fall in the range [lower, upper). Rows
+// are ordered lexicographically, and a nil bound is unlimited. No set may be empty.
 func mayOverlapRange(sets []columnSet, lower, upper []Value) bool {
 	switch {
 	case lower == nil && upper == nil:

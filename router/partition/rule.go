@@ -68,8 +68,8 @@ func newRange(field string, rule *metasrvpb.RangeRule, schema *metasrvpb.TableSc
 	return p, nil
 }
 
-// newWithColumns validates the partition columns against schema, and returns a Partitioner with only
-// the columns and their types set.
+// newWithColumns validates the partition columns against schema, and returns a Partitioner with
+// only the columns and their types set.
 func newWithColumns(field string, columns []string, schema *metasrvpb.TableSchema) (*Partitioner, error) {
 	if len(columns) == 0 {
 		return nil, metasrv.InvalidArgument(field+".columns", "is empty")

@@ -135,9 +135,9 @@ func (s *columnSet) convertOperand(v Value) (_ Value, ok bool) {
 	return converted, true
 }
 
-// floorToInteger rounds v down for an integer or timestamp column. fraction is true if v was not an integer.
-// ok is false for other column types, and on overflow. Integer bounds allow exact pruning: for
-// example, c > 9 AND c < 10 matches nothing.
+// floorToInteger rounds v down for an integer or timestamp column. fraction is true if v was not an
+// integer. ok is false for other column types, and on overflow. Integer bounds allow exact pruning:
+// for example, c > 9 AND c < 10 matches nothing.
 func (s *columnSet) floorToInteger(v Value) (base Value, fraction, ok bool) {
 	switch s.columnType {
 	case metasrvpb.DataType_DATA_TYPE_INT64, metasrvpb.DataType_DATA_TYPE_UINT64:
@@ -162,7 +162,8 @@ func increment(v Value) (Value, bool) {
 	return Uint64(math.MaxInt64 + 1), v.kind == kindInt64
 }
 
-// tighterLimit returns the more restrictive of two limits. sign is 1 for lower and -1 for upper limits.
+// tighterLimit returns the more restrictive of two limits. sign is 1 for lower and -1 for upper
+// limits.
 func tighterLimit(a, b limit, sign int) limit {
 	switch {
 	case !a.bounded:

@@ -83,7 +83,7 @@ func Begin(ctx context.Context, cfg Config, number uint64, now func() state.Lead
 	if t.Tracker, err = heartbeat.NewTracker(t.flags.trackerConfig(set), number, time.Now()); err != nil {
 		return nil, err
 	}
-	t.Tracker.CountIn(cfg.Counters)
+	t.Tracker.SetCounters(cfg.Counters)
 	t.Dispatcher = heartbeat.NewDispatcher(t.Tracker, router.Rules{}, t.Node, t.Node)
 	return t, nil
 }

@@ -35,7 +35,7 @@ func detectStorm(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, canFailO
 			continue
 		}
 		silence := t.Silence(s, now)
-		doubtful := silence >= t.Config().Doubtful()
+		doubtful := silence >= t.Config().DoubtfulAfter()
 		switch {
 		case doubtful && (!s.Heard || silence > together) && !canFailOver(s.ID):
 			continue // not part of this outage: it went silent earlier, or at an unknown time

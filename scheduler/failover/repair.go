@@ -30,7 +30,7 @@ func (f *Loop) repair(ctx context.Context, p *planner) error {
 		f.Tracker.NoteUnfit(u.Node, u.Replica, p.Now)
 		f.Avoid(u.Node, leadFailureReason(u), p.Now)
 	}
-	for _, id := range f.Tracker.HandedOver() {
+	for _, id := range f.Tracker.PendingHandovers() {
 		wanted[id] = true
 	}
 	f.allowLeasesExcept(wanted)

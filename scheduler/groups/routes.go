@@ -124,7 +124,7 @@ func (f *routeSyncer) applyChanges(currentView func() state.View, anyGroup bool,
 		return false, nil
 	}
 	grouped := newGroupMembershipCheck(currentView)
-	return false, router.Concerned(currentView, changes, func(table metasrv.TableID, nodes []metasrv.NodeID) {
+	return false, router.EachChangedTable(currentView, changes, func(table metasrv.TableID, nodes []metasrv.NodeID) {
 		if slices.ContainsFunc(nodes, grouped) {
 			f.tables[table], f.dirtyTables[table] = struct{}{}, struct{}{}
 		} else {

@@ -17,8 +17,8 @@ import (
 // after a restore.
 func (s *observation) checkMovable(region *storagepb.RegionRecord) error {
 	id := metasrv.RegionID(region.RegionId)
-	if router.Waits(region) {
-		return router.ErrWaits(id)
+	if router.AwaitsRestore(region) {
+		return router.AwaitsRestoreError(id)
 	}
 	for _, leader := range region.Replicas {
 		if leader.ReplicaId != region.LeaderReplicaId {

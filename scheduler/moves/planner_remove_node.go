@@ -40,7 +40,7 @@ func (removeNodePlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureR
 		replica := observed.ReplicaOn(region, r.Spec.NodeId)
 		available, expected := obs.countOtherInSync(region, replica)
 		switch {
-		case router.Waits(region):
+		case router.AwaitsRestore(region):
 			lost++
 		case replica.ReplicaId != region.LeaderReplicaId && (available > 0 || !replica.InSync || obs.Gone(replica)):
 			command.Changes = append(command.Changes, &storagepb.RegionChange{

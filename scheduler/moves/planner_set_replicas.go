@@ -52,8 +52,8 @@ func (setReplicasPlanner) pendingRegions(s *observation, spec *storagepb.Procedu
 
 func (setReplicasPlanner) nextChild(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
 	switch replicas := int(spec.Replicas); {
-	case router.Waits(region):
-		return nil, 0, router.ErrWaits(metasrv.RegionID(region.RegionId))
+	case router.AwaitsRestore(region):
+		return nil, 0, router.AwaitsRestoreError(metasrv.RegionID(region.RegionId))
 	case len(region.Replicas) < replicas:
 		if err := cmp.Or(obs.checkMovable(region), obs.checkCopySource(region)); err != nil {
 			return nil, 0, err

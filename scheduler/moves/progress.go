@@ -66,7 +66,7 @@ func (s *observation) appendLeaseExpiry(r *storagepb.ProcedureRecord, waitingFor
 	if region, err := s.Region(metasrv.RegionID(r.Spec.RegionId)); err == nil && region != nil {
 		w, waits = s.LeaseWait(region)
 	} else if r.Spec.NodeId != 0 {
-		w, waits = s.Tracker.WaitFor(metasrv.NodeID(r.Spec.NodeId), 0, s.Now)
+		w, waits = s.Tracker.BlockingLease(metasrv.NodeID(r.Spec.NodeId), 0, s.Now)
 	}
 	if !waits {
 		return waitingFor

@@ -192,8 +192,8 @@ func (s *observation) removeReplicaSpec(r *metasrvpb.RemoveRegionReplica) (*stor
 	if err != nil {
 		return nil, err
 	}
-	if router.Waits(region) {
-		return nil, router.ErrWaits(metasrv.RegionID(region.RegionId))
+	if router.AwaitsRestore(region) {
+		return nil, router.AwaitsRestoreError(metasrv.RegionID(region.RegionId))
 	}
 	replica, err := s.requireReplica(region, r.GetNodeId())
 	if err != nil {

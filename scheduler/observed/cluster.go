@@ -273,9 +273,9 @@ func (c *Cluster) ElectionCondition(region *storagepb.RegionRecord) func(*storag
 // uses only the replicated state.
 func (c *Cluster) Succession(route *storagepb.RouteRecord, region *storagepb.RegionRecord) router.Succession {
 	if c.Tracker == nil {
-		return router.Succeed(route, region, c.Condition)
+		return router.Successors(route, region, c.Condition)
 	}
-	s := router.Succeed(route, region, c.ElectionCondition(region))
+	s := router.Successors(route, region, c.ElectionCondition(region))
 	switch {
 	case s.Unclean && c.mayRegainStorage(region):
 		s.Candidates = nil // a replica with all rows may soon be back

@@ -142,7 +142,7 @@ func (c *Cluster) findSuspects(storages []nodeStorage) *suspectSet {
 		node, silent := metasrv.NodeID(storage.node), false
 		if c.Tracker != nil {
 			var withheld []metasrv.RegionID
-			withheld, silent = c.Tracker.MayWait(node, c.Now)
+			withheld, silent = c.Tracker.BlockedRegions(node, c.Now)
 			for _, region := range withheld {
 				d.tables[region.Table()] = true
 			}

@@ -26,7 +26,7 @@ func (c *Cluster) LeaseWait(region *storagepb.RegionRecord) (heartbeat.LeaseWait
 	if current, registered := c.Registration(node); registered && !current.KeepsLeases && current.Group == "" {
 		return heartbeat.LeaseWait{}, false
 	}
-	return c.Tracker.WaitFor(node, metasrv.RegionID(region.GetRegionId()), c.Now)
+	return c.Tracker.BlockingLease(node, metasrv.RegionID(region.GetRegionId()), c.Now)
 }
 
 // NodeLeaseWait is an unexpired lease that blocks the election of new leaders for a node's regions.

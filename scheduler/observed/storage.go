@@ -47,7 +47,7 @@ func LostReplicas(ctx context.Context, view state.View, record *storagepb.NodeRe
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return 0, err
 		}
-		if !stored.Names(id) {
+		if !stored.HasReplicaOn(id) {
 			continue
 		}
 		if err := stored.Decode(route); err != nil {

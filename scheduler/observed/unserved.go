@@ -52,7 +52,7 @@ func (u *Unserved) Add(route *storagepb.RouteRecord) {
 			continue
 		}
 		u.Regions++
-		if router.Waits(region) {
+		if router.AwaitsRestore(region) {
 			u.ForWaiting.add(region, remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS})
 			continue
 		}
@@ -100,7 +100,7 @@ func (u *Unserved) hasSuccessor(route *storagepb.RouteRecord, region *storagepb.
 	// Check for a reachable replica first, because that is much cheaper than Succession and rules
 	// out most regions when whole zones are down.
 	reachable := func(r *storagepb.ReplicaRecord) bool { return u.condition(r) == router.Reachable }
-	return !u.failoverPaused && !router.Waits(region) && slices.ContainsFunc(region.GetReplicas(), reachable) && len(u.cluster.Succession(route, region).Candidates) > 0
+	return !u.failoverPaused && !router.AwaitsRestore(region) && slices.ContainsFunc(region.GetReplicas(), reachable) && len(u.cluster.Succession(route, region).Candidates) > 0
 }
 
 // condition is like Cluster.Condition, but caches the result by node and storage generation.

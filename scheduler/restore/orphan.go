@@ -70,7 +70,7 @@ func (s *inventoryScan) inspectOrphans(id metasrv.TableID, idInUse bool) (*table
 // fillAdoption fills in the table definition and regions of the command adopt. It returns the
 // reason why the table can't be adopted, or "".
 func fillAdoption(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas []reportedReplica) string {
-	count, err := router.RegionsIn(definition)
+	count, err := router.CountRegions(definition)
 	// Accept only the region numbers that the table was created with. Datanodes don't report
 	// partitions, so the partition of any other region is unknown.
 	index := router.SequentialIndex(count)

@@ -101,7 +101,7 @@ func (c *cluster) acceptLosses() {
 	defer c.mu.Unlock()
 	for _, g := range c.regions {
 		record := g.record()
-		if g.lossAccepted || !router.Waits(record) {
+		if g.lossAccepted || !router.AwaitsRestore(record) {
 			continue
 		}
 		safe := slices.ContainsFunc(c.nodes, func(n *datanode) bool {

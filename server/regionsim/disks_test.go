@@ -47,7 +47,7 @@ func (g *region) isComplete(r *storagepb.ReplicaRecord) bool {
 // replica that is complete, in sync and able to lead. c.mu is held.
 func (g *region) dependsOn(n *datanode) bool {
 	record := g.record()
-	if router.Waits(record) {
+	if router.AwaitsRestore(record) {
 		return g.isCompleteOn(n) // nobody knows yet which replicas are in sync
 	}
 	has, others := false, false

@@ -192,7 +192,7 @@ func (c *cluster) checkHealed() {
 func (c *cluster) regionProblem(g *region) string {
 	record := g.record()
 	switch {
-	case router.Waits(record):
+	case router.AwaitsRestore(record):
 		return "it has no leader"
 	case time.Since(g.last) <= 2*time.Second:
 	case c.whyWritable(g) == "" && slices.ContainsFunc(c.nodes, func(n *datanode) bool { return n.dead || n.removed }):

@@ -77,7 +77,7 @@ func (c *cluster) unreportedViolations(all []violation) []violation {
 func (c *cluster) violations(v state.View) map[violation]bool {
 	p, found := readPlan(v), map[violation]bool{}
 	for _, t := range p.tables {
-		if t.Table.GetState() != metasrvpb.TableState_TABLE_STATE_PUBLIC || slices.ContainsFunc(t.Route.GetRegions(), router.Waits) {
+		if t.Table.GetState() != metasrvpb.TableState_TABLE_STATE_PUBLIC || slices.ContainsFunc(t.Route.GetRegions(), router.AwaitsRestore) {
 			continue
 		}
 		for _, rule := range t.rules {

@@ -69,7 +69,7 @@ func New(t testing.TB) *Cluster {
 		catalog.NewApplier(), router.NewApplier(new(heartbeat.Registrations).Of), heartbeat.NewApplier(), config.NewApplier(), lock.NewApplier(),
 		procedure.NewApplier(procedure.Effects{
 			ChangeRegions: router.Changer(heartbeat.Registration), SetReplicas: router.SetReplicas,
-			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.NodeRemoved,
+			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.ConfirmDropsOnNode,
 			BeginDecision: decision.Begin, EndDecision: decision.End,
 		}),
 		decision.NewApplier(), state.NewApplier(state.On(putRouteKind, putRoute)),

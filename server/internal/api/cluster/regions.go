@@ -123,7 +123,7 @@ func (l *regionLister) candidateRoutes(index *observed.Index, after metasrv.Tabl
 // addEncodedRoute is like add for an encoded route. It decodes only routes that may match the
 // request.
 func (l *regionLister) addEncodedRoute(page *respond.Page, stored router.StoredRoute) error {
-	if l.node != 0 && !stored.Names(metasrv.NodeID(l.node)) {
+	if l.node != 0 && !stored.HasReplicaOn(metasrv.NodeID(l.node)) {
 		return nil
 	}
 	table, err := catalog.Stored(l.View, stored.Table)
