@@ -189,7 +189,7 @@ func (p *problemList) hasUsableLeader() bool {
 	return leader != nil && p.Condition(leader).MayLead()
 }
 
-// checkLeaderUsesLeases adds the problems of the region leader.
+// checkLeader adds the problems of the region leader.
 func (p *problemList) checkLeader(r *storagepb.ReplicaRecord) {
 	switch p.Condition(r) {
 	case OtherStorage:
