@@ -76,7 +76,7 @@ const dataDiskFactor = 4
 
 // onDataDisk reports whether the backup folder and the member's data folder are on the same disk.
 func (f *folderStore) onDataDisk() bool {
-	same, err := disk.Same(f.dir, f.DataDir)
+	same, err := disk.SameFileSystem(f.dir, f.DataDir)
 	return err == nil && same
 }
 

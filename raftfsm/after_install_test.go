@@ -31,7 +31,7 @@ func sentSnapshot(t *testing.T, leader *Node) inFlightSnapshot {
 		t.Fatal(err)
 	}
 	return inFlightSnapshot{data: data, req: raft.InstallSnapshotRequest{
-		RPCHeader:       raft.RPCHeader{ProtocolVersion: raftProtocol, ID: []byte(leader.cfg.MemberID), Addr: []byte(leader.cfg.RaftAddr)},
+		RPCHeader:       raft.RPCHeader{ProtocolVersion: raftProtocolVersion, ID: []byte(leader.cfg.MemberID), Addr: []byte(leader.cfg.RaftAddr)},
 		SnapshotVersion: meta.Version, Term: leader.group.raft.CurrentTerm(), LastLogIndex: meta.Index, LastLogTerm: meta.Term,
 		Size: meta.Size, Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
 	}}
@@ -93,7 +93,7 @@ func goesOnAfterInstall(t *testing.T, store logstore.Kind, lost bool) {
 	addr := c.servers[behind].RaftAddr
 	fault := func() error {
 		n := c.running()[behind]
-		if n == nil || n.fsm.Installs() == 0 || refused.Add(1) > 3 {
+		if n == nil || n.fsm.SnapshotInstallCount() == 0 || refused.Add(1) > 3 {
 			return nil
 		}
 		if lost {
@@ -112,7 +112,7 @@ func goesOnAfterInstall(t *testing.T, store logstore.Kind, lost bool) {
 		}
 	}
 	n := c.start(behind)
-	eventually(t, "the member has installed a snapshot", func() bool { return n.fsm.Installs() > 0 })
+	eventually(t, "the member has installed a snapshot", func() bool { return n.fsm.SnapshotInstallCount() > 0 })
 	mustPut(t, leader, "after")
 	eventually(t, "the member follows", func() bool { return n.Err() != nil || get(n.View(), "after") == "v" })
 	time.Sleep(10 * time.Second)
@@ -124,7 +124,7 @@ func goesOnAfterInstall(t *testing.T, store logstore.Kind, lost bool) {
 	if refused.Load() == 0 {
 		t.Error("no fault was injected")
 	}
-	if installs := n.fsm.Installs(); installs > 1 {
+	if installs := n.fsm.SnapshotInstallCount(); installs > 1 {
 		t.Errorf("the member has installed %d snapshots", installs)
 	}
 }
@@ -147,7 +147,7 @@ func TestSlowInstallIsNotRepeated(t *testing.T) {
 		if err := n.Err(); err != nil || !caughtUp() {
 			t.Errorf("the member does not catch up: %v", err)
 		}
-		if installs := n.fsm.Installs(); installs != 1 {
+		if installs := n.fsm.SnapshotInstallCount(); installs != 1 {
 			t.Errorf("the member has installed %d snapshots", installs)
 		}
 	})

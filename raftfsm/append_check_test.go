@@ -20,7 +20,7 @@ import (
 // A metasrv leader is cut off with a write that no other member has. When it comes back, it must
 // neither execute that write nor return it to readers.
 func TestUnfinishedWriteOfADeposedLeaderIsNotExecuted(t *testing.T) {
-	for range disktest.Repeated(8) {
+	for range disktest.RoundCount(8) {
 		synctest.Test(t, unfinishedWrite)
 		if t.Failed() {
 			return
@@ -81,7 +81,7 @@ func unfinishedWrite(t *testing.T) {
 // not send a mixture of both logs. Of five members, a was the leader, and b can reach only a. The
 // members c, d and e have elected another leader.
 func TestReplacedLogIsNotSentToOthers(t *testing.T) {
-	for range disktest.Repeated(2) {
+	for range disktest.RoundCount(2) {
 		synctest.Test(t, replacedLog)
 		if t.Failed() {
 			return

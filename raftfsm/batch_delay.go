@@ -10,11 +10,11 @@ import (
 // that take turns: one group commits while the other waits. Each entry would be half as large at
 // the same cost.
 type batchDelay struct {
-	// target is the number of queued commands at which the delay ends, or 0 if no delay is in
-	// progress. proposer.mu guards it.
-	target int
-	// reached receives a value when target is reached.
-	reached chan struct{}
+	// targetCommands is the number of queued commands at which the delay ends, or 0 if no delay is
+	// in progress. proposer.mu guards it.
+	targetCommands int
+	// targetReached receives a value when targetCommands is reached.
+	targetReached chan struct{}
 
 	// backoff makes delays rarer while they fail to enlarge batches. Only the goroutine of
 	// proposer.run uses it.
@@ -23,15 +23,15 @@ type batchDelay struct {
 
 // Limits for the delay of a batch.
 const (
-	// minDelayCommands is the lowest load at which a batch is delayed. The load is the number of
+	// minCommandsForDelay is the lowest load at which a batch is delayed. The load is the number of
 	// commands in the previous entry plus the number of queued commands.
-	minDelayCommands = 16
+	minCommandsForDelay = 16
 	// maxBatchDelay is the longest delay. A delay also never exceeds the commit latency of the
 	// previous entry.
 	maxBatchDelay = 50 * time.Millisecond
-	// delayEndBytes is the total size of queued commands at which the delay ends. A larger entry
+	// targetBatchBytes is the total size of queued commands at which the delay ends. A larger entry
 	// would gain little throughput.
-	delayEndBytes = 1 << 20
+	targetBatchBytes = 1 << 20
 )
 
 // delayBatch waits until almost all clients of the previous log entry have sent their next
@@ -39,23 +39,23 @@ const (
 func (p *proposer) delayBatch(ctx context.Context, last int, took time.Duration) {
 	g := &p.delay
 	p.mu.Lock()
-	before := p.waiting
+	before := p.queuedCommands
 	wanted := min(before+last-(before+last)/16, maxBatchCommands)
-	if before+last < minDelayCommands || before >= wanted || p.bytes >= delayEndBytes || !g.backoff.due() {
+	if before+last < minCommandsForDelay || before >= wanted || p.queuedBytes >= targetBatchBytes || !g.backoff.shouldAttempt() {
 		p.mu.Unlock()
 		return
 	}
-	g.target = wanted
+	g.targetCommands = wanted
 	p.mu.Unlock()
 	g.wait(ctx, min(took, maxBatchDelay))
-	g.backoff.record(p.endDelay()-before >= last/2)
+	g.backoff.recordAttempt(p.endDelay()-before >= last/2)
 }
 
 func (g *batchDelay) wait(ctx context.Context, limit time.Duration) {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	select {
-	case <-g.reached:
+	case <-g.targetReached:
 	case <-timer.C:
 	case <-ctx.Done():
 	}
@@ -65,20 +65,20 @@ func (g *batchDelay) wait(ctx context.Context, limit time.Duration) {
 func (p *proposer) endDelay() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.delay.target = 0
+	p.delay.targetCommands = 0
 	select {
-	case <-p.delay.reached: // discard a signal that raced with the timeout
+	case <-p.delay.targetReached: // discard a signal that raced with the timeout
 	default:
 	}
-	return p.waiting
+	return p.queuedCommands
 }
 
 // commandAdded ends the delay once enough commands or bytes are queued. The caller must hold
 // proposer.mu.
 func (g *batchDelay) commandAdded(waiting, bytes int) {
-	if g.target > 0 && (waiting >= g.target || bytes >= delayEndBytes) {
-		g.target = 0
-		g.reached <- struct{}{}
+	if g.targetCommands > 0 && (waiting >= g.targetCommands || bytes >= targetBatchBytes) {
+		g.targetCommands = 0
+		g.targetReached <- struct{}{}
 	}
 }
 
@@ -89,11 +89,11 @@ type skipBackoff struct {
 	skip, lastSkip int
 }
 
-// maxSkip is the maximum number of consecutive attempts that skipBackoff skips.
-const maxSkip = 64
+// maxSkippedAttempts is the maximum number of consecutive attempts that skipBackoff skips.
+const maxSkippedAttempts = 64
 
-// due reports whether the backoff has elapsed. If not, it counts one skipped attempt.
-func (t *skipBackoff) due() bool {
+// shouldAttempt reports whether the backoff has elapsed. If not, it counts one skipped attempt.
+func (t *skipBackoff) shouldAttempt() bool {
 	if t.skip > 0 {
 		t.skip--
 		return false
@@ -101,11 +101,11 @@ func (t *skipBackoff) due() bool {
 	return true
 }
 
-func (t *skipBackoff) record(worthwhile bool) {
+func (t *skipBackoff) recordAttempt(worthwhile bool) {
 	if worthwhile {
 		t.lastSkip = 0
 		return
 	}
-	t.lastSkip = min(2*t.lastSkip+1, maxSkip)
+	t.lastSkip = min(2*t.lastSkip+1, maxSkippedAttempts)
 	t.skip = t.lastSkip
 }

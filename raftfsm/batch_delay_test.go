@@ -149,7 +149,7 @@ func TestClientsThatDoNotComeBackAreNotAwaited(t *testing.T) {
 func TestFullEntryIsNotDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newProposer()
-		large := &state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_PUT, Payload: &storagepb.Put{Value: make([]byte, delayEndBytes/2)}}
+		large := &state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_PUT, Payload: &storagepb.Put{Value: make([]byte, targetBatchBytes/2)}}
 		if _, _, err := p.add(t.Context(), large); err != nil {
 			t.Fatal(err)
 		}

@@ -38,29 +38,29 @@ type bootstrap struct {
 
 	// admitted is set once this member accepts raft messages from other members.
 	admitted atomic.Bool
-	// waiting describes what a member without data is waiting for, or is nil.
-	waiting atomic.Pointer[string]
-	// callerAddrs are the raft addresses of members that dialled this member before it accepted
-	// raft messages. mu guards callerAddrs. wake is signalled on each of these dials.
-	mu          sync.Mutex
-	callerAddrs []string
-	wake        chan struct{}
-	// singleSince is when this member began to bootstrap a single-member cluster.
-	singleSince time.Time
+	// waitReason describes what a member without data is waiting for, or is nil.
+	waitReason atomic.Pointer[string]
+	// inboundPeerAddrs are the raft addresses of members that dialled this member before it
+	// accepted raft messages. mu guards inboundPeerAddrs. wake is signalled on each of these dials.
+	mu               sync.Mutex
+	inboundPeerAddrs []string
+	wake             chan struct{}
+	// singleMemberWaitStart is when this member began to bootstrap a single-member cluster.
+	singleMemberWaitStart time.Time
 }
 
 // start bootstraps or joins the configured cluster. It returns an error if this member must not
 // participate. If other members are not ready yet, start returns nil and retries in the background.
 func (bs *bootstrap) start(ctx context.Context) error {
 	if bs.cfg.InitialClusterState == ClusterExisting {
-		return bs.startWith(ctx, bs.tryJoin, joinInterval)
+		return bs.startWithRetry(ctx, bs.tryJoin, joinInterval)
 	}
-	return bs.startWith(ctx, bs.tryCreate, bootstrapInterval)
+	return bs.startWithRetry(ctx, bs.tryCreateCluster, bootstrapInterval)
 }
 
-// startWith calls try once. If this member has to wait for other members, startWith repeats the
-// call in the background.
-func (bs *bootstrap) startWith(ctx context.Context, try func(context.Context) (string, error), interval time.Duration) error {
+// startWithRetry calls try once. If this member has to wait for other members, startWithRetry
+// repeats the call in the background.
+func (bs *bootstrap) startWithRetry(ctx context.Context, try func(context.Context) (string, error), interval time.Duration) error {
 	waiting, err := try(ctx)
 	if err != nil || waiting == "" {
 		return err
@@ -76,7 +76,7 @@ func (bs *bootstrap) retry(ctx context.Context, try func(context.Context) (strin
 	var loggedAt time.Time
 	for {
 		now := waiting
-		bs.waiting.Store(&now)
+		bs.waitReason.Store(&now)
 		if waiting != logged || time.Since(loggedAt) >= waitingLogInterval {
 			bs.log.Info("this member waits", "for", waiting)
 			logged, loggedAt = waiting, time.Now()
@@ -95,16 +95,16 @@ func (bs *bootstrap) retry(ctx context.Context, try func(context.Context) (strin
 			bs.life.fail(err)
 			return
 		case next == "":
-			bs.waiting.Store(nil)
+			bs.waitReason.Store(nil)
 			return
 		}
 		waiting = next
 	}
 }
 
-// prepare validates the bootstrap options before raft starts, and reports whether an earlier
-// bootstrap was interrupted. hasData is true if raft state exists on disk.
-func (bs *bootstrap) prepare(hasData bool) (interrupted bool, err error) {
+// checkBeforeRaftStart validates the bootstrap options before raft starts, and reports whether an
+// earlier bootstrap was interrupted. hasData is true if raft state exists on disk.
+func (bs *bootstrap) checkBeforeRaftStart(hasData bool) (interrupted bool, err error) {
 	switch {
 	case hasData: // the bootstrap options only apply to a member without data
 		interrupted, err = bs.resetInterrupted()
@@ -119,18 +119,18 @@ func (bs *bootstrap) prepare(hasData bool) (interrupted bool, err error) {
 
 // resume is like start, but continues an interrupted bootstrap.
 func (bs *bootstrap) resume(ctx context.Context) error {
-	return bs.startWith(ctx, bs.tryResume, bootstrapInterval)
+	return bs.startWithRetry(ctx, bs.tryResume, bootstrapInterval)
 }
 
 // isAdmitted reports whether other members may send raft messages to this member.
 func (bs *bootstrap) isAdmitted() bool { return bs.admitted.Load() }
 
 // waitingFor returns what a member without data waits for, or "".
-func (bs *bootstrap) waitingFor() string { return valueOf(bs.waiting.Load()) }
+func (bs *bootstrap) waitingFor() string { return derefOrZero(bs.waitReason.Load()) }
 
-// addToHistory fills in the bootstrap fields of response: this member's nonce, and whether the
-// requester was an initial member.
-func (bs *bootstrap) addToHistory(r *peerpb.HistoryRequest, response *peerpb.HistoryResponse) {
+// fillHistoryResponse fills in the bootstrap fields of response: this member's nonce, and whether
+// the requester was an initial member.
+func (bs *bootstrap) fillHistoryResponse(r *peerpb.HistoryRequest, response *peerpb.HistoryResponse) {
 	bs.file.view(func(f *memberFile) {
 		switch {
 		case len(f.InitialNonces) > 0:

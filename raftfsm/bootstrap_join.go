@@ -13,16 +13,16 @@ import (
 // and has never had data. Before that, it rejects raft messages but records the senders' addresses.
 // It polls those senders and the members of --initial-cluster for the confirmation.
 
-// maxCallerAddrs is the maximum length of bootstrap.callerAddrs.
-const maxCallerAddrs = 8
+// maxInboundPeerAddrs is the maximum length of bootstrap.inboundPeerAddrs.
+const maxInboundPeerAddrs = 8
 
-// recordCaller records that the member at addr has tried to send raft messages to this member. This
-// is how a new member discovers its cluster.
-func (bs *bootstrap) recordCaller(addr string) {
+// recordInboundPeer records that the member at addr has tried to send raft messages to this member.
+// This is how a new member discovers its cluster.
+func (bs *bootstrap) recordInboundPeer(addr string) {
 	bs.mu.Lock()
-	if addr != "" && !slices.Contains(bs.callerAddrs, addr) {
-		bs.callerAddrs = append(bs.callerAddrs, addr)
-		bs.callerAddrs = bs.callerAddrs[max(0, len(bs.callerAddrs)-maxCallerAddrs):]
+	if addr != "" && !slices.Contains(bs.inboundPeerAddrs, addr) {
+		bs.inboundPeerAddrs = append(bs.inboundPeerAddrs, addr)
+		bs.inboundPeerAddrs = bs.inboundPeerAddrs[max(0, len(bs.inboundPeerAddrs)-maxInboundPeerAddrs):]
 	}
 	bs.mu.Unlock()
 	select {
@@ -35,7 +35,7 @@ func (bs *bootstrap) recordCaller(addr string) {
 // are the members that have dialled it, and the members of InitialCluster.
 func (bs *bootstrap) seedAddrs() []string {
 	bs.mu.Lock()
-	addrs := slices.Clone(bs.callerAddrs)
+	addrs := slices.Clone(bs.inboundPeerAddrs)
 	bs.mu.Unlock()
 	for _, s := range bs.cfg.InitialCluster {
 		if s.ID != bs.cfg.MemberID && !slices.Contains(addrs, s.RaftAddr) {
@@ -73,7 +73,7 @@ func (bs *bootstrap) tryJoin(ctx context.Context) (waiting string, err error) {
 			waiting = fmt.Sprintf("cluster %d to add it as member %s. Run: metactl member add %s --raft-addr %s",
 				join.GetClusterId(), bs.cfg.MemberID, bs.cfg.MemberID, bs.self.raftAddr())
 			if addr := join.GetRaftAddr(); addr != "" {
-				if addr != bs.self.raftAddr() && bs.self.acceptAddress(addr) {
+				if addr != bs.self.raftAddr() && bs.self.adoptAddressIfOwn(addr) {
 					i-- // repeat the request with the adopted address
 					continue
 				}

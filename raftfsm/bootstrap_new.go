@@ -24,9 +24,9 @@ import (
 // Each data folder has a random id (nonce), and the initial members store each other's nonces. So
 // they detect and reject a member whose folder is replaced later.
 
-// tryCreate bootstraps the cluster if every other initial member is ready. Otherwise waiting
+// tryCreateCluster bootstraps the cluster if every other initial member is ready. Otherwise waiting
 // describes what is missing.
-func (bs *bootstrap) tryCreate(ctx context.Context) (waiting string, err error) {
+func (bs *bootstrap) tryCreateCluster(ctx context.Context) (waiting string, err error) {
 	var others []Server
 	for _, s := range bs.cfg.InitialCluster {
 		if s.ID != bs.cfg.MemberID {
@@ -34,13 +34,13 @@ func (bs *bootstrap) tryCreate(ctx context.Context) (waiting string, err error) 
 		}
 	}
 	if len(others) == 0 {
-		if waiting, err := bs.checkSingle(ctx); waiting != "" || err != nil {
+		if waiting, err := bs.checkSingleMemberBootstrap(ctx); waiting != "" || err != nil {
 			return waiting, err
 		}
 	}
 	nonces := map[string]uint64{bs.cfg.MemberID: bs.file.Nonce}
 	var missing []string
-	responses := bs.peers.askHistories(ctx, others)
+	responses := bs.peers.fetchClusterInfos(ctx, others)
 	for i, resp := range responses {
 		reason, err := bs.checkInitialMember(others[i], resp)
 		if errors.Is(err, errLostData) {
@@ -128,7 +128,7 @@ func (bs *bootstrap) createCluster(ctx context.Context, cluster uint64, nonces m
 	}))
 	switch {
 	case errors.Is(err, raft.ErrCantBootstrap): // not an error: a faster member has already replicated its log here
-	case err != nil && bs.disk.Refusing() != nil:
+	case err != nil && bs.disk.CheckWritable() != nil:
 		return fmt.Errorf("bootstrap the cluster: %w", (*disk.Space)(nil).FullError()) // recreate ErrDiskFull, which raft doesn't wrap
 	case err != nil:
 		return fmt.Errorf("bootstrap the cluster: %w", err)
@@ -163,7 +163,7 @@ func (bs *bootstrap) resetInterrupted() (bool, error) {
 	return true, bs.store.SetUint64(logstore.KeyCurrentTerm, 0)
 }
 
-// tryResume does the work of tryCreate for a member whose bootstrap was interrupted.
+// tryResume does the work of tryCreateCluster for a member whose bootstrap was interrupted.
 func (bs *bootstrap) tryResume(ctx context.Context) (waiting string, err error) {
 	if last, err := bs.store.LastIndex(); err != nil || last > 0 || bs.applied.Index() > 0 {
 		return "", err // nothing to resume: the leader has sent entries or a snapshot
@@ -177,7 +177,7 @@ func (bs *bootstrap) tryResume(ctx context.Context) (waiting string, err error) 
 		return fmt.Sprintf("the metasrv leader, because the bootstrap of the cluster was interrupted. If there is no metasrv leader, "+
 			"start this member with the --initial-cluster of its first start, which named %s", strings.Join(initialMembers, ", ")), nil
 	}
-	return bs.tryCreate(ctx)
+	return bs.tryCreateCluster(ctx)
 }
 
 func (bs *bootstrap) initialMembers() []string {

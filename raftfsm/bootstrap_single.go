@@ -10,17 +10,18 @@ import (
 // Its data folder may be empty only because a volume is lost or not mounted. In that case its
 // former peers still dial it, so it waits briefly for them before it bootstraps.
 
-// checkSingle guards the bootstrap of a single-member cluster. It returns an error if this member
-// already belongs to a cluster. waiting is non-empty until Config.AloneAfter has elapsed.
-func (bs *bootstrap) checkSingle(ctx context.Context) (waiting string, err error) {
+// checkSingleMemberBootstrap guards the bootstrap of a single-member cluster. It returns an error
+// if this member already belongs to a cluster. waiting is non-empty until Config.AloneAfter has
+// elapsed.
+func (bs *bootstrap) checkSingleMemberBootstrap(ctx context.Context) (waiting string, err error) {
 	if bs.cfg.AloneAfter == 0 {
 		return "", nil
 	}
-	if bs.singleSince.IsZero() {
-		bs.singleSince = time.Now()
+	if bs.singleMemberWaitStart.IsZero() {
+		bs.singleMemberWaitStart = time.Now()
 	}
 	for _, addr := range bs.seedAddrs() {
-		resp := bs.peers.askHistory(ctx, addr)
+		resp := bs.peers.fetchClusterInfo(ctx, addr)
 		switch {
 		case resp.GetKnown():
 			return "", bs.self.errDataLost(resp.GetMemberId(), replaceAdvice(bs.cfg.MemberID, bs.self.raftAddr()))
@@ -29,7 +30,7 @@ func (bs *bootstrap) checkSingle(ctx context.Context) (waiting string, err error
 				bs.cfg.MemberID, resp.GetClusterId())
 		}
 	}
-	if time.Since(bs.singleSince) < bs.cfg.AloneAfter {
+	if time.Since(bs.singleMemberWaitStart) < bs.cfg.AloneAfter {
 		return fmt.Sprintf("members that may already know this member. If none is found within %v, it bootstraps the cluster", bs.cfg.AloneAfter), nil
 	}
 	return "", nil

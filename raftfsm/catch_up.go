@@ -11,8 +11,8 @@ import (
 // catchUpInterval is how often a newly started member checks whether it has caught up.
 const catchUpInterval = 100 * time.Millisecond
 
-// catchUp detects when a newly started member has caught up with the metasrv leader.
-type catchUp struct {
+// catchUpTracker detects when a newly started member has caught up with the metasrv leader.
+type catchUpTracker struct {
 	id      string
 	applied *fsm.Applied
 	group   *raftGroup
@@ -23,11 +23,11 @@ type catchUp struct {
 }
 
 // isDone reports whether the member has caught up once since its start.
-func (cu *catchUp) isDone() bool { return cu.done.Load() }
+func (cu *catchUpTracker) isDone() bool { return cu.done.Load() }
 
 // run sets done once this member leads, or has reached the applied index that the metasrv leader
 // first reported to it.
-func (cu *catchUp) run(ctx context.Context) {
+func (cu *catchUpTracker) run(ctx context.Context) {
 	ticker := time.NewTicker(catchUpInterval)
 	defer ticker.Stop()
 	var goal uint64 // 0 until the metasrv leader has responded
@@ -42,14 +42,14 @@ func (cu *catchUp) run(ctx context.Context) {
 			return
 		}
 		if goal == 0 {
-			goal = cu.askLeaderIndex(ctx)
+			goal = cu.fetchLeaderIndex(ctx)
 		}
 	}
 }
 
-// askLeaderIndex returns the applied index of the metasrv leader. It returns 0 if no other member
+// fetchLeaderIndex returns the applied index of the metasrv leader. It returns 0 if no other member
 // leads, or if the leader doesn't respond.
-func (cu *catchUp) askLeaderIndex(ctx context.Context) uint64 {
+func (cu *catchUpTracker) fetchLeaderIndex(ctx context.Context) uint64 {
 	addr, leader := cu.group.raft.LeaderWithID()
 	if leader == "" || string(leader) == cu.id {
 		return 0

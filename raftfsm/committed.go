@@ -21,14 +21,14 @@ import (
 // never synced: entries stay committed forever, so a stale or missing file only weakens the checks.
 
 const (
-	// maxCommitted is the maximum length of a committedList, which holds up to two entries per
-	// term.
-	maxCommitted = 64
-	// committedInterval is the minimum time between two writes of the file "committed".
-	committedInterval = 5 * time.Millisecond
-	// committedBytes is the size of the file "committed": the data folder's nonce, the (index,
+	// maxCommittedPositions is the maximum length of a committedList, which holds up to two entries
+	// per term.
+	maxCommittedPositions = 64
+	// committedFileWriteInterval is the minimum time between two writes of the file "committed".
+	committedFileWriteInterval = 5 * time.Millisecond
+	// committedFileBytes is the size of the file "committed": the data folder's nonce, the (index,
 	// term) pairs, and a checksum.
-	committedBytes = 8 + 16*maxCommitted + 4
+	committedFileBytes = 8 + 16*maxCommittedPositions + 4
 )
 
 // logPosition identifies a log entry by its index and term.
@@ -44,15 +44,15 @@ func (p logPosition) contradicts(q logPosition) bool {
 // immutable.
 type committedList []logPosition
 
-// with returns a copy of l that ends with p. It returns l if p is not after the last entry.
-func (l committedList) with(p logPosition) committedList {
+// withPosition returns a copy of l that ends with p. It returns l if p is not after the last entry.
+func (l committedList) withPosition(p logPosition) committedList {
 	if p.index <= l.last().index {
 		return l
 	}
 	if n := len(l); n >= 2 && l[n-2].term == p.term {
 		l = l[:n-1]
 	}
-	return append(slices.Clone(l[max(0, len(l)+1-maxCommitted):]), p)
+	return append(slices.Clone(l[max(0, len(l)+1-maxCommittedPositions):]), p)
 }
 
 func (l committedList) last() logPosition {
@@ -63,28 +63,28 @@ func (l committedList) last() logPosition {
 }
 
 func (l committedList) encode(nonce uint64) []byte {
-	b := binary.BigEndian.AppendUint64(make([]byte, 0, committedBytes), nonce)
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, committedFileBytes), nonce)
 	for _, p := range l {
 		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, p.index), p.term)
 	}
-	b = b[:committedBytes-4]
+	b = b[:committedFileBytes-4]
 	return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 }
 
 // decodeCommitted parses b, the content of the file "committed". It returns nil if b is damaged or
 // has the nonce of another data folder.
 func decodeCommitted(b []byte, nonce uint64) (l committedList) {
-	if len(b) != committedBytes || binary.BigEndian.Uint64(b) != nonce ||
-		crc32.ChecksumIEEE(b[:committedBytes-4]) != binary.BigEndian.Uint32(b[committedBytes-4:]) {
+	if len(b) != committedFileBytes || binary.BigEndian.Uint64(b) != nonce ||
+		crc32.ChecksumIEEE(b[:committedFileBytes-4]) != binary.BigEndian.Uint32(b[committedFileBytes-4:]) {
 		return nil
 	}
-	for p := range slices.Chunk(b[8:committedBytes-4], 16) {
-		l = l.with(logPosition{binary.BigEndian.Uint64(p), binary.BigEndian.Uint64(p[8:])})
+	for p := range slices.Chunk(b[8:committedFileBytes-4], 16) {
+		l = l.withPosition(logPosition{binary.BigEndian.Uint64(p), binary.BigEndian.Uint64(p[8:])})
 	}
 	return l
 }
 
-func (cg *commitGuard) path() string { return filepath.Join(cg.dataDir, committedName) }
+func (cg *commitGuard) path() string { return filepath.Join(cg.dataDir, committedFileName) }
 
 // load reads the file "committed". It must be called before raft starts.
 func (cg *commitGuard) load() {
@@ -108,14 +108,14 @@ func (cg *commitGuard) run(ctx context.Context) {
 		return
 	}
 	defer func() { _ = file.Close() }() // the file is best effort
-	for ended := false; !ended; sleep(ctx, committedInterval) {
+	for ended := false; !ended; sleep(ctx, committedFileWriteInterval) {
 		list := *cg.positions.Load()
 		ended = cg.applied.AwaitPosition(ctx, func(p *machine.Position) bool { return p.Index > list.last().index }) != nil || ctx.Err() != nil
 		_, now := cg.knownCommitted()
 		if now.term != list.last().term && !ended {
 			list = cg.withTermStart(list, now)
 		}
-		list = list.with(now)
+		list = list.withPosition(now)
 		cg.positions.Store(&list)
 		_, _ = file.WriteAt(list.encode(cg.file.Nonce), 0) // a full disk is reported elsewhere
 	}
@@ -134,7 +134,7 @@ func (cg *commitGuard) withTermStart(l committedList, p logPosition) committedLi
 	from := min(l.last().index, p.index)
 	first := from + uint64(sort.Search(int(p.index-from), func(i int) bool { return termAt(from+uint64(i)) == p.term }))
 	if term := termAt(first - 1); term != 0 {
-		l = l.with(logPosition{first - 1, term})
+		l = l.withPosition(logPosition{first - 1, term})
 	}
-	return l.with(logPosition{first, p.term})
+	return l.withPosition(logPosition{first, p.term})
 }

@@ -23,12 +23,12 @@ import (
 // rejects the leader, keeps its log, and stays up to report the problem. An operator decides which
 // log to keep.
 
-// conflict records that the metasrv leader of the given term lacks committed entries.
-type conflict struct {
+// logConflict records that the metasrv leader of the given term lacks committed entries.
+type logConflict struct {
 	term uint64
-	// committed is the last index that this member knew to be committed.
-	committed uint64
-	err       error
+	// commitIndex is the last index that this member knew to be committed.
+	commitIndex uint64
+	err         error
 }
 
 // commitGuard refuses a metasrv leader whose log contradicts committed entries.
@@ -50,13 +50,13 @@ type commitGuard struct {
 	// index are not trusted, because they may never have been committed.
 	snapshotIndex atomic.Uint64
 	// conflict is set after a metasrv leader has contradicted a committed entry.
-	conflict atomic.Pointer[conflict]
+	conflict atomic.Pointer[logConflict]
 }
 
 // conflictError implements Node.Conflict.
 func (cg *commitGuard) conflictError() error {
 	c := cg.conflict.Load()
-	if c == nil || cg.applied.Index() > c.committed { // resolved: a later leader had the committed entries
+	if c == nil || cg.applied.Index() > c.commitIndex { // resolved: a later leader had the committed entries
 		return nil
 	}
 	return c.err
@@ -135,7 +135,7 @@ func (cg *commitGuard) refuseLeader(leader string, term uint64, entry logPositio
 		return nil // a deposed leader may have entries that were never committed, and raft refuses it
 	}
 	committed := cg.lastCommitted()
-	c := &conflict{term: term, committed: committed, err: fmt.Errorf(
+	c := &logConflict{term: term, commitIndex: committed, err: fmt.Errorf(
 		"member %s has committed entries, up to entry %d, that the other members have lost, perhaps because a disk was set back to an earlier image. "+
 			"It keeps them, and follows no metasrv leader that lacks them", cg.id, committed)}
 	cg.conflict.Store(c)
@@ -159,7 +159,7 @@ func (cg *commitGuard) checkSnapshotSender(index uint64) error {
 	}
 	term := cg.group.raft.CurrentTerm()
 	addr, id := cg.group.raft.LeaderWithID()
-	resp := cg.peers.askHistories(cg.life.ctx, []Server{{ID: string(id), RaftAddr: string(addr)}})[0]
+	resp := cg.peers.fetchClusterInfos(cg.life.ctx, []Server{{ID: string(id), RaftAddr: string(addr)}})[0]
 	if resp == nil || resp.GetMemberId() != string(id) {
 		return fmt.Errorf("the metasrv leader %s doesn't answer at %s, so its snapshot can't be compared with the committed entries", id, addr)
 	}

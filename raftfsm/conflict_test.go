@@ -79,9 +79,9 @@ func keepsEntries(t *testing.T, later int, election bool) {
 func TestCommittedFile(t *testing.T) {
 	var l committedList
 	for i := range uint64(300) {
-		l = l.with(logPosition{index: i + 1, term: i/5 + 1})
+		l = l.withPosition(logPosition{index: i + 1, term: i/5 + 1})
 	}
-	if len(l) != maxCommitted || !slices.Equal(l[maxCommitted-2:], committedList{{296, 60}, {300, 60}}) {
+	if len(l) != maxCommittedPositions || !slices.Equal(l[maxCommittedPositions-2:], committedList{{296, 60}, {300, 60}}) {
 		t.Fatalf("the list is %v", l)
 	}
 	file := l.encode(7)

@@ -82,7 +82,7 @@ func stateAfter(puts int) map[string]string {
 // must be exactly the state after one of the writes in progress.
 func TestPowerCutAtAnyMoment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		random := disktest.Seed(t)
+		random := disktest.NewRand(t)
 		recorder := &crashRecorder{t: t}
 		c := newCluster(t, 1, func(c *cluster) {
 			c.timing.Flush = time.Hour // only when the test asks
@@ -99,7 +99,7 @@ func TestPowerCutAtAnyMoment(t *testing.T) {
 			return recorder.record("state.db", "raft.db", flush)
 		})
 		for i, crash := range recorder.cuts {
-			for range disktest.Repeated(1) {
+			for range disktest.RoundCount(1) {
 				crash.check(t, i, random)
 			}
 		}
@@ -173,12 +173,12 @@ func checkCrash(dir string, kind logstore.Kind, acked int) error {
 func TestPowerCutAtAnyMomentOnWAL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type memberCut struct {
-			disktest.WALCut
+			disktest.WALCrashState
 			from, to disktest.File // of the checkpoint
 			acked    int
 		}
 		var (
-			random         = disktest.Seed(t)
+			random         = disktest.NewRand(t)
 			mu             sync.Mutex
 			cuts           []memberCut
 			acked          int
@@ -190,14 +190,14 @@ func TestPowerCutAtAnyMomentOnWAL(t *testing.T) {
 			c.log = logstore.Retention{Trailing: 5, Threshold: 1 << 40, Interval: time.Hour}
 			folder := filepath.Join(c.dir, "a")
 			checkpointPath = filepath.Join(folder, "state.db")
-			disk = disktest.NewWALDisk(t, logstore.Path(folder, logstore.WAL), func(cut disktest.WALCut) {
+			disk = disktest.NewWALDisk(t, logstore.Path(folder, logstore.WAL), func(cut disktest.WALCrashState) {
 				mu.Lock()
 				defer mu.Unlock()
 				now := disktest.ReadFile(t, checkpointPath)
 				cuts = append(cuts, memberCut{cut, now, now, acked})
 			})
 			c.configure = func(_ int, cfg *Config) {
-				cfg.LogStore, cfg.wal = logstore.WAL, logstore.WALOptions{SegmentBytes: shortSegment, AroundMeta: disk.AroundMeta, Files: disk.Watch}
+				cfg.LogStore, cfg.wal = logstore.WAL, logstore.WALOptions{SegmentBytes: shortSegment, AroundMeta: disk.AroundMeta, Files: disk.WrapVFS}
 			}
 		})
 		writeToCrash(t, c, random, func(n int) {
@@ -205,7 +205,7 @@ func TestPowerCutAtAnyMomentOnWAL(t *testing.T) {
 			defer mu.Unlock()
 			acked = n
 		}, func(flush func() error) error {
-			cut := memberCut{WALCut: disk.Now("flush"), from: disktest.ReadFile(t, checkpointPath), acked: acked}
+			cut := memberCut{WALCrashState: disk.CaptureCrashState("flush"), from: disktest.ReadFile(t, checkpointPath), acked: acked}
 			err := flush()
 			cut.to = disktest.ReadFile(t, checkpointPath)
 			mu.Lock()
@@ -214,7 +214,7 @@ func TestPowerCutAtAnyMomentOnWAL(t *testing.T) {
 			return err
 		})
 		for i, cut := range cuts {
-			for range disktest.Repeated(1) {
+			for range disktest.RoundCount(1) {
 				dir := disktest.MemoryDir(t)
 				cut.Write(t, logstore.Path(dir, logstore.WAL), random)
 				if cut.to.Size > 0 {

@@ -107,14 +107,14 @@ func filesOf(t *testing.T, folder string) []string {
 
 func damageIsFoundOrHarmless(t *testing.T, kind logstore.Kind) {
 	_, folder, want := stoppedMember(t, kind)
-	random := disktest.Seed(t)
+	random := disktest.NewRand(t)
 	names := filesOf(t, folder)
 	t.Logf("files: %v", names)
 	files := map[string]disktest.File{}
 	for _, name := range names {
 		files[name] = disktest.ReadFile(t, filepath.Join(folder, name))
 	}
-	rounds, found := disktest.Repeated(400), 0
+	rounds, found := disktest.RoundCount(400), 0
 	dir := disktest.MemoryDir(t)
 	for round := range rounds {
 		writeOnly(t, dir, files)

@@ -68,3 +68,8 @@ func (n *Node) WhileMapped(func()) {}
 //
 // Deprecated: Use InitialClusterError.
 type FoundersError = InitialClusterError
+
+// MustBeEmpty calls CheckEmpty.
+//
+// Deprecated: Use CheckEmpty.
+func (o Stopped) MustBeEmpty() error { return o.CheckEmpty() }

@@ -85,7 +85,7 @@ func TestWritesAreRefusedBelowTheFloor(t *testing.T) {
 			t.Errorf("a read without space: %v", err)
 		}
 		free[at].Store(1 << 30) // first, because the metasrv leader would hand over if it saw the space of the others before its own
-		eventually(t, "the metasrv leader has space", func() bool { return leader.storage.disk.Full(disk.Low) == nil })
+		eventually(t, "the metasrv leader has space", func() bool { return leader.storage.disk.CheckLevel(disk.Low) == nil })
 		setAll(1 << 30)
 		eventually(t, "writes go on", func() bool {
 			_, err := put(within(t, time.Minute), leader, "after", "v")
@@ -133,7 +133,7 @@ func fullDiskOfTheOnlyMember(t *testing.T, keepLog func(*Config)) {
 		c.configure = func(_ int, cfg *Config) { keepLog(cfg) }
 	})
 	_, n := c.leader()
-	empty := disktest.Fill(t, disk, 256<<10)
+	empty := disktest.FillDisk(t, disk, 256<<10)
 	acknowledged := map[string]string{}
 	value := strings.Repeat("x", 4<<10)
 	write := func(i int) error {
@@ -226,7 +226,7 @@ func fullDiskOfALeader(t *testing.T, keepLog func(*Config)) {
 		_, leader = c.leader()
 		return err == nil && leader == c.nodes[small]
 	})
-	empty := disktest.Fill(t, disk, 128<<10)
+	empty := disktest.FillDisk(t, disk, 128<<10)
 	value := strings.Repeat("x", 8<<10)
 	acknowledged := map[string]bool{}
 	i, elsewhere := 0, 0
@@ -283,7 +283,7 @@ func fullDiskOfAFollower(t *testing.T, keepLog func(*Config)) {
 	}
 	follower := c.nodes[small]
 	eventually(t, "the follower follows", func() bool { return follower.Status().CaughtUp })
-	empty := disktest.Fill(t, disk, 128<<10)
+	empty := disktest.FillDisk(t, disk, 128<<10)
 	value := strings.Repeat("x", 8<<10)
 	n := 0
 	for ; follower.Status().DiskFull == nil || n < 300; n++ {
@@ -324,7 +324,7 @@ func TestMemberClosesWhileAnEntryWaitsForSpace(t *testing.T) {
 		follower.fsm.Checkpoints.SetFlushBytes(1000)
 		free[full].Store(0)
 		eventually(t, "the follower sees that its disk is full", follower.storage.disk.Out)
-		for i := 0; !follower.fsm.Checkpoints.HoldsEntries(); i++ {
+		for i := 0; !follower.fsm.Checkpoints.IsApplyPaused(); i++ {
 			mustPut(t, leader, key(i))
 		}
 		mustPut(t, leader, "waits")

@@ -25,8 +25,8 @@ const fullChecksBeforeTransfer = 3
 // autoTransferTimeout is the timeout of one automatic leadership transfer.
 const autoTransferTimeout = 10 * time.Second
 
-// diskWatch gives up this member's leadership when its disk is full.
-type diskWatch struct {
+// fullDiskHandler gives up this member's leadership when its disk is full.
+type fullDiskHandler struct {
 	dataDir            string
 	log                *slog.Logger
 	applied            *fsm.Applied
@@ -40,13 +40,13 @@ type diskWatch struct {
 	peers              *peerClient
 	leader             *leaderState
 
-	// abandon signals the proposer to stop waiting for the in-flight log entry.
-	abandon chan struct{}
+	// entryRejected signals the proposer to stop waiting for the in-flight log entry.
+	entryRejected chan struct{}
 }
 
 // transferWhenFull tries to hand over the leadership whenever the disk is full. It runs until ctx
 // is done.
-func (dw *diskWatch) transferWhenFull(ctx context.Context) {
+func (dw *fullDiskHandler) transferWhenFull(ctx context.Context) {
 	ticker := time.NewTicker(disk.MeasureInterval)
 	defer ticker.Stop()
 	for full := 0; ; {
@@ -63,7 +63,7 @@ func (dw *diskWatch) transferWhenFull(ctx context.Context) {
 	}
 }
 
-func (dw *diskWatch) transferOnce(ctx context.Context) {
+func (dw *fullDiskHandler) transferOnce(ctx context.Context) {
 	if !dw.majorityHasSpace(ctx) {
 		return
 	}
@@ -79,10 +79,10 @@ func (dw *diskWatch) transferOnce(ctx context.Context) {
 }
 
 // majorityHasSpace reports whether the other voters that have space form a majority of all voters.
-func (dw *diskWatch) majorityHasSpace(ctx context.Context) bool {
+func (dw *fullDiskHandler) majorityHasSpace(ctx context.Context) bool {
 	voters := dw.group.voters()
 	able := 0
-	for _, resp := range dw.peers.askMembers(ctx, voters, false) {
+	for _, resp := range dw.peers.fetchStatuses(ctx, voters, false) {
 		if resp.GetHasSpace() {
 			able++
 		}
@@ -90,10 +90,10 @@ func (dw *diskWatch) majorityHasSpace(ctx context.Context) bool {
 	return able > len(voters)/2
 }
 
-// stepDownWhenRefused steps down whenever a full disk rejects an entry that may already be
+// stepDownOnRejectedWrite steps down whenever a full disk rejects an entry that may already be
 // replicated. This member can't apply entries until space is freed, so it must not lead. It runs
 // until ctx is done.
-func (dw *diskWatch) stepDownWhenRefused(ctx context.Context) {
+func (dw *fullDiskHandler) stepDownOnRejectedWrite(ctx context.Context) {
 	for {
 		select {
 		case <-dw.store.Refusals():
@@ -101,22 +101,22 @@ func (dw *diskWatch) stepDownWhenRefused(ctx context.Context) {
 			return
 		}
 		select {
-		case dw.abandon <- struct{}{}:
+		case dw.entryRejected <- struct{}{}:
 		default:
 		}
 		dw.stepDown(ctx)
-		dw.compactWhileRefused(ctx)
+		dw.compactUntilEntryWritten(ctx)
 	}
 }
 
 // stepDown forces raft to step down by proposing an empty entry, which raft fails to write to the
 // full disk.
-func (dw *diskWatch) stepDown(ctx context.Context) {
+func (dw *fullDiskHandler) stepDown(ctx context.Context) {
 	for dw.group.raft.State() == raft.Leader && ctx.Err() == nil {
 		// The entry has no commands, so it does no harm if the disk has space again.
 		next := &storagepb.Entry{Version: dw.applied.Position().Version, Term: dw.group.raft.CurrentTerm()}
 		err := dw.life.awaitFuture(ctx, dw.group.raft.Apply(state.Encode(next), enqueueTimeout))
-		dw.transferGuard.record(err, time.Now())
+		dw.transferGuard.recordProposalResult(err, time.Now())
 		if err == nil {
 			return
 		}
@@ -124,13 +124,13 @@ func (dw *diskWatch) stepDown(ctx context.Context) {
 	}
 }
 
-// compactWhileRefused tries to free disk space by dropping checkpointed log entries, until the
+// compactUntilEntryWritten tries to free disk space by dropping checkpointed log entries, until the
 // entry that the full disk rejected is written. Raft's own compaction can't do this, because it
 // waits for that entry to be applied.
-func (dw *diskWatch) compactWhileRefused(ctx context.Context) {
+func (dw *fullDiskHandler) compactUntilEntryWritten(ctx context.Context) {
 	for dw.store.IsWriting() && ctx.Err() == nil && dw.life.err() == nil {
 		_ = dw.checkpoints.FlushTo(dw.applied.Index())
-		flushed, _ := dw.store.Kept()
+		flushed, _ := dw.store.StateIndexes()
 		first, err := dw.store.FirstIndex()
 		last, err2 := dw.store.LastIndex()
 		last = min(flushed, last-min(last, dw.group.raft.ReloadableConfig().TrailingLogs))
@@ -141,6 +141,6 @@ func (dw *diskWatch) compactWhileRefused(ctx context.Context) {
 	}
 }
 
-// abandoned returns a channel that is signalled when the disk has rejected the in-flight entry, so
-// that the proposer can stop waiting.
-func (dw *diskWatch) abandoned() <-chan struct{} { return dw.abandon }
+// entryRejections returns a channel that is signalled when the disk has rejected the in-flight
+// entry, so that the proposer can stop waiting.
+func (dw *fullDiskHandler) entryRejections() <-chan struct{} { return dw.entryRejected }

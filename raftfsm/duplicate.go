@@ -28,11 +28,12 @@ const (
 // duplicateProcess describes another process that runs with this member's identity.
 type duplicateProcess struct {
 	raftAddr string
-	seen     time.Time
+	lastSeen time.Time
 }
 
-// duplicateCheck detects a second process of this member, which runs on a copy of its data folder.
-type duplicateCheck struct {
+// duplicateDetector detects a second process of this member, which runs on a copy of its data
+// folder.
+type duplicateDetector struct {
 	id      string
 	dataDir string
 	log     *slog.Logger
@@ -46,8 +47,8 @@ type duplicateCheck struct {
 	latest    atomic.Pointer[duplicateProcess]
 }
 
-// checkOriginal returns an error if a process with this member's identity is running at addr.
-func (dc *duplicateCheck) checkOriginal(addr string) error {
+// checkNoDuplicateAt returns an error if a process with this member's identity is running at addr.
+func (dc *duplicateDetector) checkNoDuplicateAt(addr string) error {
 	if !dc.probe(dc.life.ctx, addr, nil) {
 		return nil
 	}
@@ -59,7 +60,7 @@ func (dc *duplicateCheck) checkOriginal(addr string) error {
 
 // probe reports whether a process with this member's identity responds at addr. If own is not nil,
 // it is sent along, so that the other process detects the duplicate too.
-func (dc *duplicateCheck) probe(ctx context.Context, addr string, own *peerpb.Process) bool {
+func (dc *duplicateDetector) probe(ctx context.Context, addr string, own *peerpb.Process) bool {
 	defer dc.peers.client.Forget(addr)
 	response, _ := dc.peers.client.Ask(ctx, addr, &peerpb.Request{Request: &peerpb.Request_History{
 		History: &peerpb.HistoryRequest{MemberId: dc.id, Nonce: dc.file.Nonce, Process: own},
@@ -70,25 +71,25 @@ func (dc *duplicateCheck) probe(ctx context.Context, addr string, own *peerpb.Pr
 
 // isDuplicate reports whether p is a second process with this member's identity. id is the member
 // id of p.
-func (dc *duplicateCheck) isDuplicate(id string, p *peerpb.Process) bool {
+func (dc *duplicateDetector) isDuplicate(id string, p *peerpb.Process) bool {
 	return id == dc.id && p.GetId() != dc.processID && p.GetClusterId() != 0 &&
 		dc.self.identity() == peernet.Identity{Cluster: p.GetClusterId(), Incarnation: p.GetIncarnation()}
 }
 
 // run probes this member's previous address for a duplicate process, until ctx is done.
-func (dc *duplicateCheck) run(ctx context.Context) {
+func (dc *duplicateDetector) run(ctx context.Context) {
 	var left string
 	dc.file.view(func(f *memberFile) { left = f.PreviousAddr })
 	for ; left != "" && ctx.Err() == nil; sleep(ctx, duplicateCheckInterval) {
 		own := dc.self.identity()
 		if dc.probe(ctx, left, &peerpb.Process{Id: dc.processID, RaftAddr: dc.self.raftAddr(), ClusterId: own.Cluster, Incarnation: own.Incarnation}) {
-			dc.record(left)
+			dc.recordDuplicate(left)
 		}
 	}
 }
 
-// record stores addr as the address of a duplicate process, and logs the first detection.
-func (dc *duplicateCheck) record(addr string) {
+// recordDuplicate stores addr as the address of a duplicate process, and logs the first detection.
+func (dc *duplicateDetector) recordDuplicate(addr string) {
 	if dc.duplicateAddr() == "" {
 		dc.log.Error("a copy of this member runs as the same cluster: stop one of the two", "raft_addr_of_copy", addr)
 	}
@@ -96,8 +97,8 @@ func (dc *duplicateCheck) record(addr string) {
 }
 
 // duplicateAddr returns the raft address of another process of this member, or "" if none is known.
-func (dc *duplicateCheck) duplicateAddr() string {
-	if t := dc.latest.Load(); t != nil && time.Since(t.seen) < duplicateTTL {
+func (dc *duplicateDetector) duplicateAddr() string {
+	if t := dc.latest.Load(); t != nil && time.Since(t.lastSeen) < duplicateTTL {
 		return t.raftAddr
 	}
 	return ""

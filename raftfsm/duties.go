@@ -17,13 +17,13 @@ const (
 	// DefaultSessionTTL is the default time for which an idle client session is kept. It only needs
 	// to outlast the retries of one request, because clients open a new session on demand.
 	DefaultSessionTTL = 10 * time.Minute
-	// expiryBatch is the maximum number of sessions that one command expires.
-	expiryBatch = 256
-	// expiryChecks is the number of checks for expired sessions per session TTL. The resulting
-	// interval is clamped to [minExpiryInterval, maxExpiryInterval].
-	expiryChecks      = 8
-	minExpiryInterval = 20 * time.Millisecond
-	maxExpiryInterval = 30 * time.Second
+	// maxSessionsPerExpiry is the maximum number of sessions that one command expires.
+	maxSessionsPerExpiry = 256
+	// expiryChecksPerTTL is the number of checks for expired sessions per session TTL. The
+	// resulting interval is clamped to [minExpiryInterval, maxExpiryInterval].
+	expiryChecksPerTTL = 8
+	minExpiryInterval  = 20 * time.Millisecond
+	maxExpiryInterval  = 30 * time.Second
 )
 
 // leaderDuties runs the leader-only loops that expire sessions and raise the cluster version.
@@ -47,20 +47,20 @@ func (ld *leaderDuties) expireSessions(ctx context.Context, l Leadership) {
 		ttl := machine.SessionTTL(ld.applied.Load().View, l.Now())
 		if ttl == 0 {
 			wait = minExpiryInterval
-			ld.execute(ctx, l, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SESSIONS,
+			ld.proposeInTerm(ctx, l, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SESSIONS,
 				&storagepb.ConfigureSessions{TtlMs: uint64(ld.sessionTTL.Milliseconds()), IfUnset: true})
 			continue
 		}
-		wait = min(max(ttl/expiryChecks, minExpiryInterval), maxExpiryInterval)
-		expired := machine.ExpiredSessions(ld.applied.Load().View, l.Now(), expiryBatch)
+		wait = min(max(ttl/expiryChecksPerTTL, minExpiryInterval), maxExpiryInterval)
+		expired := machine.ExpiredSessions(ld.applied.Load().View, l.Now(), maxSessionsPerExpiry)
 		if len(expired) == 0 {
 			continue
 		}
-		if !ld.execute(ctx, l, storagepb.CommandKind_COMMAND_KIND_EXPIRE_SESSIONS, &storagepb.ExpireSessions{Sessions: expired}) {
+		if !ld.proposeInTerm(ctx, l, storagepb.CommandKind_COMMAND_KIND_EXPIRE_SESSIONS, &storagepb.ExpireSessions{Sessions: expired}) {
 			continue
 		}
 		ld.log.Info("unused sessions have expired", "sessions", len(expired), "ttl", ttl)
-		if len(expired) == expiryBatch {
+		if len(expired) == maxSessionsPerExpiry {
 			wait = minExpiryInterval
 		}
 	}
@@ -70,9 +70,9 @@ func (ld *leaderDuties) expireSessions(ctx context.Context, l Leadership) {
 // retries, since a cause such as a full disk may last for hours.
 const dutyRetryDelay = time.Second
 
-// execute proposes command, valid only in l's term, and reports whether it succeeded. On failure it
-// logs the error and waits dutyRetryDelay.
-func (ld *leaderDuties) execute(ctx context.Context, l Leadership, kind storagepb.CommandKind, command proto.Message) bool {
+// proposeInTerm proposes command, valid only in l's term, and reports whether it succeeded. On
+// failure it logs the error and waits dutyRetryDelay.
+func (ld *leaderDuties) proposeInTerm(ctx context.Context, l Leadership, kind storagepb.CommandKind, command proto.Message) bool {
 	_, err := ld.propose(ctx, state.Proposal{Kind: kind, Payload: command, PlannedTerm: l.Term})
 	if err != nil && ctx.Err() == nil {
 		ld.log.Warn("a duty of the metasrv leader has failed, and is tried again", "kind", kind, "error", err)
@@ -81,13 +81,13 @@ func (ld *leaderDuties) execute(ctx context.Context, l Leadership, kind storagep
 	return err == nil
 }
 
-// versionInterval is how often the metasrv leader checks whether the cluster version can rise.
-const versionInterval = 100 * time.Millisecond
+// versionCheckInterval is how often the metasrv leader checks whether the cluster version can rise.
+const versionCheckInterval = 100 * time.Millisecond
 
 // raiseVersion raises the cluster version to the highest version that all members support. It runs
 // at most until the leadership term ends.
 func (ld *leaderDuties) raiseVersion(ctx context.Context, l Leadership) {
-	ticker := time.NewTicker(versionInterval)
+	ticker := time.NewTicker(versionCheckInterval)
 	defer ticker.Stop()
 	for ld.applied.Position().Version < ld.commandVersion {
 		select {
@@ -99,7 +99,7 @@ func (ld *leaderDuties) raiseVersion(ctx context.Context, l Leadership) {
 		if to <= from {
 			continue
 		}
-		if ld.execute(ctx, l, storagepb.CommandKind_COMMAND_KIND_SET_CLUSTER_VERSION,
+		if ld.proposeInTerm(ctx, l, storagepb.CommandKind_COMMAND_KIND_SET_CLUSTER_VERSION,
 			&storagepb.SetClusterVersion{From: from, Version: to}) {
 			ld.log.Info("every member knows a later command version, so the cluster uses it from now on", "from", from, "version", to)
 		}

@@ -15,13 +15,13 @@ import (
 // disk this can exceed the election timeout, so that every election would fail. While there is no
 // leader, the election timeout is therefore raised to twice the latency of the last vote.
 
-// maxElectionFactor caps the adaptive election timeout, as a multiple of the configured timeout.
-// With even slower disks, an elected leader could not stay in office anyway.
-const maxElectionFactor = 8
+// maxElectionTimeoutFactor caps the adaptive election timeout, as a multiple of the configured
+// timeout. With even slower disks, an elected leader could not stay in office anyway.
+const maxElectionTimeoutFactor = 8
 
-// elections adapts the election timeout to slow disks, and starts an election at once when the
-// leader's process has exited.
-type elections struct {
+// electionManager adapts the election timeout to slow disks, and starts an election at once when
+// the leader's process has exited.
+type electionManager struct {
 	id       string
 	timing   Timing
 	network  peernet.Network
@@ -29,29 +29,29 @@ type elections struct {
 	disk     *disk.Space
 	self     *localMember
 	group    *raftGroup
-	steering *steering
+	steering *leaderSteering
 }
 
 // observeVote adapts the election timeout to took, the latency of another member's vote.
-func (el *elections) observeVote(took time.Duration) {
+func (el *electionManager) observeVote(took time.Duration) {
 	usual := el.timing.Election
 	if took > usual {
 		el.log.Warn("a vote took longer than an election may take, probably because of a slow disk, so the next election gets more time",
 			"vote", took, "election", usual)
 	}
-	el.group.reload(func(c *raft.ReloadableConfig) {
+	el.group.reloadConfig(func(c *raft.ReloadableConfig) {
 		if _, leader := el.group.raft.LeaderWithID(); leader == "" {
-			c.ElectionTimeout = min(max(2*took, usual), maxElectionFactor*usual)
+			c.ElectionTimeout = min(max(2*took, usual), maxElectionTimeoutFactor*usual)
 		}
 	})
 }
 
 // resetTimeout restores the configured election timeout whenever there is a leader. It runs until
 // ctx is done.
-func (el *elections) resetTimeout(ctx context.Context) {
+func (el *electionManager) resetTimeout(ctx context.Context) {
 	for ctx.Err() == nil {
 		if _, leader := el.group.raft.LeaderWithID(); leader != "" && el.group.raft.ReloadableConfig().ElectionTimeout != el.timing.Election {
-			el.group.reload(func(c *raft.ReloadableConfig) { c.ElectionTimeout = el.timing.Election })
+			el.group.reloadConfig(func(c *raft.ReloadableConfig) { c.ElectionTimeout = el.timing.Election })
 		}
 		sleep(ctx, time.Second)
 	}

@@ -21,12 +21,12 @@ import (
 // campaign in the order of their ids to avoid split votes. An unnecessary election only causes a
 // short pause.
 
-// raftProtocol is the raft protocol version that this build uses.
-const raftProtocol = raft.ProtocolVersionMax
+// raftProtocolVersion is the raft protocol version that this build uses.
+const raftProtocolVersion = raft.ProtocolVersionMax
 
 // campaignOnLeaderExit starts an election whenever the metasrv leader's process has exited. It runs
 // until ctx is done.
-func (el *elections) campaignOnLeaderExit(ctx context.Context) {
+func (el *electionManager) campaignOnLeaderExit(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -39,7 +39,7 @@ func (el *elections) campaignOnLeaderExit(ctx context.Context) {
 		}
 		el.log.Info("the process of the metasrv leader has ended, so this member starts an election", "leader", string(id), "raft_addr", string(addr))
 		err := el.group.trans.TimeoutNow(raft.ServerID(el.id), raft.ServerAddress(el.self.raftAddr()),
-			&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raftProtocol}}, &raft.TimeoutNowResponse{})
+			&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raftProtocolVersion}}, &raft.TimeoutNowResponse{})
 		if err != nil {
 			el.log.Warn("this member could not start an election at once", "error", err)
 		}
@@ -48,7 +48,7 @@ func (el *elections) campaignOnLeaderExit(ctx context.Context) {
 
 // isLeaderGone reports whether the process of leader id has exited and no successor is elected. It
 // first waits according to campaignRank, so that followers campaign one at a time.
-func (el *elections) isLeaderGone(ctx context.Context, addr raft.ServerAddress, id raft.ServerID) bool {
+func (el *electionManager) isLeaderGone(ctx context.Context, addr raft.ServerAddress, id raft.ServerID) bool {
 	rank := el.campaignRank(id)
 	if id == "" || rank < 0 || el.steering.leaderPriority() == 0 || !el.refusesConnections(ctx, addr) {
 		return false
@@ -63,12 +63,12 @@ func (el *elections) isLeaderGone(ctx context.Context, addr raft.ServerAddress, 
 	// its log was behind.
 	_, now := el.group.raft.LeaderWithID()
 	return (now == id || now == "") && el.group.raft.State() == raft.Follower && time.Since(el.group.raft.LastContact()) >= quiet &&
-		el.disk.Refusing() == nil && el.refusesConnections(ctx, addr)
+		el.disk.CheckWritable() == nil && el.refusesConnections(ctx, addr)
 }
 
 // campaignRank returns this member's index in the sorted ids of all voters except leader. It
 // returns -1 if this member is not among them.
-func (el *elections) campaignRank(leader raft.ServerID) int {
+func (el *electionManager) campaignRank(leader raft.ServerID) int {
 	var ids []string
 	for _, v := range el.group.voters() {
 		if v.ID != leader {
@@ -81,7 +81,7 @@ func (el *elections) campaignRank(leader raft.ServerID) int {
 
 // refusesConnections reports whether dialling addr fails with ECONNREFUSED, which means that no
 // process listens there. A timeout doesn't count.
-func (el *elections) refusesConnections(ctx context.Context, addr raft.ServerAddress) bool {
+func (el *electionManager) refusesConnections(ctx context.Context, addr raft.ServerAddress) bool {
 	ctx, cancel := context.WithTimeout(ctx, el.timing.Heartbeat/4)
 	defer cancel()
 	conn, err := el.network.Dial(ctx, string(addr))

@@ -138,7 +138,7 @@ func TestFailureIsTheLastErrorOfAMember(t *testing.T) {
 		c.leader()
 		n := c.nodes[0]
 		n.life.fail(errors.New("for a test"))
-		<-n.life.down.Done()
+		<-n.life.raftDown.Done()
 		synctest.Wait()
 		_ = n.Close(t.Context())
 		c.nodes[0] = nil

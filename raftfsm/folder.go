@@ -17,22 +17,22 @@ import (
 // File names in a data folder. Packages logstore and checkpoint define the names of their own
 // files.
 const (
-	memberFileName = "member.json"
-	committedName  = "committed"
+	memberFileName    = "member.json"
+	committedFileName = "committed"
 )
 
 // fileNames lists everything that a member keeps in its data folder. A restore or a recovery
 // replaces all of it.
-var fileNames = []string{checkpoint.FileName, logstore.BoltName, logstore.WALName, memberFileName, checkpoint.InstallName, checkpoint.CompactName, committedName}
+var fileNames = []string{checkpoint.FileName, logstore.BoltName, logstore.WALName, memberFileName, checkpoint.InstallName, checkpoint.CompactName, committedFileName}
 
-// markerNames are the files and folders that identify a member's data folder. "wal" is left out,
+// dataDirMarkers are the files and folders that identify a member's data folder. "wal" is left out,
 // because other programs use that name too.
-var markerNames = []string{memberFileName, logstore.BoltName, checkpoint.FileName, restoringFolder, recoveringFolder}
+var dataDirMarkers = []string{memberFileName, logstore.BoltName, checkpoint.FileName, restoringFolder, recoveringFolder}
 
 // HasMember reports whether dir contains any file of a member. It also returns true if dir can't be
 // inspected.
 func HasMember(dir string) bool {
-	return slices.ContainsFunc(markerNames, func(name string) bool {
+	return slices.ContainsFunc(dataDirMarkers, func(name string) bool {
 		_, err := os.Lstat(filepath.Join(dir, name))
 		return !errors.Is(err, fs.ErrNotExist)
 	})
@@ -108,11 +108,11 @@ func lockRestoreFolder(path string) (*os.File, error) {
 // place.
 const recoveryTempFolder = recoveringFolder + ".part"
 
-// removeLeftovers removes the temporary files of an interrupted snapshot install, compaction or
+// removeTempFiles removes the temporary files of an interrupted snapshot install, compaction or
 // recovery. That is safe, because the originals stay in place until an atomic rename. Call it
 // before opening the other files, which may need the disk space. It does nothing if another process
 // has locked the log.
-func removeLeftovers(dir string) error {
+func removeTempFiles(dir string) error {
 	kind, there, err := logstore.Find(dir)
 	if err != nil || !there {
 		return err
@@ -154,23 +154,23 @@ func checkNoPendingRestore(dir string) error {
 
 // swapFiles moves the member's files from dir to backupDir, and replaces them with the files in
 // newDir.
-func swapFiles(dir, ready, kept string) error {
+func swapFiles(dir, newDir, backupDir string) error {
 	from := filepath.Join(dir, recoveringFolder)
-	if err := os.Mkdir(kept, 0o700); err != nil {
+	if err := os.Mkdir(backupDir, 0o700); err != nil {
 		return err
 	}
-	if err := errors.Join(os.Rename(ready, from), disk.SyncDir(dir)); err != nil {
+	if err := errors.Join(os.Rename(newDir, from), disk.SyncDir(dir)); err != nil {
 		return err
 	}
-	if err := moveFiles(dir, kept); err != nil {
+	if err := moveFiles(dir, backupDir); err != nil {
 		return err
 	}
-	return moveIn(dir, from)
+	return moveStagedFiles(dir, from)
 }
 
-// moveIn moves the member's files from the staging folder into dir, and removes the staging folder.
-// checkNoPendingRestore fails as long as that folder exists.
-func moveIn(dir, from string) error {
+// moveStagedFiles moves the member's files from the staging folder into dir, and removes the
+// staging folder. checkNoPendingRestore fails as long as that folder exists.
+func moveStagedFiles(dir, from string) error {
 	if err := moveFiles(from, dir); err != nil {
 		return err
 	}

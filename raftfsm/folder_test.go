@@ -82,7 +82,7 @@ func TestLeftoversAreRemovedAtAStart(t *testing.T) {
 				}
 				for _, folder := range []string{c.folder(0), full} {
 					if folder == full {
-						disktest.Fill(t, filepath.Dir(full), 0)
+						disktest.FillDisk(t, filepath.Dir(full), 0)
 					}
 					c.configure = func(_ int, cfg *Config) { cfg.DataDir, cfg.LogStore = folder, kind }
 					n := c.start(0)

@@ -271,7 +271,7 @@ func loadGoldenSnapshot(t *testing.T, dir string) *machine.View {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = file.Fill(bytes.NewReader(data), func(*storagepb.ImageMeta) error { return nil }, checkpoint.Unwatched)
+	err = file.ImportSnapshot(bytes.NewReader(data), func(*storagepb.ImageMeta) error { return nil }, checkpoint.CallWithoutTimeout)
 	if err = errors.Join(err, file.Close()); err != nil {
 		t.Fatal(err)
 	}

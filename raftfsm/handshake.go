@@ -11,11 +11,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// recipientSinceVersion is the command version of the first release that understands Handshake.To.
-const recipientSinceVersion = 3
+// minVersionWithRecipient is the command version of the first release that understands
+// Handshake.To.
+const minVersionWithRecipient = 3
 
-// handshake creates and checks the first message of each raft connection.
-type handshake struct {
+// handshaker creates and checks the first message of each raft connection.
+type handshaker struct {
 	id        string
 	dataDir   string
 	log       *slog.Logger
@@ -24,36 +25,36 @@ type handshake struct {
 	group     *raftGroup
 	bootstrap *bootstrap
 
-	// claim is the latest handshake from a different cluster that also lists this member in its
-	// raft configuration.
-	claim atomic.Pointer[foreignClaim]
+	// lastForeignHandshake is the latest handshake from a different cluster that also lists this
+	// member in its raft configuration.
+	lastForeignHandshake atomic.Pointer[foreignHandshake]
 }
 
 // header returns the handshake of this member.
-func (hs *handshake) header() peernet.Handshake {
+func (hs *handshaker) header() peernet.Handshake {
 	return peernet.Handshake{Identity: hs.self.identity(), Addr: hs.self.raftAddr()}
 }
 
 // headerFor returns the handshake for a connection to the member with the given id.
-func (hs *handshake) headerFor(id string) peernet.Handshake {
+func (hs *handshaker) headerFor(id string) peernet.Handshake {
 	g := hs.header()
-	if !hs.mayPredateRecipient(id) {
+	if !hs.mayLackRecipientSupport(id) {
 		g.To = id
 	}
 	return g
 }
 
-// mayPredateRecipient reports whether member id may be a joining non-voter whose release doesn't
-// understand Handshake.To. Such a release joins by dialling the address in the handshake, so it
-// must be able to parse it.
-func (hs *handshake) mayPredateRecipient(id string) bool {
+// mayLackRecipientSupport reports whether member id may be a joining non-voter whose release
+// doesn't understand Handshake.To. Such a release joins by dialling the address in the handshake,
+// so it must be able to parse it.
+func (hs *handshaker) mayLackRecipientSupport(id string) bool {
 	select {
 	case <-hs.life.started:
 	default:
 		return false
 	}
 	record, _ := hs.group.publishedMember(id)
-	return record.GetCommandVersion() < recipientSinceVersion && hs.group.isNonvoter(raft.ServerID(id))
+	return record.GetCommandVersion() < minVersionWithRecipient && hs.group.isNonvoter(raft.ServerID(id))
 }
 
 // admit validates the handshake of an incoming raft connection. It returns an error in three cases:
@@ -63,11 +64,11 @@ func (hs *handshake) mayPredateRecipient(id string) bool {
 //   - The dialler belongs to a different cluster, or to a different incarnation of this cluster.
 //   - This member has not joined a cluster yet. It may be a former voter that has lost its data,
 //     which must not vote again.
-func (hs *handshake) admit(g peernet.Handshake) error {
+func (hs *handshaker) admit(g peernet.Handshake) error {
 	own := hs.self.identity()
 	if own.Cluster != 0 && g.Cluster != 0 && own != g.Identity {
 		if own.Cluster != g.Cluster && g.To == hs.id {
-			hs.recordClaim(g)
+			hs.recordForeignHandshake(g)
 		}
 		return fmt.Errorf("%s belongs to cluster %d (incarnation %016x), but this member belongs to cluster %d (incarnation %016x)",
 			g.Addr, g.Cluster, g.Incarnation, own.Cluster, own.Incarnation)
@@ -76,36 +77,37 @@ func (hs *handshake) admit(g peernet.Handshake) error {
 		return fmt.Errorf("%s wants to reach member %s, but this is member %s", g.Addr, g.To, hs.id)
 	}
 	if !hs.bootstrap.isAdmitted() {
-		hs.bootstrap.recordCaller(g.Addr)
+		hs.bootstrap.recordInboundPeer(g.Addr)
 		return fmt.Errorf("%s sends raft messages to this member, which has not joined a cluster yet", g.Addr)
 	}
 	return nil
 }
 
-// claimTTL is how long a foreignClaim is reported after the last handshake of the other cluster.
-const claimTTL = 30 * time.Second
+// foreignHandshakeTTL is how long a foreignHandshake is reported after the last handshake of the
+// other cluster.
+const foreignHandshakeTTL = 30 * time.Second
 
-// foreignClaim is a handshake from a different cluster that also lists this member in its raft
+// foreignHandshake is a handshake from a different cluster that also lists this member in its raft
 // configuration.
-type foreignClaim struct {
+type foreignHandshake struct {
 	peernet.Handshake
 	at time.Time
 }
 
-// recordClaim records a handshake from a different cluster. It logs an error unless the same
-// cluster has connected within claimTTL.
-func (hs *handshake) recordClaim(g peernet.Handshake) {
-	before := hs.claim.Swap(&foreignClaim{g, time.Now()})
-	if before == nil || before.Cluster != g.Cluster || time.Since(before.at) >= claimTTL {
-		hs.log.Error("this member is also listed as a member of another cluster", "problem", hs.claimedBy())
+// recordForeignHandshake records a handshake from a different cluster. It logs an error unless the
+// same cluster has connected within foreignHandshakeTTL.
+func (hs *handshaker) recordForeignHandshake(g peernet.Handshake) {
+	before := hs.lastForeignHandshake.Swap(&foreignHandshake{g, time.Now()})
+	if before == nil || before.Cluster != g.Cluster || time.Since(before.at) >= foreignHandshakeTTL {
+		hs.log.Error("this member is also listed as a member of another cluster", "problem", hs.foreignClusterWarning())
 	}
 }
 
-// claimedBy returns a message for the operator if a different cluster also treats this member as
-// its own. Otherwise it returns "".
-func (hs *handshake) claimedBy() string {
-	c := hs.claim.Load()
-	if c == nil || time.Since(c.at) >= claimTTL {
+// foreignClusterWarning returns a message for the operator if a different cluster also treats this
+// member as its own. Otherwise it returns "".
+func (hs *handshaker) foreignClusterWarning() string {
+	c := hs.lastForeignHandshake.Load()
+	if c == nil || time.Since(c.at) >= foreignHandshakeTTL {
 		return ""
 	}
 	return fmt.Sprintf("member %s works in cluster %d, but cluster %d also lists it as a member and connects to it (from %s). "+

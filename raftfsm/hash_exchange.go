@@ -45,8 +45,8 @@ func (hx *hashExchange) compareOnce(ctx context.Context) {
 	}
 	// Fetch the remote hashes before reading the local ones, so that this member has more time to
 	// reach the same log indexes.
-	others := hx.askHashes(ctx, servers)
-	self := statecheck.Report{Member: hx.cfg.MemberID, Build: hx.build(), Hashes: hx.fsm.Hashes()}
+	others := hx.fetchPeerHashes(ctx, servers)
+	self := statecheck.Report{Member: hx.cfg.MemberID, Build: hx.buildID(), Hashes: hx.fsm.Hashes()}
 	voters := 0
 	for _, s := range servers {
 		if isVoter(s) {
@@ -73,10 +73,10 @@ type Hashes struct {
 	Build string
 }
 
-// local implements Node.Hashes.
-func (hx *hashExchange) local() Hashes {
+// localHashes implements Node.Hashes.
+func (hx *hashExchange) localHashes() Hashes {
 	latest := hx.fsm.Hashes()
-	h := Hashes{Earlier: make(map[uint64]uint64, len(latest)), Build: hx.build()}
+	h := Hashes{Earlier: make(map[uint64]uint64, len(latest)), Build: hx.buildID()}
 	for _, l := range latest {
 		if l.Index >= h.Index {
 			h.Index, h.Hash = l.Index, l.Sum
@@ -87,9 +87,9 @@ func (hx *hashExchange) local() Hashes {
 	return h
 }
 
-// askHashes asks the other members for the hashes of their states. The result omits members that
-// don't respond.
-func (hx *hashExchange) askHashes(ctx context.Context, servers []raft.Server) []statecheck.Report {
+// fetchPeerHashes asks the other members for the hashes of their states. The result omits members
+// that don't respond.
+func (hx *hashExchange) fetchPeerHashes(ctx context.Context, servers []raft.Server) []statecheck.Report {
 	responses := make(chan statecheck.Report, len(servers))
 	asked := 0
 	for _, s := range servers {
@@ -97,7 +97,7 @@ func (hx *hashExchange) askHashes(ctx context.Context, servers []raft.Server) []
 			continue
 		}
 		asked++
-		hx.life.wg.Go(func() { responses <- hx.askHash(ctx, s) })
+		hx.life.wg.Go(func() { responses <- hx.fetchHashesFrom(ctx, s) })
 	}
 	var reports []statecheck.Report
 	for range asked {
@@ -108,8 +108,8 @@ func (hx *hashExchange) askHashes(ctx context.Context, servers []raft.Server) []
 	return reports
 }
 
-// askHash fetches the state hashes of s. It returns the zero value if s doesn't respond.
-func (hx *hashExchange) askHash(ctx context.Context, s raft.Server) statecheck.Report {
+// fetchHashesFrom fetches the state hashes of s. It returns the zero value if s doesn't respond.
+func (hx *hashExchange) fetchHashesFrom(ctx context.Context, s raft.Server) statecheck.Report {
 	request := hx.self.withRecipient(string(s.ID), &peerpb.Request{Request: &peerpb.Request_Hashes{Hashes: &peerpb.HashesRequest{}}})
 	response, err := hx.peers.client.Ask(ctx, string(s.Address), request)
 	if err != nil || response.GetHashes() == nil {
@@ -122,17 +122,17 @@ func (hx *hashExchange) askHash(ctx context.Context, s raft.Server) statecheck.R
 	return report
 }
 
-// serve returns the response to another member's request for state hashes.
-func (hx *hashExchange) serve() *peerpb.Response {
-	response := &peerpb.HashesResponse{Build: hx.build()}
+// hashesResponse returns the response to another member's request for state hashes.
+func (hx *hashExchange) hashesResponse() *peerpb.Response {
+	response := &peerpb.HashesResponse{Build: hx.buildID()}
 	for _, h := range hx.fsm.Hashes() {
 		response.Hashes = append(response.Hashes, &peerpb.StateHash{Index: h.Index, Hash: h.Sum})
 	}
 	return &peerpb.Response{Hashes: response}
 }
 
-// build returns this member's release and command version. Different builds may store different
+// buildID returns this member's release and command version. Different builds may store different
 // records for the same commands, so their hashes can differ.
-func (hx *hashExchange) build() string {
+func (hx *hashExchange) buildID() string {
 	return fmt.Sprintf("%s/%d", hx.cfg.Member.GetVersion(), hx.cfg.CommandVersion)
 }

@@ -32,7 +32,7 @@ func TestMembersRestartOnEachOthersAddresses(t *testing.T) {
 			c.start(i)
 		}
 		time.Sleep(10 * time.Second)
-		if got, want := c.nodes[0].PeerStatus().Strangers, []Stranger{{At: c.servers[1], ID: "c"}, {At: c.servers[2], ID: "a"}}; !slices.Equal(got, want) {
+		if got, want := c.nodes[0].PeerStatus().Strangers, []UnexpectedPeer{{At: c.servers[1], ID: "c"}, {At: c.servers[2], ID: "a"}}; !slices.Equal(got, want) {
 			t.Errorf("member a reports %v, want %v", got, want)
 		}
 		for _, r := range resolvers {
@@ -69,7 +69,7 @@ func TestMemberOfAnotherClusterIsAStranger(t *testing.T) {
 		c.nodes = append(c.nodes, other)
 		eventually(t, "member a reports the other cluster", func() bool {
 			id := other.Status().ClusterID
-			return id != 0 && slices.Equal(c.nodes[0].PeerStatus().Strangers, []Stranger{{At: c.servers[2], ID: "c", Cluster: id}})
+			return id != 0 && slices.Equal(c.nodes[0].PeerStatus().Strangers, []UnexpectedPeer{{At: c.servers[2], ID: "c", Cluster: id}})
 		})
 	})
 }

@@ -29,18 +29,18 @@ func TestConnectionsWhileAMemberWaitsForSpace(t *testing.T) {
 		full, other := (at+1)%3, (at+2)%3
 		free[full].Store(0)
 		disks[full].full.Store(true)
-		c.nodes[full].storage.disk.RanOut()
+		c.nodes[full].storage.disk.MarkFull()
 		// The member can't write the new term.
 		if _, err := leader.TransferLeadership(within(t, time.Minute), c.servers[other].ID); err != nil {
 			t.Fatal(err)
 		}
-		for range disktest.Repeated(5) {
+		for range disktest.RoundCount(5) {
 			time.Sleep(time.Minute)
 			if n := c.nodes[full].group.mux.Accepted(); n > 20 {
 				t.Fatalf("%d connections", n)
 			}
 		}
-		if c.nodes[other].peers.askHistory(within(t, time.Minute), c.servers[full].RaftAddr) == nil {
+		if c.nodes[other].peers.fetchClusterInfo(within(t, time.Minute), c.servers[full].RaftAddr) == nil {
 			t.Error("the member does not answer")
 		}
 		free[full].Store(1 << 30)

@@ -27,7 +27,7 @@ func TestInstallOnAFullDisk(t *testing.T) {
 		if err := os.CopyFS(folder, os.DirFS(c.folder(behind))); err != nil {
 			t.Fatal(err)
 		}
-		empty := disktest.Fill(t, filepath.Dir(folder), 3<<20)
+		empty := disktest.FillDisk(t, filepath.Dir(folder), 3<<20)
 		c.configure = func(i int, cfg *Config) {
 			if i == behind {
 				cfg.DataDir = folder
@@ -64,7 +64,7 @@ func forceSnapshotInstall(t *testing.T, f func(c *cluster, at int)) *Node {
 	c, leader, behind := clusterWithLaggingMember(t)
 	n := c.start(behind)
 	eventually(t, "it has caught up", func() bool {
-		return get(n.View(), key(199)) == "v" && leader.storage.store.Pins().Before() == math.MaxUint64
+		return get(n.View(), key(199)) == "v" && leader.storage.store.Pins().MaxDroppableIndex() == math.MaxUint64
 	})
 	c.net.Cut(c.servers[behind].RaftAddr)
 	at := n.Status().AppliedIndex

@@ -39,9 +39,9 @@ func (ls *leaderState) current() (Leadership, bool) {
 	return Leadership{}, false
 }
 
-// await returns nil if this member is the metasrv leader. It waits while the member takes
+// awaitLeadership returns nil if this member is the metasrv leader. It waits while the member takes
 // over.
-func (ls *leaderState) await(ctx context.Context) error {
+func (ls *leaderState) awaitLeadership(ctx context.Context) error {
 	if ls.term.Load() != nil {
 		return nil
 	}
@@ -55,7 +55,7 @@ func (ls *leaderState) await(ctx context.Context) error {
 		if ls.group.raft.State() != raft.Leader {
 			return metasrv.ErrNotLeader.With("member %s is not the metasrv leader", ls.id)
 		}
-		if err := ls.monitor.majorityFull(disk.Out); err != nil { // don't wait: the takeover needs disk space too
+		if err := ls.monitor.checkQuorumDiskSpace(disk.Out); err != nil { // don't wait: the takeover needs disk space too
 			return err
 		}
 		select {
@@ -67,7 +67,7 @@ func (ls *leaderState) await(ctx context.Context) error {
 	}
 }
 
-// beginTerm publishes l as the current leadership, and wakes the callers of await.
+// beginTerm publishes l as the current leadership, and wakes the callers of awaitLeadership.
 func (ls *leaderState) beginTerm(l Leadership) {
 	ls.term.Store(&l)
 	ls.mu.Lock()

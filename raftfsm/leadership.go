@@ -25,9 +25,9 @@ type Leadership struct {
 // its term.
 const takeOverRetryDelay = 100 * time.Millisecond
 
-// establishTimeout is the timeout for enqueueing the first entry of a term in raft. It doesn't
-// cover the commit.
-const establishTimeout = 5 * time.Second
+// firstEntryEnqueueTimeout is the timeout for enqueueing the first entry of a term in raft. It
+// doesn't cover the commit.
+const firstEntryEnqueueTimeout = 5 * time.Second
 
 // runLeadership starts and ends terms as metasrv leader when raft reports a change.
 func (n *Node) runLeadership(ctx context.Context, notify <-chan bool) {
@@ -40,7 +40,7 @@ func (n *Node) runLeadership(ctx context.Context, notify <-chan bool) {
 				end = nil
 			}
 			if leader {
-				end = n.lead(ctx)
+				end = n.startLeaderTerm(ctx)
 			}
 		case <-ctx.Done():
 			if end != nil {
@@ -51,9 +51,9 @@ func (n *Node) runLeadership(ctx context.Context, notify <-chan bool) {
 	}
 }
 
-// lead starts a term as metasrv leader. The returned function cancels the leader-only loops and
-// waits for them to return.
-func (n *Node) lead(ctx context.Context) (end func()) {
+// startLeaderTerm starts a term as metasrv leader. The returned function cancels the leader-only
+// loops and waits for them to return.
+func (n *Node) startLeaderTerm(ctx context.Context) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -69,7 +69,7 @@ func (n *Node) lead(ctx context.Context) (end func()) {
 		defer own.Wait()
 		own.Go(func() { n.duties.expireSessions(ctx, l) })
 		own.Go(func() { n.duties.raiseVersion(ctx, l) })
-		own.Go(func() { n.members.followPlan(ctx) })
+		own.Go(func() { n.members.runPlannedPromotions(ctx) })
 		own.Go(func() { n.steering.run(ctx) })
 		if err := n.cfg.Duties(ctx, l); err != nil && ctx.Err() == nil {
 			n.life.fail(err)
@@ -119,9 +119,9 @@ func (n *Node) establishTerm(ctx context.Context) (Leadership, error) {
 				}),
 			}},
 		})
-		future := n.group.raft.Apply(entry, establishTimeout)
+		future := n.group.raft.Apply(entry, firstEntryEnqueueTimeout)
 		err := n.life.awaitFuture(ctx, future)
-		n.transferGuard.record(err, time.Now())
+		n.transferGuard.recordProposalResult(err, time.Now())
 		if err != nil {
 			return Leadership{}, err
 		}

@@ -19,10 +19,10 @@ type lifecycle struct {
 	// ctx is cancelled when the member closes.
 	ctx    context.Context
 	cancel context.CancelFunc
-	// down is cancelled when raft has stopped or the member has failed. Pending raft futures never
-	// complete after that.
-	down    context.Context
-	setDown context.CancelFunc
+	// raftDown is cancelled when raft has stopped or the member has failed. Pending raft futures
+	// never complete after that.
+	raftDown     context.Context
+	markRaftDown context.CancelFunc
 	// raftCallers tracks the goroutines that send requests to raft, and wg tracks all others.
 	raftCallers, wg sync.WaitGroup
 	futures         pendingFutures
@@ -35,7 +35,7 @@ type lifecycle struct {
 func newLifecycle(log *slog.Logger) *lifecycle {
 	lc := &lifecycle{log: log, started: make(chan struct{}), failed: make(chan struct{})}
 	lc.ctx, lc.cancel = context.WithCancel(context.Background())
-	lc.down, lc.setDown = context.WithCancel(context.Background())
+	lc.raftDown, lc.markRaftDown = context.WithCancel(context.Background())
 	return lc
 }
 
@@ -46,8 +46,8 @@ func (lc *lifecycle) awaitFuture(ctx context.Context, future raft.Future) error 
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-lc.down.Done():
-		return cmp.Or(lc.err(), lc.down.Err())
+	case <-lc.raftDown.Done():
+		return cmp.Or(lc.err(), lc.raftDown.Err())
 	}
 }
 

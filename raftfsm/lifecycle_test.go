@@ -14,7 +14,7 @@ func (doneFuture) Error() error { return nil }
 
 // A closing member can wait for raft's responses although other goroutines still send requests.
 func TestFuturesAreDrainedDuringNewCalls(t *testing.T) {
-	n := &lifecycle{down: t.Context()}
+	n := &lifecycle{raftDown: t.Context()}
 	ctx, stop := context.WithCancel(t.Context())
 	var callers sync.WaitGroup
 	for range 4 {

@@ -24,34 +24,34 @@ type localMember struct {
 	listenAddr string
 	// cachedIdentity is nil until the member belongs to a cluster.
 	cachedIdentity atomic.Pointer[peernet.Identity]
-	// ownRecord, if not nil, overrides Config.Member. It contains the raft address that
-	// acceptAddress has adopted.
-	ownRecord atomic.Pointer[storagepb.MemberRecord]
+	// recordOverride, if not nil, overrides Config.Member. It contains the raft address that
+	// adoptAddressIfOwn has adopted.
+	recordOverride atomic.Pointer[storagepb.MemberRecord]
 }
 
 // record returns the record that this member publishes about itself.
 func (lm *localMember) record() *storagepb.MemberRecord {
-	return cmp.Or(lm.ownRecord.Load(), lm.cfg.Member)
+	return cmp.Or(lm.recordOverride.Load(), lm.cfg.Member)
 }
 
 // raftAddr returns the address at which the other members dial this one.
 func (lm *localMember) raftAddr() string { return lm.record().GetRaftAddr() }
 
-// acceptAddress reports whether addr, the address that the cluster has stored for this member,
+// adoptAddressIfOwn reports whether addr, the address that the cluster has stored for this member,
 // refers to this member. If so, the member starts advertising it. It can differ from the configured
 // address, because earlier releases stored the resolved IP address in place of a host name.
-func (lm *localMember) acceptAddress(known string) bool {
-	if known == lm.raftAddr() {
+func (lm *localMember) adoptAddressIfOwn(addr string) bool {
+	if addr == lm.raftAddr() {
 		return true
 	}
-	given := lm.cfg.Member.GetRaftAddr()
-	listensThere := given == lm.cfg.RaftAddr && known == lm.listenAddr
-	if known != given && !listensThere {
+	configured := lm.cfg.Member.GetRaftAddr()
+	listensThere := configured == lm.cfg.RaftAddr && addr == lm.listenAddr
+	if addr != configured && !listensThere {
 		return false
 	}
 	adopted := proto.CloneOf(lm.record())
-	adopted.RaftAddr = known
-	lm.ownRecord.Store(adopted)
+	adopted.RaftAddr = addr
+	lm.recordOverride.Store(adopted)
 	return true
 }
 
@@ -68,9 +68,9 @@ func joinAdvice(raftAddr string) string {
 
 // errDataLost returns the error for a member that was part of the cluster and has lost its data.
 // reporter is the member that detected it, and advice is appended for the operator.
-func (lm *localMember) errDataLost(reporter, howTo string) error {
+func (lm *localMember) errDataLost(reporter, advice string) error {
 	return fmt.Errorf("%s is empty, but member %s says that member %s has taken part in the cluster. So its data is lost, and it must not vote again. %s",
-		lm.cfg.DataDir, reporter, lm.cfg.MemberID, howTo)
+		lm.cfg.DataDir, reporter, lm.cfg.MemberID, advice)
 }
 
 // identity returns the id and incarnation of this member's cluster. The result is cached once

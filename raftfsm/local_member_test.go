@@ -60,7 +60,7 @@ func TestVoteIsThatOfTheMemberThatWasAsked(t *testing.T) {
 			a := c.start(0)
 			ask := func(id raft.ServerID, addr raft.ServerAddress) error {
 				return a.group.trans.RequestPreVote(id, addr, &raft.RequestPreVoteRequest{
-					RPCHeader: raft.RPCHeader{ProtocolVersion: raftProtocol, ID: []byte("a"), Addr: []byte("a:3003")},
+					RPCHeader: raft.RPCHeader{ProtocolVersion: raftProtocolVersion, ID: []byte("a"), Addr: []byte("a:3003")},
 				}, &raft.RequestPreVoteResponse{})
 			}
 			if err := ask("c", "c:3003"); err != nil {

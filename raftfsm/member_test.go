@@ -181,9 +181,9 @@ func TestStrangerAtAnAddressIsNotHeard(t *testing.T) {
 		at, leader := c.leader()
 		b, third := (at+1)%3, (at+2)%3
 		eventually(t, "the other members answer", func() bool {
-			return len(leader.hashes.askHashes(t.Context(), leader.group.configuration().Servers)) == 2
+			return len(leader.hashes.fetchPeerHashes(t.Context(), leader.group.configuration().Servers)) == 2
 		})
-		others, need := othersToAsk(leader.group.voters(), leader.cfg.MemberID)
+		others, need := otherVotersForQuorum(leader.group.voters(), leader.cfg.MemberID)
 		term := leader.group.raft.CurrentTerm()
 		c.stop(b)
 		c.stop(third)
@@ -199,7 +199,7 @@ func TestStrangerAtAnAddressIsNotHeard(t *testing.T) {
 		if err := leader.readIndex.confirmWithAll(within(t, 10*time.Second), others, need, term); !errors.Is(err, metasrv.ErrNotReady) {
 			t.Errorf("a member of another cluster has confirmed the leadership (error: %v)", err)
 		}
-		if reports := leader.hashes.askHashes(t.Context(), leader.group.configuration().Servers); len(reports) != 0 {
+		if reports := leader.hashes.fetchPeerHashes(t.Context(), leader.group.configuration().Servers); len(reports) != 0 {
 			t.Errorf("a member of another cluster was compared with: %v", reports)
 		}
 		_, err = leader.peers.client.Ask(t.Context(), cfg.RaftAddr, leader.readIndex.barrierRequest(cfg.MemberID))

@@ -44,8 +44,9 @@ type membership struct {
 	versions  *versionGate
 	transfer  *leaderTransfer
 
-	// changing is a channel-based mutex, held during a membership change or a leadership transfer.
-	changing chan struct{}
+	// changeLock is a channel-based mutex, held during a membership change or a leadership
+	// transfer.
+	changeLock chan struct{}
 	// unexpectedJoin is the last join request from a member that was not added, or was added with a
 	// different address.
 	unexpectedJoin atomic.Pointer[peerpb.JoinRequest]
@@ -53,7 +54,7 @@ type membership struct {
 
 // add implements Node.AddMember.
 func (ms *membership) add(ctx context.Context, server Server, change Change) (uint64, error) {
-	c, unlock, err := ms.begin(ctx)
+	c, unlock, err := ms.beginChange(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -89,7 +90,7 @@ func (c *membershipTx) add(ctx context.Context, server Server, change Change) (u
 	if err := c.checkAddressFree(server); err != nil {
 		return 0, err
 	}
-	if resp := c.members.peers.askHistory(ctx, server.RaftAddr); resp != nil {
+	if resp := c.members.peers.fetchClusterInfo(ctx, server.RaftAddr); resp != nil {
 		own := c.members.self.identity()
 		switch {
 		case resp.GetMemberId() != server.ID:
@@ -100,13 +101,13 @@ func (c *membershipTx) add(ctx context.Context, server Server, change Change) (u
 		}
 	}
 	return c.commit(ctx, change, func(prev uint64) raft.IndexFuture {
-		return c.members.group.raft.AddNonvoter(raft.ServerID(server.ID), raft.ServerAddress(server.RaftAddr), prev, configureTimeout)
+		return c.members.group.raft.AddNonvoter(raft.ServerID(server.ID), raft.ServerAddress(server.RaftAddr), prev, configChangeTimeout)
 	})
 }
 
 // update implements Node.UpdateMember.
 func (ms *membership) update(ctx context.Context, server Server, change Change) (uint64, error) {
-	c, unlock, err := ms.begin(ctx)
+	c, unlock, err := ms.beginChange(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -128,29 +129,29 @@ func (ms *membership) update(ctx context.Context, server Server, change Change) 
 	if err != nil {
 		return 0, err
 	}
-	return index, ms.overrides.forgetMove(server)
+	return index, ms.overrides.removeRevertedOverride(server)
 }
 
 // setAddress makes raft change the address of a member. A voter remains a voter, and a non-voter
 // remains a non-voter.
 func (ms *membership) setAddress(s raft.Server, addr string, prev uint64) raft.IndexFuture {
 	if isVoter(s) {
-		return ms.group.raft.AddVoter(s.ID, raft.ServerAddress(addr), prev, configureTimeout)
+		return ms.group.raft.AddVoter(s.ID, raft.ServerAddress(addr), prev, configChangeTimeout)
 	}
-	return ms.group.raft.AddNonvoter(s.ID, raft.ServerAddress(addr), prev, configureTimeout)
+	return ms.group.raft.AddNonvoter(s.ID, raft.ServerAddress(addr), prev, configChangeTimeout)
 }
 
 // handOver transfers the leadership when a membership change targets the leader itself. On success
 // it returns ErrNotLeader, so that the caller retries at the new leader. action describes the
 // change in that error.
-func (ms *membership) handOver(ctx context.Context, c *membershipTx, change Change, next string) error {
+func (ms *membership) handOver(ctx context.Context, c *membershipTx, change Change, action string) error {
 	if err := c.checkIndex(change); err != nil {
 		return err
 	}
 	if err := ms.transfer.handOver(ctx, c, ""); err != nil {
 		return err
 	}
-	return metasrv.ErrNotLeader.With("member %s has handed over the metasrv leadership, and the next metasrv leader %s", ms.id, next)
+	return metasrv.ErrNotLeader.With("member %s has handed over the metasrv leadership, and the next metasrv leader %s", ms.id, action)
 }
 
 // recordUnexpectedJoin remembers a refused join request, for a hint in the error of AddMember.
@@ -158,7 +159,7 @@ func (ms *membership) recordUnexpectedJoin(r *peerpb.JoinRequest) { ms.unexpecte
 
 // transferLeadership implements Node.TransferLeadership.
 func (ms *membership) transferLeadership(ctx context.Context, id string) (string, error) {
-	c, unlock, err := ms.begin(ctx)
+	c, unlock, err := ms.beginChange(ctx)
 	if err != nil {
 		return "", err
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// planInterval is the time between two checks of the MemberPlan.
-const planInterval = 500 * time.Millisecond
+// planCheckInterval is the time between two checks of the MemberPlan.
+const planCheckInterval = 500 * time.Millisecond
 
 // editPlan applies edit to a copy of the MemberPlan (pending promotions and lost voters), and
 // proposes the result if it differs.
@@ -39,10 +39,10 @@ func (c *membershipTx) planPromotion(ctx context.Context, id string) error {
 	})
 }
 
-// followPlan carries out the pending promotions in the MemberPlan and removes completed items from
-// it, until ctx is done.
-func (ms *membership) followPlan(ctx context.Context) {
-	for sleep(ctx, planInterval); ctx.Err() == nil; sleep(ctx, planInterval) {
+// runPlannedPromotions carries out the pending promotions in the MemberPlan and removes completed
+// items from it, until ctx is done.
+func (ms *membership) runPlannedPromotions(ctx context.Context) {
+	for sleep(ctx, planCheckInterval); ctx.Err() == nil; sleep(ctx, planCheckInterval) {
 		plan := machine.Plan(ms.applied)
 		for _, id := range plan.GetPromote() {
 			// Only try members that are ready, because a promotion blocks other membership changes
@@ -73,7 +73,7 @@ func (ms *membership) promotePlanned(ctx context.Context, id string) {
 }
 
 func (ms *membership) prunePlan(ctx context.Context) error {
-	c, unlock, err := ms.begin(ctx)
+	c, unlock, err := ms.beginChange(ctx)
 	if err != nil {
 		return err
 	}

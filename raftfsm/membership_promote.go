@@ -19,7 +19,7 @@ const (
 
 // promote implements Node.PromoteMember.
 func (ms *membership) promote(ctx context.Context, id string, change Change) (uint64, error) {
-	c, unlock, err := ms.begin(ctx)
+	c, unlock, err := ms.beginChange(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -34,11 +34,11 @@ func (ms *membership) promote(ctx context.Context, id string, change Change) (ui
 	if err := ms.awaitCaughtUp(ctx, s); err != nil {
 		return 0, err
 	}
-	if err := ms.checkSpaceOf(ctx, s); err != nil {
+	if err := ms.checkMemberDiskSpace(ctx, s); err != nil {
 		return 0, err
 	}
 	return c.commit(ctx, change, func(prev uint64) raft.IndexFuture {
-		return ms.group.raft.AddVoter(s.ID, s.Address, prev, configureTimeout)
+		return ms.group.raft.AddVoter(s.ID, s.Address, prev, configChangeTimeout)
 	})
 }
 
@@ -55,7 +55,7 @@ func (ms *membership) awaitCaughtUp(ctx context.Context, s raft.Server) error {
 	goal := ms.group.commitIndex()
 	var last *peerpb.HistoryResponse
 	for {
-		resp := ms.peers.askHistory(ctx, string(s.Address))
+		resp := ms.peers.fetchClusterInfo(ctx, string(s.Address))
 		if ctx.Err() == nil { // ignore a request that the timeout interrupted
 			last = resp
 		}

@@ -14,45 +14,45 @@ import (
 
 // checkQuorumWithout returns ErrQuorumAtRisk if removing the given voter would lose the quorum, or
 // leave too few voters to tolerate a failure.
-func (ms *membership) checkQuorumWithout(ctx context.Context, c *membershipTx, without raft.Server, allowed Removal) error {
+func (ms *membership) checkQuorumWithout(ctx context.Context, c *membershipTx, removed raft.Server, allowed Removal) error {
 	var remaining []Server
 	for _, s := range c.servers.Servers {
-		if isVoter(s) && s.ID != without.ID {
+		if isVoter(s) && s.ID != removed.ID {
 			remaining = append(remaining, Server{ID: string(s.ID), RaftAddr: string(s.Address)})
 		}
 	}
 	if len(remaining) == 0 {
-		return metasrv.ErrQuorumAtRisk.With("member %s is the only voter. Promote another member first", without.ID)
+		return metasrv.ErrQuorumAtRisk.With("member %s is the only voter. Promote another member first", removed.ID)
 	}
-	if len(remaining) == minVoters-1 && !allowed.Shrink && ms.isReachable(ctx, without) {
+	if len(remaining) == minVoters-1 && !allowed.Shrink && ms.isReachable(ctx, removed) {
 		return metasrv.ErrQuorumAtRisk.With("without member %s the cluster has %d voters, and the loss of one more stops writes. "+
-			"Add and promote another member first, or allow it with --shrink", without.ID, len(remaining))
+			"Add and promote another member first, or allow it with --shrink", removed.ID, len(remaining))
 	}
 	if allowed.Force {
 		return nil
 	}
 	var silent []string
-	for i, resp := range ms.peers.askHistories(ctx, remaining) {
+	for i, resp := range ms.peers.fetchClusterInfos(ctx, remaining) {
 		if remaining[i].ID != ms.id && (resp.GetMemberId() != remaining[i].ID || resp.GetClusterId() != ms.self.identity().Cluster) {
 			silent = append(silent, remaining[i].ID)
 		}
 	}
 	live, need := len(remaining)-len(silent), len(remaining)/2+1
 	if live >= need {
-		return ms.checkSpaceWithout(ctx, without, need)
+		return ms.checkSpaceWithout(ctx, removed, need)
 	}
 	return metasrv.ErrQuorumAtRisk.With("without member %s the cluster has %d voters and needs %d of them, but only %d answer (silent: %s). "+
-		"Writes would stop. Start the silent members again, or remove one of them first", without.ID, len(remaining), need, live, strings.Join(silent, ", "))
+		"Writes would stop. Start the silent members again, or remove one of them first", removed.ID, len(remaining), need, live, strings.Join(silent, ", "))
 }
 
 // checkSpaceWithout returns ErrQuorumAtRisk if removing the given voter would leave less than a
 // quorum of voters with free disk space.
-func (ms *membership) checkSpaceWithout(ctx context.Context, without raft.Server, need int) error {
+func (ms *membership) checkSpaceWithout(ctx context.Context, removed raft.Server, quorum int) error {
 	voters := ms.group.voters()
-	responses := ms.peers.askMembers(ctx, voters, false)
+	responses := ms.peers.fetchStatuses(ctx, voters, false)
 	able, full := 0, []string{}
 	for _, s := range voters {
-		if s.ID == without.ID {
+		if s.ID == removed.ID {
 			continue
 		}
 		space := ms.disk.Level()
@@ -69,15 +69,15 @@ func (ms *membership) checkSpaceWithout(ctx context.Context, without raft.Server
 			full = append(full, string(s.ID))
 		}
 	}
-	if able >= need || len(full) == 0 {
+	if able >= quorum || len(full) == 0 {
 		return nil
 	}
 	return metasrv.ErrQuorumAtRisk.With("without member %s, writes need %d voters with free disk space, but only %d have it (full: %s). "+
-		"Free some space there, or remove a full member first", without.ID, need, able, strings.Join(full, ", "))
+		"Free some space there, or remove a full member first", removed.ID, quorum, able, strings.Join(full, ", "))
 }
 
-// checkSpaceOf returns ErrDiskFull if the disk of a member is full.
-func (ms *membership) checkSpaceOf(ctx context.Context, s raft.Server) error {
+// checkMemberDiskSpace returns ErrDiskFull if the disk of a member is full.
+func (ms *membership) checkMemberDiskSpace(ctx context.Context, s raft.Server) error {
 	response, err := ms.peers.client.Ask(ctx, string(s.Address), ms.peers.termRequest(string(s.ID)))
 	if err == nil && diskLevelOf(response.GetTerm()) != disk.Enough {
 		return metasrv.ErrDiskFull.With("the disk of member %s is full, and writes would wait for it if it voted. Free some space there first", s.ID)
@@ -90,6 +90,6 @@ func (ms *membership) isReachable(ctx context.Context, s raft.Server) bool {
 	if string(s.ID) == ms.id {
 		return true
 	}
-	resp := ms.peers.askHistory(ctx, string(s.Address))
+	resp := ms.peers.fetchClusterInfo(ctx, string(s.Address))
 	return resp.GetMemberId() == string(s.ID) && resp.GetClusterId() == ms.self.identity().Cluster
 }

@@ -27,7 +27,7 @@ const minVoters = 3
 
 // remove implements Node.RemoveMember.
 func (ms *membership) remove(ctx context.Context, id string, allowed Removal, change Change) (uint64, error) {
-	c, unlock, err := ms.begin(ctx)
+	c, unlock, err := ms.beginChange(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -84,7 +84,7 @@ func (c *membershipTx) remove(ctx context.Context, s raft.Server, change Change)
 		}
 	}
 	return c.commit(ctx, change, func(prev uint64) raft.IndexFuture {
-		return c.members.group.raft.RemoveServer(s.ID, prev, configureTimeout)
+		return c.members.group.raft.RemoveServer(s.ID, prev, configChangeTimeout)
 	})
 }
 

@@ -204,7 +204,7 @@ func TestRemovalOfAnUnpublishedVoterIsRemembered(t *testing.T) {
 		gone := c.servers[(at+1)%3]
 		c.stop((at + 1) % 3) // before its first publishInterval has passed
 		ctx := within(t, time.Minute)
-		configuration, unlock, err := leader.members.begin(ctx)
+		configuration, unlock, err := leader.members.beginChange(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -234,7 +234,7 @@ func TestChangesWaitForEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		_, leader := c.leader()
-		_, unlock, err := leader.members.begin(within(t, time.Minute))
+		_, unlock, err := leader.members.beginChange(within(t, time.Minute))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -383,7 +383,7 @@ func TestChangesOfMembersWaitAsLongAsTheirRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		_, n := c.leader()
-		_, unlock, err := n.members.begin(within(t, 10*time.Second))
+		_, unlock, err := n.members.beginChange(within(t, 10*time.Second))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,35 +14,35 @@ import (
 )
 
 const (
-	// configureTimeout is the timeout for enqueueing a membership change in raft. It doesn't cover
-	// the commit.
-	configureTimeout = 5 * time.Second
-	// refusedPollInterval is how often awaitChange checks whether a full disk is blocking the
+	// configChangeTimeout is the timeout for enqueueing a membership change in raft. It doesn't
+	// cover the commit.
+	configChangeTimeout = 5 * time.Second
+	// diskFullPollInterval is how often awaitChange checks whether a full disk is blocking the
 	// change's log entry.
-	refusedPollInterval = 50 * time.Millisecond
+	diskFullPollInterval = 50 * time.Millisecond
 )
 
 // membershipTx is a membership change in progress, with the applied configuration that it is based
-// on. It holds the membership lock from membership.begin until the unlock function is called.
+// on. It holds the membership lock from beginChange until the unlock function is called.
 type membershipTx struct {
 	members *membership
 	servers raft.Configuration
 	index   uint64
 }
 
-// begin acquires the membership lock, and returns a membershipTx and the function that releases the
-// lock. It fails unless this member is the metasrv leader.
-func (ms *membership) begin(ctx context.Context) (*membershipTx, func(), error) {
-	if err := ms.leader.await(ctx); err != nil {
+// beginChange acquires the membership lock, and returns a membershipTx and the function that
+// releases the lock. It fails unless this member is the metasrv leader.
+func (ms *membership) beginChange(ctx context.Context) (*membershipTx, func(), error) {
+	if err := ms.leader.awaitLeadership(ctx); err != nil {
 		return nil, nil, err
 	}
 	select {
-	case ms.changing <- struct{}{}:
+	case ms.changeLock <- struct{}{}:
 	case <-ctx.Done():
 		return nil, nil, metasrv.ErrNotReady.With("member %s is still making another change of the members, or handing over the metasrv leadership. Try again", ms.id)
 	}
-	unlock := func() { <-ms.changing }
-	if err := ms.leader.await(ctx); err != nil { // the leadership may have been handed over meanwhile
+	unlock := func() { <-ms.changeLock }
+	if err := ms.leader.awaitLeadership(ctx); err != nil { // the leadership may have been handed over meanwhile
 		unlock()
 		return nil, nil, err
 	}
@@ -99,14 +99,14 @@ func (c *membershipTx) checkIndex(change Change) error {
 // checkSpace returns ErrDiskFull unless this member and a quorum have the disk space to log a
 // membership change.
 func (c *membershipTx) checkSpace() error {
-	if err := c.members.disk.Full(disk.Out); err != nil {
+	if err := c.members.disk.CheckLevel(disk.Out); err != nil {
 		return err
 	}
-	return c.members.monitor.majorityFull(disk.Out)
+	return c.members.monitor.checkQuorumDiskSpace(disk.Out)
 }
 
 // commit submits the change to raft and waits for it. It fails if the configuration has changed
-// since begin.
+// since beginChange.
 func (c *membershipTx) commit(ctx context.Context, change Change, start func(prev uint64) raft.IndexFuture) (uint64, error) {
 	if err := c.checkIndex(change); err != nil {
 		return 0, err
@@ -131,7 +131,7 @@ func (c *membershipTx) commit(ctx context.Context, change Change, start func(pre
 // too full for the entry, because the future would block until space is freed.
 func (ms *membership) awaitChange(ctx context.Context, future raft.Future) error {
 	resp := ms.life.futureDone(future)
-	ticker := time.NewTicker(refusedPollInterval)
+	ticker := time.NewTicker(diskFullPollInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -139,11 +139,11 @@ func (ms *membership) awaitChange(ctx context.Context, future raft.Future) error
 			return err
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-ms.life.down.Done():
-			return cmp.Or(ms.life.err(), ms.life.down.Err())
+		case <-ms.life.raftDown.Done():
+			return cmp.Or(ms.life.err(), ms.life.raftDown.Err())
 		case <-ticker.C:
 			if ms.store.IsRefused() {
-				return errNotWrittenHere(ms.disk)
+				return errLocalWriteFailed(ms.disk)
 			}
 		}
 	}

@@ -22,10 +22,10 @@ type memberReport struct {
 	id        string
 	voter     bool
 	diskLevel disk.Level
-	// missed is the number of consecutive polls that the member has not responded to.
-	missed int
-	// notReady is why clients should not use the member.
-	notReady string
+	// missedPolls is the number of consecutive polls that the member has not responded to.
+	missedPolls int
+	// notReadyReason is why clients should not use the member.
+	notReadyReason string
 	// notices are the member's warnings for an operator.
 	notices []string
 	// hasSpareSpace is true if the member's free disk space exceeds the minimum by a safety margin.
@@ -37,11 +37,13 @@ type memberReport struct {
 }
 
 // isReady reports whether the member responded to the latest poll and reported itself ready.
-func (r memberReport) isReady() bool { return r.responded && r.missed == 0 && r.notReady == "" }
+func (r memberReport) isReady() bool {
+	return r.responded && r.missedPolls == 0 && r.notReadyReason == ""
+}
 
-// current returns the member's last report, or nil if the member is unresponsive.
-func (r memberReport) current() *peerpb.MemberReport {
-	if r.missed >= maxMissedPolls {
+// reportIfResponsive returns the member's last report, or nil if the member is unresponsive.
+func (r memberReport) reportIfResponsive() *peerpb.MemberReport {
+	if r.missedPolls >= maxMissedPolls {
 		return nil
 	}
 	return r.report
@@ -94,7 +96,7 @@ func (mm *memberMonitor) run(ctx context.Context) {
 		reports := mm.poll(bounded, known)
 		cancel()
 		if ctx.Err() == nil {
-			mm.setShortage(shortageOf(voterReports(reports)))
+			mm.setShortage(quorumDiskShortage(voterReports(reports)))
 			mm.setReports(reports)
 		}
 	}
@@ -109,7 +111,7 @@ func (mm *memberMonitor) poll(ctx context.Context, known map[raft.ServerID]*memb
 	}
 	// Request readiness only while leading. During an election no member is ready, and that stale
 	// result would mislead this member once it is elected.
-	responses := mm.peers.askMembers(ctx, asked, leads)
+	responses := mm.peers.fetchStatuses(ctx, asked, leads)
 	var reports []memberReport
 	for _, s := range asked {
 		v := known[s.ID]
@@ -123,11 +125,11 @@ func (mm *memberMonitor) poll(ctx context.Context, known map[raft.ServerID]*memb
 		case v.id == mm.id:
 			v.diskLevel = mm.disk.Level()
 		case responded:
-			v.diskLevel, v.missed = diskLevelOf(resp), 0
-			v.notReady, v.notices = resp.GetNotReady(), resp.GetNotices()
+			v.diskLevel, v.missedPolls = diskLevelOf(resp), 0
+			v.notReadyReason, v.notices = resp.GetNotReady(), resp.GetNotices()
 			v.hasSpareSpace, v.responded, v.report = resp.GetHasSpace(), leads, resp.GetReport()
 		default:
-			v.missed++
+			v.missedPolls++
 		}
 		reports = append(reports, *v)
 	}
@@ -165,8 +167,8 @@ func (mm *memberMonitor) observeRaft() { mm.heartbeats.watch(mm.group.raft) }
 // checkEntrySpace returns ErrDiskFull if disk space is low on this member or on too many voters.
 // Check it before proposing, because a leader that fails to write an entry loses its leadership.
 func (mm *memberMonitor) checkEntrySpace() error {
-	if err := mm.disk.Full(disk.Low); err != nil {
+	if err := mm.disk.CheckLevel(disk.Low); err != nil {
 		return err
 	}
-	return mm.majorityFull(disk.Low)
+	return mm.checkQuorumDiskSpace(disk.Low)
 }

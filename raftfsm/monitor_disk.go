@@ -20,23 +20,23 @@ type diskShortage struct {
 	cause string
 }
 
-// majorityFull returns ErrDiskFull if the cluster-wide disk shortage is at the given level or
-// worse.
-func (mm *memberMonitor) majorityFull(from disk.Level) error {
+// checkQuorumDiskSpace returns ErrDiskFull if the cluster-wide disk shortage is at the given level
+// or worse.
+func (mm *memberMonitor) checkQuorumDiskSpace(threshold disk.Level) error {
 	s := mm.shortage.Load()
-	if s == nil || s.level < from {
+	if s == nil || s.level < threshold {
 		return nil
 	}
 	return metasrv.ErrDiskFull.With("writes and elections need free disk space on a majority of the members, but %s. Free some space there; no restart is needed", s.cause)
 }
 
-// shortageOf returns a diskShortage if fewer than a quorum of the voters in reports respond and
-// have enough space. It returns nil if no disk is full, even if many voters are unresponsive.
-func shortageOf(reports []memberReport) *diskShortage {
+// quorumDiskShortage returns a diskShortage if fewer than a quorum of the voters in reports respond
+// and have enough space. It returns nil if no disk is full, even if many voters are unresponsive.
+func quorumDiskShortage(reports []memberReport) *diskShortage {
 	var causes, silent []string
 	with := map[disk.Level]int{} // responsive voters per disk level
 	for _, v := range reports {
-		if v.missed >= maxMissedPolls {
+		if v.missedPolls >= maxMissedPolls {
 			silent = append(silent, fmt.Sprintf("member %s does not answer", v.id))
 			continue
 		}
@@ -85,8 +85,8 @@ func (mm *memberMonitor) requireSpace(proposal state.Proposal) error {
 	if proposal.PlannedTerm != 0 || proposal.Kind == storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER {
 		from = disk.Out
 	}
-	if err := mm.disk.Full(from); err != nil {
+	if err := mm.disk.CheckLevel(from); err != nil {
 		return err
 	}
-	return mm.majorityFull(from)
+	return mm.checkQuorumDiskSpace(from)
 }

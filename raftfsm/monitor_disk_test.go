@@ -17,7 +17,7 @@ import (
 
 func TestShortageOfAMajority(t *testing.T) {
 	enough, low, out := memberReport{id: "e"}, memberReport{id: "l", diskLevel: disk.Low}, memberReport{id: "o", diskLevel: disk.Out}
-	silent := memberReport{id: "s", missed: maxMissedPolls}
+	silent := memberReport{id: "s", missedPolls: maxMissedPolls}
 	for _, c := range []struct {
 		reports []memberReport
 		want    disk.Level
@@ -34,7 +34,7 @@ func TestShortageOfAMajority(t *testing.T) {
 		{[]memberReport{enough, enough, out, out}, disk.Out, "the disk of member o is full, the disk of member o is full"},
 	} {
 		got := diskShortage{}
-		if s := shortageOf(c.reports); s != nil {
+		if s := quorumDiskShortage(c.reports); s != nil {
 			got = *s
 		}
 		if got.level != c.want || got.cause != c.cause {
@@ -55,7 +55,7 @@ func TestWritesAreRefusedWhereNoMajorityHasSpace(t *testing.T) {
 		duty := putProposal("duty", "1")
 		duty.PlannedTerm = l.Term
 		refused := func(from disk.Level) func() bool {
-			return func() bool { return leader.monitor.majorityFull(from) != nil }
+			return func() bool { return leader.monitor.checkQuorumDiskSpace(from) != nil }
 		}
 		free[b].Store(100 << 20)
 		time.Sleep(3 * disk.MeasureInterval) // simulated
@@ -167,7 +167,7 @@ func TestShortageIsKnownWhereNobodyLeads(t *testing.T) {
 		left := []int{(at + 1) % 3, (at + 2) % 3}
 		for _, i := range left {
 			free[i].Store(0)
-			c.nodes[i].storage.disk.RanOut()
+			c.nodes[i].storage.disk.MarkFull()
 		}
 		c.stop(at)
 		for _, i := range left {
@@ -209,7 +209,7 @@ func fullDisksOfBothFollowers(t *testing.T, keepLog func(*Config)) {
 		_, leader = c.leader()
 		return err == nil && leader == c.nodes[roomy]
 	})
-	empty := disktest.Fill(t, disk, 128<<10)
+	empty := disktest.FillDisk(t, disk, 128<<10)
 	value := strings.Repeat("x", 256<<10) // a WAL segment reserves its space when it is created
 	acknowledged, i := map[string]bool{}, 0
 	write := func(n *Node) error {

@@ -49,9 +49,9 @@ func (m movedMembers) applyTo(c raft.Configuration) raft.Configuration {
 	return c
 }
 
-// remaining returns the overrides that are still needed, because c contains the member's old
+// pendingIn returns the overrides that are still needed, because c contains the member's old
 // address.
-func (m movedMembers) remaining(c raft.Configuration) movedMembers {
+func (m movedMembers) pendingIn(c raft.Configuration) movedMembers {
 	left := maps.Clone(m)
 	maps.DeleteFunc(left, func(id string, moved movedMember) bool {
 		s, found := findServer(c, id)
@@ -77,9 +77,9 @@ func (ao *addressOverrides) current() movedMembers {
 	return nil
 }
 
-// setOwnMove persists the address override and the previous address of the sole member of a
+// setOwnOverride persists the address override and the previous address of the sole member of a
 // cluster.
-func (ao *addressOverrides) setOwnMove(moved movedMembers, from string) error {
+func (ao *addressOverrides) setOwnOverride(moved movedMembers, from string) error {
 	if err := ao.file.edit(func(f *memberFile) { f.Moved, f.PreviousAddr = moved, from }); err != nil {
 		return err
 	}
@@ -87,9 +87,9 @@ func (ao *addressOverrides) setOwnMove(moved movedMembers, from string) error {
 	return nil
 }
 
-// forgetMove removes the override for s if s has returned to one of its old addresses. That needs
-// an explicit call, because the raft configuration doesn't change in this case.
-func (ao *addressOverrides) forgetMove(s Server) error {
+// removeRevertedOverride removes the override for s if s has returned to one of its old addresses.
+// That needs an explicit call, because the raft configuration doesn't change in this case.
+func (ao *addressOverrides) removeRevertedOverride(s Server) error {
 	return ao.retain(func(m movedMembers) movedMembers {
 		left := maps.Clone(m)
 		maps.DeleteFunc(left, func(id string, moved movedMember) bool {

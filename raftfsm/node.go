@@ -46,26 +46,26 @@ type Node struct {
 	stateCheck  *statecheck.Checker
 	commitGuard *commitGuard
 	readIndex   *readIndex
-	catchUp     *catchUp
+	catchUp     *catchUpTracker
 	hashes      *hashExchange
 	versions    *versionGate
 	retention   *logRetention
 
 	// Leadership.
 	duties        *leaderDuties
-	steering      *steering
-	elections     *elections
+	steering      *leaderSteering
+	elections     *electionManager
 	transfer      *leaderTransfer
-	diskWatch     *diskWatch
+	fullDisk      *fullDiskHandler
 	transferGuard *transferGuard
 
 	// Membership.
-	members      *membership
-	bootstrap    *bootstrap
-	handshake    *handshake
-	removedCheck *removedCheck
-	duplicates   *duplicateCheck
-	relocation   *relocation
+	members         *membership
+	bootstrap       *bootstrap
+	handshake       *handshaker
+	removalDetector *removalDetector
+	duplicates      *duplicateDetector
+	addressUpdater  *addressUpdater
 }
 
 // Open starts a member on its data folder, which it creates if needed. An existing member is
@@ -82,7 +82,7 @@ func Open(cfg Config) (*Node, error) {
 	n.storage = newStorage(&n.cfg, log, n.life)
 	if err := n.open(); err != nil {
 		n.life.cancel()
-		return nil, errors.Join(err, n.release())
+		return nil, errors.Join(err, n.closeWithWatchdog())
 	}
 	return n, nil
 }

@@ -14,7 +14,7 @@ func (n *Node) Close(ctx context.Context) error {
 		n.transfer.resign(ctx)
 		n.group.logger.Stop()
 		n.life.cancel()
-		n.closeErr = n.release()
+		n.closeErr = n.closeWithWatchdog()
 	})
 	return n.closeErr
 }
@@ -26,7 +26,7 @@ func (n *Node) disconnectOnFailure() {
 	case <-n.life.failed:
 		n.group.logger.Stop()
 		n.group.mux.Shut()
-		n.life.setDown()
+		n.life.markRaftDown()
 	case <-n.life.ctx.Done():
 	}
 }
@@ -35,9 +35,9 @@ func (n *Node) disconnectOnFailure() {
 // calls to a hung disk never return.
 const failedCloseTimeout = 2 * time.Second
 
-// release closes everything that open has opened. If the member has failed, it gives up after
-// failedCloseTimeout and leaves the cleanup to the process exit.
-func (n *Node) release() error {
+// closeWithWatchdog closes everything that open has opened. If the member has failed, it gives up
+// after failedCloseTimeout and leaves the cleanup to the process exit.
+func (n *Node) closeWithWatchdog() error {
 	// Restart the disk watchdog, because closing files can hang too. It needs a new context, since
 	// n.life.ctx is cancelled.
 	ctx, cancel := context.WithCancel(context.Background())
@@ -47,7 +47,7 @@ func (n *Node) release() error {
 	defer cancel()
 
 	released := make(chan error, 1)
-	go func() { released <- n.releaseAll() }()
+	go func() { released <- n.closeComponents() }()
 	select {
 	case err := <-released:
 		return err
@@ -61,8 +61,8 @@ func (n *Node) release() error {
 	}
 }
 
-// releaseAll closes everything in the reverse order of open.
-func (n *Node) releaseAll() error {
+// closeComponents closes everything in the reverse order of open.
+func (n *Node) closeComponents() error {
 	var errs []error
 	if n.group != nil && n.group.raft != nil {
 		n.life.drainFutures()
@@ -72,7 +72,7 @@ func (n *Node) releaseAll() error {
 		n.group.mux.Shut()
 		errs = append(errs, stopped.Error())
 	}
-	n.life.setDown()
+	n.life.markRaftDown()
 	n.life.raftCallers.Wait()
 	n.life.wg.Wait()
 	if n.group != nil {

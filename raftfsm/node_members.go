@@ -23,8 +23,8 @@ func (n *Node) Members() []Member {
 			Voter:    isVoter(s),
 			Leader:   s.ID == leader,
 			Silent:   n.monitor.silentFor(s.ID),
-			DiskFull: reported.diskLevel != disk.Enough, NotReady: reported.notReady, Notices: reported.notices,
-			Report: reported.current(), SlowWrites: n.steering.slowDisk(s.ID),
+			DiskFull: reported.diskLevel != disk.Enough, NotReady: reported.notReadyReason, Notices: reported.notices,
+			Report: reported.reportIfResponsive(), SlowWrites: n.steering.slowDiskLatency(s.ID),
 		})
 	}
 	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(a.Record.Id, b.Record.Id) })

@@ -29,14 +29,14 @@ func (n *Node) open() error {
 	if err := n.storage.open(); err != nil {
 		return err
 	}
-	if err := n.storage.claimLog(); err != nil {
+	if err := n.storage.checkLogOwner(); err != nil {
 		return err
 	}
 	listener, err := n.cfg.Network.Listen(n.cfg.RaftAddr)
 	if err != nil {
 		return fmt.Errorf("listen for members on %s: %w", n.cfg.RaftAddr, err)
 	}
-	n.wire(listener.Addr().String(), opened)
+	n.wireComponents(listener.Addr().String(), opened)
 	n.commitGuard.load()
 	logger := raftlog.New(n.log)
 	n.group.logger = logger
@@ -45,8 +45,8 @@ func (n *Node) open() error {
 	n.group.trans.Locate = func(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 		return n.overrides.current().addressOf(id, addr)
 	}
-	n.group.trans.Own, n.group.trans.Defers = n.self.raftAddr, n.steering.delaysElection
-	n.group.trans.SetCheck(n.commitGuard.checkLeaderLog)
+	n.group.trans.Own, n.group.trans.Defers = n.self.raftAddr, n.steering.shouldDelayElection
+	n.group.trans.SetRPCValidator(n.commitGuard.checkLeaderLog)
 	n.group.trans.TimeoutNowLimit = n.cfg.Timing.Election / 2
 	n.life.wg.Go(n.disconnectOnFailure)
 	// Buffer the channel, because raft blocks while it sends a leadership change.
@@ -70,14 +70,14 @@ func (n *Node) startLoops(notify <-chan bool) {
 	others.Go(func() { n.catchUp.run(ctx) })
 	others.Go(func() { n.retention.run(ctx) })
 	others.Go(func() { n.hashes.run(ctx) })
-	others.Go(func() { n.readIndex.refresh(ctx) })
+	others.Go(func() { n.readIndex.runPeriodicBarriers(ctx) })
 	others.Go(func() { n.elections.campaignOnLeaderExit(ctx) })
-	others.Go(func() { n.removedCheck.run(ctx) })
-	raftCallers.Go(func() { n.relocation.run(ctx) })
+	others.Go(func() { n.removalDetector.run(ctx) })
+	raftCallers.Go(func() { n.addressUpdater.run(ctx) })
 	others.Go(func() { n.elections.resetTimeout(ctx) })
 	raftCallers.Go(func() { n.transferGuard.run(ctx) })
-	raftCallers.Go(func() { n.diskWatch.transferWhenFull(ctx) })
-	raftCallers.Go(func() { n.diskWatch.stepDownWhenRefused(ctx) })
+	raftCallers.Go(func() { n.fullDisk.transferWhenFull(ctx) })
+	raftCallers.Go(func() { n.fullDisk.stepDownOnRejectedWrite(ctx) })
 	others.Go(func() { n.monitor.run(ctx) })
 	others.Go(func() { n.commitGuard.run(ctx) })
 	others.Go(func() { n.duplicates.run(ctx) })
@@ -103,14 +103,14 @@ func (n *Node) raftConfig(logger *raftlog.Logger, notify chan bool) *raft.Config
 // startRaft starts raft. Then a member without data bootstraps or joins its cluster, and a member
 // with data checks its address.
 func (n *Node) startRaft(c *raft.Config) error {
-	n.storage.store.SetKept(func() (uint64, uint64) { return n.fsm.Checkpoints.Index(), n.fsm.Applied.Index() })
-	n.fsm.Attach(fsm.RaftHooks{AwaitDurable: n.storage.store.AwaitDurable, CheckSender: n.commitGuard.checkSnapshotSender, Installed: n.storage.store.ExpectReset})
+	n.storage.store.SetStateIndexesFunc(func() (uint64, uint64) { return n.fsm.Checkpoints.Index(), n.fsm.Applied.Index() })
+	n.fsm.SetRaftHooks(fsm.RaftHooks{AwaitDurable: n.storage.store.AwaitDurable, CheckSender: n.commitGuard.checkSnapshotSender, OnInstall: n.storage.store.ExpectReset})
 	snapshots := n.fsm.Snapshots()
 	exists, err := raft.HasExistingState(n.storage.store, n.storage.store, snapshots)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", n.cfg.DataDir, err)
 	}
-	interrupted, err := n.bootstrap.prepare(exists)
+	interrupted, err := n.bootstrap.checkBeforeRaftStart(exists)
 	if err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (n *Node) startRaft(c *raft.Config) error {
 	case interrupted:
 		return n.bootstrap.resume(n.life.ctx)
 	case exists:
-		return n.relocation.checkAddress()
+		return n.addressUpdater.checkAddress()
 	}
 	return n.bootstrap.start(n.life.ctx)
 }

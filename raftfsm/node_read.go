@@ -16,7 +16,7 @@ func (n *Node) View() state.View { return n.fsm.Applied.Load().View }
 // Glance calls fn with the current state. It suits frequent small reads, because it avoids the
 // copy-on-write cost of View. fn blocks the apply loop, so it must return within microseconds. It
 // must not retain any part of the state.
-func (n *Node) Glance(use func(state.View)) { n.fsm.Applied.Peek(use) }
+func (n *Node) Glance(fn func(state.View)) { n.fsm.Applied.Peek(fn) }
 
 // WaitRevision waits until this member has applied the given revision, and returns the state.
 func (n *Node) WaitRevision(ctx context.Context, revision uint64) (state.View, error) {
@@ -47,7 +47,7 @@ func (n *Node) Snapshot() snapshot.Snapshot { return checkpoint.SnapshotOf(n.fsm
 // is applied. Raft's no-op entries are never applied, but they can't stall the wait. They only
 // occur before the term's LeaderEstablished entry, which is applied before Barrier reads the index.
 func (n *Node) Barrier(ctx context.Context) (state.View, error) {
-	if err := n.readIndex.confirmAsLeader(ctx); err != nil {
+	if err := n.readIndex.leaderBarrier(ctx); err != nil {
 		return nil, err
 	}
 	return n.View(), nil
@@ -61,7 +61,7 @@ func (n *Node) Barrier(ctx context.Context) (state.View, error) {
 // ReadBarrier returns ErrNotReady if the leader is unreachable or can't confirm its leadership. It
 // returns ErrNotLeader if no leader is known, or if this member has just lost the leadership.
 func (n *Node) ReadBarrier(ctx context.Context) (state.View, error) {
-	if err := n.readIndex.confirm(ctx); err != nil {
+	if err := n.readIndex.barrier(ctx); err != nil {
 		return nil, err
 	}
 	return n.View(), nil

@@ -89,7 +89,7 @@ func TestClusterInSimulatedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		started := time.Now()
-		for i := range disktest.Repeated(20) {
+		for i := range disktest.RoundCount(20) {
 			at, leader := c.leader()
 			if _, err := put(within(t, time.Minute), leader, key(i), "v"); err != nil {
 				t.Fatal(err)

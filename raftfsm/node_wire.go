@@ -17,8 +17,9 @@ type (
 	transferFunc func(ctx context.Context, id string) (string, error)
 )
 
-// wire creates the components, after the storage is open and before the raft port is served.
-func (n *Node) wire(listenAddr string, opened time.Time) {
+// wireComponents creates the components, after the storage is open and before the raft port is
+// served.
+func (n *Node) wireComponents(listenAddr string, opened time.Time) {
 	n.fsm = n.storage.fsm
 	n.wireShared(listenAddr)
 	n.wireState()
@@ -56,7 +57,7 @@ func (n *Node) wireState() {
 		peers: n.peers, leader: n.leader, commitGuard: n.commitGuard,
 		leaderLink: peernet.Link{Client: n.peers.client},
 	}
-	n.catchUp = &catchUp{
+	n.catchUp = &catchUpTracker{
 		id: cfg.MemberID, applied: applied, group: n.group, peers: n.peers, leader: n.leader,
 	}
 	n.hashes = &hashExchange{
@@ -73,14 +74,14 @@ func (n *Node) wireLeadership(opened time.Time) {
 		commandVersion: cfg.CommandVersion, sessionTTL: cfg.SessionTTL, log: n.log, applied: applied,
 		propose: n.Propose, versions: n.versions,
 	}
-	n.steering = &steering{
+	n.steering = &leaderSteering{
 		id: cfg.MemberID, timing: timing, extendReport: cfg.Report, log: n.log, writes: &n.storage.writes,
 		transferLeadership: n.TransferLeadership, life: n.life, group: n.group, monitor: n.monitor,
-		leader: n.leader, opened: opened,
+		leader: n.leader, startedAt: opened,
 	}
 	n.steering.priority.Store(*cfg.LeaderPriority)
 	n.transferGuard = newTransferGuard(timing.Election, n.leader.proposeEmpty, n.life.fail)
-	n.elections = &elections{
+	n.elections = &electionManager{
 		id: cfg.MemberID, timing: timing, network: cfg.Network, log: n.log, disk: n.storage.disk, self: n.self,
 		group: n.group, steering: n.steering,
 	}
@@ -88,11 +89,11 @@ func (n *Node) wireLeadership(opened time.Time) {
 		id: cfg.MemberID, timing: timing, log: n.log, applied: applied, writes: &n.storage.writes, life: n.life,
 		group: n.group, peers: n.peers, monitor: n.monitor, leader: n.leader, steering: n.steering,
 	}
-	n.diskWatch = &diskWatch{
+	n.fullDisk = &fullDiskHandler{
 		dataDir: cfg.DataDir, log: n.log, applied: applied, checkpoints: n.fsm.Checkpoints,
 		store: n.storage.store, disk: n.storage.disk, transferGuard: n.transferGuard,
 		transferLeadership: n.TransferLeadership, life: n.life, group: n.group, peers: n.peers, leader: n.leader,
-		abandon: make(chan struct{}, 1),
+		entryRejected: make(chan struct{}, 1),
 	}
 }
 
@@ -102,26 +103,26 @@ func (n *Node) wireMembership() {
 		id: cfg.MemberID, log: n.log, applied: applied, store: n.storage.store, disk: n.storage.disk,
 		propose: n.Propose, life: n.life, self: n.self, overrides: n.overrides, group: n.group, peers: n.peers,
 		monitor: n.monitor, leader: n.leader, versions: n.versions, transfer: n.transfer,
-		changing: make(chan struct{}, 1),
+		changeLock: make(chan struct{}, 1),
 	}
 	n.bootstrap = &bootstrap{
 		cfg: cfg, log: n.log, applied: applied, store: n.storage.store, disk: n.storage.disk,
 		file: n.storage.file, life: n.life, self: n.self, group: n.group, peers: n.peers,
 		wake: make(chan struct{}, 1),
 	}
-	n.handshake = &handshake{
+	n.handshake = &handshaker{
 		id: cfg.MemberID, dataDir: cfg.DataDir, log: n.log, life: n.life, self: n.self, group: n.group,
 		bootstrap: n.bootstrap,
 	}
-	n.removedCheck = &removedCheck{
+	n.removalDetector = &removalDetector{
 		id: cfg.MemberID, applied: applied, file: n.storage.file, life: n.life, self: n.self, peers: n.peers,
 		leader: n.leader, members: n.members, bootstrap: n.bootstrap,
 	}
-	n.duplicates = &duplicateCheck{
+	n.duplicates = &duplicateDetector{
 		id: cfg.MemberID, dataDir: cfg.DataDir, log: n.log, file: n.storage.file, life: n.life, self: n.self,
 		peers: n.peers, processID: randomID(),
 	}
-	n.relocation = &relocation{
+	n.addressUpdater = &addressUpdater{
 		id: cfg.MemberID, dataDir: cfg.DataDir, log: n.log, applied: applied, life: n.life, storage: n.storage,
 		self: n.self, overrides: n.overrides, group: n.group, peers: n.peers, leader: n.leader,
 		catchUp: n.catchUp, members: n.members, bootstrap: n.bootstrap, duplicates: n.duplicates,

@@ -25,14 +25,14 @@ type peerClient struct {
 	client *peernet.Client
 }
 
-// askHistories sends a HistoryRequest to all servers concurrently. The result is in the order of
-// servers, with nil for each server that didn't respond.
-func (pc *peerClient) askHistories(ctx context.Context, servers []Server) []*peerpb.HistoryResponse {
+// fetchClusterInfos sends a HistoryRequest to all servers concurrently. The result is in the order
+// of servers, with nil for each server that didn't respond.
+func (pc *peerClient) fetchClusterInfos(ctx context.Context, servers []Server) []*peerpb.HistoryResponse {
 	responses := make([]*peerpb.HistoryResponse, len(servers))
 	var asked sync.WaitGroup
 	for i, s := range servers {
 		asked.Go(func() {
-			responses[i] = pc.askHistory(ctx, s.RaftAddr)
+			responses[i] = pc.fetchClusterInfo(ctx, s.RaftAddr)
 			if pc.isWrongMember(s, responses[i]) {
 				pc.client.Forget(s.RaftAddr)
 			}
@@ -47,9 +47,9 @@ func (pc *peerClient) isWrongMember(asked Server, resp *peerpb.HistoryResponse) 
 	return asked.ID != "" && asked.ID != resp.GetMemberId() || pc.self.isOtherCluster(resp.GetClusterId())
 }
 
-// askHistory asks the member at addr for its cluster and its view of the membership. It returns nil
-// if there is no response.
-func (pc *peerClient) askHistory(ctx context.Context, addr string) *peerpb.HistoryResponse {
+// fetchClusterInfo asks the member at addr for its cluster and its view of the membership. It
+// returns nil if there is no response.
+func (pc *peerClient) fetchClusterInfo(ctx context.Context, addr string) *peerpb.HistoryResponse {
 	response, err := pc.client.Ask(ctx, addr, &peerpb.Request{
 		Request: &peerpb.Request_History{History: &peerpb.HistoryRequest{MemberId: pc.id, Nonce: pc.file.Nonce, RaftAddr: pc.self.raftAddr()}},
 	})
@@ -59,11 +59,11 @@ func (pc *peerClient) askHistory(ctx context.Context, addr string) *peerpb.Histo
 	return response.GetHistory()
 }
 
-// askMembers concurrently fetches the term and disk space of the given members, except this one. If
-// readiness is set, it also fetches their readiness, notices and reports. Unresponsive members are
-// omitted.
-func (pc *peerClient) askMembers(ctx context.Context, members []raft.Server, readiness bool) map[raft.ServerID]*peerpb.TermResponse {
-	others, _ := othersToAsk(members, pc.id)
+// fetchStatuses concurrently fetches the term and disk space of the given members, except this one.
+// If readiness is set, it also fetches their readiness, notices and reports. Unresponsive members
+// are omitted.
+func (pc *peerClient) fetchStatuses(ctx context.Context, members []raft.Server, readiness bool) map[raft.ServerID]*peerpb.TermResponse {
+	others, _ := otherVotersForQuorum(members, pc.id)
 	type result struct {
 		id   raft.ServerID
 		term *peerpb.TermResponse
@@ -90,8 +90,8 @@ func (pc *peerClient) askMembers(ctx context.Context, members []raft.Server, rea
 	return reported
 }
 
-// askTerm returns the term of another member, or 0 if it doesn't respond.
-func (pc *peerClient) askTerm(ctx context.Context, server raft.Server) uint64 {
+// fetchTerm returns the term of another member, or 0 if it doesn't respond.
+func (pc *peerClient) fetchTerm(ctx context.Context, server raft.Server) uint64 {
 	response, err := pc.client.Ask(ctx, string(server.Address), pc.termRequest(string(server.ID)))
 	if err != nil {
 		return 0

@@ -53,7 +53,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, request *peerpb.Request) *
 	case *peerpb.Request_Barrier:
 		return n.readIndex.serveFollower(ctx)
 	case *peerpb.Request_Hashes:
-		return n.hashes.serve()
+		return n.hashes.hashesResponse()
 	case *peerpb.Request_Join:
 		ctx, cancel := context.WithTimeout(ctx, n.cfg.Timing.PeerTimeout)
 		defer cancel()
@@ -71,11 +71,12 @@ func (n *Node) handlePeerRequest(ctx context.Context, request *peerpb.Request) *
 			return response
 		}
 	}
-	return &peerpb.Response{Error: unknownRequest}
+	return &peerpb.Response{Error: unknownRequestMessage}
 }
 
-// unknownRequest is the error text for an unsupported request type. It is the same in all releases.
-const unknownRequest = "this version of metasrv does not know the request"
+// unknownRequestMessage is the error text for an unsupported request type. It is the same in all
+// releases.
+const unknownRequestMessage = "this version of metasrv does not know the request"
 
 // loadHistoryTimeout is the timeout for copying the load history from another member. The response
 // is large and can take long on a slow link.
@@ -138,7 +139,7 @@ func (n *Node) handleHistory(r *peerpb.HistoryRequest) *peerpb.HistoryResponse {
 	own := n.self.identity()
 	response := &peerpb.HistoryResponse{MemberId: n.cfg.MemberID, ClusterId: own.Cluster, Incarnation: own.Incarnation, Process: n.duplicates.processID, Committed: n.commitGuard.committedPositions()}
 	if n.duplicates.isDuplicate(r.GetMemberId(), r.GetProcess()) {
-		n.duplicates.record(r.GetProcess().GetRaftAddr())
+		n.duplicates.recordDuplicate(r.GetProcess().GetRaftAddr())
 	}
 	var configuration raft.Configuration
 	n.fsm.Applied.Peek(func(v state.View) {
@@ -163,6 +164,6 @@ func (n *Node) handleHistory(r *peerpb.HistoryRequest) *peerpb.HistoryResponse {
 	for _, s := range configuration.Servers {
 		response.Members = append(response.Members, &peerpb.HistoryMember{Id: string(s.ID), RaftAddr: string(s.Address), Voter: isVoter(s)})
 	}
-	n.bootstrap.addToHistory(r, response)
+	n.bootstrap.fillHistoryResponse(r, response)
 	return response
 }

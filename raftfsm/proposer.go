@@ -34,8 +34,9 @@ type batch struct {
 	// entry is the encoding of the commands, see state.Prepared.
 	entry    []byte
 	commands int
-	// large is the number of bytes that this batch has acquired from the budget for large commands.
-	large int64
+	// largeCommandBytes is the number of bytes that this batch has acquired from the budget for
+	// large commands.
+	largeCommandBytes int64
 	// done is closed when the batch is applied or has failed. All requests in the batch wait on it.
 	done chan struct{}
 	// stages, outcome and err are set before done is closed.
@@ -47,23 +48,23 @@ type batch struct {
 // proposer combines the commands of concurrent requests in one entry (group commit). Only one entry
 // is in progress at a time, and the next batch grows meanwhile. An idle member adds no delay.
 type proposer struct {
-	// mu guards the fields from queue to closed, and delay.target.
+	// mu guards the fields from queue to closed, and delay.targetCommands.
 	mu    sync.Mutex
 	queue []*batch
-	// bytes is the total size of the queued commands, and waiting is their number.
-	bytes, waiting int
+	// queuedBytes is the total size of the queued commands, and queuedCommands is their number.
+	queuedBytes, queuedCommands int
 	// batchCapacity is the initial capacity of a new batch, in bytes.
 	batchCapacity int
 	// closed means that no further command is accepted.
 	closed bool
 	// wake signals a new command.
-	wake  chan struct{}
-	delay batchDelay
-	large largeCommands
+	wake         chan struct{}
+	delay        batchDelay
+	largeLimiter largeCommandLimiter
 }
 
 func newProposer() *proposer {
-	return &proposer{wake: make(chan struct{}, 1), delay: batchDelay{reached: make(chan struct{}, 1)}, large: newLargeCommands()}
+	return &proposer{wake: make(chan struct{}, 1), delay: batchDelay{targetReached: make(chan struct{}, 1)}, largeLimiter: newLargeCommandLimiter()}
 }
 
 // add encodes proposal and appends it to the newest batch. It returns the batch and the command's
@@ -79,7 +80,7 @@ func (p *proposer) add(ctx context.Context, proposal *state.Proposal) (*batch, i
 	if size > maxCommandBytes {
 		return nil, 0, metasrv.InvalidArgument("", "the request has %d bytes, at most %d are allowed", size, maxCommandBytes)
 	}
-	large, err := p.large.acquire(ctx, proposal, size)
+	large, err := p.largeLimiter.acquire(ctx, proposal, size)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -87,11 +88,11 @@ func (p *proposer) add(ctx context.Context, proposal *state.Proposal) (*batch, i
 	defer p.mu.Unlock()
 	switch {
 	case p.closed:
-		p.large.release(large)
+		p.largeLimiter.release(large)
 		return nil, 0, metasrv.ErrNotReady.With("this member is stopping")
-	case p.bytes+size > maxQueuedBytes:
-		p.large.release(large)
-		return nil, 0, metasrv.ErrOverloaded.With("%d bytes of requests are waiting to be written. Try again later", p.bytes)
+	case p.queuedBytes+size > maxQueuedBytes:
+		p.largeLimiter.release(large)
+		return nil, 0, metasrv.ErrOverloaded.With("%d bytes of requests are waiting to be written. Try again later", p.queuedBytes)
 	}
 	var open *batch
 	if len(p.queue) > 0 {
@@ -103,10 +104,10 @@ func (p *proposer) add(ctx context.Context, proposal *state.Proposal) (*batch, i
 	}
 	open.entry = command.Append(open.entry)
 	open.commands++
-	open.large += large
-	p.waiting++
-	p.bytes += size
-	p.delay.commandAdded(p.waiting, p.bytes)
+	open.largeCommandBytes += large
+	p.queuedCommands++
+	p.queuedBytes += size
+	p.delay.commandAdded(p.queuedCommands, p.queuedBytes)
 	select {
 	case p.wake <- struct{}{}:
 	default:
@@ -114,9 +115,9 @@ func (p *proposer) add(ctx context.Context, proposal *state.Proposal) (*batch, i
 	return open, open.commands - 1, nil
 }
 
-// next removes the oldest batch from the queue and returns it, or nil if the queue is empty. No
+// popBatch removes the oldest batch from the queue and returns it, or nil if the queue is empty. No
 // further command is added to that batch.
-func (p *proposer) next() *batch {
+func (p *proposer) popBatch() *batch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.queue) == 0 {
@@ -124,18 +125,18 @@ func (p *proposer) next() *batch {
 	}
 	b := p.queue[0]
 	p.queue = p.queue[1:]
-	p.waiting -= b.commands
-	p.bytes -= len(b.entry) - state.EntryHeaderBytes
-	p.large.release(b.large)
+	p.queuedCommands -= b.commands
+	p.queuedBytes -= len(b.entry) - state.EntryHeaderBytes
+	p.largeLimiter.release(b.largeCommandBytes)
 	// Preallocate the next batch 25% larger than this one.
-	p.batchCapacity = min(len(b.entry)*5/4, delayEndBytes)
+	p.batchCapacity = min(len(b.entry)*5/4, targetBatchBytes)
 	return b
 }
 
 // run passes batches to commit until ctx is done, and then fails the batches that are still queued.
 func (p *proposer) run(ctx context.Context, commit func(*batch)) {
 	for ctx.Err() == nil {
-		b := p.next()
+		b := p.popBatch()
 		if b == nil {
 			select {
 			case <-p.wake:
@@ -144,7 +145,7 @@ func (p *proposer) run(ctx context.Context, commit func(*batch)) {
 			continue
 		}
 		began := time.Now()
-		b.stages.begun = began
+		b.stages.submittedAt = began
 		commit(b)
 		took := time.Since(began)
 		close(b.done)
@@ -153,7 +154,7 @@ func (p *proposer) run(ctx context.Context, commit func(*batch)) {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
-	for b := p.next(); b != nil; b = p.next() {
+	for b := p.popBatch(); b != nil; b = p.popBatch() {
 		b.err = metasrv.ErrNotReady.With("this member is stopping")
 		close(b.done)
 	}
@@ -175,13 +176,13 @@ func (n *Node) Propose(ctx context.Context, proposal state.Proposal) (state.Resu
 // propose adds proposal to a batch and waits until it is applied. It returns the batch and the
 // command's index in it. On error the batch is nil, unless the whole batch failed.
 func (n *Node) propose(ctx context.Context, proposal *state.Proposal) (*batch, int, error) {
-	if err := n.leader.await(ctx); err != nil {
+	if err := n.leader.awaitLeadership(ctx); err != nil {
 		return nil, 0, err
 	}
 	if err := n.monitor.requireSpace(*proposal); err != nil {
 		return nil, 0, err
 	}
-	if err := n.requireFlushed(*proposal); err != nil {
+	if err := n.checkCheckpointBacklog(*proposal); err != nil {
 		return nil, 0, err
 	}
 	if err := n.stateCheck.RequireAgreement(proposal.Kind); err != nil {
@@ -205,9 +206,9 @@ func (n *Node) propose(ctx context.Context, proposal *state.Proposal) (*batch, i
 	}
 }
 
-// requireFlushed returns ErrOverloaded for client commands while the checkpoint lags too far
-// behind. The leader's internal commands are exempt.
-func (n *Node) requireFlushed(proposal state.Proposal) error {
+// checkCheckpointBacklog returns ErrOverloaded for client commands while the checkpoint lags too
+// far behind. The leader's internal commands are exempt.
+func (n *Node) checkCheckpointBacklog(proposal state.Proposal) error {
 	if proposal.PlannedTerm != 0 || !n.fsm.Checkpoints.Overloaded() {
 		return nil
 	}
@@ -223,12 +224,12 @@ func (n *Node) commit(b *batch) {
 		return
 	}
 	select {
-	case <-n.diskWatch.abandoned(): // discard a stale signal for an earlier entry
+	case <-n.fullDisk.entryRejections(): // discard a stale signal for an earlier entry
 	default:
 	}
 	future := n.group.raft.Apply(state.FinishEntry(b.entry, n.fsm.Applied.Position().Version, l.Term, l.Now()), enqueueTimeout)
 	err := n.awaitEntry(future)
-	n.transferGuard.record(err, time.Now())
+	n.transferGuard.recordProposalResult(err, time.Now())
 	if err != nil {
 		b.err = proposeError(err)
 		return
@@ -254,10 +255,10 @@ func (n *Node) awaitEntry(future raft.Future) error {
 	select {
 	case err := <-n.life.futureDone(future):
 		return err
-	case <-n.diskWatch.abandoned():
-		return errNotWrittenHere(n.storage.disk)
-	case <-n.life.down.Done():
-		return n.life.down.Err()
+	case <-n.fullDisk.entryRejections():
+		return errLocalWriteFailed(n.storage.disk)
+	case <-n.life.raftDown.Done():
+		return n.life.raftDown.Err()
 	}
 }
 
@@ -277,8 +278,8 @@ func proposeError(err error) error {
 	return metasrv.ErrOutcomeUnknown.With("%v", err)
 }
 
-// errNotWrittenHere returns the error for an entry that didn't fit on the local disk but may be
+// errLocalWriteFailed returns the error for an entry that didn't fit on the local disk but may be
 // replicated. It must not wrap ErrDiskFull, because callers treat that error as a definite failure.
-func errNotWrittenHere(space *disk.Space) error {
+func errLocalWriteFailed(space *disk.Space) error {
 	return errors.New("other members may have written the request, but this metasrv leader has not: " + space.FullError().Error())
 }

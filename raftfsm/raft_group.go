@@ -38,8 +38,8 @@ type raftGroup struct {
 	reloadMu sync.Mutex
 }
 
-// reload applies change to raft's runtime settings (raft.ReloadableConfig).
-func (rg *raftGroup) reload(change func(*raft.ReloadableConfig)) {
+// reloadConfig applies change to raft's runtime settings (raft.ReloadableConfig).
+func (rg *raftGroup) reloadConfig(change func(*raft.ReloadableConfig)) {
 	rg.reloadMu.Lock()
 	defer rg.reloadMu.Unlock()
 	c := rg.raft.ReloadableConfig()
@@ -75,7 +75,7 @@ func (rg *raftGroup) isNonvoter(id raft.ServerID) bool {
 
 // commitIndex returns raft's commit index, capped at the last entry on the local disk. Later
 // entries have not been reported as committed to any client or member.
-func (rg *raftGroup) commitIndex() uint64 { return rg.store.Durable(rg.raft.CommitIndex()) }
+func (rg *raftGroup) commitIndex() uint64 { return rg.store.CapToDurable(rg.raft.CommitIndex()) }
 
 // configuration returns raft's latest configuration, with the address overrides applied.
 func (rg *raftGroup) configuration() raft.Configuration {

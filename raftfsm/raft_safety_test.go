@@ -25,7 +25,7 @@ func TestFollowerThatRefusedAppendsCatchesUp(t *testing.T) {
 		at, leader := c.leader()
 		other := (at + 1) % 3
 		var refused atomic.Int32
-		random := disktest.Seed(t) // a follower writes its log from one goroutine
+		random := disktest.NewRand(t) // a follower writes its log from one goroutine
 		refuse := func() error {
 			if random.IntN(2) == 0 && refused.Add(1) <= 40 {
 				return &fs.PathError{Op: "write", Path: "raft.db", Err: syscall.ENOSPC}
@@ -164,8 +164,8 @@ func TestInstallBeforeTheEndOfTheLogEndsTheMember(t *testing.T) {
 		case <-time.After(30 * time.Second):
 			t.Fatal("installs go on without end")
 		}
-		if err := n.Err(); !strings.Contains(err.Error(), "Start it again") || n.fsm.Installs() != 1 {
-			t.Errorf("ended after %d installs with %v", n.fsm.Installs(), err)
+		if err := n.Err(); !strings.Contains(err.Error(), "Start it again") || n.fsm.SnapshotInstallCount() != 1 {
+			t.Errorf("ended after %d installs with %v", n.fsm.SnapshotInstallCount(), err)
 		}
 		_ = n.Close(context.Background())
 		n = c.start(at)

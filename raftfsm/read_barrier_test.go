@@ -88,13 +88,13 @@ func TestPeriodicChecksTakeNoView(t *testing.T) {
 		c := newCluster(t, 3, withoutRefresh)
 		ctx := within(t, time.Minute)
 		for _, n := range c.followers() {
-			n.fsm.Applied.ResetLoads()
-			retry(ctx, t, func() error { return n.readIndex.confirm(ctx) })
+			n.fsm.Applied.ResetReadCount()
+			retry(ctx, t, func() error { return n.readIndex.barrier(ctx) })
 			if _, known := n.Age(); !known {
 				t.Error("a member that has asked the metasrv leader doesn't know how old its state is")
 			}
 			n.handleHistory(&peerpb.HistoryRequest{MemberId: "x"})
-			if n.fsm.Applied.ResetLoads() {
+			if n.fsm.Applied.ResetReadCount() {
 				t.Error("a look that repeats took a view")
 			}
 		}
@@ -226,7 +226,7 @@ func TestReadBarrierWaitsForItsOwnState(t *testing.T) {
 		_, leader := c.leader()
 		n := c.followers()[0]
 		ctx := within(t, 30*time.Second)
-		n.fsm.Checkpoints.HoldEntries() // its state doesn't change until the next checkpoint
+		n.fsm.Checkpoints.PauseApply() // its state doesn't change until the next checkpoint
 		if _, err := put(ctx, leader, "x", "1"); err != nil {
 			t.Fatal(err)
 		}

@@ -36,30 +36,30 @@ type readIndex struct {
 	// them.
 	followerRounds readRounds
 	leaderLink     peernet.Link
-	fresh          freshness
+	freshness      freshness
 }
 
-// confirm waits until this member has applied all commands acknowledged before the call. It is
+// barrier waits until this member has applied all commands acknowledged before the call. It is
 // Node.ReadBarrier without the cost of creating a view.
-func (ri *readIndex) confirm(ctx context.Context) error {
+func (ri *readIndex) barrier(ctx context.Context) error {
 	switch {
 	case ri.leader.isLeader() || ri.group.raft.State() == raft.Leader:
-		return ri.confirmAsLeader(ctx)
+		return ri.leaderBarrier(ctx)
 	case broken.Has("follower"):
 		return nil
 	}
-	return ri.await(ctx, ri.followerRounds.join(ri.runFollowerRound))
+	return ri.awaitRound(ctx, ri.followerRounds.join(ri.runFollowerRound))
 }
 
-func (ri *readIndex) confirmAsLeader(ctx context.Context) error {
-	if err := ri.leader.await(ctx); err != nil {
+func (ri *readIndex) leaderBarrier(ctx context.Context) error {
+	if err := ri.leader.awaitLeadership(ctx); err != nil {
 		return err
 	}
-	return ri.await(ctx, ri.leaderRounds.join(ri.runLeaderRound))
+	return ri.awaitRound(ctx, ri.leaderRounds.join(ri.runLeaderRound))
 }
 
-// await waits until r has completed and its read index is applied.
-func (ri *readIndex) await(ctx context.Context, r *readRound) error {
+// awaitRound waits until r has completed and its read index is applied.
+func (ri *readIndex) awaitRound(ctx context.Context, r *readRound) error {
 	select {
 	case <-r.done:
 	case <-ctx.Done():
@@ -71,7 +71,7 @@ func (ri *readIndex) await(ctx context.Context, r *readRound) error {
 	if err := ri.applied.AwaitPosition(ctx, func(p *machine.Position) bool { return p.Index >= r.index }); err != nil {
 		return err
 	}
-	ri.fresh.record(&r.began)
+	ri.freshness.record(&r.began)
 	return nil
 }
 
@@ -89,16 +89,16 @@ type readRounds struct {
 	mu      sync.Mutex
 	running bool
 	next    *readRound
-	// ended is set by close. No new rounds are accepted afterwards.
-	ended bool
-	wg    sync.WaitGroup
+	// closed is set by close. No new rounds are accepted afterwards.
+	closed bool
+	wg     sync.WaitGroup
 }
 
 // join returns the next round that has not started yet, and schedules it if necessary.
 func (rs *readRounds) join(exchange func(*readRound)) *readRound {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if rs.ended {
+	if rs.closed {
 		r := &readRound{done: make(chan struct{}), err: metasrv.ErrNotReady.With("this member is stopping")}
 		close(r.done)
 		return r
@@ -117,7 +117,7 @@ func (rs *readRounds) join(exchange func(*readRound)) *readRound {
 // close rejects new rounds and waits for the pending ones to finish.
 func (rs *readRounds) close() {
 	rs.mu.Lock()
-	rs.ended = true
+	rs.closed = true
 	rs.mu.Unlock()
 	rs.wg.Wait()
 }
@@ -186,7 +186,7 @@ func (ri *readIndex) runFollowerRound(r *readRound) {
 // readers gave up.
 func (ri *readIndex) markFresh(r *readRound) {
 	if ri.applied.Index() >= r.index {
-		ri.fresh.record(&r.began)
+		ri.freshness.record(&r.began)
 	}
 }
 
@@ -196,7 +196,7 @@ func (ri *readIndex) markFresh(r *readRound) {
 func (ri *readIndex) serveFollower(ctx context.Context) *peerpb.Response {
 	ctx, cancel := context.WithTimeout(ctx, ri.timing.PeerTimeout*3/4)
 	defer cancel()
-	if err := ri.leader.await(ctx); err != nil {
+	if err := ri.leader.awaitLeadership(ctx); err != nil {
 		return &peerpb.Response{Error: err.Error()}
 	}
 	r := ri.leaderRounds.join(ri.runLeaderRound)

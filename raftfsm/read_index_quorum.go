@@ -19,9 +19,9 @@ const fastConfirmTimeout = 50 * time.Millisecond
 // the goroutine of readIndex.leaderRounds uses them.
 type voterLinks struct {
 	links map[raft.ServerID]*peernet.Link
-	// order lists the voters that formed the quorum in the last confirmWithAll, fastest first.
-	// Later checks try only these voters, to save messages.
-	order []raft.ServerID
+	// fastestVoters lists the voters that formed the quorum in the last confirmWithAll, fastest
+	// first. Later checks try only these voters, to save messages.
+	fastestVoters []raft.ServerID
 }
 
 // confirmLeadership returns nil if a quorum of voters reports no term higher than term. That proves
@@ -32,16 +32,17 @@ func (ri *readIndex) confirmLeadership(ctx context.Context, term uint64) error {
 	if ri.group.raft.State() != raft.Leader || ri.group.raft.CurrentTerm() != term {
 		return metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", ri.id, term)
 	}
-	others, need := othersToAsk(ri.group.voters(), ri.id)
+	others, need := otherVotersForQuorum(ri.group.voters(), ri.id)
 	if need == 0 || ri.confirmWithFastest(ctx, others, need, term) {
 		return nil
 	}
 	return ri.confirmWithAll(ctx, others, need, term)
 }
 
-// othersToAsk returns the voters except self, and how many of them are needed for a quorum. self
-// counts towards the quorum only if it is in voters, which may not hold during its removal.
-func othersToAsk(voters []raft.Server, self string) (others []raft.Server, need int) {
+// otherVotersForQuorum returns the voters except self, and how many of them are needed for a
+// quorum. self counts towards the quorum only if it is in voters, which may not hold during its
+// removal.
+func otherVotersForQuorum(voters []raft.Server, self string) (others []raft.Server, need int) {
 	need = len(voters)/2 + 1
 	for _, s := range voters {
 		if string(s.ID) == self {
@@ -77,13 +78,13 @@ func (ri *readIndex) confirmWithFastest(ctx context.Context, voters []raft.Serve
 	return agreed == need
 }
 
-// fastestFirst sorts voters by voterLinks.order, and returns them.
+// fastestFirst sorts voters by voterLinks.fastestVoters, and returns them.
 func (ri *readIndex) fastestFirst(voters []raft.Server) []raft.Server {
 	rank := func(s raft.Server) int {
-		if i := slices.Index(ri.voterLinks.order, s.ID); i >= 0 {
+		if i := slices.Index(ri.voterLinks.fastestVoters, s.ID); i >= 0 {
 			return i
 		}
-		return len(ri.voterLinks.order)
+		return len(ri.voterLinks.fastestVoters)
 	}
 	slices.SortStableFunc(voters, func(a, b raft.Server) int { return rank(a) - rank(b) })
 	return voters
@@ -100,7 +101,7 @@ func (ri *readIndex) confirmWithAll(ctx context.Context, voters []raft.Server, n
 	}
 	responses := make(chan result, len(voters))
 	for _, v := range voters {
-		ri.leaderRounds.wg.Go(func() { responses <- result{v.ID, ri.peers.askTerm(ctx, v)} })
+		ri.leaderRounds.wg.Go(func() { responses <- result{v.ID, ri.peers.fetchTerm(ctx, v)} })
 	}
 	var order []raft.ServerID
 	agreed := 0
@@ -112,7 +113,7 @@ func (ri *readIndex) confirmWithAll(ctx context.Context, voters []raft.Server, n
 		default:
 			order = append(order, a.id)
 			if agreed++; agreed >= need {
-				ri.voterLinks.order = order
+				ri.voterLinks.fastestVoters = order
 				return nil
 			}
 		}

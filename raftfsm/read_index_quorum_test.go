@@ -26,7 +26,7 @@ func TestReadIndexAsksAMajority(t *testing.T) {
 		{voters("b"), 1, 1},
 		{voters("b", "c", "d"), 3, 2},
 	} {
-		others, need := othersToAsk(c.voters, "a")
+		others, need := otherVotersForQuorum(c.voters, "a")
 		if len(others) != c.others || need != c.need {
 			t.Errorf("%v: %d of %v, want %d of %d", c.voters, need, others, c.need, c.others)
 		}

@@ -33,11 +33,11 @@ func (f *freshness) age(now clock.Instant) (time.Duration, bool) {
 }
 
 // staleness implements Node.Age.
-func (ri *readIndex) staleness() (time.Duration, bool) { return ri.fresh.age(clock.Now()) }
+func (ri *readIndex) staleness() (time.Duration, bool) { return ri.freshness.age(clock.Now()) }
 
-// refresh periodically runs a read barrier, so that the staleness reported by Node.Age stays low
-// even without linearizable reads.
-func (ri *readIndex) refresh(ctx context.Context) {
+// runPeriodicBarriers periodically runs a read barrier, so that the staleness reported by Node.Age
+// stays low even without linearizable reads.
+func (ri *readIndex) runPeriodicBarriers(ctx context.Context) {
 	interval := ri.timing.Fresh
 	if interval == 0 {
 		return
@@ -47,7 +47,7 @@ func (ri *readIndex) refresh(ctx context.Context) {
 	for {
 		if age, known := ri.staleness(); !known || age >= interval/2 {
 			bounded, cancel := context.WithTimeout(ctx, interval)
-			_ = ri.confirm(bounded) // on failure, the reported staleness just grows
+			_ = ri.barrier(bounded) // on failure, the reported staleness just grows
 			cancel()
 		}
 		select {

@@ -13,13 +13,13 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 )
 
-// movedInterval is how often a member checks whether its address overrides have reached the raft
-// configuration.
-const movedInterval = time.Second
+// overrideCheckInterval is how often a member checks whether its address overrides have reached the
+// raft configuration.
+const overrideCheckInterval = time.Second
 
-// relocation handles changed raft addresses. It validates this member's address at startup, and
+// addressUpdater handles changed raft addresses. It validates this member's address at startup, and
 // commits address overrides to the raft configuration.
-type relocation struct {
+type addressUpdater struct {
 	id         string
 	dataDir    string
 	log        *slog.Logger
@@ -31,17 +31,17 @@ type relocation struct {
 	group      *raftGroup
 	peers      *peerClient
 	leader     *leaderState
-	catchUp    *catchUp
+	catchUp    *catchUpTracker
 	members    *membership
 	bootstrap  *bootstrap
-	duplicates *duplicateCheck
+	duplicates *duplicateDetector
 }
 
-// moveSingle adds an address override when the sole member of a cluster starts at a new address.
-// The raft configuration must be corrected, because members added later dial the address stored
-// there.
-func (rl *relocation) moveSingle(from string) error {
-	if err := rl.duplicates.checkOriginal(from); err != nil {
+// updateSoleMemberAddress adds an address override when the sole member of a cluster starts at a
+// new address. The raft configuration must be corrected, because members added later dial the
+// address stored there.
+func (rl *addressUpdater) updateSoleMemberAddress(from string) error {
+	if err := rl.duplicates.checkNoDuplicateAt(from); err != nil {
 		return err
 	}
 	known, err := rl.storage.loggedConfigurations()
@@ -50,12 +50,12 @@ func (rl *relocation) moveSingle(from string) error {
 	}
 	id, to := rl.id, rl.self.raftAddr()
 	moved := movedMembers{id: {From: addressesOf(known, id, to), To: to}}
-	return rl.overrides.setOwnMove(moved, from)
+	return rl.overrides.setOwnOverride(moved, from)
 }
 
 // run commits the address overrides to the raft configuration and deletes them. It returns when
 // none are left.
-func (rl *relocation) run(ctx context.Context) {
+func (rl *addressUpdater) run(ctx context.Context) {
 	silent := make(map[string]bool) // members already logged as unresponsive
 	for len(rl.overrides.current()) > 0 && ctx.Err() == nil {
 		if _, leads := rl.leader.current(); leads {
@@ -64,27 +64,27 @@ func (rl *relocation) run(ctx context.Context) {
 		if err := rl.pruneOverrides(); err != nil {
 			rl.log.Warn("the earlier addresses of members could not be removed yet", "error", err)
 		}
-		sleep(ctx, movedInterval)
+		sleep(ctx, overrideCheckInterval)
 	}
 }
 
 // pruneOverrides deletes the address overrides that the applied configuration has made obsolete. It
 // does nothing until this member has caught up, because its configuration may be stale or missing
 // before that.
-func (rl *relocation) pruneOverrides() error {
+func (rl *addressUpdater) pruneOverrides() error {
 	if !rl.catchUp.isDone() {
 		return nil
 	}
 	configuration, _ := rl.applied.Configuration()
-	return rl.overrides.retain(func(m movedMembers) movedMembers { return m.remaining(configuration) })
+	return rl.overrides.retain(func(m movedMembers) movedMembers { return m.pendingIn(configuration) })
 }
 
 // commitAddresses updates the raft configuration for each member that responds at its new address.
 // An update fails, and is retried later, while another member is still configured with that
 // address. Only the metasrv leader calls it.
-func (rl *relocation) commitAddresses(ctx context.Context, silent map[string]bool) {
+func (rl *addressUpdater) commitAddresses(ctx context.Context, silent map[string]bool) {
 	for id, moved := range rl.overrides.current() {
-		if id != rl.id && rl.peers.askHistory(ctx, moved.To).GetMemberId() != id {
+		if id != rl.id && rl.peers.fetchClusterInfo(ctx, moved.To).GetMemberId() != id {
 			if !silent[id] {
 				rl.log.Warn("a member does not answer at its new address. If the address is wrong, correct it: metactl member update",
 					"moved", id, "raft_addr", moved.To)
@@ -98,10 +98,10 @@ func (rl *relocation) commitAddresses(ctx context.Context, silent map[string]boo
 	}
 }
 
-func (rl *relocation) commitAddress(ctx context.Context, id string, moved movedMember) error {
-	ctx, cancel := context.WithTimeout(ctx, configureTimeout)
+func (rl *addressUpdater) commitAddress(ctx context.Context, id string, moved movedMember) error {
+	ctx, cancel := context.WithTimeout(ctx, configChangeTimeout)
 	defer cancel()
-	c, unlock, err := rl.members.begin(ctx)
+	c, unlock, err := rl.members.beginChange(ctx)
 	if err != nil {
 		return err
 	}
@@ -120,18 +120,18 @@ func (rl *relocation) commitAddress(ctx context.Context, id string, moved movedM
 
 // checkAddress returns an error if this member's advertised address differs from its address in the
 // cluster's raft configuration.
-func (rl *relocation) checkAddress() error {
+func (rl *addressUpdater) checkAddress() error {
 	configuration := rl.group.configuration()
 	own, found := findServer(configuration, rl.id)
-	if !found || rl.self.acceptAddress(string(own.Address)) {
+	if !found || rl.self.adoptAddressIfOwn(string(own.Address)) {
 		return nil
 	}
 	if len(configuration.Servers) < 2 {
-		return rl.moveSingle(string(own.Address))
+		return rl.updateSoleMemberAddress(string(own.Address))
 	}
 	others := rl.bootstrap.knownPeers()
 	responded := false
-	for _, resp := range rl.peers.askHistories(rl.life.ctx, others) {
+	for _, resp := range rl.peers.fetchClusterInfos(rl.life.ctx, others) {
 		if resp.GetClusterId() != rl.self.identity().Cluster || resp.GetMemberId() == rl.id {
 			continue // no response, a different cluster, or a response from this member itself
 		}
@@ -150,7 +150,7 @@ func (rl *relocation) checkAddress() error {
 
 // errPeersUnreachable returns the error for a member that has a new address and can't reach any
 // peer. configuredAddr is its address in the raft configuration.
-func (rl *relocation) errPeersUnreachable(known string, others []Server) error {
+func (rl *addressUpdater) errPeersUnreachable(configuredAddr string, others []Server) error {
 	at, all := make([]string, len(others)), []string{rl.id + "=" + rl.self.raftAddr()}
 	for i, s := range others {
 		at[i] = s.ID + " at " + s.RaftAddr
@@ -162,5 +162,5 @@ func (rl *relocation) errPeersUnreachable(known string, others []Server) error {
 	return fmt.Errorf("member %s was at %s, but advertises the address %s, and no other member answers where this one knows it: %s. "+
 		"If the others have new addresses, too, tell this member all of them: metasrv set-addresses --member-id %s --data-dir %s --members %s. "+
 		"Otherwise start the others first, or this member at its earlier address",
-		rl.id, known, rl.self.raftAddr(), strings.Join(at, ", "), rl.id, rl.dataDir, strings.Join(all, ","))
+		rl.id, configuredAddr, rl.self.raftAddr(), strings.Join(at, ", "), rl.id, rl.dataDir, strings.Join(all, ","))
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/machine"
 )
 
-// removedCheckInterval is how often a member asks the others whether it is still a member of the
+// removalCheckInterval is how often a member asks the others whether it is still a member of the
 // cluster. A removed member has to ask, because it gets no more raft messages.
-const removedCheckInterval = 2 * time.Second
+const removalCheckInterval = 2 * time.Second
 
 // EndedError means that the member must never run again, because it was removed or its cluster was
 // restored without it.
@@ -22,8 +22,8 @@ type EndedError string
 
 func (e EndedError) Error() string { return string(e) }
 
-// removedCheck stops a member that was removed, or whose cluster was restored without it.
-type removedCheck struct {
+// removalDetector stops a member that was removed, or whose cluster was restored without it.
+type removalDetector struct {
 	id        string
 	applied   *fsm.Applied
 	file      *memberFile
@@ -34,16 +34,15 @@ type removedCheck struct {
 	members   *membership
 	bootstrap *bootstrap
 
-	// strangers and reportedAddrs hold the latest values for the PeerStatus fields of the same
-	// names, or nil.
-	strangers     atomic.Pointer[[]Stranger]
-	reportedAddrs atomic.Pointer[[]string]
+	// unexpectedPeers and reportedAddrs hold the latest values for PeerStatus, or nil.
+	unexpectedPeers atomic.Pointer[[]UnexpectedPeer]
+	reportedAddrs   atomic.Pointer[[]string]
 }
 
 // run periodically checks whether this member was removed, and stops it if so. On the metasrv
 // leader, it also calls recordPendingRemovals.
-func (rc *removedCheck) run(ctx context.Context) {
-	ticker := time.NewTicker(removedCheckInterval)
+func (rc *removalDetector) run(ctx context.Context) {
+	ticker := time.NewTicker(removalCheckInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -69,11 +68,11 @@ func (rc *removedCheck) run(ctx context.Context) {
 
 // check returns an EndedError if a peer reports that this member was removed, or that the cluster
 // was restored without it.
-func (rc *removedCheck) check(ctx context.Context) error {
+func (rc *removalDetector) check(ctx context.Context) error {
 	peers := rc.bootstrap.knownPeers()
-	var strangers []Stranger
+	var strangers []UnexpectedPeer
 	var reported []string
-	for i, resp := range rc.peers.askHistories(ctx, peers) {
+	for i, resp := range rc.peers.fetchClusterInfos(ctx, peers) {
 		if err := rc.checkResponse(resp); err != nil {
 			return err
 		}
@@ -83,20 +82,20 @@ func (rc *removedCheck) check(ctx context.Context) error {
 			}
 		}
 		if s := peers[i]; resp != nil && s.ID != "" && rc.peers.isWrongMember(s, resp) {
-			stranger := Stranger{At: s, ID: resp.GetMemberId()}
+			stranger := UnexpectedPeer{At: s, ID: resp.GetMemberId()}
 			if rc.self.isOtherCluster(resp.GetClusterId()) {
 				stranger.Cluster = resp.GetClusterId()
 			}
 			strangers = append(strangers, stranger)
 		}
 	}
-	rc.strangers.Store(&strangers)
+	rc.unexpectedPeers.Store(&strangers)
 	rc.reportedAddrs.Store(&reported)
 	return nil
 }
 
-// Stranger describes an unexpected process that responds at a member's raft address.
-type Stranger struct {
+// UnexpectedPeer describes an unexpected process that responds at a member's raft address.
+type UnexpectedPeer struct {
 	// At is the member that was expected at the address.
 	At Server
 	// ID is the member id that the process reported. Cluster is its cluster id, or 0 unless that
@@ -105,7 +104,7 @@ type Stranger struct {
 	Cluster uint64
 }
 
-func (rc *removedCheck) checkResponse(resp *peerpb.HistoryResponse) error {
+func (rc *removalDetector) checkResponse(resp *peerpb.HistoryResponse) error {
 	own, reporter := rc.self.identity(), resp.GetMemberId()
 	switch {
 	case resp.GetClusterId() == 0 || resp.GetClusterId() != own.Cluster:
@@ -123,7 +122,7 @@ func (rc *removedCheck) checkResponse(resp *peerpb.HistoryResponse) error {
 	return nil
 }
 
-// findings returns PeerStatus.Strangers and PeerStatus.ReportedAddrs.
-func (rc *removedCheck) findings() ([]Stranger, []string) {
-	return valueOf(rc.strangers.Load()), valueOf(rc.reportedAddrs.Load())
+// lastPeerResults returns PeerStatus.Strangers and PeerStatus.ReportedAddrs.
+func (rc *removalDetector) lastPeerResults() ([]UnexpectedPeer, []string) {
+	return derefOrZero(rc.unexpectedPeers.Load()), derefOrZero(rc.reportedAddrs.Load())
 }

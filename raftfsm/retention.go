@@ -13,8 +13,8 @@ import (
 // Raft limits its log by entry count, but an entry can hold one command or hundreds. To bound the
 // log's size in bytes, logRetention adapts the count to the average entry size.
 
-// retentionPeriod is how often the number of retained log entries is adjusted.
-const retentionPeriod = 5 * time.Second
+// retentionAdjustInterval is how often the number of retained log entries is adjusted.
+const retentionAdjustInterval = 5 * time.Second
 
 // logRetention limits the size of the raft log.
 type logRetention struct {
@@ -28,7 +28,7 @@ func (lr *logRetention) run(ctx context.Context) {
 	if lr.limits.Bytes == 0 {
 		return
 	}
-	ticker := time.NewTicker(retentionPeriod)
+	ticker := time.NewTicker(retentionAdjustInterval)
 	defer ticker.Stop()
 	index, bytes := lr.fsm.Applied.Index(), lr.fsm.EntryBytes()
 	var usual uint64
@@ -55,6 +55,6 @@ func (lr *logRetention) run(ctx context.Context) {
 			continue
 		}
 		trailing = maxEntries
-		lr.group.reload(func(c *raft.ReloadableConfig) { c.TrailingLogs, c.SnapshotThreshold = maxEntries, threshold })
+		lr.group.reloadConfig(func(c *raft.ReloadableConfig) { c.TrailingLogs, c.SnapshotThreshold = maxEntries, threshold })
 	}
 }

@@ -91,7 +91,7 @@ func (n *Node) Status() Status {
 		CaughtUp: n.catchUp.isDone(),
 
 		DiskFreeBytes: n.storage.disk.FreeBytes(),
-		DiskFull:      cmp.Or(n.storage.disk.Full(disk.Low), n.monitor.majorityFull(disk.Low)),
+		DiskFull:      cmp.Or(n.storage.disk.CheckLevel(disk.Low), n.monitor.checkQuorumDiskSpace(disk.Low)),
 		DiskOut:       n.storage.disk.Out(),
 	}
 	_, s.FeedBytes = n.fsm.Feed.Remembered()
@@ -99,7 +99,7 @@ func (n *Node) Status() Status {
 	cluster := machine.Cluster(&n.fsm.Applied)
 	s.Incarnation, s.Generation, s.Quarantined = cluster.GetIncarnation(), cluster.GetGeneration(), cluster.GetQuarantine() != nil
 	s.RestoredAtMs = state.RestoredAt(&n.fsm.Applied)
-	s.ClaimedBy, s.Conflict = n.handshake.claimedBy(), n.Conflict()
+	s.ClaimedBy, s.Conflict = n.handshake.foreignClusterWarning(), n.Conflict()
 	s.Process, s.Twin, s.LeaderPriority = n.duplicates.processID, n.duplicates.duplicateAddr(), n.steering.leaderPriority()
 	s.MissingVoters = missingVoters(machine.Plan(&n.fsm.Applied), n.group.configuration())
 	s.ConfigurationIndex = n.ConfigurationIndex()
@@ -114,7 +114,7 @@ func (n *Node) Status() Status {
 type PeerStatus struct {
 	// Strangers are unexpected processes that respond at other members' addresses. The slice must
 	// not be modified.
-	Strangers []Stranger
+	Strangers []UnexpectedPeer
 	// Peers are the other members, with their addresses from the raft configuration, which may be
 	// newer than their published records. The ids are empty until this member has joined a cluster.
 	Peers []Server
@@ -127,14 +127,14 @@ type PeerStatus struct {
 
 // PeerStatus returns the current status of the connections to the other members.
 func (n *Node) PeerStatus() (s PeerStatus) {
-	s.Strangers, s.ReportedAddrs = n.removedCheck.findings()
+	s.Strangers, s.ReportedAddrs = n.removalDetector.lastPeerResults()
 	s.Peers = n.bootstrap.knownPeers()
 	s.TLSFailures = n.peers.tlsFailures(s.Peers)
 	return s
 }
 
-// valueOf returns *p, or the zero value if p is nil.
-func valueOf[T any](p *T) (value T) {
+// derefOrZero returns *p, or the zero value if p is nil.
+func derefOrZero[T any](p *T) (value T) {
 	if p != nil {
 		value = *p
 	}
@@ -146,12 +146,12 @@ func valueOf[T any](p *T) (value T) {
 func (n *Node) Conflict() error { return n.commitGuard.conflictError() }
 
 // Hashes returns the hashes of the current state and of some earlier states.
-func (n *Node) Hashes() Hashes { return n.hashes.local() }
+func (n *Node) Hashes() Hashes { return n.hashes.localHashes() }
 
 // Split describes how the members' states differ if no state has a majority. Otherwise it returns
 // "".
-func (n *Node) Split() string { return n.stateCheck.Split() }
+func (n *Node) Split() string { return n.stateCheck.Divergence() }
 
 // Shortage returns ErrDiskFull if fewer than a quorum of voters have disk space left, which can
 // also prevent elections. It always returns nil on a follower that has a leader.
-func (n *Node) Shortage() error { return n.monitor.majorityFull(disk.Out) }
+func (n *Node) Shortage() error { return n.monitor.checkQuorumDiskSpace(disk.Out) }

@@ -26,32 +26,33 @@ import (
 const DefaultLeaderPriority = 1
 
 const (
-	steerPeriod = time.Second
-	// slowAfter is how long high write latency must persist before a disk counts as slow.
-	slowAfter = 3 * time.Second
-	// eligibleAfter is how long a member with a higher priority must stay eligible in this term
-	// before it is made leader. eligibleAfterLastResort applies if the current leader has priority
-	// 0.
-	eligibleAfter, eligibleAfterLastResort = 10 * time.Second, time.Second
-	// steerRetryDelay is the pause after a failed attempt to hand over, because an attempt may
+	leaderSteeringInterval = time.Second
+	// minSlowDuration is how long high write latency must persist before a disk counts as slow.
+	minSlowDuration = 3 * time.Second
+	// minEligibleDuration is how long a member with a higher priority must stay eligible in this
+	// term before it is made leader. minEligibleDurationZeroPriority applies if the current leader
+	// has priority 0.
+	minEligibleDuration, minEligibleDurationZeroPriority = 10 * time.Second, time.Second
+	// transferRetryDelay is the pause after a failed attempt to hand over, because an attempt may
 	// stall writes.
-	steerRetryDelay = 5 * time.Second
+	transferRetryDelay = 5 * time.Second
 	// yieldCooldown is how long a member is avoided as leader after it gave up the leadership for
 	// being slow or unreachable.
 	yieldCooldown = 5 * time.Minute
-	// probePeriod is how often the leader proposes an empty entry to measure a slow disk again.
-	probePeriod = 10 * time.Second
-	// lastResortDelay is how long a member with priority 0 waits before it campaigns, in multiples
-	// of Timing.Heartbeat. Other followers campaign within three, so they go first.
-	lastResortDelay = 6
+	// slowDiskProbeInterval is how often the leader proposes an empty entry to measure a slow disk
+	// again.
+	slowDiskProbeInterval = 10 * time.Second
+	// zeroPriorityDelayFactor is how long a member with priority 0 waits before it campaigns, in
+	// multiples of Timing.Heartbeat. Other followers campaign within three, so they go first.
+	zeroPriorityDelayFactor = 6
 )
 
 // candidate is the metasrv leader's view of a member as a possible leader.
 type candidate struct {
-	id       string
-	voter    bool
-	priority uint32
-	writes   writeTimes
+	id             string
+	voter          bool
+	priority       uint32
+	writeLatencies writeLatencies
 	// eligible is true if the member is a responsive, ready voter with spare disk space that
 	// datanodes and frontends can reach.
 	eligible bool
@@ -66,14 +67,14 @@ func hasLasted(since, now time.Time, minimum time.Duration) bool {
 	return !since.IsZero() && now.Sub(since) >= minimum
 }
 
-func (c *candidate) isSlow(now time.Time) bool { return hasLasted(c.slowSince, now, slowAfter) }
+func (c *candidate) isSlow(now time.Time) bool { return hasLasted(c.slowSince, now, minSlowDuration) }
 
 // candidates lists all members as possible leaders. Element 0 is the current metasrv leader.
 type candidates []candidate
 
 // evaluate sets eligibleSince and slowSince of each candidate, carrying over the times in previous.
 // suspect is true if a disk's latest write was slow but the disk doesn't count as slow yet.
-func (all candidates) evaluate(before candidates, now time.Time) (suspect bool) {
+func (all candidates) evaluate(previous candidates, now time.Time) (suspect bool) {
 	since := func(holds bool, was time.Time) time.Time {
 		switch {
 		case !holds:
@@ -85,26 +86,26 @@ func (all candidates) evaluate(before candidates, now time.Time) (suspect bool) 
 	}
 	for i := range all {
 		c, was := &all[i], candidate{}
-		if j := slices.IndexFunc(before, func(b candidate) bool { return b.id == c.id }); j >= 0 {
-			was = before[j]
+		if j := slices.IndexFunc(previous, func(b candidate) bool { return b.id == c.id }); j >= 0 {
+			was = previous[j]
 		}
-		others, majority := all.writesExcept(c.id)
+		others, majority := all.voterLatenciesExcept(c.id)
 		c.eligibleSince = since(c.eligible, was.eligibleSince)
-		c.slowSince = since(len(c.writes) >= writeSamples && isSlow(slices.Min(c.writes), others, majority), was.slowSince)
-		suspect = suspect || len(c.writes) > 0 && !c.isSlow(now) && isSlow(c.writes[len(c.writes)-1], others, majority)
+		c.slowSince = since(len(c.writeLatencies) >= writeSamples && isSlow(slices.Min(c.writeLatencies), others, majority), was.slowSince)
+		suspect = suspect || len(c.writeLatencies) > 0 && !c.isSlow(now) && isSlow(c.writeLatencies[len(c.writeLatencies)-1], others, majority)
 	}
 	return suspect
 }
 
-// writesExcept returns the write latencies of all voters except id, and the quorum size.
-func (all candidates) writesExcept(id string) (others []writeTimes, majority int) {
+// voterLatenciesExcept returns the write latencies of all voters except id, and the quorum size.
+func (all candidates) voterLatenciesExcept(id string) (others []writeLatencies, majority int) {
 	voters := 0
 	for _, c := range all {
 		if !c.voter {
 			continue
 		}
 		if voters++; c.id != id {
-			others = append(others, c.writes)
+			others = append(others, c.writeLatencies)
 		}
 	}
 	return others, voters/2 + 1
@@ -120,11 +121,11 @@ func (all candidates) betterLeader(now time.Time) (id, why string) {
 		switch {
 		case !c.eligible || c.priority == 0:
 		case best != nil && !c.isBetterThan(best):
-		case own.priority == 0 && hasLasted(c.eligibleSince, now, eligibleAfterLastResort):
+		case own.priority == 0 && hasLasted(c.eligibleSince, now, minEligibleDurationZeroPriority):
 			best, why = c, "its leader priority is 0"
 		case own.isSlow(now) && fastDisk && !c.yielded:
-			best, why = c, fmt.Sprintf("its disk needs %s for a write, much longer than the others", slices.Min(own.writes).Round(time.Millisecond))
-		case c.priority > own.priority && fastDisk && !c.yielded && hasLasted(c.eligibleSince, now, eligibleAfter):
+			best, why = c, fmt.Sprintf("its disk needs %s for a write, much longer than the others", slices.Min(own.writeLatencies).Round(time.Millisecond))
+		case c.priority > own.priority && fastDisk && !c.yielded && hasLasted(c.eligibleSince, now, minEligibleDuration):
 			best, why = c, "another member has a higher leader priority"
 		}
 	}
@@ -145,48 +146,48 @@ func (c *candidate) isBetterThan(other *candidate) bool {
 	return c.priority > other.priority
 }
 
-// steering moves the leadership to a member with a faster disk or a higher priority.
-type steering struct {
+// leaderSteering moves the leadership to a member with a faster disk or a higher priority.
+type leaderSteering struct {
 	id                 string
 	timing             Timing
 	extendReport       func(*peerpb.MemberReport)
 	log                *slog.Logger
-	writes             *writeTimer
+	writes             *writeLatencyTracker
 	transferLeadership transferFunc
 	life               *lifecycle
 	group              *raftGroup
 	monitor            *memberMonitor
 	leader             *leaderState
 
-	// opened is when the member started.
-	opened time.Time
+	// startedAt is when the member started.
+	startedAt time.Time
 	// priority is the current value of Config.LeaderPriority.
 	priority atomic.Uint32
 	// yieldedAt is when this member last gave up the leadership for being slow or unreachable, or
 	// nil.
 	yieldedAt atomic.Pointer[time.Time]
-	// latest is the result of the last evaluation. It is nil unless this member leads.
-	latest atomic.Pointer[candidates]
+	// lastCandidates is the result of the last evaluation. It is nil unless this member leads.
+	lastCandidates atomic.Pointer[candidates]
 }
 
 // run hands the leadership over whenever another member is clearly better, until ctx is done.
-func (sr *steering) run(ctx context.Context) {
-	defer sr.latest.Store(nil)
+func (sr *leaderSteering) run(ctx context.Context) {
+	defer sr.lastCandidates.Store(nil)
 	var all candidates
 	var probe <-chan error
 	var probed time.Time
-	for sleep(ctx, steerPeriod); ctx.Err() == nil; sleep(ctx, steerPeriod) {
+	for sleep(ctx, leaderSteeringInterval); ctx.Err() == nil; sleep(ctx, leaderSteeringInterval) {
 		now, evaluated := time.Now(), sr.listCandidates()
 		suspect := evaluated.evaluate(all, now)
 		all = evaluated
-		sr.latest.Store(&evaluated)
+		sr.lastCandidates.Store(&evaluated)
 		if id, why := all.betterLeader(now); id != "" {
 			sr.yieldTo(ctx, id, why, all[0].isSlow(now))
 			continue
 		}
 		// Probe slow or suspect disks with an empty entry, because an idle cluster produces no new
 		// latency samples.
-		stale := now.Sub(probed) >= probePeriod && slices.ContainsFunc(all, func(c candidate) bool { return c.isSlow(now) })
+		stale := now.Sub(probed) >= slowDiskProbeInterval && slices.ContainsFunc(all, func(c candidate) bool { return c.isSlow(now) })
 		if (suspect || stale) && (probe == nil || len(probe) > 0) {
 			probe, probed = sr.leader.proposeEmpty(), now
 		}
@@ -195,21 +196,21 @@ func (sr *steering) run(ctx context.Context) {
 
 // yieldTo hands the leadership over to member id. If startCooldown is set, this member is avoided
 // as leader for yieldCooldown.
-func (sr *steering) yieldTo(ctx context.Context, id, why string, atFault bool) {
-	if atFault {
+func (sr *leaderSteering) yieldTo(ctx context.Context, id, reason string, startCooldown bool) {
+	if startCooldown {
 		sr.markYielded()
 	}
-	sr.log.Warn("this member hands the metasrv leadership over, because "+why, "to", id)
+	sr.log.Warn("this member hands the metasrv leadership over, because "+reason, "to", id)
 	bounded, cancel := context.WithTimeout(ctx, autoTransferTimeout+4*sr.writes.latest().longest())
 	defer cancel()
 	if _, err := sr.transferLeadership(bounded, id); err != nil && ctx.Err() == nil {
 		sr.log.Warn("the metasrv leadership was not handed over", "error", err)
-		sleep(ctx, steerRetryDelay)
+		sleep(ctx, transferRetryDelay)
 	}
 }
 
 // listCandidates returns all members as leader candidates, based on their latest status reports.
-func (sr *steering) listCandidates() candidates {
+func (sr *leaderSteering) listCandidates() candidates {
 	all := candidates{candidateOf(sr.id, sr.ownReport())}
 	all[0].voter = true
 	for _, s := range sr.group.configuration().Servers {
@@ -217,7 +218,7 @@ func (sr *steering) listCandidates() candidates {
 			continue
 		}
 		r := sr.monitor.reportOf(s.ID)
-		c := candidateOf(string(s.ID), r.current())
+		c := candidateOf(string(s.ID), r.reportIfResponsive())
 		c.voter = isVoter(s)
 		c.eligible = c.voter && r.isReady() && r.hasSpareSpace && !r.report.GetUnreachable()
 		all = append(all, c)
@@ -228,7 +229,7 @@ func (sr *steering) listCandidates() candidates {
 func candidateOf(id string, r *peerpb.MemberReport) candidate {
 	c := candidate{id: id, priority: priorityOf(r), yielded: r.GetYielded()}
 	for _, us := range r.GetWriteTimesUs() {
-		c.writes = append(c.writes, time.Duration(us)*time.Microsecond)
+		c.writeLatencies = append(c.writeLatencies, time.Duration(us)*time.Microsecond)
 	}
 	return c
 }
@@ -241,7 +242,7 @@ func priorityOf(r *peerpb.MemberReport) uint32 {
 }
 
 // ownReport returns this member's status report for the metasrv leader.
-func (sr *steering) ownReport() *peerpb.MemberReport {
+func (sr *leaderSteering) ownReport() *peerpb.MemberReport {
 	r := &peerpb.MemberReport{LeaderPriority: sr.priority.Load()}
 	for _, took := range sr.writes.latest() {
 		r.WriteTimesUs = append(r.WriteTimesUs, uint64(took.Microseconds()))
@@ -257,15 +258,15 @@ func (sr *steering) ownReport() *peerpb.MemberReport {
 	return r
 }
 
-func (sr *steering) markYielded() { sr.yieldedAt.Store(new(time.Now())) }
+func (sr *leaderSteering) markYielded() { sr.yieldedAt.Store(new(time.Now())) }
 
-// slowDisk returns the write latency of member id if its disk counts as slow, or else 0. It always
-// returns 0 on a follower.
-func (sr *steering) slowDisk(id raft.ServerID) time.Duration {
-	if all := sr.latest.Load(); all != nil {
+// slowDiskLatency returns the write latency of member id if its disk counts as slow, or else 0. It
+// always returns 0 on a follower.
+func (sr *leaderSteering) slowDiskLatency(id raft.ServerID) time.Duration {
+	if all := sr.lastCandidates.Load(); all != nil {
 		for _, c := range *all {
 			if c.id == string(id) && c.isSlow(time.Now()) {
-				return slices.Min(c.writes)
+				return slices.Min(c.writeLatencies)
 			}
 		}
 	}
@@ -273,11 +274,11 @@ func (sr *steering) slowDisk(id raft.ServerID) time.Duration {
 }
 
 // setPriority implements Node.SetLeaderPriority.
-func (sr *steering) setPriority(priority uint32) { sr.priority.Store(priority) }
+func (sr *leaderSteering) setPriority(priority uint32) { sr.priority.Store(priority) }
 
-// delaysElection reports whether this member must not start an election yet, because its priority
-// is 0.
-func (sr *steering) delaysElection() bool {
+// shouldDelayElection reports whether this member must not start an election yet, because its
+// priority is 0.
+func (sr *leaderSteering) shouldDelayElection() bool {
 	if sr.priority.Load() != 0 {
 		return false
 	}
@@ -286,7 +287,7 @@ func (sr *steering) delaysElection() bool {
 	default:
 		return true
 	}
-	return min(time.Since(sr.opened), time.Since(sr.group.raft.LastContact())) < lastResortDelay*sr.timing.Heartbeat
+	return min(time.Since(sr.startedAt), time.Since(sr.group.raft.LastContact())) < zeroPriorityDelayFactor*sr.timing.Heartbeat
 }
 
-func (sr *steering) leaderPriority() uint32 { return sr.priority.Load() }
+func (sr *leaderSteering) leaderPriority() uint32 { return sr.priority.Load() }

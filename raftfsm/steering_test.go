@@ -58,7 +58,7 @@ func slowLeader(t *testing.T, write time.Duration) {
 	slow, n := c.leader()
 	n.SetLeaderPriority(2) // a priority must not bring the leadership back to a slow disk
 	disks.set(slow, write)
-	if took := c.writeFor(30 * time.Second); took >= slowWrite {
+	if took := c.writeFor(30 * time.Second); took >= minSlowWriteLatency {
 		t.Fatalf("after 30 s, a write still takes %s", took)
 	}
 	term := c.term()
@@ -75,7 +75,7 @@ func TestLeadershipStaysWithoutAClearlyFasterMajority(t *testing.T) {
 	const slow = 300 * time.Millisecond
 	for name, writes := range map[string][3]time.Duration{ // the first is the leader's
 		"all are slow": {slow, slow, slow}, "all are slow, the leader most": {2 * slow, slow, slow}, "one follower is fast": {slow, slow, 0},
-		"only a follower is slow": {0, slow, 0}, "the leader is a little slow": {slowWrite / 2, 0, 0},
+		"only a follower is slow": {0, slow, 0}, "the leader is a little slow": {minSlowWriteLatency / 2, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -105,7 +105,7 @@ func TestLeadershipStaysIfLeadingMakesADiskSlow(t *testing.T) {
 			for i := range disks {
 				disks.set(i, 0)
 			}
-			disks.set(at, 2*slowWrite)
+			disks.set(at, 2*minSlowWriteLatency)
 			c.writeFor(time.Second)
 		}
 		if c.term() != term+2 {

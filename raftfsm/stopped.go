@@ -69,20 +69,20 @@ func ReadSnapshot(r io.Reader) (*Saved, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Saved{summarize(a), a}, nil
+	return &Saved{summarizeState(a), a}, nil
 }
 
-// Lost returns an empty state with the given cluster id, for rebuilding a cluster whose data is
-// lost.
-func Lost(clusterID uint64) *Saved {
+// EmptyState returns an empty state with the given cluster id, for rebuilding a cluster whose data
+// is lost.
+func EmptyState(clusterID uint64) *Saved {
 	a := &checkpoint.State{View: machine.Lost(clusterID)}
-	return &Saved{summarize(a), a}
+	return &Saved{summarizeState(a), a}
 }
 
 // Create restores a saved state as a new single-member cluster. The data folder must be absent or
 // empty. The caller sets Origin, KeepIDs and Adopters in opts.
 func (o Stopped) Create(from *Saved, opts machine.RestoreOptions) error {
-	if err := o.MustBeEmpty(); err != nil {
+	if err := o.CheckEmpty(); err != nil {
 		return err
 	}
 	// Stage the files in a subfolder. The data folder itself can't be replaced by a rename, because
@@ -93,18 +93,18 @@ func (o Stopped) Create(from *Saved, opts machine.RestoreOptions) error {
 		return err
 	}
 	defer func() { _ = claimed.Close() }() // releases the lock
-	if err := o.writeIncarnation(tempDir, from.state, opts); err != nil {
+	if err := o.writeRestoredDataDir(tempDir, from.state, opts); err != nil {
 		return errors.Join(err, os.RemoveAll(tempDir))
 	}
-	if err := o.MustBeEmpty(); err != nil { // a member was started there meanwhile
+	if err := o.CheckEmpty(); err != nil { // a member was started there meanwhile
 		return errors.Join(err, os.RemoveAll(tempDir))
 	}
-	return errors.Join(moveIn(o.DataDir, tempDir), disk.SyncDir(filepath.Dir(filepath.Clean(o.DataDir))))
+	return errors.Join(moveStagedFiles(o.DataDir, tempDir), disk.SyncDir(filepath.Dir(filepath.Clean(o.DataDir))))
 }
 
-// MustBeEmpty returns an error if the data folder is not empty. It ignores lost+found and the
+// CheckEmpty returns an error if the data folder is not empty. It ignores lost+found and the
 // staging folder of an interrupted restore.
-func (o Stopped) MustBeEmpty() error {
+func (o Stopped) CheckEmpty() error {
 	dir := o.DataDir
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -125,7 +125,7 @@ func (o Stopped) MustBeEmpty() error {
 
 // Replace is like Create, but for a member with data. It moves the old files to a subfolder and
 // returns the subfolder's path.
-func (o Stopped) Replace(from *Saved, opts machine.RestoreOptions) (kept string, err error) {
+func (o Stopped) Replace(from *Saved, opts machine.RestoreOptions) (backupDir string, err error) {
 	o.LogStore = from.LogStore
 	// Remove the temporary files of an interrupted Replace. That is safe, because they only exist
 	// before any original is moved.
@@ -133,11 +133,11 @@ func (o Stopped) Replace(from *Saved, opts machine.RestoreOptions) (kept string,
 	if err := os.RemoveAll(tempDir); err != nil {
 		return "", err
 	}
-	if err := o.writeIncarnation(tempDir, from.state, opts); err != nil {
+	if err := o.writeRestoredDataDir(tempDir, from.state, opts); err != nil {
 		return "", errors.Join(err, os.RemoveAll(tempDir))
 	}
-	kept = filepath.Join(o.DataDir, "before-recovery-"+time.Now().UTC().Format("20060102T150405Z"))
-	return kept, swapFiles(o.DataDir, tempDir, kept)
+	backupDir = filepath.Join(o.DataDir, "before-recovery-"+time.Now().UTC().Format("20060102T150405Z"))
+	return backupDir, swapFiles(o.DataDir, tempDir, backupDir)
 }
 
 // logKind returns the log format of the member. It returns an error if the folder doesn't belong to
@@ -157,7 +157,7 @@ func (o Stopped) logKind() (logstore.Kind, error) {
 }
 
 // withStorage opens the member's files, calls fn, and closes them.
-func (o Stopped) withStorage(do func(*storage) error) (err error) {
+func (o Stopped) withStorage(fn func(*storage) error) (err error) {
 	cfg := Config{MemberID: o.MemberID, DataDir: o.DataDir, Appliers: o.Appliers, LogStore: o.LogStore, Member: &storagepb.MemberRecord{RaftAddr: o.RaftAddr}}
 	cfg.setDefaults()
 	cfg.Timing.FlushBytes = math.MaxInt / 2 // disable backpressure, because no checkpoints are written offline
@@ -167,7 +167,7 @@ func (o Stopped) withStorage(do func(*storage) error) (err error) {
 	if err := st.open(); err != nil {
 		return err
 	}
-	return do(st)
+	return fn(st)
 }
 
 // Read returns the member's state after replaying its whole log. It raises the state's index and
@@ -206,7 +206,7 @@ func (st *storage) replay() (a *checkpoint.State, found Found, err error) {
 		return nil, found, err
 	}
 	a = st.fsm.Applied.Load()
-	found = summarize(a)
+	found = summarizeState(a)
 	found.LastAt, found.Replayed = entry.AppendedAt, max(last, from)-from
 	term, err := st.store.GetUint64(logstore.KeyCurrentTerm)
 	if err != nil {
@@ -231,7 +231,7 @@ func (st *storage) replayEntry(index uint64, entry *raft.Log) error {
 	return nil
 }
 
-func summarize(a *checkpoint.State) Found {
+func summarizeState(a *checkpoint.State) Found {
 	pos, cluster := a.View.Position(), machine.Cluster(a.View)
 	found := Found{
 		ClusterID: cluster.GetClusterId(), Generation: cluster.GetGeneration(),
@@ -247,9 +247,9 @@ func summarize(a *checkpoint.State) Found {
 	return found
 }
 
-// writeIncarnation writes the files of a restored single-member cluster to dir. It fills in the new
-// incarnation id, the member, the former voters and the time in opts.
-func (o Stopped) writeIncarnation(dir string, from *checkpoint.State, opts machine.RestoreOptions) error {
+// writeRestoredDataDir writes the files of a restored single-member cluster to dir. It fills in the
+// new incarnation id, the member, the former voters and the time in opts.
+func (o Stopped) writeRestoredDataDir(dir string, from *checkpoint.State, opts machine.RestoreOptions) error {
 	opts.Incarnation, opts.Member = randomID(), o.MemberID
 	for _, s := range from.Configuration.Servers {
 		if isVoter(s) {
@@ -276,10 +276,10 @@ func (o Stopped) writeIncarnation(dir string, from *checkpoint.State, opts machi
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	if err := checkpoint.Create(checkpoint.Path(dir), a, checkpoint.Unwatched); err != nil {
+	if err := checkpoint.Create(checkpoint.Path(dir), a, checkpoint.CallWithoutTimeout); err != nil {
 		return err
 	}
-	if err := o.writeTerm(dir, pos.Term); err != nil {
+	if err := o.createEmptyLog(dir, pos.Term); err != nil {
 		return err
 	}
 	file, err := openMemberFile(dir)
@@ -290,8 +290,8 @@ func (o Stopped) writeIncarnation(dir string, from *checkpoint.State, opts machi
 	return errors.Join(file.save(), disk.SyncDir(filepath.Dir(dir)))
 }
 
-// writeTerm creates an empty log in dir, with term as raft's current term.
-func (o Stopped) writeTerm(dir string, term uint64) error {
+// createEmptyLog creates an empty log in dir, with term as raft's current term.
+func (o Stopped) createEmptyLog(dir string, term uint64) error {
 	store, err := logstore.Open(dir, logstore.Config{Kind: cmp.Or(o.LogStore, logstore.Bolt), Fail: func(error) {}, Logger: hclog.NewNullLogger()})
 	if err != nil {
 		return err

@@ -66,10 +66,10 @@ func (st *storage) loggedConfigurations() ([]raft.Configuration, error) {
 }
 
 // addressesOf returns the distinct addresses of member id in configs, other than excludedAddr.
-func addressesOf(known []raft.Configuration, id, except string) []string {
+func addressesOf(configs []raft.Configuration, id, excludedAddr string) []string {
 	var addrs []string
-	for _, c := range known {
-		if s, found := findServer(c, id); found && string(s.Address) != except && !slices.Contains(addrs, string(s.Address)) {
+	for _, c := range configs {
+		if s, found := findServer(c, id); found && string(s.Address) != excludedAddr && !slices.Contains(addrs, string(s.Address)) {
 			addrs = append(addrs, string(s.Address))
 		}
 	}

@@ -32,7 +32,7 @@ type storage struct {
 	fsm   *fsm.FSM
 	// lastWrite is the latest write of entries to the disk.
 	lastWrite atomic.Pointer[logstore.Write]
-	writes    writeTimer
+	writes    writeLatencyTracker
 }
 
 // newStorage returns the storage of a running member. It opens no file yet.
@@ -51,7 +51,7 @@ func (st *storage) open() error {
 	if err := checkFileTypes(st.cfg.DataDir); err != nil {
 		return err
 	}
-	if err := removeLeftovers(st.cfg.DataDir); err != nil {
+	if err := removeTempFiles(st.cfg.DataDir); err != nil {
 		return err
 	}
 	if err := st.readMemberFile(); err != nil {
@@ -151,10 +151,10 @@ func exists(path string) (bool, error) {
 	return err == nil, err
 }
 
-// claimLog returns an error if the log's nonce differs from the nonce in member.json. Such a log
-// comes from another data folder and holds the wrong votes. If member.json was lost and recreated,
-// it adopts the log's nonce.
-func (st *storage) claimLog() error {
+// checkLogOwner returns an error if the log's nonce differs from the nonce in member.json. Such a
+// log comes from another data folder and holds the wrong votes. If member.json was lost and
+// recreated, it adopts the log's nonce.
+func (st *storage) checkLogOwner() error {
 	owner, err := st.store.Claim(st.file.Nonce)
 	switch {
 	case err != nil || owner == st.file.Nonce:

@@ -19,8 +19,8 @@ import (
 // not reached are zero.
 type writeStages struct {
 	entry fsm.EntryTimes
-	// begun is when the entry was submitted to raft.
-	begun time.Time
+	// submittedAt is when the entry was submitted to raft.
+	submittedAt time.Time
 	// write is the timing of the local disk write. It is zero if a later write had already replaced
 	// that measurement.
 	write logstore.Write
@@ -42,7 +42,7 @@ func (n *Node) proposeTraced(ctx context.Context, proposal *state.Proposal) (res
 	if b == nil {
 		return state.Result{}, err
 	}
-	for _, stage := range b.stages.since(proposed) {
+	for _, stage := range b.stages.traceStages(proposed) {
 		if stage.from.IsZero() || stage.to.IsZero() {
 			continue
 		}
@@ -57,19 +57,19 @@ func (n *Node) proposeTraced(ctx context.Context, proposal *state.Proposal) (res
 	return b.outcome.Result(position)
 }
 
-// stage is a named time interval of a write, which becomes a trace span.
-type stage struct {
+// traceStage is a named time interval of a write, which becomes a trace span.
+type traceStage struct {
 	name     string
 	from, to time.Time
 }
 
-// since returns the stages of a write that was proposed at the given time. The local disk write
-// overlaps with replication.
-func (s *writeStages) since(proposed time.Time) []stage {
-	return []stage{
-		{"raft.wait", proposed, s.begun},
+// traceStages returns the stages of a write that was proposed at the given time. The local disk
+// write overlaps with replication.
+func (s *writeStages) traceStages(proposed time.Time) []traceStage {
+	return []traceStage{
+		{"raft.wait", proposed, s.submittedAt},
 		{"raft.log_write", s.write.Began, s.write.Began.Add(s.write.Took)},
-		{"raft.replicate", s.begun, s.entry.Committed},
+		{"raft.replicate", s.submittedAt, s.entry.Committed},
 		{"raft.execute", s.entry.Executing, s.entry.Executed},
 	}
 }

@@ -25,13 +25,13 @@ type leaderTransfer struct {
 	timing   Timing
 	log      *slog.Logger
 	applied  *fsm.Applied
-	writes   *writeTimer
+	writes   *writeLatencyTracker
 	life     *lifecycle
 	group    *raftGroup
 	peers    *peerClient
 	monitor  *memberMonitor
 	leader   *leaderState
-	steering *steering
+	steering *leaderSteering
 }
 
 // handOver transfers the leadership to member id, or to the best voter if id is empty. It returns
@@ -59,10 +59,10 @@ func (lt *leaderTransfer) toMember(ctx context.Context, c *membershipTx, id stri
 		return missing
 	case !isVoter(s):
 		return metasrv.ErrNotTransferred.With("member %s does not vote. Promote it first", id)
-	case lt.peers.askHistory(ctx, string(s.Address)).GetMemberId() != id:
+	case lt.peers.fetchClusterInfo(ctx, string(s.Address)).GetMemberId() != id:
 		return metasrv.ErrNotTransferred.With("member %s does not answer at %s", id, s.Address)
 	}
-	if err := lt.try(ctx, s); err != nil {
+	if err := lt.transferWhenReady(ctx, s); err != nil {
 		return lt.errNotTransferred(err)
 	}
 	return nil

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// transferSlack is the grace period, beyond two election timeouts, before a leadership transfer
-	// counts as stuck.
-	transferSlack = 5 * time.Second
+	// transferGracePeriod is the grace period, beyond two election timeouts, before a leadership
+	// transfer counts as stuck.
+	transferGracePeriod = 5 * time.Second
 	// guardPollInterval is how often transferGuard checks whether a leadership transfer still
 	// blocks writes.
 	guardPollInterval = 100 * time.Millisecond
@@ -36,12 +36,12 @@ type transferGuard struct {
 }
 
 func newTransferGuard(election time.Duration, propose func() <-chan error, fail func(error)) *transferGuard {
-	return &transferGuard{limit: 2*election + transferSlack, propose: propose, fail: fail, wake: make(chan struct{}, 1)}
+	return &transferGuard{limit: 2*election + transferGracePeriod, propose: propose, fail: fail, wake: make(chan struct{}, 1)}
 }
 
-// record tracks how long raft has been returning ErrLeadershipTransferInProgress. err is the result
-// of a proposal.
-func (g *transferGuard) record(err error, now time.Time) {
+// recordProposalResult tracks how long raft has been returning ErrLeadershipTransferInProgress. err
+// is the result of a proposal.
+func (g *transferGuard) recordProposalResult(err error, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
@@ -79,9 +79,9 @@ func (g *transferGuard) run(ctx context.Context) {
 		sleep(ctx, guardPollInterval)
 		select {
 		case err := <-g.propose():
-			g.record(err, time.Now())
+			g.recordProposalResult(err, time.Now())
 		case <-time.After(guardPollInterval): // raft has accepted the entry and is writing it
-			g.record(nil, time.Now())
+			g.recordProposalResult(nil, time.Now())
 		case <-ctx.Done():
 			return
 		}

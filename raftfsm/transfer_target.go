@@ -25,25 +25,25 @@ import (
 // it stores entries quickly. Writes continue until then.
 
 const (
-	// readyTimeout is how long the target of a leadership transfer may take to catch up.
-	readyTimeout = 3 * time.Second
-	// readyPollInterval is how often the leader checks whether the transfer target has caught up.
-	readyPollInterval = 2 * time.Millisecond
+	// targetCatchUpTimeout is how long the target of a leadership transfer may take to catch up.
+	targetCatchUpTimeout = 3 * time.Second
+	// targetPollInterval is how often the leader checks whether the transfer target has caught up.
+	targetPollInterval = 2 * time.Millisecond
 )
 
 // toBestVoter tries to transfer the leadership to each possible successor, best first, until a
 // transfer succeeds.
 func (lt *leaderTransfer) toBestVoter(ctx context.Context) error {
 	voters := lt.group.voters()
-	if others, _ := othersToAsk(voters, lt.id); len(others) == 0 {
+	if others, _ := otherVotersForQuorum(voters, lt.id); len(others) == 0 {
 		return metasrv.ErrNotTransferred.With("member %s is the only voter, so nobody can take over the metasrv leadership", lt.id)
 	}
 	bounded, cancel := context.WithTimeout(ctx, lt.timing.PeerTimeout/4)
-	responses := lt.peers.askMembers(bounded, voters, true)
+	responses := lt.peers.fetchStatuses(bounded, voters, true)
 	cancel()
 	var failures []string
 	for _, s := range lt.successors(voters, responses) {
-		err := lt.try(ctx, s)
+		err := lt.transferWhenReady(ctx, s)
 		if err == nil {
 			return nil
 		}
@@ -92,15 +92,15 @@ func (lt *leaderTransfer) penalty(id raft.ServerID, resp *peerpb.TermResponse) i
 		return 3
 	case priorityOf(r) == 0:
 		return 2
-	case r.GetYielded(), lt.steering.slowDisk(id) > 0:
+	case r.GetYielded(), lt.steering.slowDiskLatency(id) > 0:
 		return 1
 	}
 	return 0
 }
 
-// try transfers the leadership to the given server once that server has caught up. It also returns
-// nil if this member has lost the leadership meanwhile.
-func (lt *leaderTransfer) try(ctx context.Context, to raft.Server) error {
+// transferWhenReady transfers the leadership to the given server once that server has caught up. It
+// also returns nil if this member has lost the leadership meanwhile.
+func (lt *leaderTransfer) transferWhenReady(ctx context.Context, to raft.Server) error {
 	err := lt.awaitReady(ctx, to.ID)
 	if err == nil {
 		err = lt.life.awaitFuture(ctx, lt.group.raft.LeadershipTransferToServer(to.ID, to.Address))
@@ -129,7 +129,7 @@ func (lt *leaderTransfer) awaitReady(ctx context.Context, id raft.ServerID) erro
 			return fmt.Errorf("member %s needs more than %s to store entries, so it can't take over. Check its disk and network, or choose another member", id, limit)
 		case p.Stored.Last >= goal && (shown || !writable):
 			return nil
-		case time.Since(began) > readyTimeout+2*lt.writes.latest().longest(): // allow for a slow local disk
+		case time.Since(began) > targetCatchUpTimeout+2*lt.writes.latest().longest(): // allow for a slow local disk
 			return fmt.Errorf("member %s has stored only entry %d of %d. Try again when it has caught up", id, p.Stored.Last, goal)
 		}
 		select {
@@ -143,7 +143,7 @@ func (lt *leaderTransfer) awaitReady(ctx context.Context, id raft.ServerID) erro
 			} else if err != nil {
 				return err
 			}
-		case <-time.After(readyPollInterval):
+		case <-time.After(targetPollInterval):
 		case <-ctx.Done():
 			return fmt.Errorf("member %s has not stored the log yet: %w", id, context.Cause(ctx))
 		}

@@ -164,7 +164,7 @@ func TestTransferThatDoesNotEnd(t *testing.T) {
 				go g.run(ctx)
 				for range 3 {
 					end.Store(time.Now().Add(test.transfer).UnixNano())
-					g.record(raft.ErrLeadershipTransferInProgress, time.Now())
+					g.recordProposalResult(raft.ErrLeadershipTransferInProgress, time.Now())
 					time.Sleep(time.Minute)
 					if ended := failure.Load() != nil; ended != test.ends {
 						t.Fatalf("the member ends: %v, want %v", ended, test.ends)

@@ -47,7 +47,7 @@ func (vg *versionGate) checkProposal(p *state.Proposal) error {
 	case since <= current:
 		return nil
 	}
-	below, silent := vg.membersBelow(since)
+	below, silent := vg.membersBelowVersion(since)
 	if len(below) == 0 {
 		return metasrv.ErrNotReady.With("%s needs cluster version %d. The cluster has version %d, and will rise to the needed version%s", kind, since, current, silent)
 	}
@@ -55,9 +55,9 @@ func (vg *versionGate) checkProposal(p *state.Proposal) error {
 		"that knows it. Upgrade %s", kind, since, current, strings.Join(below, ", "))
 }
 
-// membersBelow describes the members that don't support version. unpublishedSuffix is a suffix for
-// an error message, and lists the members that have not published their version yet.
-func (vg *versionGate) membersBelow(version uint32) (below []string, silent string) {
+// membersBelowVersion describes the members that don't support version. unpublishedSuffix is a
+// suffix for an error message, and lists the members that have not published their version yet.
+func (vg *versionGate) membersBelowVersion(version uint32) (below []string, unpublishedSuffix string) {
 	var names []string
 	for _, server := range vg.group.configuration().Servers {
 		record, published := vg.group.publishedMember(string(server.ID))
@@ -69,9 +69,9 @@ func (vg *versionGate) membersBelow(version uint32) (below []string, silent stri
 		}
 	}
 	if len(names) > 0 {
-		silent = " as soon as member " + strings.Join(names, ", ") + " has told its version"
+		unpublishedSuffix = " as soon as member " + strings.Join(names, ", ") + " has told its version"
 	}
-	return below, silent
+	return below, unpublishedSuffix
 }
 
 // checkVersion returns an error if this build is too old for the given cluster version.

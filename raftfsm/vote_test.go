@@ -26,7 +26,7 @@ func TestRestartedMemberIsAskedForItsVote(t *testing.T) {
 		time.Sleep(time.Second)
 		to := c.servers[restarted]
 		err := leader.group.trans.RequestPreVote(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr),
-			&raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raftProtocol, ID: []byte(leader.cfg.MemberID)}}, &raft.RequestPreVoteResponse{})
+			&raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raftProtocolVersion, ID: []byte(leader.cfg.MemberID)}}, &raft.RequestPreVoteResponse{})
 		if err != nil {
 			t.Errorf("the member was not asked: %v", err)
 		}

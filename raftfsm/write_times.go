@@ -11,30 +11,32 @@ import (
 const (
 	// writeSamples is the number of recent log writes by which a disk's speed is judged.
 	writeSamples = 3
-	// A disk is slow if each sampled write took at least slowWrite, and at least slowFactor times
-	// as long as on the other voters.
-	slowWrite  = 100 * time.Millisecond
-	slowFactor = 4
+	// A disk is slow if each sampled write took at least minSlowWriteLatency, and at least
+	// slowWriteFactor times as long as on the other voters.
+	minSlowWriteLatency = 100 * time.Millisecond
+	slowWriteFactor     = 4
 	// writeSampleBytes is the size to which the latency of larger writes is normalized. Otherwise a
 	// member that catches up with large writes would appear slow.
 	writeSampleBytes = 1 << 20
 )
 
-// writeTimes holds the latencies of the most recent log writes, oldest first. It is immutable.
-type writeTimes []time.Duration
+// writeLatencies holds the latencies of the most recent log writes, oldest first. It is immutable.
+type writeLatencies []time.Duration
 
-// writeTimer records the latencies of this member's recent log writes. It needs no lock, because
-// log writes never overlap.
-type writeTimer struct{ times atomic.Pointer[writeTimes] }
+// writeLatencyTracker records the latencies of this member's recent log writes. It needs no lock,
+// because log writes never overlap.
+type writeLatencyTracker struct {
+	times atomic.Pointer[writeLatencies]
+}
 
-func (t *writeTimer) record(w logstore.Write) {
+func (t *writeLatencyTracker) record(w logstore.Write) {
 	took := time.Duration(float64(w.Took) / max(1, float64(w.Bytes)/writeSampleBytes))
 	before := t.latest()
 	times := append(slices.Clone(before[max(0, len(before)+1-writeSamples):]), took)
 	t.times.Store(&times)
 }
 
-func (t *writeTimer) latest() writeTimes {
+func (t *writeLatencyTracker) latest() writeLatencies {
 	if times := t.times.Load(); times != nil {
 		return *times
 	}
@@ -42,17 +44,19 @@ func (t *writeTimer) latest() writeTimes {
 }
 
 // longest returns the highest latency, or 0 if there are no samples.
-func (times writeTimes) longest() time.Duration { return slices.Max(append(writeTimes{0}, times...)) }
+func (times writeLatencies) longest() time.Duration {
+	return slices.Max(append(writeLatencies{0}, times...))
+}
 
 // median returns the median time. times must not be empty.
-func (times writeTimes) median() time.Duration {
+func (times writeLatencies) median() time.Duration {
 	return slices.Sorted(slices.Values(times))[len(times)/2]
 }
 
 // isSlow reports whether the write latency took is much higher than on the other voters. The
 // baseline is the latency at which those voters could commit: the slowest median in their fastest
 // quorum.
-func isSlow(took time.Duration, others []writeTimes, majority int) bool {
+func isSlow(took time.Duration, others []writeLatencies, majority int) bool {
 	var medians []time.Duration
 	for _, times := range others {
 		if len(times) > 0 {
@@ -60,5 +64,5 @@ func isSlow(took time.Duration, others []writeTimes, majority int) bool {
 		}
 	}
 	slices.Sort(medians)
-	return took >= slowWrite && len(medians) >= majority && took >= slowFactor*medians[majority-1]
+	return took >= minSlowWriteLatency && len(medians) >= majority && took >= slowWriteFactor*medians[majority-1]
 }

@@ -71,7 +71,7 @@ type Config struct {
 	ClientCertAuth, PeerClientCertAuth bool
 	// PeerAllowed is the allowlist of names in peer certificates. If it is empty and the local peer
 	// certificate has the role "member", peers must have that role too.
-	PeerAllowed peernet.Allowed
+	PeerAllowed peernet.CertAllowlist
 	// AllowPlaintext accepts plaintext connections in addition to TLS, for a rolling migration to
 	// TLS.
 	AllowPlaintext bool

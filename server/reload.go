@@ -38,7 +38,7 @@ func reloadLimits(s *Server, next *Config) { s.pipeline.Limiter.SetLimits(admit.
 
 func reloadPeerAllowlist(s *Server, next *Config) {
 	if network, ok := s.cfg.Network.(*peernet.TLS); ok {
-		network.Allow(next.PeerAllowed)
+		network.SetAllowlist(next.PeerAllowed)
 	}
 }
 

@@ -108,7 +108,7 @@ func (c *Config) peerNetwork(plain peernet.Network) (peernet.Network, error) {
 		return nil, flagError("peer-cert-file", "%v", err)
 	}
 	encrypted := &peernet.TLS{Network: plain, Certs: store, AllowPlaintext: c.AllowPlaintext, Logger: c.Logger}
-	encrypted.Allow(c.PeerAllowed)
+	encrypted.SetAllowlist(c.PeerAllowed)
 	return encrypted, nil
 }
 

@@ -14,22 +14,22 @@ import (
 )
 
 const (
-	magic       = 0xED0CDAED
-	version     = 2
-	metaSize    = 64
-	pageHead    = 16
-	elementSize = 16
-	bucketSize  = 16
-	maxDepth    = 64
-	leafFlag    = 2
-	nodeFlag    = 1
-	freeFlag    = 0x10
-	noFreelist  = 1<<64 - 1
-	firstTx     = 2 // id of the first transaction after the file's creation
-	isBucket    = 1
-	minPage     = 1 << 10
-	maxPage     = 1 << 24
-	metaStart   = pageHead
+	magic          = 0xED0CDAED
+	version        = 2
+	metaSize       = 64
+	pageHeaderSize = 16
+	elementSize    = 16
+	bucketSize     = 16
+	maxDepth       = 64
+	leafFlag       = 2
+	branchFlag     = 1
+	freelistFlag   = 0x10
+	noFreelist     = 1<<64 - 1
+	firstTxID      = 2 // id of the first transaction after the file's creation
+	bucketFlag     = 1
+	minPageSize    = 1 << 10
+	maxPageSize    = 1 << 24
+	metaStart      = pageHeaderSize
 )
 
 // Check returns disk.ErrDamaged if path is not a valid bbolt file. Every reachable page must lie
@@ -87,7 +87,7 @@ func isUnfinished(data []byte) bool {
 		if at >= 2*size { // only the first two pages are meta pages
 			continue
 		}
-		if m, err := metaAt(data, at); err != nil || m.sequence >= firstTx {
+		if m, err := metaAt(data, at); err != nil || m.txID >= firstTxID {
 			return false
 		}
 	}
@@ -96,8 +96,8 @@ func isUnfinished(data []byte) bool {
 
 // meta is the content of a meta page.
 type meta struct {
-	pageSize                        uint64
-	root, freelist, pages, sequence uint64
+	pageSize                    uint64
+	root, freelist, pages, txID uint64
 }
 
 // checker validates the page structure of a bbolt file.
@@ -116,8 +116,8 @@ func (c *checker) run(buckets []string) error {
 	}
 	c.visited = make([]uint64, c.pages/64+1)
 	if c.freelist != noFreelist {
-		_, flags, _, err := c.page(c.freelist)
-		if err == nil && flags != freeFlag {
+		_, flags, _, err := c.visitPage(c.freelist)
+		if err == nil && flags != freelistFlag {
 			err = fmt.Errorf("its type is %x", flags)
 		}
 		if err != nil {
@@ -125,11 +125,11 @@ func (c *checker) run(buckets []string) error {
 		}
 	}
 	var names []string
-	if err := c.bucket(c.root, 0, &names); err != nil {
+	if err := c.checkBucket(c.root, 0, &names); err != nil {
 		return err
 	}
 	for _, name := range buckets {
-		if c.sequence >= firstTx && !slices.Contains(names, name) {
+		if c.txID >= firstTxID && !slices.Contains(names, name) {
 			return fmt.Errorf("its bucket %q is missing", name)
 		}
 	}
@@ -140,7 +140,7 @@ func (c *checker) run(buckets []string) error {
 // bbolt would fall back to the other and could silently lose the last transaction. A power cut
 // can't cause such damage, since each meta page lies within one sector.
 func (c *checker) findMeta() error {
-	for size := uint64(minPage); size <= maxPage && 2*size <= uint64(len(c.data)); size *= 2 {
+	for size := uint64(minPageSize); size <= maxPageSize && 2*size <= uint64(len(c.data)); size *= 2 {
 		first, err0 := metaAt(c.data, 0)
 		second, err1 := metaAt(c.data, size)
 		if err0 == nil && first.pageSize != size || err1 == nil && second.pageSize != size || err0 != nil && err1 != nil {
@@ -150,7 +150,7 @@ func (c *checker) findMeta() error {
 			return fmt.Errorf("one of its two meta pages can't be read (%w), and that page may be the newer one", err)
 		}
 		c.meta = first
-		if second.sequence > first.sequence {
+		if second.txID > first.txID {
 			c.meta = second
 		}
 		return nil
@@ -172,12 +172,12 @@ func metaAt(data []byte, page uint64) (meta, error) {
 	case u64(56) != sum.Sum64():
 		return meta{}, fmt.Errorf("the page at byte %d has a wrong checksum", page)
 	}
-	return meta{pageSize: u32(8), root: u64(16), freelist: u64(32), pages: u64(40), sequence: u64(48)}, nil
+	return meta{pageSize: u32(8), root: u64(16), freelist: u64(32), pages: u64(40), txID: u64(48)}, nil
 }
 
-// page returns the bytes of page id including its overflow pages, its type flags, and its element
-// count. It fails if the page was already visited.
-func (c *checker) page(id uint64) (data []byte, flags, count int, err error) {
+// visitPage returns the bytes of page id including its overflow pages, its type flags, and its
+// element count. It fails if the page was already visited.
+func (c *checker) visitPage(id uint64) (data []byte, flags, count int, err error) {
 	if id < 2 || id >= c.pages {
 		return nil, 0, 0, fmt.Errorf("page %d is outside the file of %d pages", id, c.pages)
 	}
@@ -199,38 +199,38 @@ func (c *checker) page(id uint64) (data []byte, flags, count int, err error) {
 	return data[:(overflow+1)*c.pageSize], flags, count, nil
 }
 
-// bucket checks the pages of a bucket. It adds the names of inner buckets to names, unless names is
-// nil.
-func (c *checker) bucket(root uint64, depth int, names *[]string) error {
-	return c.tree(root, nil, nil, depth, names)
+// checkBucket checks the pages of a bucket. It adds the names of inner buckets to names, unless
+// names is nil.
+func (c *checker) checkBucket(root uint64, depth int, names *[]string) error {
+	return c.checkSubtree(root, nil, nil, depth, names)
 }
 
-// tree checks the subtree rooted at page id. Its keys must be in [low, high). A nil bound means no
-// limit.
-func (c *checker) tree(id uint64, low, high []byte, depth int, names *[]string) error {
+// checkSubtree checks the subtree rooted at page id. Its keys must be in [low, high). A nil bound
+// means no limit.
+func (c *checker) checkSubtree(id uint64, low, high []byte, depth int, names *[]string) error {
 	if depth > maxDepth {
 		return fmt.Errorf("page %d is %d levels below the root, which is too deep", id, depth)
 	}
-	data, flags, count, err := c.page(id)
+	data, flags, count, err := c.visitPage(id)
 	if err != nil {
 		return err
 	}
 	switch flags {
 	case leafFlag:
-		return c.leaf(id, data, count, low, high, depth, names)
-	case nodeFlag:
-		return c.node(id, data, count, low, high, depth, names)
+		return c.checkLeaf(id, data, count, low, high, depth, names)
+	case branchFlag:
+		return c.checkBranch(id, data, count, low, high, depth, names)
 	}
 	return fmt.Errorf("page %d has the unknown type %x", id, flags)
 }
 
-func (c *checker) node(id uint64, data []byte, count int, low, high []byte, depth int, names *[]string) error {
-	if count == 0 || pageHead+count*elementSize > len(data) {
+func (c *checker) checkBranch(id uint64, data []byte, count int, low, high []byte, depth int, names *[]string) error {
+	if count == 0 || pageHeaderSize+count*elementSize > len(data) {
 		return fmt.Errorf("page %d can't have %d elements", id, count)
 	}
 	keys, children := make([][]byte, count), make([]uint64, count)
 	for i := range count {
-		at := pageHead + i*elementSize
+		at := pageHeaderSize + i*elementSize
 		e := data[at:]
 		key, err := slicePage(data, at, binary.NativeEndian.Uint32(e), binary.NativeEndian.Uint32(e[4:]))
 		if err == nil {
@@ -246,19 +246,19 @@ func (c *checker) node(id uint64, data []byte, count int, low, high []byte, dept
 		if i+1 < count {
 			end = keys[i+1]
 		}
-		if err := c.tree(child, keys[i], end, depth+1, names); err != nil {
+		if err := c.checkSubtree(child, keys[i], end, depth+1, names); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *checker) leaf(id uint64, data []byte, count int, low, high []byte, depth int, names *[]string) error {
-	if pageHead+count*elementSize > len(data) {
+func (c *checker) checkLeaf(id uint64, data []byte, count int, low, high []byte, depth int, names *[]string) error {
+	if pageHeaderSize+count*elementSize > len(data) {
 		return fmt.Errorf("page %d can't have %d elements", id, count)
 	}
 	for i := range count {
-		at := pageHead + i*elementSize
+		at := pageHeaderSize + i*elementSize
 		e := data[at:]
 		flags, pos := binary.NativeEndian.Uint32(e), binary.NativeEndian.Uint32(e[4:])
 		keySize, valueSize := binary.NativeEndian.Uint32(e[8:]), binary.NativeEndian.Uint32(e[12:])
@@ -271,7 +271,7 @@ func (c *checker) leaf(id uint64, data []byte, count int, low, high []byte, dept
 			value, err = slicePage(data, at+int(pos)+int(keySize), 0, valueSize)
 		}
 		if err == nil {
-			err = c.element(flags, key, value, depth, names)
+			err = c.checkLeafElement(flags, key, value, depth, names)
 		}
 		if err != nil {
 			return fmt.Errorf("element %d of page %d: %w", i, id, err)
@@ -281,13 +281,13 @@ func (c *checker) leaf(id uint64, data []byte, count int, low, high []byte, dept
 	return nil
 }
 
-// element checks one element of a leaf page: a value, a bucket with its own pages, or an inline
-// bucket.
-func (c *checker) element(flags uint32, key, value []byte, depth int, names *[]string) error {
+// checkLeafElement checks one element of a leaf page: a value, a bucket with its own pages, or an
+// inline bucket.
+func (c *checker) checkLeafElement(flags uint32, key, value []byte, depth int, names *[]string) error {
 	switch {
 	case flags == 0:
 		return nil
-	case flags != isBucket:
+	case flags != bucketFlag:
 		return fmt.Errorf("it has the unknown type %x", flags)
 	case len(value) < bucketSize:
 		return fmt.Errorf("it is a bucket with only %d bytes", len(value))
@@ -296,13 +296,13 @@ func (c *checker) element(flags uint32, key, value []byte, depth int, names *[]s
 	}
 	root := binary.NativeEndian.Uint64(value)
 	if root != 0 {
-		return c.bucket(root, depth+1, nil)
+		return c.checkBucket(root, depth+1, nil)
 	}
 	inner := value[bucketSize:]
-	if len(inner) < pageHead || binary.NativeEndian.Uint64(inner) != 0 || binary.NativeEndian.Uint16(inner[8:]) != leafFlag {
+	if len(inner) < pageHeaderSize || binary.NativeEndian.Uint64(inner) != 0 || binary.NativeEndian.Uint16(inner[8:]) != leafFlag {
 		return errors.New("it is a bucket without a page")
 	}
-	return c.leaf(0, inner, int(binary.NativeEndian.Uint16(inner[10:])), nil, nil, depth+1, nil)
+	return c.checkLeaf(0, inner, int(binary.NativeEndian.Uint16(inner[10:])), nil, nil, depth+1, nil)
 }
 
 // slicePage returns size bytes of data, starting at offset from+pos. It fails if they extend beyond

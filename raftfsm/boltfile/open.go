@@ -16,9 +16,9 @@ import (
 // openTimeout limits the wait for a file that another process has locked.
 const openTimeout = time.Second
 
-// addressSpace is the virtual address space that is reserved for each file: 16 GB, or 1 MB on
+// initialMmapSize is the virtual address space that is reserved for each file: 16 GB, or 1 MB on
 // 32-bit platforms.
-const addressSpace = 1 << (20 + 14*(strconv.IntSize/64))
+const initialMmapSize = 1 << (20 + 14*(strconv.IntSize/64))
 
 // Options returns the options for a file that may become large.
 func Options() *bbolt.Options {
@@ -30,7 +30,7 @@ func Options() *bbolt.Options {
 		// Reserve a large mapping (address space, not memory), because growing it can take half of
 		// a flush. bbolt would wait for all open transactions and copy the current transaction's
 		// pages to the heap.
-		InitialMmapSize: addressSpace,
+		InitialMmapSize: initialMmapSize,
 	}
 }
 

@@ -30,8 +30,8 @@ const (
 const (
 	// MeasureInterval is the time between two measurements of the free space.
 	MeasureInterval = time.Second
-	// reserveDivisor sets the boundary between Low and Out: the level is Out below Space.floor /
-	// reserveDivisor free bytes.
+	// reserveDivisor sets the boundary between Low and Out: the level is Out below
+	// Space.minFreeBytes / reserveDivisor free bytes.
 	reserveDivisor = 8
 	// minRecoveryBytes is the free space needed to accept writes again after the file system has
 	// rejected one. It applies even if no minimum is configured.
@@ -42,8 +42,9 @@ const (
 // always reports the level Enough.
 type Space struct {
 	member, dir string
-	// floor is the free space in bytes below which client writes are refused. 0 means no limit.
-	floor atomic.Uint64
+	// minFreeBytes is the free space in bytes below which client writes are refused. 0 means no
+	// limit.
+	minFreeBytes atomic.Uint64
 	// Free returns the free space of a folder in bytes. Default FreeSpace.
 	Free func(dir string) (uint64, error)
 	log  *slog.Logger
@@ -54,9 +55,9 @@ type Space struct {
 	freeBytes atomic.Uint64
 
 	mu sync.Mutex
-	// refusedAt is when a write last failed for lack of space, or zero once space is available
+	// writeFailedAt is when a write last failed for lack of space, or zero once space is available
 	// again. Writes can fail although statfs shows free space, for example because of a quota.
-	refusedAt time.Time
+	writeFailedAt time.Time
 	// measureFailed is set if the last measurement failed.
 	measureFailed bool
 	// changed is closed and replaced when the level changes.
@@ -66,13 +67,13 @@ type Space struct {
 // NewSpace returns the Space for the data folder dir of a member.
 func NewSpace(member, dir string, floor uint64, log *slog.Logger) *Space {
 	d := &Space{member: member, dir: dir, Free: FreeSpace, log: log, changed: make(chan struct{})}
-	d.floor.Store(floor)
+	d.minFreeBytes.Store(floor)
 	return d
 }
 
 // SetFloor sets the free space in bytes below which client writes are refused. It takes effect at
 // the next measurement.
-func (d *Space) SetFloor(floor uint64) { d.floor.Store(floor) }
+func (d *Space) SetFloor(floor uint64) { d.minFreeBytes.Store(floor) }
 
 // FreeSpace returns the bytes available to unprivileged users on the file system of dir.
 func FreeSpace(dir string) (uint64, error) {
@@ -83,8 +84,8 @@ func FreeSpace(dir string) (uint64, error) {
 	return st.Bavail * uint64(st.Bsize), nil
 }
 
-// Same reports whether two paths are on the same file system.
-func Same(path, other string) (bool, error) {
+// SameFileSystem reports whether two paths are on the same file system.
+func SameFileSystem(path, other string) (bool, error) {
 	var a, b syscall.Stat_t
 	if err := errors.Join(syscall.Stat(path, &a), syscall.Stat(other, &b)); err != nil {
 		return false, fmt.Errorf("compare the disks of %s and %s: %w", path, other, err)
@@ -126,32 +127,32 @@ func (d *Space) Measure(now time.Time) {
 	}
 	d.measureFailed = false
 	d.freeBytes.Store(free)
-	floor := d.floor.Load()
+	floor := d.minFreeBytes.Load()
 	switch {
-	case free < floor/reserveDivisor, now.Sub(d.refusedAt) < MeasureInterval, free < minRecoveryBytes && !d.refusedAt.IsZero():
-		d.set(Out)
+	case free < floor/reserveDivisor, now.Sub(d.writeFailedAt) < MeasureInterval, free < minRecoveryBytes && !d.writeFailedAt.IsZero():
+		d.setLevel(Out)
 		return
 	case free < floor:
-		d.set(Low)
+		d.setLevel(Low)
 	default:
-		d.set(Enough)
+		d.setLevel(Enough)
 	}
-	d.refusedAt = time.Time{}
+	d.writeFailedAt = time.Time{}
 }
 
-// RanOut records that a write has failed for lack of space, and sets the level to Out.
-func (d *Space) RanOut() {
+// MarkFull records that a write has failed for lack of space, and sets the level to Out.
+func (d *Space) MarkFull() {
 	if d == nil {
 		return
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.refusedAt = time.Now()
-	d.set(Out)
+	d.writeFailedAt = time.Now()
+	d.setLevel(Out)
 }
 
-// set changes the level. The caller holds d.mu.
-func (d *Space) set(to Level) {
+// setLevel changes the level. The caller holds d.mu.
+func (d *Space) setLevel(to Level) {
 	was := Level(d.level.Swap(int32(to)))
 	if was == to {
 		return
@@ -163,7 +164,7 @@ func (d *Space) set(to Level) {
 		d.log.Info("the data folder has space again, so writes are accepted", "data_dir", d.dir, "free_bytes", d.freeBytes.Load())
 	case was == Enough:
 		d.log.Error("the disk of the data folder is full: writes are refused, but reads still work. Free some space; no restart is needed",
-			"data_dir", d.dir, "free_bytes", d.freeBytes.Load(), "min_free_bytes", d.floor.Load())
+			"data_dir", d.dir, "free_bytes", d.freeBytes.Load(), "min_free_bytes", d.minFreeBytes.Load())
 	}
 }
 
@@ -181,7 +182,7 @@ func (d *Space) FreeBytes() uint64 { return d.freeBytes.Load() }
 // Ample reports whether the free space exceeds the configured minimum by a safety margin. A metasrv
 // leader with that margin won't soon have to hand over for a full disk.
 func (d *Space) Ample() bool {
-	floor := d.floor.Load()
+	floor := d.minFreeBytes.Load()
 	return d.Level() == Enough && d.freeBytes.Load() >= floor+floor/reserveDivisor
 }
 
@@ -200,22 +201,22 @@ func (d *Space) Fits(bytes int64) bool {
 // Out reports whether the level is Out, at which all proposals are refused.
 func (d *Space) Out() bool { return d.Level() == Out }
 
-// Refusing returns ErrDiskFull while the file system itself refuses writes.
-func (d *Space) Refusing() error {
+// CheckWritable returns ErrDiskFull while the file system itself refuses writes.
+func (d *Space) CheckWritable() error {
 	if d == nil {
 		return nil
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.refusedAt.IsZero() {
+	if d.writeFailedAt.IsZero() {
 		return nil
 	}
 	return d.FullError()
 }
 
-// Full returns ErrDiskFull if the current level is at least the given level.
-func (d *Space) Full(from Level) error {
-	if d.Level() >= from {
+// CheckLevel returns ErrDiskFull if the current level is at least the given level.
+func (d *Space) CheckLevel(threshold Level) error {
+	if d.Level() >= threshold {
 		return d.FullError()
 	}
 	return nil
@@ -227,12 +228,12 @@ func (d *Space) FullError() *metasrv.Error {
 	if d == nil { // called during startup
 		return metasrv.ErrDiskFull.With("the disk of the data folder is full. Free some space there, then start the member again")
 	}
-	if free := d.freeBytes.Load(); free >= max(d.floor.Load(), minRecoveryBytes) {
+	if free := d.freeBytes.Load(); free >= max(d.minFreeBytes.Load(), minRecoveryBytes) {
 		return metasrv.ErrDiskFull.With("the disk of member %s is full: it refuses writes, although %s seems to have %d MiB left. "+
 			"Check for a quota, and free some space. Writes then work again without a restart", d.member, d.dir, free>>20)
 	}
 	return metasrv.ErrDiskFull.With("the disk of member %s is full: %s has %d MiB left, but %d MiB must stay free (--min-free-disk). "+
-		"Free some space. Writes then work again without a restart", d.member, d.dir, d.freeBytes.Load()>>20, d.floor.Load()>>20)
+		"Free some space. Writes then work again without a restart", d.member, d.dir, d.freeBytes.Load()>>20, d.minFreeBytes.Load()>>20)
 }
 
 // Await waits until the level is lower than Out. It returns false if stop is closed first.

@@ -19,14 +19,14 @@ func TestFullDiskWithoutAFloorStaysFull(t *testing.T) {
 	if d.Out() {
 		t.Error("without a floor it is full before a write was refused")
 	}
-	d.RanOut()
+	d.MarkFull()
 	d.Measure(time.Now().Add(time.Minute))
-	if !d.Out() || !errors.Is(d.Refusing(), metasrv.ErrDiskFull) {
+	if !d.Out() || !errors.Is(d.CheckWritable(), metasrv.ErrDiskFull) {
 		t.Error("it has space again without any free")
 	}
 	free = minRecoveryBytes
 	d.Measure(time.Now().Add(time.Minute))
-	if d.Out() || d.Refusing() != nil {
+	if d.Out() || d.CheckWritable() != nil {
 		t.Error("it is full although there is free space")
 	}
 }

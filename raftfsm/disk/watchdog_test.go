@@ -15,20 +15,20 @@ func TestWatchdogDoesNotCountPauses(t *testing.T) {
 		t.Errorf("failed after one tick: %v", failure)
 	}
 	call.End()
-	for range 2 * watchdogTicks {
+	for range 2 * ticksPerTimeout {
 		dog.tick()
 	}
 	if failure != nil {
 		t.Errorf("failed after the call had returned: %v", failure)
 	}
 	long := dog.Begin("the flush", time.Second)
-	for range watchdogTicks + 1 {
+	for range ticksPerTimeout + 1 {
 		dog.tick()
 	}
 	if failure != nil {
 		t.Errorf("a long call was not given its time: %v", failure)
 	}
-	for range watchdogTicks {
+	for range ticksPerTimeout {
 		dog.tick()
 	}
 	if failure == nil {

@@ -1,8 +1,8 @@
 package logstore
 
-// block marks raft's main goroutine as blocked on a disk write. The caller must call end after the
-// write.
-func (s *Store) block() (end func()) {
+// markBlocking marks raft's main goroutine as blocked on a disk write. The caller must call end
+// after the write.
+func (s *Store) markBlocking() (end func()) {
 	s.blocking.Store(true)
 	select {
 	case s.blocked <- struct{}{}:

@@ -41,7 +41,7 @@ func (c *Cache) GetLog(index uint64, log *raft.Log) error {
 func (c *Cache) get(index uint64, log *raft.Log) bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	cached := c.at(index)
+	cached := c.entryAt(index)
 	if cached == nil {
 		return false
 	}
@@ -49,8 +49,8 @@ func (c *Cache) get(index uint64, log *raft.Log) bool {
 	return true
 }
 
-// at returns the cached entry with the given index, or nil.
-func (c *Cache) at(index uint64) *raft.Log {
+// entryAt returns the cached entry with the given index, or nil.
+func (c *Cache) entryAt(index uint64) *raft.Log {
 	kept := c.recent[c.head:]
 	if len(kept) == 0 || index < kept[0].Index || index > kept[len(kept)-1].Index {
 		return nil
@@ -71,12 +71,12 @@ func (c *Cache) StoreLogs(logs []*raft.Log) error {
 	defer c.mu.Unlock()
 	for _, log := range logs {
 		if n := len(c.recent); n > 0 && c.recent[n-1].Index+1 != log.Index {
-			c.drop()
+			c.clearLocked()
 		}
 		// Store a copy, because raft's entry is part of a future, and a pointer would keep the
 		// future's results in memory.
 		c.recent = append(c.recent, *log)
-		c.bytes += logBytes(log)
+		c.bytes += entryMemoryBytes(log)
 	}
 	c.trim()
 	return nil
@@ -86,7 +86,7 @@ func (c *Cache) StoreLogs(logs []*raft.Log) error {
 // more than half of it is unused.
 func (c *Cache) trim() {
 	for c.bytes > c.limit && c.head < len(c.recent) {
-		c.bytes -= logBytes(&c.recent[c.head])
+		c.bytes -= entryMemoryBytes(&c.recent[c.head])
 		c.recent[c.head] = raft.Log{}
 		c.head++
 	}
@@ -100,22 +100,22 @@ func (c *Cache) trim() {
 // DeleteRange deletes the entries from first to last, which must be a prefix or a suffix of the
 // log.
 func (c *Cache) DeleteRange(first, last uint64) error {
-	c.forget(first, last)
+	c.clearIfOverlaps(first, last)
 	return c.LogStore.DeleteRange(first, last)
 }
 
-// forget empties the whole cache if it overlaps [first, last]. That is rare, because log compaction
-// usually deletes entries that are already evicted.
-func (c *Cache) forget(first, last uint64) {
+// clearIfOverlaps empties the whole cache if it overlaps [first, last]. That is rare, because log
+// compaction usually deletes entries that are already evicted.
+func (c *Cache) clearIfOverlaps(first, last uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if kept := c.recent[c.head:]; len(kept) > 0 && first <= kept[len(kept)-1].Index && last >= kept[0].Index {
-		c.drop()
+		c.clearLocked()
 	}
 }
 
 // Clear empties the cache.
-func (c *Cache) Clear() { c.forget(0, math.MaxUint64) }
+func (c *Cache) Clear() { c.clearIfOverlaps(0, math.MaxUint64) }
 
 // Size returns the number of entries in memory, and their size.
 func (c *Cache) Size() (entries, bytes int) {
@@ -124,7 +124,7 @@ func (c *Cache) Size() (entries, bytes int) {
 	return len(c.recent) - c.head, c.bytes
 }
 
-func (c *Cache) drop() { c.recent, c.head, c.bytes = nil, 0, 0 }
+func (c *Cache) clearLocked() { c.recent, c.head, c.bytes = nil, 0, 0 }
 
 // IsMonotonic implements raft.MonotonicLogStore.
 func (c *Cache) IsMonotonic() bool {
@@ -132,5 +132,5 @@ func (c *Cache) IsMonotonic() bool {
 	return ok && log.IsMonotonic()
 }
 
-// logBytes estimates the memory size of a log entry.
-func logBytes(log *raft.Log) int { return cap(log.Data) + cap(log.Extensions) + 128 }
+// entryMemoryBytes estimates the memory size of a log entry.
+func entryMemoryBytes(log *raft.Log) int { return cap(log.Data) + cap(log.Extensions) + 128 }

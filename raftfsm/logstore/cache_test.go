@@ -154,7 +154,7 @@ func TestLogCacheKeepsNothingButEntries(t *testing.T) {
 	if held.Value() != nil {
 		t.Error("the future of an entry is still in memory")
 	}
-	if got := c.at(1); got == nil || string(got.Data) != "x" {
+	if got := c.entryAt(1); got == nil || string(got.Data) != "x" {
 		t.Errorf("the cache has %v", got)
 	}
 }

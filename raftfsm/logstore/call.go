@@ -36,7 +36,7 @@ const (
 // hookedDB is a DB that runs its operations through a test hook.
 type hookedDB struct {
 	DB
-	disk func(call Call, do func() error) error
+	hook func(call Call, do func() error) error
 }
 
 // Hook returns a value for Config.Wrap that runs each log operation through the given function.
@@ -46,7 +46,7 @@ func Hook(disk func(call Call, do func() error) error) func(DB) DB {
 }
 
 func (l hookedDB) GetLog(index uint64, log *raft.Log) error {
-	return l.disk(Call{Kind: ReadEntry}, func() error { return l.DB.GetLog(index, log) })
+	return l.hook(Call{Kind: ReadEntry}, func() error { return l.DB.GetLog(index, log) })
 }
 
 func (l hookedDB) StoreLogs(logs []*raft.Log) error {
@@ -59,11 +59,11 @@ func (l hookedDB) StoreLogs(logs []*raft.Log) error {
 			call = min(call, WriteNoop)
 		}
 	}
-	return l.disk(Call{Kind: call, Entries: logs}, func() error { return l.DB.StoreLogs(logs) })
+	return l.hook(Call{Kind: call, Entries: logs}, func() error { return l.DB.StoreLogs(logs) })
 }
 
 func (l hookedDB) DeleteRange(first, last uint64) error {
-	return l.disk(Call{Kind: DropEntries, First: first, Last: last}, func() error { return l.DB.DeleteRange(first, last) })
+	return l.hook(Call{Kind: DropEntries, First: first, Last: last}, func() error { return l.DB.DeleteRange(first, last) })
 }
 
 func (l hookedDB) Set(key, value []byte) error {
@@ -71,5 +71,5 @@ func (l hookedDB) Set(key, value []byte) error {
 	if bytes.Equal(key, KeyCurrentTerm) {
 		call.Kind, call.Term = WriteTerm, binary.BigEndian.Uint64(value) // the term is the first 8 bytes, before the checksum
 	}
-	return l.disk(call, func() error { return l.DB.Set(key, value) })
+	return l.hook(call, func() error { return l.DB.Set(key, value) })
 }

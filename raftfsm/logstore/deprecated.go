@@ -21,3 +21,28 @@ func (p *Pins) Presses(id raft.ServerID) bool { return p.IsUrgent(id) }
 //
 // Deprecated: Use SetBootstrapping.
 func (s *Store) SetFounding(bootstrapping bool) { s.SetBootstrapping(bootstrapping) }
+
+// Before calls MaxDroppableIndex.
+//
+// Deprecated: Use MaxDroppableIndex.
+func (p *Pins) Before() uint64 { return p.MaxDroppableIndex() }
+
+// Kept calls StateIndexes.
+//
+// Deprecated: Use StateIndexes.
+func (s *Store) Kept() (flushed, applied uint64) { return s.StateIndexes() }
+
+// SetKept calls SetStateIndexesFunc.
+//
+// Deprecated: Use SetStateIndexesFunc.
+func (s *Store) SetKept(indexes func() (flushed, applied uint64)) { s.SetStateIndexesFunc(indexes) }
+
+// Durable calls CapToDurable.
+//
+// Deprecated: Use CapToDurable.
+func (s *Store) Durable(index uint64) uint64 { return s.CapToDurable(index) }
+
+// Refusing calls CheckWritable.
+//
+// Deprecated: Use CheckWritable.
+func (s *Store) Refusing() error { return s.CheckWritable() }

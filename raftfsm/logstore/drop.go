@@ -6,17 +6,17 @@ import (
 	"time"
 )
 
-// errRefused is returned by DeleteRange for entries that must stay in the log.
-var errRefused = errors.New("refused")
+// errDeleteRefused is returned by DeleteRange for entries that must stay in the log.
+var errDeleteRefused = errors.New("refused")
 
-// dropStep is the number of entries that log compaction deletes at a time. It is small because
-// deletion blocks appends. With raft-boltdb and 10 KB entries, one step takes under 0.1 s, whereas
-// 100,000 entries take 9 s.
-const dropStep = 1024
+// dropBatchEntries is the number of entries that log compaction deletes at a time. It is small
+// because deletion blocks appends. With raft-boltdb and 10 KB entries, one step takes under 0.1 s,
+// whereas 100,000 entries take 9 s.
+const dropBatchEntries = 1024
 
-// dropTimeout returns the extra time that the disk watchdog allows for deleting the given number of
-// entries.
-func dropTimeout(entries uint64) time.Duration {
+// extraDropTimeout returns the extra time that the disk watchdog allows for deleting the given
+// number of entries.
+func extraDropTimeout(entries uint64) time.Duration {
 	return time.Duration(entries) * time.Millisecond
 }
 
@@ -32,39 +32,39 @@ func (s *Store) DeleteRange(first, last uint64) error {
 		return err
 	}
 	if last < end {
-		return s.dropFront(first, last)
+		return s.dropPrefix(first, last)
 	}
-	_, applied := s.kept()
-	if s.reset.Load() && end > applied {
+	_, applied := s.stateIndexes()
+	if s.resetExpected.Load() && end > applied {
 		return s.failLogBeyondSnapshot(end, applied)
 	}
-	if !s.reset.Load() {
+	if !s.resetExpected.Load() {
 		if first <= applied {
 			// This may be a compaction whose range raft computed before a concurrent truncation, so
 			// that it covers the whole log. In that case, refuse without stopping the member.
 			if wasTruncated || s.truncated.Load() || s.truncations.Load() != truncations {
-				return fmt.Errorf("%w to drop the entries %d to %d: the entries of the metasrv leader are not stored after them yet", errRefused, first, last)
+				return fmt.Errorf("%w to drop the entries %d to %d: the entries of the metasrv leader are not stored after them yet", errDeleteRefused, first, last)
 			}
-			return s.failTruncatedApplied(first, applied)
+			return s.failOnTruncatingApplied(first, applied)
 		}
 		s.truncated.Store(true)
 		s.truncations.Add(1)
 	}
-	return s.writeOrWaitSized("a write", dropTimeout(end-min(first, end)+1), func() error { return s.drop(first, last) })
+	return s.writeLargeRetryingIfFull("a write", extraDropTimeout(end-min(first, end)+1), func() error { return s.drop(first, last) })
 }
 
-// dropFront deletes a prefix of the log that the checkpoint covers. It stops at entries that are
+// dropPrefix deletes a prefix of the log that the checkpoint covers. It stops at entries that are
 // pinned for a lagging member.
-func (s *Store) dropFront(first, last uint64) error {
-	if flushed, _ := s.kept(); last > flushed {
-		return fmt.Errorf("%w to drop the entries %d to %d: the checkpoint has only the entries up to %d", errRefused, first, last, flushed)
+func (s *Store) dropPrefix(first, last uint64) error {
+	if flushed, _ := s.stateIndexes(); last > flushed {
+		return fmt.Errorf("%w to drop the entries %d to %d: the checkpoint has only the entries up to %d", errDeleteRefused, first, last, flushed)
 	}
 	for first <= last {
-		end := min(last, s.pins.Before(), first+dropStep-1)
+		end := min(last, s.pins.MaxDroppableIndex(), first+dropBatchEntries-1)
 		if end < first {
 			return nil // the rest is pinned; a later compaction deletes it
 		}
-		if err := s.writeSized("a write", dropTimeout(dropStep), func() error { return s.drop(first, end) }); err != nil {
+		if err := s.writeWithExtraTimeout("a write", extraDropTimeout(dropBatchEntries), func() error { return s.drop(first, end) }); err != nil {
 			return err
 		}
 		first = end + 1
@@ -79,15 +79,15 @@ func (s *Store) dropFront(first, last uint64) error {
 
 // drop deletes the entries from first to last from the underlying DB.
 func (s *Store) drop(first, last uint64) error {
-	s.dropping.Lock()
-	defer s.dropping.Unlock()
+	s.dropLock.Lock()
+	defer s.dropLock.Unlock()
 	return s.db.DeleteRange(first, last)
 }
 
-// failTruncatedApplied stops the member when the metasrv leader tries to truncate entries that this
-// member has applied. Raft never truncates committed entries, so other members must have lost
+// failOnTruncatingApplied stops the member when the metasrv leader tries to truncate entries that
+// this member has applied. Raft never truncates committed entries, so other members must have lost
 // acknowledged data. Continuing would make the states diverge.
-func (s *Store) failTruncatedApplied(first, applied uint64) error {
+func (s *Store) failOnTruncatingApplied(first, applied uint64) error {
 	err := fmt.Errorf("the metasrv leader replaces the entries from %d on, but this member has executed up to %d. "+
 		"Either other members have lost entries that they had acknowledged, or they belong to another cluster. Keep all data folders, and find out which members have the right data",
 		first, applied)
@@ -97,7 +97,7 @@ func (s *Store) failTruncatedApplied(first, applied uint64) error {
 
 // ExpectReset allows raft to empty the log once, after a snapshot install. With entries left in the
 // log, raft may request the same snapshot forever (hashicorp/raft#697).
-func (s *Store) ExpectReset() { s.reset.Store(true) }
+func (s *Store) ExpectReset() { s.resetExpected.Store(true) }
 
 // failLogBeyondSnapshot stops the member when its log extends beyond an installed snapshot. Raft
 // would delete the whole log but keep using the old last index. That causes repeated snapshots,

@@ -18,7 +18,7 @@ import (
 // and writes in the background. These steps wait for the write:
 //
 //   - applying the entry, and so responding to its proposer: see AwaitDurable;
-//   - sending the commit index to other members: see Durable;
+//   - sending the commit index to other members: see CapToDurable;
 //   - every later write, such as a term or a vote. So a leader's entries are durable before it
 //     sends messages in another term.
 //
@@ -47,14 +47,14 @@ type parallelWrite struct {
 	// entries are the entries to write, and first is the index of the first one.
 	entries []*raft.Log
 	first   uint64
-	// refused is closed if the disk has no space for the entries.
-	refused chan struct{}
+	// diskFull is closed if the disk has no space for the entries.
+	diskFull chan struct{}
 	// done is closed when the write has finished and err is set.
 	done chan struct{}
 	err  error
 }
 
-func (w *parallelWrite) last() uint64 { return w.first + uint64(len(w.entries)) - 1 }
+func (w *parallelWrite) lastIndex() uint64 { return w.first + uint64(len(w.entries)) - 1 }
 
 // mayStoreInParallel reports whether StoreLogs may return before logs are durable.
 func (s *Store) mayStoreInParallel(logs []*raft.Log) bool {
@@ -62,15 +62,15 @@ func (s *Store) mayStoreInParallel(logs []*raft.Log) bool {
 		!slices.ContainsFunc(logs, func(log *raft.Log) bool { return log.Type != raft.LogCommand })
 }
 
-// changesMembers reports whether this member leads and logs is a membership change. Checking
+// isLeaderConfigChange reports whether this member leads and logs is a membership change. Checking
 // logs[0] is enough, because raft never batches such entries.
-func (s *Store) changesMembers(logs []*raft.Log) bool {
+func (s *Store) isLeaderConfigChange(logs []*raft.Log) bool {
 	return s.IsLeading() && logs[0].Type == raft.LogConfiguration && !broken.Has("configuration")
 }
 
 // IsLeading reports whether this member is the raft leader.
 func (s *Store) IsLeading() bool {
-	leads := s.leads.Load()
+	leads := s.isLeader.Load()
 	return leads != nil && (*leads)()
 }
 
@@ -78,15 +78,15 @@ func (s *Store) IsLeading() bool {
 // disk space, logs are queued behind it.
 func (s *Store) storeInParallel(logs []*raft.Log) {
 	own := withChecksums(logs)
-	w := &parallelWrite{entries: own, first: logs[0].Index, refused: make(chan struct{}), done: make(chan struct{})}
-	before := s.parallel.Load()
+	w := &parallelWrite{entries: own, first: logs[0].Index, diskFull: make(chan struct{}), done: make(chan struct{})}
+	before := s.pendingWrite.Load()
 	if before != nil {
 		w.entries, w.first = slices.Concat(before.entries, own), before.first
 	}
-	s.parallel.Store(w)
+	s.pendingWrite.Store(w)
 	refused := sync.OnceFunc(func() {
 		s.parallelDisabled.Store(true)
-		close(w.refused)
+		close(w.diskFull)
 		select {
 		case s.stepDown <- struct{}{}:
 		default: // the previous signal was not received yet
@@ -101,7 +101,7 @@ func (s *Store) storeInParallel(logs []*raft.Log) {
 				return
 			}
 		}
-		w.err = s.writeOrWaitSized("a write", writeTimeout(own), func() error {
+		w.err = s.writeLargeRetryingIfFull("a write", extraWriteTimeout(own), func() error {
 			err := s.append(own)
 			if disk.IsFull(err) {
 				refused()
@@ -109,14 +109,14 @@ func (s *Store) storeInParallel(logs []*raft.Log) {
 			return err
 		})
 		if w.err == nil {
-			s.parallel.CompareAndSwap(w, nil)
+			s.pendingWrite.CompareAndSwap(w, nil)
 		}
 	}()
 }
 
 // IsWriting reports whether a background write is pending: StoreLogs has returned, but its entries
 // are not durable yet.
-func (s *Store) IsWriting() bool { return s.parallel.Load() != nil }
+func (s *Store) IsWriting() bool { return s.pendingWrite.Load() != nil }
 
 // Refusals returns a channel that is signalled when a background write of entries fails for lack of
 // space.
@@ -124,24 +124,24 @@ func (s *Store) Refusals() <-chan struct{} { return s.stepDown }
 
 // IsRefused reports whether a background write of entries is waiting for disk space.
 func (s *Store) IsRefused() bool {
-	w := s.parallel.Load()
+	w := s.pendingWrite.Load()
 	if w == nil {
 		return false
 	}
 	select {
-	case <-w.refused:
+	case <-w.diskFull:
 		return true
 	default:
 		return false
 	}
 }
 
-// getUnwritten copies the entry at index from the pending background write into log, and reports
+// getPendingEntry copies the entry at index from the pending background write into log, and reports
 // whether it was found. Replication must not block on the disk for such an entry, or a deposed
 // leader would keep sending heartbeats.
-func (s *Store) getUnwritten(index uint64, log *raft.Log) bool {
-	w := s.parallel.Load()
-	if w == nil || index < w.first || index > w.last() {
+func (s *Store) getPendingEntry(index uint64, log *raft.Log) bool {
+	w := s.pendingWrite.Load()
+	if w == nil || index < w.first || index > w.lastIndex() {
 		return false
 	}
 	*log = *w.entries[index-w.first]
@@ -149,9 +149,9 @@ func (s *Store) getUnwritten(index uint64, log *raft.Log) bool {
 	return true
 }
 
-// Durable returns index, capped at the last entry that is on disk.
-func (s *Store) Durable(index uint64) uint64 {
-	if w := s.parallel.Load(); w != nil && index >= w.first {
+// CapToDurable returns index, capped at the last entry that is on disk.
+func (s *Store) CapToDurable(index uint64) uint64 {
+	if w := s.pendingWrite.Load(); w != nil && index >= w.first {
 		return w.first - 1
 	}
 	return index
@@ -160,7 +160,7 @@ func (s *Store) Durable(index uint64) uint64 {
 // AwaitDurable waits until the entry at index is on disk. After an error, it is unknown whether the
 // entry was written.
 func (s *Store) AwaitDurable(index uint64) error {
-	w := s.parallel.Load()
+	w := s.pendingWrite.Load()
 	if w == nil || index < w.first {
 		return nil
 	}
@@ -171,14 +171,14 @@ func (s *Store) AwaitDurable(index uint64) error {
 // awaitPendingWrite waits for the pending background write, if any. It returns ErrDiskFull if that
 // write is waiting for disk space.
 func (s *Store) awaitPendingWrite() error {
-	w := s.parallel.Load()
+	w := s.pendingWrite.Load()
 	if w == nil {
 		return nil
 	}
 	select {
 	case <-w.done:
 		return w.err
-	case <-w.refused:
+	case <-w.diskFull:
 	}
 	select {
 	case <-w.done: // the write has finished meanwhile
@@ -193,9 +193,9 @@ func (s *Store) awaitPendingWrite() error {
 // raft would ignore an error and continue with the old log.
 func (s *Store) awaitBeforeDrop(last uint64) error {
 	switch {
-	case s.Durable(last+1) == last+1: // the entries are on the disk
+	case s.CapToDurable(last+1) == last+1: // the entries are on the disk
 		return nil
-	case s.reset.Load():
+	case s.resetExpected.Load():
 		return s.AwaitDurable(last + 1)
 	}
 	return s.awaitPendingWrite()

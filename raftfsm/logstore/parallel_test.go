@@ -46,7 +46,7 @@ func logOfALeader(t *testing.T, before func() error) (*Store, *gatedLog) {
 	log.before.Store(&before)
 	s.db = log
 	leads := func() bool { return true }
-	s.leads.Store(&leads)
+	s.isLeader.Store(&leads)
 	return s, log
 }
 
@@ -112,7 +112,7 @@ func TestResetWaitsForARefusedEntry(t *testing.T) {
 		if err := s.DeleteRange(1, last); !errors.Is(err, metasrv.ErrDiskFull) {
 			t.Errorf("the entry is dropped while it waits for space: %v", err)
 		}
-		s.kept = func() (uint64, uint64) { return 1, 1 }
+		s.stateIndexes = func() (uint64, uint64) { return 1, 1 }
 		s.ExpectReset()
 		emptied := make(chan error, 1)
 		go func() { emptied <- s.DeleteRange(1, last) }()

@@ -25,31 +25,31 @@ type Pins struct {
 	// maxBytes is how far the log may grow before a pin is released, so that a slow member can't
 	// fill the leader's disk.
 	maxBytes uint64
-	// written returns the cumulative size of all log entries, in bytes.
-	written func() uint64
-	disk    *disk.Space
+	// bytesWritten returns the cumulative size of all log entries, in bytes.
+	bytesWritten func() uint64
+	disk         *disk.Space
 
-	hasPins atomic.Bool // whether any pin exists; read without mu
-	mu      sync.Mutex
-	held    map[raft.ServerID]*Pin
+	hasPins  atomic.Bool // whether any pin exists; read without mu
+	mu       sync.Mutex
+	byMember map[raft.ServerID]*Pin
 }
 
 // Pin protects the entries from index on from compaction, for one member. The entry at index is
 // included because raft needs its term to send the next entry.
 type Pin struct {
 	index uint64
-	// written is the value of Pins.Written when the pin was created.
-	written uint64
+	// bytesWrittenAtStart is the value of Pins.Written when the pin was created.
+	bytesWrittenAtStart uint64
 	// transferring is set while the snapshot is being sent. lastProgress is when the member last
 	// acknowledged the snapshot or new entries.
 	transferring bool
-	since        time.Time
+	lastProgress time.Time
 }
 
 // NewPins returns an empty set of pins. A pin is released once the log has grown by maxBytes.
 // written, which may be nil, returns the cumulative size of all entries.
 func NewPins(maxBytes uint64, written func() uint64, disk *disk.Space) *Pins {
-	return &Pins{maxBytes: cmp.Or(maxBytes, DefaultRetention().Bytes), written: written, disk: disk, held: make(map[raft.ServerID]*Pin)}
+	return &Pins{maxBytes: cmp.Or(maxBytes, DefaultRetention().Bytes), bytesWritten: written, disk: disk, byMember: make(map[raft.ServerID]*Pin)}
 }
 
 // BeginTransfer pins the log from index on, before a snapshot at that index is sent to member id.
@@ -57,18 +57,18 @@ func NewPins(maxBytes uint64, written func() uint64, disk *disk.Space) *Pins {
 func (p *Pins) BeginTransfer(id raft.ServerID, index uint64) *Pin {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	held := &Pin{index: index, written: p.Written(), transferring: true}
-	p.held[id] = held
+	held := &Pin{index: index, bytesWrittenAtStart: p.Written(), transferring: true}
+	p.byMember[id] = held
 	p.hasPins.Store(true)
 	return held
 }
 
 // Written returns the cumulative size of all log entries, in bytes.
 func (p *Pins) Written() uint64 {
-	if p.written == nil {
+	if p.bytesWritten == nil {
 		return 0
 	}
-	return p.written()
+	return p.bytesWritten()
 }
 
 // IsUrgent reports whether the snapshot transfer to id must speed up, because the log has grown by
@@ -77,19 +77,19 @@ func (p *Pins) Written() uint64 {
 func (p *Pins) IsUrgent(id raft.ServerID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	held := p.held[id]
-	return held != nil && p.Written()-held.written > p.maxBytes/4
+	held := p.byMember[id]
+	return held != nil && p.Written()-held.bytesWrittenAtStart > p.maxBytes/4
 }
 
 // EndTransfer records the end of a snapshot transfer to id. It releases pin unless the snapshot was
 // installed. It does nothing if a newer transfer, started in a later term, has replaced pin.
-func (p *Pins) EndTransfer(id raft.ServerID, held *Pin, has bool) {
+func (p *Pins) EndTransfer(id raft.ServerID, pin *Pin, installed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case p.held[id] != held:
-	case has:
-		held.transferring, held.since = false, time.Now()
+	case p.byMember[id] != pin:
+	case installed:
+		pin.transferring, pin.lastProgress = false, time.Now()
 	default:
 		p.drop(id)
 	}
@@ -103,33 +103,33 @@ func (p *Pins) Acknowledged(id raft.ServerID, index, committed uint64) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	held := p.held[id]
+	held := p.byMember[id]
 	switch {
 	case held == nil || held.transferring:
 	case index >= committed:
 		p.drop(id)
 	case index > held.index:
-		held.index, held.since = index, time.Now()
+		held.index, held.lastProgress = index, time.Now()
 	}
 }
 
 // drop removes a pin. The caller holds p.mu.
 func (p *Pins) drop(id raft.ServerID) {
-	delete(p.held, id)
-	p.hasPins.Store(len(p.held) > 0)
+	delete(p.byMember, id)
+	p.hasPins.Store(len(p.byMember) > 0)
 }
 
-// Before returns the highest log index that no pin protects from compaction. It first releases pins
-// that are over their size limit or have timed out, and all pins if the disk is full.
-func (p *Pins) Before() uint64 {
+// MaxDroppableIndex returns the highest log index that no pin protects from compaction. It first
+// releases pins that are over their size limit or have timed out, and all pins if the disk is full.
+func (p *Pins) MaxDroppableIndex() uint64 {
 	if p == nil || !p.hasPins.Load() {
 		return math.MaxUint64
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	last, written, full := uint64(math.MaxUint64), p.Written(), p.disk.Level() != disk.Enough
-	for id, held := range p.held {
-		if full || written-held.written > p.maxBytes || !held.transferring && time.Since(held.since) > pinTimeout {
+	for id, held := range p.byMember {
+		if full || written-held.bytesWrittenAtStart > p.maxBytes || !held.transferring && time.Since(held.lastProgress) > pinTimeout {
 			p.drop(id)
 			continue
 		}

@@ -18,14 +18,14 @@ func TestPinsGiveWay(t *testing.T) {
 		want uint64
 	}{
 		"while it is fed":       {func(*Pins, *uint64) { time.Sleep(time.Hour) }, 99},
-		"when it has the state": {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.held["b"], true); time.Sleep(pinTimeout) }, 99},
-		"as it catches up":      {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.held["b"], true); p.Acknowledged("b", 132, 500) }, 131},
-		"when it has caught up": {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.held["b"], true); p.Acknowledged("b", 500, 500) }, none},
-		"when it was not fed":   {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.held["b"], false) }, none},
-		"when it falls silent":  {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.held["b"], true); time.Sleep(pinTimeout + 1) }, none},
+		"when it has the state": {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.byMember["b"], true); time.Sleep(pinTimeout) }, 99},
+		"as it catches up":      {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.byMember["b"], true); p.Acknowledged("b", 132, 500) }, 131},
+		"when it has caught up": {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.byMember["b"], true); p.Acknowledged("b", 500, 500) }, none},
+		"when it was not fed":   {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.byMember["b"], false) }, none},
+		"when it falls silent":  {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.byMember["b"], true); time.Sleep(pinTimeout + 1) }, none},
 		"at the bound":          {func(_ *Pins, written *uint64) { *written += 1000 }, 99},
 		"beyond the bound":      {func(_ *Pins, written *uint64) { *written += 1001 }, none},
-		"on a full disk":        {func(p *Pins, _ *uint64) { p.disk.RanOut() }, none},
+		"on a full disk":        {func(p *Pins, _ *uint64) { p.disk.MarkFull() }, none},
 		"of two the lower":      {func(p *Pins, _ *uint64) { p.BeginTransfer("c", 70) }, 69},
 	}
 	for name, tt := range tests {
@@ -34,8 +34,8 @@ func TestPinsGiveWay(t *testing.T) {
 				written := uint64(5000)
 				p := NewPins(1000, func() uint64 { return written }, disk.NewSpace("a", t.TempDir(), 0, slog.New(slog.DiscardHandler)))
 				p.BeginTransfer("b", 100)
-				if tt.then(p, &written); p.Before() != tt.want {
-					t.Errorf("up to %d may be dropped, want %d", p.Before(), tt.want)
+				if tt.then(p, &written); p.MaxDroppableIndex() != tt.want {
+					t.Errorf("up to %d may be dropped, want %d", p.MaxDroppableIndex(), tt.want)
 				}
 			})
 		})
@@ -52,11 +52,11 @@ func TestPinOutlastsAnEarlierTransfer(t *testing.T) {
 			now := p.BeginTransfer("b", 200)
 			p.EndTransfer("b", earlier, has)
 			time.Sleep(pinTimeout + 1)
-			if before := p.Before(); before != 199 {
+			if before := p.MaxDroppableIndex(); before != 199 {
 				t.Errorf("up to %d may be dropped while entry 200 is needed", before)
 			}
 			p.EndTransfer("b", now, false)
-			if before := p.Before(); before != math.MaxUint64 {
+			if before := p.MaxDroppableIndex(); before != math.MaxUint64 {
 				t.Errorf("up to %d may be dropped, want all", before)
 			}
 		})

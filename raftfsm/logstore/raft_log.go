@@ -17,9 +17,9 @@ type RaftLog struct{ *Store }
 // ForRaft wraps s for use by raft.
 func ForRaft(s *Store) RaftLog { return RaftLog{s} }
 
-// orExit returns err if raft can handle it. Otherwise it exits the calling goroutine.
-func (l RaftLog) orExit(err error) error {
-	if l.bootstrapping.Load() || err == nil || isExpected(err) || errors.Is(err, metasrv.ErrDiskFull) || errors.Is(err, errRefused) {
+// exitIfFatal returns err if raft can handle it. Otherwise it exits the calling goroutine.
+func (l RaftLog) exitIfFatal(err error) error {
+	if l.bootstrapping.Load() || err == nil || isBenignError(err) || errors.Is(err, metasrv.ErrDiskFull) || errors.Is(err, errDeleteRefused) {
 		return err
 	}
 	runtime.Goexit()
@@ -29,47 +29,47 @@ func (l RaftLog) orExit(err error) error {
 // FirstIndex implements raft.LogStore.
 func (l RaftLog) FirstIndex() (uint64, error) {
 	index, err := l.Store.FirstIndex()
-	return index, l.orExit(err)
+	return index, l.exitIfFatal(err)
 }
 
 // LastIndex implements raft.LogStore.
 func (l RaftLog) LastIndex() (uint64, error) {
 	index, err := l.Store.LastIndex()
-	return index, l.orExit(err)
+	return index, l.exitIfFatal(err)
 }
 
 // GetLog implements raft.LogStore.
 func (l RaftLog) GetLog(index uint64, log *raft.Log) error {
-	return l.orExit(l.Store.GetLog(index, log))
+	return l.exitIfFatal(l.Store.GetLog(index, log))
 }
 
 // StoreLogs implements raft.LogStore.
-func (l RaftLog) StoreLogs(logs []*raft.Log) error { return l.orExit(l.Store.StoreLogs(logs)) }
+func (l RaftLog) StoreLogs(logs []*raft.Log) error { return l.exitIfFatal(l.Store.StoreLogs(logs)) }
 
 // StoreLog implements raft.LogStore.
-func (l RaftLog) StoreLog(log *raft.Log) error { return l.orExit(l.Store.StoreLog(log)) }
+func (l RaftLog) StoreLog(log *raft.Log) error { return l.exitIfFatal(l.Store.StoreLog(log)) }
 
 // DeleteRange implements raft.LogStore.
 func (l RaftLog) DeleteRange(first, last uint64) error {
-	return l.orExit(l.Store.DeleteRange(first, last))
+	return l.exitIfFatal(l.Store.DeleteRange(first, last))
 }
 
 // Set implements raft.StableStore.
-func (l RaftLog) Set(key, value []byte) error { return l.orExit(l.Store.Set(key, value)) }
+func (l RaftLog) Set(key, value []byte) error { return l.exitIfFatal(l.Store.Set(key, value)) }
 
 // SetUint64 implements raft.StableStore.
 func (l RaftLog) SetUint64(key []byte, value uint64) error {
-	return l.orExit(l.Store.SetUint64(key, value))
+	return l.exitIfFatal(l.Store.SetUint64(key, value))
 }
 
 // Get implements raft.StableStore.
 func (l RaftLog) Get(key []byte) ([]byte, error) {
 	value, err := l.Store.Get(key)
-	return value, l.orExit(err)
+	return value, l.exitIfFatal(err)
 }
 
 // GetUint64 implements raft.StableStore.
 func (l RaftLog) GetUint64(key []byte) (uint64, error) {
 	value, err := l.Store.GetUint64(key)
-	return value, l.orExit(err)
+	return value, l.exitIfFatal(err)
 }

@@ -38,7 +38,7 @@ func (s *Store) Reconcile(index, term uint64) error {
 		// so.
 		return s.db.DeleteRange(first, last)
 	}
-	diverges, err := s.diverges(first, index, term)
+	diverges, err := s.conflictsWithCheckpoint(first, index, term)
 	if err != nil {
 		return err
 	}
@@ -48,10 +48,10 @@ func (s *Store) Reconcile(index, term uint64) error {
 	return s.checkTerm(last)
 }
 
-// diverges reports whether the log entry at the checkpoint's index has a different term than the
-// checkpoint. That happens if the member stopped right after a snapshot install. The checkpoint is
-// committed, so the conflicting entry and all later ones were not.
-func (s *Store) diverges(first, index, term uint64) (bool, error) {
+// conflictsWithCheckpoint reports whether the log entry at the checkpoint's index has a different
+// term than the checkpoint. That happens if the member stopped right after a snapshot install. The
+// checkpoint is committed, so the conflicting entry and all later ones were not.
+func (s *Store) conflictsWithCheckpoint(first, index, term uint64) (bool, error) {
 	if index < first {
 		return false, nil
 	}

@@ -28,14 +28,14 @@ func withChecksums(logs []*raft.Log) []*raft.Log {
 		copies[i] = *log
 		check := checks[i*checksumBytes : (i+1)*checksumBytes : (i+1)*checksumBytes]
 		check[0] = checksumVersion
-		binary.BigEndian.PutUint32(check[1:], recordSum(log))
+		binary.BigEndian.PutUint32(check[1:], entryChecksum(log))
 		copies[i].Extensions = check
 		out[i] = &copies[i]
 	}
 	return out
 }
 
-func recordSum(log *raft.Log) uint32 {
+func entryChecksum(log *raft.Log) uint32 {
 	var head [17]byte
 	binary.BigEndian.PutUint64(head[0:], log.Index)
 	binary.BigEndian.PutUint64(head[8:], log.Term)
@@ -45,18 +45,18 @@ func recordSum(log *raft.Log) uint32 {
 
 // stripChecksum verifies and removes the checksum of log. A missing checksum, as in entries from
 // older releases, is only an error if required is set.
-func stripChecksum(log *raft.Log, index uint64, mustHave bool) error {
+func stripChecksum(log *raft.Log, index uint64, required bool) error {
 	check := log.Extensions
 	log.Extensions = nil
 	switch {
 	case log.Index != index:
 		return fmt.Errorf("the record of entry %d belongs to entry %d", index, log.Index)
-	case len(check) == 0 && !mustHave:
+	case len(check) == 0 && !required:
 		return nil
 	case len(check) != checksumBytes || check[0] != checksumVersion:
 		return fmt.Errorf("the record of entry %d has no checksum", index)
 	}
-	if want, got := binary.BigEndian.Uint32(check[1:]), recordSum(log); got != want {
+	if want, got := binary.BigEndian.Uint32(check[1:]), entryChecksum(log); got != want {
 		return fmt.Errorf("entry %d has the checksum %08x, but must have %08x", index, got, want)
 	}
 	return nil
@@ -65,10 +65,10 @@ func stripChecksum(log *raft.Log, index uint64, mustHave bool) error {
 // valueWithChecksum returns value followed by a CRC32C of key and value, for raft's stable store.
 func valueWithChecksum(key, value []byte) []byte {
 	out := append(make([]byte, 0, len(value)+crc32.Size), value...)
-	return binary.BigEndian.AppendUint32(out, valueSum(key, value))
+	return binary.BigEndian.AppendUint32(out, valueChecksum(key, value))
 }
 
-func valueSum(key, value []byte) uint32 {
+func valueChecksum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }
 
@@ -80,5 +80,5 @@ func stripValueChecksum(key, stored []byte) ([]byte, bool) {
 		return nil, false
 	}
 	value := stored[:n:n]
-	return value, binary.BigEndian.Uint32(stored[n:]) == valueSum(key, value)
+	return value, binary.BigEndian.Uint32(stored[n:]) == valueChecksum(key, value)
 }

@@ -25,8 +25,8 @@ func TestLogWithoutChecksumsIsTaken(t *testing.T) {
 		}
 		term, err := s.GetUint64(KeyCurrentTerm)
 		vote, voteErr := s.Get(keyLastVoteCand)
-		if err != nil || voteErr != nil || term != 2 || string(vote) != "a:1" || s.checkedFrom != 4 {
-			t.Errorf("term %d, vote %q, checked from %d: %v, %v", term, vote, s.checkedFrom, err, voteErr)
+		if err != nil || voteErr != nil || term != 2 || string(vote) != "a:1" || s.firstChecksummedIndex != 4 {
+			t.Errorf("term %d, vote %q, checked from %d: %v, %v", term, vote, s.firstChecksummedIndex, err, voteErr)
 		}
 		if err := s.GetLog(3, &raft.Log{}); err != nil {
 			t.Errorf("an entry from before: %v", err)

@@ -51,7 +51,7 @@ func TestFrontIsDroppedInSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const last = 100_000
 		d := &sizedDisk{first: 1, last: last + 1000, entry: 100 * time.Microsecond}
-		s := &Store{dropping: disk.NewLock(), db: d, wrapWrite: func(write func() error) error { return write() }, kept: func() (uint64, uint64) { return last, last }, fail: func(err error) { t.Error(err) }}
+		s := &Store{dropLock: disk.NewLock(), db: d, wrapWrite: func(write func() error) error { return write() }, stateIndexes: func() (uint64, uint64) { return last, last }, fail: func(err error) { t.Error(err) }}
 		if err := s.DeleteRange(1, last); err != nil {
 			t.Fatal(err)
 		}
@@ -76,7 +76,7 @@ func TestLargeWritesGetTime(t *testing.T) {
 			return s.StoreLogs(logs)
 		},
 		"emptying a log of 100000 entries": func(s *Store) error {
-			s.reset.Store(true)
+			s.resetExpected.Store(true)
 			return s.DeleteRange(1, 100_000)
 		},
 	} {
@@ -88,7 +88,7 @@ func TestLargeWritesGetTime(t *testing.T) {
 					watch := disk.NewWatchdog(8*time.Second, fail)
 					go watch.Run(t.Context())
 					d := &sizedDisk{first: 1, last: 100_000, entry: 200 * time.Microsecond, bytes: time.Second / (8 << 20), hang: hang}
-					s := &Store{dropping: disk.NewLock(), db: d, wrapWrite: func(write func() error) error { return write() }, kept: func() (uint64, uint64) { return 0, 100_000 }, fail: fail, watchdog: watch}
+					s := &Store{dropLock: disk.NewLock(), db: d, wrapWrite: func(write func() error) error { return write() }, stateIndexes: func() (uint64, uint64) { return 0, 100_000 }, fail: fail, watchdog: watch}
 					if err := write(s); err != nil {
 						t.Error(err)
 					}

@@ -30,36 +30,37 @@ type DB interface {
 type Store struct {
 	db   DB
 	path string
-	// kept returns the checkpoint index and the applied index. The entries between them must stay
-	// in the log.
-	kept     func() (flushed, applied uint64)
-	fail     func(error)
-	watchdog *disk.Watchdog
-	disk     *disk.Space
-	// wrapWrite is Config.Write, and synced is Config.Synced.
+	// stateIndexes returns the checkpoint index and the applied index. The entries between them
+	// must stay in the log.
+	stateIndexes func() (flushed, applied uint64)
+	fail         func(error)
+	watchdog     *disk.Watchdog
+	disk         *disk.Space
+	// wrapWrite is Config.Write, and onSync is Config.Synced.
 	wrapWrite func(write func() error) error
-	synced    func(Write)
+	onSync    func(Write)
 	// pins protects entries from compaction for members that receive a snapshot. It may be nil.
 	pins *Pins
 	// stop is closed when the member closes.
 	stop <-chan struct{}
-	// checkedFrom is the index of the first entry that must have a checksum.
-	checkedFrom uint64
-	// reset is set after a snapshot install. It allows raft to empty the log before storing the
-	// next entry.
-	reset atomic.Bool
+	// firstChecksummedIndex is the index of the first entry that must have a checksum.
+	firstChecksummedIndex uint64
+	// resetExpected is set after a snapshot install. It allows raft to empty the log before storing
+	// the next entry.
+	resetExpected atomic.Bool
 	// truncated is set between a truncation of the log's end and the next append. That append must
 	// wait for disk space and not fail, because raft still counts the deleted entries as present.
 	truncated atomic.Bool
 	// truncations counts how often truncated was set.
 	truncations atomic.Int64
-	// leads reports whether this member is the raft leader. It is nil while raft starts.
-	leads atomic.Pointer[func() bool]
+	// isLeader reports whether this member is the raft leader. It is nil while raft starts.
+	isLeader atomic.Pointer[func() bool]
 	// bootstrapping is set while raft bootstraps the cluster. RaftLog returns all errors during
 	// that time, because raft passes them on safely.
 	bootstrapping atomic.Bool
-	// parallel is the pending background write of the leader's entries, or nil. See parallel.go.
-	parallel atomic.Pointer[parallelWrite]
+	// pendingWrite is the pending background write of the leader's entries, or nil. See
+	// parallel.go.
+	pendingWrite atomic.Pointer[parallelWrite]
 	// parallelDisabled is set once a background write has failed for lack of space. Commands are
 	// then written synchronously until the process exits.
 	parallelDisabled atomic.Bool
@@ -70,18 +71,18 @@ type Store struct {
 	// blocked receives a value when such a write begins.
 	blocking atomic.Bool
 	blocked  chan struct{}
-	// dropping is held while entries are dropped, and while retryGet reads an entry.
-	dropping disk.Lock
-	// recordEnd persists the last log index, so that lost entries are detected at startup. It is
-	// nil for a DB that detects such a loss itself.
-	recordEnd func() error
+	// dropLock is held while entries are dropped, and while retryGet reads an entry.
+	dropLock disk.Lock
+	// persistLastIndex persists the last log index, so that lost entries are detected at startup.
+	// It is nil for a DB that detects such a loss itself.
+	persistLastIndex func() error
 }
 
 // ErrStopping is returned for an operation that was abandoned because the member is shutting down.
 var ErrStopping = errors.New("this member is stopping")
 
-// writeTimeout returns the extra time that the disk watchdog allows for writing logs.
-func writeTimeout(logs []*raft.Log) time.Duration {
+// extraWriteTimeout returns the extra time that the disk watchdog allows for writing logs.
+func extraWriteTimeout(logs []*raft.Log) time.Duration {
 	return disk.WriteTime(int64(dataBytes(logs)))
 }
 
@@ -145,7 +146,7 @@ func Open(dir string, c Config) (s *Store, err error) {
 	if c.Write != nil {
 		s.wrapWrite = c.Write
 	}
-	s.watchdog, s.disk, s.stop, s.synced = c.Watchdog, c.Space, c.Stop, c.Synced
+	s.watchdog, s.disk, s.stop, s.onSync = c.Watchdog, c.Space, c.Stop, c.Synced
 	return s, nil
 }
 
@@ -164,10 +165,10 @@ func openBolt(path string, fail func(error)) (*Store, error) {
 // newStore wraps db in a Store. It closes db on error.
 func newStore(db DB, path string, fail func(error)) (*Store, error) {
 	s := &Store{
-		db: db, path: path, fail: fail, wrapWrite: func(write func() error) error { return write() }, kept: func() (uint64, uint64) { return 0, 0 },
-		stepDown: make(chan struct{}, 1), blocked: make(chan struct{}, 1), dropping: disk.NewLock(),
+		db: db, path: path, fail: fail, wrapWrite: func(write func() error) error { return write() }, stateIndexes: func() (uint64, uint64) { return 0, 0 },
+		stepDown: make(chan struct{}, 1), blocked: make(chan struct{}, 1), dropLock: disk.NewLock(),
 	}
-	if err := s.prepareValues(); err != nil {
+	if err := s.initStableStore(); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	return s, nil
@@ -176,9 +177,9 @@ func newStore(db DB, path string, fail func(error)) (*Store, error) {
 // Path returns the file or the folder of the log.
 func (s *Store) Path() string { return s.path }
 
-// SetKept sets the callback that returns the checkpoint index and the applied index. Call it before
-// raft starts.
-func (s *Store) SetKept(kept func() (flushed, applied uint64)) { s.kept = kept }
+// SetStateIndexesFunc sets the callback that returns the checkpoint index and the applied index.
+// Call it before raft starts.
+func (s *Store) SetStateIndexesFunc(kept func() (flushed, applied uint64)) { s.stateIndexes = kept }
 
 // SetPins sets the Pins that protect entries from compaction. Call it before raft starts.
 func (s *Store) SetPins(p *Pins) { s.pins = p }
@@ -187,22 +188,22 @@ func (s *Store) SetPins(p *Pins) { s.pins = p }
 func (s *Store) Pins() *Pins { return s.pins }
 
 // SetLeads sets the callback that reports whether this member is the raft leader.
-func (s *Store) SetLeads(leads func() bool) { s.leads.Store(&leads) }
+func (s *Store) SetLeads(leads func() bool) { s.isLeader.Store(&leads) }
 
 // SetBootstrapping marks whether raft is bootstrapping the cluster. RaftLog returns all errors
 // during that time, because raft passes them on safely.
 func (s *Store) SetBootstrapping(bootstrapping bool) { s.bootstrapping.Store(bootstrapping) }
 
-// Refusing returns ErrDiskFull while the file system refuses writes.
-func (s *Store) Refusing() error { return s.disk.Refusing() }
+// CheckWritable returns ErrDiskFull while the file system refuses writes.
+func (s *Store) CheckWritable() error { return s.disk.CheckWritable() }
 
-// Kept returns the checkpoint index and the applied index. The entries between them must stay in
-// the log.
-func (s *Store) Kept() (flushed, applied uint64) { return s.kept() }
+// StateIndexes returns the checkpoint index and the applied index. The entries between them must
+// stay in the log.
+func (s *Store) StateIndexes() (flushed, applied uint64) { return s.stateIndexes() }
 
 // Close waits for the last write, and closes the log.
 func (s *Store) Close() error {
-	if w := s.parallel.Load(); w != nil {
+	if w := s.pendingWrite.Load(); w != nil {
 		<-w.done
 	}
 	return s.db.Close()
@@ -215,7 +216,7 @@ func (s *Store) read(call func() error) error {
 	err := disk.Guarded(s.path, call)
 	c.End()
 	switch {
-	case err == nil, isExpected(err):
+	case err == nil, isBenignError(err):
 		return err
 	case !errors.Is(err, disk.ErrDamaged):
 		err = fmt.Errorf("read %s: %w", s.path, err)
@@ -227,37 +228,39 @@ func (s *Store) read(call func() error) error {
 // write runs the write operation call under the disk watchdog. After ErrDiskFull, nothing has
 // changed and call may be retried. Any other failure stops the member, because the content of the
 // disk is unknown.
-func (s *Store) write(what string, call func() error) error { return s.writeSized(what, 0, call) }
+func (s *Store) write(operation string, call func() error) error {
+	return s.writeWithExtraTimeout(operation, 0, call)
+}
 
-// writeSized is like write, but extends the watchdog timeout by extra.
-func (s *Store) writeSized(what string, extra time.Duration, call func() error) error {
-	c := s.watchdog.Begin(what+" to "+s.path, extra)
+// writeWithExtraTimeout is like write, but extends the watchdog timeout by extra.
+func (s *Store) writeWithExtraTimeout(operation string, extra time.Duration, call func() error) error {
+	c := s.watchdog.Begin(operation+" to "+s.path, extra)
 	err := s.wrapWrite(func() error { return disk.Guarded(s.path, call) })
 	c.End()
 	switch {
-	case err == nil, isExpected(err):
+	case err == nil, isBenignError(err):
 		return err
 	case disk.IsFull(err):
-		s.disk.RanOut()
-		return fmt.Errorf("%s to %s: %w", what, s.path, s.disk.FullError())
+		s.disk.MarkFull()
+		return fmt.Errorf("%s to %s: %w", operation, s.path, s.disk.FullError())
 	case !errors.Is(err, disk.ErrDamaged):
 		err = fmt.Errorf("%s to %s failed: %w. It is unknown what the disk has stored, so this member stops. "+
-			"Check the disk, then start the member again", what, s.path, err)
+			"Check the disk, then start the member again", operation, s.path, err)
 	}
 	s.fail(err)
 	return err
 }
 
-// writeOrWait is like write, but on a full disk it waits for space and retries. It is for writes
-// whose failure raft can't handle.
-func (s *Store) writeOrWait(what string, call func() error) error {
-	return s.writeOrWaitSized(what, 0, call)
+// writeRetryingIfFull is like write, but on a full disk it waits for space and retries. It is for
+// writes whose failure raft can't handle.
+func (s *Store) writeRetryingIfFull(operation string, call func() error) error {
+	return s.writeLargeRetryingIfFull(operation, 0, call)
 }
 
-// writeOrWaitSized is like writeOrWait, but extends the watchdog timeout by extra.
-func (s *Store) writeOrWaitSized(what string, extra time.Duration, call func() error) error {
+// writeLargeRetryingIfFull is like writeRetryingIfFull, but extends the watchdog timeout by extra.
+func (s *Store) writeLargeRetryingIfFull(operation string, extra time.Duration, call func() error) error {
 	for {
-		err := s.writeSized(what, extra, call)
+		err := s.writeWithExtraTimeout(operation, extra, call)
 		if !errors.Is(err, metasrv.ErrDiskFull) || s.disk == nil {
 			return err
 		}
@@ -270,8 +273,8 @@ func (s *Store) writeOrWaitSized(what string, extra time.Duration, call func() e
 // NoteEnd persists the last log index, so that lost entries are detected at the next start. On a
 // full disk it keeps the older index, which only weakens the check.
 func (s *Store) NoteEnd() {
-	if s.recordEnd != nil {
-		_ = s.write("a write", s.recordEnd)
+	if s.persistLastIndex != nil {
+		_ = s.write("a write", s.persistLastIndex)
 	}
 }
 
@@ -287,8 +290,8 @@ func (s *Store) FirstIndex() (index uint64, err error) {
 // LastIndex returns the index of the last entry that raft has stored, or 0 if the log is empty.
 // This entry may not be on the disk yet.
 func (s *Store) LastIndex() (index uint64, err error) {
-	if w := s.parallel.Load(); w != nil {
-		return w.last(), nil
+	if w := s.pendingWrite.Load(); w != nil {
+		return w.lastIndex(), nil
 	}
 	err = s.read(func() error {
 		index, err = s.db.LastIndex()
@@ -299,7 +302,7 @@ func (s *Store) LastIndex() (index uint64, err error) {
 
 // GetLog reads an entry.
 func (s *Store) GetLog(index uint64, log *raft.Log) error {
-	if s.getUnwritten(index, log) {
+	if s.getPendingEntry(index, log) {
 		return nil
 	}
 	return s.read(func() error {
@@ -308,12 +311,12 @@ func (s *Store) GetLog(index uint64, log *raft.Log) error {
 			if err := s.retryGet(index, log); err != nil {
 				return err
 			}
-		case err != nil && !isExpected(err):
+		case err != nil && !isBenignError(err):
 			return disk.Damaged(s.path, "entry %d: %v", index, err)
 		case err != nil:
 			return err
 		}
-		if err := stripChecksum(log, index, index >= s.checkedFrom); err != nil {
+		if err := stripChecksum(log, index, index >= s.firstChecksummedIndex); err != nil {
 			return disk.Damaged(s.path, "%v", err)
 		}
 		return nil
@@ -323,12 +326,12 @@ func (s *Store) GetLog(index uint64, log *raft.Log) error {
 // retryGet reads the entry at index again after ErrLogNotFound, this time with deletions locked
 // out. This distinguishes a concurrent truncation from a gap in a damaged log.
 func (s *Store) retryGet(index uint64, log *raft.Log) error {
-	if _, _, inside, err := s.spans(index); err != nil || !inside {
+	if _, _, inside, err := s.checkBounds(index); err != nil || !inside {
 		return cmp.Or(err, raft.ErrLogNotFound)
 	}
-	s.dropping.Lock()
-	defer s.dropping.Unlock()
-	first, last, inside, err := s.spans(index)
+	s.dropLock.Lock()
+	defer s.dropLock.Unlock()
+	first, last, inside, err := s.checkBounds(index)
 	if err != nil || !inside {
 		return cmp.Or(err, raft.ErrLogNotFound)
 	}
@@ -339,8 +342,8 @@ func (s *Store) retryGet(index uint64, log *raft.Log) error {
 	return err
 }
 
-// spans returns the first and the last index of the log, and whether index is between them.
-func (s *Store) spans(index uint64) (first, last uint64, inside bool, err error) {
+// checkBounds returns the first and the last index of the log, and whether index is between them.
+func (s *Store) checkBounds(index uint64) (first, last uint64, inside bool, err error) {
 	if first, err = s.db.FirstIndex(); err != nil {
 		return 0, 0, false, err
 	}
@@ -353,7 +356,7 @@ func (s *Store) spans(index uint64) (first, last uint64, inside bool, err error)
 // StoreLogs appends entries. For the metasrv leader's own entries it may return before they are on
 // the disk, see AwaitDurable.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
-	err, change := s.awaitPendingWrite(), s.changesMembers(logs)
+	err, change := s.awaitPendingWrite(), s.isLeaderConfigChange(logs)
 	if change && errors.Is(err, metasrv.ErrDiskFull) {
 		err = nil // queue the membership change behind the blocked write
 	}
@@ -364,17 +367,17 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		s.storeInParallel(logs)
 		return nil // the term's first entry has already cleared the flags below
 	}
-	do := s.writeSized
+	do := s.writeWithExtraTimeout
 	if s.truncated.Load() {
-		do = s.writeOrWaitSized // not marked as blocking: heartbeats must fail while it waits for space
+		do = s.writeLargeRetryingIfFull // not marked as blocking: heartbeats must fail while it waits for space
 	} else {
-		defer s.block()()
+		defer s.markBlocking()()
 	}
 	entries := withChecksums(logs)
-	if err := do("a write", writeTimeout(entries), func() error { return s.append(entries) }); err != nil {
+	if err := do("a write", extraWriteTimeout(entries), func() error { return s.append(entries) }); err != nil {
 		return err
 	}
-	s.reset.Store(false)
+	s.resetExpected.Store(false)
 	s.truncated.Store(false)
 	return nil
 }
@@ -383,8 +386,8 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 func (s *Store) append(entries []*raft.Log) error {
 	began := time.Now()
 	err := s.db.StoreLogs(entries)
-	if err == nil && s.synced != nil {
-		s.synced(Write{First: entries[0].Index, Last: entries[len(entries)-1].Index, Began: began, Took: time.Since(began), Bytes: dataBytes(entries)})
+	if err == nil && s.onSync != nil {
+		s.onSync(Write{First: entries[0].Index, Last: entries[len(entries)-1].Index, Began: began, Took: time.Since(began), Bytes: dataBytes(entries)})
 	}
 	return err
 }
@@ -392,8 +395,8 @@ func (s *Store) append(entries []*raft.Log) error {
 // StoreLog appends an entry.
 func (s *Store) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// isExpected reports whether err is a normal result of a DB call: a missing entry or key, or a DB
-// that was closed during shutdown.
-func isExpected(err error) bool {
+// isBenignError reports whether err is a normal result of a DB call: a missing entry or key, or a
+// DB that was closed during shutdown.
+func isBenignError(err error) bool {
 	return errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, raftboltdb.ErrKeyNotFound) || errors.Is(err, berrors.ErrDatabaseNotOpen)
 }

@@ -35,10 +35,10 @@ func TestLogKeepsWhatTheCheckpointLacks(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var failed error
 			store := &Store{
-				dropping: disk.NewLock(), db: memoryLog{raft.NewInmemStore()},
-				kept:      func() (uint64, uint64) { return c.flushed, c.applied },
-				wrapWrite: func(write func() error) error { return write() },
-				fail:      func(err error) { failed = err },
+				dropLock: disk.NewLock(), db: memoryLog{raft.NewInmemStore()},
+				stateIndexes: func() (uint64, uint64) { return c.flushed, c.applied },
+				wrapWrite:    func(write func() error) error { return write() },
+				fail:         func(err error) { failed = err },
 			}
 			for i := uint64(1); i <= 100; i++ {
 				if err := store.StoreLog(&raft.Log{Index: i, Term: 1}); err != nil {
@@ -67,10 +67,10 @@ func TestLogKeepsWhatTheCheckpointLacks(t *testing.T) {
 func TestFrontIsDroppedWhileTheEndIsReplaced(t *testing.T) {
 	for _, from := range []uint64{1, 81} { // 81: after an install, all later entries are truncated
 		store := &Store{
-			dropping: disk.NewLock(), db: memoryLog{raft.NewInmemStore()},
-			kept:      func() (uint64, uint64) { return 80, 80 },
-			fail:      func(err error) { t.Errorf("the member failed: %v", err) },
-			wrapWrite: func(write func() error) error { return write() },
+			dropLock: disk.NewLock(), db: memoryLog{raft.NewInmemStore()},
+			stateIndexes: func() (uint64, uint64) { return 80, 80 },
+			fail:         func(err error) { t.Errorf("the member failed: %v", err) },
+			wrapWrite:    func(write func() error) error { return write() },
 		}
 		for i := from; i <= 100; i++ {
 			if err := store.StoreLog(&raft.Log{Index: i, Term: 1}); err != nil {
@@ -84,7 +84,7 @@ func TestFrontIsDroppedWhileTheEndIsReplaced(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := store.DeleteRange(first, 80); err != nil && !errors.Is(err, errRefused) {
+		if err := store.DeleteRange(first, 80); err != nil && !errors.Is(err, errDeleteRefused) {
 			t.Error(err)
 		}
 	}

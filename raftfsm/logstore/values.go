@@ -16,18 +16,18 @@ var (
 	KeyCurrentTerm  = []byte("CurrentTerm")
 	KeyLastVoteTerm = []byte("LastVoteTerm")
 	keyLastVoteCand = []byte("LastVoteCand")
-	// keyCheckedFrom is the key for Store.checkedFrom. Its presence also means that all other
-	// values in the stable store have checksums.
-	keyCheckedFrom = []byte("metasrv.CheckedFrom")
+	// keyFirstChecksummedIndex is the key for Store.firstChecksummedIndex. Its presence also means
+	// that all other values in the stable store have checksums.
+	keyFirstChecksummedIndex = []byte("metasrv.CheckedFrom")
 )
 
-// prepareValues initializes the term and vote of a new log. For a log from an older release, it
+// initStableStore initializes the term and vote of a new log. For a log from an older release, it
 // adds checksums to them.
-func (s *Store) prepareValues() error {
-	from, err := s.GetUint64(keyCheckedFrom)
+func (s *Store) initStableStore() error {
+	from, err := s.GetUint64(keyFirstChecksummedIndex)
 	if err == nil {
-		s.checkedFrom = from
-		return s.requireValues()
+		s.firstChecksummedIndex = from
+		return s.requireTermAndVote()
 	}
 	if !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return err
@@ -54,11 +54,11 @@ func (s *Store) prepareValues() error {
 	if err != nil {
 		return err
 	}
-	s.checkedFrom = last + 1
-	return s.SetUint64(keyCheckedFrom, s.checkedFrom)
+	s.firstChecksummedIndex = last + 1
+	return s.SetUint64(keyFirstChecksummedIndex, s.firstChecksummedIndex)
 }
 
-func (s *Store) requireValues() error {
+func (s *Store) requireTermAndVote() error {
 	for _, key := range [][]byte{KeyCurrentTerm, KeyLastVoteTerm, keyLastVoteCand} {
 		_, err := s.Get(key)
 		if errors.Is(err, raftboltdb.ErrKeyNotFound) {
@@ -132,18 +132,18 @@ func (s *Store) SetUint64(key []byte, value uint64) error {
 		}
 	}
 	if bytes.Equal(key, KeyLastVoteTerm) {
-		if err := s.forgetVote(); err != nil {
+		if err := s.clearVoteCandidate(); err != nil {
 			return err
 		}
 	}
-	return s.writeOrWait("a write", func() error { return s.db.Set(key, valueWithChecksum(key, uint64Bytes(value))) })
+	return s.writeRetryingIfFull("a write", func() error { return s.db.Set(key, valueWithChecksum(key, uint64Bytes(value))) })
 }
 
-// forgetVote clears the stored candidate before the term of a new vote is written. Raft writes the
-// term first, so a crash could pair the new term with the old candidate. Raft would grant that
-// candidate its vote without comparing logs. With no stored candidate, raft votes for nobody in
-// that term.
-func (s *Store) forgetVote() error {
+// clearVoteCandidate clears the stored candidate before the term of a new vote is written. Raft
+// writes the term first, so a crash could pair the new term with the old candidate. Raft would
+// grant that candidate its vote without comparing logs. With no stored candidate, raft votes for
+// nobody in that term.
+func (s *Store) clearVoteCandidate() error {
 	candidate, err := s.Get(keyLastVoteCand)
 	switch {
 	case errors.Is(err, raftboltdb.ErrKeyNotFound), err == nil && len(candidate) == 0:
@@ -151,7 +151,7 @@ func (s *Store) forgetVote() error {
 	case err != nil:
 		return err
 	}
-	return s.writeOrWait("a write", func() error { return s.db.Set(keyLastVoteCand, valueWithChecksum(keyLastVoteCand, nil)) })
+	return s.writeRetryingIfFull("a write", func() error { return s.db.Set(keyLastVoteCand, valueWithChecksum(keyLastVoteCand, nil)) })
 }
 
 func uint64Bytes(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }

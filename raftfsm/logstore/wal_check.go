@@ -22,8 +22,8 @@ import (
 // frame header holds a type, three zero bytes and the content length. In the commit frame that ends
 // a batch, the batch's checksum replaces the length.
 const (
-	walFileHead  = 32
-	walFrameHead = 8
+	walFileHeaderBytes  = 32
+	walFrameHeaderBytes = 8
 )
 
 // walTail is the result of scanning the last (active) segment of a WAL.
@@ -34,41 +34,41 @@ type walTail struct {
 	end     int
 	// indexStart is the offset of the segment's index, or 0 if the segment is not sealed.
 	indexStart uint64
-	// torn is the number of bytes written after the last complete batch.
-	torn int
-	// hasLostBatch is set if a complete batch follows unreadable bytes, which indicates corruption
-	// and not a torn write.
-	hasLostBatch bool
+	// tornBytes is the number of bytes written after the last complete batch.
+	tornBytes int
+	// hasBatchAfterDamage is set if a complete batch follows unreadable bytes, which indicates
+	// corruption and not a torn write.
+	hasBatchAfterDamage bool
 }
 
 // readTail scans the segment in data up to its last complete batch.
 func readTail(data []byte) walTail {
-	var t, next walTail   // next also includes the batch being scanned
-	offset := walFileHead // the first batch's checksum covers the file header
+	var t, next walTail          // next also includes the batch being scanned
+	offset := walFileHeaderBytes // the first batch's checksum covers the file header
 frames:
-	for offset+walFrameHead <= len(data) {
-		kind, n := walFrame(data[offset:])
+	for offset+walFrameHeaderBytes <= len(data) {
+		kind, n := parseFrameHeader(data[offset:])
 		switch kind {
 		case segment.FrameEntry:
 			next.entries++
 		case segment.FrameIndex:
-			next.indexStart = uint64(offset) + walFrameHead
+			next.indexStart = uint64(offset) + walFrameHeaderBytes
 		case segment.FrameCommit:
 			if crc32.Checksum(data[t.end:offset], castagnoli) != n {
 				break frames
 			}
-			offset += walFrameHead
+			offset += walFrameHeaderBytes
 			next.end = offset
 			t = next
 			continue
 		default:
 			break frames
 		}
-		offset += walFrameHead + (int(n)+7)&^7
+		offset += walFrameHeaderBytes + (int(n)+7)&^7
 	}
 	rest := data[t.end:]
 	rest = rest[:writtenLength(rest)]
-	t.torn, t.hasLostBatch = len(rest), hasBatch(rest)
+	t.tornBytes, t.hasBatchAfterDamage = len(rest), containsCompleteBatch(rest)
 	return t
 }
 
@@ -84,24 +84,24 @@ func writtenLength(data []byte) int {
 	return n
 }
 
-func walFrame(b []byte) (kind uint8, n uint32) {
+func parseFrameHeader(b []byte) (kind uint8, n uint32) {
 	if b[1]|b[2]|b[3] != 0 {
 		return segment.FrameInvalid, 0
 	}
 	return b[0], binary.LittleEndian.Uint32(b[4:])
 }
 
-// hasBatch reports whether data contains a complete batch at any offset: a run of bytes from an
-// entry frame to a commit frame with a matching checksum.
-func hasBatch(data []byte) bool {
+// containsCompleteBatch reports whether data contains a complete batch at any offset: a run of
+// bytes from an entry frame to a commit frame with a matching checksum.
+func containsCompleteBatch(data []byte) bool {
 	// state[i] is the CRC register after the first 8*i bytes, starting from 0.
 	state := make([]uint32, len(data)/8+1)
 	for i := range state[1:] {
 		state[i+1] = crcForward(state[i], data[8*i:8*i+8])
 	}
-	budget := maxWALSearch
+	budget := maxBatchSearchSteps
 	for p := len(data)/8 - 1; p > 0; p-- {
-		kind, sum := walFrame(data[8*p:])
+		kind, sum := parseFrameHeader(data[8*p:])
 		if kind != segment.FrameCommit {
 			continue
 		}
@@ -109,9 +109,9 @@ func hasBatch(data []byte) bool {
 		// checksum sum if rewinding want over 8*(p-s) zero bytes gives ^state[s].
 		want := ^sum ^ state[p]
 		for s := p - 1; s >= 0 && budget > 0; s, budget = s-1, budget-1 {
-			want = crcBack(want)
+			want = crcRewind(want)
 			if state[s] == ^want {
-				if kind, _ := walFrame(data[8*s:]); kind == segment.FrameEntry {
+				if kind, _ := parseFrameHeader(data[8*s:]); kind == segment.FrameEntry {
 					return true
 				}
 			}
@@ -120,9 +120,9 @@ func hasBatch(data []byte) bool {
 	return false
 }
 
-// maxWALSearch caps the steps of hasBatch, whose search is quadratic if many stored values look
-// like commit frames.
-const maxWALSearch = 1 << 28
+// maxBatchSearchSteps caps the steps of containsCompleteBatch, whose search is quadratic if many
+// stored values look like commit frames.
+const maxBatchSearchSteps = 1 << 28
 
 func crcForward(state uint32, b []byte) uint32 {
 	for _, c := range b {
@@ -131,17 +131,18 @@ func crcForward(state uint32, b []byte) uint32 {
 	return state
 }
 
-// crcBack rewinds the CRC register state over eight zero bytes.
-func crcBack(state uint32) uint32 {
+// crcRewind rewinds the CRC register state over eight zero bytes.
+func crcRewind(state uint32) uint32 {
 	for range 8 {
-		i := crcLast[state>>24]
+		i := crcIndexByTopByte[state>>24]
 		state = (state^castagnoli[i])<<8 | uint32(i)
 	}
 	return state
 }
 
-// crcLast maps the top byte of each CRC table entry, which is unique, to the entry's index.
-var crcLast = func() (last [256]uint8) {
+// crcIndexByTopByte maps the top byte of each CRC table entry, which is unique, to the entry's
+// index.
+var crcIndexByTopByte = func() (last [256]uint8) {
 	for i, entry := range castagnoli {
 		last[entry>>24] = uint8(i)
 	}

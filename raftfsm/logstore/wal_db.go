@@ -42,7 +42,7 @@ func openWAL(dir string, o WALOptions, fail func(error)) (*Store, error) {
 	}
 	log, err := newStore(db, dir, fail)
 	if err == nil {
-		log.recordEnd = db.recordEnd
+		log.persistLastIndex = db.persistLastIndex
 	}
 	return log, err
 }
@@ -56,23 +56,23 @@ type walDB struct {
 	files   types.VFS
 	meta    *walMeta
 
-	// writing serializes writes and reopening. Raft compacts and appends in different goroutines,
+	// writeLock serializes writes and reopening. Raft compacts and appends in different goroutines,
 	// and after either fails, neither may write until the log is reopened.
-	writing disk.Lock
+	writeLock disk.Lock
 	// reopening counts the goroutines that reopen the log.
 	reopening sync.WaitGroup
 
-	// Reading the field log requires writing or mu. Replacing it requires both.
+	// Reading the field log requires writeLock or mu. Replacing it requires both.
 	mu  sync.RWMutex
 	log *wal.WAL
 
-	// endMu serializes DeleteRange with persisting the last log index.
-	endMu sync.Mutex
+	// lastIndexMu serializes DeleteRange with persisting the last log index.
+	lastIndexMu sync.Mutex
 
 	failureMu sync.Mutex
-	// stale is set after a write has failed for lack of space. The log must be reopened before the
-	// next write.
-	stale bool
+	// needsReopen is set after a write has failed for lack of space. The log must be reopened
+	// before the next write.
+	needsReopen bool
 	// failure is the first write error that was not caused by a full disk. It blocks all further
 	// writes.
 	failure error
@@ -86,12 +86,12 @@ func openWALDB(dir string, o WALOptions) (*walDB, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &walDB{dir: dir, options: o, meta: meta, writing: disk.NewLock()}
-	w.files = &walFiles{VFS: walfs.New(), failed: w.recordFailure}
+	w := &walDB{dir: dir, options: o, meta: meta, writeLock: disk.NewLock()}
+	w.files = &walFiles{VFS: walfs.New(), onError: w.recordFailure}
 	if o.Files != nil {
 		w.files = o.Files(w.files)
 	}
-	meta.failed, meta.wrapWrite = w.recordFailure, o.AroundMeta
+	meta.onError, meta.wrapWrite = w.recordFailure, o.AroundMeta
 	if w.log, err = w.open(); err != nil {
 		return nil, errors.Join(err, meta.close())
 	}
@@ -127,22 +127,22 @@ func (w *walDB) recordFailure(err error) {
 	w.failureMu.Lock()
 	defer w.failureMu.Unlock()
 	if disk.IsFull(err) {
-		w.stale = true
+		w.needsReopen = true
 	} else if w.failure == nil {
 		w.failure = err
 	}
 }
 
-func (w *walDB) state() (stale bool, failure error) {
+func (w *walDB) failureState() (stale bool, failure error) {
 	w.failureMu.Lock()
 	defer w.failureMu.Unlock()
-	return w.stale, w.failure
+	return w.needsReopen, w.failure
 }
 
 // reopen reopens the log if a write has failed for lack of space. Reads use the old handle until
-// that succeeds. The caller must hold w.writing.
+// that succeeds. The caller must hold w.writeLock.
 func (w *walDB) reopen() error {
-	if stale, failure := w.state(); !stale || failure != nil {
+	if stale, failure := w.failureState(); !stale || failure != nil {
 		return failure
 	}
 	log, err := w.open()
@@ -155,26 +155,26 @@ func (w *walDB) reopen() error {
 	w.log = log
 	w.mu.Unlock()
 	w.failureMu.Lock()
-	w.stale = false
+	w.needsReopen = false
 	w.failureMu.Unlock()
 	return old.Close()
 }
 
-// reopenSoon reopens the log in the background. Reopening can take a few hundred milliseconds, so
-// leaving it to the next write would stall raft's heartbeats. On failure, the next write retries or
-// returns the error.
-func (w *walDB) reopenSoon() {
+// reopenInBackground reopens the log in the background. Reopening can take a few hundred
+// milliseconds, so leaving it to the next write would stall raft's heartbeats. On failure, the next
+// write retries or returns the error.
+func (w *walDB) reopenInBackground() {
 	w.reopening.Go(func() {
-		w.writing.Lock()
-		defer w.writing.Unlock()
+		w.writeLock.Lock()
+		defer w.writeLock.Unlock()
 		_ = w.reopen()
 	})
 }
 
 // write runs the write operation call, after reopening the log if necessary.
 func (w *walDB) write(call func(*wal.WAL) error) error {
-	w.writing.Lock()
-	defer w.writing.Unlock()
+	w.writeLock.Lock()
+	defer w.writeLock.Unlock()
 	for {
 		if err := w.reopen(); err != nil {
 			return err
@@ -186,7 +186,7 @@ func (w *walDB) write(call func(*wal.WAL) error) error {
 		if errors.Is(err, wal.ErrSealed) {
 			// ErrSealed means that raft-wal failed to create the next segment. Handle the
 			// underlying error, which recordFailure has stored.
-			switch stale, failure := w.state(); {
+			switch stale, failure := w.failureState(); {
 			case failure != nil:
 				return failure
 			case stale:
@@ -195,7 +195,7 @@ func (w *walDB) write(call func(*wal.WAL) error) error {
 		}
 		w.recordFailure(err)
 		if disk.IsFull(err) {
-			w.reopenSoon()
+			w.reopenInBackground()
 		}
 		return err
 	}
@@ -208,9 +208,9 @@ func (w *walDB) StoreLogs(logs []*raft.Log) error {
 	}
 	// Persist the last index after the first write to a segment, so that a segment that loses its
 	// content is not mistaken for a new one.
-	list, recordedEnd := w.meta.current()
-	if n := len(list.Segments); n > 0 && recordedEnd < list.Segments[n-1].BaseIndex {
-		if err := w.recordEnd(); err != nil && !disk.IsFull(err) { // on a full disk, a later write retries
+	list, persistedLastIndex := w.meta.current()
+	if n := len(list.Segments); n > 0 && persistedLastIndex < list.Segments[n-1].BaseIndex {
+		if err := w.persistLastIndex(); err != nil && !disk.IsFull(err) { // on a full disk, a later write retries
 			return err
 		}
 	}
@@ -223,9 +223,9 @@ func (w *walDB) StoreLog(log *raft.Log) error { return w.StoreLogs([]*raft.Log{l
 // DeleteRange deletes the entries from first to last, which must be a prefix or a suffix of the
 // log.
 func (w *walDB) DeleteRange(first, last uint64) error {
-	w.endMu.Lock()
-	defer w.endMu.Unlock()
-	defer w.meta.setCeiling(math.MaxUint64)
+	w.lastIndexMu.Lock()
+	defer w.lastIndexMu.Unlock()
+	defer w.meta.setLastIndexCap(math.MaxUint64)
 	return w.write(func(log *wal.WAL) error {
 		begin, err := log.FirstIndex()
 		if err != nil {
@@ -238,26 +238,27 @@ func (w *walDB) DeleteRange(first, last uint64) error {
 		switch {
 		case last < end: // deleting a prefix leaves the last index unchanged
 		case first <= begin:
-			w.meta.setCeiling(0)
+			w.meta.setLastIndexCap(0)
 		default:
-			w.meta.setCeiling(first - 1)
+			w.meta.setLastIndexCap(first - 1)
 		}
 		return log.DeleteRange(first, last)
 	})
 }
 
-// recordEnd persists the last log index, so that lost entries are detected at the next start.
-func (w *walDB) recordEnd() error {
-	w.endMu.Lock()
-	defer w.endMu.Unlock()
-	if stale, failure := w.state(); stale || failure != nil {
+// persistLastIndex persists the last log index, so that lost entries are detected at the next
+// start.
+func (w *walDB) persistLastIndex() error {
+	w.lastIndexMu.Lock()
+	defer w.lastIndexMu.Unlock()
+	if stale, failure := w.failureState(); stale || failure != nil {
 		return failure
 	}
 	end, err := w.LastIndex()
 	if err != nil {
 		return err
 	}
-	return w.meta.recordEnd(end)
+	return w.meta.persistLastIndex(end)
 }
 
 // FirstIndex returns the index of the first entry, or 0 if the log is empty.
@@ -309,8 +310,8 @@ func (w *walDB) GetUint64([]byte) (uint64, error) { return 0, errors.ErrUnsuppor
 func (w *walDB) Close() error {
 	w.reopening.Wait()
 	var err error
-	if _, failure := w.state(); failure == nil {
-		err = w.recordEnd()
+	if _, failure := w.failureState(); failure == nil {
+		err = w.persistLastIndex()
 	}
 	if disk.IsFull(err) {
 		err = nil

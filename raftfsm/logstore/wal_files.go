@@ -15,17 +15,17 @@ import (
 // walFiles creates and opens the segment files.
 type walFiles struct {
 	types.VFS
-	// failed is called if a segment can't be created. It is needed because raft-wal only logs such
+	// onError is called if a segment can't be created. It is needed because raft-wal only logs such
 	// errors during segment rotation.
-	failed func(error)
+	onError func(error)
 }
 
 // Create creates a segment and syncs the folder. If there is no space to preallocate the segment,
 // it creates a sparse file.
 func (f *walFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	file, err := f.create(dir, name, size)
-	if err != nil && f.failed != nil {
-		f.failed(err)
+	if err != nil && f.onError != nil {
+		f.onError(err)
 	}
 	return file, err
 }
@@ -34,7 +34,7 @@ func (f *walFiles) create(dir, name string, size uint64) (types.WritableFile, er
 	path := filepath.Join(dir, name)
 	file, err := f.VFS.Create(dir, name, size)
 	if disk.NoSpace(err) {
-		file, err = f.createEmpty(dir, name, size)
+		file, err = f.createSparse(dir, name, size)
 	}
 	if err == nil {
 		if err = disk.SyncDir(dir); err == nil {
@@ -48,8 +48,8 @@ func (f *walFiles) create(dir, name string, size uint64) (types.WritableFile, er
 	return nil, err
 }
 
-// createEmpty creates a sparse file of the given size.
-func (f *walFiles) createEmpty(dir, name string, size uint64) (types.WritableFile, error) {
+// createSparse creates a sparse file of the given size.
+func (f *walFiles) createSparse(dir, name string, size uint64) (types.WritableFile, error) {
 	path := filepath.Join(dir, name)
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -71,11 +71,11 @@ func (f *walFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &walReadAhead{WritableFile: file, fresh: true}, nil
+	return &walReadAhead{WritableFile: file, enabled: true}, nil
 }
 
-// readStep is the number of bytes that are read ahead.
-const readStep = 256 << 10
+// readAheadBytes is the number of bytes that are read ahead.
+const readAheadBytes = 256 << 10
 
 // walReadAhead buffers reads of a segment until the first write. raft-wal reads each frame header
 // separately, so an unbuffered scan of many small entries takes a second.
@@ -84,15 +84,15 @@ type walReadAhead struct {
 
 	mu sync.Mutex
 	// chunk is the read-ahead buffer. It starts at chunkOffset in the file.
-	chunk []byte
-	from  int64
-	// fresh is true until the first write, which disables read-ahead.
-	fresh bool
+	chunk       []byte
+	chunkOffset int64
+	// enabled is true until the first write, which disables read-ahead.
+	enabled bool
 }
 
 // ReadAt implements io.ReaderAt.
 func (r *walReadAhead) ReadAt(p []byte, at int64) (int, error) {
-	if len(p) <= walFileHead && r.readAhead(p, at) {
+	if len(p) <= walFileHeaderBytes && r.readAhead(p, at) {
 		return len(p), nil
 	}
 	return r.WritableFile.ReadAt(p, at)
@@ -103,27 +103,27 @@ func (r *walReadAhead) ReadAt(p []byte, at int64) (int, error) {
 func (r *walReadAhead) readAhead(p []byte, at int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.fresh {
+	if !r.enabled {
 		return false
 	}
-	if end := at + int64(len(p)); at < r.from || end > r.from+int64(len(r.chunk)) {
+	if end := at + int64(len(p)); at < r.chunkOffset || end > r.chunkOffset+int64(len(r.chunk)) {
 		if r.chunk == nil {
-			r.chunk = make([]byte, readStep)
+			r.chunk = make([]byte, readAheadBytes)
 		}
-		n, _ := r.WritableFile.ReadAt(r.chunk[:readStep], at) // on error, ReadAt falls back to a direct read
-		r.chunk, r.from = r.chunk[:n], at
+		n, _ := r.WritableFile.ReadAt(r.chunk[:readAheadBytes], at) // on error, ReadAt falls back to a direct read
+		r.chunk, r.chunkOffset = r.chunk[:n], at
 		if n < len(p) {
 			return false
 		}
 	}
-	copy(p, r.chunk[at-r.from:])
+	copy(p, r.chunk[at-r.chunkOffset:])
 	return true
 }
 
 // WriteAt implements io.WriterAt.
 func (r *walReadAhead) WriteAt(p []byte, at int64) (int, error) {
 	r.mu.Lock()
-	r.chunk, r.fresh = nil, false
+	r.chunk, r.enabled = nil, false
 	r.mu.Unlock()
 	return r.WritableFile.WriteAt(p, at)
 }

@@ -40,7 +40,7 @@ func (f *faultyWAL) options() WALOptions {
 
 func (f *faultyWAL) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	if err := f.create.Load(); err != nil {
-		f.VFS.(*walFiles).failed(*err)
+		f.VFS.(*walFiles).onError(*err)
 		return nil, *err
 	}
 	file, err := f.VFS.Create(dir, name, size)
@@ -80,7 +80,7 @@ func TestFullDiskAtAnyCallOfWAL(t *testing.T) {
 		"writing":                 func(f *faultyWAL) *atomic.Pointer[error] { return &f.write },
 	} {
 		t.Run(name, func(t *testing.T) {
-			random, faults := disktest.Seed(t), &faultyWAL{}
+			random, faults := disktest.NewRand(t), &faultyWAL{}
 			dir := filepath.Join(disktest.MemoryDir(t), "wal")
 			log, err := openWAL(dir, faults.options(), func(err error) { t.Error(err) })
 			if err != nil {
@@ -119,9 +119,9 @@ func TestFullDiskAtAnyCallOfWAL(t *testing.T) {
 			if refused < 10 {
 				t.Errorf("only %d calls were refused", refused)
 			}
-			for _, what := range []string{"open", "opened again"} {
+			for _, operation := range []string{"open", "opened again"} {
 				if got, err := modelOf(log); err != nil || !got.equal(m) {
-					t.Fatalf("%s: the log has %s %v; want %s", what, describeModels([]walModel{got}), err, describeModels([]walModel{m}))
+					t.Fatalf("%s: the log has %s %v; want %s", operation, describeModels([]walModel{got}), err, describeModels([]walModel{m}))
 				}
 				if err := log.Close(); err != nil {
 					t.Fatal(err)
@@ -182,7 +182,7 @@ func TestStartOfWALOnAFullDisk(t *testing.T) {
 		t.Fatalf("with space: %v", err)
 	}
 	_ = log.Close()
-	for _, key := range [][]byte{KeyCurrentTerm, keyCheckedFrom} {
+	for _, key := range [][]byte{KeyCurrentTerm, keyFirstChecksummedIndex} {
 		full := fullLog{memoryLog{raft.NewInmemStore()}, string(key)}
 		if _, err := newStore(full, "log", func(error) {}); !errors.Is(err, metasrv.ErrDiskFull) || !strings.Contains(err.Error(), want) {
 			t.Errorf("a log without %s opened with %v; want that it %s", key, err, want)

@@ -23,28 +23,28 @@ import (
 // The keys in the WAL's metadata file: the segment list, its checksum, and the persisted last log
 // index. Early releases stored only the segment list.
 var (
-	walListKey = []byte(metadb.MetaKey)
-	walSumKey  = []byte("metasrv.Sum")
-	walEndKey  = []byte("metasrv.Noted")
+	walSegmentListKey = []byte(metadb.MetaKey)
+	walChecksumKey    = []byte("metasrv.Sum")
+	walLastIndexKey   = []byte("metasrv.Noted")
 )
 
 // walMeta is raft-wal's metadata store, which holds the segment list and raft's term and vote. It
 // also stores a checksum and the last log index, to detect damage.
 type walMeta struct {
 	db *bbolt.DB
-	// failed is called if the segment list can't be written. It is needed because raft-wal only
+	// onError is called if the segment list can't be written. It is needed because raft-wal only
 	// logs such errors during segment rotation.
-	failed func(error)
+	onError func(error)
 	// wrapWrite, if not nil, wraps each write. Only tests set it.
 	wrapWrite func(write func() error) error
 
 	mu sync.Mutex
-	// list is the persisted segment list. recordedEnd is the persisted last log index; a shorter
-	// log is damaged.
-	list        types.PersistentState
-	recordedEnd uint64
-	// ceiling caps the last index that CommitState persists while the log is being truncated.
-	ceiling uint64
+	// list is the persisted segment list. persistedLastIndex is the persisted last log index; a
+	// shorter log is damaged.
+	list               types.PersistentState
+	persistedLastIndex uint64
+	// lastIndexCap caps the last index that CommitState persists while the log is being truncated.
+	lastIndexCap uint64
 }
 
 // openWALMeta opens or creates the WAL's metadata file in dir.
@@ -71,7 +71,7 @@ func openWALMeta(dir string) (*walMeta, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &walMeta{db: db, ceiling: math.MaxUint64}
+	m := &walMeta{db: db, lastIndexCap: math.MaxUint64}
 	if err := disk.Guarded(path, func() error { return m.db.View(m.read) }); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
@@ -82,9 +82,9 @@ func openWALMeta(dir string) (*walMeta, error) {
 func (m *walMeta) read(tx *bbolt.Tx) error {
 	path := m.db.Path()
 	bucket := tx.Bucket([]byte(metadb.MetaBucket))
-	list, sum, recordedEnd := bucket.Get(walListKey), bucket.Get(walSumKey), bucket.Get(walEndKey)
+	list, sum, persistedLastIndex := bucket.Get(walSegmentListKey), bucket.Get(walChecksumKey), bucket.Get(walLastIndexKey)
 	keys := 0
-	for _, v := range [][]byte{list, sum, recordedEnd} {
+	for _, v := range [][]byte{list, sum, persistedLastIndex} {
 		if v != nil {
 			keys++
 		}
@@ -97,15 +97,15 @@ func (m *walMeta) read(tx *bbolt.Tx) error {
 	case list == nil:
 		return nil
 	case sum != nil && (len(sum) != crc32.Size || binary.BigEndian.Uint32(sum) != crc32.Checksum(list, castagnoli)),
-		sum == nil && recordedEnd != nil:
+		sum == nil && persistedLastIndex != nil:
 		return disk.Damaged(path, "the checksum of the list of segments is wrong")
 	}
-	if recordedEnd != nil {
-		value, ok := stripValueChecksum(walEndKey, recordedEnd)
+	if persistedLastIndex != nil {
+		value, ok := stripValueChecksum(walLastIndexKey, persistedLastIndex)
 		if !ok || len(value) != 8 {
-			return disk.Damaged(path, "the checksum of %s is wrong", walEndKey)
+			return disk.Damaged(path, "the checksum of %s is wrong", walLastIndexKey)
 		}
-		m.recordedEnd = binary.BigEndian.Uint64(value)
+		m.persistedLastIndex = binary.BigEndian.Uint64(value)
 	}
 	if err := json.Unmarshal(list, &m.list); err != nil {
 		return disk.Damaged(path, "the list of segments: %v", err)
@@ -124,53 +124,54 @@ func (m *walMeta) Load(string) (types.PersistentState, error) {
 func (m *walMeta) CommitState(list types.PersistentState) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	err := m.commit(list, min(m.recordedEnd, m.ceiling))
-	if err != nil && m.failed != nil {
-		m.failed(err)
+	err := m.commit(list, min(m.persistedLastIndex, m.lastIndexCap))
+	if err != nil && m.onError != nil {
+		m.onError(err)
 	}
 	return err
 }
 
-// recordEnd persists index as the last log index, unless a higher one is stored.
-func (m *walMeta) recordEnd(index uint64) error {
+// persistLastIndex persists index as the last log index, unless a higher one is stored.
+func (m *walMeta) persistLastIndex(index uint64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if index <= m.recordedEnd {
+	if index <= m.persistedLastIndex {
 		return nil
 	}
 	return m.commit(m.list, index)
 }
 
 // commit persists the segment list and the last log index. The caller must hold m.mu.
-func (m *walMeta) commit(list types.PersistentState, recordedEnd uint64) error {
+func (m *walMeta) commit(list types.PersistentState, persistedLastIndex uint64) error {
 	encoded, err := json.Marshal(list)
 	if err != nil {
 		return fmt.Errorf("encode the list of segments: %w", err)
 	}
 	err = m.update(metadb.MetaBucket, func(bucket *bbolt.Bucket) error {
 		return errors.Join(
-			bucket.Put(walListKey, encoded),
-			bucket.Put(walSumKey, binary.BigEndian.AppendUint32(nil, crc32.Checksum(encoded, castagnoli))),
-			bucket.Put(walEndKey, valueWithChecksum(walEndKey, uint64Bytes(recordedEnd))))
+			bucket.Put(walSegmentListKey, encoded),
+			bucket.Put(walChecksumKey, binary.BigEndian.AppendUint32(nil, crc32.Checksum(encoded, castagnoli))),
+			bucket.Put(walLastIndexKey, valueWithChecksum(walLastIndexKey, uint64Bytes(persistedLastIndex))))
 	})
 	if err == nil {
-		m.list, m.recordedEnd = list, recordedEnd
+		m.list, m.persistedLastIndex = list, persistedLastIndex
 	}
 	return err
 }
 
-// setCeiling caps the last log index that CommitState persists. math.MaxUint64 removes the cap.
-func (m *walMeta) setCeiling(ceiling uint64) {
+// setLastIndexCap caps the last log index that CommitState persists. math.MaxUint64 removes the
+// cap.
+func (m *walMeta) setLastIndexCap(ceiling uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.ceiling = ceiling
+	m.lastIndexCap = ceiling
 }
 
 // current returns the persisted segment list and last log index.
 func (m *walMeta) current() (types.PersistentState, uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.list, m.recordedEnd
+	return m.list, m.persistedLastIndex
 }
 
 // GetStable implements types.MetaStore.

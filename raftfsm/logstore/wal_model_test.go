@@ -97,8 +97,8 @@ func (m walModel) change(random *rand.Rand, log *Store) (after walModel, do func
 // The power fails again and again, also while the log is opened. The log always has exactly what
 // was stored before.
 func TestWALSurvivesPowerCuts(t *testing.T) {
-	random := disktest.Seed(t)
-	for range disktest.Repeated(25) {
+	random := disktest.NewRand(t)
+	for range disktest.RoundCount(25) {
 		possible := []walModel{{}}
 		dir := filepath.Join(disktest.MemoryDir(t), "wal")
 		for range 8 {
@@ -115,11 +115,11 @@ func TestWALSurvivesPowerCuts(t *testing.T) {
 
 // cutWAL opens a log, whose content must be one of possible, and changes it until the power fails.
 // It returns what is left on the disk, and the possible contents.
-func cutWAL(t *testing.T, random *rand.Rand, dir string, possible []walModel) (taken disktest.WALCut, then []walModel) {
+func cutWAL(t *testing.T, random *rand.Rand, dir string, possible []walModel) (taken disktest.WALCrashState, then []walModel) {
 	t.Helper()
 	var mu sync.Mutex
 	calls, at := 0, 1+random.IntN(60)
-	disk := disktest.NewWALDisk(t, dir, func(cut disktest.WALCut) {
+	disk := disktest.NewWALDisk(t, dir, func(cut disktest.WALCrashState) {
 		mu.Lock()
 		defer mu.Unlock()
 		if calls++; calls <= at {

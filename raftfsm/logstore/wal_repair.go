@@ -38,21 +38,21 @@ func requireWALMeta(dir string) error {
 	return requireNoSegments(dir, metadb.FileName+" is missing")
 }
 
-func requireNoSegments(dir, otherwise string) error {
+func requireNoSegments(dir, problem string) error {
 	segments, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err == nil && len(segments) > 0 {
-		err = disk.Damaged(dir, "%s", otherwise)
+		err = disk.Damaged(dir, "%s", problem)
 	}
 	return err
 }
 
 // repairWAL validates the WAL files in dir and repairs the effects of a crash.
 func repairWAL(dir string, files types.VFS, meta *walMeta) error {
-	list, recordedEnd := meta.current()
+	list, persistedLastIndex := meta.current()
 	last := len(list.Segments) - 1
 	if last < 0 {
-		if recordedEnd > 0 {
-			return disk.Damaged(dir, "it is empty, but it had entries up to %d", recordedEnd)
+		if persistedLastIndex > 0 {
+			return disk.Damaged(dir, "it is empty, but it had entries up to %d", persistedLastIndex)
 		}
 		return requireNoSegments(dir, "its list of segments is empty")
 	}
@@ -69,15 +69,15 @@ func repairWAL(dir string, files types.VFS, meta *walMeta) error {
 			}
 		}
 	}
-	return (&walRepairer{dir: dir, files: files, meta: meta, recordedEnd: recordedEnd}).repair(list)
+	return (&walRepairer{dir: dir, files: files, meta: meta, persistedLastIndex: persistedLastIndex}).repair(list)
 }
 
 // walRepairer repairs the last segment, to which entries are appended.
 type walRepairer struct {
-	dir         string
-	files       types.VFS
-	meta        *walMeta
-	recordedEnd uint64
+	dir                string
+	files              types.VFS
+	meta               *walMeta
+	persistedLastIndex uint64
 }
 
 func (m *walRepairer) repair(list types.PersistentState) error {
@@ -99,8 +99,8 @@ func (m *walRepairer) repair(list types.PersistentState) error {
 			return err
 		}
 		return m.create(info)
-	case tail.torn > 0:
-		if err := m.wipe(segment.FileName(info), int64(tail.end), tail.torn); err != nil {
+	case tail.tornBytes > 0:
+		if err := m.zeroRange(segment.FileName(info), int64(tail.end), tail.tornBytes); err != nil {
 			return err
 		}
 	}
@@ -118,14 +118,14 @@ func (m *walRepairer) repair(list types.PersistentState) error {
 func (m *walRepairer) check(path string, info types.SegmentInfo, tail walTail, size int64, missing bool) error {
 	end := info.BaseIndex + tail.entries - 1
 	switch {
-	case tail.hasLostBatch:
+	case tail.hasBatchAfterDamage:
 		return disk.Damaged(path, "it can't be read from byte %d on, although whole entries follow", tail.end)
 	case tail.entries > 0 && size < int64(info.SizeLimit):
 		return disk.Damaged(path, "it has only %d of %d bytes: its end is missing", size, info.SizeLimit)
-	case m.recordedEnd > end && missing:
-		return disk.Damaged(path, "it is missing. It had the entries %d to %d", info.BaseIndex, m.recordedEnd)
-	case m.recordedEnd > end, info.MinIndex > end+1:
-		return disk.Damaged(path, "the log ends at entry %d, but it had entries up to %d", end, max(m.recordedEnd, info.MinIndex-1))
+	case m.persistedLastIndex > end && missing:
+		return disk.Damaged(path, "it is missing. It had the entries %d to %d", info.BaseIndex, m.persistedLastIndex)
+	case m.persistedLastIndex > end, info.MinIndex > end+1:
+		return disk.Damaged(path, "the log ends at entry %d, but it had entries up to %d", end, max(m.persistedLastIndex, info.MinIndex-1))
 	}
 	return nil
 }
@@ -138,9 +138,9 @@ func (m *walRepairer) create(info types.SegmentInfo) error {
 	return file.Close()
 }
 
-// wipe zeroes n bytes of the named segment, starting at the given offset. It skips chunks that are
-// already zero.
-func (m *walRepairer) wipe(name string, from int64, n int) error {
+// zeroRange zeroes n bytes of the named segment, starting at the given offset. It skips chunks that
+// are already zero.
+func (m *walRepairer) zeroRange(name string, from int64, n int) error {
 	file, err := m.files.OpenWriter(m.dir, name)
 	if err != nil {
 		return err
@@ -193,24 +193,24 @@ func loadTail(path string) (tail walTail, size int64, err error) {
 		return walTail{}, 0, fmt.Errorf("read %s: %w", path, err)
 	}
 	defer func() { _ = syscall.Munmap(data) }()
-	written, err := readWritten(file, data)
+	written, err := readSparseFile(file, data)
 	if err != nil {
 		return walTail{}, 0, err
 	}
 	return readTail(data[:written]), info.Size(), nil
 }
 
-// readWritten reads file into the zeroed buffer data. It skips holes and all-zero chunks, so that
-// their pages are never allocated. It returns the end offset of the last non-zero chunk.
-func readWritten(file *os.File, data []byte) (written int, err error) {
-	chunk := make([]byte, readStep)
+// readSparseFile reads file into the zeroed buffer data. It skips holes and all-zero chunks, so
+// that their pages are never allocated. It returns the end offset of the last non-zero chunk.
+func readSparseFile(file *os.File, data []byte) (written int, err error) {
+	chunk := make([]byte, readAheadBytes)
 	for at, end := int64(0), int64(0); at < int64(len(data)); {
 		if at >= end {
-			if at, end = nextData(file, at, int64(len(data))); at >= end {
+			if at, end = nextDataRange(file, at, int64(len(data))); at >= end {
 				break
 			}
 		}
-		part := chunk[:min(readStep, end-at)]
+		part := chunk[:min(readAheadBytes, end-at)]
 		if _, err := file.ReadAt(part, at); err != nil {
 			return 0, err
 		}
@@ -222,9 +222,9 @@ func readWritten(file *os.File, data []byte) (written int, err error) {
 	return written, nil
 }
 
-// nextData returns the next range of file that is not a hole, starting at offset from. Without
+// nextDataRange returns the next range of file that is not a hole, starting at offset from. Without
 // SEEK_DATA support, it returns the rest of the file.
-func nextData(file *os.File, from, size int64) (begin, end int64) {
+func nextDataRange(file *os.File, from, size int64) (begin, end int64) {
 	begin, err := file.Seek(from, unix.SEEK_DATA)
 	if errors.Is(err, syscall.ENXIO) {
 		return size, size
@@ -250,10 +250,10 @@ func checkSealed(path string, info types.SegmentInfo) error {
 	}
 	defer func() { _ = file.Close() }()
 	entries := info.MaxIndex - info.BaseIndex + 1
-	if info.MaxIndex < info.BaseIndex || info.IndexStart < walFileHead+walFrameHead {
+	if info.MaxIndex < info.BaseIndex || info.IndexStart < walFileHeaderBytes+walFrameHeaderBytes {
 		return disk.Damaged(path, "its record can't be right: %d entries, and an index at byte %d", entries, info.IndexStart)
 	}
-	reader := io.NewSectionReader(file, int64(info.IndexStart)-walFrameHead, 1<<32)
+	reader := io.NewSectionReader(file, int64(info.IndexStart)-walFrameHeaderBytes, 1<<32)
 	err = checkIndex(reader, info.IndexStart, entries)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("the end of the file is missing")
@@ -266,28 +266,28 @@ func checkSealed(path string, info types.SegmentInfo) error {
 
 // checkIndex validates the offset index of a sealed segment, and the commit frame that follows it.
 func checkIndex(from io.Reader, start, entries uint64) error {
-	head := make([]byte, walFrameHead)
+	head := make([]byte, walFrameHeaderBytes)
 	if _, err := io.ReadFull(from, head); err != nil {
 		return err
 	}
-	kind, n := walFrame(head)
+	kind, n := parseFrameHeader(head)
 	if kind != segment.FrameIndex || uint64(n)%4 != 0 || uint64(n)/4 < entries || uint64(n) > start {
 		return errors.New("their index is missing")
 	}
-	index := make([]byte, (int(n)+7)&^7+walFrameHead)
+	index := make([]byte, (int(n)+7)&^7+walFrameHeaderBytes)
 	if _, err := io.ReadFull(from, index); err != nil {
 		return err
 	}
-	if kind, _ := walFrame(index[len(index)-walFrameHead:]); kind != segment.FrameCommit {
+	if kind, _ := parseFrameHeader(index[len(index)-walFrameHeaderBytes:]); kind != segment.FrameCommit {
 		return errors.New("their last write is incomplete")
 	}
-	next := uint64(walFileHead)
+	next := uint64(walFileHeaderBytes)
 	for i := range entries {
 		at := uint64(binary.LittleEndian.Uint32(index[4*i:]))
-		if at < next || i == 0 && at != next || at%8 != 0 || at >= start-walFrameHead {
+		if at < next || i == 0 && at != next || at%8 != 0 || at >= start-walFrameHeaderBytes {
 			return fmt.Errorf("their index has the wrong position %d for entry %d", at, i+1)
 		}
-		next = at + walFrameHead
+		next = at + walFrameHeaderBytes
 	}
 	return nil
 }

@@ -155,11 +155,11 @@ func TestDroppedEndOfWALIsNotMissed(t *testing.T) {
 
 // Damage anywhere in the list of segments is found, or changes nothing.
 func TestDamagedListOfSegmentsIsRefused(t *testing.T) {
-	random := disktest.Seed(t)
+	random := disktest.NewRand(t)
 	whole, _ := segmentsOf(t)
 	list := disktest.ReadFile(t, filepath.Join(whole, "wal-meta.db"))
 	refused := 0
-	for range disktest.Repeated(150) {
+	for range disktest.RoundCount(150) {
 		dir := disktest.CopyFolder(t, whole)
 		changed, how := disktest.Damage(list, random)
 		changed.Write(t, filepath.Join(dir, "wal-meta.db"))
@@ -192,12 +192,12 @@ func TestDamagedListOfSegmentsIsRefused(t *testing.T) {
 	}
 	err = db.Update(func(tx *bbolt.Tx) error {
 		bucket := tx.Bucket([]byte(metadb.MetaBucket))
-		was := bucket.Get(walListKey)
+		was := bucket.Get(walSegmentListKey)
 		changed := bytes.Replace(was, []byte(`"MinIndex":1,`), []byte(`"MinIndex":3,`), 1)
 		if bytes.Equal(was, changed) {
 			return fmt.Errorf("not found in %s", was)
 		}
-		return bucket.Put(walListKey, changed)
+		return bucket.Put(walSegmentListKey, changed)
 	})
 	if err := errors.Join(err, db.Close()); err != nil {
 		t.Fatal(err)

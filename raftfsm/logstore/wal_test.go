@@ -61,11 +61,11 @@ func openWALForTest(dir string) (*Store, error) {
 // written returns the end of the batches in a segment, and the beginning of the last one.
 func written(t *testing.T, data []byte) (end, last int) {
 	t.Helper()
-	offset := walFileHead
+	offset := walFileHeaderBytes
 	for range walEntries {
 		last = offset
-		_, n := walFrame(data[offset:])
-		offset += walFrameHead + (int(n)+7)&^7 + walFrameHead
+		_, n := parseFrameHeader(data[offset:])
+		offset += walFrameHeaderBytes + (int(n)+7)&^7 + walFrameHeaderBytes
 	}
 	if binary.LittleEndian.Uint64(data[offset:]) != 0 {
 		t.Fatal("something stands behind the last batch")
@@ -99,7 +99,7 @@ func readWAL(dir string) (lastEntry uint64, err error) {
 // remains of the write are removed, because after a shorter write they would look like the end of
 // the log.
 func TestCutWriteOfWALIsDropped(t *testing.T) {
-	random := disktest.Seed(t)
+	random := disktest.NewRand(t)
 	whole, tail := walOf(t)
 	for range 50 {
 		dir := disktest.CopyFolder(t, whole)
@@ -126,7 +126,7 @@ func TestCutWriteOfWALIsDropped(t *testing.T) {
 // Rule 1: damage never silently removes an entry before the last write. raft-wal alone would end
 // the log at the damage.
 func TestDamagedWALIsRefused(t *testing.T) {
-	random := disktest.Seed(t)
+	random := disktest.NewRand(t)
 	refused := 0
 	whole, tail := walOf(t)
 	for range 300 {

@@ -33,8 +33,8 @@ func (c *conn) Close() error {
 		c.net.mu.Lock()
 		defer c.net.mu.Unlock()
 		delete(c.net.conns, c)
-		c.out.finish()
-		c.in.abandon()
+		c.out.closeWrite()
+		c.in.closeRead()
 	})
 	return nil
 }
@@ -69,8 +69,8 @@ type pipe struct {
 	chunks  []chunk
 	bytes   int
 	changed chan struct{}
-	// last is the arrival time of the latest chunk. Later chunks arrive after it.
-	last                        time.Time
+	// lastArrival is the arrival time of the latest chunk. Later chunks arrive after it.
+	lastArrival                 time.Time
 	readDeadline, writeDeadline time.Time
 	// closed is set when the sender has ended the stream, and readerClosed when the reader has
 	// closed its end. broken is set when the connection was reset, so the data in transit is lost.
@@ -79,8 +79,8 @@ type pipe struct {
 
 // chunk holds the data of one write and its arrival time. A chunk with nil data marks EOF.
 type chunk struct {
-	data []byte
-	due  time.Time
+	data    []byte
+	arrival time.Time
 }
 
 func newPipe(n *Net, l *link) *pipe { return &pipe{net: n, link: l, changed: make(chan struct{})} }
@@ -97,24 +97,24 @@ func (p *pipe) reset() {
 	p.wake()
 }
 
-func (p *pipe) finish() {
+func (p *pipe) closeWrite() {
 	if !p.closed {
 		p.closed = true
 		p.send(nil)
 	}
 }
 
-func (p *pipe) abandon() {
+func (p *pipe) closeRead() {
 	p.readerClosed = true
 	p.wake()
 }
 
 func (p *pipe) send(data []byte) {
 	due := time.Now().Add(p.link.delay)
-	if due.Before(p.last) {
-		due = p.last
+	if due.Before(p.lastArrival) {
+		due = p.lastArrival
 	}
-	p.last = due
+	p.lastArrival = due
 	p.chunks = append(p.chunks, chunk{data, due})
 	p.bytes += len(data)
 	p.wake()
@@ -130,7 +130,7 @@ func (p *pipe) read(b []byte) (int, error) {
 			return 0, net.ErrClosed
 		case p.broken:
 			return 0, errReset
-		case passed(p.readDeadline, now):
+		case isExpired(p.readDeadline, now):
 			return 0, os.ErrDeadlineExceeded
 		case len(b) == 0:
 			return 0, nil
@@ -138,19 +138,19 @@ func (p *pipe) read(b []byte) (int, error) {
 		next := p.readDeadline
 		if len(p.chunks) > 0 && !p.link.held {
 			head := &p.chunks[0]
-			if !head.due.After(now) {
-				return p.take(head, b)
+			if !head.arrival.After(now) {
+				return p.readChunk(head, b)
 			}
-			if next.IsZero() || head.due.Before(next) {
-				next = head.due
+			if next.IsZero() || head.arrival.Before(next) {
+				next = head.arrival
 			}
 		}
 		p.wait(next, now)
 	}
 }
 
-// take copies data from the first chunk to b.
-func (p *pipe) take(head *chunk, b []byte) (int, error) {
+// readChunk copies data from the first chunk to b.
+func (p *pipe) readChunk(head *chunk, b []byte) (int, error) {
 	if head.data == nil {
 		return 0, io.EOF // the EOF chunk stays queued for later reads
 	}
@@ -174,7 +174,7 @@ func (p *pipe) write(b []byte) (int, error) {
 			return 0, net.ErrClosed
 		case p.broken, p.readerClosed:
 			return 0, errReset
-		case passed(p.writeDeadline, now):
+		case isExpired(p.writeDeadline, now):
 			return 0, os.ErrDeadlineExceeded
 		case len(b) == 0:
 			return 0, nil
@@ -203,4 +203,4 @@ func (p *pipe) wait(until, now time.Time) {
 	}
 }
 
-func passed(deadline, now time.Time) bool { return !deadline.IsZero() && !now.Before(deadline) }
+func isExpired(deadline, now time.Time) bool { return !deadline.IsZero() && !now.Before(deadline) }

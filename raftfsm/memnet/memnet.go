@@ -19,11 +19,11 @@ import (
 
 // Net is an in-memory network of named hosts. The zero value is ready to use.
 type Net struct {
-	mu        sync.Mutex
-	listeners map[string]*listener
-	conns     map[*conn]struct{}
-	cut       map[string]bool
-	links     map[[2]string]*link
+	mu            sync.Mutex
+	listeners     map[string]*listener
+	conns         map[*conn]struct{}
+	isolatedHosts map[string]bool
+	links         map[[2]string]*link
 	// changed is closed and replaced when a link changes. Pending dials wait for it.
 	changed chan struct{}
 }
@@ -48,11 +48,11 @@ func (n *Net) Host(addr string) *Host { return &Host{net: n, name: hostOf(addr)}
 func (n *Net) Cut(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.cut == nil {
-		n.cut = make(map[string]bool)
+	if n.isolatedHosts == nil {
+		n.isolatedHosts = make(map[string]bool)
 	}
-	n.cut[hostOf(addr)] = true
-	n.reset(hostOf(addr))
+	n.isolatedHosts[hostOf(addr)] = true
+	n.resetHostConns(hostOf(addr))
 	n.notify()
 }
 
@@ -60,7 +60,7 @@ func (n *Net) Cut(addr string) {
 func (n *Net) Heal(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.cut, hostOf(addr))
+	delete(n.isolatedHosts, hostOf(addr))
 	n.notify()
 }
 
@@ -70,11 +70,11 @@ func (n *Net) Crash(h *Host) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	h.dead = true
-	n.reset(h.name)
+	n.resetHostConns(h.name)
 	for addr, l := range n.listeners {
 		if l.host == h {
 			delete(n.listeners, addr)
-			l.end()
+			l.markClosed()
 		}
 	}
 	n.notify()
@@ -82,15 +82,15 @@ func (n *Net) Crash(h *Host) {
 
 // Hold pauses the delivery of data from one host to another until Release. The reverse direction is
 // unaffected.
-func (n *Net) Hold(from, to string) { n.change(from, to, func(l *link) { l.held = true }) }
+func (n *Net) Hold(from, to string) { n.updateLink(from, to, func(l *link) { l.held = true }) }
 
 // Release undoes Hold and delivers the buffered data.
-func (n *Net) Release(from, to string) { n.change(from, to, func(l *link) { l.held = false }) }
+func (n *Net) Release(from, to string) { n.updateLink(from, to, func(l *link) { l.held = false }) }
 
 // Refuse breaks the connections between two hosts and refuses new ones at once, like a firewall
 // that rejects packets. Accept undoes it.
 func (n *Net) Refuse(one, other string) {
-	n.change(one, other, func(l *link) { l.refused = true })
+	n.updateLink(one, other, func(l *link) { l.refused = true })
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for c := range n.conns {
@@ -101,14 +101,16 @@ func (n *Net) Refuse(one, other string) {
 }
 
 // Accept undoes Refuse.
-func (n *Net) Accept(one, other string) { n.change(one, other, func(l *link) { l.refused = false }) }
+func (n *Net) Accept(one, other string) {
+	n.updateLink(one, other, func(l *link) { l.refused = false })
+}
 
 // Delay sets the latency of future writes from one host to another.
 func (n *Net) Delay(from, to string, by time.Duration) {
-	n.change(from, to, func(l *link) { l.delay = by })
+	n.updateLink(from, to, func(l *link) { l.delay = by })
 }
 
-func (n *Net) change(from, to string, change func(*link)) {
+func (n *Net) updateLink(from, to string, change func(*link)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	change(n.link(hostOf(from), hostOf(to)))
@@ -127,8 +129,8 @@ func (n *Net) link(from, to string) *link {
 	return n.links[key]
 }
 
-// reset breaks all connections of a host. n.mu is held.
-func (n *Net) reset(host string) {
+// resetHostConns breaks all connections of a host. n.mu is held.
+func (n *Net) resetHostConns(host string) {
 	for c := range n.conns {
 		if c.local == host || c.remote == host {
 			n.resetConn(c)
@@ -154,8 +156,8 @@ func (n *Net) notify() {
 	}
 }
 
-// wait returns a channel that is closed when a link or host next changes. n.mu is held.
-func (n *Net) wait() <-chan struct{} {
+// changeSignal returns a channel that is closed when a link or host next changes. n.mu is held.
+func (n *Net) changeSignal() <-chan struct{} {
 	if n.changed == nil {
 		n.changed = make(chan struct{})
 	}
@@ -198,7 +200,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	n, to := h.net, hostOf(addr)
 	n.mu.Lock()
 	for n.link(h.name, to).held || n.link(to, h.name).held {
-		changed := n.wait()
+		changed := n.changeSignal()
 		n.mu.Unlock()
 		select {
 		case <-changed:
@@ -208,7 +210,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		n.mu.Lock()
 	}
 	l := n.listeners[addr]
-	if h.dead || n.cut[to] || n.cut[h.name] {
+	if h.dead || n.isolatedHosts[to] || n.isolatedHosts[h.name] {
 		n.mu.Unlock()
 		return nil, unreachable
 	}
@@ -257,10 +259,10 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-func (l *listener) end() { l.once.Do(func() { close(l.closed) }) }
+func (l *listener) markClosed() { l.once.Do(func() { close(l.closed) }) }
 
 func (l *listener) Close() error {
-	l.end()
+	l.markClosed()
 	n := l.host.net
 	n.mu.Lock()
 	defer n.mu.Unlock()

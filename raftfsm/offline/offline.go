@@ -49,7 +49,7 @@ func (m Member) stopped() raftfsm.Stopped {
 // reuses an old member's address while the old cluster still has a quorum. origin is a
 // human-readable description of the snapshot's source.
 func (m Member) Restore(r io.Reader, origin string) (raftfsm.Found, error) {
-	if err := m.stopped().MustBeEmpty(); err != nil {
+	if err := m.stopped().CheckEmpty(); err != nil {
 		return raftfsm.Found{}, err
 	}
 	saved, err := raftfsm.ReadSnapshot(r)
@@ -72,7 +72,7 @@ func (m Member) Restore(r io.Reader, origin string) (raftfsm.Found, error) {
 // Rebuild creates a data folder for a cluster whose members and backups are all lost. The state has
 // only the id of the cluster. The folder must be absent or empty.
 func (m Member) Rebuild(clusterID uint64, origin string) (raftfsm.Found, error) {
-	lost := raftfsm.Lost(clusterID)
+	lost := raftfsm.EmptyState(clusterID)
 	lost.LogStore = m.LogStore
 	return lost.Found, m.stopped().Create(lost, machine.RestoreOptions{Origin: origin, Adopters: m.Adopters})
 }

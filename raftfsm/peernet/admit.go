@@ -19,9 +19,9 @@ import (
 // given certificate.
 const dialBackTimeout = 2 * time.Second
 
-// Allowed is an allowlist of certificate CNs and URIs. A member's certificate must match at least
-// one of them.
-type Allowed struct {
+// CertAllowlist is an allowlist of certificate CNs and URIs. A member's certificate must match at
+// least one of them.
+type CertAllowlist struct {
 	// CommonNames are the allowed subject common names (CNs).
 	CommonNames []string
 	// URIs are subject alternative names, such as SPIFFE IDs.
@@ -29,36 +29,36 @@ type Allowed struct {
 }
 
 // IsZero reports whether the allowlist is empty.
-func (a Allowed) IsZero() bool { return len(a.CommonNames)+len(a.URIs) == 0 }
+func (a CertAllowlist) IsZero() bool { return len(a.CommonNames)+len(a.URIs) == 0 }
 
-func (a Allowed) has(cert *x509.Certificate) bool {
+func (a CertAllowlist) matches(cert *x509.Certificate) bool {
 	return slices.Contains(a.CommonNames, cert.Subject.CommonName) ||
 		slices.ContainsFunc(cert.URIs, func(u *url.URL) bool { return slices.Contains(a.URIs, u.String()) })
 }
 
-// Allow sets the allowlist of certificate CNs and URIs for new incoming connections. If it is
-// empty, members are identified by the role in their certificates.
-func (t *TLS) Allow(names Allowed) {
+// SetAllowlist sets the allowlist of certificate CNs and URIs for new incoming connections. If it
+// is empty, members are identified by the role in their certificates.
+func (t *TLS) SetAllowlist(names CertAllowlist) {
 	if names.IsZero() {
-		t.allowed.Store(nil)
+		t.allowlist.Store(nil)
 		return
 	}
-	t.allowed.Store(&names)
+	t.allowlist.Store(&names)
 }
 
 // IdentifiesMembers reports whether t can distinguish members from other holders of certificates
 // from the same CA. That requires an allowlist, or the member role in t's own certificate.
 func (t *TLS) IdentifiesMembers() bool {
 	own := t.Certs.Certificate()
-	return t.allowed.Load() != nil || own != nil && certs.RoleOf(own) == certs.RoleMember
+	return t.allowlist.Load() != nil || own != nil && certs.RoleOf(own) == certs.RoleMember
 }
 
-// checkMember returns an error unless the verified certificate cert belongs to a member. The same
-// CA may also sign certificates for clients, datanodes and unrelated workloads.
+// checkMemberCert returns an error unless the verified certificate cert belongs to a member. The
+// same CA may also sign certificates for clients, datanodes and unrelated workloads.
 //
 // A certificate without a role is accepted if a known member presents it on its raft port. This
 // allows a mix of certificates with and without roles, for example during a rotation.
-func (t *TLS) checkMember(cert *x509.Certificate) error {
+func (t *TLS) checkMemberCert(cert *x509.Certificate) error {
 	name := certs.NameOf(cert)
 	if !certs.ForServers(cert) {
 		return fmt.Errorf("the certificate of %q is for a client, not for a member", name)
@@ -66,19 +66,19 @@ func (t *TLS) checkMember(cert *x509.Certificate) error {
 	if err := certs.CheckRole(cert, certs.RoleMember); err != nil {
 		return err
 	}
-	switch allowed := t.allowed.Load(); {
-	case allowed != nil && !allowed.has(cert):
+	switch allowed := t.allowlist.Load(); {
+	case allowed != nil && !allowed.matches(cert):
 		return fmt.Errorf("the certificate of %q has none of the names in --peer-cert-allowed-cn and --peer-cert-allowed-uri", name)
-	case allowed != nil, certs.RoleOf(cert) == certs.RoleMember, !t.IdentifiesMembers(), t.servedByMember(cert):
+	case allowed != nil, certs.RoleOf(cert) == certs.RoleMember, !t.IdentifiesMembers(), t.isPresentedByMember(cert):
 		return nil
 	}
 	return fmt.Errorf("the certificate of %q names no role, and no member serves with it; it needs the organization %s%s, "+
 		"or a name in --peer-cert-allowed-cn or --peer-cert-allowed-uri", name, certs.RolePrefix, certs.RoleMember)
 }
 
-// servedByMember reports whether any member presents cert on its raft port. It only dials hosts for
-// which cert is valid, and does so concurrently because a dial may hang.
-func (t *TLS) servedByMember(cert *x509.Certificate) bool {
+// isPresentedByMember reports whether any member presents cert on its raft port. It only dials
+// hosts for which cert is valid, and does so concurrently because a dial may hang.
+func (t *TLS) isPresentedByMember(cert *x509.Certificate) bool {
 	addrs := t.memberAddrs.Load()
 	if addrs == nil {
 		return false

@@ -32,18 +32,18 @@ func TestWhichCertificatesAreMembers(t *testing.T) {
 	}
 	withRole, without, m3 := cert("m1", "member"), cert("m1", ""), cert("m3", "")
 	_, addrOfM3 := startMux(t, network(m3))
-	names := Allowed{CommonNames: []string{"m1", "m2"}, URIs: []string{spiffe}}
+	names := CertAllowlist{CommonNames: []string{"m1", "m2"}, URIs: []string{spiffe}}
 	for name, test := range map[string]struct {
 		own, peer certs.Files
-		allowed   Allowed
+		allowed   CertAllowlist
 		served    bool
 	}{
-		"role":                                   {withRole, cert("m2", "member"), Allowed{}, true},
-		"no role":                                {withRole, cert("grafana", ""), Allowed{}, false},
-		"no role, SPIFFE":                        {withRole, cert(spiffe, ""), Allowed{}, false},
-		"no role, but a member serves with it":   {withRole, m3, Allowed{}, true},
-		"no role, and only the name of a member": {withRole, cert("m3", ""), Allowed{}, false},
-		"neither roles nor names":                {without, cert("grafana", ""), Allowed{}, true},
+		"role":                                   {withRole, cert("m2", "member"), CertAllowlist{}, true},
+		"no role":                                {withRole, cert("grafana", ""), CertAllowlist{}, false},
+		"no role, SPIFFE":                        {withRole, cert(spiffe, ""), CertAllowlist{}, false},
+		"no role, but a member serves with it":   {withRole, m3, CertAllowlist{}, true},
+		"no role, and only the name of a member": {withRole, cert("m3", ""), CertAllowlist{}, false},
+		"neither roles nor names":                {without, cert("grafana", ""), CertAllowlist{}, true},
 		"allowed name":                           {without, cert("m2", ""), names, true},
 		"allowed name beside a role":             {withRole, cert("m2", ""), names, true},
 		"allowed URI":                            {without, cert(spiffe, ""), names, true},
@@ -55,7 +55,7 @@ func TestWhichCertificatesAreMembers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			own := network(test.own)
 			own.SetMemberAddrs(func(context.Context) []string { return []string{addrOfM3} })
-			own.Allow(test.allowed)
+			own.SetAllowlist(test.allowed)
 			_, addr := startMux(t, own)
 			from, _ := startMux(t, network(test.peer))
 			peerErr, raftErr := talk(t, from, addr)

@@ -23,10 +23,10 @@ import (
 // response.
 
 const (
-	maxMessage = 1 << 20
-	// maxResponse is the maximum size of a response that Client accepts. It must fit the load data
-	// of one table, which can reach 1.2 MB.
-	maxResponse = 4 << 20
+	maxMessageBytes = 1 << 20
+	// maxResponseBytes is the maximum size of a response that Client accepts. It must fit the load
+	// data of one table, which can reach 1.2 MB.
+	maxResponseBytes = 4 << 20
 	// idleTimeout is how long the server keeps an idle connection open.
 	idleTimeout = 2 * time.Minute
 )
@@ -48,10 +48,10 @@ type tlsFailure struct {
 	at  time.Time
 }
 
-// tlsFailureAge is how long TLSError keeps reporting a TLS failure.
-const tlsFailureAge = 10 * time.Second
+// tlsFailureTTL is how long TLSError keeps reporting a TLS failure.
+const tlsFailureTTL = 10 * time.Second
 
-const maxIdle = 2
+const maxIdleConns = 2
 
 // NewClient returns a client that opens connections with dial. timeout limits each request.
 func NewClient(dial func(ctx context.Context, addr string) (net.Conn, error), timeout time.Duration) *Client {
@@ -92,7 +92,7 @@ func (c *Client) AskWithin(ctx context.Context, timeout time.Duration, addr stri
 func (c *Client) TLSError(addr string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f := c.tlsFailures[addr]; time.Since(f.at) < tlsFailureAge {
+	if f := c.tlsFailures[addr]; time.Since(f.at) < tlsFailureTTL {
 		return f.err
 	}
 	return nil
@@ -120,7 +120,7 @@ func (c *Client) exchange(ctx context.Context, addr string, conn net.Conn, reque
 	response := &peerpb.Response{}
 	err := (&messageWriter{}).write(conn, request)
 	if err == nil {
-		err = (&messageReader{r: bufio.NewReaderSize(conn, 16), limit: maxResponse}).read(response)
+		err = (&messageReader{r: bufio.NewReaderSize(conn, 16), limit: maxResponseBytes}).read(response)
 	}
 	if !stop() || err != nil {
 		_ = conn.Close()
@@ -151,7 +151,7 @@ func (c *Client) takeIdle(addr string) net.Conn {
 func (c *Client) putIdle(addr string, conn net.Conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed || len(c.idle[addr]) >= maxIdle {
+	if c.closed || len(c.idle[addr]) >= maxIdleConns {
 		_ = conn.Close()
 		return
 	}
@@ -215,7 +215,7 @@ func (w *messageWriter) write(to io.Writer, m proto.Message) error {
 // unmarshalling copies the content.
 type messageReader struct {
 	r *bufio.Reader
-	// limit is the maximum message size in bytes. 0 means maxMessage.
+	// limit is the maximum message size in bytes. 0 means maxMessageBytes.
 	limit  uint32
 	header [4]byte
 	body   []byte
@@ -226,7 +226,7 @@ func (r *messageReader) read(m proto.Message) error {
 		return err
 	}
 	length := binary.BigEndian.Uint32(r.header[:])
-	if limit := cmp.Or(r.limit, maxMessage); length > limit {
+	if limit := cmp.Or(r.limit, maxMessageBytes); length > limit {
 		return fmt.Errorf("message of %d bytes, at most %d are allowed", length, limit)
 	}
 	if int(length) > cap(r.body) {

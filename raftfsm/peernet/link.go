@@ -18,8 +18,8 @@ type Link struct {
 	conn   net.Conn
 	r      messageReader
 	w      messageWriter
-	// release unregisters the context.AfterFunc that closes conn.
-	release func() bool
+	// stopAfterFunc unregisters the context.AfterFunc that closes conn.
+	stopAfterFunc func() bool
 }
 
 // Ask sends request to addr and returns the response. An error response is returned as an error.
@@ -89,7 +89,7 @@ func (l *Link) open(ctx context.Context, addr string, deadline time.Time) error 
 	}
 	l.addr, l.conn = addr, conn
 	l.r = messageReader{r: bufio.NewReader(conn)}
-	l.release = context.AfterFunc(ctx, func() { _ = conn.Close() })
+	l.stopAfterFunc = context.AfterFunc(ctx, func() { _ = conn.Close() })
 	return nil
 }
 
@@ -98,7 +98,7 @@ func (l *Link) Close() {
 	if l.conn == nil {
 		return
 	}
-	l.release()
+	l.stopAfterFunc()
 	_ = l.conn.Close()
 	l.conn = nil
 }

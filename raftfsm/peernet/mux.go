@@ -21,11 +21,11 @@ const (
 
 const (
 	preambleTimeout = 5 * time.Second
-	// maxConns limits all accepted connections, and maxUnidentified limits those that have not sent
-	// their protocol byte yet. Excess connections are closed immediately. Each peer needs only a
-	// few.
-	maxConns        = 1024
-	maxUnidentified = 128
+	// maxConns limits all accepted connections, and maxUnidentifiedConns limits those that have not
+	// sent their protocol byte yet. Excess connections are closed immediately. Each peer needs only
+	// a few.
+	maxConns             = 1024
+	maxUnidentifiedConns = 128
 )
 
 // Mux multiplexes raft RPCs and other member-to-member requests (the peer protocol) on one port.
@@ -33,13 +33,13 @@ type Mux struct {
 	network   Network
 	listener  net.Listener
 	advertise raft.ServerAddress
-	peer      func(net.Conn)
+	servePeer func(net.Conn)
 	gate      Gate
-	// raft delivers incoming raft connections to Accept.
-	raft chan net.Conn
+	// raftConns delivers incoming raft connections to Accept.
+	raftConns chan net.Conn
 	// closed is cancelled when the Mux closes, which also aborts pending dials.
 	closed    context.Context
-	end       context.CancelFunc
+	cancel    context.CancelFunc
 	closeOnce sync.Once
 	closeErr  error
 	wg        sync.WaitGroup
@@ -48,8 +48,8 @@ type Mux struct {
 	mu                sync.Mutex
 	accepted, dialled map[net.Conn]struct{}
 	unidentified      int
-	// lost is signalled when an outgoing connection or an incoming raft connection is closed.
-	lost chan struct{}
+	// connClosed is signalled when an outgoing connection or an incoming raft connection is closed.
+	connClosed chan struct{}
 }
 
 // Gate holds the callbacks that create outgoing and validate incoming handshakes of raft
@@ -63,13 +63,13 @@ type Gate struct {
 // NewMux starts accepting connections on listener. It passes peer protocol connections to
 // servePeer, and the raft connections that g admits to Accept. advertise is the address that other
 // members dial.
-func NewMux(network Network, listener net.Listener, advertise string, peer func(net.Conn), g Gate) *Mux {
+func NewMux(network Network, listener net.Listener, advertise string, servePeer func(net.Conn), g Gate) *Mux {
 	m := &Mux{
-		network: network, listener: listener, advertise: raft.ServerAddress(advertise), peer: peer, gate: g,
-		raft: make(chan net.Conn), lost: make(chan struct{}, 1),
+		network: network, listener: listener, advertise: raft.ServerAddress(advertise), servePeer: servePeer, gate: g,
+		raftConns: make(chan net.Conn), connClosed: make(chan struct{}, 1),
 		accepted: make(map[net.Conn]struct{}), dialled: make(map[net.Conn]struct{}),
 	}
-	m.closed, m.end = context.WithCancel(context.Background())
+	m.closed, m.cancel = context.WithCancel(context.Background())
 	m.wg.Go(m.accept)
 	return m
 }
@@ -100,16 +100,16 @@ func (m *Mux) dispatch(conn net.Conn) {
 	protocol, err := m.readProtocol(conn)
 	switch {
 	case err != nil:
-		m.drop(conn)
+		m.closeConn(conn)
 	case protocol == protocolPeer:
-		m.peer(conn)
-		m.drop(conn)
+		m.servePeer(conn)
+		m.closeConn(conn)
 	case protocol == protocolRaft:
 		// Raft does not close accepted connections when it stops. So the Mux keeps track of them.
 		select {
-		case m.raft <- &serverConn{Conn: &trackedConn{Conn: conn, mux: m}}:
+		case m.raftConns <- &serverConn{Conn: &trackedConn{Conn: conn, mux: m}}:
 		case <-m.closed.Done():
-			m.drop(conn)
+			m.closeConn(conn)
 		}
 	}
 }
@@ -142,7 +142,7 @@ func (m *Mux) readProtocol(conn net.Conn) (byte, error) {
 func (m *Mux) trackAccepted(conn net.Conn) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.isClosed() || m.unidentified >= maxUnidentified || len(m.accepted) >= maxConns {
+	if m.isClosed() || m.unidentified >= maxUnidentifiedConns || len(m.accepted) >= maxConns {
 		return false
 	}
 	m.accepted[conn] = struct{}{}
@@ -170,8 +170,8 @@ func (m *Mux) trackDialled(conn net.Conn) bool {
 	return true
 }
 
-// drop closes conn and stops tracking it.
-func (m *Mux) drop(conn net.Conn) {
+// closeConn closes conn and stops tracking it.
+func (m *Mux) closeConn(conn net.Conn) {
 	m.mu.Lock()
 	delete(m.accepted, conn)
 	delete(m.dialled, conn)
@@ -187,9 +187,9 @@ type trackedConn struct {
 
 // Close closes the connection and signals Mux.Lost.
 func (c *trackedConn) Close() error {
-	c.mux.drop(c.Conn)
+	c.mux.closeConn(c.Conn)
 	select {
-	case c.mux.lost <- struct{}{}:
+	case c.mux.connClosed <- struct{}{}:
 	default:
 	}
 	return nil
@@ -202,7 +202,7 @@ func (m *Mux) isClosed() bool {
 // Accept returns the next raft connection.
 func (m *Mux) Accept() (net.Conn, error) {
 	select {
-	case conn := <-m.raft:
+	case conn := <-m.raftConns:
 		return conn, nil
 	case <-m.closed.Done():
 		return nil, net.ErrClosed
@@ -261,7 +261,7 @@ func (m *Mux) dial(ctx context.Context, addr string, hello []byte) (net.Conn, er
 
 // Lost returns a channel that is signalled when an outgoing connection or an incoming raft
 // connection is closed.
-func (m *Mux) Lost() <-chan struct{} { return m.lost }
+func (m *Mux) Lost() <-chan struct{} { return m.connClosed }
 
 // ListenAddr returns the address of the listener.
 func (m *Mux) ListenAddr() net.Addr { return m.listener.Addr() }
@@ -277,7 +277,7 @@ func (m *Mux) Accepted() int {
 func (m *Mux) Shut() {
 	m.closeOnce.Do(func() {
 		m.mu.Lock()
-		m.end()
+		m.cancel()
 		for _, open := range []map[net.Conn]struct{}{m.accepted, m.dialled} {
 			for conn := range open {
 				_ = conn.Close()

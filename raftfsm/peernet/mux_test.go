@@ -21,7 +21,7 @@ func TestSilentConnectionsAreBounded(t *testing.T) {
 		}
 		m := NewMux(network.Host("a:1"), listener, "a:1", func(c net.Conn) { _ = c.Close() }, openGate("a:1"))
 		var silent []net.Conn
-		for range 2 * maxUnidentified {
+		for range 2 * maxUnidentifiedConns {
 			conn, err := network.Host("b:1").Dial(t.Context(), "a:1")
 			if err != nil {
 				t.Fatal(err)
@@ -34,8 +34,8 @@ func TestSilentConnectionsAreBounded(t *testing.T) {
 			defer m.mu.Unlock()
 			return len(m.accepted)
 		}
-		if n := open(); n != maxUnidentified {
-			t.Errorf("%d silent connections are open, want %d", n, maxUnidentified)
+		if n := open(); n != maxUnidentifiedConns {
+			t.Errorf("%d silent connections are open, want %d", n, maxUnidentifiedConns)
 		}
 		time.Sleep(preambleTimeout + time.Second)
 		synctest.Wait()

@@ -30,16 +30,16 @@ const (
 // clientConn is the end of a raft connection that sends requests and reads responses.
 type clientConn struct {
 	net.Conn
-	// timeout is the timeout for reading the response. stall is the timeout for each write of the
-	// request.
-	timeout, stall time.Duration
+	// responseTimeout is the timeout for reading the response. writeTimeout is the timeout for each
+	// write of the request.
+	responseTimeout, writeTimeout time.Duration
 	// firstWrite is set until the first part of a request is written.
 	firstWrite bool
 }
 
 // SetDeadline converts t into the timeout for reading the response. Raft calls it before each RPC.
 func (c *clientConn) SetDeadline(t time.Time) error {
-	c.timeout, c.stall, c.firstWrite = time.Until(t), SendStall, true
+	c.responseTimeout, c.writeTimeout, c.firstWrite = time.Until(t), SendStall, true
 	return nil
 }
 
@@ -48,10 +48,10 @@ func (c *clientConn) Write(p []byte) (int, error) {
 	if c.firstWrite && len(p) > 0 {
 		c.firstWrite = false
 		if p[0] == rpcInstallSnapshot {
-			c.timeout, c.stall = c.timeout+InstallWait, c.stall+InstallWait
+			c.responseTimeout, c.writeTimeout = c.responseTimeout+InstallWait, c.writeTimeout+InstallWait
 		}
 	}
-	if err := c.SetWriteDeadline(time.Now().Add(c.stall)); err != nil {
+	if err := c.SetWriteDeadline(time.Now().Add(c.writeTimeout)); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(p)
@@ -59,7 +59,7 @@ func (c *clientConn) Write(p []byte) (int, error) {
 
 // Read waits for the response.
 func (c *clientConn) Read(p []byte) (int, error) {
-	if err := c.SetReadDeadline(time.Now().Add(c.timeout)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(c.responseTimeout)); err != nil {
 		return 0, err
 	}
 	return c.Conn.Read(p)

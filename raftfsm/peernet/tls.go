@@ -26,7 +26,7 @@ type TLS struct {
 	Logger         *slog.Logger
 
 	memberAddrs atomic.Pointer[func(context.Context) []string]
-	allowed     atomic.Pointer[Allowed]
+	allowlist   atomic.Pointer[CertAllowlist]
 
 	// lastLogged is when a refused connection was last logged, in Unix nanoseconds.
 	lastLogged atomic.Int64
@@ -44,7 +44,7 @@ func (t *TLS) Listen(addr string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	refuse := t.refuse
+	refuse := t.rejectPlaintext
 	if t.AllowPlaintext {
 		refuse = nil
 	}
@@ -56,16 +56,16 @@ func (t *TLS) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	conn, err := certs.Dialer{Store: t.Certs, Dial: t.Network.Dial, AllowPlaintext: t.AllowPlaintext}.DialContext(ctx, addr)
 	if errors.Is(err, certs.ErrPlaintext) {
 		if probe(ctx, t.Network, addr) != nil {
-			return nil, fmt.Errorf("%w; %w", err, errNoMember)
+			return nil, fmt.Errorf("%w; %w", err, errNoMemberAtAddr)
 		}
 		return nil, fmt.Errorf("%w. Start that member with --peer-cert-file, or meanwhile this one with --allow-plaintext", err)
 	}
 	return conn, err
 }
 
-// errNoMember marks a failed TLS handshake where a plaintext probe failed too. The member may
+// errNoMemberAtAddr marks a failed TLS handshake where a plaintext probe failed too. The member may
 // simply be down behind a proxy that closes the connection.
-var errNoMember = errors.New("no member answers there without TLS either")
+var errNoMemberAtAddr = errors.New("no member answers there without TLS either")
 
 // probeTimeout is the timeout for checking whether a member responds at an address.
 const probeTimeout = 2 * time.Second
@@ -89,12 +89,12 @@ func (t *TLS) Probe(ctx context.Context, addr string) error {
 
 // isTLSFailure reports whether err is certainly a TLS problem. Unlike Distrusted, it excludes
 // failures where the member may just be down.
-func isTLSFailure(err error) bool { return Distrusted(err) && !errors.Is(err, errNoMember) }
+func isTLSFailure(err error) bool { return Distrusted(err) && !errors.Is(err, errNoMemberAtAddr) }
 
 func (t *TLS) config() *tls.Config {
 	config := t.Certs.Server()
 	if config.ClientAuth == tls.RequireAndVerifyClientCert {
-		config.VerifyConnection = func(s tls.ConnectionState) error { return t.checkMember(s.PeerCertificates[0]) }
+		config.VerifyConnection = func(s tls.ConnectionState) error { return t.checkMemberCert(s.PeerCertificates[0]) }
 	}
 	return config
 }
@@ -118,9 +118,9 @@ const (
 	refusalLogInterval = 10 * time.Second
 )
 
-// refuse sends ErrNeedsTLS on a plaintext connection, so that the remote member can report why it
-// was rejected.
-func (t *TLS) refuse(plain net.Conn) error {
+// rejectPlaintext sends ErrNeedsTLS on a plaintext connection, so that the remote member can report
+// why it was rejected.
+func (t *TLS) rejectPlaintext(plain net.Conn) error {
 	if now, last := time.Now().UnixNano(), t.lastLogged.Load(); now-last > int64(refusalLogInterval) && t.lastLogged.CompareAndSwap(last, now) {
 		t.Logger.Warn("refused a member that has no TLS. To accept such members while the cluster is switched to TLS, use --allow-plaintext",
 			"remote_addr", plain.RemoteAddr())

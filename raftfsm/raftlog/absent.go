@@ -17,18 +17,18 @@ const absentLogInterval = 5 * time.Second
 // absentMembers tracks the members that fail to respond to vote requests before the first leader is
 // seen. They have probably not started yet, so this is not logged as an error.
 type absentMembers struct {
-	mu       sync.Mutex
-	leader   bool // this member has seen a metasrv leader
-	names    map[raft.ServerID]string
-	loggedAt time.Time
+	mu        sync.Mutex
+	sawLeader bool // this member has seen a metasrv leader
+	names     map[raft.ServerID]string
+	loggedAt  time.Time
 }
 
-// leaderSeen records that a metasrv leader exists. Afterwards, failed vote requests are logged as
-// errors.
-func (m *absentMembers) leaderSeen() {
+// markLeaderSeen records that a metasrv leader exists. Afterwards, failed vote requests are logged
+// as errors.
+func (m *absentMembers) markLeaderSeen() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.leader = true
+	m.sawLeader = true
 }
 
 // recentlyLogged reports whether "waiting for other members" was logged recently and no leader has
@@ -36,15 +36,16 @@ func (m *absentMembers) leaderSeen() {
 func (m *absentMembers) recentlyLogged(now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return !m.leader && !m.loggedAt.IsZero() && now.Sub(m.loggedAt) < 2*absentLogInterval
+	return !m.sawLeader && !m.loggedAt.IsZero() && now.Sub(m.loggedAt) < 2*absentLogInterval
 }
 
-// add records a failed vote request, given the arguments of raft's log line. text lists the absent
-// members if a summary line is due. waiting is true if no leader has been seen yet.
-func (m *absentMembers) add(args []any, now time.Time) (text string, waiting bool) {
+// recordFailedVote records a failed vote request, given the arguments of raft's log line. text
+// lists the absent members if a summary line is due. waiting is true if no leader has been seen
+// yet.
+func (m *absentMembers) recordFailedVote(args []any, now time.Time) (text string, waiting bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.leader {
+	if m.sawLeader {
 		return "", false
 	}
 	for _, arg := range args {

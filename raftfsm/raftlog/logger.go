@@ -43,7 +43,7 @@ func New(l *slog.Logger) *Logger {
 // Stop demotes all further lines to debug level. Call it when the member closes or has failed.
 func (l *Logger) Stop() { l.stopping.Store(true) }
 
-var levels = map[hclog.Level]slog.Level{
+var slogLevels = map[hclog.Level]slog.Level{
 	hclog.Trace: slog.LevelDebug - 4,
 	hclog.Debug: slog.LevelDebug,
 	hclog.Info:  slog.LevelInfo,
@@ -53,9 +53,9 @@ var levels = map[hclog.Level]slog.Level{
 
 // Log logs msg at level, or at a lower level if the line is expected or repeated.
 func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
-	to, known := levels[level]
+	to, known := slogLevels[level]
 	switch {
-	case l.stopping.Load(), isNotSent(args):
+	case l.stopping.Load(), hasDeposedError(args):
 		to = slog.LevelDebug
 	case !known:
 		to = slog.LevelInfo
@@ -63,19 +63,19 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 		if hadNoLeader(args) {
 			to = slog.LevelInfo // the first election after a start, before there was a leader
 		} else {
-			l.absent.leaderSeen()
+			l.absent.markLeaderSeen()
 		}
 	case msg == "entering leader state":
-		l.absent.leaderSeen()
-	case msg == "failed to make requestVote RPC" && !isDistrusted(args):
-		text, waiting := l.absent.add(args, time.Now())
+		l.absent.markLeaderSeen()
+	case msg == "failed to make requestVote RPC" && !hasTLSError(args):
+		text, waiting := l.absent.recordFailedVote(args, time.Now())
 		if waiting || l.repeats.isRepeat(msg, args, time.Now()) {
 			to = slog.LevelDebug
 		}
 		if text != "" {
 			l.log.Info("waiting for other members: " + text)
 		}
-	case slices.Contains(electionRound, msg):
+	case slices.Contains(electionRoundMessages, msg):
 		if l.absent.recentlyLogged(time.Now()) || l.repeats.isRepeat(msg, args, time.Now()) {
 			to = slog.LevelDebug
 		}
@@ -90,27 +90,27 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 	l.log.Log(context.Background(), to, "raft: "+msg, args...)
 }
 
-// isDistrusted reports whether args contain a TLS error, which shows that the remote member is
+// hasTLSError reports whether args contain a TLS error, which shows that the remote member is
 // running.
-func isDistrusted(args []any) bool {
+func hasTLSError(args []any) bool {
 	return slices.ContainsFunc(args, func(arg any) bool {
 		err, is := arg.(error)
 		return is && peernet.Distrusted(err)
 	})
 }
 
-// isNotSent reports whether args contain the error for an RPC that was dropped because this member
-// lost the leadership.
-func isNotSent(args []any) bool {
+// hasDeposedError reports whether args contain the error for an RPC that was dropped because this
+// member lost the leadership.
+func hasDeposedError(args []any) bool {
 	return slices.ContainsFunc(args, func(arg any) bool {
 		err, is := arg.(error)
 		return is && (errors.Is(err, transport.ErrDeposed) || errors.Is(err, transport.ErrTermOver))
 	})
 }
 
-// electionRound lists the messages that raft logs in each failed election round, several times per
-// second.
-var electionRound = []string{
+// electionRoundMessages lists the messages that raft logs in each failed election round, several
+// times per second.
+var electionRoundMessages = []string{
 	"entering candidate state", "pre-vote campaign failed, waiting for election timeout", "Election timeout reached, restarting election",
 }
 
@@ -130,7 +130,7 @@ func (l *Logger) Warn(msg string, args ...any) { l.Log(hclog.Warn, msg, args...)
 func (l *Logger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
 
 func (l *Logger) enabled(level hclog.Level) bool {
-	return l.log.Enabled(context.Background(), levels[level])
+	return l.log.Enabled(context.Background(), slogLevels[level])
 }
 
 // IsTrace reports whether trace lines are written.

@@ -14,17 +14,17 @@ import (
 //
 //   - Raft rejects entries whose predecessor is only in the snapshot (raft.go, appendEntries). The
 //     leader then backtracks one entry per request, and finally sends another snapshot. A single
-//     failed write or lost response after an install triggers this. skipAppliedPrev makes raft
-//     accept the entries.
+//     failed write or lost response after an install triggers this. skipCompactedPrevCheck makes
+//     raft accept the entries.
 //   - Raft installs a delayed snapshot and deletes all later log entries (raft.go,
-//     installSnapshot), although a commit may depend on them. hasSnapshot detects such redundant
-//     snapshots.
+//     installSnapshot), although a commit may depend on them. isSnapshotRedundant detects such
+//     redundant snapshots.
 
-// skipAppliedPrev disables raft's log matching check for req if its PrevLogEntry is already applied
-// and compacted on this member. That is safe, because applied entries are committed and so match
-// every later leader's log.
-func skipAppliedPrev(log *logstore.Store, req *raft.AppendEntriesRequest) {
-	_, applied := log.Kept()
+// skipCompactedPrevCheck disables raft's log matching check for req if its PrevLogEntry is already
+// applied and compacted on this member. That is safe, because applied entries are committed and so
+// match every later leader's log.
+func skipCompactedPrevCheck(log *logstore.Store, req *raft.AppendEntriesRequest) {
+	_, applied := log.StateIndexes()
 	if req.PrevLogEntry == 0 || req.PrevLogEntry > applied {
 		return
 	}
@@ -37,12 +37,12 @@ func skipAppliedPrev(log *logstore.Store, req *raft.AppendEntriesRequest) {
 	req.Entries = slices.DeleteFunc(req.Entries, func(entry *raft.Log) bool { return entry.Index < begin })
 }
 
-// hasSnapshot reports whether the snapshot in req is redundant, because this member's state or log
-// already includes its last entry.
-func hasSnapshot(log *logstore.Store, req *raft.InstallSnapshotRequest) bool {
-	if _, applied := log.Kept(); req.LastLogIndex <= applied {
+// isSnapshotRedundant reports whether the snapshot in req is redundant, because this member's state
+// or log already includes its last entry.
+func isSnapshotRedundant(log *logstore.Store, req *raft.InstallSnapshotRequest) bool {
+	if _, applied := log.StateIndexes(); req.LastLogIndex <= applied {
 		return true
 	}
 	var last raft.Log
-	return log.Durable(req.LastLogIndex) == req.LastLogIndex && log.GetLog(req.LastLogIndex, &last) == nil && last.Term == req.LastLogTerm
+	return log.CapToDurable(req.LastLogIndex) == req.LastLogIndex && log.GetLog(req.LastLogIndex, &last) == nil && last.Term == req.LastLogTerm
 }

@@ -15,7 +15,8 @@ import (
 //
 //   - A follower commits up to the leader's commit index or the end of its own log, whichever is
 //     lower (raft.go, appendEntries). But beyond the request's entries, its log may hold stale
-//     entries of an earlier leader. limitCommit caps the commit index at the request's last entry.
+//     entries of an earlier leader. capCommitIndex caps the commit index at the request's last
+//     entry.
 //   - A leader reads the entries of a request one by one (replication.go, setNewLogs). If a newer
 //     leader overwrites the log meanwhile, the request mixes two logs. The term always changes
 //     before the log, so the sender checks that its term is unchanged after reading all entries.
@@ -24,8 +25,8 @@ import (
 // term.
 var ErrTermOver = errors.New("not sent, because this member has entered a newer term")
 
-// limitCommit caps the commit index in req at the last entry that req covers.
-func limitCommit(req *raft.AppendEntriesRequest) {
+// capCommitIndex caps the commit index in req at the last entry that req covers.
+func capCommitIndex(req *raft.AppendEntriesRequest) {
 	if !broken.Has("commit") {
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 	}
@@ -39,7 +40,7 @@ func checkAppend(rpc raft.RPC) error {
 	if !ok {
 		return nil
 	}
-	limitCommit(req)
+	capCommitIndex(req)
 	if broken.Has("mixed") {
 		return nil
 	}

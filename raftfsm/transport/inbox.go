@@ -25,18 +25,19 @@ import (
 // term and vote can't change during the write.
 type inbox struct {
 	// incoming delivers RPCs from the network. toRaft passes them on to raft.
-	from <-chan raft.RPC
-	out  chan raft.RPC
+	incoming <-chan raft.RPC
+	toRaft   chan raft.RPC
 	// timeout is how long the sender of a request waits for the response, unless it sends a
 	// snapshot.
 	timeout time.Duration
 	closed  <-chan struct{}
-	// log is this member's raft log. isOver reports whether term is older than the current term.
-	log    *logstore.Store
-	isOver func(term uint64) bool
-	// isCurrent reports whether term is this member's current term.
-	isCurrent func(term uint64) bool
-	// check is the request validator set by Transport.SetCheck, or nil.
+	// log is this member's raft log. isPastTerm reports whether term is older than the current
+	// term.
+	log        *logstore.Store
+	isPastTerm func(term uint64) bool
+	// isCurrentTerm reports whether term is this member's current term.
+	isCurrentTerm func(term uint64) bool
+	// check is the request validator set by Transport.SetRPCValidator, or nil.
 	check atomic.Pointer[func(raft.RPC) error]
 	// responders counts the goroutines that respond to requests to install a snapshot.
 	responders *sync.WaitGroup
@@ -67,7 +68,7 @@ func (in *inbox) run() {
 			timer   *time.Timer
 		)
 		if len(waiting) > 0 {
-			out, next = in.out, waiting[0].rpc
+			out, next = in.toRaft, waiting[0].rpc
 			for i := range waiting {
 				if waiting[i].deadline.Before(waiting[soonest].deadline) {
 					soonest = i
@@ -77,7 +78,7 @@ func (in *inbox) run() {
 			expired = timer.C
 		}
 		select {
-		case rpc := <-in.from:
+		case rpc := <-in.incoming:
 			if !in.intercept(rpc) {
 				waiting = append(waiting, waitingRPC{rpc, time.Now().Add(in.timeoutFor(rpc))})
 			}
@@ -124,9 +125,9 @@ func (in *inbox) intercept(rpc raft.RPC) bool {
 	}
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
-		skipAppliedPrev(in.log, req)
+		skipCompactedPrevCheck(in.log, req)
 	case *raft.InstallSnapshotRequest:
-		if !in.isOver(req.Term) && hasSnapshot(in.log, req) {
+		if !in.isPastTerm(req.Term) && isSnapshotRedundant(in.log, req) {
 			in.respond(rpc, &raft.InstallSnapshotResponse{Term: req.Term, Success: true}, nil)
 			return true
 		}
@@ -138,7 +139,7 @@ func (in *inbox) intercept(rpc raft.RPC) bool {
 // It returns false for other requests.
 func (in *inbox) interceptHeartbeat(w waitingRPC) bool {
 	req, is := w.rpc.Command.(*raft.AppendEntriesRequest)
-	if !is || !isHeartbeat(req) || !in.isCurrent(req.Term) {
+	if !is || !isHeartbeat(req) || !in.isCurrentTerm(req.Term) {
 		return false
 	}
 	header := raft.RPCHeader{ProtocolVersion: req.ProtocolVersion}

@@ -85,7 +85,7 @@ func TestBusyMemberReadsNoSnapshot(t *testing.T) {
 // While raft is busy with a write, a member responds only to heartbeats of its current term.
 // Requests with entries are for raft.
 func TestHeartbeatsOfCurrentTermAreServed(t *testing.T) {
-	in := &inbox{isCurrent: func(term uint64) bool { return term == 2 }}
+	in := &inbox{isCurrentTerm: func(term uint64) bool { return term == 2 }}
 	for term := uint64(1); term <= 3; term++ {
 		for _, entries := range [][]*raft.Log{nil, {{Index: 1, Term: term}}} {
 			responses := make(chan raft.RPCResponse, 1)

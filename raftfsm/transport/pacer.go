@@ -29,15 +29,15 @@ const (
 
 // pacer limits the rate of replication to non-voters.
 type pacer struct {
-	// written returns the cumulative size of all log entries, in bytes.
-	written func() uint64
+	// bytesWritten returns the cumulative size of all log entries, in bytes.
+	bytesWritten func() uint64
 	// isUrgent reports whether the snapshot for a member must bypass the rate limit, because too
 	// much log is being retained for it.
 	isUrgent func(raft.ServerID) bool
-	// wanted reports whether this member is still the leader of term and id is still in the
+	// replicatesTo reports whether this member is still the leader of term and id is still in the
 	// cluster.
-	wanted func(id raft.ServerID, term uint64) bool
-	closed <-chan struct{}
+	replicatesTo func(id raft.ServerID, term uint64) bool
+	closed       <-chan struct{}
 
 	mu sync.Mutex
 	// nonvoter reports whether a member is a non-voter. If it is nil, no rate limit applies.
@@ -60,18 +60,18 @@ func (p *pacer) isNonvoter(id raft.ServerID) bool {
 
 // pacedMember is the rate limiter's state for one non-voter.
 type pacedMember struct {
-	// due is the time at which the next message may be sent.
-	due time.Time
-	// respondedAt is the time of the last response. written is the cumulative size of all log
+	// nextSendAt is the time at which the next message may be sent.
+	nextSendAt time.Time
+	// respondedAt is the time of the last response. bytesWritten is the cumulative size of all log
 	// entries at that time.
-	at      time.Time
-	written uint64
+	respondedAt  time.Time
+	bytesWritten uint64
 }
 
-// sent blocks until the rate limit allows the next message to member id. It is called after a
-// maximum-length batch of entries, which suggests that the member is catching up. began is when the
-// batch was sent.
-func (p *pacer) sent(id raft.ServerID, entries []*raft.Log, began time.Time) {
+// throttleAfterSend blocks until the rate limit allows the next message to member id. It is called
+// after a maximum-length batch of entries, which suggests that the member is catching up. began is
+// when the batch was sent.
+func (p *pacer) throttleAfterSend(id raft.ServerID, entries []*raft.Log, began time.Time) {
 	if !p.isNonvoter(id) {
 		return
 	}
@@ -79,39 +79,39 @@ func (p *pacer) sent(id raft.ServerID, entries []*raft.Log, began time.Time) {
 	for _, e := range entries {
 		bytes += len(e.Data)
 	}
-	p.wait(p.next(id, bytes, began, time.Now()))
+	p.wait(p.nextDelay(id, bytes, began, time.Now()))
 }
 
-// next charges bytes against the rate limit of member id, and returns the delay before the next
-// message.
-func (p *pacer) next(id raft.ServerID, bytes int, began, now time.Time) time.Duration {
+// nextDelay charges bytes against the rate limit of member id, and returns the delay before the
+// next message.
+func (p *pacer) nextDelay(id raft.ServerID, bytes int, began, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	written := uint64(0)
-	if p.written != nil {
-		written = p.written()
+	bytesWritten := uint64(0)
+	if p.bytesWritten != nil {
+		bytesWritten = p.bytesWritten()
 	}
 	s := p.peers[id]
-	if s == nil || began.Sub(s.at) > 2*maxPaceDelay { // reset the limiter after an idle period
-		s = &pacedMember{at: began, written: written}
+	if s == nil || began.Sub(s.respondedAt) > 2*maxPaceDelay { // reset the limiter after an idle period
+		s = &pacedMember{respondedAt: began, bytesWritten: bytesWritten}
 		if p.peers == nil {
 			p.peers = make(map[raft.ServerID]*pacedMember)
 		}
 		p.peers[id] = s
 	}
 	rate := float64(nonvoterRate)
-	if elapsed := now.Sub(s.at).Seconds(); elapsed > 0 {
-		rate = max(rate, 2*float64(written-s.written)/elapsed)
+	if elapsed := now.Sub(s.respondedAt).Seconds(); elapsed > 0 {
+		rate = max(rate, 2*float64(bytesWritten-s.bytesWritten)/elapsed)
 	}
-	s.at, s.written = now, written
-	if s.due.Before(began) {
-		s.due = began // unused time doesn't accumulate into a burst
+	s.respondedAt, s.bytesWritten = now, bytesWritten
+	if s.nextSendAt.Before(began) {
+		s.nextSendAt = began // unused time doesn't accumulate into a burst
 	}
-	s.due = s.due.Add(time.Duration(float64(bytes) / rate * float64(time.Second)))
-	if latest := now.Add(maxPaceDelay); s.due.After(latest) {
-		s.due = latest
+	s.nextSendAt = s.nextSendAt.Add(time.Duration(float64(bytes) / rate * float64(time.Second)))
+	if latest := now.Add(maxPaceDelay); s.nextSendAt.After(latest) {
+		s.nextSendAt = latest
 	}
-	return s.due.Sub(now)
+	return s.nextSendAt.Sub(now)
 }
 
 func (p *pacer) wait(d time.Duration) {
@@ -126,12 +126,12 @@ func (p *pacer) wait(d time.Duration) {
 	}
 }
 
-// snapshot returns the snapshot reader r, rate-limited if the recipient id is a non-voter.
-func (p *pacer) snapshot(id raft.ServerID, term uint64, r io.Reader) io.Reader {
+// throttleSnapshot returns the snapshot reader r, rate-limited if the recipient id is a non-voter.
+func (p *pacer) throttleSnapshot(id raft.ServerID, term uint64, r io.Reader) io.Reader {
 	if !p.isNonvoter(id) {
 		return r
 	}
-	return &pacedReader{pace: p, id: id, term: term, r: r, due: time.Now()}
+	return &pacedReader{pacer: p, id: id, term: term, r: r, nextReadAt: time.Now()}
 }
 
 // errTransferObsolete aborts a snapshot transfer that has become useless. Raft would finish it, and
@@ -140,23 +140,23 @@ var errTransferObsolete = errors.New("the snapshot was not sent completely, beca
 
 // pacedReader limits reads of a snapshot to snapshotRate, unless pacer.isUrgent lifts the limit.
 type pacedReader struct {
-	pace *pacer
-	id   raft.ServerID
-	term uint64
-	r    io.Reader
-	due  time.Time
+	pacer      *pacer
+	id         raft.ServerID
+	term       uint64
+	r          io.Reader
+	nextReadAt time.Time
 }
 
 // Read waits until the next bytes may be sent, and reads them.
 func (r *pacedReader) Read(b []byte) (int, error) {
-	if !r.pace.wanted(r.id, r.term) {
+	if !r.pacer.replicatesTo(r.id, r.term) {
 		return 0, errTransferObsolete
 	}
-	if now := time.Now(); r.due.Before(now) || r.pace.isUrgent(r.id) {
-		r.due = now // unused time doesn't accumulate into a burst
+	if now := time.Now(); r.nextReadAt.Before(now) || r.pacer.isUrgent(r.id) {
+		r.nextReadAt = now // unused time doesn't accumulate into a burst
 	}
-	r.pace.wait(time.Until(r.due))
+	r.pacer.wait(time.Until(r.nextReadAt))
 	n, err := r.r.Read(b[:min(len(b), snapshotChunkBytes)])
-	r.due = r.due.Add(time.Duration(n) * time.Second / snapshotRate)
+	r.nextReadAt = r.nextReadAt.Add(time.Duration(n) * time.Second / snapshotRate)
 	return n, err
 }

@@ -20,14 +20,14 @@ func always(raft.ServerID, uint64) bool { return true }
 // replicateTo sends messages of 1 MB to a member for ten seconds, and returns the number of bytes
 // that it sent. The member takes 50 ms for each message. Meanwhile written bytes of new entries
 // come per second.
-func replicateTo(p *pacer, id raft.ServerID, written int) int {
+func replicateTo(p *pacer, id raft.ServerID, bytesWritten int) int {
 	began, sent := time.Now(), 0
-	p.written = func() uint64 { return uint64(time.Since(began).Seconds() * float64(written)) }
+	p.bytesWritten = func() uint64 { return uint64(time.Since(began).Seconds() * float64(bytesWritten)) }
 	entries := []*raft.Log{{Data: make([]byte, 1<<19)}, {Data: make([]byte, 1<<19)}}
 	for time.Since(began) < 10*time.Second {
 		at := time.Now()
 		time.Sleep(50 * time.Millisecond)
-		p.sent(id, entries, at)
+		p.throttleAfterSend(id, entries, at)
 		sent += 1 << 20
 	}
 	return sent
@@ -35,9 +35,9 @@ func replicateTo(p *pacer, id raft.ServerID, written int) int {
 
 func TestNonvotersAreRateLimited(t *testing.T) {
 	for name, tt := range map[string]struct {
-		id      raft.ServerID
-		written int
-		want    int // bytes per second
+		id           raft.ServerID
+		bytesWritten int
+		want         int // bytes per second
 	}{
 		"a voter":                   {"voter", 0, 20 << 20},
 		"a member that was added":   {"added", 0, nonvoterRate},
@@ -48,7 +48,7 @@ func TestNonvotersAreRateLimited(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := &pacer{nonvoter: func(id raft.ServerID) bool { return id == "added" }, closed: make(chan struct{})}
-				if got := replicateTo(p, tt.id, tt.written) / 10; got < tt.want*9/10 || got > tt.want*11/10 {
+				if got := replicateTo(p, tt.id, tt.bytesWritten) / 10; got < tt.want*9/10 || got > tt.want*11/10 {
 					t.Errorf("%d bytes a second, want about %d", got, tt.want)
 				}
 			})
@@ -58,11 +58,11 @@ func TestNonvotersAreRateLimited(t *testing.T) {
 
 func TestStateIsSentSlowlyToMembersThatDontVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pacer{nonvoter: func(id raft.ServerID) bool { return id == "added" }, isUrgent: never, wanted: always, closed: make(chan struct{})}
+		p := &pacer{nonvoter: func(id raft.ServerID) bool { return id == "added" }, isUrgent: never, replicatesTo: always, closed: make(chan struct{})}
 		state := make([]byte, 2*snapshotRate)
 		for id, want := range map[raft.ServerID]time.Duration{"voter": 0, "added": 2 * time.Second} {
 			began := time.Now()
-			got, err := io.ReadAll(p.snapshot(id, 1, bytes.NewReader(state)))
+			got, err := io.ReadAll(p.throttleSnapshot(id, 1, bytes.NewReader(state)))
 			if took := time.Since(began); err != nil || len(got) != len(state) || took < want*9/10 || took > want {
 				t.Errorf("%s: %d bytes, %v after %v, want %v", id, len(got), err, took, want)
 			}
@@ -74,8 +74,8 @@ func TestStateIsSentSlowlyToMembersThatDontVote(t *testing.T) {
 // faster.
 func TestPausesOfAReceiverAreNotMadeUpFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: never, wanted: always, closed: make(chan struct{})}
-		r := p.snapshot("added", 1, bytes.NewReader(make([]byte, 2*snapshotRate)))
+		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: never, replicatesTo: always, closed: make(chan struct{})}
+		r := p.throttleSnapshot("added", 1, bytes.NewReader(make([]byte, 2*snapshotRate)))
 		if _, err := io.CopyN(io.Discard, r, snapshotChunkBytes); err != nil {
 			t.Fatal(err)
 		}
@@ -97,7 +97,7 @@ func TestPaceEndsWithItsTransport(t *testing.T) {
 		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, closed: closed}
 		began := time.Now()
 		time.AfterFunc(10*time.Millisecond, func() { close(closed) })
-		p.sent("added", []*raft.Log{{Data: make([]byte, nonvoterRate)}}, began)
+		p.throttleAfterSend("added", []*raft.Log{{Data: make([]byte, nonvoterRate)}}, began)
 		if took := time.Since(began); took != 10*time.Millisecond {
 			t.Errorf("it waited for %v", took)
 		}
@@ -110,11 +110,11 @@ func TestLargeMessagesDontHoldBackLaterOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, closed: make(chan struct{})}
 		for range 20 {
-			p.sent("added", []*raft.Log{{Data: make([]byte, 8*nonvoterRate)}}, time.Now())
+			p.throttleAfterSend("added", []*raft.Log{{Data: make([]byte, 8*nonvoterRate)}}, time.Now())
 		}
 		began := time.Now()
 		for range 32 {
-			p.sent("added", []*raft.Log{{Data: make([]byte, nonvoterRate/32)}}, time.Now())
+			p.throttleAfterSend("added", []*raft.Log{{Data: make([]byte, nonvoterRate/32)}}, time.Now())
 		}
 		if took := time.Since(began); took > time.Second+maxPaceDelay {
 			t.Errorf("what takes a second was sent in %v", took)
@@ -128,14 +128,14 @@ func TestStateIsSentBeforeItsPinGivesWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const maxBytes = 16 << 20
 		began := time.Now()
-		written := func() uint64 { return uint64(time.Since(began).Seconds() * maxBytes / 2) }
-		held := logstore.NewPins(maxBytes, written, nil)
-		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: held.IsUrgent, wanted: always, closed: make(chan struct{})}
+		bytesWritten := func() uint64 { return uint64(time.Since(began).Seconds() * maxBytes / 2) }
+		held := logstore.NewPins(maxBytes, bytesWritten, nil)
+		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: held.IsUrgent, replicatesTo: always, closed: make(chan struct{})}
 		held.BeginTransfer("added", 7)
-		if _, err := io.Copy(io.Discard, p.snapshot("added", 1, bytes.NewReader(make([]byte, 4*snapshotRate)))); err != nil {
+		if _, err := io.Copy(io.Discard, p.throttleSnapshot("added", 1, bytes.NewReader(make([]byte, 4*snapshotRate)))); err != nil {
 			t.Fatal(err)
 		}
-		if last := held.Before(); last != 6 {
+		if last := held.MaxDroppableIndex(); last != 6 {
 			t.Errorf("after %v the log may be dropped up to %d, the member needs 7", time.Since(began), last)
 		}
 	})
@@ -147,8 +147,8 @@ func TestStateOfAnEndedTermIsNotSentToItsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		leads := func(_ raft.ServerID, term uint64) bool { return term == 3 && time.Since(began) < time.Second }
-		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: never, wanted: leads, closed: make(chan struct{})}
-		_, err := io.Copy(io.Discard, p.snapshot("added", 3, bytes.NewReader(make([]byte, 4*snapshotRate))))
+		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: never, replicatesTo: leads, closed: make(chan struct{})}
+		_, err := io.Copy(io.Discard, p.throttleSnapshot("added", 3, bytes.NewReader(make([]byte, 4*snapshotRate))))
 		if took := time.Since(began); !errors.Is(err, errTransferObsolete) || took > time.Second+maxPaceDelay/10 {
 			t.Errorf("ended with %v after %v", err, took)
 		}

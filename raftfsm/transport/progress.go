@@ -15,10 +15,10 @@ type progressTracker struct {
 
 // Progress is the replication progress and latency of one follower.
 type Progress struct {
-	// Sent counts the AppendEntries requests that carried entries. pending is when the latest one
-	// was sent, or zero once it has completed.
-	Sent    uint64
-	pending time.Time
+	// Sent counts the AppendEntries requests that carried entries. pendingSince is when the latest
+	// one was sent, or zero once it has completed.
+	Sent         uint64
+	pendingSince time.Time
 	// Stored is the latest request that the follower has acknowledged. Took is its round-trip time.
 	Stored Message
 	Took   time.Duration
@@ -28,7 +28,7 @@ type Progress struct {
 // entries, which is not tracked.
 type Message struct {
 	Number uint64
-	at     time.Time
+	sentAt time.Time
 	// Last is the log index of the last entry in the request.
 	Last uint64
 }
@@ -46,9 +46,9 @@ func (p *progressTracker) begin(id raft.ServerID, req *raft.AppendEntriesRequest
 	defer p.mu.Unlock()
 	m := p.members[id]
 	m.Sent++
-	m.pending = time.Now()
+	m.pendingSince = time.Now()
 	p.members[id] = m
-	return Message{Number: m.Sent, at: m.pending, Last: req.PrevLogEntry + uint64(len(req.Entries))}
+	return Message{Number: m.Sent, sentAt: m.pendingSince, Last: req.PrevLogEntry + uint64(len(req.Entries))}
 }
 
 // end records that a request has completed. stored is true if member id has acknowledged its
@@ -61,16 +61,16 @@ func (p *progressTracker) end(id raft.ServerID, message Message, stored bool) {
 	defer p.mu.Unlock()
 	m := p.members[id]
 	if stored && message.Number > m.Stored.Number {
-		m.Stored, m.Took = message, time.Since(message.at)
+		m.Stored, m.Took = message, time.Since(message.sentAt)
 	}
 	if message.Number == m.Sent { // ignore a late response to an older request
-		m.pending = time.Time{}
+		m.pendingSince = time.Time{}
 	}
 	p.members[id] = m
 }
 
-// of returns the replication progress of member id.
-func (p *progressTracker) of(id raft.ServerID) Progress {
+// progressOf returns the replication progress of member id.
+func (p *progressTracker) progressOf(id raft.ServerID) Progress {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.members[id]
@@ -78,8 +78,8 @@ func (p *progressTracker) of(id raft.ServerID) Progress {
 
 // PendingFor returns how long the latest request has been in flight, or 0 if it has completed.
 func (m Progress) PendingFor() time.Duration {
-	if m.pending.IsZero() {
+	if m.pendingSince.IsZero() {
 		return 0
 	}
-	return time.Since(m.pending)
+	return time.Since(m.pendingSince)
 }

@@ -11,38 +11,39 @@ import (
 // don't reset the backoff. So after one failure, the transport blocks the next call until a
 // heartbeat succeeds. The backoff stays short, and a returning member receives entries immediately.
 
-// reachPollInterval is how often a request that waits for an unreachable member checks whether it
-// is still needed.
-const reachPollInterval = 500 * time.Millisecond
+// unreachablePollInterval is how often a request that waits for an unreachable member checks
+// whether it is still needed.
+const unreachablePollInterval = 500 * time.Millisecond
 
 // reachability tracks unreachable members, and lets senders wait for their return.
 type reachability struct {
 	mu          sync.Mutex
 	unreachable map[raft.ServerID]chan struct{} // closed when the member responds
-	// wanted reports whether this member is still the leader of term and id is still in the
+	// replicatesTo reports whether this member is still the leader of term and id is still in the
 	// cluster.
-	wanted func(id raft.ServerID, term uint64) bool
-	closed chan struct{}
-	once   sync.Once
+	replicatesTo func(id raft.ServerID, term uint64) bool
+	closed       chan struct{}
+	once         sync.Once
 }
 
 func newReachability() *reachability {
 	return &reachability{unreachable: make(map[raft.ServerID]chan struct{}), closed: make(chan struct{}),
-		wanted: func(raft.ServerID, uint64) bool { return false }}
+		replicatesTo: func(raft.ServerID, uint64) bool { return false }}
 }
 
-func (r *reachability) setWanted(wanted func(id raft.ServerID, term uint64) bool) {
+func (r *reachability) setReplicatesTo(replicatesTo func(id raft.ServerID, term uint64) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.wanted = wanted
+	r.replicatesTo = replicatesTo
 }
 
-// isWanted reports whether this member is still the leader of term and id is still in the cluster.
-func (r *reachability) isWanted(id raft.ServerID, term uint64) bool {
+// isReplicationTarget reports whether this member is still the leader of term and id is still in
+// the cluster.
+func (r *reachability) isReplicationTarget(id raft.ServerID, term uint64) bool {
 	r.mu.Lock()
-	wanted := r.wanted
+	replicatesTo := r.replicatesTo
 	r.mu.Unlock()
-	return wanted(id, term)
+	return replicatesTo(id, term)
 }
 
 // record marks member id as reachable if err is nil, and as unreachable otherwise.
@@ -59,19 +60,19 @@ func (r *reachability) record(id raft.ServerID, err error) {
 	}
 }
 
-// await blocks while member id is unreachable. It returns early if the member is removed, term is
-// over or the transport closes.
-func (r *reachability) await(id raft.ServerID, term uint64) {
+// awaitReachable blocks while member id is unreachable. It returns early if the member is removed,
+// term is over or the transport closes.
+func (r *reachability) awaitReachable(id raft.ServerID, term uint64) {
 	r.mu.Lock()
 	back, away := r.unreachable[id]
-	wanted := r.wanted
+	replicatesTo := r.replicatesTo
 	r.mu.Unlock()
 	if !away {
 		return
 	}
-	ticker := time.NewTicker(reachPollInterval)
+	ticker := time.NewTicker(unreachablePollInterval)
 	defer ticker.Stop()
-	for wanted(id, term) {
+	for replicatesTo(id, term) {
 		select {
 		case <-back:
 			return

@@ -17,13 +17,13 @@ func TestEntriesWaitForTheMember(t *testing.T) {
 		r := newReachability()
 		var leads atomic.Bool
 		leads.Store(true)
-		r.setWanted(func(raft.ServerID, uint64) bool { return leads.Load() })
-		r.await("b", 1) // it has not failed yet
+		r.setReplicatesTo(func(raft.ServerID, uint64) bool { return leads.Load() })
+		r.awaitReachable("b", 1) // it has not failed yet
 		r.record("b", errors.New("no route"))
 		sent := make(chan time.Time, 1)
 		send := func() {
 			go func() {
-				r.await("b", 1)
+				r.awaitReachable("b", 1)
 				sent <- time.Now()
 			}()
 		}
@@ -37,7 +37,7 @@ func TestEntriesWaitForTheMember(t *testing.T) {
 		if at := <-sent; at != back {
 			t.Errorf("entries were sent %s after the member was back", at.Sub(back))
 		}
-		r.await("b", 1)
+		r.awaitReachable("b", 1)
 
 		r.record("b", errors.New("no route"))
 		send()

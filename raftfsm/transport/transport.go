@@ -35,17 +35,18 @@ const (
 // main goroutine and can make logs diverge (hashicorp/raft#695, not fixed in v1.7.3).
 type Transport struct {
 	*raft.NetworkTransport
-	log      *logstore.Store
-	reach    *reachability
-	progress *progressTracker
-	pace     *pacer
-	inbox    *inbox
-	// receiving tracks the goroutine that runs inbox.run.
-	receiving sync.WaitGroup
+	log          *logstore.Store
+	reachability *reachability
+	progress     *progressTracker
+	pacer        *pacer
+	inbox        *inbox
+	// inboxWG tracks the goroutine that runs inbox.run.
+	inboxWG sync.WaitGroup
 	// term returns the current term of raft. It is nil while raft starts.
 	term atomic.Pointer[func() uint64]
-	// voted is called with the latency of each completed vote request. It is nil while raft starts.
-	voted atomic.Pointer[func(time.Duration)]
+	// onVote is called with the latency of each completed vote request. It is nil while raft
+	// starts.
+	onVote atomic.Pointer[func(time.Duration)]
 	// detachedCalls tracks the goroutines of requests that raft has abandoned.
 	detachedCalls sync.WaitGroup
 	// Locate, if set, maps addr from the raft configuration to the address at which to dial member
@@ -70,7 +71,7 @@ type Transport struct {
 func New(layer raft.StreamLayer, timeout time.Duration, log *logstore.Store, logger hclog.Logger) *Transport {
 	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:  layer,
-		MaxPool: maxPool,
+		MaxPool: maxPooledConns,
 		// Disable pipelining, because it can deadlock after a follower rejects an append
 		// (hashicorp/raft#612, not fixed in v1.7.3): pipelineReplicate sends again while nobody
 		// reads the responses. With group commit, this costs nothing measurable.
@@ -81,17 +82,17 @@ func New(layer raft.StreamLayer, timeout time.Duration, log *logstore.Store, log
 	network.TimeoutScale = int(disk.SlowestRate * timeout.Seconds())
 	reach, pins := newReachability(), log.Pins()
 	t := &Transport{
-		log: log, reach: reach, progress: newProgressTracker(), TimeoutNowLimit: timeout, NetworkTransport: network,
-		pace:  &pacer{written: pins.Written, isUrgent: pins.IsUrgent, wanted: reach.isWanted, closed: reach.closed},
-		inbox: &inbox{from: network.Consumer(), out: make(chan raft.RPC), timeout: timeout, closed: reach.closed, log: log},
+		log: log, reachability: reach, progress: newProgressTracker(), TimeoutNowLimit: timeout, NetworkTransport: network,
+		pacer: &pacer{bytesWritten: pins.Written, isUrgent: pins.IsUrgent, replicatesTo: reach.isReplicationTarget, closed: reach.closed},
+		inbox: &inbox{incoming: network.Consumer(), toRaft: make(chan raft.RPC), timeout: timeout, closed: reach.closed, log: log},
 	}
-	t.inbox.isOver, t.inbox.isCurrent, t.inbox.responders = t.isOver, t.isCurrent, &t.detachedCalls
-	t.receiving.Go(t.inbox.run)
+	t.inbox.isPastTerm, t.inbox.isCurrentTerm, t.inbox.responders = t.isPastTerm, t.isCurrentTerm, &t.detachedCalls
+	t.inboxWG.Go(t.inbox.run)
 	return t
 }
 
-// target returns the address to pass to peernet.Mux.Dial for member id, after applying Locate.
-func (t *Transport) target(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
+// dialTarget returns the address to pass to peernet.Mux.Dial for member id, after applying Locate.
+func (t *Transport) dialTarget(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 	if t.Locate != nil {
 		addr = t.Locate(id, addr)
 	}
@@ -109,17 +110,17 @@ func (t *Transport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte
 }
 
 // Consumer returns the channel from which raft receives incoming RPCs.
-func (t *Transport) Consumer() <-chan raft.RPC { return t.inbox.out }
+func (t *Transport) Consumer() <-chan raft.RPC { return t.inbox.toRaft }
 
-// isCurrent reports whether term is this member's current term.
-func (t *Transport) isCurrent(term uint64) bool {
+// isCurrentTerm reports whether term is this member's current term.
+func (t *Transport) isCurrentTerm(term uint64) bool {
 	now := t.term.Load()
 	return broken.Has("mixed") || now != nil && (*now)() == term
 }
 
-// isOver reports whether term is older than this member's current term. It returns true while the
-// current term is unknown.
-func (t *Transport) isOver(term uint64) bool {
+// isPastTerm reports whether term is older than this member's current term. It returns true while
+// the current term is unknown.
+func (t *Transport) isPastTerm(term uint64) bool {
 	now := t.term.Load()
 	return now == nil || (*now)() > term
 }
@@ -135,36 +136,36 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 		return ErrDeposed
 	}
 	full := len(req.Entries) == MaxAppend
-	limitBytes(req)
+	truncateToMaxBytes(req)
 	message, stored := t.progress.begin(id, req), false
 	defer func() { t.progress.end(id, message, stored) }()
 	if !isHeartbeat(req) {
-		t.reach.await(id, req.Term)
-		if !t.isCurrent(req.Term) {
+		t.reachability.awaitReachable(id, req.Term)
+		if !t.isCurrentTerm(req.Term) {
 			return ErrTermOver
 		}
 	}
 	// Cap the commit index at the last entry on the local disk, because raft treats background
 	// writes as durable (see logstore/parallel.go).
-	committed := t.log.Durable(req.LeaderCommitIndex)
+	committed := t.log.CapToDurable(req.LeaderCommitIndex)
 	req.LeaderCommitIndex = committed
-	limitCommit(req)
+	capCommitIndex(req)
 	began := time.Now()
-	err := t.NetworkTransport.AppendEntries(id, t.target(id, addr), req, resp)
-	t.reach.record(id, err)
+	err := t.NetworkTransport.AppendEntries(id, t.dialTarget(id, addr), req, resp)
+	t.reachability.record(id, err)
 	stored = err == nil && resp.Success
 	if err == nil && resp.Success && !isHeartbeat(req) {
 		t.log.Pins().Acknowledged(id, req.PrevLogEntry+uint64(len(req.Entries)), committed)
 		if full {
-			t.pace.sent(id, req.Entries, began)
+			t.pacer.throttleAfterSend(id, req.Entries, began)
 		}
 	}
 	return err
 }
 
-// limitBytes truncates req.Entries to MaxAppendBytes, keeping at least one entry. Raft resumes
-// after the last entry in req, so the rest follows in the next request.
-func limitBytes(req *raft.AppendEntriesRequest) {
+// truncateToMaxBytes truncates req.Entries to MaxAppendBytes, keeping at least one entry. Raft
+// resumes after the last entry in req, so the rest follows in the next request.
+func truncateToMaxBytes(req *raft.AppendEntriesRequest) {
 	bytes := 0
 	for i, entry := range req.Entries {
 		if bytes += len(entry.Data); i > 0 && bytes > MaxAppendBytes {
@@ -180,16 +181,16 @@ func (t *Transport) InstallSnapshot(
 	id raft.ServerID, addr raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
 	held := t.log.Pins().BeginTransfer(id, req.LastLogIndex)
-	err := t.NetworkTransport.InstallSnapshot(id, t.target(id, addr), req, resp, t.pace.snapshot(id, req.Term, data))
+	err := t.NetworkTransport.InstallSnapshot(id, t.dialTarget(id, addr), req, resp, t.pacer.throttleSnapshot(id, req.Term, data))
 	t.log.Pins().EndTransfer(id, held, err == nil && resp.Success)
 	return err
 }
 
 // Close closes the transport and unblocks all calls that wait for other members.
 func (t *Transport) Close() error {
-	t.reach.close()
+	t.reachability.close()
 	err := t.NetworkTransport.Close()
-	t.receiving.Wait()
+	t.inboxWG.Wait()
 	return err
 }
 
@@ -199,37 +200,37 @@ func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 // RequestPreVote asks member id whether it would vote for this member. It fails locally if the disk
 // is full, because this member could not lead and would only block other candidates.
 func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if err := t.log.Refusing(); err != nil {
+	if err := t.log.CheckWritable(); err != nil {
 		return err
 	}
 	if t.Defers != nil && t.Defers() {
 		return nil // the empty resp counts as a rejected pre-vote
 	}
-	return onLiveConn(func() error { return t.NetworkTransport.RequestPreVote(id, t.target(id, addr), req, resp) })
+	return retryOnStaleConn(func() error { return t.NetworkTransport.RequestPreVote(id, t.dialTarget(id, addr), req, resp) })
 }
 
 // RequestVote asks another member for its vote.
 func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if err := t.log.Refusing(); err != nil {
+	if err := t.log.CheckWritable(); err != nil {
 		return err
 	}
 	began := time.Now()
-	err := onLiveConn(func() error { return t.NetworkTransport.RequestVote(id, t.target(id, addr), req, resp) })
-	if voted := t.voted.Load(); voted != nil && err == nil {
+	err := retryOnStaleConn(func() error { return t.NetworkTransport.RequestVote(id, t.dialTarget(id, addr), req, resp) })
+	if voted := t.onVote.Load(); voted != nil && err == nil {
 		(*voted)(time.Since(began))
 	}
 	return err
 }
 
-// maxPool is the number of idle connections that raft pools per member.
-const maxPool = 3
+// maxPooledConns is the number of idle connections that raft pools per member.
+const maxPooledConns = 3
 
-// onLiveConn calls request, and retries if it fails on a closed connection. Pooled connections go
-// stale when a member restarts, and a vote request lost that way would cost a whole election
-// timeout.
-func onLiveConn(request func() error) error {
+// retryOnStaleConn calls request, and retries if it fails on a closed connection. Pooled
+// connections go stale when a member restarts, and a vote request lost that way would cost a whole
+// election timeout.
+func retryOnStaleConn(request func() error) error {
 	err := request()
-	for range maxPool {
+	for range maxPooledConns {
 		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.EPIPE) {
 			break
 		}
@@ -244,7 +245,7 @@ func (t *Transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *r
 		t.BeforeTimeoutNow()
 	}
 	responded := make(chan error, 1)
-	t.detachedCalls.Go(func() { responded <- t.NetworkTransport.TimeoutNow(id, t.target(id, addr), req, resp) })
+	t.detachedCalls.Go(func() { responded <- t.NetworkTransport.TimeoutNow(id, t.dialTarget(id, addr), req, resp) })
 	select {
 	case err := <-responded:
 		return err
@@ -256,25 +257,25 @@ func (t *Transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *r
 // SetTerm sets the function that returns the current term of raft.
 func (t *Transport) SetTerm(term func() uint64) { t.term.Store(&term) }
 
-// SetCheck sets a validator that runs on each incoming RPC before raft sees it. An error rejects
-// the RPC. Call SetCheck before raft starts.
-func (t *Transport) SetCheck(check func(raft.RPC) error) { t.inbox.check.Store(&check) }
+// SetRPCValidator sets a validator that runs on each incoming RPC before raft sees it. An error
+// rejects the RPC. Call SetRPCValidator before raft starts.
+func (t *Transport) SetRPCValidator(check func(raft.RPC) error) { t.inbox.check.Store(&check) }
 
 // SetVoted sets the callback that receives the latency of each completed vote request.
-func (t *Transport) SetVoted(voted func(time.Duration)) { t.voted.Store(&voted) }
+func (t *Transport) SetVoted(voted func(time.Duration)) { t.onVote.Store(&voted) }
 
 // SetMembers sets the membership callbacks. The first reports whether this member still replicates
 // to id in term, and the second whether a member is a non-voter.
-func (t *Transport) SetMembers(wanted func(id raft.ServerID, term uint64) bool, nonvoter func(raft.ServerID) bool) {
-	t.reach.setWanted(wanted)
-	t.pace.setNonvoter(nonvoter)
+func (t *Transport) SetMembers(replicatesTo func(id raft.ServerID, term uint64) bool, nonvoter func(raft.ServerID) bool) {
+	t.reachability.setReplicatesTo(replicatesTo)
+	t.pacer.setNonvoter(nonvoter)
 }
 
 // Progress returns the replication progress and latency of member id.
-func (t *Transport) Progress(id raft.ServerID) Progress { return t.progress.of(id) }
+func (t *Transport) Progress(id raft.ServerID) Progress { return t.progress.progressOf(id) }
 
 // Release unblocks all calls that wait for unreachable members, so that raft can shut down.
-func (t *Transport) Release() { t.reach.close() }
+func (t *Transport) Release() { t.reachability.close() }
 
 // Wait waits for the goroutines of requests that raft has abandoned.
 func (t *Transport) Wait() { t.detachedCalls.Wait() }

@@ -31,10 +31,10 @@ const (
 func Path(dir string) string { return filepath.Join(dir, FileName) }
 
 var (
-	stateBucket = []byte("state")
-	metaBucket  = []byte("meta")
-	metaKey     = []byte("image")
-	metaSumKey  = []byte("image.crc32c")
+	stateBucket     = []byte("state")
+	metaBucket      = []byte("meta")
+	metaKey         = []byte("image")
+	metaChecksumKey = []byte("image.crc32c")
 )
 
 // File is an open checkpoint: a bbolt file that holds the state as of one log index, and that
@@ -113,7 +113,7 @@ func (f *File) view(fn func(*bbolt.Tx) error) error {
 // readMeta returns the meta record, or an empty record if nothing was written yet.
 func readMeta(tx *bbolt.Tx) (*storagepb.ImageMeta, error) {
 	path, b := tx.DB().Path(), tx.Bucket(metaBucket)
-	encoded, sum := b.Get(metaKey), b.Get(metaSumKey)
+	encoded, sum := b.Get(metaKey), b.Get(metaChecksumKey)
 	if encoded == nil {
 		if key, _ := tx.Bucket(stateBucket).Cursor().First(); key != nil || sum != nil {
 			return nil, disk.Damaged(path, "its meta record is missing")
@@ -121,7 +121,7 @@ func readMeta(tx *bbolt.Tx) (*storagepb.ImageMeta, error) {
 		return &storagepb.ImageMeta{}, nil
 	}
 	// Accept a missing checksum, because older releases didn't write one.
-	if sum != nil && !bytes.Equal(sum, metaSum(encoded)) {
+	if sum != nil && !bytes.Equal(sum, metaChecksum(encoded)) {
 		return nil, disk.Damaged(path, "the checksum of its meta record is wrong")
 	}
 	return snapshot.DecodeMeta(encoded)
@@ -130,10 +130,10 @@ func readMeta(tx *bbolt.Tx) (*storagepb.ImageMeta, error) {
 func putMeta(tx *bbolt.Tx, meta *storagepb.ImageMeta) error {
 	encoded := state.Encode(meta)
 	b := tx.Bucket(metaBucket)
-	return errors.Join(b.Put(metaKey, encoded), b.Put(metaSumKey, metaSum(encoded)))
+	return errors.Join(b.Put(metaKey, encoded), b.Put(metaChecksumKey, metaChecksum(encoded)))
 }
 
-func metaSum(encoded []byte) []byte {
+func metaChecksum(encoded []byte) []byte {
 	return binary.BigEndian.AppendUint32(nil, crc32.Checksum(encoded, crc32.MakeTable(crc32.Castagnoli)))
 }
 

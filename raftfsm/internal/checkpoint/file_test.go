@@ -19,7 +19,7 @@ func writeCheckpoint(t *testing.T) string {
 		}
 	})
 	path := Path(t.TempDir())
-	if err := Create(path, &State{View: view}, Unwatched); err != nil {
+	if err := Create(path, &State{View: view}, CallWithoutTimeout); err != nil {
 		t.Fatal(err)
 	}
 	return path

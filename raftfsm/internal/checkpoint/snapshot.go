@@ -49,7 +49,7 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 }
 
 // Create writes the given state to a new checkpoint at path. Its commits run through diskCall.
-func Create(path string, a *State, watched DiskCall) error {
+func Create(path string, a *State, diskCall DiskCall) error {
 	file, err := Open(path)
 	if err != nil {
 		return err
@@ -60,28 +60,28 @@ func Create(path string, a *State, watched DiskCall) error {
 		defer close(written)
 		w.CloseWithError(SnapshotOf(a).Write(w))
 	}()
-	err = file.Fill(r, func(*storagepb.ImageMeta) error { return nil }, watched)
+	err = file.ImportSnapshot(r, func(*storagepb.ImageMeta) error { return nil }, diskCall)
 	_ = r.Close()
 	<-written
 	return errors.Join(err, file.Close())
 }
 
-// DiskCall wraps a disk operation, for example to enforce a timeout. what describes the operation
+// DiskCall wraps a disk operation, for example to enforce a timeout. operation describes it
 // in errors, and bytes is the amount that it reads or writes.
-type DiskCall func(what string, bytes int64, call func() error) error
+type DiskCall func(operation string, bytes int64, call func() error) error
 
-// Unwatched is a DiskCall without a timeout. It is for offline commands, which the operator can
-// interrupt.
-func Unwatched(_ string, _ int64, call func() error) error { return call() }
+// CallWithoutTimeout is a DiskCall without a timeout. It is for offline commands, which the
+// operator can interrupt.
+func CallWithoutTimeout(_ string, _ int64, call func() error) error { return call() }
 
-// installBatch is the number of snapshot bytes that are written per bbolt transaction.
-const installBatch = 16 << 20
+// installBatchBytes is the number of snapshot bytes that are written per bbolt transaction.
+const installBatchBytes = 16 << 20
 
-// Fill writes the snapshot in r to f, which must be empty. It writes the meta record last, after
-// verifying the checksum, so a partial checkpoint is never mistaken for a complete one.
+// ImportSnapshot writes the snapshot in r to f, which must be empty. It writes the meta record
+// last, after verifying the checksum, so a partial checkpoint is never mistaken for a complete one.
 //
 // Commits run through diskCall. Reads from r don't, because their duration depends on the sender.
-func (f *File) Fill(r io.Reader, checkMeta func(*storagepb.ImageMeta) error, watched DiskCall) error {
+func (f *File) ImportSnapshot(r io.Reader, checkMeta func(*storagepb.ImageMeta) error, diskCall DiskCall) error {
 	var meta *storagepb.ImageMeta
 	tx, err := f.db.Begin(true)
 	if err != nil {
@@ -90,7 +90,7 @@ func (f *File) Fill(r io.Reader, checkMeta func(*storagepb.ImageMeta) error, wat
 	defer func() { _ = tx.Rollback() }()
 	pending := 0
 	commit := func() error {
-		return watched("a write to "+f.db.Path(), int64(pending), func() error { return tx.Commit() })
+		return diskCall("a write to "+f.db.Path(), int64(pending), func() error { return tx.Commit() })
 	}
 	var hash machine.Hasher
 	put := func(key, value []byte) error {
@@ -100,7 +100,7 @@ func (f *File) Fill(r io.Reader, checkMeta func(*storagepb.ImageMeta) error, wat
 		if err := b.Put(key, value); err != nil {
 			return err
 		}
-		if pending += len(key) + len(value); pending < installBatch {
+		if pending += len(key) + len(value); pending < installBatchBytes {
 			return nil
 		}
 		if err := commit(); err != nil {

@@ -15,15 +15,15 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// Seed returns a random number generator for t, seeded by seed.One.
-func Seed(t *testing.T) *rand.Rand {
+// NewRand returns a random number generator for t, seeded by seed.One.
+func NewRand(t *testing.T) *rand.Rand {
 	t.Helper()
 	return rand.New(rand.NewPCG(seed.One(t), 1))
 }
 
-// Repeated returns the number of rounds of a random test: n times METASRV_TEST_ROUNDS, or a
+// RoundCount returns the number of rounds of a random test: n times METASRV_TEST_ROUNDS, or a
 // tenth of n with -short.
-func Repeated(n int) int {
+func RoundCount(n int) int {
 	if factor, err := strconv.Atoi(os.Getenv("METASRV_TEST_ROUNDS")); err == nil {
 		return n * factor
 	}

@@ -28,9 +28,9 @@ func SmallDisk(t *testing.T, size int) string {
 	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), root.Fd())
 }
 
-// Fill fills the file system of dir until only leave bytes are free. The returned function frees
-// the space.
-func Fill(t *testing.T, dir string, leave int) (empty func()) {
+// FillDisk fills the file system of dir until only leave bytes are free. The returned function
+// frees the space.
+func FillDisk(t *testing.T, dir string, leave int) (empty func()) {
 	t.Helper()
 	path := filepath.Join(dir, "ballast")
 	file, err := os.Create(path)

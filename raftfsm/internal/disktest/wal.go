@@ -21,18 +21,18 @@ type WALDisk struct {
 	dir string
 	// onCall is called for each disk operation, with the state that a power cut during the
 	// operation would act on.
-	onCall func(WALCut)
+	onCall func(WALCrashState)
 
 	types.VFS
 	mu    sync.Mutex
 	files map[string]segmentState
 }
 
-// WALCut holds the synced and unsynced data of a log at the moment of a simulated power cut.
-type WALCut struct {
-	Call     string
-	files    map[string]segmentState
-	from, to File // the list of segments before and after the call
+// WALCrashState holds the synced and unsynced data of a log at the moment of a simulated power cut.
+type WALCrashState struct {
+	Call                  string
+	files                 map[string]segmentState
+	metaBefore, metaAfter File // the list of segments before and after the call
 }
 
 // segmentState holds the synced content and the unsynced writes of one segment file.
@@ -50,8 +50,8 @@ type segmentWrite struct {
 }
 
 // NewWALDisk returns a WALDisk for the log in dir, which may already contain segments.
-func NewWALDisk(t *testing.T, dir string, taken func(WALCut)) *WALDisk {
-	d := &WALDisk{t: t, dir: dir, onCall: taken, files: map[string]segmentState{}}
+func NewWALDisk(t *testing.T, dir string, onCall func(WALCrashState)) *WALDisk {
+	d := &WALDisk{t: t, dir: dir, onCall: onCall, files: map[string]segmentState{}}
 	paths, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil {
 		t.Fatal(err)
@@ -63,30 +63,30 @@ func NewWALDisk(t *testing.T, dir string, taken func(WALCut)) *WALDisk {
 	return d
 }
 
-// Watch returns a VFS that records each operation and forwards it to files.
-func (d *WALDisk) Watch(files types.VFS) types.VFS {
+// WrapVFS returns a VFS that records each operation and forwards it to files.
+func (d *WALDisk) WrapVFS(files types.VFS) types.VFS {
 	d.VFS = files
 	return d
 }
 
-// Now captures the log's files for a simulated power cut between two operations. call is a label
-// for the result.
-func (d *WALDisk) Now(call string) WALCut {
+// CaptureCrashState captures the log's files for a simulated power cut between two operations. call
+// is a label for the result.
+func (d *WALDisk) CaptureCrashState(call string) WALCrashState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	list := d.list()
-	return WALCut{call, maps.Clone(d.files), list, list}
+	list := d.readMetaFile()
+	return WALCrashState{call, maps.Clone(d.files), list, list}
 }
 
 // recordCall runs call, which modifies the segment file name, and reports it to onCall. during and
 // after are the states of the segment during and after the call.
-func (d *WALDisk) recordCall(what, name string, cut, after segmentState, call func() error) error {
+func (d *WALDisk) recordCall(operation, name string, during, after segmentState, call func() error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	list := d.list()
+	list := d.readMetaFile()
 	files := maps.Clone(d.files)
-	files[name] = cut
-	d.onCall(WALCut{what + " " + name, files, list, list})
+	files[name] = during
+	d.onCall(WALCrashState{operation + " " + name, files, list, list})
 	if err := call(); err != nil {
 		return err
 	}
@@ -94,16 +94,16 @@ func (d *WALDisk) recordCall(what, name string, cut, after segmentState, call fu
 	return nil
 }
 
-func (d *WALDisk) list() File { return ReadFile(d.t, filepath.Join(d.dir, metadb.FileName)) }
+func (d *WALDisk) readMetaFile() File { return ReadFile(d.t, filepath.Join(d.dir, metadb.FileName)) }
 
 // AroundMeta runs write, which updates the segment metadata file, and reports it as a possible
 // point of a power cut.
 func (d *WALDisk) AroundMeta(write func() error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	cut := WALCut{Call: "list", files: maps.Clone(d.files), from: d.list()}
+	cut := WALCrashState{Call: "list", files: maps.Clone(d.files), metaBefore: d.readMetaFile()}
 	err := write()
-	cut.to = d.list()
+	cut.metaAfter = d.readMetaFile()
 	d.onCall(cut)
 	return err
 }
@@ -182,7 +182,7 @@ func (f segmentState) content(written func(sector int64) bool) []byte {
 
 // Write creates the log's files in dir as a power cut could leave them, dropping unsynced data at
 // random.
-func (c WALCut) Write(t *testing.T, dir string, random *rand.Rand) {
+func (c WALCrashState) Write(t *testing.T, dir string, random *rand.Rand) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -200,9 +200,9 @@ func (c WALCut) Write(t *testing.T, dir string, random *rand.Rand) {
 		}
 		File{content[:min(int64(len(content)), size)], size}.Write(t, filepath.Join(dir, name))
 	}
-	list := c.from
-	if !bytes.Equal(c.from.Data, c.to.Data) || c.from.Size != c.to.Size {
-		list = PowerCut(random, c.from, c.to)
+	list := c.metaBefore
+	if !bytes.Equal(c.metaBefore.Data, c.metaAfter.Data) || c.metaBefore.Size != c.metaAfter.Size {
+		list = PowerCut(random, c.metaBefore, c.metaAfter)
 	}
 	if list.Size > 0 {
 		list.Write(t, filepath.Join(dir, metadb.FileName))

@@ -26,21 +26,21 @@ type Applied struct {
 	lastView atomic.Pointer[checkpoint.State]
 	// pos holds the index, term and revision of the last applied entry.
 	pos atomic.Pointer[machine.Position]
-	// reads counts the reads since the last entry, up to publishThreshold.
+	// reads counts the reads since the last entry, up to minReadsToPublishView.
 	reads atomic.Uint32
 
 	waitMu  sync.Mutex
 	changed chan struct{}
 }
 
-// publishThreshold is the number of reads since the previous entry at which applying an entry
+// minReadsToPublishView is the number of reads since the previous entry at which applying an entry
 // eagerly creates a view.
-const publishThreshold = 2
+const minReadsToPublishView = 2
 
 // Load returns a state that includes all entries applied before the call. The caller must not hold
 // FSM.mu; see loadLocked.
 func (p *Applied) Load() *checkpoint.State {
-	if p.reads.Load() < publishThreshold {
+	if p.reads.Load() < minReadsToPublishView {
 		p.reads.Add(1)
 	}
 	pos := p.pos.Load()
@@ -49,11 +49,11 @@ func (p *Applied) Load() *checkpoint.State {
 	}
 	p.fsm.mu.Lock()
 	defer p.fsm.mu.Unlock()
-	return p.latest()
+	return p.loadLocked()
 }
 
-// latest is like Load, but the caller must hold FSM.mu.
-func (p *Applied) latest() *checkpoint.State {
+// loadLocked is like Load, but the caller must hold FSM.mu.
+func (p *Applied) loadLocked() *checkpoint.State {
 	was := p.lastView.Load()
 	if was.Index() == p.Index() {
 		return was
@@ -79,7 +79,7 @@ func (p *Applied) Index() uint64 { return p.pos.Load().Index }
 // advance publishes pos after an entry was applied, and a new view too if reads are frequent. The
 // caller must hold FSM.mu.
 func (p *Applied) advance(pos machine.Position) {
-	if p.reads.Swap(0) >= publishThreshold {
+	if p.reads.Swap(0) >= minReadsToPublishView {
 		was := p.lastView.Load()
 		p.lastView.Store(&checkpoint.State{View: p.fsm.machine.View(), Configuration: was.Configuration, ConfigurationIndex: was.ConfigurationIndex})
 	}
@@ -105,10 +105,10 @@ func (p *Applied) setPosition(pos *machine.Position) {
 
 // Peek calls fn with the current state, without the cost of a copy-on-write view. fn blocks the
 // apply loop, so it must return within microseconds. It must not retain any part of the state.
-func (p *Applied) Peek(use func(state.View)) {
+func (p *Applied) Peek(fn func(state.View)) {
 	p.fsm.mu.Lock()
 	defer p.fsm.mu.Unlock()
-	use(p.fsm.machine)
+	fn(p.fsm.machine)
 }
 
 // Wait blocks until reached returns true for the last applied entry, and returns a state that

@@ -67,7 +67,7 @@ func TestViewsAreTakenForReadersOnly(t *testing.T) {
 	if got := b.Applied.lastView.Load(); got.Index() != 10 {
 		t.Errorf("a look now and then had an entry publish its state, %d", got.Index())
 	}
-	for range publishThreshold {
+	for range minReadsToPublishView {
 		b.Applied.Load()
 	}
 	b.putNext()

@@ -38,27 +38,27 @@ type Checkpointer struct {
 	// mu is held while a checkpoint is written.
 	mu   disk.Lock
 	file *checkpoint.File
-	// peak is the largest measured size of the state since the last compaction, in bytes.
-	peak  int64
-	gauge sizeGauge
+	// peakStateBytes is the largest measured size of the state since the last compaction, in bytes.
+	peakStateBytes int64
+	gauge          sizeGauge
 	// err is set by a failed write that leaves the file's content unknown; a full disk doesn't set
 	// it. It stops all further checkpoints, because they are incremental and would not rewrite the
 	// lost keys.
 	err error
 	// failed is closed when err is set.
 	failed chan struct{}
-	// flushed is the log index of the checkpoint on disk. size is its file size in bytes.
-	flushed atomic.Uint64
-	size    atomic.Int64
+	// flushedIndex is the log index of the checkpoint on disk. size is its file size in bytes.
+	flushedIndex atomic.Uint64
+	size         atomic.Int64
 
 	// unflushedBytes is the total size of the entries applied since the last checkpoint.
 	unflushedBytes atomic.Int64
 	wake           chan struct{}
 	stop           chan struct{}
 	stopped        sync.WaitGroup
-	// refuseClients is set when unflushedBytes reaches OverloadBytes, and holdEntries when it
-	// reaches holdBytes. The next checkpoint resets both.
-	refuseClients, holdEntries atomic.Bool
+	// refuseClients is set when unflushedBytes reaches OverloadBytes, and applyPaused when it
+	// reaches applyPauseBytes. The next checkpoint resets both.
+	refuseClients, applyPaused atomic.Bool
 	// resume is closed and replaced when a checkpoint starts, to wake the callers of throttle.
 	resumeMu sync.Mutex
 	resume   chan struct{}
@@ -66,18 +66,18 @@ type Checkpointer struct {
 
 func newCheckpointer(f *FSM, file *checkpoint.File, limits Limits, fail func(error)) *Checkpointer {
 	cp := &Checkpointer{
-		fsm: f, file: file, limits: limits, fail: fail, wrapWrite: writeDirectly, log: slog.New(slog.DiscardHandler), peak: file.Size() / steadyFactor,
+		fsm: f, file: file, limits: limits, fail: fail, wrapWrite: writeDirectly, log: slog.New(slog.DiscardHandler), peakStateBytes: file.Size() / steadySpaceAmplification,
 		mu:   disk.NewLock(),
 		wake: make(chan struct{}, 1), stop: make(chan struct{}), resume: make(chan struct{}), failed: make(chan struct{}),
 	}
-	cp.flushed.Store(f.Applied.Index())
+	cp.flushedIndex.Store(f.Applied.Index())
 	cp.size.Store(file.Size())
 	f.Checkpoints = cp
 	return cp
 }
 
 // Index returns the index of the checkpoint on the disk.
-func (cp *Checkpointer) Index() uint64 { return cp.flushed.Load() }
+func (cp *Checkpointer) Index() uint64 { return cp.flushedIndex.Load() }
 
 // Size returns the size of the checkpoint file in bytes.
 func (cp *Checkpointer) Size() int64 { return cp.size.Load() }
@@ -95,7 +95,7 @@ func (cp *Checkpointer) run() {
 	for {
 		select {
 		case now := <-tick.C:
-			if !pace.due(int(cp.unflushedBytes.Load()), now) {
+			if !pace.shouldFlush(int(cp.unflushedBytes.Load()), now) {
 				continue
 			}
 		case <-cp.wake:
@@ -122,19 +122,19 @@ func (cp *Checkpointer) run() {
 // a checkpoint is written.
 func (cp *Checkpointer) OverloadBytes() int { return cp.limits.FlushBytes + cp.limits.FlushBytes/2 }
 
-// holdBytes returns the size of unflushed entries at which a member pauses applying entries.
-func (cp *Checkpointer) holdBytes() int { return 2 * cp.limits.FlushBytes }
+// applyPauseBytes returns the size of unflushed entries at which a member pauses applying entries.
+func (cp *Checkpointer) applyPauseBytes() int { return 2 * cp.limits.FlushBytes }
 
 // setUnflushed records the backlog since the last checkpoint. If the backlog exceeds the limits, it
 // triggers a checkpoint and backpressure.
-func (cp *Checkpointer) setUnflushed(u unflushed) {
+func (cp *Checkpointer) setUnflushed(u flushBacklog) {
 	cp.unflushedBytes.Store(int64(u.bytes))
 	if !u.exceeds(cp.limits) {
 		return
 	}
 	cp.refuseClients.Store(u.bytes >= cp.OverloadBytes())
-	if u.bytes >= cp.holdBytes() {
-		cp.holdEntries.Store(true)
+	if u.bytes >= cp.applyPauseBytes() {
+		cp.applyPaused.Store(true)
 	}
 	select {
 	case cp.wake <- struct{}{}:
@@ -142,15 +142,15 @@ func (cp *Checkpointer) setUnflushed(u unflushed) {
 	}
 }
 
-// throttle blocks while holdEntries is set. Apply calls it before each entry, to bound the memory
-// of unflushed changes. Between OverloadBytes and holdBytes, only the leader's internal commands
-// are accepted.
+// throttle blocks while applyPaused is set. Apply calls it before each entry, to bound the memory
+// of unflushed changes. Between OverloadBytes and applyPauseBytes, only the leader's internal
+// commands are accepted.
 func (cp *Checkpointer) throttle() {
-	for cp.holdEntries.Load() {
+	for cp.applyPaused.Load() {
 		cp.resumeMu.Lock()
 		resume := cp.resume
 		cp.resumeMu.Unlock()
-		if !cp.holdEntries.Load() {
+		if !cp.applyPaused.Load() {
 			return
 		}
 		select {
@@ -181,14 +181,14 @@ func (cp *Checkpointer) writeCheckpoint() (bool, error) {
 		return false, cp.err
 	}
 	a, keys, work := cp.fsm.takeDirty()
-	cp.resumeEntries()
-	if a.Index() == cp.flushed.Load() {
+	cp.resumeApply()
+	if a.Index() == cp.flushedIndex.Load() {
 		return false, nil
 	}
 	if err := cp.write(a, keys, work); err != nil {
 		return false, err
 	}
-	cp.flushed.Store(a.Index())
+	cp.flushedIndex.Store(a.Index())
 	if !cp.isClosing() {
 		if cp.err = cp.compactIfShrunk(a, len(keys)); cp.err != nil {
 			close(cp.failed)
@@ -212,16 +212,16 @@ func (cp *Checkpointer) checkpointToWrite(s *checkpoint.State) *checkpoint.State
 }
 
 // write writes a checkpoint to the disk.
-func (cp *Checkpointer) write(a *checkpoint.State, keys []string, work unflushed) error {
+func (cp *Checkpointer) write(a *checkpoint.State, keys []string, work flushBacklog) error {
 	path := cp.file.Path()
-	call := cp.watchdog.Begin("the flush to "+path, flushTimeout(len(keys), work.bytes))
+	call := cp.watchdog.Begin("the flush to "+path, extraFlushTimeout(len(keys), work.bytes))
 	err := cp.wrapWrite(func() error { return cp.file.Write(cp.checkpointToWrite(a), keys) })
 	call.End()
 	switch {
 	case err == nil:
 		return nil
 	case disk.IsFull(err):
-		cp.disk.RanOut()
+		cp.disk.MarkFull()
 		cp.fsm.restoreDirty(keys, work)
 		return fmt.Errorf("write %s at index %d: %w", path, a.Index(), cp.disk.FullError())
 	}
@@ -230,17 +230,17 @@ func (cp *Checkpointer) write(a *checkpoint.State, keys []string, work unflushed
 	return cp.err
 }
 
-// flushTimeout returns the extra time that the watchdog allows a checkpoint write: enough for the
-// given bytes plus one page per key.
-func flushTimeout(keys, bytes int) time.Duration {
+// extraFlushTimeout returns the extra time that the watchdog allows a checkpoint write: enough for
+// the given bytes plus one page per key.
+func extraFlushTimeout(keys, bytes int) time.Duration {
 	const pageBytes = 4 << 10
 	return disk.WriteTime(int64(keys*pageBytes + bytes))
 }
 
-// resumeEntries unblocks the entries that wait in throttle.
-func (cp *Checkpointer) resumeEntries() {
+// resumeApply unblocks the entries that wait in throttle.
+func (cp *Checkpointer) resumeApply() {
 	cp.refuseClients.Store(false)
-	cp.holdEntries.Store(false)
+	cp.applyPaused.Store(false)
 	cp.resumeMu.Lock()
 	defer cp.resumeMu.Unlock()
 	close(cp.resume)
@@ -249,7 +249,7 @@ func (cp *Checkpointer) resumeEntries() {
 
 // FlushTo writes checkpoints until the file includes the entry at index.
 func (cp *Checkpointer) FlushTo(index uint64) error {
-	for cp.flushed.Load() < index {
+	for cp.flushedIndex.Load() < index {
 		select {
 		case <-cp.stop:
 			return errStopped
@@ -267,17 +267,17 @@ func (cp *Checkpointer) FlushTo(index uint64) error {
 	return nil
 }
 
-// replace calls swap, which exchanges the checkpoint file and returns the new checkpoint with its
-// index. No checkpoint is written meanwhile.
-func (cp *Checkpointer) replace(swap func(old *checkpoint.File) (*checkpoint.File, uint64, error)) error {
+// replaceFile calls swap, which exchanges the checkpoint file and returns the new checkpoint with
+// its index. No checkpoint is written meanwhile.
+func (cp *Checkpointer) replaceFile(swap func(old *checkpoint.File) (*checkpoint.File, uint64, error)) error {
 	cp.mu.Lock()
 	defer cp.mu.Unlock()
 	file, index, err := swap(cp.file)
 	if err != nil {
 		return err
 	}
-	cp.file, cp.peak = file, 0
-	cp.flushed.Store(index)
+	cp.file, cp.peakStateBytes = file, 0
+	cp.flushedIndex.Store(index)
 	cp.size.Store(file.Size())
 	return nil
 }

@@ -82,7 +82,7 @@ func TestReplayFromAnyFlush(t *testing.T) {
 			Payload: state.Encode(&storagepb.OpenSession{}),
 		}))
 	}
-	flushAt := disktest.Seed(t).IntN(len(entries))
+	flushAt := disktest.NewRand(t).IntN(len(entries))
 	for i, data := range entries {
 		b.Apply(&raft.Log{Index: uint64(i + 1), Term: 1, Data: data})
 		if i == flushAt {
@@ -126,7 +126,7 @@ func TestPersistWaitsForTheCheckpoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.putNext()
-	if flushed := b.Checkpoints.flushed.Load(); flushed != 0 {
+	if flushed := b.Checkpoints.flushedIndex.Load(); flushed != 0 {
 		t.Fatalf("flushed %d before it was asked for", flushed)
 	}
 	if err := local.Persist(nil); err != nil {
@@ -201,7 +201,7 @@ func TestFailedFlushUnblocksEntries(t *testing.T) {
 	failed := make(chan error, 10)
 	b.Checkpoints.fail = func(err error) { failed <- err }
 	b.putNext()
-	b.Checkpoints.holdEntries.Store(true)
+	b.Checkpoints.applyPaused.Store(true)
 	waited := make(chan struct{})
 	go func() {
 		b.Checkpoints.throttle()
@@ -214,7 +214,7 @@ func TestFailedFlushUnblocksEntries(t *testing.T) {
 	// wait either.
 	_ = b.Checkpoints.FlushTo(1)
 	<-waited
-	b.Checkpoints.holdEntries.Store(true)
+	b.Checkpoints.applyPaused.Store(true)
 	b.Checkpoints.throttle()
 	if err := b.Checkpoints.Close(true); err != nil {
 		t.Fatal(err)
@@ -257,7 +257,7 @@ func TestFlushOnAFullDiskKeepsItsKeys(t *testing.T) {
 	if err := b.Checkpoints.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	empty := disktest.Fill(t, dir, 64<<10)
+	empty := disktest.FillDisk(t, dir, 64<<10)
 	for i := range 100 {
 		b.put(key(i), strings.Repeat("x", 4<<10))
 	}
@@ -270,7 +270,7 @@ func TestFlushOnAFullDiskKeepsItsKeys(t *testing.T) {
 		t.Fatalf("with space: %v", err)
 	}
 	a, err := b.Checkpoints.file.Load()
-	if err != nil || a.Index() != b.index || !maps.Equal(contentOf(a.View), contentOf(b.Applied.latest().View)) {
+	if err != nil || a.Index() != b.index || !maps.Equal(contentOf(a.View), contentOf(b.Applied.loadLocked().View)) {
 		t.Errorf("the checkpoint of index %d lacks something: %v", b.index, err)
 	}
 	if err := b.Checkpoints.Close(false); err != nil {
@@ -304,7 +304,7 @@ func TestUnwrittenEntryIsNotExecuted(t *testing.T) {
 // A flush may take as long as its size requires, even for more than 9 GB. If the limit overflowed,
 // a healthy member would stop.
 func TestLargeFlushesGetMoreTime(t *testing.T) {
-	if limit := flushTimeout(3_000_000, 0); limit < 45*time.Minute || limit > 50*time.Minute {
+	if limit := extraFlushTimeout(3_000_000, 0); limit < 45*time.Minute || limit > 50*time.Minute {
 		t.Errorf("the flush of 3 million keys may take %s", limit)
 	}
 }

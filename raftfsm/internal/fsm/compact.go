@@ -22,24 +22,25 @@ const (
 	minCompactionBytes = 4 << 20
 	// pairOverhead is bbolt's overhead per key-value pair, in bytes.
 	pairOverhead = 16
-	// steadyFactor is the ratio of file size to state size under steady writes.
-	steadyFactor = 4
-	// Measuring the state's size needs a full scan. So it is only repeated after 1/measureDivisor
-	// of the keys were written, or after measurePeriod.
-	measureDivisor, measurePeriod = 100, time.Minute
+	// steadySpaceAmplification is the ratio of file size to state size under steady writes.
+	steadySpaceAmplification = 4
+	// Measuring the state's size needs a full scan. So it is only repeated after
+	// 1/remeasureKeyDivisor of the keys were written, or after remeasureInterval.
+	remeasureKeyDivisor, remeasureInterval = 100, time.Minute
 )
 
 // sizeGauge measures the size of the state, and limits how often that happens.
 type sizeGauge struct {
 	// The next measurement is due after keysLeft more keys are written, or at dueAt.
 	keysLeft int
-	at       time.Time
+	dueAt    time.Time
 }
 
-// due records that a checkpoint has written keys, and reports whether a measurement is due.
-func (g *sizeGauge) due(keys int, now time.Time) bool {
+// shouldMeasure records that a checkpoint has written keys, and reports whether a measurement is
+// due.
+func (g *sizeGauge) shouldMeasure(keys int, now time.Time) bool {
 	g.keysLeft -= keys
-	return g.keysLeft <= 0 || !now.Before(g.at)
+	return g.keysLeft <= 0 || !now.Before(g.dueAt)
 }
 
 // measure returns the number of bytes that v needs in bbolt, and schedules the next measurement.
@@ -49,7 +50,7 @@ func (g *sizeGauge) measure(v state.View, now time.Time) (used int64) {
 		used += int64(len(key) + len(value) + pairOverhead)
 		keys++
 	}
-	g.keysLeft, g.at = keys/measureDivisor, now.Add(measurePeriod)
+	g.keysLeft, g.dueAt = keys/remeasureKeyDivisor, now.Add(remeasureInterval)
 	return used
 }
 
@@ -59,22 +60,22 @@ func (g *sizeGauge) measure(v state.View, now time.Time) (used int64) {
 func (cp *Checkpointer) compactIfShrunk(a *checkpoint.State, written int) error {
 	size := cp.file.Size()
 	spare := size - cp.file.GrowthStep() // even a compacted file may have this much slack
-	if spare <= minCompactionBytes || !cp.gauge.due(written, time.Now()) {
+	if spare <= minCompactionBytes || !cp.gauge.shouldMeasure(written, time.Now()) {
 		return nil
 	}
 	used := cp.gauge.measure(a.View, time.Now())
-	cp.peak = max(cp.peak, used)
-	if used >= cp.peak/2 || spare-2*used < minCompactionBytes || !cp.disk.Fits(2*used) {
+	cp.peakStateBytes = max(cp.peakStateBytes, used)
+	if used >= cp.peakStateBytes/2 || spare-2*used < minCompactionBytes || !cp.disk.Fits(2*used) {
 		return nil
 	}
 	path := cp.file.Path()
 	next := filepath.Join(filepath.Dir(path), checkpoint.CompactName)
-	cp.peak = used // set even on failure, so that not every checkpoint retries
-	if err := checkpoint.Create(next, a, cp.watchedUnlessClosing); err != nil {
+	cp.peakStateBytes = used // set even on failure, so that not every checkpoint retries
+	if err := checkpoint.Create(next, a, cp.withWatchdogUnlessClosing); err != nil {
 		cp.log.Warn("the state's file could not be compacted, so it keeps its size", "file", path, "error", errors.Join(err, os.Remove(next)))
 		return nil
 	}
-	err := cp.watched("the compaction of "+path, size, func() (err error) {
+	err := cp.withWatchdog("the compaction of "+path, size, func() (err error) {
 		file, err := checkpoint.Replace(cp.file, next)
 		if err == nil {
 			cp.file = file
@@ -88,20 +89,20 @@ func (cp *Checkpointer) compactIfShrunk(a *checkpoint.State, written int) error 
 	return nil
 }
 
-// watched runs a disk call under the watchdog, with a timeout that grows with bytes. If the call
-// doesn't return in time, the member stops.
-func (cp *Checkpointer) watched(what string, bytes int64, call func() error) error {
-	c := cp.watchdog.Begin(what, disk.WriteTime(bytes))
+// withWatchdog runs a disk call under the watchdog, with a timeout that grows with bytes. If the
+// call doesn't return in time, the member stops.
+func (cp *Checkpointer) withWatchdog(operation string, bytes int64, call func() error) error {
+	c := cp.watchdog.Begin(operation, disk.WriteTime(bytes))
 	defer c.End()
 	return cp.wrapWrite(call)
 }
 
-// watchedUnlessClosing is like watched, but returns an error once the member closes.
-func (cp *Checkpointer) watchedUnlessClosing(what string, bytes int64, call func() error) error {
+// withWatchdogUnlessClosing is like withWatchdog, but returns an error once the member closes.
+func (cp *Checkpointer) withWatchdogUnlessClosing(operation string, bytes int64, call func() error) error {
 	if cp.isClosing() {
 		return errStopped
 	}
-	return cp.watched(what, bytes, call)
+	return cp.withWatchdog(operation, bytes, call)
 }
 
 func (cp *Checkpointer) isClosing() bool {

@@ -33,7 +33,7 @@ type Config struct {
 	AfterCheckpoint func()
 	// WrapWrite and BeforeInstallCall, if set, let tests simulate disks that are slow or hang.
 	WrapWrite         func(write func() error) error
-	BeforeInstallCall func(what string)
+	BeforeInstallCall func(operation string)
 }
 
 // Limits holds the thresholds that trigger a checkpoint. raftfsm.Timing documents the fields.
@@ -64,13 +64,13 @@ type RaftHooks struct {
 	// CheckSender is called before a snapshot at index is received from the metasrv leader. An
 	// error rejects the snapshot.
 	CheckSender func(index uint64) error
-	// Installed is called when a snapshot has replaced the state.
-	Installed func()
+	// OnInstall is called when a snapshot has replaced the state.
+	OnInstall func()
 }
 
-// Attach sets the hooks. It must be called before raft starts.
-func (f *FSM) Attach(h RaftHooks) {
-	f.awaitDurable, f.installed, f.snapshots.checkSender = h.AwaitDurable, h.Installed, h.CheckSender
+// SetRaftHooks sets the hooks. It must be called before raft starts.
+func (f *FSM) SetRaftHooks(h RaftHooks) {
+	f.awaitDurable, f.onInstall, f.snapshots.checkSender = h.AwaitDurable, h.OnInstall, h.CheckSender
 }
 
 // Snapshots returns the snapshot store for raft.

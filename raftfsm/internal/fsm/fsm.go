@@ -18,7 +18,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-const feedBytes = 64 << 20
+const maxFeedBytes = 64 << 20
 
 // FSM executes the committed entries of raft, one after the other, and publishes the state after
 // each entry.
@@ -30,7 +30,7 @@ type FSM struct {
 	// dirty is the set of keys changed since the last checkpoint. unflushed is the size and CPU
 	// time of the entries applied since that checkpoint.
 	dirty     map[string]struct{}
-	unflushed unflushed
+	unflushed flushBacklog
 	hashes    statecheck.Ring
 	// failed is set after a fatal error. No further entries are applied.
 	failed bool
@@ -45,10 +45,10 @@ type FSM struct {
 	// awaitDurable waits until an entry is on this member's disk, see logstore.Store.AwaitDurable.
 	awaitDurable func(index uint64) error
 	snapshots    *snapshotStore
-	// installs counts the snapshots that have replaced the state.
-	installs atomic.Uint64
-	// installed is called when a snapshot has replaced the state.
-	installed func()
+	// installCount counts the snapshots that have replaced the state.
+	installCount atomic.Uint64
+	// onInstall is called when a snapshot has replaced the state.
+	onInstall func()
 	fail      func(error)
 }
 
@@ -57,7 +57,7 @@ func newFSM(from *checkpoint.State, appliers []state.Applier, logs raft.LogStore
 	f := &FSM{
 		machine: machine.New(appliers...),
 		dirty:   make(map[string]struct{}),
-		Feed:    machine.NewFeed(from.View.Revision(), feedBytes),
+		Feed:    machine.NewFeed(from.View.Revision(), maxFeedBytes),
 		logs:    logs,
 		fail:    fail,
 
@@ -119,7 +119,7 @@ func (f *FSM) Apply(log *raft.Log) any {
 	f.hashes.Record(was, log.Index, f.machine.Hash)
 	f.Applied.advance(f.machine.Position())
 	f.Feed.Publish(out.Revisions)
-	f.unflushed = f.unflushed.plus(unflushed{bytes: len(log.Data), cpuTime: took})
+	f.unflushed = f.unflushed.plus(flushBacklog{bytes: len(log.Data), cpuTime: took})
 	f.Checkpoints.setUnflushed(f.unflushed)
 	times.Executed = time.Now()
 	return Result{Term: log.Term, Outcome: out, Times: times}
@@ -156,7 +156,7 @@ func (f *FSM) halt(err error) {
 // takeDirty returns the current state, and returns and resets the dirty keys and the backlog since
 // the last checkpoint. It reads all three atomically, so a checkpoint written from them matches
 // exactly one log index.
-func (f *FSM) takeDirty() (*checkpoint.State, []string, unflushed) {
+func (f *FSM) takeDirty() (*checkpoint.State, []string, flushBacklog) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	keys := make([]string, 0, len(f.dirty))
@@ -165,14 +165,14 @@ func (f *FSM) takeDirty() (*checkpoint.State, []string, unflushed) {
 	}
 	work := f.unflushed
 	f.dirty = make(map[string]struct{}, len(f.dirty))
-	f.unflushed = unflushed{}
+	f.unflushed = flushBacklog{}
 	f.Checkpoints.unflushedBytes.Store(0)
-	return f.Applied.latest(), keys, work
+	return f.Applied.loadLocked(), keys, work
 }
 
 // restoreDirty undoes takeDirty after a failed checkpoint, so that the next checkpoint writes the
 // keys.
-func (f *FSM) restoreDirty(keys []string, work unflushed) {
+func (f *FSM) restoreDirty(keys []string, work flushBacklog) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, key := range keys {
@@ -185,8 +185,8 @@ func (f *FSM) restoreDirty(keys []string, work unflushed) {
 // Snapshot implements raft.FSM, so that raft can compact the log. It copies no data: Persist on the
 // result just advances the checkpoint to the current applied index.
 func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
-	installs := f.installs.Load()
-	return &localSnapshot{index: f.Applied.Index(), fsm: f, installs: installs}, nil
+	installs := f.installCount.Load()
+	return &localSnapshot{index: f.Applied.Index(), fsm: f, installCount: installs}, nil
 }
 
 // Restore replaces the state with the snapshot that the snapshot store has received and verified.
@@ -197,7 +197,7 @@ func (f *FSM) Restore(source io.ReadCloser) error {
 	if err := f.snapshots.checkReceived(); err != nil {
 		return err // not fatal: the state is unchanged, and the leader resends
 	}
-	err := f.Checkpoints.replace(func(old *checkpoint.File) (*checkpoint.File, uint64, error) {
+	err := f.Checkpoints.replaceFile(func(old *checkpoint.File) (*checkpoint.File, uint64, error) {
 		file, a, err := f.snapshots.install(old)
 		if err != nil {
 			return nil, 0, err
@@ -205,14 +205,14 @@ func (f *FSM) Restore(source io.ReadCloser) error {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		clear(f.dirty)
-		f.unflushed = unflushed{}
+		f.unflushed = flushBacklog{}
 		f.Checkpoints.unflushedBytes.Store(0)
 		f.machine.Reset(a.View)
 		f.hashes.Clear()
 		f.Applied.store(a)
 		f.Feed.Reset(a.View.Revision())
-		f.installs.Add(1)
-		f.installed()
+		f.installCount.Add(1)
+		f.onInstall()
 		return file, a.Index(), nil
 	})
 	if err != nil {
@@ -228,12 +228,12 @@ func (f *FSM) Restore(source io.ReadCloser) error {
 type localSnapshot struct {
 	index uint64
 	fsm   *FSM
-	// installs is the value of FSM.installs just before index was read. Persist uses it to detect a
-	// concurrent snapshot install.
-	installs uint64
+	// installCount is the value of FSM.installCount just before index was read. Persist uses it to
+	// detect a concurrent snapshot install.
+	installCount uint64
 }
 
-var errReplaced = errors.New("a snapshot has replaced the state")
+var errStateReplaced = errors.New("a snapshot has replaced the state")
 
 // Persist waits until the checkpoint on disk has reached s.index.
 //
@@ -244,8 +244,8 @@ func (s *localSnapshot) Persist(raft.SnapshotSink) error {
 	if err := s.fsm.Checkpoints.FlushTo(s.index); err != nil {
 		return err
 	}
-	if s.fsm.installs.Load() != s.installs {
-		return errReplaced
+	if s.fsm.installCount.Load() != s.installCount {
+		return errStateReplaced
 	}
 	return nil
 }

@@ -14,56 +14,56 @@ import (
 // receive writes the snapshot in r to install.db. It removes the file if the snapshot is
 // incomplete.
 func (s *snapshotStore) receive(r io.Reader) error {
-	file, err := s.createInstall()
+	file, err := s.createInstallFile()
 	if err == nil {
-		err = file.Fill(r, s.checkMeta, s.watched)
-		err = errors.Join(err, s.watched("the close of "+s.installPath(), 0, file.Close))
+		err = file.ImportSnapshot(r, s.checkMeta, s.withWatchdog)
+		err = errors.Join(err, s.withWatchdog("the close of "+s.installPath(), 0, file.Close))
 	}
 	if err == nil {
 		return nil
 	}
 	if disk.IsFull(err) {
-		s.checkpointer.disk.RanOut()
+		s.checkpointer.disk.MarkFull()
 		err = s.checkpointer.disk.FullError()
 	}
-	return errors.Join(fmt.Errorf("receive snapshot: %w", err), s.removeInstall())
+	return errors.Join(fmt.Errorf("receive snapshot: %w", err), s.removeInstallFile())
 }
 
-// createInstall creates the file for a received snapshot.
-func (s *snapshotStore) createInstall() (file *checkpoint.File, err error) {
-	if err := s.removeInstall(); err != nil {
+// createInstallFile creates the file for a received snapshot.
+func (s *snapshotStore) createInstallFile() (file *checkpoint.File, err error) {
+	if err := s.removeInstallFile(); err != nil {
 		return nil, err
 	}
-	err = s.watched("the creation of "+s.installPath(), 0, func() error {
+	err = s.withWatchdog("the creation of "+s.installPath(), 0, func() error {
 		file, err = checkpoint.Open(s.installPath())
 		return err
 	})
 	return file, err
 }
 
-// removeInstall removes install.db, the file of a received snapshot, if it exists.
-func (s *snapshotStore) removeInstall() error {
+// removeInstallFile removes install.db, the file of a received snapshot, if it exists.
+func (s *snapshotStore) removeInstallFile() error {
 	path := s.installPath()
-	err := s.watched("the removal of "+path, sizeOf(path), func() error { return os.Remove(path) })
+	err := s.withWatchdog("the removal of "+path, fileSize(path), func() error { return os.Remove(path) })
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	return err
 }
 
-// watched runs a disk operation under the watchdog, with a timeout that grows with bytes. A timeout
-// stops the member, because a hung snapshot install blocks all of raft, even voting.
-func (s *snapshotStore) watched(what string, bytes int64, call func() error) error {
-	return s.checkpointer.watched(what, bytes, func() error {
+// withWatchdog runs a disk operation under the watchdog, with a timeout that grows with bytes. A
+// timeout stops the member, because a hung snapshot install blocks all of raft, even voting.
+func (s *snapshotStore) withWatchdog(operation string, bytes int64, call func() error) error {
+	return s.checkpointer.withWatchdog(operation, bytes, func() error {
 		if s.beforeInstallCall != nil {
-			s.beforeInstallCall(what)
+			s.beforeInstallCall(operation)
 		}
 		return call()
 	})
 }
 
-// sizeOf returns the size of a file, or 0 if there is none.
-func sizeOf(path string) int64 {
+// fileSize returns the size of a file, or 0 if there is none.
+func fileSize(path string) int64 {
 	info, err := os.Stat(path)
 	if err != nil {
 		return 0
@@ -87,7 +87,7 @@ func (s *snapshotStore) checkMeta(meta *storagepb.ImageMeta) error {
 // receivedMeta returns the meta record of the received snapshot.
 func (s *snapshotStore) receivedMeta() (meta *storagepb.ImageMeta, err error) {
 	path := s.installPath()
-	err = s.watched("a read of "+path, sizeOf(path), func() error {
+	err = s.withWatchdog("a read of "+path, fileSize(path), func() error {
 		file, err := checkpoint.Open(path)
 		if err != nil {
 			return err
@@ -107,7 +107,7 @@ func (s *snapshotStore) checkReceived() error {
 		err = fmt.Errorf("the snapshot has index %d, but this member has applied the entries up to %d", meta.Index, have)
 	}
 	if err != nil {
-		return errors.Join(err, s.removeInstall())
+		return errors.Join(err, s.removeInstallFile())
 	}
 	return nil
 }
@@ -116,8 +116,8 @@ func (s *snapshotStore) checkReceived() error {
 // must stop, because it is unknown which of the two files is in place.
 func (s *snapshotStore) install(old *checkpoint.File) (file *checkpoint.File, a *checkpoint.State, err error) {
 	path := s.installPath()
-	err = s.watched("the install of "+path, sizeOf(path), func() error {
-		file, a, err = s.swap(old)
+	err = s.withWatchdog("the install of "+path, fileSize(path), func() error {
+		file, a, err = s.replaceCheckpoint(old)
 		return err
 	})
 	if err != nil {
@@ -127,7 +127,7 @@ func (s *snapshotStore) install(old *checkpoint.File) (file *checkpoint.File, a 
 	return file, a, nil
 }
 
-func (s *snapshotStore) swap(old *checkpoint.File) (*checkpoint.File, *checkpoint.State, error) {
+func (s *snapshotStore) replaceCheckpoint(old *checkpoint.File) (*checkpoint.File, *checkpoint.State, error) {
 	file, err := checkpoint.Replace(old, s.installPath())
 	if err != nil {
 		return nil, nil, err

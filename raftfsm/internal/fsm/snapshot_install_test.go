@@ -26,7 +26,7 @@ func TestInstallWithoutSpaceForItsFile(t *testing.T) {
 	b := newFixture(t)
 	b.Checkpoints.disk = disk.NewSpace("a", dir, 0, testLogger())
 	store := &snapshotStore{fsm: b.FSM, checkpointer: b.Checkpoints, dir: dir}
-	disktest.Fill(t, dir, 0)
+	disktest.FillDisk(t, dir, 0)
 	err := store.receive(strings.NewReader(""))
 	if !errors.Is(err, metasrv.ErrDiskFull) || !strings.Contains(err.Error(), "Writes then work again") || !b.Checkpoints.disk.Out() {
 		t.Errorf("ended with %v, and the disk is full: %v", err, b.Checkpoints.disk.Out())
@@ -47,7 +47,7 @@ func TestRefusedInstallChangesNothing(t *testing.T) {
 	}
 	store := &snapshotStore{fsm: b.FSM, checkpointer: b.Checkpoints, dir: t.TempDir()}
 	b.snapshots = store
-	before := b.Applied.latest()
+	before := b.Applied.loadLocked()
 	if err := os.WriteFile(store.installPath(), []byte(strings.Repeat("x", 1<<16)), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func TestRefusedInstallChangesNothing(t *testing.T) {
 			t.Errorf("it is still there: %v", err)
 		}
 	}
-	if b.Applied.latest() != before || b.failed {
+	if b.Applied.loadLocked() != before || b.failed {
 		t.Error("the state was replaced, or the member has failed")
 	}
 	b.putNext()
@@ -79,7 +79,7 @@ func TestRaftGoesOnFromTheInstalledIndex(t *testing.T) {
 	}
 	b.putNext()
 	store := &snapshotStore{fsm: b.FSM, checkpointer: b.Checkpoints, dir: filepath.Dir(b.path), log: testLogger()}
-	b.snapshots, b.installed = store, func() {}
+	b.snapshots, b.onInstall = store, func() {}
 	own, err := b.Snapshot()
 	if err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func TestRaftGoesOnFromTheInstalledIndex(t *testing.T) {
 	if err := b.Restore(source); err != nil {
 		t.Fatal(err)
 	}
-	if err := own.Persist(nil); !errors.Is(err, errReplaced) {
+	if err := own.Persist(nil); !errors.Is(err, errStateReplaced) {
 		t.Errorf("the member's own snapshot of index 1 was finished after the install: %v", err)
 	}
 	for _, b := range []*fixture{other, b} {
@@ -111,7 +111,7 @@ func TestRaftGoesOnFromTheInstalledIndex(t *testing.T) {
 	}
 }
 
-type eofCloser struct{ eof }
+type eofCloser struct{ emptyReader }
 
 func (eofCloser) Close() error { return nil }
 

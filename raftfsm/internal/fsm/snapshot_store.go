@@ -31,7 +31,7 @@ type snapshotStore struct {
 	checkSender func(index uint64) error
 	log         *slog.Logger
 	// beforeInstallCall lets tests simulate a disk that hangs.
-	beforeInstallCall func(what string)
+	beforeInstallCall func(operation string)
 }
 
 const (
@@ -44,7 +44,7 @@ func (s *snapshotStore) installPath() string    { return filepath.Join(s.dir, ch
 
 // List returns the checkpoint, unless the checkpoint is empty.
 func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
-	if s.checkpointer.flushed.Load() == 0 {
+	if s.checkpointer.flushedIndex.Load() == 0 {
 		return nil, nil
 	}
 	s.checkpointer.mu.Lock()
@@ -74,9 +74,9 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	if id == installSnapshotID {
 		meta, err := s.receivedMeta()
 		if err != nil {
-			return nil, nil, errors.Join(err, s.removeInstall())
+			return nil, nil, errors.Join(err, s.removeInstallFile())
 		}
-		return raftMeta(id, meta, 0), io.NopCloser(eof{}), nil
+		return raftMeta(id, meta, 0), io.NopCloser(emptyReader{}), nil
 	}
 	snap := checkpoint.SnapshotOf(s.fsm.Applied.Load())
 	r, w := io.Pipe()
@@ -84,9 +84,9 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return raftMeta(id, snap.Meta, snap.Size()), r, nil
 }
 
-type eof struct{}
+type emptyReader struct{}
 
-func (eof) Read([]byte) (int, error) { return 0, io.EOF }
+func (emptyReader) Read([]byte) (int, error) { return 0, io.EOF }
 
 // Create returns a sink for a snapshot. Raft also creates a sink for the member's own snapshot, but
 // writes nothing to it.

@@ -91,7 +91,7 @@ func TestLargeInstallsGetMoreTime(t *testing.T) {
 			dog := disk.NewWatchdog(time.Second, func(error) { failed.Store(true) })
 			go dog.Run(t.Context())
 			store := &snapshotStore{checkpointer: &Checkpointer{watchdog: dog, wrapWrite: writeDirectly}}
-			if err := store.watched("the install", size, func() error { time.Sleep(took); return nil }); err != nil {
+			if err := store.withWatchdog("the install", size, func() error { time.Sleep(took); return nil }); err != nil {
 				t.Error(err)
 			}
 			if failed.Load() != ends {

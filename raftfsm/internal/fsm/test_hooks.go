@@ -15,15 +15,15 @@ func (cp *Checkpointer) SetFlushBytes(bytes int) {
 	cp.limits.FlushBytes = bytes
 }
 
-// HoldEntries delays the execution of entries until the next checkpoint.
-func (cp *Checkpointer) HoldEntries() { cp.holdEntries.Store(true) }
+// PauseApply delays the execution of entries until the next checkpoint.
+func (cp *Checkpointer) PauseApply() { cp.applyPaused.Store(true) }
 
-// HoldsEntries reports whether applying entries is paused until the next checkpoint.
-func (cp *Checkpointer) HoldsEntries() bool { return cp.holdEntries.Load() }
+// IsApplyPaused reports whether applying entries is paused until the next checkpoint.
+func (cp *Checkpointer) IsApplyPaused() bool { return cp.applyPaused.Load() }
 
-// Installs returns the number of snapshots that have replaced the state.
-func (f *FSM) Installs() uint64 { return f.installs.Load() }
+// SnapshotInstallCount returns the number of snapshots that have replaced the state.
+func (f *FSM) SnapshotInstallCount() uint64 { return f.installCount.Load() }
 
-// ResetLoads resets the count of Load calls, and reports whether there were any since the last
+// ResetReadCount resets the count of Load calls, and reports whether there were any since the last
 // entry or reset.
-func (p *Applied) ResetLoads() bool { return p.reads.Swap(0) > 0 }
+func (p *Applied) ResetReadCount() bool { return p.reads.Swap(0) > 0 }

@@ -2,17 +2,17 @@ package fsm
 
 import "time"
 
-// unflushed holds the size and CPU time of the entries applied since the last checkpoint. These
+// flushBacklog holds the size and CPU time of the entries applied since the last checkpoint. These
 // entries are replayed after a crash.
-type unflushed struct {
+type flushBacklog struct {
 	// bytes is the size of the entries.
 	bytes int
 	// cpuTime is the CPU time spent applying the entries.
 	cpuTime time.Duration
 }
 
-func (u unflushed) plus(v unflushed) unflushed {
-	return unflushed{bytes: u.bytes + v.bytes, cpuTime: u.cpuTime + v.cpuTime}
+func (u flushBacklog) plus(v flushBacklog) flushBacklog {
+	return flushBacklog{bytes: u.bytes + v.bytes, cpuTime: u.cpuTime + v.cpuTime}
 }
 
 // flushCheckInterval is how often the checkpointer checks whether a checkpoint is due, unless
@@ -20,9 +20,9 @@ func (u unflushed) plus(v unflushed) unflushed {
 const flushCheckInterval = time.Second
 
 const (
-	// burstBytes is the minimum size of a write burst whose end triggers a checkpoint. Smaller
+	// minBurstBytes is the minimum size of a write burst whose end triggers a checkpoint. Smaller
 	// bursts wait for the periodic checkpoint.
-	burstBytes = 4 << 20
+	minBurstBytes = 4 << 20
 	// burstEndRatio defines the end of a write burst: less than 1/burstEndRatio of the unflushed
 	// bytes arrived since the last check. A steady load would need 50 checks to meet this
 	// condition, which is longer than the default flush interval.
@@ -31,7 +31,7 @@ const (
 
 // exceeds reports whether the size or CPU time in u has reached a limit that triggers an immediate
 // checkpoint.
-func (u unflushed) exceeds(t Limits) bool {
+func (u flushBacklog) exceeds(t Limits) bool {
 	return u.bytes >= t.FlushBytes || t.FlushReplay > 0 && u.cpuTime >= t.FlushReplay
 }
 
@@ -46,12 +46,12 @@ type flushSchedule struct {
 	lastBytes int
 }
 
-// due reports whether to write a checkpoint. It is called on every tick, with the number of
+// shouldFlush reports whether to write a checkpoint. It is called on every tick, with the number of
 // unflushed bytes in pending.
-func (p *flushSchedule) due(pending int, now time.Time) bool {
+func (p *flushSchedule) shouldFlush(pending int, now time.Time) bool {
 	came := pending - p.lastBytes
 	p.lastBytes = pending
-	over := pending >= burstBytes && came >= 0 && came < pending/burstEndRatio
+	over := pending >= minBurstBytes && came >= 0 && came < pending/burstEndRatio
 	if !over && now.Sub(p.lastDue) < p.interval {
 		return false
 	}

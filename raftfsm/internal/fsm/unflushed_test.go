@@ -31,7 +31,7 @@ func TestFlushPace(t *testing.T) {
 			start := time.Now()
 			p := flushSchedule{interval: 40 * flushCheckInterval, lastDue: start}
 			tick := 1
-			for !p.due(c.pending(tick), start.Add(time.Duration(tick)*flushCheckInterval)) {
+			for !p.shouldFlush(c.pending(tick), start.Add(time.Duration(tick)*flushCheckInterval)) {
 				tick++
 			}
 			if tick != c.flushed {
@@ -52,16 +52,16 @@ func TestBurstIsFlushedWhenItIsOver(t *testing.T) {
 			}
 		}()
 		value := strings.Repeat("v", 1<<20)
-		for i := range 2 * burstBytes >> 20 {
+		for i := range 2 * minBurstBytes >> 20 {
 			b.put(fmt.Sprint(i), value)
 			time.Sleep(flushCheckInterval / 2)
 		}
-		if flushed := b.Checkpoints.flushed.Load(); flushed != 0 {
+		if flushed := b.Checkpoints.flushedIndex.Load(); flushed != 0 {
 			t.Errorf("flushed %d during the burst", flushed)
 		}
 		time.Sleep(3 * flushCheckInterval)
 		synctest.Wait()
-		if flushed := b.Checkpoints.flushed.Load(); flushed != b.index {
+		if flushed := b.Checkpoints.flushedIndex.Load(); flushed != b.index {
 			t.Errorf("flushed %d when the burst was over, want %d", flushed, b.index)
 		}
 	})
@@ -76,18 +76,18 @@ func TestCheckpointIsWrittenOnceThereIsSpace(t *testing.T) {
 		free := uint64(0)
 		b.Checkpoints.disk = disk.NewSpace("a", dir, 0, testLogger())
 		b.Checkpoints.disk.Free = func(string) (uint64, error) { return free, nil }
-		b.Checkpoints.disk.RanOut()
+		b.Checkpoints.disk.MarkFull()
 		b.Checkpoints.limits.FlushBytes = 1
 		b.put("a", "1")
 		time.Sleep(10 * flushCheckInterval)
-		if flushed := b.Checkpoints.flushed.Load(); flushed != 0 {
+		if flushed := b.Checkpoints.flushedIndex.Load(); flushed != 0 {
 			t.Errorf("flushed %d to a full disk", flushed)
 		}
 		free = 1 << 20
 		b.Checkpoints.disk.Measure(time.Now())
 		time.Sleep(2 * flushCheckInterval)
 		synctest.Wait()
-		if flushed := b.Checkpoints.flushed.Load(); flushed != b.index {
+		if flushed := b.Checkpoints.flushedIndex.Load(); flushed != b.index {
 			t.Errorf("flushed %d once there was space, want %d", flushed, b.index)
 		}
 		if err := b.Checkpoints.Close(false); err != nil {
@@ -101,16 +101,16 @@ func TestCheckpointIsWrittenOnceThereIsSpace(t *testing.T) {
 func TestWhatTakesLongToExecuteIsFlushed(t *testing.T) {
 	limits := Limits{FlushBytes: 1000, FlushReplay: time.Second}
 	for _, c := range []struct {
-		unflushed
+		flushBacklog
 		tooMuch bool
 	}{
-		{unflushed{}, false},
-		{unflushed{bytes: 999, cpuTime: time.Second - 1}, false},
-		{unflushed{bytes: 1000}, true},
-		{unflushed{bytes: 1, cpuTime: time.Second}, true},
+		{flushBacklog{}, false},
+		{flushBacklog{bytes: 999, cpuTime: time.Second - 1}, false},
+		{flushBacklog{bytes: 1000}, true},
+		{flushBacklog{bytes: 1, cpuTime: time.Second}, true},
 	} {
 		if got := c.exceeds(limits); got != c.tooMuch {
-			t.Errorf("%+v: %t", c.unflushed, got)
+			t.Errorf("%+v: %t", c.flushBacklog, got)
 		}
 	}
 	b := newFixture(t)

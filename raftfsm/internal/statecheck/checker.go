@@ -21,8 +21,8 @@ import (
 // call Compare and Reset. The other methods are safe for concurrent use.
 type Checker struct {
 	log *slog.Logger
-	// split is nil unless the states differ and no majority agrees on one.
-	split         atomic.Pointer[split]
+	// divergence is nil unless the states differ and no majority agrees on one.
+	divergence    atomic.Pointer[divergence]
 	comparedIndex atomic.Uint64
 }
 
@@ -34,39 +34,39 @@ func NewChecker(log *slog.Logger) *Checker { return &Checker{log: log} }
 // voters without a report. Compare returns an error if a majority contradicts this member.
 func (c *Checker) Compare(self Report, others []Report, voters int) error {
 	result := compare(self, others, voters)
-	if result.compared > 0 {
-		c.comparedIndex.Store(result.compared)
+	if result.matchedIndex > 0 {
+		c.comparedIndex.Store(result.matchedIndex)
 	}
-	if result.outvoted != "" {
-		return errors.New(result.outvoted)
+	if result.outvotedReason != "" {
+		return errors.New(result.outvotedReason)
 	}
-	c.setSplit(result.splitAfter(c.split.Load(), voters))
+	c.setDivergence(result.remainingDivergence(c.divergence.Load(), voters))
 	return nil
 }
 
 // Reset clears any recorded divergence. It is called when this member can't compare its state with
 // other members.
-func (c *Checker) Reset() { c.setSplit(nil) }
+func (c *Checker) Reset() { c.setDivergence(nil) }
 
 // ComparedIndex returns the latest index at which another member had the same state, or 0.
 func (c *Checker) ComparedIndex() uint64 { return c.comparedIndex.Load() }
 
-// Split describes how the members' states differ if no state has a majority. Otherwise it returns
-// "".
-func (c *Checker) Split() string {
-	if s := c.split.Load(); s != nil {
+// Divergence describes how the members' states differ if no state has a majority. Otherwise it
+// returns "".
+func (c *Checker) Divergence() string {
+	if s := c.divergence.Load(); s != nil {
 		return s.cause
 	}
 	return ""
 }
 
-// setSplit stores s and logs the transition. Writes are refused while s is not nil.
-func (c *Checker) setSplit(s *split) {
-	was := c.split.Swap(s)
+// setDivergence stores s and logs the transition. Writes are refused while s is not nil.
+func (c *Checker) setDivergence(s *divergence) {
+	previous := c.divergence.Swap(s)
 	switch {
-	case s == nil && was != nil:
+	case s == nil && previous != nil:
 		c.log.Info("a majority of the members agrees on the state again, so writes are accepted")
-	case s != nil && was == nil:
+	case s != nil && previous == nil:
 		c.log.Error("writes are refused, because the members have different states and no majority agrees on one. Keep all data folders. Save a snapshot of each "+
 			"member, find out which one is right, and restore it", "cause", s.cause)
 	}
@@ -76,7 +76,7 @@ func (c *Checker) setSplit(s *split) {
 // majority. Membership commands are exempt, because an operator repairs the cluster by removing and
 // adding members.
 func (c *Checker) RequireAgreement(kind storagepb.CommandKind) error {
-	split := c.Split()
+	split := c.Divergence()
 	if split == "" || kind == storagepb.CommandKind_COMMAND_KIND_REMOVE_MEMBER || kind == storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER {
 		return nil
 	}

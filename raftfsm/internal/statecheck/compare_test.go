@@ -20,12 +20,12 @@ func TestHashRing(t *testing.T) {
 	if len(got) != 3 || got[0] != 257 || got[1] != 512 || got[2] != 1500 {
 		t.Errorf("noted at %v, want the first index from each multiple of %d on", got, HashInterval)
 	}
-	for i := range uint64(3 * keptHashes) {
+	for i := range uint64(3 * ringCapacity) {
 		r.Record(2000+i*HashInterval, 2000+(i+1)*HashInterval, hash)
 	}
 	oldest := r.hashes[r.next].Index
-	if want := uint64(2000 + 2*keptHashes*HashInterval + HashInterval); len(r.hashes) != keptHashes || oldest != want {
-		t.Errorf("keeps %d from %d on, want %d from %d on", len(r.hashes), oldest, keptHashes, want)
+	if want := uint64(2000 + 2*ringCapacity*HashInterval + HashInterval); len(r.hashes) != ringCapacity || oldest != want {
+		t.Errorf("keeps %d from %d on, want %d from %d on", len(r.hashes), oldest, ringCapacity, want)
 	}
 }
 
@@ -63,18 +63,18 @@ func TestCompare(t *testing.T) {
 			[]Report{report("b", at(256, 8), at(512, 5)), report("c", at(512, 9))}, 3, false, false, 512},
 	} {
 		got := compare(c.self, c.others, c.voters)
-		if (got.outvoted != "") != c.wrong || (got.split != nil) != c.split || got.compared != c.compared {
+		if (got.outvotedReason != "") != c.wrong || (got.divergence != nil) != c.split || got.matchedIndex != c.compared {
 			t.Errorf("%s: %+v, want wrong %t, split %t, compared %d", c.name, got, c.wrong, c.split, c.compared)
 		}
 	}
 	equalButFew := compare(report("a", at(256, 7), at(512, 9)),
 		[]Report{report("b", at(256, 8), at(512, 9)), report("c", at(256, 8))}, 5)
-	if equalButFew.split == nil {
+	if equalButFew.divergence == nil {
 		t.Error("two of five became equal, and that they differed from others was forgotten")
 	}
 	self := report("a", at(256, 7))
 	self.Voter = false
-	if got := compare(self, []Report{report("b", at(256, 8)), report("c", at(256, 8))}, 3); got.outvoted == "" {
+	if got := compare(self, []Report{report("b", at(256, 8)), report("c", at(256, 8))}, 3); got.outvotedReason == "" {
 		t.Error("a non-voter with another state than all voters was not found")
 	}
 }
@@ -86,7 +86,7 @@ func TestSplitEndsByAgreement(t *testing.T) {
 		return Report{Member: member, Voter: true, Build: "1", Hashes: hashes}
 	}
 	at := func(index, hash uint64) Hash { return Hash{index, hash} }
-	self, was := report("a", at(256, 7), at(300, 8)), &split{cause: "seen", at: 300}
+	self, previous := report("a", at(256, 7), at(300, 8)), &divergence{cause: "seen", index: 300}
 	learner := report("d", at(300, 8))
 	learner.Voter = false
 	for _, c := range []struct {
@@ -103,12 +103,12 @@ func TestSplitEndsByAgreement(t *testing.T) {
 		{"a majority agrees", []Report{report("b", at(300, 8))}, 3, false},
 		{"the others are no members any more", nil, 1, false},
 	} {
-		if got := compare(self, c.others, c.voters).splitAfter(was, c.voters); (got != nil) != c.stands {
+		if got := compare(self, c.others, c.voters).remainingDivergence(previous, c.voters); (got != nil) != c.stands {
 			t.Errorf("%s: %+v, want it to stand: %t", c.name, got, c.stands)
 		}
 	}
-	later := compare(report("a", at(400, 1)), []Report{report("b", at(400, 2))}, 3).splitAfter(was, 3)
-	if later == nil || later.at != 400 {
+	later := compare(report("a", at(400, 1)), []Report{report("b", at(400, 2))}, 3).remainingDivergence(previous, 3)
+	if later == nil || later.index != 400 {
 		t.Errorf("seen again at 400: %+v", later)
 	}
 }

@@ -6,9 +6,9 @@ const (
 	// HashInterval is the number of log entries between two recorded state hashes. It may change
 	// between builds, because only members with the same build are compared.
 	HashInterval = 256
-	// keptHashes is the number of hashes that a member keeps. A member that lags by fewer than
-	// keptHashes*HashInterval entries can be compared.
-	keptHashes = 128
+	// ringCapacity is the number of hashes that a member keeps. A member that lags by fewer than
+	// ringCapacity*HashInterval entries can be compared.
+	ringCapacity = 128
 )
 
 // Ring is a ring buffer of recent state hashes, one for every HashInterval log entries. If the
@@ -30,12 +30,12 @@ func (r *Ring) Record(from, to uint64, hash func() uint64) {
 		return
 	}
 	h := Hash{Index: to, Sum: hash()}
-	if len(r.hashes) < keptHashes {
+	if len(r.hashes) < ringCapacity {
 		r.hashes = append(r.hashes, h)
 		return
 	}
 	r.hashes[r.next] = h
-	r.next = (r.next + 1) % keptHashes
+	r.next = (r.next + 1) % ringCapacity
 }
 
 // Clear removes all hashes. It is called when a snapshot replaces the state.
