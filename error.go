@@ -76,205 +76,205 @@ func InvalidArgument(field, format string, args ...any) *Error {
 
 // Errors of metasrv. Compare them with errors.Is.
 var (
-	ErrInvalidArgument = define(KindInvalidArgument, "INVALID_ARGUMENT")
+	ErrInvalidArgument = defineError(KindInvalidArgument, "INVALID_ARGUMENT")
 
-	ErrCatalogNotFound = define(KindNotFound, "CATALOG_NOT_FOUND")
-	ErrCatalogExists   = define(KindAlreadyExists, "CATALOG_ALREADY_EXISTS")
-	ErrCatalogNotEmpty = define(KindFailedPrecondition, "CATALOG_NOT_EMPTY")
-	ErrSchemaNotFound  = define(KindNotFound, "SCHEMA_NOT_FOUND")
-	ErrSchemaExists    = define(KindAlreadyExists, "SCHEMA_ALREADY_EXISTS")
-	ErrSchemaNotEmpty  = define(KindFailedPrecondition, "SCHEMA_NOT_EMPTY")
-	ErrTableNotFound   = define(KindNotFound, "TABLE_NOT_FOUND")
-	ErrTableExists     = define(KindAlreadyExists, "TABLE_ALREADY_EXISTS")
+	ErrCatalogNotFound = defineError(KindNotFound, "CATALOG_NOT_FOUND")
+	ErrCatalogExists   = defineError(KindAlreadyExists, "CATALOG_ALREADY_EXISTS")
+	ErrCatalogNotEmpty = defineError(KindFailedPrecondition, "CATALOG_NOT_EMPTY")
+	ErrSchemaNotFound  = defineError(KindNotFound, "SCHEMA_NOT_FOUND")
+	ErrSchemaExists    = defineError(KindAlreadyExists, "SCHEMA_ALREADY_EXISTS")
+	ErrSchemaNotEmpty  = defineError(KindFailedPrecondition, "SCHEMA_NOT_EMPTY")
+	ErrTableNotFound   = defineError(KindNotFound, "TABLE_NOT_FOUND")
+	ErrTableExists     = defineError(KindAlreadyExists, "TABLE_ALREADY_EXISTS")
 	// ErrSchemaVersionChanged: the schema has changed since it was read.
-	ErrSchemaVersionChanged = define(KindAborted, "SCHEMA_VERSION_CHANGED")
+	ErrSchemaVersionChanged = defineError(KindAborted, "SCHEMA_VERSION_CHANGED")
 	// ErrCreationEnded: the table is not in the CREATING state, or a newer Create request has
 	// superseded this one.
-	ErrCreationEnded = define(KindFailedPrecondition, "CREATION_ENDED")
+	ErrCreationEnded = defineError(KindFailedPrecondition, "CREATION_ENDED")
 	// ErrTooManyCreations: the limit on concurrent table creations is reached.
-	ErrTooManyCreations = define(KindResourceExhausted, "TOO_MANY_CREATIONS")
+	ErrTooManyCreations = defineError(KindResourceExhausted, "TOO_MANY_CREATIONS")
 	// ErrReplicaNotCreated: CommitTable omits a planned replica, or the replica was created by a
 	// different datanode process than planned.
-	ErrReplicaNotCreated = define(KindFailedPrecondition, "REPLICA_NOT_CREATED")
+	ErrReplicaNotCreated = defineError(KindFailedPrecondition, "REPLICA_NOT_CREATED")
 
 	// ErrRegionNotFound: the region does not exist, or its table is not in the PUBLIC state.
-	ErrRegionNotFound = define(KindNotFound, "REGION_NOT_FOUND")
+	ErrRegionNotFound = defineError(KindNotFound, "REGION_NOT_FOUND")
 	// ErrRegionChanged: the leader_epoch or the conf_version of the region has changed since the
 	// change was planned.
-	ErrRegionChanged = define(KindAborted, "REGION_CHANGED")
+	ErrRegionChanged = defineError(KindAborted, "REGION_CHANGED")
 	// ErrReplicaNotFound: the region does not have the replica.
-	ErrReplicaNotFound = define(KindNotFound, "REPLICA_NOT_FOUND")
+	ErrReplicaNotFound = defineError(KindNotFound, "REPLICA_NOT_FOUND")
 	// ErrReplicaExists: the node already has a replica of the region.
-	ErrReplicaExists = define(KindAlreadyExists, "REPLICA_ALREADY_EXISTS")
+	ErrReplicaExists = defineError(KindAlreadyExists, "REPLICA_ALREADY_EXISTS")
 	// ErrReplicaNotInSync: the replica may lack acknowledged rows.
-	ErrReplicaNotInSync = define(KindFailedPrecondition, "REPLICA_NOT_IN_SYNC")
+	ErrReplicaNotInSync = defineError(KindFailedPrecondition, "REPLICA_NOT_IN_SYNC")
 	// ErrReplicaLost: the node's data directory has been replaced since the replica was created.
-	ErrReplicaLost = define(KindFailedPrecondition, "REPLICA_LOST")
+	ErrReplicaLost = defineError(KindFailedPrecondition, "REPLICA_LOST")
 	// ErrReplicaLeads: the replica leads its region. Elect another replica first.
-	ErrReplicaLeads = define(KindFailedPrecondition, "REPLICA_LEADS")
+	ErrReplicaLeads = defineError(KindFailedPrecondition, "REPLICA_LEADS")
 	// ErrNodeKeepsNoLease: the node acknowledges writes without a lease, so no other node can take
 	// over its regions.
-	ErrNodeKeepsNoLease = define(KindFailedPrecondition, "NODE_KEEPS_NO_LEASE")
+	ErrNodeKeepsNoLease = defineError(KindFailedPrecondition, "NODE_KEEPS_NO_LEASE")
 
 	// ErrGroupNotFound: no registered node belongs to the group.
-	ErrGroupNotFound = define(KindNotFound, "GROUP_NOT_FOUND")
+	ErrGroupNotFound = defineError(KindNotFound, "GROUP_NOT_FOUND")
 	// ErrGroupChanged: the version of the group has changed since the change was planned.
-	ErrGroupChanged = define(KindAborted, "GROUP_CHANGED")
+	ErrGroupChanged = defineError(KindAborted, "GROUP_CHANGED")
 	// ErrNodeNotInGroup: the node does not belong to the group.
-	ErrNodeNotInGroup = define(KindFailedPrecondition, "NODE_NOT_IN_GROUP")
+	ErrNodeNotInGroup = defineError(KindFailedPrecondition, "NODE_NOT_IN_GROUP")
 	// ErrNodeNotInSync: the node may lack acknowledged writes of its group.
-	ErrNodeNotInSync = define(KindFailedPrecondition, "NODE_NOT_IN_SYNC")
+	ErrNodeNotInSync = defineError(KindFailedPrecondition, "NODE_NOT_IN_SYNC")
 	// ErrNodeNotLive: the node sends no heartbeats.
-	ErrNodeNotLive = define(KindFailedPrecondition, "NODE_NOT_LIVE")
+	ErrNodeNotLive = defineError(KindFailedPrecondition, "NODE_NOT_LIVE")
 	// ErrNotGroupWriter: this node is not the writer of its group. Nothing was written.
-	ErrNotGroupWriter = define(KindFailedPrecondition, "NOT_GROUP_WRITER")
+	ErrNotGroupWriter = defineError(KindFailedPrecondition, "NOT_GROUP_WRITER")
 
 	// ErrNoLiveDatanode: no datanode sends heartbeats.
-	ErrNoLiveDatanode = define(KindFailedPrecondition, "NO_LIVE_DATANODE")
+	ErrNoLiveDatanode = defineError(KindFailedPrecondition, "NO_LIVE_DATANODE")
 	// ErrTooFewDatanodes: there are fewer live datanodes than requested replicas.
-	ErrTooFewDatanodes = define(KindFailedPrecondition, "TOO_FEW_DATANODES")
+	ErrTooFewDatanodes = defineError(KindFailedPrecondition, "TOO_FEW_DATANODES")
 	// ErrNodesNotHeard: a new metasrv leader is still waiting for the first heartbeats from
 	// registered datanodes.
-	ErrNodesNotHeard = define(KindUnavailable, "NODES_NOT_HEARD")
-	ErrNodeNotFound  = define(KindNotFound, "NODE_NOT_FOUND")
+	ErrNodesNotHeard = defineError(KindUnavailable, "NODES_NOT_HEARD")
+	ErrNodeNotFound  = defineError(KindNotFound, "NODE_NOT_FOUND")
 	// ErrStaleIncarnation: a newer process has registered with the same node id.
-	ErrStaleIncarnation = define(KindFailedPrecondition, "STALE_INCARNATION")
+	ErrStaleIncarnation = defineError(KindFailedPrecondition, "STALE_INCARNATION")
 	// ErrNodeIDTaken: another live process is using the node id.
-	ErrNodeIDTaken = define(KindFailedPrecondition, "NODE_ID_TAKEN")
+	ErrNodeIDTaken = defineError(KindFailedPrecondition, "NODE_ID_TAKEN")
 	// ErrWrongNode: the request reached a different datanode than intended. Nothing was read or
 	// written.
-	ErrWrongNode = define(KindUnavailable, "WRONG_NODE")
+	ErrWrongNode = defineError(KindUnavailable, "WRONG_NODE")
 	// ErrStreamReplaced: the same process has opened a newer heartbeat stream.
-	ErrStreamReplaced = define(KindAborted, "STREAM_REPLACED")
+	ErrStreamReplaced = defineError(KindAborted, "STREAM_REPLACED")
 	// ErrNotRegionLeader: this node does not lead the region. Nothing was written.
-	ErrNotRegionLeader = define(KindFailedPrecondition, "NOT_REGION_LEADER")
+	ErrNotRegionLeader = defineError(KindFailedPrecondition, "NOT_REGION_LEADER")
 	// ErrNoLease: the node leads the region but has no lease at the moment. Nothing was written.
 	// Retry.
-	ErrNoLease = define(KindUnavailable, "NO_LEASE")
+	ErrNoLease = defineError(KindUnavailable, "NO_LEASE")
 
 	// ErrNodeDraining: the node can't accept replicas, because it is draining or drained.
-	ErrNodeDraining = define(KindFailedPrecondition, "NODE_DRAINING")
+	ErrNodeDraining = defineError(KindFailedPrecondition, "NODE_DRAINING")
 	// ErrNodeNotDrained: the node can't be removed, because it has replicas.
-	ErrNodeNotDrained = define(KindFailedPrecondition, "NODE_NOT_DRAINED")
+	ErrNodeNotDrained = defineError(KindFailedPrecondition, "NODE_NOT_DRAINED")
 	// ErrTooManyNodes: the maximum number of nodes is registered.
-	ErrTooManyNodes = define(KindResourceExhausted, "TOO_MANY_NODES")
+	ErrTooManyNodes = defineError(KindResourceExhausted, "TOO_MANY_NODES")
 	// ErrNodeRemoved: the id belonged to a node that was removed. Node ids are never reused.
-	ErrNodeRemoved = define(KindFailedPrecondition, "NODE_REMOVED")
+	ErrNodeRemoved = defineError(KindFailedPrecondition, "NODE_REMOVED")
 	// ErrLastReplica: the node has the last in-sync replica of a region.
-	ErrLastReplica = define(KindFailedPrecondition, "LAST_REPLICA")
+	ErrLastReplica = defineError(KindFailedPrecondition, "LAST_REPLICA")
 
 	// ErrProcedureNotFound: the procedure is neither running nor in the history of recently
 	// finished procedures.
-	ErrProcedureNotFound = define(KindNotFound, "PROCEDURE_NOT_FOUND")
+	ErrProcedureNotFound = defineError(KindNotFound, "PROCEDURE_NOT_FOUND")
 	// ErrProcedureConflict: another procedure is changing the same region, node or table.
-	ErrProcedureConflict = define(KindFailedPrecondition, "PROCEDURE_CONFLICT")
+	ErrProcedureConflict = defineError(KindFailedPrecondition, "PROCEDURE_CONFLICT")
 	// ErrProcedureChanged: the procedure has changed since the step was planned.
-	ErrProcedureChanged = define(KindAborted, "PROCEDURE_CHANGED")
+	ErrProcedureChanged = defineError(KindAborted, "PROCEDURE_CHANGED")
 	// ErrProcedureEnded: the procedure has ended or can't be cancelled any more.
-	ErrProcedureEnded = define(KindFailedPrecondition, "PROCEDURE_ENDED")
+	ErrProcedureEnded = defineError(KindFailedPrecondition, "PROCEDURE_ENDED")
 	// ErrTooManyProcedures: the maximum number of procedures is running.
-	ErrTooManyProcedures = define(KindResourceExhausted, "TOO_MANY_PROCEDURES")
+	ErrTooManyProcedures = defineError(KindResourceExhausted, "TOO_MANY_PROCEDURES")
 
 	// ErrDecisionNotFound: the scheduler decision is neither open nor in the history of recently
 	// finished decisions.
-	ErrDecisionNotFound = define(KindNotFound, "DECISION_NOT_FOUND")
+	ErrDecisionNotFound = defineError(KindNotFound, "DECISION_NOT_FOUND")
 	// ErrDecisionEnded: the scheduler decision's state doesn't allow the requested review or
 	// execution.
-	ErrDecisionEnded = define(KindFailedPrecondition, "DECISION_ENDED")
+	ErrDecisionEnded = defineError(KindFailedPrecondition, "DECISION_ENDED")
 	// ErrDecisionNotAdmitted: the scheduler decision is not allowed to run at the moment.
-	ErrDecisionNotAdmitted = define(KindFailedPrecondition, "DECISION_NOT_ADMITTED")
+	ErrDecisionNotAdmitted = defineError(KindFailedPrecondition, "DECISION_NOT_ADMITTED")
 	// ErrSchedulerChanged: the settings of the scheduler have changed since they were read.
-	ErrSchedulerChanged = define(KindAborted, "SCHEDULER_CHANGED")
+	ErrSchedulerChanged = defineError(KindAborted, "SCHEDULER_CHANGED")
 
 	// ErrHolderNotFound: the holder (lock session) is unknown or has expired. Its locks and
 	// candidacies are lost.
-	ErrHolderNotFound = define(KindNotFound, "HOLDER_NOT_FOUND")
+	ErrHolderNotFound = defineError(KindNotFound, "HOLDER_NOT_FOUND")
 	// ErrNotHeld: the caller does not hold the lock or lead the election. It is either queued
 	// behind another holder or not queued at all.
-	ErrNotHeld = define(KindFailedPrecondition, "NOT_HELD")
+	ErrNotHeld = defineError(KindFailedPrecondition, "NOT_HELD")
 	// ErrStillWaiting: another holder is ahead in the lock or election queue. The caller keeps its
 	// place and should retry.
-	ErrStillWaiting = define(KindUnavailable, "STILL_WAITING")
+	ErrStillWaiting = defineError(KindUnavailable, "STILL_WAITING")
 	// ErrTooManyClaims: the limit on holders (lock sessions), or on the queue length of one lock or
 	// election, is reached.
-	ErrTooManyClaims = define(KindResourceExhausted, "TOO_MANY_CLAIMS")
+	ErrTooManyClaims = defineError(KindResourceExhausted, "TOO_MANY_CLAIMS")
 
 	// ErrUnauthenticated: the caller has sent neither a valid token nor a certificate with a role.
-	ErrUnauthenticated = define(KindUnauthenticated, "UNAUTHENTICATED")
+	ErrUnauthenticated = defineError(KindUnauthenticated, "UNAUTHENTICATED")
 	// ErrPermissionDenied: the caller's role does not allow the request, or the caller may not act
 	// as the node in the request.
-	ErrPermissionDenied = define(KindPermissionDenied, "PERMISSION_DENIED")
-	ErrTokenNotFound    = define(KindNotFound, "TOKEN_NOT_FOUND")
-	ErrTokenExists      = define(KindAlreadyExists, "TOKEN_ALREADY_EXISTS")
+	ErrPermissionDenied = defineError(KindPermissionDenied, "PERMISSION_DENIED")
+	ErrTokenNotFound    = defineError(KindNotFound, "TOKEN_NOT_FOUND")
+	ErrTokenExists      = defineError(KindAlreadyExists, "TOKEN_ALREADY_EXISTS")
 	// ErrTooManyTokens: the limit on the number of auth tokens is reached.
-	ErrTooManyTokens = define(KindResourceExhausted, "TOO_MANY_TOKENS")
+	ErrTooManyTokens = defineError(KindResourceExhausted, "TOO_MANY_TOKENS")
 	// ErrAuthDisabled: the request needs a metasrv leader that runs with --auth.
-	ErrAuthDisabled = define(KindFailedPrecondition, "AUTH_DISABLED")
+	ErrAuthDisabled = defineError(KindFailedPrecondition, "AUTH_DISABLED")
 
 	// ErrNotLeader: only the metasrv leader can execute the request.
-	ErrNotLeader = define(KindFailedPrecondition, "NOT_LEADER")
+	ErrNotLeader = defineError(KindFailedPrecondition, "NOT_LEADER")
 	// ErrNotReady: the metasrv leader has not taken over yet, or this member is starting or
 	// stopping.
-	ErrNotReady = define(KindUnavailable, "NOT_READY")
+	ErrNotReady = defineError(KindUnavailable, "NOT_READY")
 	// ErrOutcomeUnknown: the command may have been executed. Retry it with the same request id.
-	ErrOutcomeUnknown = define(KindUnavailable, "OUTCOME_UNKNOWN")
+	ErrOutcomeUnknown = defineError(KindUnavailable, "OUTCOME_UNKNOWN")
 	// ErrOverloaded: too many writes are waiting.
-	ErrOverloaded = define(KindResourceExhausted, "OVERLOADED")
+	ErrOverloaded = defineError(KindResourceExhausted, "OVERLOADED")
 	// ErrDiskFull: the disk of the metasrv leader is full. The command was not executed.
-	ErrDiskFull = define(KindResourceExhausted, "DISK_FULL")
+	ErrDiskFull = defineError(KindResourceExhausted, "DISK_FULL")
 	// ErrStaleTerm: a background loop of the metasrv leader planned the command in an earlier raft
 	// term.
-	ErrStaleTerm = define(KindAborted, "STALE_TERM")
+	ErrStaleTerm = defineError(KindAborted, "STALE_TERM")
 	// ErrSessionExpired: the session is unknown or expired, or the client has already acknowledged
 	// this sequence number. This attempt was not executed.
-	ErrSessionExpired = define(KindFailedPrecondition, "SESSION_EXPIRED")
+	ErrSessionExpired = defineError(KindFailedPrecondition, "SESSION_EXPIRED")
 	// ErrSessionFull: the session has the maximum number of unacknowledged results. The command was
 	// not executed. Retry after acknowledging results, or in another session.
-	ErrSessionFull = define(KindResourceExhausted, "SESSION_FULL")
+	ErrSessionFull = defineError(KindResourceExhausted, "SESSION_FULL")
 	// ErrTooManySessions: the maximum number of sessions is open.
-	ErrTooManySessions = define(KindResourceExhausted, "TOO_MANY_SESSIONS")
+	ErrTooManySessions = defineError(KindResourceExhausted, "TOO_MANY_SESSIONS")
 	// ErrClusterVersion: at least one member runs a version that doesn't support the command. The
 	// command was not executed.
-	ErrClusterVersion = define(KindFailedPrecondition, "CLUSTER_VERSION")
+	ErrClusterVersion = defineError(KindFailedPrecondition, "CLUSTER_VERSION")
 	// ErrStatesDiffer: the members' state machines have diverged, and no majority agrees. Writes
 	// are rejected until an operator resolves the conflict.
-	ErrStatesDiffer = define(KindFailedPrecondition, "STATES_DIFFER")
+	ErrStatesDiffer = defineError(KindFailedPrecondition, "STATES_DIFFER")
 	// ErrCompacted: the requested revision has been compacted. Revision is the oldest revision from
 	// which a watch can start.
-	ErrCompacted = define(KindOutOfRange, "COMPACTED")
+	ErrCompacted = defineError(KindOutOfRange, "COMPACTED")
 	// ErrSlowWatcher: the watch was cancelled because its client read too slowly. Revision is where
 	// to resume.
-	ErrSlowWatcher = define(KindResourceExhausted, "SLOW_WATCHER")
+	ErrSlowWatcher = defineError(KindResourceExhausted, "SLOW_WATCHER")
 	// ErrTooLarge: the response would exceed the maximum size of a message. Request less data at a
 	// time.
-	ErrTooLarge       = define(KindResourceExhausted, "TOO_LARGE")
-	ErrMemberNotFound = define(KindNotFound, "MEMBER_NOT_FOUND")
-	ErrMemberExists   = define(KindAlreadyExists, "MEMBER_ALREADY_EXISTS")
+	ErrTooLarge       = defineError(KindResourceExhausted, "TOO_LARGE")
+	ErrMemberNotFound = defineError(KindNotFound, "MEMBER_NOT_FOUND")
+	ErrMemberExists   = defineError(KindAlreadyExists, "MEMBER_ALREADY_EXISTS")
 	// ErrMemberRemoved: the id belonged to a member that was removed. Member ids are never reused.
-	ErrMemberRemoved = define(KindFailedPrecondition, "MEMBER_REMOVED")
+	ErrMemberRemoved = defineError(KindFailedPrecondition, "MEMBER_REMOVED")
 	// ErrMemberNotCaughtUp: the member does not respond, or its log is too far behind for it to
 	// vote.
-	ErrMemberNotCaughtUp = define(KindFailedPrecondition, "MEMBER_NOT_CAUGHT_UP")
+	ErrMemberNotCaughtUp = defineError(KindFailedPrecondition, "MEMBER_NOT_CAUGHT_UP")
 	// ErrQuorumAtRisk: after the change, too few voters would be available for a quorum.
-	ErrQuorumAtRisk = define(KindFailedPrecondition, "QUORUM_AT_RISK")
+	ErrQuorumAtRisk = defineError(KindFailedPrecondition, "QUORUM_AT_RISK")
 	// ErrConfigurationChanged: the membership has changed since it was read.
-	ErrConfigurationChanged = define(KindAborted, "CONFIGURATION_CHANGED")
+	ErrConfigurationChanged = defineError(KindAborted, "CONFIGURATION_CHANGED")
 	// ErrNotTransferred: the metasrv leadership was not transferred.
-	ErrNotTransferred = define(KindFailedPrecondition, "LEADERSHIP_NOT_TRANSFERRED")
+	ErrNotTransferred = defineError(KindFailedPrecondition, "LEADERSHIP_NOT_TRANSFERRED")
 	// ErrClusterMismatch: the caller belongs to another cluster.
-	ErrClusterMismatch = define(KindFailedPrecondition, "CLUSTER_MISMATCH")
-	ErrInternal        = define(KindInternal, "INTERNAL")
+	ErrClusterMismatch = defineError(KindFailedPrecondition, "CLUSTER_MISMATCH")
+	ErrInternal        = defineError(KindInternal, "INTERNAL")
 )
 
-var kinds = map[string]Kind{}
+var kindByReason = map[string]Kind{}
 
-func define(kind Kind, reason string) *Error {
-	kinds[reason] = kind
+func defineError(kind Kind, reason string) *Error {
+	kindByReason[reason] = kind
 	return &Error{Kind: kind, Reason: reason}
 }
 
 // ErrorOf reconstructs an Error from its stored or transmitted fields. Kind is derived from reason,
 // and is KindInternal for an unknown reason.
 func ErrorOf(reason, message, field string) *Error {
-	return &Error{Kind: kinds[reason], Reason: reason, Message: message, Field: field}
+	return &Error{Kind: kindByReason[reason], Reason: reason, Message: message, Field: field}
 }

@@ -5,7 +5,7 @@ import "github.com/metasrv/metasrv/raftfsm/state"
 // RestoreHook advances the id sequence of audited calls after a restore, so that no id is reused.
 func RestoreHook(tx state.Tx) error {
 	if tx.ClusterVersion() >= Since {
-		state.IDs.Raise(tx, sequenceKey, firstSequence)
+		state.IDRate.Raise(tx, sequenceKey, firstSequence)
 	}
 	return nil
 }

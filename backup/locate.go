@@ -128,5 +128,5 @@ func isSnapshot(file string) bool {
 		return false
 	}
 	defer func() { _ = f.Close() }() // read-only, so the error doesn't matter
-	return snapshot.Begins(f)
+	return snapshot.HasMagic(f)
 }

@@ -18,8 +18,8 @@ import (
 
 // The gRPC metadata keys that identify the target datanode of a request. The values are decimal.
 const (
-	clusterKey = "metasrv-cluster-id"
-	nodeKey    = "metasrv-node-id"
+	clusterIDMetadataKey = "metasrv-cluster-id"
+	nodeIDMetadataKey    = "metasrv-node-id"
 )
 
 // Addressee identifies the datanode that a request is meant for. A network address is not enough,
@@ -45,7 +45,7 @@ type addresseeCredentials Addressee
 
 // GetRequestMetadata implements credentials.PerRPCCredentials.
 func (a addresseeCredentials) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
-	return map[string]string{clusterKey: strconv.FormatUint(a.Cluster(), 10), nodeKey: strconv.FormatUint(uint64(a.Node), 10)}, nil
+	return map[string]string{clusterIDMetadataKey: strconv.FormatUint(a.Cluster(), 10), nodeIDMetadataKey: strconv.FormatUint(uint64(a.Node), 10)}, nil
 }
 
 // RequireTransportSecurity implements credentials.PerRPCCredentials. It returns false, because the
@@ -75,13 +75,13 @@ func (a Addressee) ServerOptions() []grpc.ServerOption {
 // is a wildcard. If the node id matches but a's cluster id is still unknown, Check returns
 // metasrv.ErrNotReady. Check is for datanodes that don't use gRPC.
 func (a Addressee) Check(cluster uint64, node metasrv.NodeID) error {
-	if err := a.mismatch(cluster, node); err != nil {
+	if err := a.mismatchError(cluster, node); err != nil {
 		return err
 	}
 	return nil
 }
 
-func (a Addressee) mismatch(cluster uint64, node metasrv.NodeID) *metasrv.Error {
+func (a Addressee) mismatchError(cluster uint64, node metasrv.NodeID) *metasrv.Error {
 	own := a.Cluster()
 	switch {
 	case (cluster == 0 || cluster == own) && (node == 0 || node == a.Node):
@@ -97,16 +97,16 @@ func (a Addressee) mismatch(cluster uint64, node metasrv.NodeID) *metasrv.Error 
 // checkCall returns a gRPC status error if the metadata in ctx is malformed or doesn't match a.
 func (a Addressee) checkCall(ctx context.Context) error {
 	var ids [2]uint64
-	for i, key := range [...]string{clusterKey, nodeKey} {
+	for i, key := range [...]string{clusterIDMetadataKey, nodeIDMetadataKey} {
 		for _, value := range metadata.ValueFromIncomingContext(ctx, key) {
 			var err error
 			if ids[i], err = strconv.ParseUint(value, 10, 64); err != nil {
-				return statusWith(codes.InvalidArgument, metasrv.InvalidArgument("", "the metadata %s is %q, which is not a decimal number", key, value)).Err()
+				return toGRPCStatus(codes.InvalidArgument, metasrv.InvalidArgument("", "the metadata %s is %q, which is not a decimal number", key, value)).Err()
 			}
 		}
 	}
-	if err := a.mismatch(ids[0], metasrv.NodeID(ids[1])); err != nil {
-		return statusWith(codes.Unavailable, err).Err()
+	if err := a.mismatchError(ids[0], metasrv.NodeID(ids[1])); err != nil {
+		return toGRPCStatus(codes.Unavailable, err).Err()
 	}
 	return nil
 }
@@ -126,32 +126,33 @@ func (c *Client) ReportWrongNode(node metasrv.NodeID, addr string, err error) {
 // maxWrongAddresses is the maximum number of ReportWrongNode reports in one heartbeat.
 const maxWrongAddresses = 16
 
-// wrongAddresses queues ReportWrongNode reports for the next heartbeat, at most one per datanode.
-type wrongAddresses struct {
+// wrongAddressQueue queues ReportWrongNode reports for the next heartbeat, at most one per
+// datanode.
+type wrongAddressQueue struct {
 	mu      sync.Mutex
-	reports []wrongAddress
+	reports []wrongAddressReport
 }
 
-type wrongAddress struct {
+type wrongAddressReport struct {
 	*metasrvpb.WrongAddress
-	at time.Time
+	reportedAt time.Time
 }
 
-func (w *wrongAddresses) add(report *metasrvpb.WrongAddress) {
+func (w *wrongAddressQueue) add(report *metasrvpb.WrongAddress) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.reports = slices.DeleteFunc(w.reports, func(r wrongAddress) bool { return r.GetPeer().GetId() == report.GetPeer().GetId() })
+	w.reports = slices.DeleteFunc(w.reports, func(r wrongAddressReport) bool { return r.GetPeer().GetId() == report.GetPeer().GetId() })
 	if len(w.reports) < maxWrongAddresses {
-		w.reports = append(w.reports, wrongAddress{report, time.Now()})
+		w.reports = append(w.reports, wrongAddressReport{report, time.Now()})
 	}
 }
 
-// take removes all reports, and returns those that are not older than maxAge.
-func (w *wrongAddresses) take(maxAge time.Duration) (reports []*metasrvpb.WrongAddress) {
+// drain removes all reports, and returns those that are not older than maxAge.
+func (w *wrongAddressQueue) drain(maxAge time.Duration) (reports []*metasrvpb.WrongAddress) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, r := range w.reports {
-		if time.Since(r.at) <= maxAge {
+		if time.Since(r.reportedAt) <= maxAge {
 			reports = append(reports, r.WrongAddress)
 		}
 	}

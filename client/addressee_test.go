@@ -68,13 +68,13 @@ func TestReportsOfWrongNodesAreFewAndFresh(t *testing.T) {
 		c.ReportWrongNode(2, "b:2", refusal)
 		c.ReportWrongNode(3, "c:1", metasrv.ErrNotReady)
 		c.ReportWrongNode(4, "d:1", nil)
-		if got := c.wrongAddresses.take(2 * time.Second); len(got) != 1 || got[0].GetPeer().GetAddr() != "b:2" || got[0].GetError() != refusal.Message {
+		if got := c.wrongAddresses.drain(2 * time.Second); len(got) != 1 || got[0].GetPeer().GetAddr() != "b:2" || got[0].GetError() != refusal.Message {
 			t.Errorf("the reports are %v", got)
 		}
 		for node := range metasrv.NodeID(100) {
 			c.ReportWrongNode(node, "a:1", refusal)
 		}
-		if got := c.wrongAddresses.take(time.Second); len(got) != maxWrongAddresses {
+		if got := c.wrongAddresses.drain(time.Second); len(got) != maxWrongAddresses {
 			t.Errorf("there are %d reports", len(got))
 		}
 	})

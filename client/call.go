@@ -17,40 +17,40 @@ import (
 
 // call holds the state of one unary RPC across its retries.
 type call struct {
-	method  string
-	kind    methodKind
-	first   firstTarget
-	request proto.Message
+	method      string
+	retryPolicy retryPolicy
+	firstTarget firstTarget
+	request     proto.Message
 	// beforeAttempt updates request before each attempt. It is nil if all attempts send the same
 	// request.
 	beforeAttempt func()
 	reply         any
 	opts          []grpc.CallOption
 
-	trail attemptLog
-	// last is the error of the last attempt, nil before the first one.
-	last error
-	// unknown is true if an attempt may have been executed, or may still be executed.
-	unknown bool
-	// budget is the caller's total timeout, 0 if there is no limit.
-	budget   time.Duration
-	timeouts int
+	attempts attemptLog
+	// lastErr is the error of the last attempt, nil before the first one.
+	lastErr error
+	// outcomeUnknown is true if an attempt may have been executed, or may still be executed.
+	outcomeUnknown bool
+	// totalTimeout is the caller's total timeout, 0 if there is no limit.
+	totalTimeout time.Duration
+	timeoutCount int
 	// leaderUnreached is true once this call has found a possible metasrv leader to be unreachable.
 	leaderUnreached bool
 }
 
-// runOnce executes a write at most once. It sends the write under a request id of the client's
-// session. If the session has expired and the write certainly was not executed, runOnce repeats it
-// in a new session. Otherwise the outcome is unknown.
-func (c *Client) runOnce(ctx context.Context, k *call) error {
-	request, header := withHeader(k.request)
+// runAtMostOnce executes a write at most once. It sends the write under a request id of the
+// client's session. If the session has expired and the write certainly was not executed,
+// runAtMostOnce repeats it in a new session. Otherwise the outcome is unknown.
+func (c *Client) runAtMostOnce(ctx context.Context, k *call) error {
+	request, header := cloneWithHeader(k.request)
 	if header == nil {
 		// Without a request id, a write is retried only if it certainly was not executed.
-		k.kind = once
-		return c.run(ctx, k)
+		k.retryPolicy = retryIfNotExecuted
+		return c.runWithRetries(ctx, k)
 	}
 	k.request = request
-	w := c.members.walk(firstLeader)
+	w := c.members.newPicker(targetLeader)
 	begun := c.incarnationNumber()
 	var expired *session
 	for {
@@ -58,8 +58,8 @@ func (c *Client) runOnce(ctx context.Context, k *call) error {
 		if errors.Is(err, metasrv.ErrPermissionDenied) {
 			// A caller without permission to open a session can't write either. Send the write
 			// anyway, so that the error and the audit log show the write's method, not OpenSession.
-			k.kind = once
-			return c.run(ctx, k)
+			k.retryPolicy = retryIfNotExecuted
+			return c.runWithRetries(ctx, k)
 		}
 		if err != nil {
 			return k.sessionError(err)
@@ -67,24 +67,24 @@ func (c *Client) runOnce(ctx context.Context, k *call) error {
 		if c.incarnationNumber() != begun {
 			return errIncarnationEnded(k.method)
 		}
-		sequence, ok := s.begin()
+		sequence, ok := s.beginRequest()
 		if !ok {
 			continue // another call has opened the next session
 		}
-		header.ClusterId = cmp.Or(header.ClusterId, c.identities.cluster())
+		header.ClusterId = cmp.Or(header.ClusterId, c.identities.clusterID())
 		header.ClusterIncarnation = cmp.Or(header.ClusterIncarnation, c.identities.incarnation())
 		k.beforeAttempt = func() { header.RequestId = s.requestID(sequence) }
-		err = c.run(ctx, k)
-		if s.end(sequence) && !errors.Is(err, metasrv.ErrSessionExpired) {
-			c.closeSession(s)
+		err = c.runWithRetries(ctx, k)
+		if s.endRequest(sequence) && !errors.Is(err, metasrv.ErrSessionExpired) {
+			c.closeSessionAsync(s)
 		}
-		if err == nil || k.unknown || !errors.Is(err, metasrv.ErrSessionExpired) {
+		if err == nil || k.outcomeUnknown || !errors.Is(err, metasrv.ErrSessionExpired) {
 			return err
 		}
-		if expired != nil && !pause(ctx, w.backoff()) {
+		if expired != nil && !sleepContext(ctx, w.backoff()) {
 			return err
 		}
-		expired, k.last = s, nil
+		expired, k.lastErr = s, nil
 	}
 }
 
@@ -92,53 +92,54 @@ func (c *Client) runOnce(ctx context.Context, k *call) error {
 // opened.
 func (k *call) sessionError(err error) error {
 	if e, ok := errors.AsType[*Error](err); ok {
-		return &Error{Method: k.method, status: e.status, causes: e.causes, trail: e.trail}
+		return &Error{Method: k.method, status: e.status, causes: e.causes, attempts: e.attempts}
 	}
 	return newError(k.method, status.FromContextError(err).Err(), nil, err)
 }
 
-// run sends the call and retries it until it succeeds, fails permanently, or runs out of time.
-func (c *Client) run(ctx context.Context, k *call) error {
-	w := c.members.walk(k.first)
+// runWithRetries sends the call and retries it until it succeeds, fails permanently, or runs out of
+// time.
+func (c *Client) runWithRetries(ctx context.Context, k *call) error {
+	w := c.members.newPicker(k.firstTarget)
 	if deadline, ok := ctx.Deadline(); ok {
-		k.budget = time.Until(deadline)
+		k.totalTimeout = time.Until(deadline)
 	}
 	for {
 		if k.beforeAttempt != nil {
 			k.beforeAttempt()
 		}
 		if err := k.checkSize(); err != nil {
-			return k.failed(ctx, err, retryDecision{action: giveUp})
+			return k.finalError(ctx, err, retryDecision{action: giveUp})
 		}
-		tokens := c.token.changes.Load()
-		sent, err := c.attempt(ctx, w.target, k)
+		tokenChanges := c.token.changes.Load()
+		sent, err := c.sendAttempt(ctx, w.target, k)
 		if err == nil {
-			c.succeeded(k, w)
+			c.recordSuccess(k, w)
 			return nil
 		}
-		v := c.classify(err, tokens)
-		v.unknown = v.unknown && sent
-		k.unknown = k.unknown || v.unknown
-		if hopeless := w.mismatch(v, err); hopeless != nil {
-			err, v.action = hopeless, giveUp
+		v := c.classifyAttempt(err, tokenChanges)
+		v.outcomeUnknown = v.outcomeUnknown && sent
+		k.outcomeUnknown = k.outcomeUnknown || v.outcomeUnknown
+		if permanentErr := w.checkClusterMismatch(v, err); permanentErr != nil {
+			err, v.action = permanentErr, giveUp
 		}
 		if !k.mayRetry(v) {
-			k.trail.add(w.target, err)
-			return k.failed(ctx, err, v)
+			k.attempts.add(w.target, err)
+			return k.finalError(ctx, err, v)
 		}
 		member := w.target
-		k.leaderUnreached = k.leaderUnreached || v.silent || v.action == followRedirect && c.members.isSilent(v.leader)
-		if ctx.Err() != nil || !pause(ctx, w.next(v)) {
+		k.leaderUnreached = k.leaderUnreached || v.noResponse || v.action == followRedirect && c.members.isUnresponsive(v.leader)
+		if ctx.Err() != nil || !sleepContext(ctx, w.advance(v)) {
 			// If this attempt only failed because ctx is done, report the previous attempt's error,
 			// which is more informative.
-			if k.last != nil && isContextError(err) {
-				return k.failed(ctx, k.last, classify(k.last))
+			if k.lastErr != nil && isContextError(err) {
+				return k.finalError(ctx, k.lastErr, classifyError(k.lastErr))
 			}
-			k.trail.add(member, err)
-			return k.failed(ctx, err, v)
+			k.attempts.add(member, err)
+			return k.finalError(ctx, err, v)
 		}
-		k.last = err
-		k.trail.add(member, err)
+		k.lastErr = err
+		k.attempts.add(member, err)
 	}
 }
 
@@ -146,15 +147,16 @@ func (c *Client) run(ctx context.Context, k *call) error {
 // but gRPC's error doesn't distinguish an oversized request from an oversized response.
 func (k *call) checkSize() error {
 	if size := proto.Size(k.request); size > metasrv.MaxRequestBytes {
-		return statusWith(codes.InvalidArgument, metasrv.InvalidArgument("", "the request has %d bytes, at most %d are allowed",
+		return toGRPCStatus(codes.InvalidArgument, metasrv.InvalidArgument("", "the request has %d bytes, at most %d are allowed",
 			size, metasrv.MaxRequestBytes)).Err()
 	}
 	return nil
 }
 
-// attempt sends the request once to the member at addr. sent reports whether it may have arrived.
-func (c *Client) attempt(ctx context.Context, addr string, k *call) (sent bool, err error) {
-	cc, release, err := c.conns.use(addr)
+// sendAttempt sends the request once to the member at addr. sent reports whether it may have
+// arrived.
+func (c *Client) sendAttempt(ctx context.Context, addr string, k *call) (sent bool, err error) {
+	cc, release, err := c.conns.acquire(addr)
 	if err != nil {
 		return false, err
 	}
@@ -165,32 +167,32 @@ func (c *Client) attempt(ctx context.Context, addr string, k *call) (sent bool, 
 	defer func() { endSpan(span, err) }()
 	// gRPC fills in p when it assigns the request to a connection, so an empty p means "not sent".
 	var p peer.Peer
-	err = cc.Invoke(attemptCtx, k.method, c.requestOf(k), k.reply, append(k.opts[:len(k.opts):len(k.opts)], grpc.Peer(&p))...)
+	err = cc.Invoke(attemptCtx, k.method, c.buildRequest(k), k.reply, append(k.opts[:len(k.opts):len(k.opts)], grpc.Peer(&p))...)
 	switch {
 	case err == nil:
-		c.checkOrigin(addr, cc, responseHeader(k.reply))
-		return true, c.observe(addr, k.reply)
+		c.redialIfMisrouted(addr, cc, responseHeader(k.reply))
+		return true, c.observeResponse(addr, k.reply)
 	case attemptCtx.Err() != nil:
-		k.timeouts++
+		k.timeoutCount++
 	case Reason(err) == metasrv.ErrClusterMismatch.Reason:
 		if outdated := c.checkIncarnation(ctx, addr); outdated != nil {
 			return false, outdated
 		}
 	}
-	return p.Addr != nil, c.cfg.withHint(err)
+	return p.Addr != nil, c.cfg.withTLSHint(err)
 }
 
-// requestOf returns k's request with the header filled in. Writes carry the cluster id, because
+// buildRequest returns k's request with the header filled in. Writes carry the cluster id, because
 // gRPC silently reconnects to an address even if it was reassigned to another cluster.
-func (c *Client) requestOf(k *call) proto.Message {
+func (c *Client) buildRequest(k *call) proto.Message {
 	var cluster uint64
-	if k.kind != read && headerOf(k.request).GetClusterId() == 0 {
-		cluster = c.identities.cluster()
+	if k.retryPolicy != retryRead && headerOf(k.request).GetClusterId() == 0 {
+		cluster = c.identities.clusterID()
 	}
 	if cluster == 0 && !k.leaderUnreached {
 		return k.request
 	}
-	request, header := withHeader(k.request)
+	request, header := cloneWithHeader(k.request)
 	if header != nil {
 		header.ClusterId, header.LeaderUnreached = cmp.Or(cluster, header.ClusterId), k.leaderUnreached
 	}
@@ -201,20 +203,20 @@ func (c *Client) requestOf(k *call) proto.Message {
 // half of the caller's time, so that another member can be asked. It doubles after each timeout, so
 // that slow calls succeed.
 func (c *Client) attemptTimeout(k *call) time.Duration {
-	timeout := c.cfg.AttemptTimeout << min(k.timeouts, 10)
-	if k.timeouts == 0 && k.budget > 0 {
-		timeout = min(timeout, k.budget/2)
+	timeout := c.cfg.AttemptTimeout << min(k.timeoutCount, 10)
+	if k.timeoutCount == 0 && k.totalTimeout > 0 {
+		timeout = min(timeout, k.totalTimeout/2)
 	}
 	return timeout
 }
 
-// succeeded updates the cached leader address after a successful call. If the call needed retries,
-// it also triggers a refresh of the member list.
-func (c *Client) succeeded(k *call, w *walk) {
-	if k.first == firstLeader && (k.kind == write || c.members.knownLeader() == "") {
+// recordSuccess updates the cached leader address after a successful call. If the call needed
+// retries, it also triggers a refresh of the member list.
+func (c *Client) recordSuccess(k *call, w *memberPicker) {
+	if k.firstTarget == targetLeader && (k.retryPolicy == retryWithRequestID || c.members.knownLeader() == "") {
 		c.members.setLeader(w.target)
 	}
-	if w.failures > 0 || len(w.asked) > 0 {
+	if w.failures > 0 || len(w.tried) > 0 {
 		c.members.onAllFailed()
 	}
 }
@@ -225,16 +227,16 @@ func (k *call) mayRetry(v retryDecision) bool {
 	case giveUp, renewSession:
 		return false
 	}
-	return k.kind != once || !v.unknown
+	return k.retryPolicy != retryIfNotExecuted || !v.outcomeUnknown
 }
 
-// failed builds the error that the call returns to its caller. err is the last attempt's error.
-func (k *call) failed(ctx context.Context, err error, v retryDecision) error {
-	if v.action == renewSession && k.unknown {
+// finalError builds the error that the call returns to its caller. err is the last attempt's error.
+func (k *call) finalError(ctx context.Context, err error, v retryDecision) error {
+	if v.action == renewSession && k.outcomeUnknown {
 		return errOutcomeUnknown(k.method, err)
 	}
 	var causes []error
-	if k.unknown && !v.settled && k.kind != read {
+	if k.outcomeUnknown && !v.definitive && k.retryPolicy != retryRead {
 		causes = append(causes, metasrv.ErrOutcomeUnknown.With("%s may have been executed or not", k.method))
 	}
 	switch {
@@ -249,7 +251,7 @@ func (k *call) failed(ctx context.Context, err error, v retryDecision) error {
 		// The call gave up because its deadline would have passed during the backoff.
 		causes = append(causes, context.DeadlineExceeded)
 	}
-	return newError(k.method, err, k.trail, causes...)
+	return newError(k.method, err, k.attempts, causes...)
 }
 
 // isContextError reports whether err has the gRPC code DeadlineExceeded or Canceled.
@@ -258,9 +260,9 @@ func isContextError(err error) bool {
 	return code == codes.DeadlineExceeded || code == codes.Canceled
 }
 
-// pause sleeps for d and returns true. It returns false if ctx is cancelled first, and immediately
-// if the deadline of ctx is less than d away.
-func pause(ctx context.Context, d time.Duration) bool {
+// sleepContext sleeps for d and returns true. It returns false if ctx is cancelled first, and
+// immediately if the deadline of ctx is less than d away.
+func sleepContext(ctx context.Context, d time.Duration) bool {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= d {
 		return false
 	}

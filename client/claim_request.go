@@ -16,16 +16,16 @@ import (
 // unknown outcome, because the cluster executes only one request per id.
 type claimRequest struct {
 	client *Client
-	// unsettled is the id of a request whose outcome is unknown, nil if there is none.
-	unsettled *claimID
+	// pendingID is the id of a request whose outcome is unknown, nil if there is none.
+	pendingID *claimRequestID
 }
 
-// claimID is the id of one request: its session and its sequence number.
-type claimID struct {
+// claimRequestID is the id of one request: its session and its sequence number.
+type claimRequestID struct {
 	session  *session
 	sequence uint64
-	// unknown is true if the request was sent and its outcome is unknown.
-	unknown bool
+	// outcomeUnknown is true if the request was sent and its outcome is unknown.
+	outcomeUnknown bool
 }
 
 // claimCall sends an acquire or release request with the given header.
@@ -36,18 +36,18 @@ type claimCall func(context.Context, *metasrvpb.RequestHeader) error
 func (r *claimRequest) send(ctx context.Context, call claimCall) error {
 	var expired *session
 	for {
-		if r.unsettled == nil {
+		if r.pendingID == nil {
 			var err error
-			if r.unsettled, err = r.client.nextClaimID(ctx, expired); err != nil {
+			if r.pendingID, err = r.client.nextClaimRequestID(ctx, expired); err != nil {
 				return err
 			}
 		}
-		n := r.unsettled
+		n := r.pendingID
 		err := call(ctx, &metasrvpb.RequestHeader{RequestId: n.session.requestID(n.sequence)})
-		if n.unknown = errors.Is(err, metasrv.ErrOutcomeUnknown) || n.unknown && !isFinalOutcome(err); n.unknown {
+		if n.outcomeUnknown = errors.Is(err, metasrv.ErrOutcomeUnknown) || n.outcomeUnknown && !isFinalOutcome(err); n.outcomeUnknown {
 			return err
 		}
-		r.settle()
+		r.finishRequest()
 		if !errors.Is(err, metasrv.ErrSessionExpired) || expired != nil {
 			return err
 		}
@@ -58,13 +58,13 @@ func (r *claimRequest) send(ctx context.Context, call claimCall) error {
 // isFinalOutcome reports whether err settles the outcome of a request: the request was executed, or
 // it never will be.
 func isFinalOutcome(err error) bool {
-	v := classify(err)
-	return err == nil || v.settled || v.action == renewSession || errors.Is(err, metasrv.ErrStillWaiting)
+	v := classifyError(err)
+	return err == nil || v.definitive || v.action == renewSession || errors.Is(err, metasrv.ErrStillWaiting)
 }
 
 // withdraw sends the release request call, to undo a claim that an earlier request may have made.
 func (r *claimRequest) withdraw(ctx context.Context, call claimCall) error {
-	claimed := r.unsettled != nil
+	claimed := r.pendingID != nil
 	err := r.send(ctx, call)
 	if claimed && errors.Is(err, metasrv.ErrInvalidArgument) {
 		// The acquire request has already used this request id, so resend the release with a new
@@ -74,24 +74,24 @@ func (r *claimRequest) withdraw(ctx context.Context, call claimCall) error {
 	return err
 }
 
-// settle marks the current request id as finished, so that it is never sent again.
-func (r *claimRequest) settle() {
-	if n := r.unsettled; n != nil && n.session.end(n.sequence) {
-		r.client.closeSession(n.session)
+// finishRequest marks the current request id as finished, so that it is never sent again.
+func (r *claimRequest) finishRequest() {
+	if n := r.pendingID; n != nil && n.session.endRequest(n.sequence) {
+		r.client.closeSessionAsync(n.session)
 	}
-	r.unsettled = nil
+	r.pendingID = nil
 }
 
-// nextClaimID allocates a request id for a lock or election request. If expired is the current
-// session, it opens a new session first.
-func (c *Client) nextClaimID(ctx context.Context, expired *session) (*claimID, error) {
+// nextClaimRequestID allocates a request id for a lock or election request. If expired is the
+// current session, it opens a new session first.
+func (c *Client) nextClaimRequestID(ctx context.Context, expired *session) (*claimRequestID, error) {
 	for {
 		s, err := c.claimSessions.get(ctx, expired)
 		if err != nil {
 			return nil, err
 		}
-		if sequence, ok := s.begin(); ok {
-			return &claimID{session: s, sequence: sequence}, nil
+		if sequence, ok := s.beginRequest(); ok {
+			return &claimRequestID{session: s, sequence: sequence}, nil
 		}
 	}
 }

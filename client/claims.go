@@ -8,46 +8,46 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// claims tracks the locks and elections that one Holder holds or is waiting for. The cluster stores
-// one claim (queue entry) per Holder and name, shared by all of the Holder's callers. So a failed
-// call withdraws the claim only if no other caller holds it or is waiting for it.
-type claims struct {
-	mu    sync.Mutex
-	names map[claimName]*claimUse
+// claimTracker tracks the locks and elections that one Holder holds or is waiting for. The cluster
+// stores one claim (queue entry) per Holder and name, shared by all of the Holder's callers. So a
+// failed call withdraws the claim only if no other caller holds it or is waiting for it.
+type claimTracker struct {
+	mu     sync.Mutex
+	byName map[claimName]*claimState
 }
 
 // claimName identifies a lock or an election.
 type claimName struct {
-	election bool
-	name     string
+	isElection bool
+	name       string
 }
 
-// claimUse is the state of one lock or election claim, shared by all callers of the same Holder.
-type claimUse struct {
-	asking int
-	held   bool
+// claimState is the state of one lock or election claim, shared by all callers of the same Holder.
+type claimState struct {
+	waiters int
+	held    bool
 	// released is true once any caller has released the claim, which releases it for all callers.
 	released bool
 	// withdrawing is closed once the claim is withdrawn. It is nil if no withdrawal is running.
 	withdrawing chan struct{}
 }
 
-// begin registers a caller that wants to acquire name. If an earlier claim on name is being
-// withdrawn, begin first waits for the withdrawal.
-func (c *claims) begin(ctx context.Context, name claimName) (*claimUse, error) {
+// beginAcquire registers a caller that wants to acquire name. If an earlier claim on name is being
+// withdrawn, it first waits for the withdrawal.
+func (c *claimTracker) beginAcquire(ctx context.Context, name claimName) (*claimState, error) {
 	for {
 		c.mu.Lock()
-		use := c.names[name]
+		use := c.byName[name]
 		if use == nil {
-			use = &claimUse{}
-			if c.names == nil {
-				c.names = make(map[claimName]*claimUse)
+			use = &claimState{}
+			if c.byName == nil {
+				c.byName = make(map[claimName]*claimState)
 			}
-			c.names[name] = use
+			c.byName[name] = use
 		}
 		withdrawing := use.withdrawing
 		if withdrawing == nil {
-			use.asking++
+			use.waiters++
 		}
 		c.mu.Unlock()
 		if withdrawing == nil {
@@ -61,36 +61,36 @@ func (c *claims) begin(ctx context.Context, name claimName) (*claimUse, error) {
 	}
 }
 
-// end records the result of an attempt to acquire the claim. If withdraw is true, the caller must
-// withdraw the claim, then call finishWithdrawal. If again is true, another caller has released the
-// claim in the meantime, and the attempt must be repeated.
-func (c *claims) end(use *claimUse, got bool) (withdraw, again bool) {
+// endAcquire records the result of an attempt to acquire the claim. If withdraw is true, the caller
+// must withdraw the claim, then call finishWithdrawal. If again is true, another caller has
+// released the claim in the meantime, and the attempt must be repeated.
+func (c *claimTracker) endAcquire(use *claimState, got bool) (withdraw, again bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	use.asking--
+	use.waiters--
 	if use.released {
 		return false, got
 	}
 	use.held = use.held || got
-	if use.held || use.asking > 0 {
+	if use.held || use.waiters > 0 {
 		return false, false
 	}
 	use.withdrawing = make(chan struct{})
 	return true, false
 }
 
-// withdrawn forgets the claim on name and wakes the callers waiting for its withdrawal. Call it
-// once the claim is withdrawn, or is left to expire with its Holder.
-func (c *claims) withdrawn(name claimName, use *claimUse) {
+// finishWithdrawal forgets the claim on name and wakes the callers waiting for its withdrawal. Call
+// it once the claim is withdrawn, or is left to expire with its Holder.
+func (c *claimTracker) finishWithdrawal(name claimName, use *claimState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	close(use.withdrawing)
-	delete(c.names, name)
+	delete(c.byName, name)
 }
 
-// release marks the claim as released. If first is true, the caller must withdraw the claim, then
-// call finishWithdrawal. Otherwise it should wait until withdrawing is closed.
-func (c *claims) release(use *claimUse) (withdrawing <-chan struct{}, first bool) {
+// markReleased marks the claim as released. If first is true, the caller must withdraw the claim,
+// then call finishWithdrawal. Otherwise it should wait until withdrawing is closed.
+func (c *claimTracker) markReleased(use *claimState) (withdrawing <-chan struct{}, first bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !use.released {
@@ -99,49 +99,50 @@ func (c *claims) release(use *claimUse) (withdrawing <-chan struct{}, first bool
 	return use.withdrawing, first
 }
 
-func (c *claims) isReleased(use *claimUse) bool {
+func (c *claimTracker) isReleased(use *claimState) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return use.released
 }
 
-// claim acquires the given lock or election by calling acquire, which may send several requests. If
-// acquire fails, claim calls release, unless another caller holds the claim or is waiting for it.
-func (h *Holder) claim(ctx context.Context, name claimName, acquire func(context.Context, *claimRequest) error, giveBack claimCall) (*claimUse, error) {
+// acquireClaim acquires the given lock or election by calling acquire, which may send several
+// requests. If acquire fails, it calls release, unless another caller holds the claim or is waiting
+// for it.
+func (h *Holder) acquireClaim(ctx context.Context, name claimName, acquire func(context.Context, *claimRequest) error, release claimCall) (*claimState, error) {
 	for {
-		use, err := h.claims.begin(ctx, name)
+		use, err := h.claims.beginAcquire(ctx, name)
 		if err != nil {
 			return nil, err
 		}
 		request := &claimRequest{client: h.client}
 		err = acquire(ctx, request)
-		withdraw, again := h.claims.end(use, err == nil)
+		withdraw, again := h.claims.endAcquire(use, err == nil)
 		switch {
 		case again:
 			continue
 		case !withdraw:
-			request.settle()
+			request.finishRequest()
 		case errors.Is(err, metasrv.ErrNotHeld), errors.Is(err, metasrv.ErrInvalidArgument): // nothing to withdraw
-			request.settle()
-			h.claims.withdrawn(name, use)
+			request.finishRequest()
+			h.claims.finishWithdrawal(name, use)
 		default:
-			h.abandonClaim(ctx, withdrawal{name, use, request, giveBack})
+			h.abandonClaim(ctx, claimWithdrawal{name, use, request, release})
 		}
 		return use, err
 	}
 }
 
-// withdrawal holds what is needed to remove a lock or election claim from the cluster.
-type withdrawal struct {
+// claimWithdrawal holds what is needed to remove a lock or election claim from the cluster.
+type claimWithdrawal struct {
 	name    claimName
-	use     *claimUse
+	state   *claimState
 	request *claimRequest
 	call    claimCall
 }
 
 // abandonClaim withdraws a claim whose last waiting caller has failed. It runs even if ctx is
 // cancelled.
-func (h *Holder) abandonClaim(ctx context.Context, w withdrawal) {
+func (h *Holder) abandonClaim(ctx context.Context, w claimWithdrawal) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.client.cfg.AttemptTimeout)
 	defer cancel()
 	if err := h.withdraw(ctx, w); err != nil {
@@ -150,10 +151,10 @@ func (h *Holder) abandonClaim(ctx context.Context, w withdrawal) {
 }
 
 // releaseClaim releases the given lock or election for all callers of the Holder.
-func (h *Holder) releaseClaim(ctx context.Context, name claimName, use *claimUse, call claimCall) error {
-	withdrawing, first := h.claims.release(use)
+func (h *Holder) releaseClaim(ctx context.Context, name claimName, use *claimState, call claimCall) error {
+	withdrawing, first := h.claims.markReleased(use)
 	if first {
-		return h.withdraw(ctx, withdrawal{name, use, &claimRequest{client: h.client}, call})
+		return h.withdraw(ctx, claimWithdrawal{name, use, &claimRequest{client: h.client}, call})
 	}
 	select {
 	case <-withdrawing:
@@ -165,29 +166,29 @@ func (h *Holder) releaseClaim(ctx context.Context, name claimName, use *claimUse
 
 // withdraw removes a claim from the cluster. If the request fails, it retries in the background,
 // because the claim would otherwise block other Holders for as long as h lives.
-func (h *Holder) withdraw(ctx context.Context, w withdrawal) error {
+func (h *Holder) withdraw(ctx context.Context, w claimWithdrawal) error {
 	err := w.request.withdraw(ctx, w.call)
 	if err == nil {
-		h.claims.withdrawn(w.name, w.use)
+		h.claims.finishWithdrawal(w.name, w.state)
 		return nil
 	}
-	running, done, closed := h.client.beginCall(h.running)
+	running, done, closed := h.client.beginCall(h.runCtx)
 	if closed != nil {
-		h.claims.withdrawn(w.name, w.use)
+		h.claims.finishWithdrawal(w.name, w.state)
 		return err
 	}
 	go func() {
 		defer done()
-		h.withdrawLater(running, w)
-		w.request.settle()
-		h.claims.withdrawn(w.name, w.use)
+		h.retryWithdrawal(running, w)
+		w.request.finishRequest()
+		h.claims.finishWithdrawal(w.name, w.state)
 	}()
 	return err
 }
 
-// withdrawLater retries w with backoff until it succeeds or ctx is done.
-func (h *Holder) withdrawLater(ctx context.Context, w withdrawal) {
-	for wait := h.client.cfg.MinBackoff; pause(ctx, wait); wait = min(2*wait, h.ttl/holderRenewals) {
+// retryWithdrawal retries w with backoff until it succeeds or ctx is done.
+func (h *Holder) retryWithdrawal(ctx context.Context, w claimWithdrawal) {
+	for wait := h.client.cfg.MinBackoff; sleepContext(ctx, wait); wait = min(2*wait, h.ttl/renewalsPerTTL) {
 		attempt, cancel := context.WithTimeout(ctx, h.client.cfg.CallTimeout)
 		err := w.request.withdraw(attempt, w.call)
 		cancel()
@@ -197,8 +198,8 @@ func (h *Holder) withdrawLater(ctx context.Context, w withdrawal) {
 	}
 }
 
-// validClaim returns nil if h is guaranteed to still hold the given lock or election.
-func (h *Holder) validClaim(name claimName, use *claimUse) error {
+// checkClaimHeld returns nil if h is guaranteed to still hold the given lock or election.
+func (h *Holder) checkClaimHeld(name claimName, use *claimState) error {
 	if h.claims.isReleased(use) {
 		return metasrv.ErrNotHeld.With("%q was released by holder %d", name.name, h.id)
 	}

@@ -18,26 +18,26 @@ import (
 // for concurrent use. It implements grpc.ClientConnInterface, so generated stubs work with it.
 type Client struct {
 	cfg      Config
-	members  *members
-	conns    *conns
-	token    *token
-	sessions *sessions
+	members  *memberTracker
+	conns    *connPool
+	token    *tokenSource
+	sessions *sessionManager
 	// claimSessions assigns request ids to lock and election requests. These can block for a long
 	// time, so in the main session they would keep the cluster from discarding cached results.
-	claimSessions *sessions
+	claimSessions *sessionManager
 	identities    identityTracker
 
-	wrongAddresses wrongAddresses
+	wrongAddresses wrongAddressQueue
 
-	// base is cancelled by Close, which aborts all calls.
-	base   context.Context
-	cancel context.CancelFunc
+	// baseCtx is cancelled by Close, which aborts all calls.
+	baseCtx context.Context
+	cancel  context.CancelFunc
 
 	mu     sync.Mutex // keeps calls from starting during Close
 	closed bool
 	calls  sync.WaitGroup
 
-	refresh refresh
+	refresher memberRefresher
 }
 
 var _ grpc.ClientConnInterface = (*Client)(nil)
@@ -52,24 +52,24 @@ func New(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("client config: %w", err)
 	}
 	cfg = cfg.withDefaults()
-	c := &Client{cfg: cfg, members: newMembers(cfg)}
+	c := &Client{cfg: cfg, members: newMemberTracker(cfg)}
 	var err error
-	if c.token, err = openToken(cfg.Token, cfg.TokenFile, cfg.Logger); err != nil {
+	if c.token, err = newTokenSource(cfg.Token, cfg.TokenFile, cfg.Logger); err != nil {
 		return nil, fmt.Errorf("client config: %w", err)
 	}
-	if c.conns, err = newConns(cfg, c.token, c.members); err != nil {
+	if c.conns, err = newConnPool(cfg, c.token, c.members); err != nil {
 		return nil, err
 	}
-	c.sessions = newSessions(c.openSession)
-	c.claimSessions = newSessions(c.openSession)
-	c.identities.logger, c.identities.changed = cfg.Logger, func() {
-		c.sessions.forget()
-		c.claimSessions.forget()
+	c.sessions = newSessionManager(c.openSession)
+	c.claimSessions = newSessionManager(c.openSession)
+	c.identities.logger, c.identities.onChange = cfg.Logger, func() {
+		c.sessions.dropCurrent()
+		c.claimSessions.dropCurrent()
 		c.members.resetListVersion()
 	}
-	c.base, c.cancel = context.WithCancel(context.Background())
+	c.baseCtx, c.cancel = context.WithCancel(context.Background())
 	c.members.onAllFailed = func() { c.refreshMembers(true) }
-	_, release, err := c.conns.use(cfg.Endpoints[0])
+	_, release, err := c.conns.acquire(cfg.Endpoints[0])
 	if err != nil {
 		c.cancel()
 		return nil, err
@@ -110,7 +110,7 @@ func (c *Client) Heartbeat() metasrvpb.HeartbeatClient { return metasrvpb.NewHea
 func (c *Client) Leader() string { return c.members.knownLeader() }
 
 // ClusterID returns the id of the cluster, or 0 before its first response.
-func (c *Client) ClusterID() uint64 { return c.identities.cluster() }
+func (c *Client) ClusterID() uint64 { return c.identities.clusterID() }
 
 // closeSessionTimeout limits the time for closing a session. A session that is not closed expires
 // later.
@@ -128,37 +128,38 @@ func (c *Client) Close() error {
 	c.mu.Unlock()
 
 	c.cancel()
-	c.refresh.stop()
+	c.refresher.stop()
 	c.calls.Wait()
-	for _, opened := range []*sessions{c.sessions, c.claimSessions} {
+	for _, opened := range []*sessionManager{c.sessions, c.claimSessions} {
 		if s := opened.current.Load(); s != nil {
-			c.endSession(context.Background(), s)
+			c.sendCloseSession(context.Background(), s)
 		}
 	}
 	return c.conns.close()
 }
 
-// closeSession closes an unused session in the background. It does nothing if the client is closed.
-func (c *Client) closeSession(s *session) {
+// closeSessionAsync closes an unused session in the background. It does nothing if the client is
+// closed.
+func (c *Client) closeSessionAsync(s *session) {
 	ctx, done, err := c.beginCall(context.Background())
 	if err != nil {
 		return
 	}
 	go func() {
 		defer done()
-		c.endSession(ctx, s)
+		c.sendCloseSession(ctx, s)
 	}()
 }
 
-// endSession sends CloseSession for s. It ignores errors, because the session expires anyway.
-func (c *Client) endSession(ctx context.Context, s *session) {
+// sendCloseSession sends CloseSession for s. It ignores errors, because the session expires anyway.
+func (c *Client) sendCloseSession(ctx context.Context, s *session) {
 	ctx, cancel := context.WithTimeout(ctx, closeSessionTimeout)
 	defer cancel()
-	_ = c.run(ctx, &call{
-		method:  metasrvpb.Cluster_CloseSession_FullMethodName,
-		kind:    repeatable,
-		request: &metasrvpb.CloseSessionRequest{Session: s.id},
-		reply:   &metasrvpb.CloseSessionResponse{},
+	_ = c.runWithRetries(ctx, &call{
+		method:      metasrvpb.Cluster_CloseSession_FullMethodName,
+		retryPolicy: retryIdempotent,
+		request:     &metasrvpb.CloseSessionRequest{Session: s.id},
+		reply:       &metasrvpb.CloseSessionResponse{},
 	})
 }
 
@@ -172,7 +173,7 @@ func (c *Client) beginCall(ctx context.Context) (_ context.Context, done func(),
 	}
 	c.calls.Add(1)
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(c.base, func() { cancel(errClosed) })
+	stop := context.AfterFunc(c.baseCtx, func() { cancel(errClosed) })
 	return ctx, sync.OnceFunc(func() {
 		stop()
 		cancel(nil)
@@ -208,19 +209,19 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 		ctx, cancel = context.WithTimeout(ctx, c.cfg.CallTimeout)
 		defer cancel()
 	}
-	kind := methodKindOf(method, request, opts)
+	kind := retryPolicyOf(method, request, opts)
 	k := &call{
-		method:  method,
-		kind:    kind,
-		first:   c.firstTargetOf(method, kind, request),
-		request: request,
-		reply:   reply,
-		opts:    opts,
+		method:      method,
+		retryPolicy: kind,
+		firstTarget: c.firstTargetOf(method, kind, request),
+		request:     request,
+		reply:       reply,
+		opts:        opts,
 	}
-	if k.kind == write && headerOf(request).GetRequestId() == nil {
-		return c.runOnce(ctx, k)
+	if k.retryPolicy == retryWithRequestID && headerOf(request).GetRequestId() == nil {
+		return c.runAtMostOnce(ctx, k)
 	}
-	return c.run(ctx, k)
+	return c.runWithRetries(ctx, k)
 }
 
 // NewStream opens a stream to the metasrv leader. A server-streaming RPC goes to any member if its
@@ -241,11 +242,11 @@ func (c *Client) NewStream(
 // openSession calls the OpenSession RPC and returns the new session's id.
 func (c *Client) openSession(ctx context.Context) (uint64, error) {
 	reply := &metasrvpb.OpenSessionResponse{}
-	err := c.run(ctx, &call{
-		method:  metasrvpb.Cluster_OpenSession_FullMethodName,
-		kind:    repeatable,
-		request: &metasrvpb.OpenSessionRequest{},
-		reply:   reply,
+	err := c.runWithRetries(ctx, &call{
+		method:      metasrvpb.Cluster_OpenSession_FullMethodName,
+		retryPolicy: retryIdempotent,
+		request:     &metasrvpb.OpenSessionRequest{},
+		reply:       reply,
 	})
 	if err != nil {
 		return 0, err

@@ -21,32 +21,32 @@ import (
 	"github.com/metasrv/metasrv/certs/rpc"
 )
 
-// conns holds one connection for each member. It creates a connection on first use.
-type conns struct {
-	options []grpc.DialOption
-	bearer  bearer
-	idle    time.Duration
-	members *members
+// connPool holds one connection for each member. It creates a connection on first use.
+type connPool struct {
+	options     []grpc.DialOption
+	bearer      bearerCredentials
+	idleTimeout time.Duration
+	members     *memberTracker
 
 	mu     sync.Mutex
-	byAddr map[string]*conn
+	byAddr map[string]*pooledConn
 	// retired holds replaced connections that are still in use. closing tracks the goroutines that
 	// close them.
-	retired map[*conn]bool
+	retired map[*pooledConn]bool
 	closing sync.WaitGroup
 	closed  bool
 }
 
-type conn struct {
+type pooledConn struct {
 	*grpc.ClientConn
-	users            int
-	opened, lastUsed time.Time
+	refCount           int
+	openedAt, lastUsed time.Time
 }
 
 // maxResponseBytes is the size of the largest response that a member sends.
 const maxResponseBytes = 256 << 20
 
-func newConns(cfg Config, own *token, known *members) (*conns, error) {
+func newConnPool(cfg Config, own *tokenSource, known *memberTracker) (*connPool, error) {
 	options := []grpc.DialOption{
 		// Cap the reconnect backoff, because gRPC fails calls during it. With the default of up to
 		// two minutes, the client would be slow to notice that a member is back.
@@ -66,18 +66,18 @@ func newConns(cfg Config, own *token, known *members) (*conns, error) {
 		// dies.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: cfg.AttemptTimeout}),
 	}
-	encryption, err := cfg.encryption()
+	encryption, err := cfg.transportOptions()
 	if err != nil {
 		return nil, err
 	}
 	options = append(append(options, encryption...), cfg.DialOptions...)
-	return &conns{
-		options: append(options, grpc.WithResolvers(dnsBuilder{net.DefaultResolver, cfg.MaxBackoff})),
-		bearer:  bearer{token: own, allowPlaintext: cfg.AllowPlaintextToken || !cfg.TLS.IsZero()},
-		idle:    cfg.IdleTimeout,
-		members: known,
-		retired: map[*conn]bool{},
-		byAddr:  map[string]*conn{},
+	return &connPool{
+		options:     append(options, grpc.WithResolvers(dnsBuilder{net.DefaultResolver, cfg.MaxBackoff})),
+		bearer:      bearerCredentials{token: own, allowPlaintext: cfg.AllowPlaintextToken || !cfg.TLS.IsZero()},
+		idleTimeout: cfg.IdleTimeout,
+		members:     known,
+		retired:     map[*pooledConn]bool{},
+		byAddr:      map[string]*pooledConn{},
 	}, nil
 }
 
@@ -85,20 +85,20 @@ func newConns(cfg Config, own *token, known *members) (*conns, error) {
 // connections that are not managed by a Client.
 func (c Config) SecurityOptions() ([]grpc.DialOption, error) {
 	c = c.withDefaults()
-	own, err := openToken(c.Token, c.TokenFile, c.Logger)
+	own, err := newTokenSource(c.Token, c.TokenFile, c.Logger)
 	if err != nil {
 		return nil, err
 	}
-	options, err := c.encryption()
+	options, err := c.transportOptions()
 	if own.isSet() {
-		options = append(options, grpc.WithPerRPCCredentials(bearer{token: own, allowPlaintext: c.AllowPlaintextToken}))
+		options = append(options, grpc.WithPerRPCCredentials(bearerCredentials{token: own, allowPlaintext: c.AllowPlaintextToken}))
 	}
 	return options, err
 }
 
-// encryption returns the dial option for the transport credentials. If TLS is unset and DialOptions
-// is set, it returns nil, because DialOptions must supply the credentials.
-func (c Config) encryption() ([]grpc.DialOption, error) {
+// transportOptions returns the dial option for the transport credentials. If TLS is unset and
+// DialOptions is set, it returns nil, because DialOptions must supply the credentials.
+func (c Config) transportOptions() ([]grpc.DialOption, error) {
 	switch {
 	case !c.TLS.IsZero():
 		store, err := certs.Open(c.TLS, c.Logger)
@@ -115,8 +115,9 @@ func (c Config) encryption() ([]grpc.DialOption, error) {
 // tlsHint is appended to errors that suggest a plaintext connection to a TLS port.
 const tlsHint = "; if the cluster uses TLS, the client needs it too"
 
-// withHint appends tlsHint to err if a member closed a plaintext connection during the handshake.
-func (c Config) withHint(err error) error {
+// withTLSHint appends tlsHint to err if a member closed a plaintext connection during the
+// handshake.
+func (c Config) withTLSHint(err error) error {
 	st, _ := status.FromError(err)
 	if !c.TLS.IsZero() || st.Code() != codes.Unavailable || !strings.Contains(st.Message(), "reading server preface") ||
 		strings.Contains(st.Message(), "use of closed network connection") { // gRPC's own timeout
@@ -125,9 +126,9 @@ func (c Config) withHint(err error) error {
 	return status.Error(codes.Unavailable, st.Message()+tlsHint)
 }
 
-// use returns the connection to addr. The connection is not closed as idle until release is called.
-// The caller must call release at least once.
-func (c *conns) use(addr string) (cc *grpc.ClientConn, release func(), err error) {
+// acquire returns the connection to addr. The connection is not closed as idle until release is
+// called. The caller must call release at least once.
+func (c *connPool) acquire(addr string) (cc *grpc.ClientConn, release func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -141,11 +142,11 @@ func (c *conns) use(addr string) (cc *grpc.ClientConn, release func(), err error
 		}
 		c.byAddr[addr] = cn
 	}
-	cn.users++
+	cn.refCount++
 	return cn.ClientConn, sync.OnceFunc(func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		cn.users--
+		cn.refCount--
 		cn.lastUsed = time.Now()
 		c.closeRetiredLocked(cn)
 	}), nil
@@ -153,8 +154,8 @@ func (c *conns) use(addr string) (cc *grpc.ClientConn, release func(), err error
 
 // dial returns a new connection to addr. The connection is replaced after any call error for which
 // needsRedial is true.
-func (c *conns) dial(addr string) (cn *conn, err error) {
-	cn = &conn{opened: time.Now()}
+func (c *connPool) dial(addr string) (cn *pooledConn, err error) {
+	cn = &pooledConn{openedAt: time.Now()}
 	options := append(slices.Clip(c.options), grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {
 		if err != nil && c.members.needsRedial(addr, err) {
 			c.retire(addr, cn.ClientConn, minRedialAge)
@@ -169,10 +170,10 @@ func (c *conns) dial(addr string) (cn *conn, err error) {
 
 // retire makes later calls to addr use a new connection. It does nothing if cc was already replaced
 // or is younger than age. Running calls and streams keep using cc.
-func (c *conns) retire(addr string, cc *grpc.ClientConn, age time.Duration) {
+func (c *connPool) retire(addr string, cc *grpc.ClientConn, age time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if cn := c.byAddr[addr]; cn != nil && cn.ClientConn == cc && time.Since(cn.opened) >= age {
+	if cn := c.byAddr[addr]; cn != nil && cn.ClientConn == cc && time.Since(cn.openedAt) >= age {
 		delete(c.byAddr, addr)
 		c.retired[cn] = true
 		c.closeRetiredLocked(cn)
@@ -181,8 +182,8 @@ func (c *conns) retire(addr string, cc *grpc.ClientConn, age time.Duration) {
 
 // closeRetiredLocked closes cn if it has been replaced and is unused. It closes in the background,
 // because Close would deadlock inside a gRPC callback.
-func (c *conns) closeRetiredLocked(cn *conn) {
-	if cn.users == 0 && c.retired[cn] {
+func (c *connPool) closeRetiredLocked(cn *pooledConn) {
+	if cn.refCount == 0 && c.retired[cn] {
 		delete(c.retired, cn)
 		c.closing.Go(func() { _ = cn.Close() }) // fails only if the connection is closed already
 	}
@@ -190,9 +191,9 @@ func (c *conns) closeRetiredLocked(cn *conn) {
 
 // pruneLocked closes idle connections to addresses that are neither endpoints nor members. Calling
 // it before each dial is enough to bound the pool.
-func (c *conns) pruneLocked() {
+func (c *connPool) pruneLocked() {
 	for addr, cn := range c.byAddr {
-		if cn.users == 0 && time.Since(cn.lastUsed) >= c.idle && !c.members.isKnown(addr) {
+		if cn.refCount == 0 && time.Since(cn.lastUsed) >= c.idleTimeout && !c.members.isKnown(addr) {
 			delete(c.byAddr, addr)
 			// The only possible error is that the connection is closed already.
 			_ = cn.Close()
@@ -201,7 +202,7 @@ func (c *conns) pruneLocked() {
 }
 
 // close closes all connections, which aborts the calls on them.
-func (c *conns) close() error {
+func (c *connPool) close() error {
 	c.mu.Lock()
 	all := slices.AppendSeq(slices.Collect(maps.Values(c.byAddr)), maps.Keys(c.retired))
 	c.byAddr, c.retired, c.closed = nil, nil, true

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// copyStep is the target time for sending one chunk of replica data at the rate limit.
-	copyStep = 100 * time.Millisecond
-	// minCopyPart is the minimum chunk size in bytes.
-	minCopyPart = 1 << 10
+	// copyChunkDuration is the target time for sending one chunk of replica data at the rate limit.
+	copyChunkDuration = 100 * time.Millisecond
+	// minCopyChunkBytes is the minimum chunk size in bytes.
+	minCopyChunkBytes = 1 << 10
 )
 
 // CopyLimiter limits the rate at which a node copies data to new replicas. metasrv sets the limit.
@@ -30,7 +30,7 @@ type CopyLimiter struct {
 
 // CopyLimiter returns the node's rate limiter for replica copies. Heartbeat responses set its
 // limit.
-func (t *HeartbeatTask) CopyLimiter() *CopyLimiter { return &t.copies }
+func (t *HeartbeatTask) CopyLimiter() *CopyLimiter { return &t.copyLimiter }
 
 // SetLimit sets the limit in bytes per second. 0 means no limit. It also applies to calls of Wait
 // in progress.
@@ -57,7 +57,7 @@ func (l *CopyLimiter) PartSize(maxSize int) int {
 	if limit == 0 {
 		return maxSize
 	}
-	return int(min(float64(maxSize), max(float64(limit)*copyStep.Seconds(), minCopyPart)))
+	return int(min(float64(maxSize), max(float64(limit)*copyChunkDuration.Seconds(), minCopyChunkBytes)))
 }
 
 // Wait blocks until the rate limit allows sending the given number of bytes, or returns ctx's
@@ -65,7 +65,7 @@ func (l *CopyLimiter) PartSize(maxSize int) int {
 func (l *CopyLimiter) Wait(ctx context.Context, bytes int) error {
 	for bytes > 0 && l.Limit() > 0 {
 		part := l.PartSize(bytes)
-		if !pause(ctx, l.reserve(part)) {
+		if !sleepContext(ctx, l.reserve(part)) {
 			break
 		}
 		bytes -= part
@@ -81,7 +81,7 @@ func (l *CopyLimiter) reserve(bytes int) time.Duration {
 		return 0
 	}
 	now := time.Now()
-	if earliest := now.Add(-copyStep); l.nextSend.Before(earliest) {
+	if earliest := now.Add(-copyChunkDuration); l.nextSend.Before(earliest) {
 		l.nextSend = earliest // credit at most one chunk's worth of idle time
 	}
 	l.nextSend = l.nextSend.Add(time.Duration(float64(bytes) / float64(l.limit) * float64(time.Second)))

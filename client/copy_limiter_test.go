@@ -22,7 +22,7 @@ func TestCopiesShareTheLimit(t *testing.T) {
 				})
 			}
 			copies.Wait()
-			if took := time.Since(began); (took - want).Abs() > 3*copyStep {
+			if took := time.Since(began); (took - want).Abs() > 3*copyChunkDuration {
 				t.Errorf("10 MB took %s, want %s", took, want)
 			}
 		}

@@ -34,7 +34,7 @@ func (m *memberConn) Invoke(ctx context.Context, method string, args, reply any,
 		ctx, cancel = context.WithTimeout(ctx, m.client.cfg.AttemptTimeout)
 		defer cancel()
 	}
-	cc, release, err := m.client.conns.use(m.addr)
+	cc, release, err := m.client.conns.acquire(m.addr)
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func (m *memberConn) Invoke(ctx context.Context, method string, args, reply any,
 	ctx, span := traceAttempt(ctx, method, m.addr)
 	defer func() { endSpan(span, err) }()
 	if err := cc.Invoke(ctx, method, args, reply, opts...); err != nil {
-		return newError(method, m.client.cfg.withHint(err), nil)
+		return newError(method, m.client.cfg.withTLSHint(err), nil)
 	}
 	return nil
 }

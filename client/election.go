@@ -13,7 +13,7 @@ import (
 type Leadership struct {
 	holder *Holder
 	name   []byte
-	use    *claimUse
+	state  *claimState
 	token  uint64
 }
 
@@ -29,24 +29,24 @@ func (h *Holder) Campaign(ctx context.Context, name string, value []byte) (*Lead
 		o.token = r.GetElected().GetFencingToken()
 		return err
 	}
-	use, err := h.claim(ctx, o.claim(), func(ctx context.Context, r *claimRequest) error {
-		return h.wait(ctx, func(ctx context.Context) error { return r.send(ctx, campaign) })
-	}, o.resign)
+	use, err := h.acquireClaim(ctx, o.claimName(), func(ctx context.Context, r *claimRequest) error {
+		return h.retryUntilAcquired(ctx, func(ctx context.Context) error { return r.send(ctx, campaign) })
+	}, o.sendResign)
 	if err != nil {
 		return nil, err
 	}
-	o.use = use
+	o.state = use
 	return o, nil
 }
 
-func (o *Leadership) claim() claimName { return claimName{election: true, name: string(o.name)} }
+func (o *Leadership) claimName() claimName { return claimName{isElection: true, name: string(o.name)} }
 
 // FencingToken returns the token of this leadership. It is higher than the tokens of all earlier
 // winners.
 func (o *Leadership) FencingToken() uint64 { return o.token }
 
 // Valid returns nil as long as no other Holder can have been elected. See Holder.Valid.
-func (o *Leadership) Valid() error { return o.holder.validClaim(o.claim(), o.use) }
+func (o *Leadership) Valid() error { return o.holder.checkClaimHeld(o.claimName(), o.state) }
 
 // Lost returns a channel that is closed when the Holder may have expired. See Holder.Lost.
 func (o *Leadership) Lost() <-chan struct{} { return o.holder.Lost() }
@@ -63,10 +63,10 @@ func (o *Leadership) Proclaim(ctx context.Context, value []byte) error {
 // Resign gives up the leadership. This also invalidates every other Leadership of the same Holder
 // in this election.
 func (o *Leadership) Resign(ctx context.Context) error {
-	return o.holder.releaseClaim(ctx, o.claim(), o.use, o.resign)
+	return o.holder.releaseClaim(ctx, o.claimName(), o.state, o.sendResign)
 }
 
-func (o *Leadership) resign(ctx context.Context, header *metasrvpb.RequestHeader) error {
+func (o *Leadership) sendResign(ctx context.Context, header *metasrvpb.RequestHeader) error {
 	_, err := o.holder.client.Election().Resign(ctx, &metasrvpb.ResignRequest{Header: header, Name: o.name, Holder: o.holder.id})
 	return err
 }
@@ -78,27 +78,27 @@ func (o *Leadership) resign(ctx context.Context, header *metasrvpb.RequestHeader
 // ctx is done, when f returns an error, or when the request is rejected.
 func (c *Client) ObserveElection(ctx context.Context, name string, f func(*metasrvpb.ElectedCandidate) error) error {
 	o := electionObserver{client: c, name: []byte(name), handle: f}
-	wait := minWatchPause
+	wait := minWatchBackoff
 	for {
 		before := o.responses
-		err := o.follow(ctx)
+		err := o.observeStream(ctx)
 		if own, ok := errors.AsType[handlerError](err); ok {
 			return own.error
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if v := classify(err); (isRefusal(err) || v.settled && v.action == giveUp) && !c.mayGetToken(err, o.responses == 0) {
+		if v := classifyError(err); (isPermanentWatchError(err) || v.definitive && v.action == giveUp) && !c.shouldAwaitNewToken(err, o.responses == 0) {
 			return err
 		}
 		if o.responses > before {
-			wait = minWatchPause
+			wait = minWatchBackoff
 		}
-		if !pause(ctx, wait) {
+		if !sleepContext(ctx, wait) {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		}
-		wait = min(2*wait, maxWatchPause)
+		wait = min(2*wait, maxWatchBackoff)
 	}
 }
 
@@ -115,8 +115,8 @@ type electionObserver struct {
 	last     *metasrvpb.ElectedCandidate
 }
 
-// follow observes the election on one stream until the stream breaks.
-func (o *electionObserver) follow(ctx context.Context) error {
+// observeStream observes the election on one stream until the stream breaks.
+func (o *electionObserver) observeStream(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the stream
 	stream, err := o.client.Election().Observe(ctx, &metasrvpb.LeaderRequest{

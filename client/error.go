@@ -23,15 +23,15 @@ type Error struct {
 	// Method is the full name of the RPC: /metasrv.v1.Router/Create.
 	Method string
 
-	status *status.Status
-	causes []error
-	trail  attemptLog
+	status   *status.Status
+	causes   []error
+	attempts attemptLog
 }
 
 // Error returns the message of the last attempt. After retries, it appends each member's last
 // error.
 func (e *Error) Error() string {
-	if tried := e.trail.String(); tried != "" {
+	if tried := e.attempts.String(); tried != "" {
 		return fmt.Sprintf("%s; tried %s", e.status.Message(), tried)
 	}
 	return e.status.Message()
@@ -55,12 +55,12 @@ func Reason(err error) string {
 		return e.Reason
 	}
 	st, _ := status.FromError(err)
-	return detailsOf(st).reason
+	return parseStatusDetails(st).reason
 }
 
 // domainError returns the *metasrv.Error encoded in st, or nil if there is none.
 func domainError(st *status.Status) error {
-	d := detailsOf(st)
+	d := parseStatusDetails(st)
 	if d.reason == "" {
 		return nil
 	}
@@ -75,7 +75,7 @@ func domainError(st *status.Status) error {
 // it in the result of Unwrap.
 func newError(method string, err error, t attemptLog, extraCauses ...error) *Error {
 	st, _ := status.FromError(err)
-	e := &Error{Method: method, status: st, trail: t}
+	e := &Error{Method: method, status: st, attempts: t}
 	for _, cause := range append(extraCauses, domainError(st), err) {
 		if cause != nil {
 			e.causes = append(e.causes, cause)
@@ -88,11 +88,11 @@ func newError(method string, err error, t attemptLog, extraCauses ...error) *Err
 // executed twice.
 func errOutcomeUnknown(method string, why error) error {
 	err := metasrv.ErrOutcomeUnknown.With("%s may have been executed or not: %v", method, why)
-	return &Error{Method: method, status: statusWith(codes.Unavailable, err), causes: []error{err, why}}
+	return &Error{Method: method, status: toGRPCStatus(codes.Unavailable, err), causes: []error{err, why}}
 }
 
-// statusWith converts err to a gRPC status with an ErrorInfo detail, as the server does.
-func statusWith(code codes.Code, err *metasrv.Error) *status.Status {
+// toGRPCStatus converts err to a gRPC status with an ErrorInfo detail, as the server does.
+func toGRPCStatus(code codes.Code, err *metasrv.Error) *status.Status {
 	st, detailErr := status.New(code, err.Message).WithDetails(&errdetails.ErrorInfo{Reason: err.Reason, Domain: errorDomain})
 	if detailErr != nil {
 		return status.New(code, err.Message)

@@ -178,7 +178,7 @@ func TestUnsentWriteSurvivesAnExpiredSession(t *testing.T) {
 		if _, err := put(t.Context(), c, "first"); err != nil {
 			t.Fatal(err)
 		}
-		cc, release, err := c.conns.use(m.addr)
+		cc, release, err := c.conns.acquire(m.addr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -297,8 +297,8 @@ func TestUnknownMethodIsSentOnce(t *testing.T) {
 		if status.Code(err) != codes.Unimplemented {
 			t.Errorf("error is %v", err)
 		}
-		k := &call{kind: once}
-		if k.mayRetry(retryDecision{action: tryAnother, unknown: true}) || !k.mayRetry(retryDecision{action: tryAnother}) {
+		k := &call{retryPolicy: retryIfNotExecuted}
+		if k.mayRetry(retryDecision{action: tryAnother, outcomeUnknown: true}) || !k.mayRetry(retryDecision{action: tryAnother}) {
 			t.Error("an unknown method may be sent again only where it was not executed")
 		}
 	})

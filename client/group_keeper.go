@@ -27,17 +27,17 @@ type GroupKeeper struct {
 	now func() time.Duration
 	// term is nil while the node is read-only. It is changed only with mu held.
 	term atomic.Pointer[writerTerm]
-	// needed caches the result of InSync. Writers hold mu and replace the whole slice.
-	needed atomic.Pointer[[]uint64]
+	// inSyncCache caches the result of InSync. Writers hold mu and replace the whole slice.
+	inSyncCache atomic.Pointer[[]uint64]
 
-	mu   sync.Mutex
-	self uint64
+	mu     sync.Mutex
+	nodeID uint64
 	// status is the newest status of the group, nil before the first one.
 	status *metasrvpb.GroupStatus
-	// number counts heartbeat requests across all streams. leasedRequest is the number of the
-	// request for which the current lease was granted. statusRequest is the number of the latest
-	// request whose response contained a group status.
-	number, leased, statusRequest uint64
+	// requestCount counts heartbeat requests across all streams. leasedRequest is the number of the
+	// request for which the current lease was granted. lastStatusRequest is the number of the
+	// latest request whose response contained a group status.
+	requestCount, leasedRequest, lastStatusRequest uint64
 	// requestedSets holds the in-sync sets proposed by unanswered heartbeats, keyed by request
 	// number.
 	requestedSets map[uint64][]uint64
@@ -49,12 +49,12 @@ type GroupKeeper struct {
 // writerTerm is the period in which the node is the writer under one epoch.
 type writerTerm struct {
 	epoch uint64
-	// until is the lease expiry on the lease clock, in ns. It is 0 before the first lease and after
-	// the term has ended.
-	until atomic.Int64
-	// since is the number of the first heartbeat request that reported this term, or 0 if none has.
-	// It is guarded by GroupKeeper.mu.
-	since uint64
+	// leaseExpiry is the lease expiry on the lease clock, in ns. It is 0 before the first lease and
+	// after the term has ended.
+	leaseExpiry atomic.Int64
+	// firstRequest is the number of the first heartbeat request that reported this term, or 0 if
+	// none has. It is guarded by GroupKeeper.mu.
+	firstRequest uint64
 }
 
 // NewGroupKeeper returns a GroupKeeper in the read-only state.
@@ -71,14 +71,14 @@ func (k *GroupKeeper) Lead(epoch uint64) {
 	if was := k.term.Load(); was != nil && was.epoch >= epoch || !k.isElected(epoch) {
 		return
 	}
-	k.stop()
+	k.stopLocked()
 	k.term.Store(&writerTerm{epoch: epoch})
 }
 
 // isElected reports whether this node is the writer for epoch according to the latest group status.
 // The caller holds k.mu.
 func (k *GroupKeeper) isElected(epoch uint64) bool {
-	return k.status.GetEpoch() == epoch && k.status.GetWriter().GetId() == k.self && !k.status.GetHandingOver()
+	return k.status.GetEpoch() == epoch && k.status.GetWriter().GetId() == k.nodeID && !k.status.GetHandingOver()
 }
 
 // Stop makes the node read-only. Writes in progress must not be acknowledged. The node may call
@@ -86,12 +86,12 @@ func (k *GroupKeeper) isElected(epoch uint64) bool {
 func (k *GroupKeeper) Stop() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.stop()
+	k.stopLocked()
 }
 
-func (k *GroupKeeper) stop() {
+func (k *GroupKeeper) stopLocked() {
 	if o := k.term.Load(); o != nil {
-		o.until.Store(0)
+		o.leaseExpiry.Store(0)
 		k.term.Store(nil)
 	}
 }
@@ -103,7 +103,7 @@ func (k *GroupKeeper) Require(node uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.required[node] = struct{}{}
-	k.updateNeeded()
+	k.updateInSyncCache()
 }
 
 // Waive undoes Require. The follower must still store each write while it is in the in-sync set, or
@@ -112,23 +112,23 @@ func (k *GroupKeeper) Waive(node uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.required, node)
-	k.updateNeeded()
+	k.updateInSyncCache()
 }
 
 // InSync returns the sorted ids of the followers that must store a write before it is acknowledged.
 // These are the committed in-sync set, pending additions to that set, and followers added with
 // Require.
-func (k *GroupKeeper) InSync() []uint64 { return slices.Clone(k.neededFollowers()) }
+func (k *GroupKeeper) InSync() []uint64 { return slices.Clone(k.cachedInSync()) }
 
-func (k *GroupKeeper) neededFollowers() []uint64 {
-	if needed := k.needed.Load(); needed != nil {
+func (k *GroupKeeper) cachedInSync() []uint64 {
+	if needed := k.inSyncCache.Load(); needed != nil {
 		return *needed
 	}
 	return nil
 }
 
-// updateNeeded recomputes the cached result of InSync. The caller holds k.mu.
-func (k *GroupKeeper) updateNeeded() {
+// updateInSyncCache recomputes the cached result of InSync. The caller holds k.mu.
+func (k *GroupKeeper) updateInSyncCache() {
 	var nodes []uint64
 	for _, m := range k.status.GetMembers() {
 		if m.GetInSync() {
@@ -142,8 +142,8 @@ func (k *GroupKeeper) updateNeeded() {
 		nodes = append(nodes, node)
 	}
 	slices.Sort(nodes)
-	nodes = slices.DeleteFunc(slices.Compact(nodes), func(node uint64) bool { return node == k.self })
-	k.needed.Store(&nodes)
+	nodes = slices.DeleteFunc(slices.Compact(nodes), func(node uint64) bool { return node == k.nodeID })
+	k.inSyncCache.Store(&nodes)
 }
 
 // BeginWrite checks that this node may write. It returns metasrv.ErrNotGroupWriter if the node is
@@ -160,7 +160,7 @@ func (k *GroupKeeper) BeginWrite() (GroupWrite, error) {
 	return GroupWrite{keeper: k, term: o}, nil
 }
 
-func (k *GroupKeeper) hasLease(o *writerTerm) bool { return int64(k.now()) < o.until.Load() }
+func (k *GroupKeeper) hasLease(o *writerTerm) bool { return int64(k.now()) < o.leaseExpiry.Load() }
 
 // GroupWrite is a write in progress.
 type GroupWrite struct {
@@ -180,7 +180,7 @@ func (w GroupWrite) Epoch() uint64 { return w.term.epoch }
 // End returns metasrv.ErrOutcomeUnknown if the epoch or the lease has ended. Another node may then
 // be the writer. The write must not be acknowledged, but it may survive.
 func (w GroupWrite) End(stored []uint64) error {
-	for _, node := range w.keeper.neededFollowers() {
+	for _, node := range w.keeper.cachedInSync() {
 		if !slices.Contains(stored, node) {
 			return metasrv.ErrNodeNotInSync.With("node %d is in sync, but has not stored the write", node)
 		}
@@ -191,35 +191,35 @@ func (w GroupWrite) End(stored []uint64) error {
 	return metasrv.ErrOutcomeUnknown.With("the lease of the group's writer in epoch %d ended before the write was complete", w.term.epoch)
 }
 
-// groupTicket records the number and send time of a heartbeat. The group writer's lease is measured
-// from that time.
-type groupTicket struct {
+// groupLeaseRequest records the number and send time of a heartbeat. The group writer's lease is
+// measured from that time.
+type groupLeaseRequest struct {
 	number uint64
 	sentAt time.Duration
 }
 
-// report adds the state of the node's group to a request that is about to be sent.
-func (k *GroupKeeper) report(request *metasrvpb.HeartbeatRequest) groupTicket {
+// fillRequest adds the state of the node's group to a request that is about to be sent.
+func (k *GroupKeeper) fillRequest(request *metasrvpb.HeartbeatRequest) groupLeaseRequest {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.number++
-	k.self = request.GetPeer().GetId()
-	said := request.GetGroup()
-	said.Epoch, said.Version = k.status.GetEpoch(), k.status.GetVersion()
+	k.requestCount++
+	k.nodeID = request.GetPeer().GetId()
+	groupReport := request.GetGroup()
+	groupReport.Epoch, groupReport.Version = k.status.GetEpoch(), k.status.GetVersion()
 	o := k.term.Load()
 	request.IsLeader = o != nil
 	if o != nil {
-		said.Epoch = o.epoch
-		if o.since == 0 {
-			o.since = k.number
+		groupReport.Epoch = o.epoch
+		if o.firstRequest == 0 {
+			o.firstRequest = k.requestCount
 		}
-		k.requestedSets[k.number] = inSyncOf(request.GetReplicaStats())
-		k.updateNeeded()
+		k.requestedSets[k.requestCount] = inSyncNodeIDs(request.GetReplicaStats())
+		k.updateInSyncCache()
 	}
-	return groupTicket{number: k.number, sentAt: k.now()}
+	return groupLeaseRequest{number: k.requestCount, sentAt: k.now()}
 }
 
-func inSyncOf(followers []*metasrvpb.ReplicaStat) []uint64 {
+func inSyncNodeIDs(followers []*metasrvpb.ReplicaStat) []uint64 {
 	var nodes []uint64
 	for _, f := range followers {
 		if f.GetInSync() && !f.GetIsLearner() {
@@ -232,7 +232,7 @@ func inSyncOf(followers []*metasrvpb.ReplicaStat) []uint64 {
 // handleResponse applies the group status from the response to heartbeat t. It also clears the
 // pending in-sync set requests up to t. changed reports whether the status has changed. leased
 // reports whether the response's lease was applied.
-func (k *GroupKeeper) handleResponse(t groupTicket, status *metasrvpb.GroupStatus) (news, leased bool) {
+func (k *GroupKeeper) handleResponse(t groupLeaseRequest, status *metasrvpb.GroupStatus) (changed, leased bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for number := range k.requestedSets {
@@ -242,35 +242,35 @@ func (k *GroupKeeper) handleResponse(t groupTicket, status *metasrvpb.GroupStatu
 	}
 	known := k.status
 	// Compare the addresses too, because an address change doesn't bump the group's version.
-	moved := known.GetVersion() == status.GetVersion() && t.number >= k.statusRequest && !slices.EqualFunc(known.GetMembers(), status.GetMembers(),
+	moved := known.GetVersion() == status.GetVersion() && t.number >= k.lastStatusRequest && !slices.EqualFunc(known.GetMembers(), status.GetMembers(),
 		func(a, b *metasrvpb.GroupMember) bool { return a.GetPeer().GetAddr() == b.GetPeer().GetAddr() })
-	k.statusRequest = max(k.statusRequest, t.number)
+	k.lastStatusRequest = max(k.lastStatusRequest, t.number)
 	if known == nil || known.GetVersion() < status.GetVersion() || moved {
-		k.status, news = proto.CloneOf(status), true
+		k.status, changed = proto.CloneOf(status), true
 		k.status.LeaseMs = 0
 	}
-	k.updateNeeded()
+	k.updateInSyncCache()
 	o := k.term.Load()
 	if o != nil && !k.isElected(o.epoch) {
-		k.stop()
+		k.stopLocked()
 		o = nil
 	}
-	return news, o != nil && status.GetEpoch() == o.epoch && k.applyLease(o, t, clampedDuration(status.GetLeaseMs()))
+	return changed, o != nil && status.GetEpoch() == o.epoch && k.applyLease(o, t, clampedDuration(status.GetLeaseMs()))
 }
 
 // applyLease applies the lease granted for heartbeat t. It replaces the previous lease, even if
 // that shortens it. It returns false if lease is 0, or if a later heartbeat's lease is already
 // applied. The caller holds k.mu.
-func (k *GroupKeeper) applyLease(o *writerTerm, t groupTicket, lease time.Duration) bool {
-	if lease == 0 || t.number < k.leased {
+func (k *GroupKeeper) applyLease(o *writerTerm, t groupLeaseRequest, lease time.Duration) bool {
+	if lease == 0 || t.number < k.leasedRequest {
 		return false
 	}
-	k.leased = t.number
+	k.leasedRequest = t.number
 	until := int64(t.sentAt + lease)
-	if o.since == 0 || o.since > t.number {
-		until = min(until, o.until.Load()) // don't extend: the heartbeat predates this term
+	if o.firstRequest == 0 || o.firstRequest > t.number {
+		until = min(until, o.leaseExpiry.Load()) // don't extend: the heartbeat predates this term
 	}
-	o.until.Store(until)
+	o.leaseExpiry.Store(until)
 	return true
 }
 

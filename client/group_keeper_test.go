@@ -22,15 +22,15 @@ func newGroupKeeperAt() *groupKeeperAt {
 }
 
 // ask sends a heartbeat that reports the given followers as in sync.
-func (k *groupKeeperAt) ask(inSync ...uint64) (groupTicket, *metasrvpb.HeartbeatRequest) {
+func (k *groupKeeperAt) ask(inSync ...uint64) (groupLeaseRequest, *metasrvpb.HeartbeatRequest) {
 	request := &metasrvpb.HeartbeatRequest{Peer: &metasrvpb.Peer{Id: 1}, Group: &metasrvpb.GroupReport{}}
 	for _, id := range inSync {
 		request.ReplicaStats = append(request.ReplicaStats, &metasrvpb.ReplicaStat{Peer: &metasrvpb.Peer{Id: id}, InSync: true})
 	}
-	return k.report(request), request
+	return k.fillRequest(request), request
 }
 
-// writtenBy returns the status of a group with the nodes 1, 2 and 3. inSync has the nodes that are
+// writtenBy returns the status of a group with the nodes 1, 2 and 3. pendingInSync has the nodes that are
 // in sync.
 func writtenBy(writer, epoch, version uint64, granted time.Duration, inSync ...uint64) *metasrvpb.GroupStatus {
 	status := &metasrvpb.GroupStatus{
@@ -129,7 +129,7 @@ func TestGroupKeeperTakesAShorterLease(t *testing.T) {
 	k.want(t, nil, 2)
 	late, _ := k.ask()
 	for _, response := range []struct {
-		to     groupTicket
+		to     groupLeaseRequest
 		length time.Duration
 		taken  bool
 	}{{late, 0, false}, {late, lease, true}, {early, time.Hour, false}} {
@@ -156,7 +156,7 @@ func TestGroupKeeperStops(t *testing.T) {
 				t.Fatal(err)
 			}
 			beat, _ := k.ask(2)
-			if news, _ := k.handleResponse(beat, status); !news {
+			if changed, _ := k.handleResponse(beat, status); !changed {
 				t.Error("that is news")
 			}
 			wantIs(t, w.End([]uint64{2}), metasrv.ErrOutcomeUnknown)
@@ -221,9 +221,9 @@ func TestGroupKeeperLearnsNewAddresses(t *testing.T) {
 	beat, _ := k.ask(2)
 	moved := writtenBy(1, 1, 4, lease, 2)
 	moved.Members[2].Peer.Addr = "new:4001"
-	news, _ := k.handleResponse(beat, moved)
+	changed, _ := k.handleResponse(beat, moved)
 	again, _ := k.handleResponse(late, writtenBy(1, 1, 4, lease, 2))
-	if !news || again || k.status.GetMembers()[2].GetPeer().GetAddr() != "new:4001" {
+	if !changed || again || k.status.GetMembers()[2].GetPeer().GetAddr() != "new:4001" {
 		t.Errorf("the status is %v", k.status)
 	}
 }

@@ -11,7 +11,7 @@ import (
 // ClusterID returns the cluster that the node belongs to. This is HeartbeatConfig.ClusterID or, if
 // that is 0, the first cluster that responded. ClusterID returns 0 before the first response.
 // HeartbeatConfig.OnRegistered may call it.
-func (t *HeartbeatTask) ClusterID() uint64 { return cmp.Or(t.cfg.ClusterID, t.cluster.Load()) }
+func (t *HeartbeatTask) ClusterID() uint64 { return cmp.Or(t.cfg.ClusterID, t.learnedClusterID.Load()) }
 
 // checkCluster returns metasrv.ErrClusterMismatch if the cluster id from member's response differs
 // from the node's. An id of 0 is accepted. If the node has no cluster id yet, it adopts the
@@ -20,20 +20,20 @@ func (t *HeartbeatTask) checkCluster(member string, responded uint64) (learned b
 	if responded == 0 {
 		return false, nil
 	}
-	learned = t.cfg.ClusterID == 0 && t.cluster.CompareAndSwap(0, responded)
+	learned = t.cfg.ClusterID == 0 && t.learnedClusterID.CompareAndSwap(0, responded)
 	if own := t.ClusterID(); own != responded {
 		return false, errOtherCluster(member, responded, own)
 	}
 	return learned, nil
 }
 
-// explainMismatch queries member's cluster id after member has rejected a heartbeat with the error
-// refusal. It returns an otherClusterError if the id differs from the node's or is unavailable.
-// Otherwise it returns refusal.
-func (t *HeartbeatTask) explainMismatch(ctx context.Context, member string, refusal error) error {
+// diagnoseClusterMismatch queries member's cluster id after member has rejected a heartbeat with
+// the error refusal. It returns an otherClusterError if the id differs from the node's or is
+// unavailable. Otherwise it returns refusal.
+func (t *HeartbeatTask) diagnoseClusterMismatch(ctx context.Context, member string, refusal error) error {
 	ctx, cancel := context.WithTimeout(ctx, t.client.cfg.AttemptTimeout)
 	defer cancel()
-	cc, release, err := t.client.conns.use(member)
+	cc, release, err := t.client.conns.acquire(member)
 	if err != nil {
 		return refusal
 	}

@@ -13,9 +13,9 @@ import (
 // lists every replica.
 const fullReportPeriod = 60
 
-// maxDigestOnly limits how many initial heartbeats of a stream may send a digest in place of the
-// replica list.
-const maxDigestOnly = 10
+// maxDigestOnlyBeats limits how many initial heartbeats of a stream may send a digest in place of
+// the replica list.
+const maxDigestOnlyBeats = 10
 
 // ReplicaDigest returns an order-independent hash of stats. It covers only the fields that metasrv
 // checks before granting a lease.
@@ -31,37 +31,37 @@ type deltaEncoder struct {
 	slab []sentReplica
 	// round counts the encoded reports. beats counts the heartbeats since the last full report. The
 	// next full report is due when beats reaches fullPeriod.
-	round        uint64
-	beats, every int
-	// digestOnly counts the heartbeats sent with a digest but no replica list.
-	digestOnly int
+	round             uint64
+	beats, fullPeriod int
+	// digestOnlyBeats counts the heartbeats sent with a digest but no replica list.
+	digestOnlyBeats int
 }
 
 // fillDigestOnly sets only the digest of stats in request. It returns false if the request needs
 // the replica list, which is always the case after a stream's first heartbeats. Digests let a new
 // metasrv leader verify that nothing has changed, and fetch the full reports gradually.
 func (d *deltaEncoder) fillDigestOnly(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat) bool {
-	if d.sent != nil || len(stats) == 0 || d.digestOnly == maxDigestOnly {
+	if d.sent != nil || len(stats) == 0 || d.digestOnlyBeats == maxDigestOnlyBeats {
 		return false
 	}
-	d.digestOnly++
+	d.digestOnlyBeats++
 	sum := digest.Of(stats)
 	request.Digest = &sum
 	return true
 }
 
-// fill adds stats to request: all replicas for a full report, otherwise only the changed ones. The
-// usage counters come from total, not from stats. A replica with non-zero counters always counts as
-// changed.
-func (d *deltaEncoder) fill(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat, total counts, full bool) {
-	if full || d.beats >= d.every {
-		d.every = fullReportPeriod
+// fillReplicas adds stats to request: all replicas for a full report, otherwise only the changed
+// ones. The usage counters come from total, not from stats. A replica with non-zero counters always
+// counts as changed.
+func (d *deltaEncoder) fillReplicas(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat, total usageCounts, full bool) {
+	if full || d.beats >= d.fullPeriod {
+		d.fullPeriod = fullReportPeriod
 		if d.sent == nil {
 			// Jitter the first period, so that nodes that connect together don't keep sending their
 			// full reports at the same time.
-			d.every -= rand.N(fullReportPeriod / 2)
+			d.fullPeriod -= rand.N(fullReportPeriod / 2)
 		}
-		d.begin(len(stats))
+		d.reset(len(stats))
 		full = true
 		request.RegionStats = make([]*metasrvpb.RegionStat, 0, len(stats))
 	}
@@ -69,30 +69,30 @@ func (d *deltaEncoder) fill(request *metasrvpb.HeartbeatRequest, stats []*metasr
 	d.round++
 	sum := uint64(0)
 	for i, s := range stats {
-		known, before := d.recordAt(i, keyOf(s))
+		known, before := d.recordAt(i, replicaKeyOf(s))
 		var units capacityUnits
 		if len(total.regions) > 0 {
-			units = total.regions[keyOf(s)]
+			units = total.regions[replicaKeyOf(s)]
 		}
 		known.round = d.round
-		if full || !before || units != (capacityUnits{}) || !known.unchanged(s) {
+		if full || !before || units != (capacityUnits{}) || !known.isUnchanged(s) {
 			known.update(s, units)
 			stat := proto.CloneOf(s)
 			stat.Rcus, stat.Wcus, stat.Ccus = units.rcus, units.wcus, units.ccus
 			stat.Queries += units.queries
 			request.RegionStats = append(request.RegionStats, stat)
 		}
-		sum += known.sum
+		sum += known.hash
 	}
 	d.listed = d.listed[:len(stats)]
 	request.FullReport, request.Digest = full, &sum
 	if len(d.sent) > len(stats) {
-		d.remove(request)
+		d.fillRemovedReplicas(request)
 	}
 }
 
-// begin resets the encoder for a full report with the given number of replicas.
-func (d *deltaEncoder) begin(replicas int) {
+// reset resets the encoder for a full report with the given number of replicas.
+func (d *deltaEncoder) reset(replicas int) {
 	d.sent, d.listed, d.beats = make(map[replicaKey]*sentReplica, replicas), make([]*sentReplica, 0, replicas), 0
 	d.slab = make([]sentReplica, replicas)
 }
@@ -117,9 +117,9 @@ func (d *deltaEncoder) recordAt(i int, key replicaKey) (known *sentReplica, befo
 	return known, before
 }
 
-// remove adds the replicas that have disappeared since the previous report to
+// fillRemovedReplicas adds the replicas that have disappeared since the previous report to
 // request.RemovedReplicas.
-func (d *deltaEncoder) remove(request *metasrvpb.HeartbeatRequest) {
+func (d *deltaEncoder) fillRemovedReplicas(request *metasrvpb.HeartbeatRequest) {
 	for key, known := range d.sent {
 		if known.round != d.round {
 			request.RemovedReplicas = append(request.RemovedReplicas, &metasrvpb.ReplicaRef{RegionId: key.region, ReplicaId: key.replica})

@@ -27,7 +27,7 @@ func TestDeltas(t *testing.T) {
 			list := drawStats(t)
 			request := &metasrvpb.HeartbeatRequest{}
 			full := beat == 0 || rapid.IntRange(0, 20).Draw(t, "full") == 0
-			d.fill(request, list, countsOf(HeartbeatReport{RegionStats: list}), full)
+			d.fillReplicas(request, list, usageCountsOf(HeartbeatReport{RegionStats: list}), full)
 			if full && !request.GetFullReport() {
 				t.Fatal("a full report was asked for")
 			}
@@ -35,7 +35,7 @@ func TestDeltas(t *testing.T) {
 				clear(had)
 			}
 			for _, s := range request.GetRegionStats() {
-				had[keyOf(s)] = s
+				had[replicaKeyOf(s)] = s
 			}
 			for _, r := range request.GetRemovedReplicas() {
 				delete(had, replicaKey{r.GetRegionId(), r.GetReplicaId()})
@@ -44,8 +44,8 @@ func TestDeltas(t *testing.T) {
 				t.Fatalf("%d replicas are known of %d", len(had), len(list))
 			}
 			for _, s := range list {
-				if !proto.Equal(had[keyOf(s)], s) {
-					t.Fatalf("known is %v, the node has %v", had[keyOf(s)], s)
+				if !proto.Equal(had[replicaKeyOf(s)], s) {
+					t.Fatalf("known is %v, the node has %v", had[replicaKeyOf(s)], s)
 				}
 			}
 		}
@@ -102,15 +102,15 @@ func TestSameSeesEveryField(t *testing.T) {
 		default:
 			m.Set(field, protoreflect.ValueOfUint64(1))
 		}
-		if sent(&metasrvpb.RegionStat{}).unchanged(changed) || sent(changed).unchanged(&metasrvpb.RegionStat{}) {
+		if sent(&metasrvpb.RegionStat{}).isUnchanged(changed) || sent(changed).isUnchanged(&metasrvpb.RegionStat{}) {
 			t.Errorf("a change of %s is not reported", field.Name())
 		}
-		if !sent(changed).unchanged(proto.CloneOf(changed)) {
+		if !sent(changed).isUnchanged(proto.CloneOf(changed)) {
 			t.Errorf("with %s set, a replica that doesn't change is reported again", field.Name())
 		}
 	}
 	for _, counted := range []*metasrvpb.RegionStat{{Wcus: 1}, {Rcus: 1}, {Ccus: 1}} {
-		if sent(counted).unchanged(&metasrvpb.RegionStat{}) {
+		if sent(counted).isUnchanged(&metasrvpb.RegionStat{}) {
 			t.Errorf("that there is nothing more after %v is not reported", counted)
 		}
 	}
@@ -186,7 +186,7 @@ func TestTaskReportsChangesOnly(t *testing.T) {
 		// A member that never asks for a full report gets one too.
 		eventually(t, "a full report", func() bool { return full() == 2 })
 		for i, b := range f.all()[n : len(f.all())-1] {
-			if b.GetFullReport() && i != maxDigestOnly {
+			if b.GetFullReport() && i != maxDigestOnlyBeats {
 				t.Errorf("beat %d of the stream is a full report", i+1)
 			}
 		}
@@ -240,7 +240,7 @@ func BenchmarkDeltas(b *testing.B) {
 			for _, s := range list {
 				k.Lead(metasrv.RegionID(s.RegionId), metasrv.ReplicaID(s.ReplicaId), s.LeaderEpoch)
 			}
-			d.fill(&metasrvpb.HeartbeatRequest{}, list, counts{}, true)
+			d.fillReplicas(&metasrvpb.HeartbeatRequest{}, list, usageCounts{}, true)
 			b.ReportAllocs()
 			for b.Loop() {
 				for i := range changed {
@@ -248,8 +248,8 @@ func BenchmarkDeltas(b *testing.B) {
 				}
 				d.beats = 0
 				request := &metasrvpb.HeartbeatRequest{}
-				d.fill(request, list, countsOf(HeartbeatReport{RegionStats: list}), false)
-				k.applyLease(k.newTicket(list), time.Second, nil)
+				d.fillReplicas(request, list, usageCountsOf(HeartbeatReport{RegionStats: list}), false)
+				k.applyLease(k.newLeaseRequest(list), time.Second, nil)
 			}
 		})
 	}

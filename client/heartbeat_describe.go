@@ -35,8 +35,9 @@ func (s *heartbeatStream) handleDescribe(response *metasrvpb.HeartbeatResponse) 
 	}
 }
 
-// describe adds to request the table descriptions that metasrv has asked for after a restore.
-func (s *heartbeatStream) describe(ctx context.Context, request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat) {
+// addTableDescriptions adds to request the table descriptions that metasrv has asked for after a
+// restore.
+func (s *heartbeatStream) addTableDescriptions(ctx context.Context, request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat) {
 	questions := s.toDescribe.Swap(nil)
 	if questions == nil {
 		return
@@ -71,46 +72,46 @@ func (t *HeartbeatTask) describeTable(ctx context.Context, q *metasrvpb.Describe
 		}
 		if stored.Config != nil {
 			replica := &metasrvpb.ReplicaDescription{ReplicaId: stat.GetReplicaId(), Config: stored.Config}
-			replica.RequestedReplicaIds, replica.InSyncFinal = t.cfg.Keeper.requestedAfter(region, stored.Config)
+			replica.RequestedReplicaIds, replica.InSyncFinal = t.cfg.Keeper.inSyncRequestedSince(region, stored.Config)
 			table.Replicas = append(table.Replicas, replica)
 		}
 	}
 	return table
 }
 
-// recordInSyncRequest remembers the replicas in a requested in-sync set, for requestedAfter. k may
-// be nil.
+// recordInSyncRequest remembers the replicas in a requested in-sync set, for inSyncRequestedSince.
+// k may be nil.
 func (k *RegionKeeper) recordInSyncRequest(change *metasrvpb.InSyncChange) {
 	if k == nil {
 		return
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if l := k.leadership(metasrv.RegionID(change.GetRegionId())); l != nil {
-		if l.requested == nil {
-			l.requested = map[uint64]uint64{}
+	if l := k.leadershipOf(metasrv.RegionID(change.GetRegionId())); l != nil {
+		if l.inSyncRequested == nil {
+			l.inSyncRequested = map[uint64]uint64{}
 		}
 		for _, id := range change.GetInSyncReplicaIds() {
-			l.requested[id] = max(l.requested[id], change.GetConfVersion())
+			l.inSyncRequested[id] = max(l.inSyncRequested[id], change.GetConfVersion())
 		}
 	}
 }
 
-// requestedAfter returns the replicas that may have joined region's in-sync set since config. known
-// is false unless this node leads the region in config's epoch and has been granted a lease. Only
-// the region leader adds replicas, and the lease proves that it has seen the changes requested by
-// earlier processes. k may be nil.
-func (k *RegionKeeper) requestedAfter(region metasrv.RegionID, config *metasrvpb.RegionConfig) (ids []uint64, known bool) {
+// inSyncRequestedSince returns the replicas that may have joined region's in-sync set since config.
+// known is false unless this node leads the region in config's epoch and has been granted a lease.
+// Only the region leader adds replicas, and the lease proves that it has seen the changes requested
+// by earlier processes. k may be nil.
+func (k *RegionKeeper) inSyncRequestedSince(region metasrv.RegionID, config *metasrvpb.RegionConfig) (ids []uint64, known bool) {
 	if k == nil {
 		return nil, false
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	l := k.leadership(region)
-	if l == nil || l.epoch != config.GetLeaderEpoch() || l.until.Load() == 0 {
+	l := k.leadershipOf(region)
+	if l == nil || l.epoch != config.GetLeaderEpoch() || l.leaseExpiry.Load() == 0 {
 		return nil, false
 	}
-	for id, version := range l.requested {
+	for id, version := range l.inSyncRequested {
 		if version >= config.GetConfVersion() {
 			ids = append(ids, id)
 		}

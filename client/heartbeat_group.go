@@ -6,21 +6,21 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// reportGroup adds the node's group state to request, and records the current time as the start of
-// any lease granted in response.
-func (s *heartbeatStream) reportGroup(request *metasrvpb.HeartbeatRequest, report HeartbeatReport) {
+// addGroupReport adds the node's group state to request, and records the current time as the start
+// of any lease granted in response.
+func (s *heartbeatStream) addGroupReport(request *metasrvpb.HeartbeatRequest, report HeartbeatReport) {
 	keeper := s.task.cfg.GroupKeeper
 	if keeper == nil {
 		return
 	}
 	request.Group = &metasrvpb.GroupReport{LogEpoch: report.LogEpoch, LogSequence: report.LogSequence}
-	t := keeper.report(request)
-	s.ticketsMu.Lock()
-	defer s.ticketsMu.Unlock()
-	if s.groupTickets == nil {
-		s.groupTickets = make(map[uint64]groupTicket)
+	t := keeper.fillRequest(request)
+	s.leaseRequestsMu.Lock()
+	defer s.leaseRequestsMu.Unlock()
+	if s.groupLeaseRequests == nil {
+		s.groupLeaseRequests = make(map[uint64]groupLeaseRequest)
 	}
-	s.groupTickets[request.GetSequence()] = t
+	s.groupLeaseRequests[request.GetSequence()] = t
 }
 
 // handleGroup processes the group status in a response.
@@ -29,24 +29,24 @@ func (s *heartbeatStream) handleGroup(response *metasrvpb.HeartbeatResponse) {
 	if keeper == nil || response.GetGroup() == nil {
 		return
 	}
-	s.ticketsMu.Lock()
-	t, ok := s.groupTickets[response.GetSequence()]
-	for sequence := range s.groupTickets {
+	s.leaseRequestsMu.Lock()
+	t, ok := s.groupLeaseRequests[response.GetSequence()]
+	for sequence := range s.groupLeaseRequests {
 		// Drop older entries, because responses arrive in request order. Keep the current entry,
 		// because a request may get several responses.
 		if sequence < response.GetSequence() {
-			delete(s.groupTickets, sequence)
+			delete(s.groupLeaseRequests, sequence)
 		}
 	}
-	s.ticketsMu.Unlock()
+	s.leaseRequestsMu.Unlock()
 	if !ok {
 		return
 	}
-	news, leased := keeper.handleResponse(t, response.GetGroup())
+	changed, leased := keeper.handleResponse(t, response.GetGroup())
 	if leased {
-		s.leased.Store(response.GetSequence())
+		s.leaseSequence.Store(response.GetSequence())
 	}
-	if news {
+	if changed {
 		select {
 		case s.task.groupChanged <- struct{}{}:
 		default:

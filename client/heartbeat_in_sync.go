@@ -13,10 +13,10 @@ import (
 func (t *HeartbeatTask) ChangeInSync(change *metasrvpb.InSyncChange) {
 	t.cfg.Keeper.recordInSyncRequest(change)
 	t.mu.Lock()
-	if t.inSync == nil {
-		t.inSync = make(map[replicaKey]*inSyncRequest)
+	if t.pendingInSync == nil {
+		t.pendingInSync = make(map[replicaKey]*inSyncRequest)
 	}
-	t.inSync[replicaKey{change.GetRegionId(), change.GetReplicaId()}] = &inSyncRequest{change: change}
+	t.pendingInSync[replicaKey{change.GetRegionId(), change.GetReplicaId()}] = &inSyncRequest{change: change}
 	t.mu.Unlock()
 	t.Beat()
 }
@@ -33,7 +33,7 @@ type inSyncRequest struct {
 // addInSyncChanges adds to request the pending in-sync set changes not yet sent on s. The caller
 // holds t.mu.
 func (t *HeartbeatTask) addInSyncChanges(s *heartbeatStream, request *metasrvpb.HeartbeatRequest) {
-	for _, r := range t.inSync {
+	for _, r := range t.pendingInSync {
 		if r.stream != s {
 			r.stream, r.sequence = s, request.GetSequence()
 			request.InSyncChanges = append(request.InSyncChanges, r.change)
@@ -48,12 +48,12 @@ func (t *HeartbeatTask) handleInSyncResults(s *heartbeatStream, response *metasr
 	t.mu.Lock()
 	for _, result := range response.GetInSyncResults() {
 		key := replicaKey{result.GetRegionId(), result.GetReplicaId()}
-		if r := t.inSync[key]; r != nil && r.stream == s && r.sequence == response.GetSequence() {
-			delete(t.inSync, key)
+		if r := t.pendingInSync[key]; r != nil && r.stream == s && r.sequence == response.GetSequence() {
+			delete(t.pendingInSync, key)
 			results = append(results, result)
 		}
 	}
-	for _, r := range t.inSync {
+	for _, r := range t.pendingInSync {
 		if r.stream == s && r.sequence == response.GetSequence() {
 			r.stream = nil
 		}

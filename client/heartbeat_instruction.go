@@ -10,17 +10,17 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxInstructions is the instruction queue's capacity per worker. Dropping the excess is safe,
-// because metasrv resends instructions.
-const maxInstructions = 1024
+// maxQueuedInstructions is the instruction queue's capacity per worker. Dropping the excess is
+// safe, because metasrv resends instructions.
+const maxQueuedInstructions = 1024
 
 // instructionWorker executes metasrv's instructions. Instructions for the same region run
 // sequentially, in arrival order.
 type instructionWorker struct {
 	task *HeartbeatTask
-	// ready queues the ids of regions whose next instruction can start. It is sized so that sends
-	// never block.
-	ready chan uint64
+	// readyRegions queues the ids of regions whose next instruction can start. It is sized so that
+	// sends never block.
+	readyRegions chan uint64
 
 	mu sync.Mutex
 	// pending holds the serialized form of each queued or running instruction, for deduplication.
@@ -40,7 +40,7 @@ type queuedInstruction struct {
 
 func newInstructionWorker(t *HeartbeatTask) *instructionWorker {
 	return &instructionWorker{
-		task: t, ready: make(chan uint64, maxInstructions*t.workers()),
+		task: t, readyRegions: make(chan uint64, maxQueuedInstructions*t.workerCount()),
 		pending: map[string]struct{}{}, waiting: map[uint64][]queuedInstruction{},
 	}
 }
@@ -62,14 +62,14 @@ func (w *instructionWorker) enqueue(payload []byte) {
 	if demote := instruction.GetDemoteRegion(); demote != nil && w.task.cfg.Keeper != nil {
 		w.task.cfg.Keeper.demote(demote)
 	}
-	if len(w.pending) == cap(w.ready) {
+	if len(w.pending) == cap(w.readyRegions) {
 		return
 	}
 	region, _ := instructionTarget(instruction)
 	before, busy := w.waiting[region]
 	w.pending[key], w.waiting[region] = struct{}{}, append(before, queuedInstruction{key, instruction})
 	if !busy {
-		w.ready <- region
+		w.readyRegions <- region
 	}
 }
 
@@ -79,20 +79,20 @@ func (w *instructionWorker) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case region := <-w.ready:
+		case region := <-w.readyRegions:
 			if ctx.Err() != nil {
 				return
 			}
-			o := w.take(region)
+			o := w.dequeue(region)
 			w.execute(ctx, o.instruction)
-			w.done(region, o)
+			w.finish(region, o)
 		}
 	}
 }
 
-// take dequeues region's next instruction. The caller has exclusive use of the region until it
+// dequeue dequeues region's next instruction. The caller has exclusive use of the region until it
 // calls finish.
-func (w *instructionWorker) take(region uint64) queuedInstruction {
+func (w *instructionWorker) dequeue(region uint64) queuedInstruction {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	first := w.waiting[region][0]
@@ -100,9 +100,9 @@ func (w *instructionWorker) take(region uint64) queuedInstruction {
 	return first
 }
 
-// done marks an instruction as finished. If region has more instructions, it goes to the back of
+// finish marks an instruction as finished. If region has more instructions, it goes to the back of
 // the ready queue.
-func (w *instructionWorker) done(region uint64, o queuedInstruction) {
+func (w *instructionWorker) finish(region uint64, o queuedInstruction) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.pending, o.key)
@@ -110,7 +110,7 @@ func (w *instructionWorker) done(region uint64, o queuedInstruction) {
 		delete(w.waiting, region)
 		return
 	}
-	w.ready <- region
+	w.readyRegions <- region
 }
 
 // execute runs one instruction and arranges for a heartbeat to report the result.
@@ -127,7 +127,7 @@ func (w *instructionWorker) execute(ctx context.Context, instruction *metasrvpb.
 	if ctx.Err() != nil {
 		return
 	}
-	if w.failures.isNew(replica, err.Error(), time.Now()) {
+	if w.failures.shouldLog(replica, err.Error(), time.Now()) {
 		t.logger.Warn("an instruction has failed", "region_id", region, "replica_id", replica, "error", err)
 	}
 	t.mu.Lock()

@@ -59,7 +59,7 @@ func TestInstructionsKeepAllWorkersBusy(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				var running sync.WaitGroup
 				began := time.Now()
-				for range task.workers() {
+				for range task.workerCount() {
 					running.Go(func() { w.run(ctx) })
 				}
 				executed.Wait()

@@ -6,18 +6,18 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// addTicket records the send time and the replicas of an outgoing heartbeat. A lease granted in
-// response is measured from this time.
-func (s *heartbeatStream) addTicket(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat) {
+// recordLeaseRequest records the send time and the replicas of an outgoing heartbeat. A lease
+// granted in response is measured from this time.
+func (s *heartbeatStream) recordLeaseRequest(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat) {
 	keeper := s.task.cfg.Keeper
 	if keeper == nil {
 		return
 	}
-	t := keeper.newTicket(stats)
+	t := keeper.newLeaseRequest(stats)
 	t.sequence, t.digest = request.GetSequence(), request.GetDigest()
-	s.ticketsMu.Lock()
-	defer s.ticketsMu.Unlock()
-	s.tickets = append(s.tickets, t)
+	s.leaseRequestsMu.Lock()
+	defer s.leaseRequestsMu.Unlock()
+	s.leaseRequests = append(s.leaseRequests, t)
 }
 
 // handleLease applies the lease in response to the heartbeat with the same sequence number. It
@@ -27,12 +27,12 @@ func (s *heartbeatStream) handleLease(response *metasrvpb.HeartbeatResponse) {
 	if keeper == nil {
 		return
 	}
-	t, ok := s.ticket(response.GetSequence())
+	t, ok := s.findLeaseRequest(response.GetSequence())
 	if !ok || response.GetLeaseMs() == 0 || response.Digest == nil || response.GetDigest() != t.digest {
 		return
 	}
 	if keeper.applyLease(t, clampedDuration(response.GetLeaseMs()), response.GetUngranted()) {
-		s.leased.Store(t.sequence)
+		s.leaseSequence.Store(t.sequence)
 	}
 }
 
@@ -41,17 +41,17 @@ func clampedDuration(ms uint64) time.Duration {
 	return time.Duration(min(ms, uint64(time.Hour/time.Millisecond))) * time.Millisecond
 }
 
-// ticket returns the lease request with the given sequence number. It discards older entries,
-// because responses arrive in order. It keeps the returned entry, because a request may get several
-// responses.
-func (s *heartbeatStream) ticket(sequence uint64) (ticket, bool) {
-	s.ticketsMu.Lock()
-	defer s.ticketsMu.Unlock()
-	for len(s.tickets) > 0 && s.tickets[0].sequence < sequence {
-		s.tickets = s.tickets[1:]
+// findLeaseRequest returns the lease request with the given sequence number. It discards older
+// entries, because responses arrive in order. It keeps the returned entry, because a request may
+// get several responses.
+func (s *heartbeatStream) findLeaseRequest(sequence uint64) (leaseRequest, bool) {
+	s.leaseRequestsMu.Lock()
+	defer s.leaseRequestsMu.Unlock()
+	for len(s.leaseRequests) > 0 && s.leaseRequests[0].sequence < sequence {
+		s.leaseRequests = s.leaseRequests[1:]
 	}
-	if len(s.tickets) == 0 || s.tickets[0].sequence != sequence {
-		return ticket{}, false
+	if len(s.leaseRequests) == 0 || s.leaseRequests[0].sequence != sequence {
+		return leaseRequest{}, false
 	}
-	return s.tickets[0], true
+	return s.leaseRequests[0], true
 }

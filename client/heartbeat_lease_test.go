@@ -72,11 +72,11 @@ func TestTaskSaysWhichLeaseItHolds(t *testing.T) {
 		eventually(t, "another stream", func() bool { return streams() > before })
 		f.set(func() { f.end = nil })
 		for i, b := range f.await(t, count+3) {
-			switch said := b.GetLeaseSequence(); {
-			case (i < 3 || i >= count) && said != 0:
-				t.Errorf("beat %d says that it holds a lease for request %d, and was granted none on its stream", i, said)
-			case said >= b.GetSequence():
-				t.Errorf("request %d holds a lease for request %d", b.GetSequence(), said)
+			switch groupReport := b.GetLeaseSequence(); {
+			case (i < 3 || i >= count) && groupReport != 0:
+				t.Errorf("beat %d says that it holds a lease for request %d, and was granted none on its stream", i, groupReport)
+			case groupReport >= b.GetSequence():
+				t.Errorf("request %d holds a lease for request %d", b.GetSequence(), groupReport)
 			}
 		}
 	})

@@ -16,9 +16,9 @@ func TestLedger(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		now := rapid.Uint64Range(1, 1<<40).Draw(t, "begin")
 		begin := now
-		var l ledger
+		var l reportLedger
 		l.reset(now)
-		var collected, reported counts
+		var collected, reported usageCounts
 		var onStream []*metasrvpb.HeartbeatRequest
 		confirmed := 0
 		end, sequence := begin, uint64(0)
@@ -31,8 +31,8 @@ func TestLedger(t *testing.T) {
 					t.Fatalf("interval [%d, %d) was delivered after one that ended at %d", i.GetStartTimestampMillis(), i.GetEndTimestampMillis(), end)
 				}
 				end = i.GetEndTimestampMillis()
-				reported.add(countsOf(HeartbeatReport{NodeStat: r.GetNodeStat(), RegionStats: r.GetRegionStats()}))
-				l.delivered(r.GetSequence())
+				reported.add(usageCountsOf(HeartbeatReport{NodeStat: r.GetNodeStat(), RegionStats: r.GetRegionStats()}))
+				l.recordDelivered(r.GetSequence())
 			}
 		}
 		beat := func() {
@@ -45,11 +45,11 @@ func TestLedger(t *testing.T) {
 				})
 			}
 			before := proto.CloneOf(report.RegionStats[0])
-			collected.add(countsOf(report))
+			collected.add(usageCountsOf(report))
 			sequence++
 			r := &metasrvpb.HeartbeatRequest{Sequence: sequence}
-			(&deltaEncoder{}).fill(r, report.RegionStats, l.report(r, report, now), true)
-			l.sent(r)
+			(&deltaEncoder{}).fillReplicas(r, report.RegionStats, l.fillNodeStat(r, report, now), true)
+			l.recordSent(r)
 			onStream = append(onStream, r)
 			if !proto.Equal(before, report.RegionStats[0]) {
 				t.Fatal("the collected report was changed")
@@ -62,7 +62,7 @@ func TestLedger(t *testing.T) {
 			}
 		}
 		breakStream := func() {
-			l.streamEnded()
+			l.requeueInFlight()
 			onStream, confirmed, sequence = nil, 0, 0
 		}
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
@@ -94,19 +94,19 @@ func TestLedger(t *testing.T) {
 }
 
 func TestLedgerKeepsReplies(t *testing.T) {
-	var l ledger
+	var l reportLedger
 	l.replies = []*metasrvpb.InstructionReply{{RegionId: 1}}
 	first := &metasrvpb.HeartbeatRequest{Sequence: 1}
-	l.sent(first)
+	l.recordSent(first)
 	l.replies = append(l.replies, &metasrvpb.InstructionReply{RegionId: 2})
-	l.streamEnded()
+	l.requeueInFlight()
 	second := &metasrvpb.HeartbeatRequest{Sequence: 1}
-	l.sent(second)
+	l.recordSent(second)
 	if len(first.InstructionReplies) != 1 || len(second.InstructionReplies) != 2 || second.InstructionReplies[0].RegionId != 1 {
 		t.Errorf("replies: %v, then %v", first.InstructionReplies, second.InstructionReplies)
 	}
-	l.delivered(1)
-	l.streamEnded()
+	l.recordDelivered(1)
+	l.requeueInFlight()
 	if len(l.replies) != 0 {
 		t.Errorf("delivered replies are sent again: %v", l.replies)
 	}

@@ -16,29 +16,29 @@ const outageLogInterval = 10 * time.Second
 // outageLog logs a heartbeat outage: when it starts, periodically while it lasts, and when it ends.
 // It is not safe for concurrent use.
 type outageLog struct {
-	logger  *slog.Logger
-	ongoing bool
-	logged  time.Time
-	// warned is when a cluster mismatch was last logged.
-	warned time.Time
+	logger   *slog.Logger
+	ongoing  bool
+	loggedAt time.Time
+	// mismatchLoggedAt is when a cluster mismatch was last logged.
+	mismatchLoggedAt time.Time
 }
 
-// failed logs, with rate limiting, that heartbeats to member have failed.
-func (o *outageLog) failed(member string, err error) {
+// logFailure logs, with rate limiting, that heartbeats to member have failed.
+func (o *outageLog) logFailure(member string, err error) {
 	now := time.Now()
 	// Rate-limit cluster mismatches separately, so that failures at other endpoints don't hide
 	// them.
-	if _, foreign := errors.AsType[*otherClusterError](err); foreign && now.Sub(o.warned) >= outageLogInterval {
-		o.warned = now
-	} else if o.ongoing && now.Sub(o.logged) < outageLogInterval {
+	if _, foreign := errors.AsType[*otherClusterError](err); foreign && now.Sub(o.mismatchLoggedAt) >= outageLogInterval {
+		o.mismatchLoggedAt = now
+	} else if o.ongoing && now.Sub(o.loggedAt) < outageLogInterval {
 		return
 	}
-	o.ongoing, o.logged = true, now
+	o.ongoing, o.loggedAt = true, now
 	o.logger.Warn("heartbeats don't reach metasrv", "member", member, "reason", shortMessage(err))
 }
 
-// recovered logs the end of the current outage, if there is one.
-func (o *outageLog) recovered(member string) {
+// logRecovery logs the end of the current outage, if there is one.
+func (o *outageLog) logRecovery(member string) {
 	if o.ongoing {
 		o.ongoing = false
 		o.logger.Info("heartbeats reach metasrv again", "member", member)

@@ -56,14 +56,14 @@ func TestOutageIsLoggedNowAndThen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lines logLines
 		o := outageLog{logger: lines.logger()}
-		o.recovered("a") // there was no outage
+		o.logRecovery("a") // there was no outage
 		for range 25 {
-			o.failed("a", errors.New("refused"))
+			o.logFailure("a", errors.New("refused"))
 			time.Sleep(time.Second)
 		}
-		o.recovered("b")
-		o.recovered("b")
-		o.failed("c", errors.New("gone"))
+		o.logRecovery("b")
+		o.logRecovery("b")
+		o.logFailure("c", errors.New("gone"))
 		down := `level=WARN msg="heartbeats don't reach metasrv" member=`
 		want := []string{
 			down + "a reason=refused", down + "a reason=refused", down + "a reason=refused",

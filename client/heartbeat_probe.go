@@ -13,29 +13,29 @@ import (
 // node its lease. The node therefore asks other members for the leader earlier, and switches if it
 // has changed. A leader that is merely slow keeps its nodes.
 
-// askOthersAfter is how long a stream may be silent before the node asks other members who leads.
-// The unit is half a heartbeat interval.
-const askOthersAfter = 3
+// leaderCheckHalfIntervals is how long a stream may be silent before the node asks other members
+// who leads. The unit is half a heartbeat interval.
+const leaderCheckHalfIntervals = 3
 
-// otherLeaderError is the cause for cancelling an unresponsive stream after a leader change.
-type otherLeaderError struct{ leader string }
+// leaderChangedError is the cause for cancelling an unresponsive stream after a leader change.
+type leaderChangedError struct{ leader string }
 
-func (e *otherLeaderError) Error() string {
+func (e *leaderChangedError) Error() string {
 	return "the member doesn't respond, and the metasrv leader is now " + e.leader
 }
 
 // recordResponse sets the time of the last response to now.
-func (s *heartbeatStream) recordResponse() { s.lastResponse.Store(int64(time.Since(s.task.began))) }
+func (s *heartbeatStream) recordResponse() { s.lastResponse.Store(int64(time.Since(s.task.startedAt))) }
 
-// silence returns the time since the last response.
-func (s *heartbeatStream) silence() time.Duration {
-	return time.Since(s.task.began) - time.Duration(s.lastResponse.Load())
+// sinceLastResponse returns the time since the last response.
+func (s *heartbeatStream) sinceLastResponse() time.Duration {
+	return time.Since(s.task.startedAt) - time.Duration(s.lastResponse.Load())
 }
 
-// checkSilence polls other members for the metasrv leader whenever the stream is unresponsive. It
-// cancels the stream if the leader has changed.
-func (s *heartbeatStream) checkSilence(ctx context.Context, end context.CancelCauseFunc) {
-	timer := time.NewTimer(s.task.currentInterval() * askOthersAfter / 2)
+// watchForLeaderChange polls other members for the metasrv leader whenever the stream is
+// unresponsive. It cancels the stream if the leader has changed.
+func (s *heartbeatStream) watchForLeaderChange(ctx context.Context, end context.CancelCauseFunc) {
+	timer := time.NewTimer(s.task.currentInterval() * leaderCheckHalfIntervals / 2)
 	defer timer.Stop()
 	for {
 		select {
@@ -44,13 +44,13 @@ func (s *heartbeatStream) checkSilence(ctx context.Context, end context.CancelCa
 		case <-timer.C:
 		}
 		half := s.task.currentInterval() / 2
-		if due := askOthersAfter*half - s.silence(); due > 0 {
+		if due := leaderCheckHalfIntervals*half - s.sinceLastResponse(); due > 0 {
 			timer.Reset(due)
 			continue
 		}
 		if leader := s.task.askForLeader(ctx, s.member, half); leader != "" && leader != s.member {
 			s.task.logger.Info("the member doesn't respond, and another one leads", "member", s.member, "leader", leader)
-			end(&otherLeaderError{leader})
+			end(&leaderChangedError{leader})
 			return
 		}
 		timer.Reset(half)
@@ -60,19 +60,20 @@ func (s *heartbeatStream) checkSilence(ctx context.Context, end context.CancelCa
 // askForLeader asks one member other than except for the metasrv leader's address. It returns "" on
 // an error or a timeout, or if no leader is known.
 func (t *HeartbeatTask) askForLeader(ctx context.Context, except string, limit time.Duration) string {
-	member := t.client.members.rotate(except)
+	member := t.client.members.nextExcept(except)
 	if member == except {
 		return ""
 	}
-	leader, _ := t.askMember(ctx, member, limit) // on error, leader is ""
+	leader, _ := t.askMemberForLeader(ctx, member, limit) // on error, leader is ""
 	return leader
 }
 
-// askMember asks member for the metasrv leader's address, which is "" if member knows no leader.
-func (t *HeartbeatTask) askMember(ctx context.Context, member string, limit time.Duration) (string, error) {
+// askMemberForLeader asks member for the metasrv leader's address, which is "" if member knows no
+// leader.
+func (t *HeartbeatTask) askMemberForLeader(ctx context.Context, member string, limit time.Duration) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	cc, release, err := t.client.conns.use(member)
+	cc, release, err := t.client.conns.acquire(member)
 	if err != nil {
 		return "", err
 	}
@@ -90,13 +91,13 @@ const probePeriod = 10 * time.Second
 // member may have stepped down as leader because nodes couldn't reach it. The probe shows that
 // member that it is reachable again.
 func (t *HeartbeatTask) probeUnreachable(ctx context.Context) {
-	for pause(ctx, probePeriod) {
+	for sleepContext(ctx, probePeriod) {
 		t.mu.Lock()
 		lost := t.unreachable
 		t.unreachable = nil
 		t.mu.Unlock()
 		for _, member := range lost {
-			if _, err := t.askMember(ctx, member, t.client.cfg.AttemptTimeout); err != nil && t.client.members.isKnown(member) {
+			if _, err := t.askMemberForLeader(ctx, member, t.client.cfg.AttemptTimeout); err != nil && t.client.members.isKnown(member) {
 				t.markUnreachable(member)
 			}
 		}

@@ -14,15 +14,15 @@ import (
 // sentReplica is the last reported state of a replica. Each heartbeat compares thousands of them,
 // so the struct is small and has few pointers.
 type sentReplica struct {
-	lease                             digest.Replica
+	leaseFields                       digest.Replica
 	size, rows, logEpoch, logSequence uint64
 	table                             metasrv.TableName
 	queries                           uint32
-	// sum is this replica's contribution to the heartbeat digest.
-	sum uint64
-	// counted is true if the last report had non-zero usage counters. The replica must be reported
+	// hash is this replica's contribution to the heartbeat digest.
+	hash uint64
+	// hadUsage is true if the last report had non-zero usage counters. The replica must be reported
 	// again to reset them.
-	counted bool
+	hadUsage bool
 	// round is the deltaEncoder.round of the last report that included this replica.
 	round uint64
 	// extra holds the rarely used fields, or is nil if they are empty.
@@ -34,19 +34,21 @@ type extraFields struct {
 	states []*metasrvpb.ReplicaState
 }
 
-func (r *sentReplica) key() replicaKey { return replicaKey{r.lease.RegionID, r.lease.ReplicaID} }
+func (r *sentReplica) key() replicaKey {
+	return replicaKey{r.leaseFields.RegionID, r.leaseFields.ReplicaID}
+}
 
 // update stores s as the last reported state. It makes a deep copy, because s may be modified
 // later.
 func (r *sentReplica) update(s *metasrvpb.RegionStat, units capacityUnits) {
-	r.lease = digest.Stat(s)
-	r.sum = r.lease.Sum()
+	r.leaseFields = digest.Stat(s)
+	r.hash = r.leaseFields.Sum()
 	r.size, r.rows, r.logEpoch, r.logSequence = s.GetApproximateSize(), s.GetApproximateRows(), s.GetLogEpoch(), s.GetLogSequence()
 	r.table = metasrv.TableName{
 		Catalog: s.GetTableName().GetCatalogName(), Schema: s.GetTableName().GetSchemaName(), Table: s.GetTableName().GetTableName(),
 	}
 	r.queries = s.GetQueries()
-	r.counted = units != (capacityUnits{})
+	r.hadUsage = units != (capacityUnits{})
 	r.extra = nil
 	if len(s.GetAttrs())+len(s.GetReplicaStates()) == 0 {
 		return
@@ -57,18 +59,18 @@ func (r *sentReplica) update(s *metasrvpb.RegionStat, units capacityUnits) {
 	}
 }
 
-// unchanged reports whether s equals the last reported state and that report had no usage counts.
+// isUnchanged reports whether s equals the last reported state and that report had no usage counts.
 // If so, an idle replica can be omitted from a delta report.
-func (r *sentReplica) unchanged(s *metasrvpb.RegionStat) bool {
-	return !r.counted && r.lease == digest.Stat(s) &&
+func (r *sentReplica) isUnchanged(s *metasrvpb.RegionStat) bool {
+	return !r.hadUsage && r.leaseFields == digest.Stat(s) &&
 		r.size == s.GetApproximateSize() && r.rows == s.GetApproximateRows() &&
 		r.logEpoch == s.GetLogEpoch() && r.logSequence == s.GetLogSequence() && r.queries == s.GetQueries() &&
 		r.table.Table == s.GetTableName().GetTableName() && r.table.Schema == s.GetTableName().GetSchemaName() &&
 		r.table.Catalog == s.GetTableName().GetCatalogName() &&
-		r.extra.same(s)
+		r.extra.matches(s)
 }
 
-func (r *extraFields) same(s *metasrvpb.RegionStat) bool {
+func (r *extraFields) matches(s *metasrvpb.RegionStat) bool {
 	if r == nil {
 		return len(s.GetAttrs())+len(s.GetReplicaStates()) == 0
 	}

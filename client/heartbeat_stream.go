@@ -21,7 +21,7 @@ const maxTimeoutDoublings = 3
 // maxBeatsPerInterval limits the rate of heartbeats that Beat can trigger.
 const maxBeatsPerInterval = 20
 
-var errSilent = status.Error(codes.Unavailable, "the member doesn't respond")
+var errNoResponse = status.Error(codes.Unavailable, "the member doesn't respond")
 
 // heartbeatStream holds the state of one gRPC heartbeat stream to one member.
 type heartbeatStream struct {
@@ -34,18 +34,18 @@ type heartbeatStream struct {
 	// intervalChanged wakes the sending goroutine when metasrv sets a new heartbeat interval.
 	intervalChanged chan struct{}
 
-	// digests is true once a response has contained a digest, which shows that the server accepts
-	// delta reports.
-	digests atomic.Bool
-	// fullWanted is true if metasrv has asked for a full report.
-	fullWanted atomic.Bool
+	// acceptsDeltas is true once a response has contained a digest, which shows that the server
+	// accepts delta reports.
+	acceptsDeltas atomic.Bool
+	// fullReportWanted is true if metasrv has asked for a full report.
+	fullReportWanted atomic.Bool
 	// toDescribe has the tables that the next request must describe, or is nil.
 	toDescribe atomic.Pointer[[]*metasrvpb.DescribeTable]
-	// leased is the sequence of the request for which the current lease was granted. It is 0 if
-	// that request was sent on another stream.
-	leased atomic.Uint64
+	// leaseSequence is the sequence of the request for which the current lease was granted. It is 0
+	// if that request was sent on another stream.
+	leaseSequence atomic.Uint64
 	// lastResponse is the time of the last response, or of the start of the stream, in ns since
-	// task.began.
+	// task.startedAt.
 	lastResponse atomic.Int64
 
 	// The sending goroutine owns the following fields.
@@ -53,12 +53,12 @@ type heartbeatStream struct {
 	lastBeat time.Time
 	deltas   deltaEncoder
 
-	// ticketsMu guards the next two fields, which record the last answered heartbeat and all later
-	// ones.
-	ticketsMu sync.Mutex
-	tickets   []ticket
-	// groupTickets records heartbeats for the group writer's lease, keyed by sequence number.
-	groupTickets map[uint64]groupTicket
+	// leaseRequestsMu guards the next two fields, which record the last answered heartbeat and all
+	// later ones.
+	leaseRequestsMu sync.Mutex
+	leaseRequests   []leaseRequest
+	// groupLeaseRequests records heartbeats for the group writer's lease, keyed by sequence number.
+	groupLeaseRequests map[uint64]groupLeaseRequest
 
 	// responded is true once a response has arrived. It is read only after the receiving goroutine
 	// exits.
@@ -67,19 +67,19 @@ type heartbeatStream struct {
 
 // runStream sends heartbeats to w.target until the stream breaks or ctx is done. responded reports
 // whether any response arrived, which implies that the member was the metasrv leader.
-func (t *HeartbeatTask) runStream(ctx context.Context, w *walk, worker *instructionWorker) (responded bool, err error) {
-	var doubting sync.WaitGroup
-	defer doubting.Wait()
+func (t *HeartbeatTask) runStream(ctx context.Context, w *memberPicker, worker *instructionWorker) (responded bool, err error) {
+	var leaderWatch sync.WaitGroup
+	defer leaderWatch.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// Wait for the first response as long as a unary call would: AttemptTimeout, doubled per
 	// failure.
 	timeout := t.client.cfg.AttemptTimeout << min(w.failures, maxTimeoutDoublings)
-	watchdog := time.AfterFunc(timeout, func() { cancel(errSilent) })
+	watchdog := time.AfterFunc(timeout, func() { cancel(errNoResponse) })
 	defer watchdog.Stop()
 	defer func() {
 		cause := context.Cause(ctx)
-		if _, elsewhere := errors.AsType[*otherLeaderError](cause); elsewhere || errors.Is(cause, errSilent) {
+		if _, elsewhere := errors.AsType[*leaderChangedError](cause); elsewhere || errors.Is(cause, errNoResponse) {
 			err = cause
 		}
 	}()
@@ -91,9 +91,9 @@ func (t *HeartbeatTask) runStream(ctx context.Context, w *walk, worker *instruct
 		intervalChanged: make(chan struct{}, 1),
 	}
 	s.recordResponse()
-	doubting.Go(func() { s.checkSilence(ctx, cancel) })
+	leaderWatch.Go(func() { s.watchForLeaderChange(ctx, cancel) })
 
-	cc, release, err := t.client.conns.use(w.target)
+	cc, release, err := t.client.conns.acquire(w.target)
 	if err != nil {
 		return false, err
 	}
@@ -106,10 +106,10 @@ func (t *HeartbeatTask) runStream(ctx context.Context, w *walk, worker *instruct
 	var receiving sync.WaitGroup
 	var receiveErr error
 	receiving.Go(func() {
-		receiveErr = s.receive()
+		receiveErr = s.receiveLoop()
 		close(ended)
 	})
-	sendErr := s.send(ctx, ended)
+	sendErr := s.sendLoop(ctx, ended)
 	if !errors.Is(sendErr, io.EOF) {
 		cancel(sendErr)
 	}
@@ -122,11 +122,11 @@ func (t *HeartbeatTask) runStream(ctx context.Context, w *walk, worker *instruct
 	return s.responded, receiveErr
 }
 
-// send sends heartbeats until sending fails, ctx is done, or the receiving goroutine exits. In the
-// last case it returns nil or io.EOF.
-func (s *heartbeatStream) send(ctx context.Context, ended <-chan struct{}) error {
+// sendLoop sends heartbeats until sending fails, ctx is done, or the receiving goroutine exits. In
+// the last case it returns nil or io.EOF.
+func (s *heartbeatStream) sendLoop(ctx context.Context, ended <-chan struct{}) error {
 	for {
-		if err := s.beat(ctx); err != nil {
+		if err := s.sendHeartbeat(ctx); err != nil {
 			return err
 		}
 		ok, err := s.waitForBeat(ctx, ended)
@@ -174,8 +174,8 @@ func (s *heartbeatStream) intervalFraction() float64 {
 	return max(rand.Float64(), 1.0/maxBeatsPerInterval)
 }
 
-// beat sends one heartbeat.
-func (s *heartbeatStream) beat(ctx context.Context) error {
+// sendHeartbeat sends one heartbeat.
+func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 	t := s.task
 	now := t.nowMillis()
 	report, collectErr := t.cfg.Collect(ctx)
@@ -191,15 +191,15 @@ func (s *heartbeatStream) beat(ctx context.Context) error {
 		Header:        &metasrvpb.RequestHeader{MemberId: t.cfg.Peer.GetId()},
 		Peer:          t.cfg.Peer,
 		Sequence:      s.sequence,
-		LeaseSequence: s.leased.Load(),
+		LeaseSequence: s.leaseSequence.Load(),
 
-		WrongAddresses: t.client.wrongAddresses.take(2 * t.currentInterval()),
+		WrongAddresses: t.client.wrongAddresses.drain(2 * t.currentInterval()),
 	}
 	if s.sequence == 1 {
 		request.Node, request.Describes = t.cfg.NodeInfo, t.cfg.Describe != nil
 	}
 	if collectErr == nil {
-		s.describe(ctx, request, report.RegionStats)
+		s.addTableDescriptions(ctx, request, report.RegionStats)
 	}
 	t.mu.Lock()
 	request.Header.ClusterId = t.ClusterID()
@@ -207,33 +207,33 @@ func (s *heartbeatStream) beat(ctx context.Context) error {
 	if collectErr == nil {
 		request.IsLeader = report.IsLeader
 		request.ReplicaStats = report.ReplicaStats
-		s.list(request, report, now)
-		s.reportGroup(request, report)
+		s.addReplicas(request, report, now)
+		s.addGroupReport(request, report)
 	}
 	t.addInSyncChanges(s, request)
-	t.ledger.sent(request)
+	t.ledger.recordSent(request)
 	t.mu.Unlock()
 	if collectErr == nil {
-		s.addTicket(request, report.RegionStats)
+		s.recordLeaseRequest(request, report.RegionStats)
 	}
 	return s.stream.Send(request)
 }
 
-// list adds the node's replicas to a request: all replicas, the changed replicas, or only the
-// digest.
-func (s *heartbeatStream) list(request *metasrvpb.HeartbeatRequest, report HeartbeatReport, now uint64) {
+// addReplicas adds the node's replicas to a request: all replicas, the changed replicas, or only
+// the digest.
+func (s *heartbeatStream) addReplicas(request *metasrvpb.HeartbeatRequest, report HeartbeatReport, now uint64) {
 	t := s.task
-	wanted := s.fullWanted.Swap(false)
-	if !wanted && t.digests && s.deltas.fillDigestOnly(request, report.RegionStats) {
-		t.ledger.postpone(report)
+	wanted := s.fullReportWanted.Swap(false)
+	if !wanted && t.serverSendsDigests && s.deltas.fillDigestOnly(request, report.RegionStats) {
+		t.ledger.carryOver(report)
 		return
 	}
-	full := wanted || !s.digests.Load() || s.deltas.sent == nil
-	s.deltas.fill(request, report.RegionStats, t.ledger.report(request, report, now), full)
+	full := wanted || !s.acceptsDeltas.Load() || s.deltas.sent == nil
+	s.deltas.fillReplicas(request, report.RegionStats, t.ledger.fillNodeStat(request, report, now), full)
 }
 
-// receive handles responses until the stream ends.
-func (s *heartbeatStream) receive() error {
+// receiveLoop handles responses until the stream ends.
+func (s *heartbeatStream) receiveLoop() error {
 	for {
 		response, err := s.stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -250,27 +250,27 @@ func (s *heartbeatStream) receive() error {
 		}
 		// Reject responses from a member that predates a cluster restore or recovery. Its
 		// instructions, such as dropping a replica, may be outdated.
-		if err := s.task.client.observe(s.member, response); err != nil {
+		if err := s.task.client.observeResponse(s.member, response); err != nil {
 			return err
 		}
 		if !s.responded {
 			s.responded = true
-			s.task.outage.recovered(s.member)
+			s.task.outage.logRecovery(s.member)
 			s.task.client.members.setLeader(s.member)
 		}
-		s.handle(response, learned)
+		s.handleResponse(response, learned)
 		s.recordResponse()
-		s.watchdog.Reset(silentIntervals * s.task.currentInterval())
+		s.watchdog.Reset(streamTimeoutIntervals * s.task.currentInterval())
 	}
 }
 
-// handle processes one response. learned is true if the node has just adopted the response's
-// cluster id.
-func (s *heartbeatStream) handle(response *metasrvpb.HeartbeatResponse, learned bool) {
+// handleResponse processes one response. learned is true if the node has just adopted the
+// response's cluster id.
+func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, learned bool) {
 	t := s.task
 	t.mu.Lock()
-	t.ledger.delivered(response.GetSequence())
-	t.digests = response.Digest != nil
+	t.ledger.recordDelivered(response.GetSequence())
+	t.serverSendsDigests = response.Digest != nil
 	registered := response.GetIncarnation() != 0 && (learned || response.GetIncarnation() != t.incarnation)
 	if registered {
 		t.incarnation = response.GetIncarnation()
@@ -295,16 +295,16 @@ func (s *heartbeatStream) handle(response *metasrvpb.HeartbeatResponse, learned 
 		}
 	}
 	if response.Digest != nil {
-		s.digests.Store(true)
+		s.acceptsDeltas.Store(true)
 	}
 	if response.GetFullReportWanted() {
-		s.fullWanted.Store(true)
+		s.fullReportWanted.Store(true)
 		t.Beat()
 	}
 	for _, payload := range response.GetPayload() {
 		s.worker.enqueue(payload)
 	}
-	t.copies.SetLimit(response.GetCopyBytesPerSecond())
+	t.copyLimiter.SetLimit(response.GetCopyBytesPerSecond())
 	s.handleDescribe(response)
 	s.handleLease(response)
 	s.handleGroup(response)

@@ -18,9 +18,9 @@ import (
 // DefaultHeartbeatInterval is the time between heartbeats until metasrv sets another interval.
 const DefaultHeartbeatInterval = 5 * time.Second
 
-// silentIntervals is the number of intervals without a response after which a stream counts as
-// broken.
-const silentIntervals = 3
+// streamTimeoutIntervals is the number of intervals without a response after which a stream counts
+// as broken.
+const streamTimeoutIntervals = 3
 
 // HeartbeatReport is what a node reports in one heartbeat.
 type HeartbeatReport struct {
@@ -135,33 +135,33 @@ func (c HeartbeatConfig) Validate() error {
 // HeartbeatTask keeps a node registered with metasrv. It reports the node's state to the metasrv
 // leader and passes instructions to the node. It finds a new metasrv leader by itself.
 type HeartbeatTask struct {
-	// cluster is the id of the first cluster that responded. It is atomic, because every request
-	// that the datanode serves reads it.
-	cluster atomic.Uint64
+	// learnedClusterID is the id of the first cluster that responded. It is atomic, because every
+	// request that the datanode serves reads it.
+	learnedClusterID atomic.Uint64
 
 	client *Client
 	cfg    HeartbeatConfig
 	logger *slog.Logger
-	// began is the start time of the task. Report times are this wall-clock time plus the monotonic
-	// time since then.
-	began time.Time
+	// startedAt is the start time of the task. Report times are this wall-clock time plus the
+	// monotonic time since then.
+	startedAt time.Time
 	// wake triggers an immediate heartbeat.
 	wake chan struct{}
 	// groupChanged signals that OnGroup must be called.
 	groupChanged chan struct{}
 	// outage is used by the receiving goroutine of a stream, and by Run between streams.
-	outage outageLog
-	copies CopyLimiter
+	outage      outageLog
+	copyLimiter CopyLimiter
 
 	mu          sync.Mutex
 	incarnation uint64
 	interval    time.Duration
-	// digests is true if the last response contained a digest, so a new stream may start with
-	// digest-only heartbeats.
-	digests bool
-	ledger  ledger
-	// inSync holds the ChangeInSync requests that are waiting for a result.
-	inSync map[replicaKey]*inSyncRequest
+	// serverSendsDigests is true if the last response contained a digest, so a new stream may start
+	// with digest-only heartbeats.
+	serverSendsDigests bool
+	ledger             reportLedger
+	// pendingInSync holds the ChangeInSync requests that are waiting for a result.
+	pendingInSync map[replicaKey]*inSyncRequest
 	// unreachable lists the members that heartbeats failed to reach. See probeUnreachable.
 	unreachable []string
 }
@@ -197,7 +197,7 @@ func NewHeartbeatTask(c *Client, cfg HeartbeatConfig) *HeartbeatTask {
 		client:       c,
 		cfg:          cfg,
 		logger:       cfg.Logger.With("node_id", cfg.Peer.GetId()),
-		began:        time.Now(),
+		startedAt:    time.Now(),
 		wake:         make(chan struct{}, 1),
 		groupChanged: make(chan struct{}, 1),
 		interval:     cfg.Interval,
@@ -232,7 +232,7 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 	defer work.Wait()
 	defer cancel()
 	worker := newInstructionWorker(t)
-	for range t.workers() {
+	for range t.workerCount() {
 		work.Go(func() { worker.run(runCtx) })
 	}
 	if t.cfg.GroupKeeper != nil {
@@ -241,11 +241,11 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 
 	work.Go(func() { t.probeUnreachable(runCtx) })
 
-	w := t.client.members.walk(firstLeader)
+	w := t.client.members.newPicker(targetLeader)
 	for {
 		responded, err := t.runStream(runCtx, w, worker)
 		t.mu.Lock()
-		t.ledger.streamEnded()
+		t.ledger.requeueInFlight()
 		t.mu.Unlock()
 		switch {
 		case ctx.Err() != nil:
@@ -254,33 +254,33 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 			return errClosed
 		}
 		if responded {
-			w.restart()
+			w.reset()
 		}
 		if Reason(err) == metasrv.ErrClusterMismatch.Reason {
-			err = t.explainMismatch(runCtx, w.target, err)
+			err = t.diagnoseClusterMismatch(runCtx, w.target, err)
 		}
-		v := classify(err)
-		final := w.mismatch(v, err)
-		if final == nil && v.action != otherCluster && endsHeartbeats(err) {
+		v := classifyError(err)
+		final := w.checkClusterMismatch(v, err)
+		if final == nil && v.action != skipForeignCluster && isFatalHeartbeatError(err) {
 			final = err
 		}
 		if final != nil {
 			return newError(metasrvpb.Heartbeat_Heartbeat_FullMethodName, final, nil)
 		}
-		elsewhere, replaced := errors.AsType[*otherLeaderError](err)
-		if replaced || v.silent {
+		elsewhere, replaced := errors.AsType[*leaderChangedError](err)
+		if replaced || v.noResponse {
 			t.markUnreachable(w.target)
 		}
 		if replaced {
 			v = retryDecision{action: followRedirect, leader: elsewhere.leader}
 		}
 		if v.action != followRedirect {
-			t.outage.failed(w.target, t.client.cfg.withHint(err))
-			if v.action != retrySame && v.action != otherCluster {
+			t.outage.logFailure(w.target, t.client.cfg.withTLSHint(err))
+			if v.action != retrySame && v.action != skipForeignCluster {
 				v.action = tryAnother
 			}
 		}
-		if !pause(runCtx, w.next(v)) {
+		if !sleepContext(runCtx, w.advance(v)) {
 			if ctx.Err() != nil {
 				return nil
 			}
@@ -289,11 +289,12 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 	}
 }
 
-// workers returns the maximum number of instructions that run at the same time.
-func (t *HeartbeatTask) workers() int { return max(1, t.cfg.InstructionWorkers) }
+// workerCount returns the maximum number of instructions that run at the same time.
+func (t *HeartbeatTask) workerCount() int { return max(1, t.cfg.InstructionWorkers) }
 
-// endsHeartbeats reports whether err means that every member will refuse the node's heartbeats.
-func endsHeartbeats(err error) bool {
+// isFatalHeartbeatError reports whether err means that every member will refuse the node's
+// heartbeats.
+func isFatalHeartbeatError(err error) bool {
 	switch Reason(err) {
 	case metasrv.ErrStaleIncarnation.Reason, metasrv.ErrNodeIDTaken.Reason, metasrv.ErrNodeRemoved.Reason,
 		metasrv.ErrClusterMismatch.Reason, metasrv.ErrInvalidArgument.Reason:
@@ -328,5 +329,5 @@ func (t *HeartbeatTask) currentInterval() time.Duration {
 
 // nowMillis returns the Unix time in ms for report intervals. It is monotonic.
 func (t *HeartbeatTask) nowMillis() uint64 {
-	return uint64(t.began.UnixMilli() + time.Since(t.began).Milliseconds())
+	return uint64(t.startedAt.UnixMilli() + time.Since(t.startedAt).Milliseconds())
 }

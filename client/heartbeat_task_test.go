@@ -18,8 +18,8 @@ import (
 type fakeLeader struct {
 	incarnation uint64
 	interval    time.Duration
-	cluster     uint64   // 0 if unknown
-	identity    identity // set if the cluster was restored
+	cluster     uint64          // 0 if unknown
+	identity    clusterIdentity // set if the cluster was restored
 
 	mu       sync.Mutex
 	beats    []*metasrvpb.HeartbeatRequest

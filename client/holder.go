@@ -13,8 +13,8 @@ import (
 const (
 	// DefaultHolderTTL is the default of HolderConfig.TTL.
 	DefaultHolderTTL = 10 * time.Second
-	// holderRenewals is the number of renewals in one TTL.
-	holderRenewals = 3
+	// renewalsPerTTL is the number of renewals in one TTL.
+	renewalsPerTTL = 3
 	// A Holder treats only 20/21 of its TTL as safe, because the client's clock may run up to 5 %
 	// slower than metasrv's.
 	safeTTLNumerator, safeTTLDenominator = 20, 21
@@ -37,22 +37,22 @@ type Holder struct {
 	// incarnation is Client.incarnationNumber at open time. A different value means that the
 	// cluster was restored or recovered since.
 	incarnation uint64
-	// alive is cancelled when the Holder may have expired.
-	alive context.Context
-	lost  context.CancelFunc
-	// running is cancelled when the Holder expires or is closed, or when its Client is closed.
-	running context.Context
-	end     context.CancelFunc
-	ended   chan struct{}
+	// aliveCtx is cancelled when the Holder may have expired.
+	aliveCtx    context.Context
+	cancelAlive context.CancelFunc
+	// runCtx is cancelled when the Holder expires or is closed, or when its Client is closed.
+	runCtx        context.Context
+	cancelRun     context.CancelFunc
+	keepAliveDone chan struct{}
 	// claims tracks the locks and elections that this Holder holds or is waiting for.
-	claims claims
+	claims claimTracker
 
 	mu sync.Mutex
-	// until is the earliest time, on leaseClock, at which the Holder may expire.
-	until time.Duration
-	// expiry marks the Holder as lost when validUntil passes, even if a renewal is in flight.
-	expiry *time.Timer
-	err    error
+	// validUntil is the earliest time, on leaseClock, at which the Holder may expire.
+	validUntil time.Duration
+	// expiryTimer marks the Holder as lost when validUntil passes, even if a renewal is in flight.
+	expiryTimer *time.Timer
+	err         error
 }
 
 // OpenHolder opens a Holder, a self-renewing session for locks and elections. The caller must close
@@ -61,7 +61,7 @@ func (c *Client) OpenHolder(ctx context.Context, cfg HolderConfig) (*Holder, err
 	if cfg.TTL == 0 {
 		cfg.TTL = DefaultHolderTTL
 	}
-	sent := renewalNow()
+	sent := newRenewalTime()
 	r, err := c.Locks().OpenHolder(ctx, &metasrvpb.OpenHolderRequest{TtlMs: uint64(max(0, cfg.TTL.Milliseconds())), Name: cfg.Name})
 	if err != nil {
 		return nil, err
@@ -71,15 +71,15 @@ func (c *Client) OpenHolder(ctx context.Context, cfg HolderConfig) (*Holder, err
 		return nil, err
 	}
 	runCtx, end := context.WithCancel(runCtx)
-	h := &Holder{client: c, id: r.GetHolder(), ttl: cfg.TTL, incarnation: c.incarnationNumber(), running: runCtx, end: end, ended: make(chan struct{})}
-	h.alive, h.lost = context.WithCancel(context.Background())
-	h.expiry = time.AfterFunc(cfg.TTL, h.expire)
-	h.extend(sent)
+	h := &Holder{client: c, id: r.GetHolder(), ttl: cfg.TTL, incarnation: c.incarnationNumber(), runCtx: runCtx, cancelRun: end, keepAliveDone: make(chan struct{})}
+	h.aliveCtx, h.cancelAlive = context.WithCancel(context.Background())
+	h.expiryTimer = time.AfterFunc(cfg.TTL, h.expire)
+	h.extendValidity(sent)
 	go func() {
 		defer done()
-		defer close(h.ended)
+		defer close(h.keepAliveDone)
 		defer end()
-		defer h.expiry.Stop()
+		defer h.expiryTimer.Stop()
 		h.keepAlive(runCtx)
 	}()
 	return h, nil
@@ -91,7 +91,7 @@ func (h *Holder) ID() uint64 { return h.id }
 // Lost returns a channel that is closed when the holder may have expired. This happens before the
 // cluster gives the holder's locks to others. Close does not close the channel. A process that was
 // paused notices the loss late, so also call Valid.
-func (h *Holder) Lost() <-chan struct{} { return h.alive.Done() }
+func (h *Holder) Lost() <-chan struct{} { return h.aliveCtx.Done() }
 
 // Valid returns nil as long as h's locks can't have passed to another Holder, and
 // metasrv.ErrHolderNotFound afterwards. The result may be outdated by the time the caller acts on
@@ -103,7 +103,7 @@ func (h *Holder) Valid() error {
 	case h.err != nil:
 	case h.incarnation != h.client.incarnationNumber():
 		h.markLost(metasrv.ErrHolderNotFound.With("the cluster was restored or recovered, so holder %d has ended", h.id))
-	case leaseClock() >= h.until:
+	case leaseClock() >= h.validUntil:
 		h.markLost(h.errExpired())
 	}
 	return h.err
@@ -112,8 +112,8 @@ func (h *Holder) Valid() error {
 // Close stops renewing h and releases its locks. If it fails, the locks may stay held until the TTL
 // expires.
 func (h *Holder) Close(ctx context.Context) error {
-	h.end()
-	<-h.ended
+	h.cancelRun()
+	<-h.keepAliveDone
 	h.mu.Lock()
 	if h.err == nil {
 		h.err = metasrv.ErrHolderNotFound.With("holder %d was closed", h.id)
@@ -125,16 +125,16 @@ func (h *Holder) Close(ctx context.Context) error {
 
 // keepAlive renews h until ctx is done or h has expired.
 func (h *Holder) keepAlive(ctx context.Context) {
-	interval := h.ttl / holderRenewals
+	interval := h.ttl / renewalsPerTTL
 	wait := interval
-	for pause(ctx, wait) && h.Valid() == nil {
-		sent := renewalNow()
+	for sleepContext(ctx, wait) && h.Valid() == nil {
+		sent := newRenewalTime()
 		attempt, cancel := context.WithTimeout(ctx, interval)
 		_, err := h.client.Locks().KeepHolder(attempt, &metasrvpb.KeepHolderRequest{Holder: h.id})
 		cancel()
 		switch {
 		case err == nil:
-			h.extend(sent)
+			h.extendValidity(sent)
 			wait = interval
 			continue
 		case errors.Is(err, metasrv.ErrHolderNotFound):
@@ -145,26 +145,27 @@ func (h *Holder) keepAlive(ctx context.Context) {
 		case h.Valid() != nil:
 			return
 		}
-		wait = interval / holderRenewals
+		wait = interval / renewalsPerTTL
 	}
 }
 
-// renewal is the send time of a keep-alive on two clocks. Timers use the monotonic clock, which
+// renewalTime is the send time of a keep-alive on two clocks. Timers use the monotonic clock, which
 // stops during system suspend. Valid uses the lease clock, which keeps running.
-type renewal struct {
+type renewalTime struct {
 	monotonic time.Time
 	lease     time.Duration
 }
 
-func renewalNow() renewal { return renewal{time.Now(), leaseClock()} }
+func newRenewalTime() renewalTime { return renewalTime{time.Now(), leaseClock()} }
 
-// extend extends h's validity after a successful keep-alive, counting from the time it was sent.
-func (h *Holder) extend(sent renewal) {
+// extendValidity extends h's validity after a successful keep-alive, counting from the time it was
+// sent.
+func (h *Holder) extendValidity(sent renewalTime) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	valid := h.ttl * safeTTLNumerator / safeTTLDenominator
-	h.until = sent.lease + valid
-	h.expiry.Reset(time.Until(sent.monotonic.Add(valid)))
+	h.validUntil = sent.lease + valid
+	h.expiryTimer.Reset(time.Until(sent.monotonic.Add(valid)))
 }
 
 func (h *Holder) expire() {
@@ -181,6 +182,6 @@ func (h *Holder) errExpired() error {
 func (h *Holder) markLost(why error) {
 	if h.err == nil {
 		h.err = why
-		h.lost()
+		h.cancelAlive()
 	}
 }

@@ -14,9 +14,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// identity identifies a cluster and its incarnation. Each restore or recovery starts a new
+// clusterIdentity identifies a cluster and its incarnation. Each restore or recovery starts a new
 // incarnation.
-type identity struct {
+type clusterIdentity struct {
 	cluster, incarnation uint64
 	// generation is the number of earlier incarnations.
 	generation uint64
@@ -26,7 +26,7 @@ type identity struct {
 
 // compare returns -1 if i is older than known, 1 if it is newer, and 0 if the order is unknown. It
 // compares restore times first, because all restores of one backup share a generation.
-func (i identity) compare(known identity) int {
+func (i clusterIdentity) compare(known clusterIdentity) int {
 	if i.restoredAt != 0 && i.restoredAt != known.restoredAt {
 		return cmp.Compare(i.restoredAt, known.restoredAt)
 	}
@@ -38,13 +38,13 @@ func (i identity) compare(known identity) int {
 // incarnation may still be running, so their responses are rejected.
 type identityTracker struct {
 	logger *slog.Logger
-	// changed is called after a cluster restore or recovery is detected.
-	changed func()
+	// onChange is called after a cluster restore or recovery is detected.
+	onChange func()
 
-	current atomic.Pointer[identity]
-	// number counts the detected restores and recoveries.
-	number atomic.Uint64
-	mu     sync.Mutex
+	current atomic.Pointer[clusterIdentity]
+	// changeCount counts the detected restores and recoveries.
+	changeCount atomic.Uint64
+	mu          sync.Mutex
 }
 
 // observe updates the tracked cluster identity from member's response. If it returns an error, the
@@ -57,13 +57,13 @@ func (l *identityTracker) observe(member string, response any) error {
 	if known := l.current.Load(); known != nil && *known == now {
 		return nil
 	}
-	return l.compare(member, now)
+	return l.adoptIfNewer(member, now)
 }
 
-// check returns an error if h is not from the current cluster incarnation. Unlike observe, it never
-// adopts a new incarnation, so background requests use it. Adopting one unnoticed would let the
-// application write on the basis of reads from before a restore.
-func (l *identityTracker) check(member string, h *metasrvpb.ResponseHeader) error {
+// checkCurrent returns an error if h is not from the current cluster incarnation. Unlike observe,
+// it never adopts a new incarnation, so background requests use it. Adopting one unnoticed would
+// let the application write on the basis of reads from before a restore.
+func (l *identityTracker) checkCurrent(member string, h *metasrvpb.ResponseHeader) error {
 	known := l.current.Load()
 	switch now := identityOf(h); {
 	case now.cluster == 0 || known == nil || now == *known:
@@ -76,11 +76,11 @@ func (l *identityTracker) check(member string, h *metasrvpb.ResponseHeader) erro
 	}
 }
 
-func identityOf(h *metasrvpb.ResponseHeader) identity {
-	return identity{h.GetClusterId(), h.GetClusterIncarnation(), h.GetClusterGeneration(), h.GetClusterRestoredAtMs()}
+func identityOf(h *metasrvpb.ResponseHeader) clusterIdentity {
+	return clusterIdentity{h.GetClusterId(), h.GetClusterIncarnation(), h.GetClusterGeneration(), h.GetClusterRestoredAtMs()}
 }
 
-func (l *identityTracker) compare(member string, now identity) error {
+func (l *identityTracker) adoptIfNewer(member string, now clusterIdentity) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	known := l.current.Load()
@@ -102,13 +102,13 @@ func (l *identityTracker) compare(member string, now identity) error {
 	l.logger.Warn("the cluster was restored or recovered: cached routes and sessions are discarded",
 		"member", member, "cluster_id", now.cluster, "incarnation", now.incarnation, "before", known.incarnation)
 	l.current.Store(&now)
-	l.number.Add(1)
-	l.changed()
+	l.changeCount.Add(1)
+	l.onChange()
 	return nil
 }
 
-// cluster returns the id of the cluster, 0 if it is unknown.
-func (l *identityTracker) cluster() uint64 {
+// clusterID returns the id of the cluster, 0 if it is unknown.
+func (l *identityTracker) clusterID() uint64 {
 	if known := l.current.Load(); known != nil {
 		return known.cluster
 	}
@@ -126,7 +126,7 @@ func (l *identityTracker) incarnation() uint64 {
 
 // incarnationNumber returns a counter that increases whenever the client detects a cluster restore
 // or recovery.
-func (c *Client) incarnationNumber() uint64 { return c.identities.number.Load() }
+func (c *Client) incarnationNumber() uint64 { return c.identities.changeCount.Load() }
 
 // checkIncarnation fetches member's cluster incarnation after an ErrClusterMismatch, which doesn't
 // carry it in machine-readable form. It returns an error if member's responses must be discarded.

@@ -21,8 +21,8 @@ type loggedFailure struct {
 	at   time.Time
 }
 
-// isNew records a failure, and reports whether it must be logged.
-func (f *instructionFailures) isNew(replica uint64, text string, now time.Time) bool {
+// shouldLog records a failure, and reports whether it must be logged.
+func (f *instructionFailures) shouldLog(replica uint64, text string, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if last, ok := f.logged[replica]; ok && last.text == text && now.Sub(last.at) < failureLogPeriod {

@@ -22,7 +22,7 @@ func TestRepeatedFailuresAreLoggedRarely(t *testing.T) {
 		{time.Minute, 1, "the file is damaged", false},
 		{time.Minute + 2*time.Second, 1, "the file is damaged", true},
 	} {
-		if got := f.isNew(step.replica, step.text, began.Add(step.after)); got != step.want {
+		if got := f.shouldLog(step.replica, step.text, began.Add(step.after)); got != step.want {
 			t.Errorf("after %s, %q of replica %d is logged: %t, want %t", step.after, step.text, step.replica, got, step.want)
 		}
 	}

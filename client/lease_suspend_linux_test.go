@@ -56,8 +56,8 @@ func TestSuspendedProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines.Scan()
-	if said := lines.Text(); !strings.Contains(said, metasrv.ErrOutcomeUnknown.Reason) && !strings.Contains(said, "the lease of region") {
-		t.Errorf("after the pause the process said %q", said)
+	if groupReport := lines.Text(); !strings.Contains(groupReport, metasrv.ErrOutcomeUnknown.Reason) && !strings.Contains(groupReport, "the lease of region") {
+		t.Errorf("after the pause the process said %q", groupReport)
 	}
 	if err := child.Wait(); err != nil {
 		t.Error(err)
@@ -72,7 +72,7 @@ func writeAroundAPause(lease time.Duration) {
 	w, err := k.BeginWrite(1)
 	// On a busy machine, a lease may end before the write begins.
 	for deadline := time.Now().Add(time.Minute); err != nil && time.Now().Before(deadline); {
-		k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
+		k.applyLease(k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
 		w, err = k.BeginWrite(1)
 	}
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 type Lock struct {
 	holder *Holder
 	name   string
-	use    *claimUse
+	state  *claimState
 	token  uint64
 }
 
@@ -22,7 +22,7 @@ type Lock struct {
 func (h *Holder) Lock(ctx context.Context, name string) (*Lock, error) {
 	l := &Lock{holder: h, name: name}
 	return l.acquire(ctx, func(ctx context.Context, r *claimRequest) error {
-		return h.wait(ctx, func(ctx context.Context) error { return r.send(ctx, l.lockCall(false)) })
+		return h.retryUntilAcquired(ctx, func(ctx context.Context) error { return r.send(ctx, l.lockCall(false)) })
 	})
 }
 
@@ -37,11 +37,11 @@ func (h *Holder) TryLock(ctx context.Context, name string) (*Lock, error) {
 }
 
 func (l *Lock) acquire(ctx context.Context, acquire func(context.Context, *claimRequest) error) (*Lock, error) {
-	use, err := l.holder.claim(ctx, l.claim(), acquire, l.giveBack)
+	use, err := l.holder.acquireClaim(ctx, l.claimName(), acquire, l.release)
 	if err != nil {
 		return nil, err
 	}
-	l.use = use
+	l.state = use
 	return l, nil
 }
 
@@ -56,12 +56,12 @@ func (l *Lock) lockCall(noWait bool) claimCall {
 	}
 }
 
-func (l *Lock) giveBack(ctx context.Context, header *metasrvpb.RequestHeader) error {
+func (l *Lock) release(ctx context.Context, header *metasrvpb.RequestHeader) error {
 	_, err := l.holder.client.Locks().Unlock(ctx, &metasrvpb.UnlockRequest{Header: header, Name: []byte(l.name), Holder: l.holder.id})
 	return err
 }
 
-func (l *Lock) claim() claimName { return claimName{name: l.name} }
+func (l *Lock) claimName() claimName { return claimName{name: l.name} }
 
 // FencingToken returns the fencing token of the lock. It is higher than the tokens of all earlier
 // holders. The resource that the lock guards must refuse requests whose token is lower than one
@@ -70,7 +70,7 @@ func (l *Lock) FencingToken() uint64 { return l.token }
 
 // Valid returns nil as long as the lock can't have passed to another Holder. See Holder.Valid.
 // After Unlock it returns metasrv.ErrNotHeld.
-func (l *Lock) Valid() error { return l.holder.validClaim(l.claim(), l.use) }
+func (l *Lock) Valid() error { return l.holder.checkClaimHeld(l.claimName(), l.state) }
 
 // Lost returns a channel that is closed when the Holder may have expired. See Holder.Lost.
 func (l *Lock) Lost() <-chan struct{} { return l.holder.Lost() }
@@ -78,14 +78,14 @@ func (l *Lock) Lost() <-chan struct{} { return l.holder.Lost() }
 // Unlock releases the lock. Acquisitions are not counted, so this also invalidates every other Lock
 // with the same Holder and name.
 func (l *Lock) Unlock(ctx context.Context) error {
-	return l.holder.releaseClaim(ctx, l.claim(), l.use, l.giveBack)
+	return l.holder.releaseClaim(ctx, l.claimName(), l.state, l.release)
 }
 
-// wait retries ask until it succeeds, fails permanently, ctx is done, or h expires.
-func (h *Holder) wait(ctx context.Context, ask func(context.Context) error) error {
+// retryUntilAcquired retries ask until it succeeds, fails permanently, ctx is done, or h expires.
+func (h *Holder) retryUntilAcquired(ctx context.Context, ask func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(h.alive, cancel)()
+	defer context.AfterFunc(h.aliveCtx, cancel)()
 	for {
 		if err := h.Valid(); err != nil {
 			return err

@@ -9,9 +9,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// members tracks the addresses that calls can use: the configured endpoints, the discovered
+// memberTracker tracks the addresses that calls can use: the configured endpoints, the discovered
 // members, and the metasrv leader. It never drops a configured endpoint.
-type members struct {
+type memberTracker struct {
 	logger     *slog.Logger
 	minBackoff time.Duration
 	maxBackoff time.Duration
@@ -20,15 +20,16 @@ type members struct {
 
 	endpoints []string // configured; never changed
 
-	mu      sync.Mutex
-	learned []string // addresses from ListMembers that are not endpoints
-	// ids maps each address in the cluster's member list to the ids of the members that advertise
-	// it.
-	ids         map[string][]string
-	listVersion listVersion // version of the discovered member list
-	leader      string      // empty if unknown
-	// hint is the last leader address from a redirect that shouldFollowRedirect rejected.
-	hint string
+	mu         sync.Mutex
+	discovered []string // addresses from ListMembers that are not endpoints
+	// idsByAddr maps each address in the cluster's member list to the ids of the members that
+	// advertise it.
+	idsByAddr   map[string][]string
+	listVersion memberListVersion // version of the discovered member list
+	leader      string            // empty if unknown
+	// skippedRedirect is the last leader address from a redirect that shouldFollowRedirect
+	// rejected.
+	skippedRedirect string
 	// lastResponder is the member that responded last.
 	lastResponder string
 	cursor        int // round-robin index into endpoints followed by discovered
@@ -36,8 +37,9 @@ type members struct {
 	health map[string]addrHealth
 }
 
-// listVersion orders ListMembers responses, so that an old member list never replaces a newer one.
-type listVersion struct{ configuration, revision uint64 }
+// memberListVersion orders ListMembers responses, so that an old member list never replaces a newer
+// one.
+type memberListVersion struct{ configuration, revision uint64 }
 
 // addrHealth records the outcome of past attempts to reach one address.
 type addrHealth struct {
@@ -55,16 +57,17 @@ type addrHealth struct {
 type firstTarget int
 
 const (
-	firstLeader firstTarget = iota
-	firstRoundRobin
-	firstNearest
+	targetLeader firstTarget = iota
+	targetRoundRobin
+	targetNearest
 )
 
 const (
-	// avoidTime is how long an address is deprioritized after a failure.
-	avoidTime = 2 * time.Second
-	// foreignTime is how long an address is deprioritized after another cluster responded there.
-	foreignTime = time.Minute
+	// failurePenalty is how long an address is deprioritized after a failure.
+	failurePenalty = 2 * time.Second
+	// foreignClusterPenalty is how long an address is deprioritized after another cluster responded
+	// there.
+	foreignClusterPenalty = time.Minute
 )
 
 // Ranks of addresses. A call asks addresses with a lower rank first.
@@ -75,11 +78,11 @@ const (
 	// rankUnverified is the rank of discovered addresses that are untried or didn't respond last
 	// time. Calls use them only as a last resort. The client probes them in the background.
 	rankUnverified
-	ranks
+	numRanks
 )
 
-func newMembers(cfg Config) *members {
-	return &members{
+func newMemberTracker(cfg Config) *memberTracker {
+	return &memberTracker{
 		logger:      cfg.Logger,
 		minBackoff:  cfg.MinBackoff,
 		maxBackoff:  cfg.MaxBackoff,
@@ -91,7 +94,7 @@ func newMembers(cfg Config) *members {
 
 // rankLocked returns the rank of the i-th address, counting m.endpoints first and then
 // m.discovered.
-func (m *members) rankLocked(i int, now time.Time) int {
+func (m *memberTracker) rankLocked(i int, now time.Time) int {
 	c, known := m.health[m.addrLocked(i)]
 	configured := i < len(m.endpoints)
 	switch {
@@ -107,40 +110,40 @@ func (m *members) rankLocked(i int, now time.Time) int {
 	return rankReachable
 }
 
-func (m *members) addrLocked(i int) string {
+func (m *memberTracker) addrLocked(i int) string {
 	if i < len(m.endpoints) {
 		return m.endpoints[i]
 	}
-	return m.learned[i-len(m.endpoints)]
+	return m.discovered[i-len(m.endpoints)]
 }
 
 // pick returns the best-ranked address that is not in asked, or "" if there is none. It advances
 // the round-robin cursor. It considers addresses of rankUnverified only if unverified is true.
-func (m *members) pick(asked []string, unverified bool) string {
+func (m *memberTracker) pick(asked []string, unverified bool) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.pickLocked(asked, unverified)
 }
 
-func (m *members) pickLocked(asked []string, unverified bool) string {
-	i, addr := m.bestLocked(asked, unverified)
+func (m *memberTracker) pickLocked(asked []string, unverified bool) string {
+	i, addr := m.peekLocked(asked, unverified)
 	if addr != "" {
 		m.cursor = i + 1
 	}
 	return addr
 }
 
-// best returns the same member as pick, but does not advance the round-robin cursor.
-func (m *members) best(asked []string, unverified bool) string {
+// peek returns the same member as pick, but does not advance the round-robin cursor.
+func (m *memberTracker) peek(asked []string, unverified bool) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	_, addr := m.bestLocked(asked, unverified)
+	_, addr := m.peekLocked(asked, unverified)
 	return addr
 }
 
-func (m *members) bestLocked(asked []string, unverified bool) (index int, addr string) {
-	now, all := time.Now(), len(m.endpoints)+len(m.learned)
-	best, at := ranks, 0
+func (m *memberTracker) peekLocked(asked []string, unverified bool) (index int, addr string) {
+	now, all := time.Now(), len(m.endpoints)+len(m.discovered)
+	best, at := numRanks, 0
 	if !unverified {
 		best = rankUnverified
 	}
@@ -150,41 +153,41 @@ func (m *members) bestLocked(asked []string, unverified bool) (index int, addr s
 			best, at = rank, i
 		}
 	}
-	if best == ranks || !unverified && best == rankUnverified {
+	if best == numRanks || !unverified && best == rankUnverified {
 		return 0, ""
 	}
 	return at, m.addrLocked(at)
 }
 
-// rotate returns the next member in round-robin order, skipping except. If there is no other
+// nextExcept returns the next member in round-robin order, skipping except. If there is no other
 // member, it returns except.
-func (m *members) rotate(not string) string {
+func (m *memberTracker) nextExcept(except string) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.rotateLocked(not)
+	return m.nextExceptLocked(except)
 }
 
-func (m *members) rotateLocked(not string) string {
-	if addr := m.pickLocked([]string{not}, true); addr != "" {
+func (m *memberTracker) nextExceptLocked(except string) string {
+	if addr := m.pickLocked([]string{except}, true); addr != "" {
 		return addr
 	}
-	return not
+	return except
 }
 
 // leaderOrNext returns the metasrv leader. If the leader is unknown, it returns the next member in
 // round-robin order.
-func (m *members) leaderOrNext() string {
+func (m *memberTracker) leaderOrNext() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.leader != "" {
 		return m.leader
 	}
-	return m.rotateLocked("")
+	return m.nextExceptLocked("")
 }
 
 // nearest returns the first endpoint that has not failed recently. If there is none, it returns the
 // next member in round-robin order.
-func (m *members) nearest() string {
+func (m *memberTracker) nearest() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
@@ -193,12 +196,12 @@ func (m *members) nearest() string {
 			return addr
 		}
 	}
-	return m.rotateLocked("")
+	return m.nextExceptLocked("")
 }
 
 // markResponded records a response from addr. It reports whether this is the client's first
 // response from any member.
-func (m *members) markResponded(addr string) (first bool) {
+func (m *memberTracker) markResponded(addr string) (first bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	first, m.lastResponder = m.lastResponder == "", addr
@@ -208,80 +211,80 @@ func (m *members) markResponded(addr string) (first bool) {
 	return first
 }
 
-// failed records that the member at addr could not serve a call. silent means that it did not
+// markFailed records that the member at addr could not serve a call. silent means that it did not
 // respond at all.
-func (m *members) failed(addr string, silent bool) {
+func (m *memberTracker) markFailed(addr string, silent bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := m.health[addr]
-	c.responded, c.everResponded, c.avoidUntil = !silent, c.everResponded || !silent, time.Now().Add(avoidTime)
+	c.responded, c.everResponded, c.avoidUntil = !silent, c.everResponded || !silent, time.Now().Add(failurePenalty)
 	m.health[addr] = c
 }
 
 // markForeign records that another cluster responded at addr.
-func (m *members) markForeign(addr string) {
+func (m *memberTracker) markForeign(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.health[addr] = addrHealth{foreignUntil: time.Now().Add(foreignTime)}
+	m.health[addr] = addrHealth{foreignUntil: time.Now().Add(foreignClusterPenalty)}
 }
 
-// allForeign reports whether another cluster responds at every configured endpoint.
-func (m *members) allForeign() bool {
+// allEndpointsForeign reports whether another cluster responds at every configured endpoint.
+func (m *memberTracker) allEndpointsForeign() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
 	return !slices.ContainsFunc(m.endpoints, func(addr string) bool { return !now.Before(m.health[addr].foreignUntil) })
 }
 
-// reachable reports whether a call should follow a redirect to addr. It returns false if addr is
-// not a configured endpoint, was tried, and has never responded. The same member may be reachable
-// at another address.
-func (m *members) reachable(addr string) bool {
+// shouldFollowRedirect reports whether a call should follow a redirect to addr. It returns false if
+// addr is not a configured endpoint, was tried, and has never responded. The same member may be
+// reachable at another address.
+func (m *memberTracker) shouldFollowRedirect(addr string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c, tried := m.health[addr]
 	if !tried || c.everResponded || m.isConfigured(addr) {
 		return true
 	}
-	m.hint = addr
+	m.skippedRedirect = addr
 	return false
 }
 
-// unverified returns the discovered addresses that need a probe, because they are not known to
+// unverifiedAddrs returns the discovered addresses that need a probe, because they are not known to
 // respond.
-func (m *members) unverified() []string {
+func (m *memberTracker) unverifiedAddrs() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var addrs []string
 	now := time.Now()
-	for i := range m.learned {
+	for i := range m.discovered {
 		if m.rankLocked(len(m.endpoints)+i, now) == rankUnverified {
-			addrs = append(addrs, m.learned[i])
+			addrs = append(addrs, m.discovered[i])
 		}
 	}
-	if m.hint != "" && !m.health[m.hint].responded && !slices.Contains(addrs, m.hint) {
-		addrs = append(addrs, m.hint)
+	if m.skippedRedirect != "" && !m.health[m.skippedRedirect].responded && !slices.Contains(addrs, m.skippedRedirect) {
+		addrs = append(addrs, m.skippedRedirect)
 	}
 	return addrs
 }
 
-// lastResponded returns the member that responded last, or an empty string before the first
+// lastResponderAddr returns the member that responded last, or an empty string before the first
 // response.
-func (m *members) lastResponded() string {
+func (m *memberTracker) lastResponderAddr() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.lastResponder
 }
 
 // knownLeader returns the address of the metasrv leader, or an empty string if it is unknown.
-func (m *members) knownLeader() string {
+func (m *memberTracker) knownLeader() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.leader
 }
 
 // setLeader records that addr is the metasrv leader.
-func (m *members) setLeader(addr string) {
+func (m *memberTracker) setLeader(addr string) {
 	m.mu.Lock()
 	changed := m.leader != addr
 	m.leader = addr
@@ -292,7 +295,7 @@ func (m *members) setLeader(addr string) {
 }
 
 // forgetLeader records that addr is not the metasrv leader, or can't be reached.
-func (m *members) forgetLeader(addr string) {
+func (m *memberTracker) forgetLeader(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.leader == addr {
@@ -300,23 +303,23 @@ func (m *members) forgetLeader(addr string) {
 	}
 }
 
-// learn replaces the discovered members with listed, unless the current list is newer.
-func (m *members) learn(listed []*metasrvpb.Member, now listVersion) {
+// setDiscovered replaces the discovered members with listed, unless the current list is newer.
+func (m *memberTracker) setDiscovered(listed []*metasrvpb.Member, now memberListVersion) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if now.configuration < m.listVersion.configuration || now.revision < m.listVersion.revision {
 		return
 	}
-	m.listVersion, m.learned, m.ids = now, nil, map[string][]string{}
+	m.listVersion, m.discovered, m.idsByAddr = now, nil, map[string][]string{}
 	for _, member := range listed {
 		addr := member.GetGrpcAddr()
-		m.ids[addr] = append(m.ids[addr], member.GetId())
-		if addr != "" && !m.isConfigured(addr) && !slices.Contains(m.learned, addr) {
-			m.learned = append(m.learned, addr)
+		m.idsByAddr[addr] = append(m.idsByAddr[addr], member.GetId())
+		if addr != "" && !m.isConfigured(addr) && !slices.Contains(m.discovered, addr) {
+			m.discovered = append(m.discovered, addr)
 		}
 	}
 	for addr := range m.health {
-		if !m.isKnownLocked(addr) && addr != m.hint {
+		if !m.isKnownLocked(addr) && addr != m.skippedRedirect {
 			delete(m.health, addr)
 		}
 	}
@@ -324,22 +327,22 @@ func (m *members) learn(listed []*metasrvpb.Member, now listVersion) {
 
 // resetListVersion makes the client accept the next member list regardless of its version. Versions
 // can go backwards when the cluster is restored or recovered.
-func (m *members) resetListVersion() {
+func (m *memberTracker) resetListVersion() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.listVersion = listVersion{}
+	m.listVersion = memberListVersion{}
 }
 
 // isConfigured reports whether addr is a configured endpoint.
-func (m *members) isConfigured(addr string) bool { return slices.Contains(m.endpoints, addr) }
+func (m *memberTracker) isConfigured(addr string) bool { return slices.Contains(m.endpoints, addr) }
 
 // isKnown reports whether addr is a configured endpoint, a discovered member or the metasrv leader.
-func (m *members) isKnown(addr string) bool {
+func (m *memberTracker) isKnown(addr string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.isKnownLocked(addr)
 }
 
-func (m *members) isKnownLocked(addr string) bool {
-	return addr == m.leader || m.isConfigured(addr) || slices.Contains(m.learned, addr)
+func (m *memberTracker) isKnownLocked(addr string) bool {
+	return addr == m.leader || m.isConfigured(addr) || slices.Contains(m.discovered, addr)
 }

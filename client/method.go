@@ -11,72 +11,73 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// methodKind determines how an RPC may be retried.
-type methodKind = metasrvpb.MethodSpec_Retry
+// retryPolicy determines how an RPC may be retried.
+type retryPolicy = metasrvpb.MethodSpec_Retry
 
 const (
-	// once applies to RPCs that this client version doesn't know. They are retried only if they
-	// certainly were not executed.
-	once = metasrvpb.MethodSpec_RETRY_UNSPECIFIED
-	// read applies to read-only RPCs, which are always safe to retry.
-	read = metasrvpb.MethodSpec_RETRY_READ
-	// write applies to writes that the cluster deduplicates by a request id, which the client sets.
-	write = metasrvpb.MethodSpec_RETRY_WITH_REQUEST_ID
-	// repeatable applies to idempotent writes, which are retried without a request id.
-	repeatable = metasrvpb.MethodSpec_RETRY_IDEMPOTENT
+	// retryIfNotExecuted applies to RPCs that this client version doesn't know. They are retried
+	// only if they certainly were not executed.
+	retryIfNotExecuted = metasrvpb.MethodSpec_RETRY_UNSPECIFIED
+	// retryRead applies to read-only RPCs, which are always safe to retry.
+	retryRead = metasrvpb.MethodSpec_RETRY_READ
+	// retryWithRequestID applies to writes that the cluster deduplicates by a request id, which the
+	// client sets.
+	retryWithRequestID = metasrvpb.MethodSpec_RETRY_WITH_REQUEST_ID
+	// retryIdempotent applies to idempotent writes, which are retried without a request id.
+	retryIdempotent = metasrvpb.MethodSpec_RETRY_IDEMPOTENT
 )
 
 // firstTargetOf selects the member that a call asks first.
-func (c *Client) firstTargetOf(method string, kind methodKind, request proto.Message) firstTarget {
-	stale := isStale(request)
+func (c *Client) firstTargetOf(method string, kind retryPolicy, request proto.Message) firstTarget {
+	stale := isStaleRead(request)
 	switch {
-	case !stale && (kind != read || rpcspec.Of(method).IsLeaderRead() || c.cfg.ReadFrom == ReadFromLeader):
-		return firstLeader
+	case !stale && (kind != retryRead || rpcspec.Of(method).IsLeaderRead() || c.cfg.ReadFrom == ReadFromLeader):
+		return targetLeader
 	case c.cfg.ReadFrom == ReadFromNearest:
-		return firstNearest
+		return targetNearest
 	}
-	return firstRoundRobin
+	return targetRoundRobin
 }
 
-// methodKindOf returns the retry policy for the given method and request.
+// retryPolicyOf returns the retry policy for the given method and request.
 //
 // Plain puts and deletes count as idempotent and get no request id. However, a retry after a lost
 // response can overwrite another client's newer write. To prevent this, callers use Once or a
 // conditional transaction.
-func methodKindOf(method string, request proto.Message, opts []grpc.CallOption) methodKind {
+func retryPolicyOf(method string, request proto.Message, opts []grpc.CallOption) retryPolicy {
 	kind := rpcspec.Of(method).Retry
-	if kind != write || headerOf(request).GetRequestId() != nil || slices.ContainsFunc(opts, isOnce) {
+	if kind != retryWithRequestID || headerOf(request).GetRequestId() != nil || slices.ContainsFunc(opts, isOnceOption) {
 		return kind
 	}
 	switch r := request.(type) {
 	case *metasrvpb.LockRequest:
 		if r.GetHolder() != 0 { // a holder is queued at most once per lock
-			return repeatable
+			return retryIdempotent
 		}
 	case *metasrvpb.PutRequest:
 		if !r.GetPrevKv() {
-			return repeatable
+			return retryIdempotent
 		}
 	case *metasrvpb.BatchPutRequest:
 		if !r.GetPrevKv() {
-			return repeatable
+			return retryIdempotent
 		}
 	case *metasrvpb.BatchDeleteRequest:
 		if !r.GetPrevKv() {
-			return repeatable
+			return retryIdempotent
 		}
 	case *metasrvpb.ReportDecisionRequest: // a repeated report changes nothing
-		return repeatable
+		return retryIdempotent
 	case *metasrvpb.TxnRequest:
-		if readsOnly(r) {
-			return read
+		if isReadOnlyTxn(r) {
+			return retryRead
 		}
 	}
 	return kind
 }
 
-// readsOnly reports whether a transaction has no writes.
-func readsOnly(r *metasrvpb.TxnRequest) bool {
+// isReadOnlyTxn reports whether a transaction has no writes.
+func isReadOnlyTxn(r *metasrvpb.TxnRequest) bool {
 	for _, list := range [][]*metasrvpb.TxnOp{r.GetSuccess(), r.GetFailure()} {
 		for _, op := range list {
 			if op.GetRange() == nil {
@@ -93,7 +94,7 @@ func Once() grpc.CallOption { return onceOption{} }
 
 type onceOption struct{ grpc.EmptyCallOption }
 
-func isOnce(o grpc.CallOption) bool {
+func isOnceOption(o grpc.CallOption) bool {
 	_, ok := o.(onceOption)
 	return ok
 }
@@ -111,14 +112,14 @@ func headerOf(m proto.Message) *metasrvpb.RequestHeader {
 	return header
 }
 
-// isStale reports whether m requests a stale read, which any member may serve.
-func isStale(m proto.Message) bool {
+// isStaleRead reports whether m requests a stale read, which any member may serve.
+func isStaleRead(m proto.Message) bool {
 	return headerOf(m).GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_STALE
 }
 
-// withHeader returns a shallow copy of m and the copy's request header, which is safe to modify. If
-// m's type has no header, it returns m and nil.
-func withHeader(m proto.Message) (proto.Message, *metasrvpb.RequestHeader) {
+// cloneWithHeader returns a shallow copy of m and the copy's request header, which is safe to
+// modify. If m's type has no header, it returns m and nil.
+func cloneWithHeader(m proto.Message) (proto.Message, *metasrvpb.RequestHeader) {
 	src := m.ProtoReflect()
 	fd := src.Descriptor().Fields().ByName(headerField)
 	if fd == nil || fd.Message() == nil ||

@@ -106,7 +106,7 @@ func TestEndpointsOfAnotherCluster(t *testing.T) {
 
 		other, _ := clusterMember(t, 12)
 		c = dial(t, func(cfg *Config) { cfg.CallTimeout = time.Hour }, foreign.addr, other.addr)
-		c.identities.current.Store(&identity{cluster: 11})
+		c.identities.current.Store(&clusterIdentity{cluster: 11})
 		wantIs(t, rangeAll(t.Context(), c), metasrv.ErrClusterMismatch)
 	})
 }

@@ -19,7 +19,7 @@ func (c *Client) ListTables(ctx context.Context, req *metasrvpb.ListTablesReques
 	page, all := proto.CloneOf(req), &metasrvpb.ListTablesResponse{}
 	page.Limit = cmp.Or(page.Limit, defaultPageSize)
 	var err error
-	all.Header, err = allPages(&page.PageToken, func() (listPage, error) {
+	all.Header, err = fetchAllPages(&page.PageToken, func() (listPage, error) {
 		resp, err := c.Catalog().ListTables(ctx, page)
 		all.Tables = append(all.Tables, resp.GetTables()...)
 		return resp, err
@@ -35,7 +35,7 @@ func (c *Client) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsRequ
 	page, all := proto.CloneOf(req), &metasrvpb.ListRegionsResponse{}
 	page.Limit = cmp.Or(page.Limit, defaultPageSize)
 	var err error
-	all.Header, err = allPages(&page.PageToken, func() (listPage, error) {
+	all.Header, err = fetchAllPages(&page.PageToken, func() (listPage, error) {
 		resp, err := c.Cluster().ListRegions(ctx, page)
 		all.Regions = append(all.Regions, resp.GetRegions()...)
 		return resp, err
@@ -51,7 +51,7 @@ func (c *Client) ListNodes(ctx context.Context, req *metasrvpb.ListNodesRequest)
 	page, all := proto.CloneOf(req), &metasrvpb.ListNodesResponse{}
 	page.Limit = cmp.Or(page.Limit, defaultPageSize)
 	var err error
-	all.Header, err = allPages(&page.PageToken, func() (listPage, error) {
+	all.Header, err = fetchAllPages(&page.PageToken, func() (listPage, error) {
 		resp, err := c.Cluster().ListNodes(ctx, page)
 		all.Nodes = append(all.Nodes, resp.GetNodes()...)
 		return resp, err
@@ -68,24 +68,24 @@ type listPage interface {
 	GetNextPageToken() string
 }
 
-// allPages calls get once per page, and stores the next page token in *token after each call. It
-// returns the merged header of all pages.
-func allPages(token *string, get func() (listPage, error)) (header *metasrvpb.ResponseHeader, err error) {
+// fetchAllPages calls get once per page, and stores the next page token in *token after each call.
+// It returns the merged header of all pages.
+func fetchAllPages(token *string, get func() (listPage, error)) (header *metasrvpb.ResponseHeader, err error) {
 	for {
 		page, err := get()
 		if err != nil {
 			return nil, err
 		}
-		header = headerOfPages(header, page.GetHeader())
+		header = mergePageHeaders(header, page.GetHeader())
 		if *token = page.GetNextPageToken(); *token == "" {
 			return header, nil
 		}
 	}
 }
 
-// headerOfPages returns last, with AgeMs set to the larger AgeMs of both headers. AgeMs is nil
+// mergePageHeaders returns last, with AgeMs set to the larger AgeMs of both headers. AgeMs is nil
 // (unknown) if it is nil in either.
-func headerOfPages(before, last *metasrvpb.ResponseHeader) *metasrvpb.ResponseHeader {
+func mergePageHeaders(before, last *metasrvpb.ResponseHeader) *metasrvpb.ResponseHeader {
 	switch {
 	case before == nil || last == nil:
 	case before.AgeMs == nil:

@@ -29,11 +29,11 @@ type ReadTask struct {
 // To spread the load, the follower order rotates per call and per region. If a region has no
 // replica, PlanSelect returns ErrRegionUnavailable.
 func PlanSelect(r *TableRoute, conditions []partition.Condition, preference Preference) ([]ReadTask, error) {
-	turn := r.nextCursor()
+	rotation := r.nextCursor()
 	var tasks []ReadTask
-	for _, i := range r.prune(conditions) {
+	for _, i := range r.matchingRegions(conditions) {
 		region := &r.Regions[i]
-		endpoints := region.endpoints(preference, turn+uint64(i))
+		endpoints := region.readOrder(preference, rotation+uint64(i))
 		if len(endpoints) == 0 {
 			return nil, ErrRegionUnavailable.With("region %s of table %s has no replica that can be read", region.ID, r.Name)
 		}
@@ -42,8 +42,8 @@ func PlanSelect(r *TableRoute, conditions []partition.Condition, preference Pref
 	return tasks, nil
 }
 
-// prune returns the indexes of the regions that may hold matching rows.
-func (r *TableRoute) prune(conditions []partition.Condition) []int {
+// matchingRegions returns the indexes of the regions that may hold matching rows.
+func (r *TableRoute) matchingRegions(conditions []partition.Condition) []int {
 	if r.partitioner != nil {
 		return r.partitioner.Prune(conditions)
 	}
@@ -54,16 +54,16 @@ func (r *TableRoute) prune(conditions []partition.Condition) []int {
 	return every
 }
 
-// endpoints returns the region's replicas in the order to try them. rotation selects the first
+// readOrder returns the region's replicas in the order to try them. rotation selects the first
 // follower.
-func (r *Region) endpoints(preference Preference, turn uint64) []Endpoint {
+func (r *Region) readOrder(preference Preference, rotation uint64) []Endpoint {
 	endpoints := make([]Endpoint, 0, len(r.Followers)+1)
 	if preference == LeaderFirst && r.HasLeader() {
 		endpoints = append(endpoints, r.Leader)
 	}
 	n := uint64(len(r.Followers))
 	for k := range n {
-		endpoints = append(endpoints, r.Followers[(turn+k)%n])
+		endpoints = append(endpoints, r.Followers[(rotation+k)%n])
 	}
 	if preference != LeaderFirst && r.HasLeader() {
 		endpoints = append(endpoints, r.Leader)

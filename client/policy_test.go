@@ -37,26 +37,26 @@ func TestClassify(t *testing.T) {
 		{"nodes not heard", refusal(metasrv.ErrNodesNotHeard, retryAfter(time.Second)), retryDecision{action: retrySame, delay: time.Second}},
 		{"overloaded", refusal(metasrv.ErrOverloaded), retryDecision{action: retrySame}},
 		{"negative delay", refusal(metasrv.ErrOverloaded, retryAfter(-time.Second)), retryDecision{action: retrySame}},
-		{"outcome unknown", refusal(metasrv.ErrOutcomeUnknown), retryDecision{action: tryAnother, unknown: true}},
+		{"outcome unknown", refusal(metasrv.ErrOutcomeUnknown), retryDecision{action: tryAnother, outcomeUnknown: true}},
 		{"session expired", refusal(metasrv.ErrSessionExpired), retryDecision{action: renewSession}},
-		{"not found", refusal(metasrv.ErrTableNotFound), retryDecision{action: giveUp, settled: true}},
+		{"not found", refusal(metasrv.ErrTableNotFound), retryDecision{action: giveUp, definitive: true}},
 		{"disk full", refusal(metasrv.ErrDiskFull), retryDecision{action: retrySame}},
 		{"states differ", refusal(metasrv.ErrStatesDiffer), retryDecision{action: giveUp}},
 		{"another incarnation of the cluster", refusal(metasrv.ErrClusterMismatch), retryDecision{action: giveUp}},
-		{"invalid", refusal(metasrv.ErrInvalidArgument), retryDecision{action: giveUp, settled: true}},
-		{"aborted", refusal(metasrv.ErrSchemaVersionChanged), retryDecision{action: giveUp, settled: true}},
-		{"internal", refusal(metasrv.ErrInternal), retryDecision{action: giveUp, unknown: true}},
-		{"connection lost", status.Error(codes.Unavailable, "eof"), retryDecision{action: tryAnother, unknown: true, silent: true}},
-		{"attempt took too long", status.FromContextError(context.DeadlineExceeded).Err(), retryDecision{action: tryAnother, unknown: true, silent: true}},
-		{"member stops", status.Error(codes.Canceled, "stopping"), retryDecision{action: tryAnother, unknown: true, silent: true}},
-		{"message too large", status.Error(codes.ResourceExhausted, "too large"), retryDecision{action: giveUp, unknown: true}},
-		{"too many claims", refusal(metasrv.ErrTooManyClaims), retryDecision{action: giveUp, settled: true}},
+		{"invalid", refusal(metasrv.ErrInvalidArgument), retryDecision{action: giveUp, definitive: true}},
+		{"aborted", refusal(metasrv.ErrSchemaVersionChanged), retryDecision{action: giveUp, definitive: true}},
+		{"internal", refusal(metasrv.ErrInternal), retryDecision{action: giveUp, outcomeUnknown: true}},
+		{"connection lost", status.Error(codes.Unavailable, "eof"), retryDecision{action: tryAnother, outcomeUnknown: true, noResponse: true}},
+		{"attempt took too long", status.FromContextError(context.DeadlineExceeded).Err(), retryDecision{action: tryAnother, outcomeUnknown: true, noResponse: true}},
+		{"member stops", status.Error(codes.Canceled, "stopping"), retryDecision{action: tryAnother, outcomeUnknown: true, noResponse: true}},
+		{"message too large", status.Error(codes.ResourceExhausted, "too large"), retryDecision{action: giveUp, outcomeUnknown: true}},
+		{"too many claims", refusal(metasrv.ErrTooManyClaims), retryDecision{action: giveUp, definitive: true}},
 		{"unimplemented", status.Error(codes.Unimplemented, "no"), retryDecision{action: giveUp}},
 		{"denied", status.Error(codes.PermissionDenied, "no"), retryDecision{action: giveUp}},
-		{"no status", errors.New("broken"), retryDecision{action: giveUp, unknown: true}},
+		{"no status", errors.New("broken"), retryDecision{action: giveUp, outcomeUnknown: true}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if got := classify(test.err); got != test.want {
+			if got := classifyError(test.err); got != test.want {
 				t.Errorf("got %+v, want %+v", got, test.want)
 			}
 		})
@@ -86,7 +86,7 @@ func checkMethod(t *testing.T, name string, m protoreflect.MethodDescriptor) {
 		t.Errorf("%s: its request has no header", name)
 	}
 	if strings.HasPrefix(name, "/metasrv.v1.Maintenance/") {
-		if kind == write || kind == once {
+		if kind == retryWithRequestID || kind == retryIfNotExecuted {
 			t.Errorf("%s: kind is %d; what an operator does to the cluster must bear repetition without a session", name, kind)
 		}
 		return
@@ -98,7 +98,7 @@ func checkMethod(t *testing.T, name string, m protoreflect.MethodDescriptor) {
 	for _, prefix := range []string{"Get", "List", "Explain", "Route", "Range", "BatchGet", "Stat", "AskLeader", "Watch", "Heartbeat", "OpenSession", "CloseSession"} {
 		mutating = mutating && !strings.HasPrefix(string(m.Name()), prefix)
 	}
-	if mutating != (kind == write) {
+	if mutating != (kind == retryWithRequestID) {
 		t.Errorf("%s: looks mutating: %v, kind is %d", name, mutating, kind)
 	}
 }
@@ -113,7 +113,7 @@ func TestWithHeaderLeavesTheMessageAlone(t *testing.T) {
 		}
 		original.ProtoReflect().SetUnknown([]byte{0xa8, 0x46, 0x01})
 		before := proto.CloneOf(original)
-		got, h := withHeader(original)
+		got, h := cloneWithHeader(original)
 		h.RequestId = &metasrvpb.RequestId{Session: 3, Sequence: 4}
 		if diff := cmp.Diff(before, original, protocmp.Transform()); diff != "" {
 			t.Errorf("the original changed: %s", diff)
@@ -127,7 +127,7 @@ func TestWithHeaderLeavesTheMessageAlone(t *testing.T) {
 			t.Errorf("the copy differs: %s", diff)
 		}
 	}
-	if _, h := withHeader(&metasrvpb.Peer{}); h != nil {
+	if _, h := cloneWithHeader(&metasrvpb.Peer{}); h != nil {
 		t.Error("a message without a header got one")
 	}
 }
@@ -181,7 +181,7 @@ func TestWatermark(t *testing.T) {
 		last := uint64(0)
 		for range rapid.IntRange(1, 200).Draw(t, "steps") {
 			if len(open) == 0 || rapid.Bool().Draw(t, "begin") {
-				sequence, ok := s.begin()
+				sequence, ok := s.beginRequest()
 				if !ok || sequence != last+1 {
 					t.Fatalf("sequence %d follows %d", sequence, last)
 				}
@@ -196,7 +196,7 @@ func TestWatermark(t *testing.T) {
 				}
 				sequence := rapid.SampledFrom(choices).Draw(t, "end")
 				delete(open, sequence)
-				s.end(sequence)
+				s.endRequest(sequence)
 			}
 			want := last
 			for sequence := range open {
@@ -205,35 +205,35 @@ func TestWatermark(t *testing.T) {
 			if got := s.requestID(last).GetAcknowledged(); got != want {
 				t.Fatalf("watermark is %d, want %d (open: %v)", got, want, open)
 			}
-			if len(s.ended) > int(last-want) {
-				t.Fatalf("remembers %d ended sequences above %d", len(s.ended), want)
+			if len(s.finished) > int(last-want) {
+				t.Fatalf("remembers %d ended sequences above %d", len(s.finished), want)
 			}
 		}
 	})
 }
 
 func TestWalk(t *testing.T) {
-	ms := newMembers(Config{Endpoints: []string{"a", "b", "c"}, MinBackoff: time.Second, MaxBackoff: 8 * time.Second, Logger: slog.New(slog.DiscardHandler)})
-	start := func() *walk {
+	ms := newMemberTracker(Config{Endpoints: []string{"a", "b", "c"}, MinBackoff: time.Second, MaxBackoff: 8 * time.Second, Logger: slog.New(slog.DiscardHandler)})
+	start := func() *memberPicker {
 		ms.leader = "a"
-		return ms.walk(firstLeader)
+		return ms.newPicker(targetLeader)
 	}
 	redirect := func(to string) retryDecision { return retryDecision{action: followRedirect, leader: to} }
 
 	w := start()
-	if wait := w.next(redirect("x")); w.target != "x" || wait != 0 {
+	if wait := w.advance(redirect("x")); w.target != "x" || wait != 0 {
 		t.Errorf("redirect: target %s after %s", w.target, wait)
 	}
-	if wait := w.next(retryDecision{action: retrySame, delay: time.Minute}); w.target != "x" || wait != time.Minute {
+	if wait := w.advance(retryDecision{action: retrySame, delay: time.Minute}); w.target != "x" || wait != time.Minute {
 		t.Errorf("again: target %s after %s", w.target, wait)
 	}
 
 	w = start()
-	w.next(retryDecision{action: tryAnother, unknown: true})
+	w.advance(retryDecision{action: tryAnother, outcomeUnknown: true})
 	if w.target == "a" || ms.knownLeader() != "" {
 		t.Errorf("after a silent leader: target %s, leader %q", w.target, ms.knownLeader())
 	}
-	if wait := w.next(redirect("a")); w.target != "a" || wait == 0 {
+	if wait := w.advance(redirect("a")); w.target != "a" || wait == 0 {
 		t.Errorf("sent back to a silent member: target %s after %s", w.target, wait)
 	}
 
@@ -244,16 +244,16 @@ func TestWalk(t *testing.T) {
 		if i%2 == 1 {
 			to = "a"
 		}
-		if wait := w.next(redirect(to)); wait > 0 {
+		if wait := w.advance(redirect(to)); wait > 0 {
 			pauses++
 		}
 	}
-	if pauses < 100/(maxHops+1) {
+	if pauses < 100/(maxRedirects+1) {
 		t.Errorf("%d pauses in a redirect loop of 100", pauses)
 	}
 
 	w = start()
-	if wait := w.next(redirect("a")); wait == 0 && w.target == "a" {
+	if wait := w.advance(redirect("a")); wait == 0 && w.target == "a" {
 		t.Error("a member that names itself is asked again without a pause")
 	}
 
@@ -261,7 +261,7 @@ func TestWalk(t *testing.T) {
 	for i := range 100 {
 		asked := map[string]bool{w.target: true}
 		for range 2 {
-			if wait := w.next(retryDecision{action: tryAnother}); wait != 0 {
+			if wait := w.advance(retryDecision{action: tryAnother}); wait != 0 {
 				t.Errorf("pause of %s before every member was asked", wait)
 			}
 			asked[w.target] = true
@@ -270,27 +270,27 @@ func TestWalk(t *testing.T) {
 			t.Errorf("asked %v before a pause", asked)
 		}
 		longest := min(8*time.Second, time.Duration(float64(time.Second)*math.Pow(1.25, float64(i))))
-		if wait := w.next(retryDecision{action: tryAnother}); wait < longest/2 || wait > longest {
+		if wait := w.advance(retryDecision{action: tryAnother}); wait < longest/2 || wait > longest {
 			t.Errorf("pause %d is %s, want %s to %s", i, wait, longest/2, longest)
 		}
 	}
 }
 
 func TestMembersRotate(t *testing.T) {
-	ms := newMembers(Config{Endpoints: []string{"a", "b"}})
-	ms.learn([]*metasrvpb.Member{{GrpcAddr: "b"}, {GrpcAddr: "c"}, {}, {GrpcAddr: "c"}, {GrpcAddr: "d"}}, listVersion{})
+	ms := newMemberTracker(Config{Endpoints: []string{"a", "b"}})
+	ms.setDiscovered([]*metasrvpb.Member{{GrpcAddr: "b"}, {GrpcAddr: "c"}, {}, {GrpcAddr: "c"}, {GrpcAddr: "d"}}, memberListVersion{})
 	ms.markResponded("c")
 	var got []string
 	for range 6 {
-		got = append(got, ms.rotate(""))
+		got = append(got, ms.nextExcept(""))
 	}
 	if diff := cmp.Diff([]string{"a", "b", "c", "a", "b", "c"}, got); diff != "" {
 		t.Error(diff)
 	}
-	if addr := ms.rotate("a"); addr != "b" {
+	if addr := ms.nextExcept("a"); addr != "b" {
 		t.Errorf("rotate to %s", addr)
 	}
-	if addr := newMembers(Config{Endpoints: []string{"a"}}).rotate("a"); addr != "a" {
+	if addr := newMemberTracker(Config{Endpoints: []string{"a"}}).nextExcept("a"); addr != "a" {
 		t.Errorf("the only member: %q", addr)
 	}
 }

@@ -15,20 +15,20 @@ import (
 // healthy connection, so the client must redial.
 
 const (
-	// wrongMemberAge is how old a connection must be before it is replaced for reaching an
+	// wrongMemberRedialAge is how old a connection must be before it is replaced for reaching an
 	// unexpected member. It can be long, because that member's responses are still valid.
-	wrongMemberAge = time.Second
+	wrongMemberRedialAge = time.Second
 	// minRedialAge is how old a connection must be before an error can cause a redial. Without it,
 	// every redirect to a failed leader would open a new connection.
 	minRedialAge = 100 * time.Millisecond
 )
 
 // needsRedial reports whether a call's error means that its connection to addr should be replaced.
-func (m *members) needsRedial(addr string, err error) bool {
+func (m *memberTracker) needsRedial(addr string, err error) bool {
 	if Reason(err) == metasrv.ErrClusterMismatch.Reason {
 		return true
 	}
-	v := classify(err)
+	v := classifyError(err)
 	if v.action != followRedirect {
 		return false
 	}
@@ -37,16 +37,16 @@ func (m *members) needsRedial(addr string, err error) bool {
 	}
 	// Redial if the leader is unreachable and addr is not a member's own address. addr may be a
 	// load balancer, so a new connection may reach the leader.
-	if !m.isSilent(v.leader) {
+	if !m.isUnresponsive(v.leader) {
 		return false
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return len(m.ids[addr]) == 0
+	return len(m.idsByAddr[addr]) == 0
 }
 
-// isSilent reports whether the last attempt to reach addr got no response.
-func (m *members) isSilent(addr string) bool {
+// isUnresponsive reports whether the last attempt to reach addr got no response.
+func (m *memberTracker) isUnresponsive(addr string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c, tried := m.health[addr]
@@ -54,18 +54,18 @@ func (m *members) isSilent(addr string) bool {
 }
 
 // isWrongMember reports whether the member list assigns addr to a member other than id.
-func (m *members) isWrongMember(addr, id string) bool {
+func (m *memberTracker) isWrongMember(addr, id string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return id != "" && len(m.ids[addr]) > 0 && !slices.Contains(m.ids[addr], id)
+	return id != "" && len(m.idsByAddr[addr]) > 0 && !slices.Contains(m.idsByAddr[addr], id)
 }
 
-// checkOrigin replaces the connection cc if the response header h comes from another cluster, or
-// from a member other than the one listed for addr.
-func (c *Client) checkOrigin(addr string, cc *grpc.ClientConn, h *metasrvpb.ResponseHeader) {
-	own := c.identities.cluster()
+// redialIfMisrouted replaces the connection cc if the response header h comes from another cluster,
+// or from a member other than the one listed for addr.
+func (c *Client) redialIfMisrouted(addr string, cc *grpc.ClientConn, h *metasrvpb.ResponseHeader) {
+	own := c.identities.clusterID()
 	if own != 0 && h.GetClusterId() != 0 && h.GetClusterId() != own || c.members.isWrongMember(addr, h.GetMember()) {
-		c.conns.retire(addr, cc, wrongMemberAge)
+		c.conns.retire(addr, cc, wrongMemberRedialAge)
 	}
 }
 

@@ -32,13 +32,13 @@ func TestBehindALoadBalancer(t *testing.T) {
 				leader, written := clusterMember(t, 11)
 				follower, closed := startMember(t), deadAddr(t)
 				follower.follows(advertised)
-				var turn atomic.Int32
+				var rotation atomic.Int32
 				for range 3 {
 					c := dial(t, via(t, func(addr string) string {
 						if addr != "10.0.0.9:3002" {
 							return closed
 						}
-						return []string{leader.addr, follower.addr, follower.addr, follower.addr}[turn.Add(1)%4]
+						return []string{leader.addr, follower.addr, follower.addr, follower.addr}[rotation.Add(1)%4]
 					}), "10.0.0.9:3002")
 					mustPut(t, c)
 				}
@@ -86,7 +86,7 @@ func TestNameIsResolvedAgainAfterAnotherCluster(t *testing.T) {
 			}
 			return own.addr
 		}), "10.0.0.9:3002")
-		c.identities.current.Store(&identity{cluster: 11})
+		c.identities.current.Store(&clusterIdentity{cluster: 11})
 		if _, err := put(t.Context(), c, "k"); err == nil {
 			t.Fatal("another cluster has executed a write")
 		}

@@ -14,120 +14,121 @@ const (
 	// refreshPeriod is the mean interval between member list refreshes in the steady state. It must
 	// be shorter than a rolling replacement of all members.
 	refreshPeriod = 30 * time.Second
-	// firstPeriod is the initial mean interval between member list refreshes, which doubles up to
-	// refreshPeriod. It is short, because the members of a new cluster publish their addresses one
-	// by one.
-	firstPeriod = time.Second
-	// searchPeriod is the minimum interval between member list refreshes triggered by failed calls.
-	searchPeriod = 2 * time.Second
-	// announcedPeriod is the minimum interval between refreshes triggered by a changed
+	// initialRefreshPeriod is the initial mean interval between member list refreshes, which
+	// doubles up to refreshPeriod. It is short, because the members of a new cluster publish their
+	// addresses one by one.
+	initialRefreshPeriod = time.Second
+	// failureRefreshPeriod is the minimum interval between member list refreshes triggered by
+	// failed calls.
+	failureRefreshPeriod = 2 * time.Second
+	// digestRefreshPeriod is the minimum interval between refreshes triggered by a changed
 	// members_digest. The limit is needed because the digest flaps while some members lag.
-	announcedPeriod = 100 * time.Millisecond
-	// maxStateAge is the maximum staleness of a member list that still counts as current.
-	maxStateAge = 10 * time.Second
+	digestRefreshPeriod = 100 * time.Millisecond
+	// maxMemberListAge is the maximum staleness of a member list that still counts as current.
+	maxMemberListAge = 10 * time.Second
 )
 
-// refresh schedules refreshes of the cluster's member list.
-type refresh struct {
-	mu      sync.Mutex
-	last    time.Time
-	next    *time.Timer // nil before the first response of the cluster
-	stopped bool
+// memberRefresher schedules refreshes of the cluster's member list.
+type memberRefresher struct {
+	mu        sync.Mutex
+	lastStart time.Time
+	timer     *time.Timer // nil before the first response of the cluster
+	stopped   bool
 	// digest is the latest ResponseHeader.members_digest.
 	digest atomic.Uint32
 	// announcer is the address of a member that sent a new digest, whose member list must be
 	// fetched next, or "". fetching is true while a goroutine fetches these lists.
 	announcer string
-	following bool
+	fetching  bool
 }
 
-// begin reports whether a refresh may start, and if so records its start time. It returns false if
-// the last refresh started less than minPeriod ago.
-func (r *refresh) begin(minPeriod time.Duration) bool {
+// tryBegin reports whether a refresh may start, and if so records its start time. It returns false
+// if the last refresh started less than minPeriod ago.
+func (r *memberRefresher) tryBegin(minPeriod time.Duration) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.next == nil || r.stopped || !r.last.IsZero() && time.Since(r.last) < minPeriod {
+	if r.timer == nil || r.stopped || !r.lastStart.IsZero() && time.Since(r.lastStart) < minPeriod {
 		return false
 	}
-	r.last = time.Now()
+	r.lastStart = time.Now()
 	return true
 }
 
 // start calls f now and then periodically, in the background. Only the first call of start has an
 // effect.
-func (r *refresh) start(f func()) {
+func (r *memberRefresher) start(f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.next != nil || r.stopped {
+	if r.timer != nil || r.stopped {
 		return
 	}
-	period := firstPeriod
-	r.next = time.AfterFunc(0, func() {
+	period := initialRefreshPeriod
+	r.timer = time.AfterFunc(0, func() {
 		f()
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if !r.stopped {
-			r.next.Reset(period/2 + rand.N(period))
+			r.timer.Reset(period/2 + rand.N(period))
 			period = min(2*period, refreshPeriod)
 		}
 	})
 }
 
-func (r *refresh) stop() {
+func (r *memberRefresher) stop() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.stopped = true
-	if r.next != nil {
-		r.next.Stop()
+	if r.timer != nil {
+		r.timer.Stop()
 	}
 }
 
-// observe processes the header of a response from member. If it returns an error, the response must
-// be discarded. The first response starts the periodic member list refresh.
-func (c *Client) observe(member string, response any) error {
+// observeResponse processes the header of a response from member. If it returns an error, the
+// response must be discarded. The first response starts the periodic member list refresh.
+func (c *Client) observeResponse(member string, response any) error {
 	if err := c.identities.observe(member, response); err != nil {
 		return err
 	}
 	if c.members.markResponded(member) {
-		c.refresh.start(func() { c.refreshMembers(false) })
+		c.refresher.start(func() { c.refreshMembers(false) })
 	}
-	if digest := responseHeader(response).GetMembersDigest(); digest != 0 && digest != c.refresh.digest.Load() {
-		if c.refresh.digest.Swap(digest) != 0 { // the initial refresh covers the first digest
-			c.followMembers(member)
+	if digest := responseHeader(response).GetMembersDigest(); digest != 0 && digest != c.refresher.digest.Load() {
+		if c.refresher.digest.Swap(digest) != 0 { // the initial refresh covers the first digest
+			c.refreshMembersFrom(member)
 		}
 	}
 	return nil
 }
 
-// followMembers fetches the member list from addr in the background, after addr has sent a new
+// refreshMembersFrom fetches the member list from addr in the background, after addr has sent a new
 // members_digest.
-func (c *Client) followMembers(addr string) {
-	r := &c.refresh
+func (c *Client) refreshMembersFrom(addr string) {
+	r := &c.refresher
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.announcer = addr; r.following {
+	if r.announcer = addr; r.fetching {
 		return
 	}
 	ctx, done, err := c.beginCall(context.Background())
 	if err != nil {
 		return
 	}
-	r.following = true
+	r.fetching = true
 	go func() {
 		defer done()
 		for addr := r.nextAnnouncer(); addr != ""; addr = r.nextAnnouncer() {
-			c.askMembers(ctx, addr)
-			pause(ctx, announcedPeriod)
+			c.fetchMembers(ctx, addr)
+			sleepContext(ctx, digestRefreshPeriod)
 		}
 	}()
 }
 
 // nextAnnouncer returns and clears r.announcer. If it returns "", the fetching goroutine must exit.
-func (r *refresh) nextAnnouncer() (addr string) {
+func (r *memberRefresher) nextAnnouncer() (addr string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	addr, r.announcer = r.announcer, ""
-	r.following = addr != ""
+	r.fetching = addr != ""
 	return addr
 }
 
@@ -137,9 +138,9 @@ func (r *refresh) nextAnnouncer() (addr string) {
 func (c *Client) refreshMembers(searching bool) {
 	minPeriod := time.Duration(0)
 	if searching {
-		minPeriod = searchPeriod
+		minPeriod = failureRefreshPeriod
 	}
-	if !c.refresh.begin(minPeriod) {
+	if !c.refresher.tryBegin(minPeriod) {
 		return
 	}
 	ctx, done, err := c.beginCall(context.Background())
@@ -151,13 +152,13 @@ func (c *Client) refreshMembers(searching bool) {
 		var probes sync.WaitGroup
 		defer probes.Wait()
 		if searching || c.cfg.ReadFrom == ReadFromAny {
-			for _, addr := range c.members.unverified() {
-				probes.Go(func() { c.askMembers(ctx, addr) })
+			for _, addr := range c.members.unverifiedAddrs() {
+				probes.Go(func() { c.fetchMembers(ctx, addr) })
 			}
 		}
 		var asked []string
-		for addr := c.members.lastResponded(); addr != "" && ctx.Err() == nil; addr = c.members.best(asked, true) {
-			if c.askMembers(ctx, addr) {
+		for addr := c.members.lastResponderAddr(); addr != "" && ctx.Err() == nil; addr = c.members.peek(asked, true) {
+			if c.fetchMembers(ctx, addr) {
 				return
 			}
 			asked = append(asked, addr)
@@ -165,22 +166,22 @@ func (c *Client) refreshMembers(searching bool) {
 	}()
 }
 
-// askMembers updates the client's member list from the member at addr. It reports whether the
+// fetchMembers updates the client's member list from the member at addr. It reports whether the
 // fetched list is current.
-func (c *Client) askMembers(ctx context.Context, addr string) bool {
+func (c *Client) fetchMembers(ctx context.Context, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.AttemptTimeout)
 	defer cancel()
 	reply, err := c.listMembers(ctx, addr)
 	if err == nil {
-		err = c.identities.check(addr, reply.GetHeader())
+		err = c.identities.checkCurrent(addr, reply.GetHeader())
 	}
 	if err != nil {
 		c.cfg.Logger.Debug("the list of members could not be read", "member", addr, "error", err)
-		switch v := classify(err); {
-		case v.action == otherCluster:
+		switch v := classifyError(err); {
+		case v.action == skipForeignCluster:
 			c.members.markForeign(addr)
-		case v.silent && c.base.Err() == nil:
-			c.members.failed(addr, true)
+		case v.noResponse && c.baseCtx.Err() == nil:
+			c.members.markFailed(addr, true)
 		}
 		return false
 	}
@@ -189,13 +190,13 @@ func (c *Client) askMembers(ctx context.Context, addr string) bool {
 		return false
 	}
 	h := reply.GetHeader()
-	c.members.learn(reply.GetMembers(), listVersion{reply.GetConfigurationIndex(), h.GetRevision()})
-	return h != nil && h.AgeMs != nil && time.Duration(h.GetAgeMs())*time.Millisecond <= maxStateAge
+	c.members.setDiscovered(reply.GetMembers(), memberListVersion{reply.GetConfigurationIndex(), h.GetRevision()})
+	return h != nil && h.AgeMs != nil && time.Duration(h.GetAgeMs())*time.Millisecond <= maxMemberListAge
 }
 
 // listMembers sends ListMembers to the member at addr, as a stale read.
 func (c *Client) listMembers(ctx context.Context, addr string) (*metasrvpb.ListMembersResponse, error) {
-	cc, release, err := c.conns.use(addr)
+	cc, release, err := c.conns.acquire(addr)
 	if err != nil {
 		return nil, err
 	}
@@ -203,6 +204,6 @@ func (c *Client) listMembers(ctx context.Context, addr string) (*metasrvpb.ListM
 	reply, err := metasrvpb.NewClusterClient(cc).ListMembers(ctx, &metasrvpb.ListMembersRequest{
 		Header: &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE},
 	})
-	c.checkOrigin(addr, cc, reply.GetHeader())
+	c.redialIfMisrouted(addr, cc, reply.GetHeader())
 	return reply, err
 }

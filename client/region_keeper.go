@@ -30,40 +30,40 @@ type RegionKeeper struct {
 	// writers hold mu.
 	regions sync.Map
 	mu      sync.Mutex
-	// led holds the values of regions, unordered. byReportIndex caches them by the replica's index
-	// in the last heartbeat report, which saves most map lookups. A cached entry is nil or outdated
-	// if the node does not lead that region.
-	led, listed []*leadership
-	// number counts heartbeat requests across all streams. leasedRequest is the number of the
+	// leaderships holds the values of regions, unordered. byReportIndex caches them by the
+	// replica's index in the last heartbeat report, which saves most map lookups. A cached entry is
+	// nil or outdated if the node does not lead that region.
+	leaderships, byReportIndex []*regionLeadership
+	// requestCount counts heartbeat requests across all streams. leasedRequest is the number of the
 	// request for which the current lease was granted.
-	number, leased uint64
+	requestCount, leasedRequest uint64
 	// lapses counts how often a region's lease expired before it was renewed.
 	lapses uint64
-	// firstLease is closed and replaced whenever a newly led region gets its first lease.
-	firstLease chan struct{}
+	// firstLeaseGranted is closed and replaced whenever a newly led region gets its first lease.
+	firstLeaseGranted chan struct{}
 }
 
-// leadership holds the lease state of one region that this node leads in one epoch.
-type leadership struct {
+// regionLeadership holds the lease state of one region that this node leads in one epoch.
+type regionLeadership struct {
 	region, replica, epoch uint64
-	// until is the lease expiry on the lease clock, in ns. It is 0 before the first lease and after
-	// the node stops leading.
-	until atomic.Int64
+	// leaseExpiry is the lease expiry on the lease clock, in ns. It is 0 before the first lease and
+	// after the node stops leading.
+	leaseExpiry atomic.Int64
 	// All heartbeats numbered firstReported to lastReported listed this node as the region's
 	// leader. firstReported is 0 if the latest heartbeat did not. Both are guarded by
 	// RegionKeeper.mu.
-	since, reported uint64
+	firstReported, lastReported uint64
 	// index is the position in RegionKeeper.leaderships, or -1 after removal. It is guarded by
 	// RegionKeeper.mu.
 	index int
-	// requested maps a replica id to the highest conf_version of any ChangeInSync request that
-	// included the replica. It is guarded by RegionKeeper.mu.
-	requested map[uint64]uint64
+	// inSyncRequested maps a replica id to the highest conf_version of any ChangeInSync request
+	// that included the replica. It is guarded by RegionKeeper.mu.
+	inSyncRequested map[uint64]uint64
 }
 
 // NewRegionKeeper returns a RegionKeeper with no regions.
 func NewRegionKeeper() *RegionKeeper {
-	return &RegionKeeper{now: leaseClock, firstLease: make(chan struct{})}
+	return &RegionKeeper{now: leaseClock, firstLeaseGranted: make(chan struct{})}
 }
 
 // Lead records that replica, on this node, leads region in the given epoch, which the node must
@@ -73,23 +73,23 @@ func NewRegionKeeper() *RegionKeeper {
 func (k *RegionKeeper) Lead(region metasrv.RegionID, replica metasrv.ReplicaID, epoch uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if was := k.leadership(region); was != nil {
+	if was := k.leadershipOf(region); was != nil {
 		if was.epoch > epoch || was.epoch == epoch && was.replica == uint64(replica) {
 			return
 		}
-		k.end(was)
+		k.removeLeadership(was)
 	}
-	l := &leadership{region: uint64(region), replica: uint64(replica), epoch: epoch, index: len(k.led)}
-	k.led = append(k.led, l)
+	l := &regionLeadership{region: uint64(region), replica: uint64(replica), epoch: epoch, index: len(k.leaderships)}
+	k.leaderships = append(k.leaderships, l)
 	k.regions.Store(region, l)
 }
 
-// end revokes l's lease and removes l from k.leaderships. The caller holds k.mu.
-func (k *RegionKeeper) end(l *leadership) {
-	l.until.Store(0)
-	last := len(k.led) - 1
-	k.led[l.index], k.led[last].index = k.led[last], l.index
-	k.led[last], k.led = nil, k.led[:last]
+// removeLeadership revokes l's lease and removes l from k.leaderships. The caller holds k.mu.
+func (k *RegionKeeper) removeLeadership(l *regionLeadership) {
+	l.leaseExpiry.Store(0)
+	last := len(k.leaderships) - 1
+	k.leaderships[l.index], k.leaderships[last].index = k.leaderships[last], l.index
+	k.leaderships[last], k.leaderships = nil, k.leaderships[:last]
 	l.index = -1
 }
 
@@ -98,29 +98,29 @@ func (k *RegionKeeper) end(l *leadership) {
 func (k *RegionKeeper) Stop(region metasrv.RegionID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.stop(region)
+	k.stopLocked(region)
 }
 
-func (k *RegionKeeper) stop(region metasrv.RegionID) {
-	if l := k.leadership(region); l != nil {
-		k.end(l)
+func (k *RegionKeeper) stopLocked(region metasrv.RegionID) {
+	if l := k.leadershipOf(region); l != nil {
+		k.removeLeadership(l)
 		k.regions.Delete(region)
 	}
 }
 
-func (k *RegionKeeper) leadership(region metasrv.RegionID) *leadership {
+func (k *RegionKeeper) leadershipOf(region metasrv.RegionID) *regionLeadership {
 	l, ok := k.regions.Load(region)
 	if !ok {
 		return nil
 	}
-	return l.(*leadership)
+	return l.(*regionLeadership)
 }
 
 // BeginWrite checks that this node may write to region. It returns metasrv.ErrNotRegionLeader if
 // the node is not the region's leader. It returns metasrv.ErrNoLease if the leader's lease has
 // expired or has not been granted yet.
 func (k *RegionKeeper) BeginWrite(region metasrv.RegionID) (Write, error) {
-	l := k.leadership(region)
+	l := k.leadershipOf(region)
 	if l == nil {
 		return Write{}, metasrv.ErrNotRegionLeader.With("this node doesn't lead region %s", region)
 	}
@@ -138,9 +138,9 @@ func (k *RegionKeeper) BeginWrite(region metasrv.RegionID) (Write, error) {
 func (k *RegionKeeper) AwaitFirstLease(ctx context.Context, region metasrv.RegionID, epoch uint64) error {
 	for {
 		k.mu.Lock()
-		l, granted := k.leadership(region), k.firstLease
+		l, granted := k.leadershipOf(region), k.firstLeaseGranted
 		k.mu.Unlock()
-		if l != nil && l.epoch >= epoch && l.until.Load() != 0 {
+		if l != nil && l.epoch >= epoch && l.leaseExpiry.Load() != 0 {
 			return nil
 		}
 		select {
@@ -151,12 +151,14 @@ func (k *RegionKeeper) AwaitFirstLease(ctx context.Context, region metasrv.Regio
 	}
 }
 
-func (k *RegionKeeper) hasLease(l *leadership) bool { return int64(k.now()) < l.until.Load() }
+func (k *RegionKeeper) hasLease(l *regionLeadership) bool {
+	return int64(k.now()) < l.leaseExpiry.Load()
+}
 
 // Write is a write in progress.
 type Write struct {
 	keeper     *RegionKeeper
-	leadership *leadership
+	leadership *regionLeadership
 }
 
 // Epoch returns the region's leader epoch at the time of BeginWrite.
@@ -176,58 +178,58 @@ func (w Write) End() error {
 		metasrv.RegionID(w.leadership.region), w.leadership.epoch)
 }
 
-// ticket records a sent heartbeat. A lease granted in response is measured from sentAt.
-type ticket struct {
+// leaseRequest records a sent heartbeat. A lease granted in response is measured from sentAt.
+type leaseRequest struct {
 	// sequence numbers the heartbeat within its stream, and number across all streams.
 	sequence, number uint64
 	sentAt           time.Duration
 	digest           uint64
 }
 
-// newTicket numbers and timestamps an outgoing heartbeat, and records which regions stats reports
-// as led.
-func (k *RegionKeeper) newTicket(stats []*metasrvpb.RegionStat) ticket {
+// newLeaseRequest numbers and timestamps an outgoing heartbeat, and records which regions stats
+// reports as led.
+func (k *RegionKeeper) newLeaseRequest(stats []*metasrvpb.RegionStat) leaseRequest {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.number++
-	if len(k.listed) != len(stats) {
-		k.listed = make([]*leadership, len(stats))
+	k.requestCount++
+	if len(k.byReportIndex) != len(stats) {
+		k.byReportIndex = make([]*regionLeadership, len(stats))
 	}
 	for i, s := range stats {
 		if s.GetRole() != metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER || s.GetDemoted() {
 			continue
 		}
-		l := k.listed[i]
+		l := k.byReportIndex[i]
 		if l == nil || l.index < 0 || l.region != s.GetRegionId() {
-			l = k.leadership(metasrv.RegionID(s.GetRegionId()))
-			k.listed[i] = l
+			l = k.leadershipOf(metasrv.RegionID(s.GetRegionId()))
+			k.byReportIndex[i] = l
 		}
 		if l != nil && l.replica == s.GetReplicaId() && l.epoch == s.GetLeaderEpoch() {
-			l.reported = k.number
+			l.lastReported = k.requestCount
 		}
 	}
-	for _, l := range k.led {
+	for _, l := range k.leaderships {
 		switch {
-		case l.reported != k.number:
-			l.since = 0
-		case l.since == 0:
-			l.since = k.number
+		case l.lastReported != k.requestCount:
+			l.firstReported = 0
+		case l.firstReported == 0:
+			l.firstReported = k.requestCount
 		}
 	}
-	return ticket{number: k.number, sentAt: k.now()}
+	return leaseRequest{number: k.requestCount, sentAt: k.now()}
 }
 
 // applyLease applies the lease that metasrv granted for heartbeat t. It covers the regions reported
 // as led in every heartbeat since t, except those in ungranted. Other regions keep their old
 // expiry, capped at the new one. If a later heartbeat's lease is already applied, applyLease does
 // nothing and returns false.
-func (k *RegionKeeper) applyLease(t ticket, lease time.Duration, ungranted []*metasrvpb.ReplicaRef) bool {
+func (k *RegionKeeper) applyLease(t leaseRequest, lease time.Duration, ungranted []*metasrvpb.ReplicaRef) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if t.number < k.leased {
+	if t.number < k.leasedRequest {
 		return false
 	}
-	k.leased = t.number
+	k.leasedRequest = t.number
 	now := int64(k.now())
 	without := make(map[replicaKey]bool, len(ungranted))
 	for _, r := range ungranted {
@@ -235,21 +237,21 @@ func (k *RegionKeeper) applyLease(t ticket, lease time.Duration, ungranted []*me
 	}
 	until := int64(t.sentAt + lease)
 	first := false
-	for _, l := range k.led {
-		before := l.until.Load()
-		if l.since == 0 || l.since > t.number || without[replicaKey{l.region, l.replica}] {
-			l.until.Store(min(before, until))
+	for _, l := range k.leaderships {
+		before := l.leaseExpiry.Load()
+		if l.firstReported == 0 || l.firstReported > t.number || without[replicaKey{l.region, l.replica}] {
+			l.leaseExpiry.Store(min(before, until))
 			continue
 		}
 		if before != 0 && before <= now && until > before {
 			k.lapses++
 		}
-		l.until.Store(until)
+		l.leaseExpiry.Store(until)
 		first = first || before == 0
 	}
 	if first {
-		close(k.firstLease)
-		k.firstLease = make(chan struct{})
+		close(k.firstLeaseGranted)
+		k.firstLeaseGranted = make(chan struct{})
 	}
 	return true
 }
@@ -259,7 +261,7 @@ func (k *RegionKeeper) demote(d *metasrvpb.DemoteRegion) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	region := metasrv.RegionID(d.GetConfig().GetRegionId())
-	if l := k.leadership(region); l != nil && l.replica == d.GetReplicaId() && l.epoch <= d.GetConfig().GetLeaderEpoch() {
-		k.stop(region)
+	if l := k.leadershipOf(region); l != nil && l.replica == d.GetReplicaId() && l.epoch <= d.GetConfig().GetLeaderEpoch() {
+		k.stopLocked(region)
 	}
 }

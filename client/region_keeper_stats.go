@@ -19,9 +19,9 @@ func (k *RegionKeeper) Stats() KeeperStats {
 	defer k.mu.Unlock()
 	s := KeeperStats{Lapses: k.lapses}
 	now := int64(k.now())
-	for _, l := range k.led {
+	for _, l := range k.leaderships {
 		s.Led++
-		switch until := l.until.Load(); {
+		switch until := l.leaseExpiry.Load(); {
 		case now < until:
 			s.Covered++
 		case until != 0:

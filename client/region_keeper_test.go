@@ -36,7 +36,7 @@ func leading(t *testing.T) *keeperAt {
 	t.Helper()
 	k := newKeeperAt()
 	k.Lead(1, 10, 1)
-	k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
+	k.applyLease(k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
 	if _, err := k.BeginWrite(1); err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func TestKeeperChecksBeforeTheAcknowledgement(t *testing.T) {
 func TestKeeperDelayedResponse(t *testing.T) {
 	k := newKeeperAt()
 	k.Lead(1, 10, 1)
-	request := k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
+	request := k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 1)})
 	k.clock += lease - 1
 	k.applyLease(request, lease, nil)
 	k.want(t, 1, nil)
@@ -102,9 +102,9 @@ func TestKeeperDelayedResponse(t *testing.T) {
 
 	// A late response to an earlier request does not shorten the lease.
 	k = leading(t)
-	early := k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
+	early := k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 1)})
 	k.clock += time.Second
-	k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
+	k.applyLease(k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
 	k.applyLease(early, lease, nil)
 	k.clock += lease - 1
 	k.want(t, 1, nil)
@@ -118,11 +118,11 @@ func TestKeeperTakesAShorterLease(t *testing.T) {
 	k.Lead(1, 10, 1)
 	k.Lead(2, 20, 1)
 	both := []*metasrvpb.RegionStat{leads(1, 1), leads(2, 1)}
-	early := k.newTicket(both)
+	early := k.newLeaseRequest(both)
 	k.applyLease(early, time.Hour, nil)
 	k.clock += lease
 	k.want(t, 1, nil)
-	if !k.applyLease(k.newTicket(both), lease, []*metasrvpb.ReplicaRef{{RegionId: 1, ReplicaId: 10}}) {
+	if !k.applyLease(k.newLeaseRequest(both), lease, []*metasrvpb.ReplicaRef{{RegionId: 1, ReplicaId: 10}}) {
 		t.Error("the shorter lease is refused")
 	}
 	if k.applyLease(early, time.Hour, nil) {
@@ -137,45 +137,45 @@ func TestKeeperTakesAShorterLease(t *testing.T) {
 
 // Rule 18 of docs/correctness.md: a lease covers only what the request reported.
 func TestKeeperGrantCoversWhatWasReported(t *testing.T) {
-	for name, request := range map[string]func(k *keeperAt) ticket{
-		"promoted after the request": func(k *keeperAt) ticket {
+	for name, request := range map[string]func(k *keeperAt) leaseRequest{
+		"promoted after the request": func(k *keeperAt) leaseRequest {
 			defer k.Lead(1, 10, 1)
-			return k.newTicket(nil)
+			return k.newLeaseRequest(nil)
 		},
-		"reported before it was promoted": func(k *keeperAt) ticket {
+		"reported before it was promoted": func(k *keeperAt) leaseRequest {
 			defer k.Lead(1, 10, 1)
-			return k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
+			return k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 1)})
 		},
-		"reported by a later request": func(k *keeperAt) ticket {
-			early := k.newTicket(nil)
+		"reported by a later request": func(k *keeperAt) leaseRequest {
+			early := k.newLeaseRequest(nil)
 			k.Lead(1, 10, 1)
-			k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
+			k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 1)})
 			return early
 		},
-		"reported in another epoch": func(k *keeperAt) ticket {
+		"reported in another epoch": func(k *keeperAt) leaseRequest {
 			k.Lead(1, 10, 2)
-			return k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
+			return k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 1)})
 		},
-		"another replica reported": func(k *keeperAt) ticket {
+		"another replica reported": func(k *keeperAt) leaseRequest {
 			k.Lead(1, 11, 1)
-			return k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
+			return k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 1)})
 		},
-		"reported as demoted": func(k *keeperAt) ticket {
+		"reported as demoted": func(k *keeperAt) leaseRequest {
 			k.Lead(1, 10, 1)
 			demoted := leads(1, 1)
 			demoted.Demoted = true
-			return k.newTicket([]*metasrvpb.RegionStat{demoted})
+			return k.newLeaseRequest([]*metasrvpb.RegionStat{demoted})
 		},
-		"no longer reported": func(k *keeperAt) ticket {
+		"no longer reported": func(k *keeperAt) leaseRequest {
 			k.Lead(1, 10, 1)
-			k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
-			return k.newTicket(nil)
+			k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 1)})
+			return k.newLeaseRequest(nil)
 		},
-		"stopped, and led again": func(k *keeperAt) ticket {
+		"stopped, and led again": func(k *keeperAt) leaseRequest {
 			k.Lead(1, 10, 1)
 			defer k.Lead(1, 10, 1)
 			defer k.Stop(1)
-			return k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
+			return k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 1)})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -203,14 +203,14 @@ func TestKeeperAwaitsTheFirstLease(t *testing.T) {
 		go func() { ended <- k.AwaitFirstLease(t.Context(), 1, 2) }()
 		synctest.Wait()
 		k.Lead(1, 10, 3)
-		k.applyLease(k.newTicket(nil), lease, nil)
+		k.applyLease(k.newLeaseRequest(nil), lease, nil)
 		synctest.Wait()
 		select {
 		case err := <-ended:
 			t.Fatalf("not waited for a lease: %v", err)
 		default:
 		}
-		k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(1, 3)}), lease, nil)
+		k.applyLease(k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 3)}), lease, nil)
 		wantIs(t, <-ended, nil)
 	})
 }
@@ -220,7 +220,7 @@ func TestKeeperUngranted(t *testing.T) {
 	k.Lead(1, 10, 1)
 	k.Lead(2, 20, 1)
 	both := []*metasrvpb.RegionStat{leads(1, 1), leads(2, 1)}
-	request := k.newTicket(both)
+	request := k.newLeaseRequest(both)
 	without := []*metasrvpb.ReplicaRef{{RegionId: 1, ReplicaId: 10}}
 	k.applyLease(request, lease, without)
 	k.want(t, 1, metasrv.ErrNoLease)
@@ -230,7 +230,7 @@ func TestKeeperUngranted(t *testing.T) {
 	k.want(t, 1, nil)
 	// A lease that was granted before lasts until its own end.
 	k.clock += time.Second
-	k.applyLease(k.newTicket(both), lease, without)
+	k.applyLease(k.newLeaseRequest(both), lease, without)
 	k.clock += 2 * time.Second
 	k.want(t, 1, metasrv.ErrNoLease)
 	k.want(t, 2, nil)
@@ -250,7 +250,7 @@ func TestKeeperEpochs(t *testing.T) {
 	k.want(t, 1, nil)
 	k.Lead(1, 10, 2)
 	k.want(t, 1, metasrv.ErrNoLease)
-	k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(1, 2)}), lease, nil)
+	k.applyLease(k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 2)}), lease, nil)
 	k.want(t, 1, nil)
 	wantIs(t, w.End(), metasrv.ErrOutcomeUnknown)
 }
@@ -275,7 +275,7 @@ func TestKeeperDemotion(t *testing.T) {
 func BenchmarkKeeper(b *testing.B) {
 	k := NewRegionKeeper()
 	k.Lead(1, 10, 1)
-	k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)}), time.Hour, nil)
+	k.applyLease(k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 1)}), time.Hour, nil)
 	b.ReportAllocs()
 	for b.Loop() {
 		w, err := k.BeginWrite(1)
@@ -291,11 +291,11 @@ func TestKeeperCountsLapses(t *testing.T) {
 	k.Lead(2, 20, 1)
 	k.wantStats(t, KeeperStats{Led: 2, Covered: 1})
 	k.clock += lease - 1
-	k.applyLease(k.newTicket(list), lease, nil)
+	k.applyLease(k.newLeaseRequest(list), lease, nil)
 	k.wantStats(t, KeeperStats{Led: 2, Covered: 2})
 	k.clock += lease
 	k.wantStats(t, KeeperStats{Led: 2, Lapsed: 2})
-	k.applyLease(k.newTicket(list), lease, []*metasrvpb.ReplicaRef{{RegionId: 2, ReplicaId: 20}})
+	k.applyLease(k.newLeaseRequest(list), lease, []*metasrvpb.ReplicaRef{{RegionId: 2, ReplicaId: 20}})
 	k.wantStats(t, KeeperStats{Led: 2, Covered: 1, Lapsed: 1, Lapses: 1})
 	k.Lead(2, 20, 2) // a new leadership has not had a lease
 	k.wantStats(t, KeeperStats{Led: 2, Covered: 1, Lapses: 1})
@@ -313,11 +313,11 @@ func TestKeeperFindsReplicasInAnyOrder(t *testing.T) {
 	k := newKeeperAt()
 	k.Lead(1, 10, 1)
 	k.Lead(2, 20, 1)
-	k.newTicket([]*metasrvpb.RegionStat{leads(1, 1), leads(2, 1)})
-	k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(2, 1), leads(1, 1)}), lease, nil)
+	k.newLeaseRequest([]*metasrvpb.RegionStat{leads(1, 1), leads(2, 1)})
+	k.applyLease(k.newLeaseRequest([]*metasrvpb.RegionStat{leads(2, 1), leads(1, 1)}), lease, nil)
 	k.want(t, 1, nil)
 	k.want(t, 2, nil)
 	k.Lead(1, 11, 2)
-	k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(2, 1), leads(1, 1)}), lease, nil)
+	k.applyLease(k.newLeaseRequest([]*metasrvpb.RegionStat{leads(2, 1), leads(1, 1)}), lease, nil)
 	k.want(t, 1, metasrv.ErrNoLease) // the last request did not report this leadership
 }

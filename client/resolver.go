@@ -13,8 +13,8 @@ import (
 // at most every 30 seconds, which is too slow after a member's IP address changes.
 type dnsBuilder struct {
 	resolver *net.Resolver
-	// pause is the minimum time between two lookups of the same host name.
-	pause time.Duration
+	// minInterval is the minimum time between two lookups of the same host name.
+	minInterval time.Duration
 }
 
 // lookupTimeout limits one DNS lookup. It leaves time to try several nameservers, each of which
@@ -34,7 +34,7 @@ func (n dnsBuilder) Build(target resolver.Target, conn resolver.ClientConn, _ re
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &hostResolver{dnsBuilder: n, host: host, port: port, conn: conn, cancel: cancel, due: make(chan struct{}, 1)}
+	w := &hostResolver{dnsBuilder: n, host: host, port: port, conn: conn, cancel: cancel, lookupRequested: make(chan struct{}, 1)}
 	w.ResolveNow(resolver.ResolveNowOptions{})
 	w.running.Go(func() { w.run(ctx) })
 	return w, nil
@@ -43,17 +43,17 @@ func (n dnsBuilder) Build(target resolver.Target, conn resolver.ClientConn, _ re
 // hostResolver resolves the host name of one connection.
 type hostResolver struct {
 	dnsBuilder
-	host, port string
-	conn       resolver.ClientConn
-	cancel     context.CancelFunc
-	running    sync.WaitGroup
-	due        chan struct{}
+	host, port      string
+	conn            resolver.ClientConn
+	cancel          context.CancelFunc
+	running         sync.WaitGroup
+	lookupRequested chan struct{}
 }
 
 // ResolveNow requests a lookup. gRPC calls it when a connection is lost or can't be made.
 func (w *hostResolver) ResolveNow(resolver.ResolveNowOptions) {
 	select {
-	case w.due <- struct{}{}:
+	case w.lookupRequested <- struct{}{}:
 	default:
 	}
 }
@@ -67,13 +67,13 @@ func (w *hostResolver) Close() {
 func (w *hostResolver) run(ctx context.Context) {
 	for {
 		select {
-		case <-w.due:
+		case <-w.lookupRequested:
 		case <-ctx.Done():
 			return
 		}
 		w.lookUp(ctx)
 		select {
-		case <-time.After(w.pause):
+		case <-time.After(w.minInterval):
 		case <-ctx.Done():
 			return
 		}

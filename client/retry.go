@@ -12,42 +12,42 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// action is what a call does after a failed attempt.
-type action int
+// retryAction is what a call does after a failed attempt.
+type retryAction int
 
 const (
-	giveUp         action = iota // the error is permanent
-	followRedirect               // retry immediately at the leader address in the error
-	tryAnother                   // ask another member, after a pause
-	retrySame                    // ask the same member, after a pause
-	otherCluster                 // the member belongs to another cluster: ask another member
-	renewSession                 // the session has expired; runAtMostOnce may open a new one
+	giveUp             retryAction = iota // the error is permanent
+	followRedirect                        // retry immediately at the leader address in the error
+	tryAnother                            // ask another member, after a pause
+	retrySame                             // ask the same member, after a pause
+	skipForeignCluster                    // the member belongs to another cluster: ask another member
+	renewSession                          // the session has expired; runAtMostOnce may open a new one
 )
 
 // retryDecision describes how a call continues after a failed attempt.
 type retryDecision struct {
-	action action
+	action retryAction
 	// leader is the redirect target for followRedirect.
 	leader string
 	// delay is the minimum retry delay requested by the server, or 0.
 	delay time.Duration
-	// unknown is true if the request may have been executed, or may still be executed.
-	unknown bool
-	// settled is true if the error is the request's definitive result, even if an earlier attempt
-	// had an unknown outcome.
-	settled bool
-	// silent is true if the member did not respond.
-	silent bool
+	// outcomeUnknown is true if the request may have been executed, or may still be executed.
+	outcomeUnknown bool
+	// definitive is true if the error is the request's definitive result, even if an earlier
+	// attempt had an unknown outcome.
+	definitive bool
+	// noResponse is true if the member did not respond.
+	noResponse bool
 }
 
-// classify decides how to continue after an attempt has failed with err. It ignores the call's
+// classifyError decides how to continue after an attempt has failed with err. It ignores the call's
 // deadline.
-func classify(err error) retryDecision {
+func classifyError(err error) retryDecision {
 	if _, ok := errors.AsType[*otherClusterError](err); ok {
-		return retryDecision{action: otherCluster}
+		return retryDecision{action: skipForeignCluster}
 	}
 	st, _ := status.FromError(err)
-	d := detailsOf(st)
+	d := parseStatusDetails(st)
 	v := retryDecision{delay: d.retryDelay}
 	switch d.reason {
 	case metasrv.ErrNotLeader.Reason:
@@ -71,19 +71,19 @@ func classify(err error) retryDecision {
 		v.action = tryAnother
 		return v
 	case metasrv.ErrOutcomeUnknown.Reason:
-		v.action, v.unknown = tryAnother, true
+		v.action, v.outcomeUnknown = tryAnother, true
 		return v
 	}
-	v.settled = d.reason != ""
+	v.definitive = d.reason != ""
 	switch st.Code() {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
 		// A lost connection, a timeout or a member shutdown leaves the outcome unknown. The same
 		// goes for an unrecognized reason from a newer server.
-		v.action, v.unknown, v.settled, v.silent = tryAnother, true, false, d.reason == ""
+		v.action, v.outcomeUnknown, v.definitive, v.noResponse = tryAnother, true, false, d.reason == ""
 	case codes.Internal, codes.Unknown, codes.DataLoss:
 		// An internal error may occur after the write was logged, so the outcome is unknown. Don't
 		// retry, because that could trigger the error again.
-		v.unknown, v.settled = true, false
+		v.outcomeUnknown, v.definitive = true, false
 	case codes.ResourceExhausted:
 		switch {
 		case d.hasRetryInfo:
@@ -91,24 +91,24 @@ func classify(err error) retryDecision {
 		case d.reason == "":
 			// gRPC itself rejected an oversized message, so don't retry. The outcome is unknown,
 			// because that message may have been the response.
-			v.unknown = true
+			v.outcomeUnknown = true
 		}
 	}
 	return v
 }
 
-// classify is like classifyError, but also retries Unauthenticated if the token file has changed.
-// tokenChanges is the value of c.token.changes before the attempt.
-func (c *Client) classify(err error, tokens uint64) retryDecision {
-	v := classify(err)
-	if v.action == giveUp && status.Code(err) == codes.Unauthenticated && c.token.changedSince(tokens) {
-		v.action, v.settled = retrySame, false
+// classifyAttempt is like classifyError, but also retries Unauthenticated if the token file has
+// changed. tokenChanges is the value of c.token.changes before the attempt.
+func (c *Client) classifyAttempt(err error, tokenChanges uint64) retryDecision {
+	v := classifyError(err)
+	if v.action == giveUp && status.Code(err) == codes.Unauthenticated && c.token.changedSince(tokenChanges) {
+		v.action, v.definitive = retrySame, false
 	}
 	return v
 }
 
-// details holds the fields that the client extracts from the details of a gRPC status.
-type details struct {
+// statusDetails holds the fields that the client extracts from the details of a gRPC status.
+type statusDetails struct {
 	reason       string
 	field        string
 	description  string
@@ -120,8 +120,8 @@ type details struct {
 
 const errorDomain = "metasrv"
 
-func detailsOf(st *status.Status) details {
-	var d details
+func parseStatusDetails(st *status.Status) statusDetails {
+	var d statusDetails
 	for _, detail := range st.Details() {
 		switch m := detail.(type) {
 		case *errdetails.ErrorInfo:

@@ -23,27 +23,27 @@ type RouterSource interface {
 type RouteCache struct {
 	router metasrvpb.RouterClient
 	logger *slog.Logger
-	// catchUp is how long to retry a fetch while metasrv returns an older route version than
+	// catchUpTimeout is how long to retry a fetch while metasrv returns an older route version than
 	// required.
-	catchUp time.Duration
+	catchUpTimeout time.Duration
 
 	// incarnationNumber returns a counter that changes when the cluster is restored or recovered,
 	// which invalidates all cached routes.
 	incarnationNumber func() uint64
 
-	mu      sync.Mutex
-	seen    uint64 // incarnationNumber for which the entries are valid
-	entries map[metasrv.TableName]*entry
-	names   map[metasrv.TableID]metasrv.TableName // index of the cached routes
-	// floor is the revision since which Run has seen every change. Routes read at a lower revision
-	// may be outdated.
-	floor uint64
-	// moves holds the node address changes that Run has seen since watchedSince.
-	moves map[metasrv.NodeID]addressChange
+	mu                sync.Mutex
+	cachedIncarnation uint64 // incarnationNumber for which the entries are valid
+	entries           map[metasrv.TableName]*routeEntry
+	namesByID         map[metasrv.TableID]metasrv.TableName // index of the cached routes
+	// watchedSince is the revision since which Run has seen every change. Routes read at a lower
+	// revision may be outdated.
+	watchedSince uint64
+	// addressChanges holds the node address changes that Run has seen since watchedSince.
+	addressChanges map[metasrv.NodeID]addressChange
 }
 
-// entry is the cache entry of one table name.
-type entry struct {
+// routeEntry is the cache entry of one table name.
+type routeEntry struct {
 	route *TableRoute // nil before the first fetch has ended
 	// stale is true if the route must be refetched before its next use. The fetched route must have
 	// at least minVersion, unless its table id differs from minVersionTable.
@@ -53,21 +53,21 @@ type entry struct {
 	// retryAt is the time of the next fetch after a failed one. Until then the stale route is
 	// served. It is zero if the last fetch succeeded.
 	retryAt time.Time
-	// flight is the fetch in progress, or nil. Clearing it keeps the result out of the cache, but
+	// fetch is the fetch in progress, or nil. Clearing it keeps the result out of the cache, but
 	// callers that are already waiting still receive it.
-	flight *flight
+	fetch *routeFetch
 	// changed is closed when route is replaced. RouteCache.Changed creates it on demand.
 	changed chan struct{}
 }
 
-func (e *entry) isBehind(r *TableRoute) bool {
+func (e *routeEntry) isBelowMinVersion(r *TableRoute) bool {
 	return r.ID == e.minVersionTable && r.Version < e.minVersion
 }
 
-// servesStale reports whether to serve the stale route. That is the case after a failed fetch,
+// shouldServeStale reports whether to serve the stale route. That is the case after a failed fetch,
 // during both the backoff and the retry.
-func (e *entry) servesStale(now time.Time) bool {
-	return now.Before(e.retryAt) || e.flight != nil && !e.retryAt.IsZero()
+func (e *routeEntry) shouldServeStale(now time.Time) bool {
+	return now.Before(e.retryAt) || e.fetch != nil && !e.retryAt.IsZero()
 }
 
 // RouteCacheOption configures a RouteCache.
@@ -78,18 +78,20 @@ func WithRouteLogger(l *slog.Logger) RouteCacheOption { return func(c *RouteCach
 
 // WithCatchUp sets how long Get waits for metasrv to reach the route version passed to Invalidate.
 // After that, Get accepts an older version. Default 1 s.
-func WithCatchUp(d time.Duration) RouteCacheOption { return func(c *RouteCache) { c.catchUp = d } }
+func WithCatchUp(d time.Duration) RouteCacheOption {
+	return func(c *RouteCache) { c.catchUpTimeout = d }
+}
 
 // NewRouteCache returns an empty cache.
 func NewRouteCache(source RouterSource, options ...RouteCacheOption) *RouteCache {
 	c := &RouteCache{
 		router:            source.Router(),
 		logger:            slog.New(slog.DiscardHandler),
-		catchUp:           time.Second,
+		catchUpTimeout:    time.Second,
 		incarnationNumber: func() uint64 { return 0 },
-		entries:           make(map[metasrv.TableName]*entry),
-		names:             make(map[metasrv.TableID]metasrv.TableName),
-		moves:             make(map[metasrv.NodeID]addressChange),
+		entries:           make(map[metasrv.TableName]*routeEntry),
+		namesByID:         make(map[metasrv.TableID]metasrv.TableName),
+		addressChanges:    make(map[metasrv.NodeID]addressChange),
 	}
 	if s, ok := source.(interface{ incarnationNumber() uint64 }); ok {
 		c.incarnationNumber = s.incarnationNumber
@@ -104,11 +106,11 @@ func NewRouteCache(source RouterSource, options ...RouteCacheOption) *RouteCache
 // c.mu.
 func (c *RouteCache) resetIfRestored() {
 	now := c.incarnationNumber()
-	if now == c.seen {
+	if now == c.cachedIncarnation {
 		return
 	}
-	c.seen, c.floor = now, 0
-	clear(c.moves)
+	c.cachedIncarnation, c.watchedSince = now, 0
+	clear(c.addressChanges)
 	for name := range c.entries {
 		c.drop(name)
 	}
@@ -121,7 +123,7 @@ func (c *RouteCache) resetIfRestored() {
 // first, or half of ctx's remaining time if that is less. This is safe because datanodes reject
 // requests that use an outdated route. Fresh never returns a stale route.
 func (c *RouteCache) Get(ctx context.Context, name metasrv.TableName) (*TableRoute, error) {
-	if r := c.cached(name); r != nil {
+	if r := c.cachedRoute(name); r != nil {
 		return r, nil
 	}
 	routes, err := c.GetAll(ctx, name)
@@ -135,8 +137,8 @@ func (c *RouteCache) Fresh(ctx context.Context, name metasrv.TableName) (*TableR
 	return routes[name], err
 }
 
-// cached returns the cached route, nil if it must be fetched.
-func (c *RouteCache) cached(name metasrv.TableName) *TableRoute {
+// cachedRoute returns the cached route, nil if it must be fetched.
+func (c *RouteCache) cachedRoute(name metasrv.TableName) *TableRoute {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.resetIfRestored()
@@ -161,16 +163,16 @@ func (c *RouteCache) getAll(ctx context.Context, fresh bool, names ...metasrv.Ta
 	for again := true; again; {
 		owned, joined := c.lookUpAll(names, fresh, routes, failed)
 		if len(owned) > 0 {
-			c.fetch(ctx, owned, fresh)
+			c.runFetches(ctx, owned, fresh)
 		}
 		again = false
 		for name, f := range joined {
-			landed, err := c.join(ctx, f, fresh)
+			completed, err := c.awaitFetch(ctx, f, fresh)
 			switch {
 			case err != nil:
 				failed[name] = err
-			case !landed:
-				routes[name] = f.old
+			case !completed:
+				routes[name] = f.staleRoute
 			case f.abandoned, f.shortTimeout && fresh && f.err != nil:
 				again = true
 			default:
@@ -181,8 +183,8 @@ func (c *RouteCache) getAll(ctx context.Context, fresh bool, names ...metasrv.Ta
 			switch {
 			case f.err == nil:
 				routes[name] = f.route
-			case !fresh && f.useOldRoute():
-				routes[name] = f.old
+			case !fresh && f.shouldUseStaleRoute():
+				routes[name] = f.staleRoute
 			default:
 				failed[name] = f.err
 			}
@@ -206,11 +208,11 @@ func (c *RouteCache) getAll(ctx context.Context, fresh bool, names ...metasrv.Ta
 // callers.
 func (c *RouteCache) lookUpAll(
 	names []metasrv.TableName, fresh bool, routes map[metasrv.TableName]*TableRoute, failed map[metasrv.TableName]error,
-) (owned, joined map[metasrv.TableName]*flight) {
+) (owned, joined map[metasrv.TableName]*routeFetch) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.resetIfRestored()
-	owned, joined = make(map[metasrv.TableName]*flight), make(map[metasrv.TableName]*flight)
+	owned, joined = make(map[metasrv.TableName]*routeFetch), make(map[metasrv.TableName]*routeFetch)
 	now := time.Now()
 	for _, name := range names {
 		if routes[name] != nil || failed[name] != nil || owned[name] != nil {
@@ -218,41 +220,41 @@ func (c *RouteCache) lookUpAll(
 		}
 		e := c.entries[name]
 		if e == nil {
-			e = &entry{}
+			e = &routeEntry{}
 			c.entries[name] = e
 		}
 		switch {
-		case e.route != nil && (!e.stale || !fresh && e.servesStale(now)):
+		case e.route != nil && (!e.stale || !fresh && e.shouldServeStale(now)):
 			routes[name] = e.route
-		case e.flight != nil:
-			joined[name] = e.flight
+		case e.fetch != nil:
+			joined[name] = e.fetch
 		default:
-			e.flight = &flight{done: make(chan struct{}), old: e.route}
-			owned[name] = e.flight
+			e.fetch = &routeFetch{done: make(chan struct{}), staleRoute: e.route}
+			owned[name] = e.fetch
 		}
 	}
 	return owned, joined
 }
 
 // store caches r in e and marks the entry as fresh. The caller holds c.mu.
-func (c *RouteCache) store(name metasrv.TableName, e *entry, r *TableRoute) {
+func (c *RouteCache) store(name metasrv.TableName, e *routeEntry, r *TableRoute) {
 	if e.route != nil && e.route.ID != r.ID {
-		delete(c.names, e.route.ID)
+		delete(c.namesByID, e.route.ID)
 	}
-	if before, ok := c.names[r.ID]; ok && before != name {
+	if before, ok := c.namesByID[r.ID]; ok && before != name {
 		c.drop(before) // the table was renamed
 	}
 	if e.route != r {
 		e.notifyChanged()
 	}
 	e.route, e.stale, e.minVersion, e.minVersionTable, e.retryAt = r, false, 0, 0, time.Time{}
-	c.names[r.ID] = name
+	c.namesByID[r.ID] = name
 }
 
 // drop removes the entry for name. A fetch in progress will not be cached. The caller holds c.mu.
 func (c *RouteCache) drop(name metasrv.TableName) {
 	if e := c.entries[name]; e != nil && e.route != nil {
-		delete(c.names, e.route.ID)
+		delete(c.namesByID, e.route.ID)
 		e.notifyChanged()
 	}
 	delete(c.entries, name)
@@ -279,12 +281,12 @@ func (c *RouteCache) Invalidate(name metasrv.TableName, atLeastRouteVersion uint
 	}
 	if atLeastRouteVersion > 0 {
 		isNew := !e.stale && e.route.Version >= atLeastRouteVersion
-		isComing := e.flight != nil && e.minVersion >= atLeastRouteVersion
+		isComing := e.fetch != nil && e.minVersion >= atLeastRouteVersion
 		if isNew || isComing {
 			return
 		}
 	}
-	e.flight = nil
+	e.fetch = nil
 	e.stale = true
 	e.minVersion, e.minVersionTable = max(e.minVersion, atLeastRouteVersion), e.route.ID
 }
@@ -294,6 +296,6 @@ func (c *RouteCache) invalidateRoute(r *TableRoute) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := c.entries[r.Name]; e != nil && e.route == r && !e.stale {
-		e.stale, e.flight = true, nil
+		e.stale, e.fetch = true, nil
 	}
 }

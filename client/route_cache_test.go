@@ -126,7 +126,7 @@ func TestGetAllSplitsWhatIsTooLarge(t *testing.T) {
 			for i := range 10 {
 				r := routeOf(fmt.Sprint("t", i), uint64(1024+i), 1)
 				s.put(r)
-				names = append(names, nameOf(r.GetTable().GetTableName()))
+				names = append(names, tableNameFromProto(r.GetTable().GetTableName()))
 			}
 			routes, err := s.cache(t).GetAll(t.Context(), names...)
 			if err != nil || len(routes) != len(names) {

@@ -20,7 +20,7 @@ func (c *RouteCache) Changed(r *TableRoute) <-chan struct{} {
 
 // notifyChanged notifies the callers of Changed that the entry's route was replaced or removed. The
 // caller holds c.mu.
-func (e *entry) notifyChanged() {
+func (e *routeEntry) notifyChanged() {
 	if e.changed != nil {
 		close(e.changed)
 		e.changed = nil

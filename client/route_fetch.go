@@ -16,14 +16,14 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// flight is a fetch of one route, shared by concurrent callers. Its results are set before done is
-// closed.
-type flight struct {
+// routeFetch is a fetch of one route, shared by concurrent callers. Its results are set before done
+// is closed.
+type routeFetch struct {
 	done  chan struct{}
 	route *TableRoute
 	err   error
-	// old is the cached route at the start of the fetch, nil if there was none.
-	old *TableRoute
+	// staleRoute is the cached route at the start of the fetch, nil if there was none.
+	staleRoute *TableRoute
 	// abandoned is true if the fetch failed because its initiator's context was done. Other waiting
 	// callers must start a new fetch.
 	abandoned bool
@@ -32,14 +32,16 @@ type flight struct {
 	shortTimeout bool
 }
 
-// useOldRoute reports whether a failed fetch should fall back to the stale cached route.
-func (f *flight) useOldRoute() bool { return f.old != nil && !f.abandoned && !isNotFound(f.err) }
+// shouldUseStaleRoute reports whether a failed fetch should fall back to the stale cached route.
+func (f *routeFetch) shouldUseStaleRoute() bool {
+	return f.staleRoute != nil && !f.abandoned && !isNotFound(f.err)
+}
 
-// join waits for f, a fetch started by another caller. If a stale route is available and fresh is
-// false, it gives up after fetchTimeout and returns false, nil.
-func (c *RouteCache) join(ctx context.Context, f *flight, fresh bool) (landed bool, err error) {
+// awaitFetch waits for f, a fetch started by another caller. If a stale route is available and
+// fresh is false, it gives up after fetchTimeout and returns false, nil.
+func (c *RouteCache) awaitFetch(ctx context.Context, f *routeFetch, fresh bool) (completed bool, err error) {
 	waiting := ctx
-	if !fresh && f.old != nil {
+	if !fresh && f.staleRoute != nil {
 		var cancel context.CancelFunc
 		waiting, cancel = context.WithTimeout(ctx, c.fetchTimeout(ctx))
 		defer cancel()
@@ -56,14 +58,15 @@ const (
 	// staleFetchTimeout is how long to wait for metasrv, beyond the WithCatchUp time, before
 	// falling back to a stale route.
 	staleFetchTimeout = time.Second
-	// routeRetry is how long to serve a stale route after a failed fetch before fetching again.
-	routeRetry = time.Second
+	// fetchRetryDelay is how long to serve a stale route after a failed fetch before fetching
+	// again.
+	fetchRetryDelay = time.Second
 )
 
 // fetchTimeout returns how long to wait for metasrv before falling back to a stale route. It is at
 // most half of ctx's remaining time, so that the caller can still use the route.
 func (c *RouteCache) fetchTimeout(ctx context.Context) time.Duration {
-	timeout := c.catchUp + staleFetchTimeout
+	timeout := c.catchUpTimeout + staleFetchTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline)/2)
 	}
@@ -71,21 +74,21 @@ func (c *RouteCache) fetchTimeout(ctx context.Context) time.Duration {
 }
 
 const (
-	firstCatchUpPause = 20 * time.Millisecond
-	maxCatchUpPause   = 200 * time.Millisecond
+	minCatchUpBackoff = 20 * time.Millisecond
+	maxCatchUpBackoff = 200 * time.Millisecond
 )
 
 // errNotFetched is the result of a fetch that panicked.
 var errNotFetched = errors.New("the fetch was given up")
 
-// fetch runs the given fetches and completes each with a route or an error. If all have a stale
-// route to fall back on and fresh is false, it waits at most fetchTimeout.
-func (c *RouteCache) fetch(caller context.Context, owned map[metasrv.TableName]*flight, fresh bool) {
+// runFetches runs the given fetches and completes each with a route or an error. If all have a
+// stale route to fall back on and fresh is false, it waits at most fetchTimeout.
+func (c *RouteCache) runFetches(caller context.Context, owned map[metasrv.TableName]*routeFetch, fresh bool) {
 	ctx, brief := caller, !fresh
 	for _, f := range owned {
-		brief = brief && f.old != nil
+		brief = brief && f.staleRoute != nil
 	}
-	abandoned := func(err error) bool { return endedBy(caller, err) }
+	abandoned := func(err error) bool { return isCausedByContext(caller, err) }
 	if brief {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(caller, c.fetchTimeout(caller))
@@ -102,23 +105,23 @@ func (c *RouteCache) fetch(caller context.Context, owned map[metasrv.TableName]*
 	err := errNotFetched
 	defer func() {
 		for name := range left {
-			c.completeFlight(name, owned[name], fetchResult{err: err}, errors.Is(err, errNotFetched) || abandoned(err))
+			c.completeFetch(name, owned[name], fetchResult{err: err}, errors.Is(err, errNotFetched) || abandoned(err))
 		}
 	}()
-	deadline := time.Now().Add(c.catchUp)
-	for wait := firstCatchUpPause; ; wait = min(2*wait, maxCatchUpPause) {
+	deadline := time.Now().Add(c.catchUpTimeout)
+	for wait := minCatchUpBackoff; ; wait = min(2*wait, maxCatchUpBackoff) {
 		late := time.Until(deadline) < wait
-		for name, got := range c.routes(ctx, left) {
-			if got.err == nil && !late && c.isBehind(name, owned[name], got.route) {
+		for name, got := range c.fetchRoutes(ctx, left) {
+			if got.err == nil && !late && c.needsRefetch(name, owned[name], got.route) {
 				continue
 			}
-			c.completeFlight(name, owned[name], got, abandoned(got.err))
+			c.completeFetch(name, owned[name], got, abandoned(got.err))
 			delete(left, name)
 		}
 		if len(left) == 0 {
 			return
 		}
-		if !pause(ctx, wait) {
+		if !sleepContext(ctx, wait) {
 			if err = context.Cause(ctx); err == nil {
 				err = context.DeadlineExceeded // the deadline would have passed during the pause
 			}
@@ -127,9 +130,9 @@ func (c *RouteCache) fetch(caller context.Context, owned map[metasrv.TableName]*
 	}
 }
 
-// endedBy reports whether err may have been caused by ctx. That is possible even before the
-// deadline, because a Client gives up when there is no time for another attempt.
-func endedBy(ctx context.Context, err error) bool {
+// isCausedByContext reports whether err may have been caused by ctx. That is possible even before
+// the deadline, because a Client gives up when there is no time for another attempt.
+func isCausedByContext(ctx context.Context, err error) bool {
 	if ctx.Err() != nil {
 		return true
 	}
@@ -137,30 +140,30 @@ func endedBy(ctx context.Context, err error) bool {
 	return bounded && (errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded)
 }
 
-// isBehind reports whether f must be retried, because r is older than the version passed to
+// needsRefetch reports whether f must be retried, because r is older than the version passed to
 // Invalidate.
-func (c *RouteCache) isBehind(name metasrv.TableName, f *flight, r *TableRoute) bool {
+func (c *RouteCache) needsRefetch(name metasrv.TableName, f *routeFetch, r *TableRoute) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := c.entries[name]
-	return e != nil && e.flight == f && e.isBehind(r)
+	return e != nil && e.fetch == f && e.isBelowMinVersion(r)
 }
 
-// completeFlight delivers the result to f's waiters. It also caches the result, unless the entry
+// completeFetch delivers the result to f's waiters. It also caches the result, unless the entry
 // was invalidated or dropped meanwhile.
-func (c *RouteCache) completeFlight(name metasrv.TableName, f *flight, got fetchResult, abandoned bool) {
+func (c *RouteCache) completeFetch(name metasrv.TableName, f *routeFetch, got fetchResult, abandoned bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if got.err == nil {
-		got.route = c.relocate(got.route)
+		got.route = c.applyAddressChanges(got.route)
 	}
 	f.route, f.err, f.abandoned = got.route, got.err, abandoned && got.err != nil
 	close(f.done)
 	e := c.entries[name]
-	if e == nil || e.flight != f {
+	if e == nil || e.fetch != f {
 		return
 	}
-	e.flight = nil
+	e.fetch = nil
 	switch {
 	case got.err == nil:
 		r := got.route
@@ -168,11 +171,11 @@ func (c *RouteCache) completeFlight(name metasrv.TableName, f *flight, got fetch
 			r = e.route // Run has stored a newer route
 		}
 		c.store(name, e, r)
-		e.stale = r.Revision < c.floor
+		e.stale = r.Revision < c.watchedSince
 	case isNotFound(got.err) || e.route == nil:
 		c.drop(name)
 	case !f.abandoned:
-		e.retryAt = time.Now().Add(routeRetry)
+		e.retryAt = time.Now().Add(fetchRetryDelay)
 	}
 }
 
@@ -185,22 +188,22 @@ type fetchResult struct {
 // maxSingleFetches limits the concurrency when a rejected batch is retried table by table.
 const maxSingleFetches = 8
 
-// routes fetches the routes of names in one batch. One missing table fails the whole batch, so it
-// retries a rejected batch table by table. If the response is too large, it splits the batch in
+// fetchRoutes fetches the routes of names in one batch. One missing table fails the whole batch, so
+// it retries a rejected batch table by table. If the response is too large, it splits the batch in
 // half.
-func (c *RouteCache) routes(ctx context.Context, names map[metasrv.TableName]struct{}) map[metasrv.TableName]fetchResult {
-	return c.routesOf(ctx, slices.Collect(maps.Keys(names)))
+func (c *RouteCache) fetchRoutes(ctx context.Context, names map[metasrv.TableName]struct{}) map[metasrv.TableName]fetchResult {
+	return c.fetchBatch(ctx, slices.Collect(maps.Keys(names)))
 }
 
-func (c *RouteCache) routesOf(ctx context.Context, list []metasrv.TableName) map[metasrv.TableName]fetchResult {
-	routes, err := c.call(ctx, list)
+func (c *RouteCache) fetchBatch(ctx context.Context, list []metasrv.TableName) map[metasrv.TableName]fetchResult {
+	routes, err := c.callRoute(ctx, list)
 	switch {
 	case len(list) > 1 && isTooLarge(err):
-		got := c.routesOf(ctx, list[:len(list)/2])
-		maps.Copy(got, c.routesOf(ctx, list[len(list)/2:]))
+		got := c.fetchBatch(ctx, list[:len(list)/2])
+		maps.Copy(got, c.fetchBatch(ctx, list[len(list)/2:]))
 		return got
-	case len(list) > 1 && isRefused(err):
-		return c.routesEach(ctx, list)
+	case len(list) > 1 && isTableNameError(err):
+		return c.fetchIndividually(ctx, list)
 	}
 	got := make(map[metasrv.TableName]fetchResult, len(list))
 	for _, name := range list {
@@ -209,15 +212,15 @@ func (c *RouteCache) routesOf(ctx context.Context, list []metasrv.TableName) map
 	return got
 }
 
-// routesEach asks for each table in a separate call.
-func (c *RouteCache) routesEach(ctx context.Context, list []metasrv.TableName) map[metasrv.TableName]fetchResult {
+// fetchIndividually asks for each table in a separate call.
+func (c *RouteCache) fetchIndividually(ctx context.Context, list []metasrv.TableName) map[metasrv.TableName]fetchResult {
 	got := make(map[metasrv.TableName]fetchResult, len(list))
 	var mu sync.Mutex
 	var g errgroup.Group
 	g.SetLimit(maxSingleFetches)
 	for _, name := range list {
 		g.Go(func() error {
-			routes, err := c.call(ctx, []metasrv.TableName{name})
+			routes, err := c.callRoute(ctx, []metasrv.TableName{name})
 			mu.Lock()
 			defer mu.Unlock()
 			got[name] = resultFor(name, routes, err)
@@ -238,15 +241,15 @@ func resultFor(name metasrv.TableName, routes map[metasrv.TableName]*TableRoute,
 	return fetchResult{route: routes[name]}
 }
 
-// call calls Router.Route once.
-func (c *RouteCache) call(
+// callRoute calls Router.Route once.
+func (c *RouteCache) callRoute(
 	ctx context.Context, names []metasrv.TableName,
 ) (map[metasrv.TableName]*TableRoute, error) {
 	request := &metasrvpb.RouteRequest{Header: &metasrvpb.RequestHeader{
 		ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE,
 	}}
 	for _, name := range names {
-		request.TableNames = append(request.TableNames, protoOf(name))
+		request.TableNames = append(request.TableNames, tableNameToProto(name))
 	}
 	response, err := c.router.Route(ctx, request)
 	if err != nil {
@@ -266,13 +269,13 @@ func (c *RouteCache) call(
 
 // isNotFound reports whether err means that the table, its schema or its catalog does not exist.
 func isNotFound(err error) bool {
-	return kindOf(err) == metasrv.KindNotFound
+	return errorKind(err) == metasrv.KindNotFound
 }
 
-// isRefused reports whether err was caused by a missing or invalid table name, so that the other
-// tables of the batch may succeed.
-func isRefused(err error) bool {
-	return err != nil && (isNotFound(err) || kindOf(err) == metasrv.KindInvalidArgument)
+// isTableNameError reports whether err was caused by a missing or invalid table name, so that the
+// other tables of the batch may succeed.
+func isTableNameError(err error) bool {
+	return err != nil && (isNotFound(err) || errorKind(err) == metasrv.KindInvalidArgument)
 }
 
 // isTooLarge reports whether metasrv or gRPC refused a response because it was too large.
@@ -281,7 +284,7 @@ func isTooLarge(err error) bool {
 	return status.Code(err) == codes.ResourceExhausted && (reason == "" || reason == metasrv.ErrTooLarge.Reason)
 }
 
-func kindOf(err error) metasrv.Kind {
+func errorKind(err error) metasrv.Kind {
 	if err == nil {
 		return metasrv.KindInternal
 	}

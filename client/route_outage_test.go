@@ -58,7 +58,7 @@ func TestRouteCacheServesItsRouteWithoutMetasrv(t *testing.T) {
 			}
 		}
 		speak()
-		time.Sleep(routeRetry)
+		time.Sleep(fetchRetryDelay)
 		if r := mustGet(t, c, "cpu"); r.Version != 2 {
 			t.Errorf("version %d after metasrv is back", r.Version)
 		}

@@ -55,7 +55,7 @@ func (s *scriptedRouter) put(r *metasrvpb.TableRoute) (revision uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.revision++
-	s.tables[nameOf(r.Table.TableName)] = r
+	s.tables[tableNameFromProto(r.Table.TableName)] = r
 	return s.revision
 }
 
@@ -78,7 +78,7 @@ func (s *scriptedRouter) Route(ctx context.Context, request *metasrvpb.RouteRequ
 	s.mu.Lock()
 	var names []metasrv.TableName
 	for _, n := range request.GetTableNames() {
-		names = append(names, nameOf(n))
+		names = append(names, tableNameFromProto(n))
 	}
 	s.calls = append(s.calls, names)
 	gate, call := s.gate, len(s.calls)
@@ -205,7 +205,7 @@ func routeOf(name string, id, version uint64, bounds ...string) *metasrvpb.Table
 	rule.Bounds = append(rule.Bounds, &metasrvpb.RangeBound{Values: []*metasrvpb.Value{partition.MaxValue().Proto()}})
 	r := &metasrvpb.TableRoute{
 		Table: &metasrvpb.Table{
-			Id: id, TableName: protoOf(tableNamed(name)), SchemaVersion: 1,
+			Id: id, TableName: tableNameToProto(tableNamed(name)), SchemaVersion: 1,
 			Schema: &metasrvpb.TableSchema{Columns: []*metasrvpb.Column{
 				{Name: "host", Type: metasrvpb.DataType_DATA_TYPE_STRING},
 				{Name: "usage", Type: metasrvpb.DataType_DATA_TYPE_FLOAT64},

@@ -13,43 +13,43 @@ type session struct {
 	id uint64
 
 	mu sync.Mutex
-	// last is the highest assigned sequence. acknowledged is the watermark: no request up to it
-	// will be sent again.
-	last         uint64
+	// lastSequence is the highest assigned sequence. acknowledged is the watermark: no request up
+	// to it will be sent again.
+	lastSequence uint64
 	acknowledged uint64
-	// ended holds the sequence numbers of finished requests above the acknowledged watermark.
-	ended map[uint64]struct{}
+	// finished holds the sequence numbers of finished requests above the acknowledged watermark.
+	finished map[uint64]struct{}
 	// replaced is true if another session has replaced this one.
 	replaced bool
 }
 
 func newSession(id uint64) *session {
-	return &session{id: id, ended: map[uint64]struct{}{}}
+	return &session{id: id, finished: map[uint64]struct{}{}}
 }
 
-// begin allocates the next sequence number. It returns false if the session was replaced.
-func (s *session) begin() (uint64, bool) {
+// beginRequest allocates the next sequence number. It returns false if the session was replaced.
+func (s *session) beginRequest() (uint64, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.replaced {
 		return 0, false
 	}
-	s.last++
-	return s.last, true
+	s.lastSequence++
+	return s.lastSequence, true
 }
 
-// end records that the request with this sequence will not be sent again. done is true if the
-// session was replaced and this was its last request.
-func (s *session) end(sequence uint64) (done bool) {
+// endRequest records that the request with this sequence will not be sent again. done is true if
+// the session was replaced and this was its last request.
+func (s *session) endRequest(sequence uint64) (done bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ended[sequence] = struct{}{}
+	s.finished[sequence] = struct{}{}
 	for {
-		if _, ok := s.ended[s.acknowledged+1]; !ok {
-			return s.replaced && s.acknowledged == s.last
+		if _, ok := s.finished[s.acknowledged+1]; !ok {
+			return s.replaced && s.acknowledged == s.lastSequence
 		}
 		s.acknowledged++
-		delete(s.ended, s.acknowledged)
+		delete(s.finished, s.acknowledged)
 	}
 }
 
@@ -62,7 +62,7 @@ const maxUnacknowledged = 2048
 func (s *session) isBacklogged() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.last-s.acknowledged >= maxUnacknowledged
+	return s.lastSequence-s.acknowledged >= maxUnacknowledged
 }
 
 // markReplaced closes the session to new requests.
@@ -79,39 +79,39 @@ func (s *session) requestID(sequence uint64) *metasrvpb.RequestId {
 	return &metasrvpb.RequestId{Session: s.id, Sequence: sequence, Acknowledged: s.acknowledged}
 }
 
-// sessions manages the client's current session. It opens one on first use, and replaces it when it
-// expires or has too many unacknowledged requests.
-type sessions struct {
+// sessionManager manages the client's current session. It opens one on first use, and replaces it
+// when it expires or has too many unacknowledged requests.
+type sessionManager struct {
 	open    func(ctx context.Context) (id uint64, err error)
 	current atomic.Pointer[session]
-	// openSlot is a semaphore that lets one call at a time open a session, under its own context.
+	// openSem is a semaphore that lets one call at a time open a session, under its own context.
 	// If that call fails, the next waiting call tries.
-	openSlot chan struct{}
+	openSem chan struct{}
 }
 
-func newSessions(open func(ctx context.Context) (uint64, error)) *sessions {
-	return &sessions{open: open, openSlot: make(chan struct{}, 1)}
+func newSessionManager(open func(ctx context.Context) (uint64, error)) *sessionManager {
+	return &sessionManager{open: open, openSem: make(chan struct{}, 1)}
 }
 
-// forget drops the current session, which is invalid after a cluster restore or recovery.
-func (s *sessions) forget() {
+// dropCurrent drops the current session, which is invalid after a cluster restore or recovery.
+func (s *sessionManager) dropCurrent() {
 	if old := s.current.Swap(nil); old != nil {
 		old.markReplaced()
 	}
 }
 
 // get returns a session that is neither expired nor backlogged, and opens one if necessary.
-func (s *sessions) get(ctx context.Context, expired *session) (*session, error) {
+func (s *sessionManager) get(ctx context.Context, expired *session) (*session, error) {
 	usable := func(c *session) bool { return c != nil && c != expired && !c.isBacklogged() }
 	if c := s.current.Load(); usable(c) {
 		return c, nil
 	}
 	select {
-	case s.openSlot <- struct{}{}:
+	case s.openSem <- struct{}{}:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	defer func() { <-s.openSlot }()
+	defer func() { <-s.openSem }()
 	old := s.current.Load()
 	if usable(old) {
 		return old, nil

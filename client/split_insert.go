@@ -31,9 +31,9 @@ type WriteGroup struct {
 	Rows []int
 }
 
-// leaderlessAge is how long a cached route with a leaderless region is trusted. It must expire by
-// age, because there is no leader that could report it as outdated.
-const leaderlessAge = 200 * time.Millisecond
+// leaderlessRouteTTL is how long a cached route with a leaderless region is trusted. It must expire
+// by age, because there is no leader that could report it as outdated.
+const leaderlessRouteTTL = 200 * time.Millisecond
 
 // SplitInsert splits a batch of rows by region. It returns one group for each region of each
 // Insert, in the order of the Inserts and then of the partitions. If a datanode refuses a group
@@ -70,7 +70,7 @@ func (c *RouteCache) splitOne(ctx context.Context, i int, insert *Insert, r *Tab
 	if err != nil {
 		return nil, err
 	}
-	if leaderless(groups) != nil && time.Since(r.fetchedAt) > leaderlessAge {
+	if findLeaderlessRegion(groups) != nil && time.Since(r.fetchedAt) > leaderlessRouteTTL {
 		c.invalidateRoute(r)
 		if r, err = c.Get(ctx, insert.Table); err != nil {
 			return nil, err
@@ -79,7 +79,7 @@ func (c *RouteCache) splitOne(ctx context.Context, i int, insert *Insert, r *Tab
 			return nil, err
 		}
 	}
-	if region := leaderless(groups); region != nil {
+	if region := findLeaderlessRegion(groups); region != nil {
 		return nil, ErrRegionUnavailable.With("region %s of table %s has no leader", region.ID, insert.Table)
 	}
 	return groups, nil
@@ -102,8 +102,8 @@ func splitByRoute(i int, insert *Insert, r *TableRoute) ([]WriteGroup, error) {
 	return groups, nil
 }
 
-// leaderless returns the first region in groups that has no leader, or nil.
-func leaderless(groups []WriteGroup) *Region {
+// findLeaderlessRegion returns the first region in groups that has no leader, or nil.
+func findLeaderlessRegion(groups []WriteGroup) *Region {
 	for i := range groups {
 		if !groups[i].Region.HasLeader() {
 			return groups[i].Region

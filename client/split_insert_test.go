@@ -111,12 +111,12 @@ func TestSplitInsertWaitsForNoLeader(t *testing.T) {
 		if n := len(s.fetches()); n != 1 {
 			t.Errorf("%d fetches of a fresh route", n)
 		}
-		time.Sleep(2 * leaderlessAge) // simulated time
+		time.Sleep(2 * leaderlessRouteTTL) // simulated time
 		if err := insert("x"); !errors.Is(err, ErrRegionUnavailable) {
 			t.Errorf("got %v, want ErrRegionUnavailable", err)
 		}
 		s.put(routeOf("cpu", 1024, 2, "m"))
-		time.Sleep(2 * leaderlessAge)
+		time.Sleep(2 * leaderlessRouteTTL)
 		if err := insert("x"); err != nil {
 			t.Errorf("the leader is back: %v", err)
 		}

@@ -20,7 +20,7 @@ import (
 func (c *Client) openStream(
 	ctx context.Context, addr string, desc *grpc.StreamDesc, method string, opts []grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	cc, release, err := c.conns.use(addr)
+	cc, release, err := c.conns.acquire(addr)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func (c *Client) openStream(
 type plainStream struct {
 	grpc.ClientStream
 	client *Client
-	walk   *walk
+	picker *memberPicker
 	method string
 }
 
@@ -48,15 +48,15 @@ func (c *Client) newPlainStream(
 	if err != nil {
 		return nil, err
 	}
-	w := c.members.walk(firstLeader)
+	w := c.members.newPicker(targetLeader)
 	opts = append(opts[:len(opts):len(opts)], grpc.OnFinish(func(error) { done() }))
 	s, err := c.openStream(ctx, w.target, desc, method, opts)
 	if err != nil {
 		done()
-		w.next(classify(err))
+		w.advance(classifyError(err))
 		return nil, newError(method, err, nil)
 	}
-	return &plainStream{ClientStream: s, client: c, walk: w, method: method}, nil
+	return &plainStream{ClientStream: s, client: c, picker: w, method: method}, nil
 }
 
 // RecvMsg implements grpc.ClientStream.
@@ -66,7 +66,7 @@ func (s *plainStream) RecvMsg(m any) error {
 		return err
 	}
 	if s.Context().Err() == nil {
-		s.walk.next(classify(err))
+		s.picker.advance(classifyError(err))
 	}
 	return newError(s.method, err, nil)
 }
@@ -81,18 +81,18 @@ type watchStream struct {
 	method string
 	opts   []grpc.CallOption
 
-	request proto.Message
-	walk    *walk
-	trail   attemptLog
-	// searchDeadline is when to stop retrying. It is zero before the first error.
-	searchDeadline time.Time
-	responded      bool
-	// tokens is the value of token.changes when the stream was opened.
-	tokens uint64
+	request  proto.Message
+	picker   *memberPicker
+	attempts attemptLog
+	// retryDeadline is when to stop retrying. It is zero before the first error.
+	retryDeadline time.Time
+	responded     bool
+	// tokenChanges is the value of token.changes when the stream was opened.
+	tokenChanges uint64
 
-	mu      sync.Mutex // guards current for Header and Trailer
-	current grpc.ClientStream
-	end     context.CancelFunc // cancels current
+	mu            sync.Mutex // guards current for Header and Trailer
+	current       grpc.ClientStream
+	cancelCurrent context.CancelFunc // cancels current
 }
 
 func (c *Client) newWatchStream(
@@ -122,18 +122,18 @@ func (s *watchStream) CloseSend() error {
 	if s.request == nil {
 		return status.Errorf(codes.Internal, "%s: no request was sent", s.method)
 	}
-	s.walk = s.client.members.walk(s.client.firstTargetOf(s.method, rpcspec.Of(s.method).Retry, s.request))
-	return s.search()
+	s.picker = s.client.members.newPicker(s.client.firstTargetOf(s.method, rpcspec.Of(s.method).Retry, s.request))
+	return s.openWithRetries()
 }
 
-// search opens the stream, and tries other members after retryable errors.
-func (s *watchStream) search() error {
+// openWithRetries opens the stream, and tries other members after retryable errors.
+func (s *watchStream) openWithRetries() error {
 	for {
 		err := s.open()
 		if err == nil {
 			return nil
 		}
-		if err := s.retry(err); err != nil {
+		if err := s.prepareRetry(err); err != nil {
 			return err
 		}
 	}
@@ -142,10 +142,10 @@ func (s *watchStream) search() error {
 // open opens a stream to the currently selected member and sends the request.
 func (s *watchStream) open() error {
 	ctx, cancel := context.WithCancel(s.ctx)
-	s.tokens = s.client.token.changes.Load()
+	s.tokenChanges = s.client.token.changes.Load()
 	// Limit the connection wait with a timer, because a context deadline would also end the stream.
 	late := time.AfterFunc(s.client.cfg.AttemptTimeout, cancel)
-	stream, err := s.client.openStream(ctx, s.walk.target, s.desc, s.method, s.opts)
+	stream, err := s.client.openStream(ctx, s.picker.target, s.desc, s.method, s.opts)
 	if err == nil && !late.Stop() {
 		err = status.Error(codes.Unavailable, "no connection was made in time")
 	}
@@ -164,32 +164,32 @@ func (s *watchStream) open() error {
 		return err
 	}
 	s.mu.Lock()
-	s.current, s.end = stream, cancel
+	s.current, s.cancelCurrent = stream, cancel
 	s.mu.Unlock()
 	return nil
 }
 
-// retry selects the next member, backs off and returns nil if err is retryable and there is time
-// left. Otherwise it returns the final error.
-func (s *watchStream) retry(err error) error {
+// prepareRetry selects the next member, backs off and returns nil if err is retryable and there is
+// time left. Otherwise it returns the final error.
+func (s *watchStream) prepareRetry(err error) error {
 	now := time.Now()
-	if s.searchDeadline.IsZero() {
-		s.searchDeadline = now.Add(s.client.cfg.CallTimeout)
+	if s.retryDeadline.IsZero() {
+		s.retryDeadline = now.Add(s.client.cfg.CallTimeout)
 	}
-	s.trail.add(s.walk.target, err)
+	s.attempts.add(s.picker.target, err)
 	if s.ctx.Err() != nil {
 		s.done()
-		return newError(s.method, err, s.trail, context.Cause(s.ctx))
+		return newError(s.method, err, s.attempts, context.Cause(s.ctx))
 	}
-	v := s.client.classify(err, s.tokens)
-	if hopeless := s.walk.mismatch(v, err); hopeless != nil {
-		err, v.action = hopeless, giveUp
+	v := s.client.classifyAttempt(err, s.tokenChanges)
+	if permanentErr := s.picker.checkClusterMismatch(v, err); permanentErr != nil {
+		err, v.action = permanentErr, giveUp
 	}
 	final := v.action == giveUp || v.action == renewSession
-	wait := s.walk.next(v)
-	if final || now.Add(wait).After(s.searchDeadline) || !pause(s.ctx, wait) {
+	wait := s.picker.advance(v)
+	if final || now.Add(wait).After(s.retryDeadline) || !sleepContext(s.ctx, wait) {
 		s.done()
-		return newError(s.method, err, s.trail)
+		return newError(s.method, err, s.attempts)
 	}
 	return nil
 }
@@ -197,35 +197,35 @@ func (s *watchStream) retry(err error) error {
 // RecvMsg implements grpc.ClientStream.
 func (s *watchStream) RecvMsg(m any) error {
 	for {
-		err := s.stream().RecvMsg(m)
+		err := s.currentStream().RecvMsg(m)
 		if err == nil {
-			if err = s.client.observe(s.walk.target, m); err == nil {
+			if err = s.client.observeResponse(s.picker.target, m); err == nil {
 				s.responded = true
 				return nil
 			}
 		}
-		s.end()
+		s.cancelCurrent()
 		if errors.Is(err, io.EOF) {
 			s.done()
 			return err
 		}
 		if s.responded {
 			if s.ctx.Err() == nil {
-				s.walk.next(classify(err))
+				s.picker.advance(classifyError(err))
 			}
 			s.done()
 			return newError(s.method, err, nil)
 		}
-		if err := s.retry(err); err != nil {
+		if err := s.prepareRetry(err); err != nil {
 			return err
 		}
-		if err := s.search(); err != nil {
+		if err := s.openWithRetries(); err != nil {
 			return err
 		}
 	}
 }
 
-func (s *watchStream) stream() grpc.ClientStream {
+func (s *watchStream) currentStream() grpc.ClientStream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.current
@@ -233,7 +233,7 @@ func (s *watchStream) stream() grpc.ClientStream {
 
 // Header implements grpc.ClientStream. It returns the header of the current attempt.
 func (s *watchStream) Header() (metadata.MD, error) {
-	if current := s.stream(); current != nil {
+	if current := s.currentStream(); current != nil {
 		return current.Header()
 	}
 	return nil, nil
@@ -241,7 +241,7 @@ func (s *watchStream) Header() (metadata.MD, error) {
 
 // Trailer implements grpc.ClientStream.
 func (s *watchStream) Trailer() metadata.MD {
-	if current := s.stream(); current != nil {
+	if current := s.currentStream(); current != nil {
 		return current.Trailer()
 	}
 	return nil

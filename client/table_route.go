@@ -69,7 +69,7 @@ func NewTableRoute(route *metasrvpb.TableRoute, peers []*metasrvpb.Peer) (*Table
 	t := route.GetTable()
 	r := &TableRoute{
 		ID:            metasrv.TableID(t.GetId()),
-		Name:          nameOf(t.GetTableName()),
+		Name:          tableNameFromProto(t.GetTableName()),
 		Schema:        t.GetSchema(),
 		SchemaVersion: t.GetSchemaVersion(),
 		Info:          t.GetTableSchema(),
@@ -191,11 +191,11 @@ func newEndpoint(i, replica uint64, peers []*metasrvpb.Peer) (Endpoint, error) {
 	}, nil
 }
 
-func nameOf(m *metasrvpb.TableName) metasrv.TableName {
+func tableNameFromProto(m *metasrvpb.TableName) metasrv.TableName {
 	return metasrv.TableName{Catalog: m.GetCatalogName(), Schema: m.GetSchemaName(), Table: m.GetTableName()}
 }
 
-func protoOf(n metasrv.TableName) *metasrvpb.TableName {
+func tableNameToProto(n metasrv.TableName) *metasrvpb.TableName {
 	return &metasrvpb.TableName{CatalogName: n.Catalog, SchemaName: n.Schema, TableName: n.Table}
 }
 

@@ -58,7 +58,7 @@ func TestHintAtTLS(t *testing.T) {
 		`connection error: desc = "error reading server preface: EOF"`:                                                                 true,
 		`connection error: desc = "error reading server preface: read tcp 127.0.0.1:1->127.0.0.1:2: use of closed network connection"`: false,
 	} {
-		if got := (Config{}).withHint(status.Error(codes.Unavailable, text)).Error(); strings.HasSuffix(got, tlsHint) != hint {
+		if got := (Config{}).withTLSHint(status.Error(codes.Unavailable, text)).Error(); strings.HasSuffix(got, tlsHint) != hint {
 			t.Errorf("got %s", got)
 		}
 	}

@@ -16,23 +16,24 @@ import (
 
 const authorizationKey = "authorization"
 
-// bearer adds a bearer token to each call, unless the call already has authorization metadata.
-type bearer struct {
-	token *token
+// bearerCredentials adds a bearer token to each call, unless the call already has authorization
+// metadata.
+type bearerCredentials struct {
+	token *tokenSource
 	// allowPlaintext permits sending the token to remote hosts without encryption.
 	allowPlaintext bool
 }
 
-var _ credentials.PerRPCCredentials = bearer{}
+var _ credentials.PerRPCCredentials = bearerCredentials{}
 
-// ownToken is the context key that marks a call as carrying a token from WithToken.
-type ownToken struct{}
+// tokenOverrideKey is the context key that marks a call as carrying a token from WithToken.
+type tokenOverrideKey struct{}
 
 // GetRequestMetadata returns the authorization metadata. It fails if a token would go unencrypted
 // to a remote host. Authorization metadata set outside this package is not checked, because it may
 // be meant for a proxy.
-func (b bearer) GetRequestMetadata(ctx context.Context, uri ...string) (map[string]string, error) {
-	own, value := ctx.Value(ownToken{}) != nil, ""
+func (b bearerCredentials) GetRequestMetadata(ctx context.Context, uri ...string) (map[string]string, error) {
+	own, value := ctx.Value(tokenOverrideKey{}) != nil, ""
 	if md, ok := metadata.FromOutgoingContext(ctx); !own && ok && len(md.Get(authorizationKey)) > 0 {
 		return nil, nil
 	}
@@ -54,7 +55,7 @@ func (b bearer) GetRequestMetadata(ctx context.Context, uri ...string) (map[stri
 
 // isNeeded reports whether connections to addr need b. Even without a configured token, b is needed
 // to keep WithToken tokens off unencrypted remote connections.
-func (b bearer) isNeeded(addr string) bool {
+func (b bearerCredentials) isNeeded(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	return b.token.isSet() || !b.allowPlaintext && (err != nil || !isLoopback(host))
 }
@@ -64,7 +65,7 @@ const plaintextAdvice = "Use TLS; or, if that network is trusted, allow it with 
 
 // RequireTransportSecurity returns false, because members on loopback need no encryption.
 // GetRequestMetadata checks other connections.
-func (bearer) RequireTransportSecurity() bool { return false }
+func (bearerCredentials) RequireTransportSecurity() bool { return false }
 
 // hostOf returns the host name in the first of the URIs that gRPC passes to GetRequestMetadata.
 func hostOf(uri []string) string {
@@ -89,7 +90,7 @@ func WithToken(ctx context.Context, token string) context.Context {
 	if token == "" {
 		return ctx
 	}
-	return metadata.AppendToOutgoingContext(context.WithValue(ctx, ownToken{}, true), authorizationKey, "Bearer "+token)
+	return metadata.AppendToOutgoingContext(context.WithValue(ctx, tokenOverrideKey{}, true), authorizationKey, "Bearer "+token)
 }
 
 // ValidateToken returns metasrv.ErrInvalidArgument if token contains spaces or anything but

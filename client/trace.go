@@ -22,14 +22,14 @@ import (
 // off.
 var tracer = otel.Tracer("github.com/metasrv/metasrv/client")
 
-// noSpan is a no-op span for calls that are not traced.
-var noSpan = trace.SpanFromContext(context.Background())
+// noopSpan is a no-op span for calls that are not traced.
+var noopSpan = trace.SpanFromContext(context.Background())
 
 // traceCall starts the parent span for all attempts of a call. Background RPCs, such as a Holder's
 // keep-alives, get no span.
 func traceCall(ctx context.Context, method string) (context.Context, trace.Span) {
 	if rpcspec.Of(method).NoClientSpan {
-		return ctx, noSpan
+		return ctx, noopSpan
 	}
 	ctx, span := tracer.Start(ctx, "metasrv call")
 	if span.IsRecording() {
@@ -44,7 +44,7 @@ func traceCall(ctx context.Context, method string) (context.Context, trace.Span)
 // metadata. It does nothing if ctx is not part of a trace.
 func traceAttempt(ctx context.Context, method, addr string) (context.Context, trace.Span) {
 	if !trace.SpanContextFromContext(ctx).IsValid() {
-		return ctx, noSpan
+		return ctx, noopSpan
 	}
 	name := strings.TrimPrefix(method, "/")
 	ctx, span := tracer.Start(ctx, name, trace.WithSpanKind(trace.SpanKindClient))

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// writeUnit and readUnit are the sizes of a write and a read capacity unit, in bytes.
-	writeUnit = 1 << 10
-	readUnit  = 4 << 10
+	// writeUnitBytes and readUnitBytes are the sizes of a write and a read capacity unit, in bytes.
+	writeUnitBytes = 1 << 10
+	readUnitBytes  = 4 << 10
 	// computeUnit is the CPU time of a compute capacity unit.
 	computeUnit = time.Millisecond
 )
@@ -33,19 +33,19 @@ func (c *UnitCounter) Replica(region metasrv.RegionID, replica metasrv.ReplicaID
 	return &ReplicaCounter{parent: c, key: replicaKey{uint64(region), uint64(replica)}}
 }
 
-// take returns and resets the counts of all replicas. It also returns the number of running
+// drainCounts returns and resets the counts of all replicas. It also returns the number of running
 // queries.
-func (c *UnitCounter) take() counts {
+func (c *UnitCounter) drainCounts() usageCounts {
 	if c == nil {
-		return counts{}
+		return usageCounts{}
 	}
 	c.mu.Lock()
 	active := c.active
 	c.active = nil
 	c.mu.Unlock()
-	total := counts{regions: make(map[replicaKey]capacityUnits, len(active))}
+	total := usageCounts{regions: make(map[replicaKey]capacityUnits, len(active))}
 	for _, r := range active {
-		if units := r.take(); units != (capacityUnits{}) {
+		if units := r.drainCounts(); units != (capacityUnits{}) {
 			total.node = total.node.plus(units)
 			total.regions[r.key] = total.regions[r.key].plus(units)
 		}
@@ -62,26 +62,26 @@ type ReplicaCounter struct {
 	rcus, wcus atomic.Uint64
 	// cpu is the CPU time of queries, in ns. queries is the number of queries in progress.
 	cpu, queries atomic.Int64
-	// listed is true if the replica is in the active list of its UnitCounter.
-	listed atomic.Bool
+	// isActive is true if the replica is in the active list of its UnitCounter.
+	isActive atomic.Bool
 
 	mu sync.Mutex
-	// measured lists the running calls of Query.
-	measured []*measuredQuery
+	// measuredQueries lists the running calls of Query.
+	measuredQueries []*measuredQuery
 }
 
 // Wrote counts a stored write whose rows total the given number of bytes. It charges one write
 // capacity unit per KB, rounded up. Call it on followers too, but not for a new replica's catch-up
 // traffic.
 func (r *ReplicaCounter) Wrote(bytes int) {
-	r.wcus.Add(unitsOf(bytes, writeUnit))
+	r.wcus.Add(bytesToUnits(bytes, writeUnitBytes))
 	r.markActive()
 }
 
 // Read counts a served read whose rows total the given number of bytes. It charges one read
 // capacity unit per 4 KB, rounded up.
 func (r *ReplicaCounter) Read(bytes int) {
-	r.rcus.Add(unitsOf(bytes, readUnit))
+	r.rcus.Add(bytesToUnits(bytes, readUnitBytes))
 	r.markActive()
 }
 
@@ -96,15 +96,15 @@ func (r *ReplicaCounter) Query(run func() error) error {
 	runtime.LockOSThread() // so that the CPU time of the thread belongs to the query
 	defer runtime.UnlockOSThread()
 	q := &measuredQuery{clock: newThreadClock()}
-	q.counted = q.clock.now()
+	q.lastReading = q.clock.now()
 	r.mu.Lock()
-	r.measured = append(r.measured, q)
+	r.measuredQueries = append(r.measuredQueries, q)
 	r.mu.Unlock()
 	r.BeginQuery()
 	defer func() {
 		r.mu.Lock()
-		r.measured = slices.DeleteFunc(r.measured, func(other *measuredQuery) bool { return other == q })
-		rest := q.take()
+		r.measuredQueries = slices.DeleteFunc(r.measuredQueries, func(other *measuredQuery) bool { return other == q })
+		rest := q.cpuSinceLastCall()
 		r.mu.Unlock()
 		r.EndQuery(rest)
 	}()
@@ -126,7 +126,7 @@ func (r *ReplicaCounter) EndQuery(cpu time.Duration) {
 
 // markActive makes the next report include the replica. Call it after each change of a count.
 func (r *ReplicaCounter) markActive() {
-	if r.listed.Load() || !r.listed.CompareAndSwap(false, true) {
+	if r.isActive.Load() || !r.isActive.CompareAndSwap(false, true) {
 		return
 	}
 	r.parent.mu.Lock()
@@ -134,12 +134,12 @@ func (r *ReplicaCounter) markActive() {
 	r.parent.active = append(r.parent.active, r)
 }
 
-// take returns and resets the replica's counts.
-func (r *ReplicaCounter) take() capacityUnits {
-	r.listed.Store(false) // clear first, so that a concurrent count reactivates the replica
+// drainCounts returns and resets the replica's counts.
+func (r *ReplicaCounter) drainCounts() capacityUnits {
+	r.isActive.Store(false) // clear first, so that a concurrent count reactivates the replica
 	r.mu.Lock()
-	for _, q := range r.measured {
-		r.cpu.Add(int64(q.take()))
+	for _, q := range r.measuredQueries {
+		r.cpu.Add(int64(q.cpuSinceLastCall()))
 	}
 	r.mu.Unlock()
 	units := capacityUnits{rcus: r.rcus.Swap(0), wcus: r.wcus.Swap(0)}
@@ -154,23 +154,24 @@ func (r *ReplicaCounter) take() capacityUnits {
 	return units
 }
 
-// unitsOf divides a number of bytes by the size of a unit, rounding up. The result is at least 1.
-func unitsOf(bytes, unit int) uint64 {
+// bytesToUnits divides a number of bytes by the size of a unit, rounding up. The result is at least
+// 1.
+func bytesToUnits(bytes, unit int) uint64 {
 	return uint64(max(1, (bytes+unit-1)/unit))
 }
 
 // measuredQuery tracks the CPU time of a query that is locked to one OS thread.
 type measuredQuery struct {
 	clock threadClock
-	// counted is the clock reading up to which CPU time has been charged.
-	counted time.Duration
+	// lastReading is the clock reading up to which CPU time has been charged.
+	lastReading time.Duration
 }
 
-// take returns the CPU time used since the last call. The caller holds ReplicaCounter.mu, which
-// keeps the query's thread from exiting.
-func (q *measuredQuery) take() time.Duration {
+// cpuSinceLastCall returns the CPU time used since the last call. The caller holds
+// ReplicaCounter.mu, which keeps the query's thread from exiting.
+func (q *measuredQuery) cpuSinceLastCall() time.Duration {
 	now := q.clock.now()
-	used := max(0, now-q.counted)
-	q.counted = now
+	used := max(0, now-q.lastReading)
+	q.lastReading = now
 	return used
 }

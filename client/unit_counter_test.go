@@ -22,10 +22,10 @@ func TestUnitsAreRoundedUp(t *testing.T) {
 		r.Read(c.bytes)
 		r.Wrote(c.bytes)
 		want := capacityUnits{rcus: c.rcus, wcus: c.wcus}
-		if got := counter.take(); got.node != want || got.regions[replicaKey{1, 2}] != want {
+		if got := counter.drainCounts(); got.node != want || got.regions[replicaKey{1, 2}] != want {
 			t.Errorf("%d bytes are %+v, want %+v", c.bytes, got, want)
 		}
-		if got := counter.take(); len(got.regions) != 0 {
+		if got := counter.drainCounts(); len(got.regions) != 0 {
 			t.Errorf("%d bytes are counted again: %+v", c.bytes, got)
 		}
 	}
@@ -37,7 +37,7 @@ func TestUnitsAreCountedOnce(t *testing.T) {
 	var (
 		counter UnitCounter
 		work    sync.WaitGroup
-		total   counts
+		total   usageCounts
 	)
 	shared := counter.Replica(1, 1)
 	for i := range clients {
@@ -65,7 +65,7 @@ func TestUnitsAreCountedOnce(t *testing.T) {
 			running = false
 		default:
 		}
-		units := counter.take()
+		units := counter.drainCounts()
 		units.node.queries = 0
 		total.add(units)
 	}
@@ -92,8 +92,8 @@ func TestQueryMeasuresCPUTime(t *testing.T) {
 	var during capacityUnits
 	err := counter.Replica(1, 1).Query(func() error {
 		work(20 * time.Millisecond)
-		taken := make(chan counts)
-		go func() { taken <- counter.take() }()
+		taken := make(chan usageCounts)
+		go func() { taken <- counter.drainCounts() }()
 		during = (<-taken).node
 		work(20 * time.Millisecond)
 		return failure
@@ -105,7 +105,7 @@ func TestQueryMeasuresCPUTime(t *testing.T) {
 	if during.queries != 1 || during.ccus < 20 || during.ccus > maxCCUs-20 {
 		t.Errorf("during the query %+v were reported, want 1 query and 20 CCUs", during)
 	}
-	after := counter.take().node
+	after := counter.drainCounts().node
 	if sum := during.ccus + after.ccus; after.queries != 0 || sum < 40 || sum > maxCCUs {
 		t.Errorf("after the query %+v were reported, want no query and 40 to %d CCUs in all", after, maxCCUs)
 	}
@@ -118,23 +118,23 @@ func TestQueriesInProgress(t *testing.T) {
 	r.BeginQuery()
 	r.BeginQuery()
 	for _, want := range []uint32{2, 2} {
-		if got := counter.take().node.queries; got != want {
+		if got := counter.drainCounts().node.queries; got != want {
 			t.Errorf("%d queries are in progress, want %d", got, want)
 		}
 	}
 	r.EndQuery(0)
-	if got := counter.take().node.queries; got != 1 {
+	if got := counter.drainCounts().node.queries; got != 1 {
 		t.Errorf("%d queries are in progress after one of two has ended", got)
 	}
 	r.EndQuery(0)
-	if got := counter.take(); got.node.queries != 0 || len(got.regions) != 0 {
+	if got := counter.drainCounts(); got.node.queries != 0 || len(got.regions) != 0 {
 		t.Errorf("after all queries have ended, %+v is reported", got)
 	}
 }
 
 // Heartbeats have the units of a UnitCounter in addition to those of the reports, each once.
 func TestHeartbeatsReportUnits(t *testing.T) {
-	var l ledger
+	var l reportLedger
 	l.reset(1)
 	l.units = &UnitCounter{}
 	r := l.units.Replica(7, 1)
@@ -146,8 +146,8 @@ func TestHeartbeatsReportUnits(t *testing.T) {
 	beat := func(now, wcus uint64) {
 		t.Helper()
 		request := &metasrvpb.HeartbeatRequest{Sequence: now}
-		d.fill(request, report.RegionStats, l.report(request, report, now), false)
-		l.sent(request)
+		d.fillReplicas(request, report.RegionStats, l.fillNodeStat(request, report, now), false)
+		l.recordSent(request)
 		node, region := request.GetNodeStat(), request.GetRegionStats()[0]
 		if node.GetWcus() != wcus || region.GetWcus() != wcus || node.GetQueries() != 1 || region.GetQueries() != 1 {
 			t.Errorf("at %d, the heartbeat has %v and %v, want %d WCUs and 1 query", now, node, region, wcus)
@@ -158,7 +158,7 @@ func TestHeartbeatsReportUnits(t *testing.T) {
 	beat(3, 1)
 	r.Wrote(1)
 	beat(4, 2)
-	l.streamEnded() // all three are lost, and are reported again
+	l.requeueInFlight() // all three are lost, and are reported again
 	beat(5, 6+1+2+1)
 }
 

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	minWatchPause = 50 * time.Millisecond
-	maxWatchPause = 2 * time.Second
+	minWatchBackoff = 50 * time.Millisecond
+	maxWatchBackoff = 2 * time.Second
 )
 
 // Run watches route changes and keeps the cached routes up to date. It ignores tables that are not
@@ -26,10 +26,10 @@ const (
 // support Router.Watch.
 func (c *RouteCache) Run(ctx context.Context) error {
 	var next uint64 // next revision to watch, 0 if the routes must be read again
-	wait := minWatchPause
+	wait := minWatchBackoff
 	for {
 		before := next
-		err := c.follow(ctx, &next)
+		err := c.watchOnce(ctx, &next)
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -39,20 +39,20 @@ func (c *RouteCache) Run(ctx context.Context) error {
 			next = 0
 		}
 		if next > before {
-			wait = minWatchPause
+			wait = minWatchBackoff
 		}
 		c.logger.Info("the watch of routes was interrupted", "revision", next, "error", shortMessage(err))
 		// Add jitter, because all frontends reconnect at the same time when a member fails.
-		if !pause(ctx, wait/2+rand.N(wait/2)) {
+		if !sleepContext(ctx, wait/2+rand.N(wait/2)) {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		}
-		wait = min(2*wait, maxWatchPause)
+		wait = min(2*wait, maxWatchBackoff)
 	}
 }
 
-// follow watches from revision *next until the watch breaks, and advances *next.
-func (c *RouteCache) follow(ctx context.Context, next *uint64) error {
+// watchOnce watches from revision *next until the watch breaks, and advances *next.
+func (c *RouteCache) watchOnce(ctx context.Context, next *uint64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the stream
 	if *next == 0 {
@@ -71,7 +71,7 @@ func (c *RouteCache) follow(ctx context.Context, next *uint64) error {
 		if err != nil {
 			return err
 		}
-		c.apply(m)
+		c.applyEvents(m)
 		*next = max(*next, m.GetRevision()+1)
 	}
 }
@@ -94,8 +94,8 @@ func (c *RouteCache) resync(ctx context.Context) (uint64, error) {
 	revision := response.GetHeader().GetRevision() // 0 in a cluster without any changes
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.floor = revision
-	clear(c.moves) // not needed, because all older routes become stale below
+	c.watchedSince = revision
+	clear(c.addressChanges) // not needed, because all older routes become stale below
 	for _, e := range c.entries {
 		if e.route != nil && e.route.Revision < revision {
 			e.stale = true
@@ -104,8 +104,8 @@ func (c *RouteCache) resync(ctx context.Context) (uint64, error) {
 	return revision, nil
 }
 
-// apply updates the cached routes with the events of one message.
-func (c *RouteCache) apply(m *metasrvpb.WatchRoutesResponse) {
+// applyEvents updates the cached routes with the events of one message.
+func (c *RouteCache) applyEvents(m *metasrvpb.WatchRoutesResponse) {
 	for _, event := range m.GetEvents() {
 		switch change := event.GetChange().(type) {
 		case *metasrvpb.RouteEvent_Updated:
@@ -115,14 +115,14 @@ func (c *RouteCache) apply(m *metasrvpb.WatchRoutesResponse) {
 				// it persists.
 				table := change.Updated.GetTable()
 				c.logger.Warn("a route was not understood", "table_id", table.GetId(), "error", err)
-				c.Invalidate(nameOf(table.GetTableName()), 0)
+				c.Invalidate(tableNameFromProto(table.GetTableName()), 0)
 				continue
 			}
 			r.Revision = event.GetRevision()
 			c.update(r)
 		case *metasrvpb.RouteEvent_Removed:
 			table := change.Removed
-			c.remove(metasrv.TableID(table.GetId()), nameOf(table.GetTableName()), event.GetRevision())
+			c.remove(metasrv.TableID(table.GetId()), tableNameFromProto(table.GetTableName()), event.GetRevision())
 		case *metasrvpb.RouteEvent_Moved:
 			c.updateAddress(change.Moved, event.GetRevision())
 		}
@@ -134,7 +134,7 @@ func (c *RouteCache) apply(m *metasrvpb.WatchRoutesResponse) {
 func (c *RouteCache) update(r *TableRoute) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if before, ok := c.names[r.ID]; ok && before != r.Name {
+	if before, ok := c.namesByID[r.ID]; ok && before != r.Name {
 		c.drop(before) // the table was renamed
 	}
 	e := c.entries[r.Name]
@@ -142,8 +142,8 @@ func (c *RouteCache) update(r *TableRoute) {
 		return
 	}
 	// Keep an invalidated entry stale, unless r has the version that was passed to Invalidate.
-	stale, minVersion := e.stale && (e.minVersion == 0 || e.isBehind(r)), e.minVersion
-	c.store(r.Name, e, c.relocate(r))
+	stale, minVersion := e.stale && (e.minVersion == 0 || e.isBelowMinVersion(r)), e.minVersion
+	c.store(r.Name, e, c.applyAddressChanges(r))
 	if stale {
 		e.stale, e.minVersion, e.minVersionTable = true, minVersion, r.ID
 	}
@@ -157,7 +157,7 @@ func (c *RouteCache) remove(id metasrv.TableID, name metasrv.TableName, revision
 	if e := c.entries[name]; e != nil && e.route == nil {
 		c.drop(name)
 	}
-	if name, ok := c.names[id]; ok && c.entries[name].route.Revision <= revision {
+	if name, ok := c.namesByID[id]; ok && c.entries[name].route.Revision <= revision {
 		c.drop(name)
 	}
 }
@@ -167,12 +167,12 @@ func (c *RouteCache) remove(id metasrv.TableID, name metasrv.TableName, revision
 func (c *RouteCache) updateAddress(node *metasrvpb.Peer, revision uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.moves[metasrv.NodeID(node.GetId())] = addressChange{node.GetAddr(), revision}
+	c.addressChanges[metasrv.NodeID(node.GetId())] = addressChange{node.GetAddr(), revision}
 	for _, e := range c.entries {
 		if e.route == nil {
 			continue
 		}
-		if r := c.relocate(e.route); r != e.route {
+		if r := c.applyAddressChanges(e.route); r != e.route {
 			e.notifyChanged()
 			e.route = r
 		}
@@ -185,13 +185,14 @@ type addressChange struct {
 	revision uint64
 }
 
-// relocate returns r with all node address changes after r.Revision applied. The caller holds c.mu.
-func (c *RouteCache) relocate(r *TableRoute) *TableRoute {
-	if len(c.moves) == 0 {
+// applyAddressChanges returns r with all node address changes after r.Revision applied. The caller
+// holds c.mu.
+func (c *RouteCache) applyAddressChanges(r *TableRoute) *TableRoute {
+	if len(c.addressChanges) == 0 {
 		return r
 	}
 	return r.withAddresses(func(e Endpoint) string {
-		if m, ok := c.moves[e.NodeID]; ok && r.Revision < m.revision {
+		if m, ok := c.addressChanges[e.NodeID]; ok && r.Revision < m.revision {
 			return m.addr
 		}
 		return e.Addr

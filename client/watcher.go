@@ -35,13 +35,13 @@ type Update[E any] struct {
 // WatchStore returns when ctx is done, when f returns an error, or when the request is rejected.
 func (c *Client) WatchStore(ctx context.Context, request *metasrvpb.WatchRequest, f func(Update[*metasrvpb.WatchEvent]) error) error {
 	return resumingWatch[*metasrvpb.WatchEvent, *metasrvpb.WatchResponse]{
-		begins: request.GetStartRevision() == 0 && !request.GetChangesOnly(),
-		handle: f,
-		open: func(ctx context.Context, p position) (receiver[*metasrvpb.WatchResponse], error) {
-			r, header := withHeader(request)
+		startsWithSnapshot: request.GetStartRevision() == 0 && !request.GetChangesOnly(),
+		handle:             f,
+		open: func(ctx context.Context, p watchPosition) (receiver[*metasrvpb.WatchResponse], error) {
+			r, header := cloneWithHeader(request)
 			header.MinRevision = max(header.MinRevision, p.minRevision)
 			watch := r.(*metasrvpb.WatchRequest)
-			watch.StartRevision, watch.ChangesOnly = p.start, watch.ChangesOnly && p.first
+			watch.StartRevision, watch.ChangesOnly = p.startRevision, watch.ChangesOnly && p.isInitial
 			return c.Store().Watch(ctx, watch)
 		},
 	}.run(ctx, request.GetStartRevision(), c)
@@ -53,13 +53,13 @@ func (c *Client) WatchCatalog(
 	ctx context.Context, request *metasrvpb.WatchCatalogRequest, f func(Update[*metasrvpb.CatalogEvent]) error,
 ) error {
 	return resumingWatch[*metasrvpb.CatalogEvent, *metasrvpb.WatchCatalogResponse]{
-		begins: request.GetStartRevision() == 0 && !request.GetChangesOnly(),
-		handle: f,
-		open: func(ctx context.Context, p position) (receiver[*metasrvpb.WatchCatalogResponse], error) {
-			r, header := withHeader(request)
+		startsWithSnapshot: request.GetStartRevision() == 0 && !request.GetChangesOnly(),
+		handle:             f,
+		open: func(ctx context.Context, p watchPosition) (receiver[*metasrvpb.WatchCatalogResponse], error) {
+			r, header := cloneWithHeader(request)
 			header.MinRevision = max(header.MinRevision, p.minRevision)
 			watch := r.(*metasrvpb.WatchCatalogRequest)
-			watch.StartRevision, watch.ChangesOnly = p.start, watch.ChangesOnly && p.first
+			watch.StartRevision, watch.ChangesOnly = p.startRevision, watch.ChangesOnly && p.isInitial
 			return c.Catalog().Watch(ctx, watch)
 		},
 	}.run(ctx, request.GetStartRevision(), c)
@@ -71,27 +71,27 @@ func (c *Client) WatchNodes(
 	ctx context.Context, request *metasrvpb.WatchNodesRequest, f func(Update[*metasrvpb.NodeEvent]) error,
 ) error {
 	return resumingWatch[*metasrvpb.NodeEvent, *metasrvpb.WatchNodesResponse]{
-		begins: request.GetStartRevision() == 0 && !request.GetChangesOnly(),
-		handle: f,
-		open: func(ctx context.Context, p position) (receiver[*metasrvpb.WatchNodesResponse], error) {
-			r, header := withHeader(request)
+		startsWithSnapshot: request.GetStartRevision() == 0 && !request.GetChangesOnly(),
+		handle:             f,
+		open: func(ctx context.Context, p watchPosition) (receiver[*metasrvpb.WatchNodesResponse], error) {
+			r, header := cloneWithHeader(request)
 			header.MinRevision = max(header.MinRevision, p.minRevision)
 			watch := r.(*metasrvpb.WatchNodesRequest)
-			watch.StartRevision, watch.ChangesOnly = p.start, watch.ChangesOnly && p.first
+			watch.StartRevision, watch.ChangesOnly = p.startRevision, watch.ChangesOnly && p.isInitial
 			return c.Cluster().WatchNodes(ctx, watch)
 		},
 	}.run(ctx, request.GetStartRevision(), c)
 }
 
-// position is the point at which a watch starts or resumes.
-type position struct {
-	// start is the first revision to deliver. 0 requests an initial snapshot.
-	start uint64
+// watchPosition is the point at which a watch starts or resumes.
+type watchPosition struct {
+	// startRevision is the first revision to deliver. 0 requests an initial snapshot.
+	startRevision uint64
 	// minRevision is the revision that the member must have reached, so that the watch never goes
 	// back.
 	minRevision uint64
-	// first is true until the watch has delivered a complete revision, or got ErrCompacted.
-	first bool
+	// isInitial is true until the watch has delivered a complete revision, or got ErrCompacted.
+	isInitial bool
 }
 
 type receiver[M any] = interface{ Recv() (M, error) }
@@ -103,21 +103,21 @@ type watchMessage[E any] interface {
 
 // resumingWatch keeps a watch open. After an error it opens the watch again at its last position.
 type resumingWatch[E any, M watchMessage[E]] struct {
-	open   func(context.Context, position) (receiver[M], error)
+	open   func(context.Context, watchPosition) (receiver[M], error)
 	handle func(Update[E]) error
-	// begins is true if the watch starts with a snapshot of the current state.
-	begins bool
+	// startsWithSnapshot is true if the watch starts with a snapshot of the current state.
+	startsWithSnapshot bool
 }
 
 // handlerError wraps an error from the user's callback, which stops the watch without a retry.
 type handlerError struct{ error }
 
 func (f resumingWatch[E, M]) run(ctx context.Context, start uint64, c *Client) error {
-	at := position{start: start, first: true}
-	wait := minWatchPause
+	at := watchPosition{startRevision: start, isInitial: true}
+	wait := minWatchBackoff
 	for {
 		before := at
-		err := f.follow(ctx, &at)
+		err := f.watchOnce(ctx, &at)
 		if own, ok := errors.AsType[handlerError](err); ok {
 			return own.error
 		}
@@ -125,26 +125,27 @@ func (f resumingWatch[E, M]) run(ctx context.Context, start uint64, c *Client) e
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case Reason(err) == metasrv.ErrCompacted.Reason:
-			at = position{minRevision: at.minRevision, first: false}
-			f.begins = true
-		case isRefusal(err) && !c.mayGetToken(err, at.first):
+			at = watchPosition{minRevision: at.minRevision, isInitial: false}
+			f.startsWithSnapshot = true
+		case isPermanentWatchError(err) && !c.shouldAwaitNewToken(err, at.isInitial):
 			return err
 		}
 		if at.minRevision > before.minRevision {
-			wait = minWatchPause
+			wait = minWatchBackoff
 		}
-		c.cfg.Logger.Debug("a watch was interrupted", "revision", at.start, "error", err)
+		c.cfg.Logger.Debug("a watch was interrupted", "revision", at.startRevision, "error", err)
 		// Add jitter, because all watchers reconnect at the same time when a member fails.
-		if !pause(ctx, wait/2+rand.N(wait/2)) {
+		if !sleepContext(ctx, wait/2+rand.N(wait/2)) {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		}
-		wait = min(2*wait, maxWatchPause)
+		wait = min(2*wait, maxWatchBackoff)
 	}
 }
 
-// isRefusal reports whether err is permanent, so that reopening the watch would fail again.
-func isRefusal(err error) bool {
+// isPermanentWatchError reports whether err is permanent, so that reopening the watch would fail
+// again.
+func isPermanentWatchError(err error) bool {
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.Unimplemented, codes.PermissionDenied, codes.Unauthenticated:
 		return true
@@ -154,14 +155,15 @@ func isRefusal(err error) bool {
 	return Reason(err) == metasrv.ErrClusterMismatch.Reason
 }
 
-// mayGetToken reports whether err is an authentication failure that a rotated token file may fix.
-// It returns false if neverAccepted is true, meaning that the watch has never been authenticated.
-func (c *Client) mayGetToken(err error, neverAccepted bool) bool {
+// shouldAwaitNewToken reports whether err is an authentication failure that a rotated token file
+// may fix. It returns false if neverAccepted is true, meaning that the watch has never been
+// authenticated.
+func (c *Client) shouldAwaitNewToken(err error, neverAccepted bool) bool {
 	return !neverAccepted && c.cfg.TokenFile != "" && status.Code(err) == codes.Unauthenticated
 }
 
-// follow runs one watch stream from *at until it breaks, and advances *at.
-func (f resumingWatch[E, M]) follow(ctx context.Context, at *position) error {
+// watchOnce runs one watch stream from *at until it breaks, and advances *at.
+func (f resumingWatch[E, M]) watchOnce(ctx context.Context, at *watchPosition) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the stream
 	stream, err := f.open(ctx, *at)
@@ -170,7 +172,7 @@ func (f resumingWatch[E, M]) follow(ctx context.Context, at *position) error {
 	}
 	// Deliver snapshot messages immediately, but buffer change events until their revision is
 	// complete.
-	listing, fresh := at.start == 0 && (f.begins || !at.first), true
+	listing, fresh := at.startRevision == 0 && (f.startsWithSnapshot || !at.isInitial), true
 	var events []E
 	for {
 		m, err := stream.Recv()
@@ -183,7 +185,7 @@ func (f resumingWatch[E, M]) follow(ctx context.Context, at *position) error {
 		// cluster without any writes is at revision 0.
 		if revision := m.GetRevision(); revision > 0 || len(m.GetEvents()) == 0 {
 			u.Complete, u.Revision = true, revision
-			*at = position{start: revision + 1, minRevision: revision}
+			*at = watchPosition{startRevision: revision + 1, minRevision: revision}
 			listing = false
 		} else if !listing {
 			events = append(events, m.GetEvents()...)

@@ -60,55 +60,55 @@ func TestWatcherGoesOnWhereItWas(t *testing.T) {
 		start   uint64
 		begins  bool
 		streams []scriptedStream
-		opened  []position
+		opened  []watchPosition
 		want    []string
 	}{
 		{
 			"from the present on", 0, true,
 			[]scriptedStream{{watchResponse(0, "a", "b"), watchResponse(7, "c"), watchResponse(9, "d"), watchResponse(12), errLost}, {watchResponse(13, "e")}},
-			[]position{{first: true}, {start: 13, minRevision: 12}},
+			[]watchPosition{{isInitial: true}, {startRevision: 13, minRevision: 12}},
 			[]string{"begins a,b@0 …", "c@7", "d@9", "@12", "e@13"},
 		},
 		{
 			"lost while it begins", 0, true,
 			[]scriptedStream{{watchResponse(0, "a"), errLost}, {watchResponse(0, "a"), watchResponse(7, "b")}},
-			[]position{{first: true}, {first: true}},
+			[]watchPosition{{isInitial: true}, {isInitial: true}},
 			[]string{"begins a@0 …", "begins a@0 …", "b@7"},
 		},
 		{
 			"a revision in parts is told whole, and once", 5, false,
 			[]scriptedStream{{watchResponse(5, "a"), watchResponse(0, "b"), errLost}, {watchResponse(0, "b"), watchResponse(0, "c"), watchResponse(6, "d")}},
-			[]position{{start: 5, first: true}, {start: 6, minRevision: 5}},
+			[]watchPosition{{startRevision: 5, isInitial: true}, {startRevision: 6, minRevision: 5}},
 			[]string{"a@5", "b,c,d@6"},
 		},
 		{
 			"too late", 5, false,
 			[]scriptedStream{{watchResponse(5, "a"), errLost}, {compacted}, {watchResponse(0, "x"), watchResponse(20, "y"), errLost}, {watchResponse(21, "z")}},
-			[]position{{start: 5, first: true}, {start: 6, minRevision: 5}, {minRevision: 5}, {start: 21, minRevision: 20}},
+			[]watchPosition{{startRevision: 5, isInitial: true}, {startRevision: 6, minRevision: 5}, {minRevision: 5}, {startRevision: 21, minRevision: 20}},
 			[]string{"a@5", "begins x@5 …", "y@20", "z@21"},
 		},
 		{
 			"changes only", 0, false,
 			[]scriptedStream{{watchResponse(7), errLost}, {watchResponse(8, "a")}},
-			[]position{{first: true}, {start: 8, minRevision: 7}},
+			[]watchPosition{{isInitial: true}, {startRevision: 8, minRevision: 7}},
 			[]string{"@7", "a@8"},
 		},
 		{
 			"nothing was ever changed", 0, true,
 			[]scriptedStream{{watchResponse(0), errLost}, {watchResponse(1, "a")}},
-			[]position{{first: true}, {start: 1}},
+			[]watchPosition{{isInitial: true}, {startRevision: 1}},
 			[]string{"begins @0", "a@1"},
 		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				var opened []position
+				var opened []watchPosition
 				var got []string
 				enough := errors.New("enough")
 				err := resumingWatch[*metasrvpb.WatchEvent, *metasrvpb.WatchResponse]{
-					begins: tt.begins,
-					open: func(_ context.Context, p position) (receiver[*metasrvpb.WatchResponse], error) {
+					startsWithSnapshot: tt.begins,
+					open: func(_ context.Context, p watchPosition) (receiver[*metasrvpb.WatchResponse], error) {
 						opened = append(opened, p)
 						return &tt.streams[len(opened)-1], nil
 					},
@@ -133,7 +133,7 @@ func TestWatcherGoesOnWhereItWas(t *testing.T) {
 func TestWatcherEndsWhereItIsRefused(t *testing.T) {
 	refused := status.Error(codes.InvalidArgument, "key: is empty")
 	err := resumingWatch[*metasrvpb.WatchEvent, *metasrvpb.WatchResponse]{
-		open: func(context.Context, position) (receiver[*metasrvpb.WatchResponse], error) { return nil, refused },
+		open: func(context.Context, watchPosition) (receiver[*metasrvpb.WatchResponse], error) { return nil, refused },
 	}.run(t.Context(), 1, &Client{cfg: Config{}.withDefaults()})
 	if !errors.Is(err, refused) {
 		t.Errorf("ended with %v", err)

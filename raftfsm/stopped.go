@@ -75,7 +75,7 @@ func ReadSnapshot(r io.Reader) (*Saved, error) {
 // EmptyState returns an empty state with the given cluster id, for rebuilding a cluster whose data
 // is lost.
 func EmptyState(clusterID uint64) *Saved {
-	a := &checkpoint.State{View: machine.Lost(clusterID)}
+	a := &checkpoint.State{View: machine.NewEmptyView(clusterID)}
 	return &Saved{summarizeState(a), a}
 }
 
@@ -258,7 +258,7 @@ func (o Stopped) writeRestoredDataDir(dir string, from *checkpoint.State, opts m
 	}
 	// A restore derives its new id counters from the wall clock. Wait for the next tick before
 	// returning, so that an immediate second restore doesn't reuse the same ids.
-	const tick = time.Second / time.Duration(state.TableIDs)
+	const tick = time.Second / time.Duration(state.TableIDRate)
 	now := time.Now()
 	defer time.Sleep(time.Until(now.Truncate(tick).Add(tick)))
 	opts.WallTimeMs = now.UnixMilli()

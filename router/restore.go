@@ -149,7 +149,7 @@ func (r *tableRestore) countDifferences(backup, region *storagepb.RegionRecord) 
 	differs := backup.LeaderReplicaId != region.LeaderReplicaId || len(backup.Replicas) != len(region.Replicas)
 	for _, replica := range region.Replicas {
 		if replicaOf(backup, replica.ReplicaId) == nil {
-			state.Skip(r.tx, sequenceKey, firstReplicaID, replica.ReplicaId)
+			state.SkipPast(r.tx, sequenceKey, firstReplicaID, replica.ReplicaId)
 			r.outcome.AdoptedReplicas++
 			differs = true
 		}
@@ -186,7 +186,7 @@ func (r *tableRestore) adopt() (changed bool, err error) {
 	if renamed {
 		r.outcome.WantedName = table.Name
 	}
-	floor := state.Versions.Floor(r.tx)
+	floor := state.VersionRate.Floor(r.tx)
 	for _, region := range route.Regions {
 		region.LeaderEpoch, region.ConfVersion = max(region.LeaderEpoch+1, floor), max(region.ConfVersion+1, floor)
 	}

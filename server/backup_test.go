@@ -179,7 +179,7 @@ func TestSecondRestoreRaisesEverySequence(t *testing.T) {
 	addOpenWork(t, first.Node())
 	used := first.Node().Snapshot()
 	// A sequence of four table ids a second must have risen.
-	time.Sleep(time.Second / time.Duration(state.TableIDs))
+	time.Sleep(time.Second / time.Duration(state.TableIDRate))
 	second := restoreMember(t, path).Node().Snapshot()
 	if second.Meta.Revision <= used.Meta.Revision {
 		t.Errorf("revision %d after %d", second.Meta.Revision, used.Meta.Revision)

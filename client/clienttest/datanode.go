@@ -19,12 +19,12 @@ import (
 // Datanode sends heartbeats for replicas that exist only in its memory. It executes DropRegion and
 // refuses all other instructions.
 type Datanode struct {
-	ID      uint64
-	t       testing.TB
-	task    *client.HeartbeatTask
-	done    chan error
-	end     context.CancelFunc
-	stopped sync.Once
+	ID       uint64
+	t        testing.TB
+	task     *client.HeartbeatTask
+	done     chan error
+	cancel   context.CancelFunc
+	stopOnce sync.Once
 
 	mu               sync.Mutex
 	replicas         map[uint64]*metasrvpb.RegionStat
@@ -52,7 +52,7 @@ func StartDatanode(t testing.TB, c *client.Client, id uint64) *Datanode {
 		OnRegistered:  func(uint64) { once.Do(func() { close(registered) }) },
 	})
 	ctx, end := context.WithCancel(context.Background())
-	d.end = end
+	d.cancel = end
 	go func() { d.done <- d.task.Run(ctx) }()
 	t.Cleanup(d.Stop)
 	select {
@@ -68,8 +68,8 @@ func StartDatanode(t testing.TB, c *client.Client, id uint64) *Datanode {
 
 // Stop stops sending heartbeats.
 func (d *Datanode) Stop() {
-	d.stopped.Do(func() {
-		d.end()
+	d.stopOnce.Do(func() {
+		d.cancel()
 		if err := <-d.done; err != nil {
 			d.t.Errorf("datanode %d: %v", d.ID, err)
 		}

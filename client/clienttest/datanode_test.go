@@ -9,7 +9,7 @@ import (
 func TestStopLetsTheLastReportEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		done := make(chan error, 1)
-		d := &Datanode{t: t, done: done, end: func() {}}
+		d := &Datanode{t: t, done: done, cancel: func() {}}
 		go d.Stop()
 		synctest.Wait()
 		if d.mu.TryLock() {

@@ -14,18 +14,18 @@ import (
 // behind gets ErrCompacted.
 type Feed struct {
 	mu sync.Mutex
-	// ring holds consecutive revisions, oldest first.
-	ring []state.Revision
-	// last is the latest revision of the state.
-	last  uint64
-	bytes int
-	limit int
+	// revisions holds consecutive revisions, oldest first.
+	revisions []state.Revision
+	// lastRevision is the latest revision of the state.
+	lastRevision uint64
+	bytes        int
+	maxBytes     int
 	// changed is closed at the next change. It is nil while no reader waits.
 	changed chan struct{}
 }
 
 // NewFeed returns a feed for a state at the given revision. It keeps up to limit bytes of changes.
-func NewFeed(revision uint64, limit int) *Feed { return &Feed{last: revision, limit: limit} }
+func NewFeed(revision uint64, limit int) *Feed { return &Feed{lastRevision: revision, maxBytes: limit} }
 
 // Publish appends revisions, which must directly follow the last one, and wakes waiting readers.
 func (f *Feed) Publish(revisions []state.Revision) {
@@ -37,27 +37,27 @@ func (f *Feed) Publish(revisions []state.Revision) {
 	for i := range revisions {
 		f.bytes += revisionBytes(&revisions[i])
 	}
-	f.ring = append(f.ring, revisions...)
-	f.last = revisions[len(revisions)-1].Number
+	f.revisions = append(f.revisions, revisions...)
+	f.lastRevision = revisions[len(revisions)-1].Number
 	f.trim()
-	f.wake()
+	f.wakeReaders()
 }
 
 // trim drops the oldest revisions if the feed is over its limit. It shrinks the feed to 3/4 of the
 // limit, so that trimming is rare. It always keeps the latest revision.
 func (f *Feed) trim() {
-	if f.bytes <= f.limit {
+	if f.bytes <= f.maxBytes {
 		return
 	}
 	drop := 0
-	for f.bytes > f.limit*3/4 && drop < len(f.ring)-1 {
-		f.bytes -= revisionBytes(&f.ring[drop])
+	for f.bytes > f.maxBytes*3/4 && drop < len(f.revisions)-1 {
+		f.bytes -= revisionBytes(&f.revisions[drop])
 		drop++
 	}
 	// Allocate capacity for the revisions until the next trim. Growing in steps would copy the ring
 	// several times.
-	kept := f.ring[drop:]
-	f.ring = append(make([]state.Revision, 0, len(kept)+drop*5/4), kept...)
+	kept := f.revisions[drop:]
+	f.revisions = append(make([]state.Revision, 0, len(kept)+drop*5/4), kept...)
 }
 
 // Reset empties the feed and restarts it at the given revision. Call it when the whole state is
@@ -65,11 +65,11 @@ func (f *Feed) trim() {
 func (f *Feed) Reset(revision uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.ring, f.bytes, f.last = nil, 0, revision
-	f.wake()
+	f.revisions, f.bytes, f.lastRevision = nil, 0, revision
+	f.wakeReaders()
 }
 
-func (f *Feed) wake() {
+func (f *Feed) wakeReaders() {
 	if f.changed != nil {
 		close(f.changed)
 		f.changed = nil
@@ -81,16 +81,16 @@ func (f *Feed) wake() {
 func (f *Feed) Remembered() (oldest uint64, bytes int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.oldest(), f.bytes
+	return f.oldestRevision(), f.bytes
 }
 
-func (f *Feed) oldest() uint64 { return f.last + 1 - uint64(len(f.ring)) }
+func (f *Feed) oldestRevision() uint64 { return f.lastRevision + 1 - uint64(len(f.revisions)) }
 
 // Read returns all revisions numbered from or higher, blocking until there is at least one. The
 // caller must not modify the result.
 func (f *Feed) Read(ctx context.Context, from uint64) ([]state.Revision, error) {
 	for {
-		found, changed, err := f.read(from)
+		found, changed, err := f.tryRead(from)
 		if err != nil || found != nil {
 			return found, err
 		}
@@ -103,17 +103,17 @@ func (f *Feed) Read(ctx context.Context, from uint64) ([]state.Revision, error) 
 	}
 }
 
-// read is the non-blocking part of Read. If no revision is available yet, it returns a channel that
-// is closed at the next change.
-func (f *Feed) read(from uint64) (found []state.Revision, changed <-chan struct{}, err error) {
+// tryRead is the non-blocking part of Read. If no revision is available yet, it returns a channel
+// that is closed at the next change.
+func (f *Feed) tryRead(from uint64) (found []state.Revision, changed <-chan struct{}, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	oldest := f.oldest()
+	oldest := f.oldestRevision()
 	switch {
 	case from < oldest:
 		return nil, nil, metasrv.ErrCompacted.With("changes are available from revision %d on, but revision %d was requested", oldest, from).At(oldest)
-	case from <= f.last:
-		return slices.Clip(f.ring[from-oldest:]), nil, nil
+	case from <= f.lastRevision:
+		return slices.Clip(f.revisions[from-oldest:]), nil, nil
 	case f.changed == nil:
 		f.changed = make(chan struct{})
 	}

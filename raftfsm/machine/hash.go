@@ -22,8 +22,8 @@ const (
 // pairHash hashes one key-value pair. For a cached command result it ignores the error text, which
 // may differ between builds.
 func pairHash(key string, value []byte) uint64 {
-	if isResult(key) {
-		value = withoutMessage(value)
+	if isResultKey(key) {
+		value = stripErrorText(value)
 	}
 	return mixPair(xxhash.Sum64String(key), xxhash.Sum64(value))
 }
@@ -40,10 +40,10 @@ func mix(h uint64) uint64 {
 }
 
 // Hash returns a hash of v's contents and Position.
-func (v *View) Hash() uint64 { return hashAt(v.sum, v.pos) }
+func (v *View) Hash() uint64 { return hashAt(v.hashSum, v.pos) }
 
 // Hash returns the hash of the current state.
-func (m *Machine) Hash() uint64 { return hashAt(m.sum, m.pos) }
+func (m *Machine) Hash() uint64 { return hashAt(m.hashSum, m.pos) }
 
 func hashAt(sum uint64, pos Position) uint64 {
 	h := sum
@@ -58,8 +58,8 @@ type Hasher struct{ sum uint64 }
 
 // Add adds a key-value pair to the hash.
 func (h *Hasher) Add(key, value []byte) {
-	if isResult(key) {
-		value = withoutMessage(value)
+	if isResultKey(key) {
+		value = stripErrorText(value)
 	}
 	h.sum += mixPair(xxhash.Sum64(key), xxhash.Sum64(value))
 }

@@ -17,13 +17,14 @@ import (
 // Machine holds the replicated state and applies log entries to it. It is not safe for concurrent
 // use, but the views that it returns are.
 type Machine struct {
-	commands map[storagepb.CommandKind]executor
-	tree     *tree.Map
-	pos      Position
-	// sum is the sum of pairHash over all key-value pairs.
-	sum uint64
-	// results is the approximate memory, in bytes, of the command results cached by all sessions.
-	results uint64
+	executors map[storagepb.CommandKind]executor
+	tree      *tree.Map
+	pos       Position
+	// hashSum is the sum of pairHash over all key-value pairs.
+	hashSum uint64
+	// resultMemory is the approximate memory, in bytes, of the command results cached by all
+	// sessions.
+	resultMemory uint64
 	// maxVersion is the highest command version that the machine executes.
 	maxVersion uint32
 	// tx is the transaction of the current command.
@@ -33,8 +34,8 @@ type Machine struct {
 // executor executes the commands of one kind.
 type executor struct {
 	applier state.Applier
-	// since is the command version that introduced this kind of command.
-	since uint32
+	// sinceVersion is the command version that introduced this kind of command.
+	sinceVersion uint32
 }
 
 // Outcome holds the results and state changes from applying one log entry.
@@ -57,13 +58,13 @@ type Outcome struct {
 // New returns a machine with an empty state. It panics if two appliers handle the same kind of
 // command.
 func New(appliers ...state.Applier) *Machine {
-	m := &Machine{commands: make(map[storagepb.CommandKind]executor), maxVersion: EntryVersion}
+	m := &Machine{executors: make(map[storagepb.CommandKind]executor), maxVersion: EntryVersion}
 	for _, a := range append([]state.Applier{m.systemApplier()}, appliers...) {
 		for _, kind := range a.Kinds() {
-			if _, taken := m.commands[kind]; taken {
+			if _, taken := m.executors[kind]; taken {
 				panic(fmt.Sprintf("two appliers for %s", kind))
 			}
-			m.commands[kind] = executor{applier: a, since: sinceOf(a, kind)}
+			m.executors[kind] = executor{applier: a, sinceVersion: introducedInVersion(a, kind)}
 		}
 	}
 	m.Reset(NewView(Position{}, func(func(string, []byte) bool) {}))
@@ -74,12 +75,12 @@ func New(appliers ...state.Applier) *Machine {
 func (m *Machine) Reset(v *View) {
 	m.tree = v.tree.Copy()
 	m.pos = v.pos
-	m.sum = v.sum
-	m.results = costOfAll(m)
+	m.hashSum = v.hashSum
+	m.resultMemory = totalSessionMemory(m)
 }
 
 // View returns an immutable snapshot of the current state.
-func (m *Machine) View() *View { return &View{tree: m.tree.Copy(), pos: m.pos, sum: m.sum} }
+func (m *Machine) View() *View { return &View{tree: m.tree.Copy(), pos: m.pos, hashSum: m.hashSum} }
 
 // Get returns the value of key. The caller must not modify it.
 func (m *Machine) Get(key string) ([]byte, bool) { return m.tree.Get(key) }
@@ -126,7 +127,7 @@ func (m *Machine) Apply(index, term uint64, data []byte) (Outcome, error) {
 	for i, c := range entry.Commands {
 		result := &dst[i]
 		if since := m.Since(c.Kind); since > entry.Version {
-			result, err = refusal(metasrv.ErrClusterVersion.With("%s exists since version %d, so it can't be executed in an entry of version %d",
+			result, err = refusalResult(metasrv.ErrClusterVersion.With("%s exists since version %d, so it can't be executed in an entry of version %d",
 				c.Kind, since, entry.Version), m.pos.Revision)
 		} else {
 			result, out.Messages[i], err = m.applyCommand(term, c, result, &out)
@@ -153,12 +154,12 @@ func (m *Machine) applyCommand(term uint64, c *storagepb.Command, dst *storagepb
 // execute runs c in a transaction. It returns the result and, separately, the result's unencoded
 // payload.
 func (m *Machine) execute(term uint64, c *storagepb.Command, dst *storagepb.Result, out *Outcome) (*storagepb.Result, proto.Message, error) {
-	executor, known := m.commands[c.Kind]
+	executor, known := m.executors[c.Kind]
 	if !known {
 		return nil, nil, fmt.Errorf("kind %s is unknown to this version of metasrv", c.Kind)
 	}
 	if c.PlannedTerm != 0 && c.PlannedTerm != term {
-		r, err := refusal(metasrv.ErrStaleTerm.With("%s was planned in term %d, but it is now term %d", c.Kind, c.PlannedTerm, term), m.pos.Revision)
+		r, err := refusalResult(metasrv.ErrStaleTerm.With("%s was planned in term %d, but it is now term %d", c.Kind, c.PlannedTerm, term), m.pos.Revision)
 		return r, nil, err
 	}
 	t := &m.tx
@@ -166,10 +167,10 @@ func (m *Machine) execute(term uint64, c *storagepb.Command, dst *storagepb.Resu
 	message, err := executor.applier.Apply(t, c.Kind, c.Payload)
 	if err != nil {
 		t.rollback()
-		r, err := refusal(err, m.pos.Revision)
+		r, err := refusalResult(err, m.pos.Revision)
 		return r, nil, err
 	}
-	if changes := m.finish(t, out); len(changes) > 0 {
+	if changes := m.commitTx(t, out); len(changes) > 0 {
 		m.pos.Revision++
 		out.Revisions = append(out.Revisions, state.Revision{Number: m.pos.Revision, Changes: changes})
 	}
@@ -177,35 +178,35 @@ func (m *Machine) execute(term uint64, c *storagepb.Command, dst *storagepb.Resu
 	return dst, message, nil
 }
 
-// finish commits t: it updates the state hash and records the writes in out. It returns one change
-// per written key for the Feed, excluding keys under SystemPrefix.
-func (m *Machine) finish(t *tx, out *Outcome) []state.Change {
+// commitTx commits t: it updates the state hash and records the writes in out. It returns one
+// change per written key for the Feed, excluding keys under SystemPrefix.
+func (m *Machine) commitTx(t *tx, out *Outcome) []state.Change {
 	writes := mergeWrites(t.writes)
-	out.reserve(writes)
+	out.reserveChanges(writes)
 	before := len(out.changes)
 	for _, w := range writes {
 		out.Written = append(out.Written, w.key)
 		if w.existed {
-			m.sum -= pairHash(w.key, w.prev)
+			m.hashSum -= pairHash(w.key, w.prev)
 		}
 		if w.exists {
-			m.sum += pairHash(w.key, w.value)
+			m.hashSum += pairHash(w.key, w.value)
 		}
-		m.results += costOfEncoded(w.key, w.value) - costOfEncoded(w.key, w.prev)
-		if !isSystem(w.key) && (w.existed || w.exists) {
-			out.changes = append(out.changes, w.change())
+		m.resultMemory += encodedSessionMemory(w.key, w.value) - encodedSessionMemory(w.key, w.prev)
+		if !isSystemKey(w.key) && (w.existed || w.exists) {
+			out.changes = append(out.changes, w.toChange())
 		}
 	}
 	return slices.Clip(out.changes[before:])
 }
 
-// reserve makes room in o.changes for writes. If the array is full, it starts an empty one. Growing
-// it with append would needlessly copy changes that earlier revisions still reference in the old
-// array.
-func (o *Outcome) reserve(writes []write) {
+// reserveChanges makes room in o.changes for writes. If the array is full, it starts an empty one.
+// Growing it with append would needlessly copy changes that earlier revisions still reference in
+// the old array.
+func (o *Outcome) reserveChanges(writes []writeRecord) {
 	wanted := 0
 	for i := range writes {
-		if !isSystem(writes[i].key) {
+		if !isSystemKey(writes[i].key) {
 			wanted++
 		}
 	}
@@ -231,9 +232,9 @@ func (o *Outcome) Encoded() []*storagepb.Result {
 	return o.Results
 }
 
-// refusal converts a *metasrv.Error to a command result. Any other error may be nondeterministic,
-// so it is returned as is and stops the member.
-func refusal(err error, revision uint64) (*storagepb.Result, error) {
+// refusalResult converts a *metasrv.Error to a command result. Any other error may be
+// nondeterministic, so it is returned as is and stops the member.
+func refusalResult(err error, revision uint64) (*storagepb.Result, error) {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	if !ok {
 		return nil, err

@@ -36,7 +36,7 @@ func putPlan(tx state.Tx, plan *storagepb.MemberPlan) {
 // empty if there are none.
 func Plan(v Getter) *storagepb.MemberPlan {
 	plan := &storagepb.MemberPlan{}
-	read(v, planKey, plan)
+	readRecord(v, planKey, plan)
 	return plan
 }
 
@@ -69,7 +69,7 @@ func removeMember(tx state.Tx, c *storagepb.RemoveMember) (*emptypb.Empty, error
 // Member returns the record of the member with the given id, and whether it exists.
 func Member(v Getter, id string) (*storagepb.MemberRecord, bool) {
 	record := &storagepb.MemberRecord{}
-	if !read(v, memberPrefix+id, record) {
+	if !readRecord(v, memberPrefix+id, record) {
 		return nil, false
 	}
 	return record, true
@@ -80,7 +80,7 @@ func Members(v state.View) []*storagepb.MemberRecord {
 	var members []*storagepb.MemberRecord
 	for key := range v.Ascend(memberPrefix, prefixEnd(memberPrefix)) {
 		record := &storagepb.MemberRecord{}
-		if read(v, key, record) {
+		if readRecord(v, key, record) {
 			members = append(members, record)
 		}
 	}
@@ -91,7 +91,7 @@ func Members(v state.View) []*storagepb.MemberRecord {
 // removed.
 func Removed(v Getter, id string) (*storagepb.RemovedMember, bool) {
 	record := &storagepb.RemovedMember{}
-	if !read(v, removedPrefix+id, record) {
+	if !readRecord(v, removedPrefix+id, record) {
 		return nil, false
 	}
 	return record, true

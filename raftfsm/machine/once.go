@@ -14,8 +14,8 @@ import (
 // rejected until the client acknowledges results. All members must use the same limits, so changing
 // them requires a new command version.
 const (
-	maxResults     = 4096
-	maxResultBytes = 16 << 20
+	maxSessionResults     = 4096
+	maxSessionResultBytes = 16 << 20
 )
 
 // resultKey returns the key of a cached command result. Each result has its own key, so that a
@@ -24,17 +24,17 @@ func resultKey(session, sequence uint64) string {
 	return fmt.Sprintf("%s/%016x", sessionKey(session), sequence)
 }
 
-// isResult reports whether key stores a cached command result.
-func isResult[K string | []byte](key K) bool {
+// isResultKey reports whether key stores a cached command result.
+func isResultKey[K string | []byte](key K) bool {
 	return len(key) > len(sessionPrefix)+len("0000000000000000") && string(key[:len(sessionPrefix)]) == sessionPrefix
 }
 
 // refusalField is the protobuf field number of storagepb.Result.refusal.
 const refusalField = 2
 
-// withoutMessage strips the error text from an encoded command result. The text may differ between
+// stripErrorText strips the error text from an encoded command result. The text may differ between
 // builds, so it must not affect command execution or the state hash.
-func withoutMessage(value []byte) []byte {
+func stripErrorText(value []byte) []byte {
 	if _, refusal := state.Field(value, refusalField); refusal == nil {
 		return value
 	}
@@ -46,7 +46,7 @@ func withoutMessage(value []byte) []byte {
 	return state.Encode(result)
 }
 
-func resultBytes(value []byte) uint64 { return uint64(len(withoutMessage(value))) }
+func resultBytes(value []byte) uint64 { return uint64(len(stripErrorText(value))) }
 
 // executeOnce executes c and caches the result under c.Id. For a duplicate, it returns the cached
 // result.
@@ -54,9 +54,9 @@ func (m *Machine) executeOnce(term uint64, c *storagepb.Command, dst *storagepb.
 	session, remembered, err := m.lookupResult(c.Id)
 	switch {
 	case err != nil:
-		return refusal(err, m.pos.Revision)
+		return refusalResult(err, m.pos.Revision)
 	case remembered != nil && remembered.Kind != c.Kind:
-		return refusal(metasrv.InvalidArgument("header.request_id", "sequence %d of session %d was already used for another request, a %s",
+		return refusalResult(metasrv.InvalidArgument("header.request_id", "sequence %d of session %d was already used for another request, a %s",
 			c.Id.Sequence, c.Id.Session, remembered.Kind), m.pos.Revision)
 	case remembered != nil:
 		return remembered, nil
@@ -65,12 +65,12 @@ func (m *Machine) executeOnce(term uint64, c *storagepb.Command, dst *storagepb.
 	// Don't call t.Get before executing the command: Get caches a tree position that the command
 	// may invalidate.
 	t := &tx{tree: m.tree}
-	others := m.results - costOf(session)
-	acknowledge(t, session, c.Id)
+	others := m.resultMemory - sessionMemory(session)
+	deleteAckedResults(t, session, c.Id)
 	session.LastUsedMs = uint64(m.pos.Now)
 	var result *storagepb.Result
-	if full := m.checkResults(c.Id, session, others); full != nil {
-		result, err = refusal(full, m.pos.Revision)
+	if full := m.checkResultLimits(c.Id, session, others); full != nil {
+		result, err = refusalResult(full, m.pos.Revision)
 	} else {
 		var message proto.Message
 		if result, message, err = m.execute(term, c, dst, out); message != nil {
@@ -82,7 +82,7 @@ func (m *Machine) executeOnce(term uint64, c *storagepb.Command, dst *storagepb.
 	}
 	result.Kind = c.Kind
 	if _, open := m.tree.Get(sessionKey(c.Id.Session)); open { // false if the command closed its own session
-		if isFinal(result) {
+		if isCacheableResult(result) {
 			value := state.Encode(result)
 			t.Put(resultKey(c.Id.Session, c.Id.Sequence), value)
 			session.Results++
@@ -90,13 +90,13 @@ func (m *Machine) executeOnce(term uint64, c *storagepb.Command, dst *storagepb.
 		}
 		t.Put(sessionKey(c.Id.Session), state.Encode(session))
 	}
-	m.finish(t, out)
+	m.commitTx(t, out)
 	return result, nil
 }
 
-// isFinal reports whether r should be cached for retries. Transient rejections are not cached, so
-// that a retry with the same id can succeed.
-func isFinal(r *storagepb.Result) bool {
+// isCacheableResult reports whether r should be cached for retries. Transient rejections are not
+// cached, so that a retry with the same id can succeed.
+func isCacheableResult(r *storagepb.Result) bool {
 	switch r.GetRefusal().GetReason() {
 	case metasrv.ErrSessionFull.Reason, // not executed
 		metasrv.ErrStaleIncarnation.Reason, // the node has registered again since the command was planned
@@ -140,9 +140,9 @@ func Remembered(v state.View, id *storagepb.CommandId) (*storagepb.Result, error
 	return result, nil
 }
 
-// acknowledge deletes the session's cached results up to id.Acknowledged, but never the current
-// command's.
-func acknowledge(t *tx, session *storagepb.SessionRecord, id *storagepb.CommandId) {
+// deleteAckedResults deletes the session's cached results up to id.Acknowledged, but never the
+// current command's.
+func deleteAckedResults(t *tx, session *storagepb.SessionRecord, id *storagepb.CommandId) {
 	acknowledged := min(id.Acknowledged, id.Sequence-1)
 	if acknowledged <= session.Acknowledged {
 		return

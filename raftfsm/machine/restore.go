@@ -56,7 +56,7 @@ func Restore(v *View, opts RestoreOptions) (*View, error) {
 		t.Delete(key)
 	}
 	putSessionCount(t, 0)
-	state.IDs.Raise(t, sessionSequenceKey, 1)
+	state.IDRate.Raise(t, sessionSequenceKey, 1)
 	for _, hook := range opts.Adopters {
 		if err := hook(t); err != nil {
 			return nil, err
@@ -65,7 +65,7 @@ func Restore(v *View, opts RestoreOptions) (*View, error) {
 	pos := v.pos
 	pos.Index++
 	pos.Term++
-	pos.Revision = state.IDs.After(t, pos.Revision)
+	pos.Revision = state.IDRate.AfterRestore(t, pos.Revision)
 	return NewView(pos, ascend(t.tree, "", "")), nil
 }
 
@@ -110,9 +110,9 @@ func endQuarantine(tx state.Tx, c *storagepb.EndQuarantine) (*emptypb.Empty, err
 // Otherwise it returns nil.
 func Quarantined(v Getter) *storagepb.Quarantine { return Cluster(v).GetQuarantine() }
 
-// Lost returns a state that contains only clusterID. Pass it to Restore to rebuild a cluster
-// without a backup.
-func Lost(clusterID uint64) *View {
+// NewEmptyView returns a state that contains only clusterID. Pass it to Restore to rebuild a
+// cluster without a backup.
+func NewEmptyView(clusterID uint64) *View {
 	return NewView(Position{}, func(yield func(string, []byte) bool) {
 		yield(clusterKey, state.Encode(&storagepb.ClusterRecord{ClusterId: clusterID}))
 	})

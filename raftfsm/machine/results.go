@@ -17,19 +17,21 @@ import (
 // softResultLimit, only sessions beyond sessionFairShare are rejected. So a few clients that never
 // acknowledge results can't block the others.
 const (
-	maxAllResults   = 128 << 20
-	softResultLimit = maxAllResults / 2
+	hardResultLimit = 128 << 20
+	softResultLimit = hardResultLimit / 2
 	// sessionFairShare is the per-session limit in bytes while the total is above softResultLimit.
 	sessionFairShare = 256 << 10
-	// resultCost is the approximate memory overhead of one cached result: its key and its tree
-	// slot.
-	resultCost = 256
-	// resultsSince is the command version that introduced the cluster-wide result limits.
-	resultsSince = 3
+	// resultOverheadBytes is the approximate memory overhead of one cached result: its key and its
+	// tree slot.
+	resultOverheadBytes = 256
+	// resultLimitsVersion is the command version that introduced the cluster-wide result limits.
+	resultLimitsVersion = 3
 )
 
-// costOf estimates the memory of session s's cached results, in bytes.
-func costOf(s *storagepb.SessionRecord) uint64 { return s.ResultBytes + resultCost*s.Results }
+// sessionMemory estimates the memory of session s's cached results, in bytes.
+func sessionMemory(s *storagepb.SessionRecord) uint64 {
+	return s.ResultBytes + resultOverheadBytes*s.Results
+}
 
 // Protobuf field numbers in storagepb.SessionRecord.
 const (
@@ -37,9 +39,9 @@ const (
 	sessionResultBytesField = 5
 )
 
-// costOfEncoded is like costOf for an encoded SessionRecord. It returns 0 if key is not a session
-// key.
-func costOfEncoded(key string, value []byte) uint64 {
+// encodedSessionMemory is like sessionMemory for an encoded SessionRecord. It returns 0 if key is
+// not a session key.
+func encodedSessionMemory(key string, value []byte) uint64 {
 	if len(key) != len(sessionPrefix)+len("0000000000000000") || !strings.HasPrefix(key, sessionPrefix) {
 		return 0
 	}
@@ -53,30 +55,30 @@ func costOfEncoded(key string, value []byte) uint64 {
 		}
 		return nil
 	})
-	return costOf(&s)
+	return sessionMemory(&s)
 }
 
-// costOfAll estimates the memory of all sessions' cached results, in bytes.
-func costOfAll(v state.View) (cost uint64) {
+// totalSessionMemory estimates the memory of all sessions' cached results, in bytes.
+func totalSessionMemory(v state.View) (cost uint64) {
 	for _, record := range Sessions(v) {
-		cost += costOf(record)
+		cost += sessionMemory(record)
 	}
 	return cost
 }
 
-// checkResults returns ErrSessionFull if session may not cache another result. others is the memory
-// used by all other sessions' results.
-func (m *Machine) checkResults(id *storagepb.CommandId, session *storagepb.SessionRecord, others uint64) error {
-	if session.Results >= maxResults || session.ResultBytes >= maxResultBytes {
+// checkResultLimits returns ErrSessionFull if session may not cache another result. others is the
+// memory used by all other sessions' results.
+func (m *Machine) checkResultLimits(id *storagepb.CommandId, session *storagepb.SessionRecord, others uint64) error {
+	if session.Results >= maxSessionResults || session.ResultBytes >= maxSessionResultBytes {
 		return metasrv.ErrSessionFull.With("session %d has %d unacknowledged results of %d bytes. The last acknowledged sequence is %d",
 			id.Session, session.Results, session.ResultBytes, session.Acknowledged)
 	}
-	own := costOf(session)
+	own := sessionMemory(session)
 	all := own + others
-	if m.pos.Version < resultsSince || all < softResultLimit || all < maxAllResults && own < sessionFairShare {
+	if m.pos.Version < resultLimitsVersion || all < softResultLimit || all < hardResultLimit && own < sessionFairShare {
 		return nil
 	}
 	return metasrv.ErrSessionFull.With("unacknowledged results take %d MiB in all sessions, and at most %d MiB are allowed. They take %d KiB "+
 		"in session %d. Acknowledge results, or close unused sessions. An unused session expires after %s",
-		all>>20, maxAllResults>>20, own>>10, id.Session, SessionTTL(m, m.pos.Now))
+		all>>20, hardResultLimit>>20, own>>10, id.Session, SessionTTL(m, m.pos.Now))
 }

@@ -11,7 +11,7 @@ import (
 // sessions.
 func (f *clockFixture) fill(t *testing.T, value string, each uint64) (sessions []uint64) {
 	t.Helper()
-	for len(sessions) <= 2*maxAllResults/len(value) {
+	for len(sessions) <= 2*hardResultLimit/len(value) {
 		session := f.open()
 		sessions = append(sessions, session)
 		for sequence := range each {
@@ -21,7 +21,7 @@ func (f *clockFixture) fill(t *testing.T, value string, each uint64) (sessions [
 			}
 		}
 	}
-	t.Fatalf("%d sessions remember results of %d MiB", len(sessions), costOfAll(f.View())>>20)
+	t.Fatalf("%d sessions remember results of %d MiB", len(sessions), totalSessionMemory(f.View())>>20)
 	return nil
 }
 
@@ -29,12 +29,12 @@ func (f *clockFixture) fill(t *testing.T, value string, each uint64) (sessions [
 // stop the others. They can continue when they acknowledge results.
 func TestResultsOfAllSessionsAreBounded(t *testing.T) {
 	f := newClockFixture(t)
-	f.pos.Version = resultsSince
+	f.pos.Version = resultLimitsVersion
 	value := string(make([]byte, 4<<20))
 	f.do(put, &storagepb.Put{Key: []byte("a"), Value: []byte(value)})
 
 	greedy := f.fill(t, value, 2)
-	if all := costOfAll(f.View()); all > softResultLimit+2*uint64(len(value)) {
+	if all := totalSessionMemory(f.View()); all > softResultLimit+2*uint64(len(value)) {
 		t.Errorf("%d sessions with two results each have %d MiB", len(greedy), all>>20)
 	}
 	f.do(put, &storagepb.Put{Key: []byte("a"), Value: []byte("1")})
@@ -44,8 +44,8 @@ func TestResultsOfAllSessionsAreBounded(t *testing.T) {
 	}
 	f.do(put, &storagepb.Put{Key: []byte("a"), Value: []byte(value)})
 	f.fill(t, value, 1)
-	if all := costOfAll(f.View()); all > maxAllResults+uint64(len(value)) || f.results != all {
-		t.Errorf("all sessions have %d MiB, %d MiB are counted", all>>20, f.results>>20)
+	if all := totalSessionMemory(f.View()); all > hardResultLimit+uint64(len(value)) || f.resultMemory != all {
+		t.Errorf("all sessions have %d MiB, %d MiB are counted", all>>20, f.resultMemory>>20)
 	}
 	refused(t, f.use(modest, 2, 1, "1"), metasrv.ErrSessionFull)
 
@@ -58,16 +58,16 @@ func TestResultsOfAllSessionsAreBounded(t *testing.T) {
 	}
 	again := New(testApplier{})
 	again.Reset(f.View())
-	if again.results != f.results || f.results != costOfAll(f.View()) {
-		t.Errorf("counted are %d, from the state %d", f.results, again.results)
+	if again.resultMemory != f.resultMemory || f.resultMemory != totalSessionMemory(f.View()) {
+		t.Errorf("counted are %d, from the state %d", f.resultMemory, again.resultMemory)
 	}
 }
 
 // While members of an earlier build exist, there is no limit for all sessions together.
 func TestEarlierVersionsRememberAllResults(t *testing.T) {
 	f := newClockFixture(t)
-	f.pos.Version = resultsSince - 1
-	f.results = maxAllResults // as if other sessions had them
+	f.pos.Version = resultLimitsVersion - 1
+	f.resultMemory = hardResultLimit // as if other sessions had them
 	if _, err := ResultOf(f.use(f.open(), 1, 0, "1")); err != nil {
 		t.Error(err)
 	}

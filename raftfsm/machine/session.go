@@ -44,11 +44,11 @@ func closeSession(tx state.Tx, c *storagepb.CloseSession) (*emptypb.Empty, error
 	if _, open := tx.Get(sessionKey(c.Session)); open {
 		putSessionCount(tx, CountSessions(tx)-1)
 	}
-	forgetSession(tx, c.Session)
+	deleteSession(tx, c.Session)
 	return &emptypb.Empty{}, nil
 }
 
-func forgetSession(tx state.Tx, session uint64) {
+func deleteSession(tx state.Tx, session uint64) {
 	from := sessionKey(session)
 	for key := range tx.Ascend(from, from+"0") { // covers the record and its "/..." result keys
 		tx.Delete(key)
@@ -59,13 +59,13 @@ func forgetSession(tx state.Tx, session uint64) {
 // have been used, or the TTL extended, since the command was proposed.
 func expireSessions(tx state.Tx, c *storagepb.ExpireSessions) (*storagepb.ExpireSessionsResult, error) {
 	result := &storagepb.ExpireSessionsResult{}
-	until := expiredUntil(tx, tx.Now())
+	until := expiryCutoff(tx, tx.Now())
 	for _, use := range c.Sessions {
 		record := &storagepb.SessionRecord{}
-		if !read(tx, sessionKey(use.Session), record) || record.LastUsedMs != use.LastUsedMs || record.LastUsedMs >= until {
+		if !readRecord(tx, sessionKey(use.Session), record) || record.LastUsedMs != use.LastUsedMs || record.LastUsedMs >= until {
 			continue
 		}
-		forgetSession(tx, use.Session)
+		deleteSession(tx, use.Session)
 		result.Expired++
 	}
 	if result.Expired > 0 {
@@ -80,7 +80,7 @@ func configureSessions(tx state.Tx, c *storagepb.ConfigureSessions) (*storagepb.
 	}
 	now := tx.Now()
 	config := &storagepb.SessionConfig{}
-	if read(tx, sessionConfigKey, config) && c.IfUnset {
+	if readRecord(tx, sessionConfigKey, config) && c.IfUnset {
 		return config, nil
 	}
 	config = &storagepb.SessionConfig{
@@ -95,7 +95,7 @@ func configureSessions(tx state.Tx, c *storagepb.ConfigureSessions) (*storagepb.
 // value.
 func SessionTTL(v state.View, now state.LeaderTime) time.Duration {
 	config := &storagepb.SessionConfig{}
-	if !read(v, sessionConfigKey, config) {
+	if !readRecord(v, sessionConfigKey, config) {
 		return 0
 	}
 	ttl, longer := config.TtlMs, max(config.TtlMs, config.PreviousTtlMs)
@@ -108,17 +108,17 @@ func SessionTTL(v state.View, now state.LeaderTime) time.Duration {
 // ConfiguredSessionTTL returns the TTL that was configured last, which may not be in effect yet.
 func ConfiguredSessionTTL(v state.View) time.Duration {
 	config := &storagepb.SessionConfig{}
-	read(v, sessionConfigKey, config)
+	readRecord(v, sessionConfigKey, config)
 	return time.Duration(config.TtlMs) * time.Millisecond
 }
 
-// expiredUntil returns the expiry cutoff in leader time: sessions last used before it have expired.
+// expiryCutoff returns the expiry cutoff in leader time: sessions last used before it have expired.
 // It returns 0 during a new leader's first TTL, because clients couldn't use their sessions while
 // there was no leader.
-func expiredUntil(v state.View, now state.LeaderTime) uint64 {
+func expiryCutoff(v state.View, now state.LeaderTime) uint64 {
 	ttl := uint64(SessionTTL(v, now).Milliseconds())
 	leader := &storagepb.LeaderRecord{}
-	if ttl == 0 || !read(v, leaderKey, leader) || uint64(now) < leader.EstablishedAtMs+ttl {
+	if ttl == 0 || !readRecord(v, leaderKey, leader) || uint64(now) < leader.EstablishedAtMs+ttl {
 		return 0
 	}
 	return uint64(now) - ttl + 1
@@ -126,7 +126,7 @@ func expiredUntil(v state.View, now state.LeaderTime) uint64 {
 
 // ExpiredSessions returns at most limit sessions that have expired at now.
 func ExpiredSessions(v state.View, now state.LeaderTime, limit int) []*storagepb.SessionUse {
-	until := expiredUntil(v, now)
+	until := expiryCutoff(v, now)
 	if until == 0 {
 		return nil
 	}
@@ -143,24 +143,24 @@ func ExpiredSessions(v state.View, now state.LeaderTime, limit int) []*storagepb
 }
 
 // Sessions iterates over the open sessions, sorted by id.
-func Sessions(v state.View) iter.Seq2[uint64, *storagepb.SessionRecord] { return SessionsBehind(v, 0) }
+func Sessions(v state.View) iter.Seq2[uint64, *storagepb.SessionRecord] { return SessionsAfter(v, 0) }
 
-// SessionsBehind iterates over the open sessions with ids greater than id.
-func SessionsBehind(v state.View, id uint64) iter.Seq2[uint64, *storagepb.SessionRecord] {
+// SessionsAfter iterates over the open sessions with ids greater than id.
+func SessionsAfter(v state.View, id uint64) iter.Seq2[uint64, *storagepb.SessionRecord] {
 	return func(yield func(uint64, *storagepb.SessionRecord) bool) {
 		from := sessionKey(id + 1)
-		for key := firstSession(v, from); key != ""; key = firstSession(v, key+"0") { // "0" skips result keys
+		for key := firstSessionKey(v, from); key != ""; key = firstSessionKey(v, key+"0") { // "0" skips result keys
 			id, err := strconv.ParseUint(key[len(sessionPrefix):], 16, 64)
 			record := &storagepb.SessionRecord{}
-			if err == nil && read(v, key, record) && !yield(id, record) {
+			if err == nil && readRecord(v, key, record) && !yield(id, record) {
 				return
 			}
 		}
 	}
 }
 
-// firstSession returns the first session key >= from, or "" if there is none.
-func firstSession(v state.View, from string) string {
+// firstSessionKey returns the first session key >= from, or "" if there is none.
+func firstSessionKey(v state.View, from string) string {
 	for key := range v.Ascend(from, prefixEnd(sessionPrefix)) {
 		return key
 	}

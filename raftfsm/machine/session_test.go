@@ -198,11 +198,11 @@ func TestExpiryLooksAtTheTTLAgain(t *testing.T) {
 func TestFullSessionRefusesUntilResultsAreAcknowledged(t *testing.T) {
 	f := newClockFixture(t)
 	session := f.open()
-	for sequence := uint64(1); sequence <= maxResults; sequence++ {
+	for sequence := uint64(1); sequence <= maxSessionResults; sequence++ {
 		f.use(session, sequence, 0, "1")
 	}
 	for range 2 { // the refusal is not remembered
-		refused(t, f.use(session, maxResults+1, 0, "2"), metasrv.ErrSessionFull)
+		refused(t, f.use(session, maxSessionResults+1, 0, "2"), metasrv.ErrSessionFull)
 	}
 	if got, _ := f.View().Get("a"); string(got) != "1" {
 		t.Errorf("a is %s: a refused command was executed", got)
@@ -210,15 +210,15 @@ func TestFullSessionRefusesUntilResultsAreAcknowledged(t *testing.T) {
 	if _, err := ResultOf(f.use(session, 7, 0, "3")); err != nil {
 		t.Errorf("a retry in a full session: %v", err)
 	}
-	if _, err := ResultOf(f.use(session, maxResults+1, 1, "2")); err != nil {
+	if _, err := ResultOf(f.use(session, maxSessionResults+1, 1, "2")); err != nil {
 		t.Errorf("with a result acknowledged: %v", err)
 	}
-	refused(t, f.use(session, maxResults+2, 1, "3"), metasrv.ErrSessionFull)
-	if _, err := ResultOf(f.use(session, maxResults+2, maxResults, "3")); err != nil {
+	refused(t, f.use(session, maxSessionResults+2, 1, "3"), metasrv.ErrSessionFull)
+	if _, err := ResultOf(f.use(session, maxSessionResults+2, maxSessionResults, "3")); err != nil {
 		t.Errorf("with all results acknowledged: %v", err)
 	}
 	record := &storagepb.SessionRecord{}
-	read(f.View(), sessionKey(session), record)
+	readRecord(f.View(), sessionKey(session), record)
 	if record.Results != 2 {
 		t.Errorf("%d results are counted, want 2", record.Results)
 	}

@@ -18,7 +18,7 @@ const (
 // systemApplier returns the applier for the built-in commands, which manage members and sessions.
 func (m *Machine) systemApplier() state.Applier {
 	return state.NewApplier(
-		state.On(storagepb.CommandKind_COMMAND_KIND_LEADER_ESTABLISHED, leaderEstablished),
+		state.On(storagepb.CommandKind_COMMAND_KIND_LEADER_ESTABLISHED, applyLeaderEstablished),
 		state.On(storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER, publishMember),
 		state.On(storagepb.CommandKind_COMMAND_KIND_OPEN_SESSION, openSession),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CLOSE_SESSION, closeSession),
@@ -31,7 +31,7 @@ func (m *Machine) systemApplier() state.Applier {
 	)
 }
 
-func leaderEstablished(tx state.Tx, c *storagepb.LeaderEstablished) (*emptypb.Empty, error) {
+func applyLeaderEstablished(tx state.Tx, c *storagepb.LeaderEstablished) (*emptypb.Empty, error) {
 	if _, known := tx.Get(clusterKey); !known {
 		tx.Put(clusterKey, state.Encode(&storagepb.ClusterRecord{ClusterId: c.ProposedClusterId}))
 	}
@@ -52,15 +52,15 @@ func ClusterID(v Getter) uint64 { return Cluster(v).GetClusterId() }
 // Cluster returns the record of the cluster, or nil if there is none yet.
 func Cluster(v Getter) *storagepb.ClusterRecord {
 	record := &storagepb.ClusterRecord{}
-	if !read(v, clusterKey, record) {
+	if !readRecord(v, clusterKey, record) {
 		return nil
 	}
 	return record
 }
 
-// read decodes the value of key into record, and reports whether key exists. It panics on a
+// readRecord decodes the value of key into record, and reports whether key exists. It panics on a
 // decoding error, which implies corruption, because only this package writes these keys.
-func read(v Getter, key string, record proto.Message) bool {
+func readRecord(v Getter, key string, record proto.Message) bool {
 	value, ok := v.Get(key)
 	if !ok {
 		return false

@@ -15,15 +15,15 @@ type tx struct {
 	now      state.LeaderTime
 	version  uint32
 	// writes is the undo log, oldest write first.
-	writes []write
+	writes []writeRecord
 	// lastRead caches the tree location from the last Get, so that a Put of the same key skips the
 	// search. Any write clears it.
 	lastRead tree.Place
 }
 
-// write records a key's value before and after one write. existed and exists distinguish an empty
-// value from a missing key.
-type write struct {
+// writeRecord records a key's value before and after one write. existed and exists distinguish an
+// empty value from a missing key.
+type writeRecord struct {
 	key             string
 	prev, value     []byte
 	existed, exists bool
@@ -65,13 +65,13 @@ func (t *tx) Put(key string, value []byte) {
 		prev, existed = t.tree.Set(key, value)
 	}
 	t.lastRead = tree.Place{}
-	t.writes = append(t.writes, write{key: key, prev: prev, value: value, existed: existed, exists: true})
+	t.writes = append(t.writes, writeRecord{key: key, prev: prev, value: value, existed: existed, exists: true})
 }
 
 func (t *tx) Delete(key string) {
 	t.lastRead = tree.Place{}
 	if prev, existed := t.tree.Delete(key); existed {
-		t.writes = append(t.writes, write{key: key, prev: prev, existed: true})
+		t.writes = append(t.writes, writeRecord{key: key, prev: prev, existed: true})
 	}
 }
 
@@ -88,12 +88,12 @@ func (t *tx) rollback() {
 
 // mergeWrites collapses all writes to the same key into one, with the first old value and the last
 // new value. It works in place.
-func mergeWrites(writes []write) []write {
+func mergeWrites(writes []writeRecord) []writeRecord {
 	merged := writes[:0]
 	// find returns the index of a key in merged. It returns -1 for a new key, which is then
 	// appended.
 	find := func(key string) int {
-		return slices.IndexFunc(merged, func(w write) bool { return w.key == key })
+		return slices.IndexFunc(merged, func(w writeRecord) bool { return w.key == key })
 	}
 	if len(writes) > maxReusedWrites {
 		at := make(map[string]int, len(writes))
@@ -115,7 +115,7 @@ func mergeWrites(writes []write) []write {
 	return merged
 }
 
-func (w *write) change() state.Change {
+func (w *writeRecord) toChange() state.Change {
 	c := state.Change{Key: w.key}
 	if w.exists {
 		c.Value = nonNil(w.value)

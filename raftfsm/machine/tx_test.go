@@ -14,10 +14,10 @@ import (
 // write to the last value.
 func TestWritesOfAKeyAreJoined(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
-		var writes, want []write
+		var writes, want []writeRecord
 		n := rapid.IntRange(0, 3*maxReusedWrites).Draw(t, "writes")
 		for i := range n {
-			w := write{
+			w := writeRecord{
 				key:  fmt.Sprint(rapid.IntRange(0, n).Draw(t, "key")),
 				prev: fmt.Append(nil, "before ", i), value: fmt.Append(nil, "after ", i),
 				existed: rapid.Bool().Draw(t, "existed"), exists: rapid.Bool().Draw(t, "exists"),
@@ -33,7 +33,7 @@ func TestWritesOfAKeyAreJoined(t *testing.T) {
 				want = append(want, w)
 			}
 		}
-		if diff := cmp.Diff(want, mergeWrites(writes), cmp.AllowUnexported(write{})); diff != "" {
+		if diff := cmp.Diff(want, mergeWrites(writes), cmp.AllowUnexported(writeRecord{})); diff != "" {
 			t.Fatal(diff)
 		}
 	})

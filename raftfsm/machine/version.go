@@ -48,9 +48,9 @@ type Versioned interface {
 
 // Since returns the command version that introduced kind, or 0 if no applier handles it. It is safe
 // for concurrent use.
-func (m *Machine) Since(kind storagepb.CommandKind) uint32 { return m.commands[kind].since }
+func (m *Machine) Since(kind storagepb.CommandKind) uint32 { return m.executors[kind].sinceVersion }
 
-func sinceOf(applier state.Applier, kind storagepb.CommandKind) uint32 {
+func introducedInVersion(applier state.Applier, kind storagepb.CommandKind) uint32 {
 	if v, ok := applier.(Versioned); ok {
 		return max(v.Since(kind), FirstVersion)
 	}
@@ -61,7 +61,7 @@ func sinceOf(applier state.Applier, kind storagepb.CommandKind) uint32 {
 // handles kind. It is safe for concurrent use.
 func (m *Machine) Needs(kind storagepb.CommandKind, payload proto.Message) uint32 {
 	since := m.Since(kind)
-	if v, ok := m.commands[kind].applier.(Versioned); ok && since > 0 {
+	if v, ok := m.executors[kind].applier.(Versioned); ok && since > 0 {
 		return max(since, v.Needs(kind, payload))
 	}
 	return since
@@ -70,7 +70,7 @@ func (m *Machine) Needs(kind storagepb.CommandKind, payload proto.Message) uint3
 // NewPayload returns an empty payload message for the given command kind, or nil if its type is
 // unknown.
 func (m *Machine) NewPayload(kind storagepb.CommandKind) proto.Message {
-	if a, ok := m.commands[kind].applier.(interface {
+	if a, ok := m.executors[kind].applier.(interface {
 		NewPayload(storagepb.CommandKind) proto.Message
 	}); ok {
 		return a.NewPayload(kind)
@@ -81,9 +81,9 @@ func (m *Machine) NewPayload(kind storagepb.CommandKind) proto.Message {
 // clusterVersionField is the protobuf field number of storagepb.ClusterRecord.version.
 const clusterVersionField = 10
 
-// recordedVersion returns the cluster version stored in v. It decodes only that field, so that it
-// also works on a newer build's record, whose unknown fields would fail a full decode.
-func recordedVersion(v Getter) uint32 {
+// storedClusterVersion returns the cluster version stored in v. It decodes only that field, so that
+// it also works on a newer build's record, whose unknown fields would fail a full decode.
+func storedClusterVersion(v Getter) uint32 {
 	record, _ := v.Get(clusterKey)
 	version, _ := state.Field(record, clusterVersionField)
 	return max(uint32(version), FirstVersion)

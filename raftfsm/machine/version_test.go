@@ -42,8 +42,8 @@ func TestClusterVersionOnlyRises(t *testing.T) {
 		if raised := s.name == "to what all know"; raised != (err == nil) || !raised && !errors.Is(err, metasrv.ErrClusterVersion) {
 			t.Errorf("%s: %v", s.name, err)
 		}
-		if got := f.Position().Version; got != s.after || recordedVersion(f.View()) != s.after {
-			t.Errorf("%s: the version is %d, in the state %d, want %d", s.name, got, recordedVersion(f.View()), s.after)
+		if got := f.Position().Version; got != s.after || storedClusterVersion(f.View()) != s.after {
+			t.Errorf("%s: the version is %d, in the state %d, want %d", s.name, got, storedClusterVersion(f.View()), s.after)
 		}
 	}
 	if got := loaded(f.View()).Position().Version; got != 2 {

@@ -12,7 +12,7 @@ import (
 // are replicated, but don't advance the revision or appear in the Feed.
 const SystemPrefix = "sys/"
 
-func isSystem(key string) bool { return strings.HasPrefix(key, SystemPrefix) }
+func isSystemKey(key string) bool { return strings.HasPrefix(key, SystemPrefix) }
 
 // Position is the point in the raft log that a state corresponds to.
 type Position struct {
@@ -28,8 +28,8 @@ type Position struct {
 type View struct {
 	tree *tree.Map
 	pos  Position
-	// sum is the sum of pairHash over all key-value pairs.
-	sum uint64
+	// hashSum is the sum of pairHash over all key-value pairs.
+	hashSum uint64
 }
 
 // NewView returns a View with the given position and key-value pairs.
@@ -37,16 +37,16 @@ func NewView(pos Position, pairs iter.Seq2[string, []byte]) *View {
 	v := &View{tree: tree.New(), pos: pos}
 	for key, value := range pairs {
 		v.tree.Set(key, value)
-		v.sum += pairHash(key, value)
+		v.hashSum += pairHash(key, value)
 	}
-	v.pos.Version = recordedVersion(v)
+	v.pos.Version = storedClusterVersion(v)
 	return v
 }
 
 // At returns a copy of v with its position set to pos. The cluster version is unchanged.
 func (v *View) At(pos Position) *View {
 	pos.Version = v.pos.Version
-	return &View{tree: v.tree, pos: pos, sum: v.sum}
+	return &View{tree: v.tree, pos: pos, hashSum: v.hashSum}
 }
 
 // Get returns the value of key.

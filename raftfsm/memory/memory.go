@@ -132,11 +132,11 @@ func (n *Node) WaitRevision(ctx context.Context, revision uint64) (state.View, e
 }
 
 // Quarantined wraps v so that it appears to be in quarantine, as after a restore.
-func Quarantined(v state.View) state.View { return quarantined{v} }
+func Quarantined(v state.View) state.View { return quarantinedView{v} }
 
-type quarantined struct{ state.View }
+type quarantinedView struct{ state.View }
 
-func (v quarantined) Get(key string) ([]byte, bool) {
+func (v quarantinedView) Get(key string) ([]byte, bool) {
 	if key == machine.SystemPrefix+"cluster" {
 		cluster := machine.Cluster(v.View)
 		cluster.Quarantine = &storagepb.Quarantine{Origin: "a test"}

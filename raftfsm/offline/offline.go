@@ -59,7 +59,7 @@ func (m Member) Restore(r io.Reader, origin string) (raftfsm.Found, error) {
 	saved.LogStore = m.LogStore
 	for _, members := range [][]raftfsm.Member{saved.Members, m.currentMembers(saved.Found)} {
 		found := saved.Found
-		if found.Members = members; !m.isDialled(members) {
+		if found.Members = members; !m.reusesAddressOf(members) {
 			continue
 		}
 		if err := m.refuseIfClusterRuns(found, ""); err != nil {

@@ -31,7 +31,7 @@ func (m Member) refuseIfClusterRuns(found raftfsm.Found, startable string) error
 			voters = append(voters, old.Record.GetId())
 		}
 	}
-	responses, err := m.askMembers(found.Members, startable)
+	responses, err := m.probeMembers(found.Members, startable)
 	if err != nil {
 		return err
 	}
@@ -60,9 +60,10 @@ func (m Member) refuseIfClusterRuns(found raftfsm.Found, startable string) error
 	return fmt.Errorf("%s. If you want to give up their data, stop them first", msg)
 }
 
-// askMembers sends a HistoryRequest to all members but the one whose id is except. It omits members
-// that don't respond. It returns an error for a TLS failure, because that member may be running.
-func (m Member) askMembers(members []raftfsm.Member, except string) ([]*peerpb.HistoryResponse, error) {
+// probeMembers sends a HistoryRequest to all members but the one whose id is except. It omits
+// members that don't respond. It returns an error for a TLS failure, because that member may be
+// running.
+func (m Member) probeMembers(members []raftfsm.Member, except string) ([]*peerpb.HistoryResponse, error) {
 	network := m.Network
 	if network == nil {
 		network = peernet.TCP{}
@@ -94,7 +95,7 @@ func (m Member) askMembers(members []raftfsm.Member, except string) ([]*peerpb.H
 // currentMembers asks the members listed in the backup for the current membership, which may have
 // changed since. It returns nil if none responds.
 func (m Member) currentMembers(found raftfsm.Found) []raftfsm.Member {
-	responses, _ := m.askMembers(found.Members, "") // refuseIfClusterRuns reports members that can't be asked
+	responses, _ := m.probeMembers(found.Members, "") // refuseIfClusterRuns reports members that can't be asked
 	responses = slices.DeleteFunc(responses, func(a *peerpb.HistoryResponse) bool {
 		return a.GetClusterId() != found.ClusterID || a.GetGeneration() < found.Generation
 	})
@@ -111,8 +112,8 @@ func (m Member) currentMembers(found raftfsm.Found) []raftfsm.Member {
 	return members
 }
 
-// isDialled reports whether m reuses the raft address of one of members. In that case the old
+// reusesAddressOf reports whether m reuses the raft address of one of members. In that case the old
 // members would connect to m, detect the restore, and shut down.
-func (m Member) isDialled(members []raftfsm.Member) bool {
+func (m Member) reusesAddressOf(members []raftfsm.Member) bool {
 	return slices.ContainsFunc(members, func(old raftfsm.Member) bool { return old.Record.GetRaftAddr() == m.RaftAddr })
 }

@@ -30,11 +30,11 @@ import (
 const Version = 2
 
 const (
-	magic   = "metasrv\x01"
-	maxMeta = 1 << 20
-	maxItem = 64 << 20
-	// itemStep is the chunk size for reading a key or value.
-	itemStep = 256 << 10
+	magic        = "metasrv\x01"
+	maxMetaBytes = 1 << 20
+	maxItemBytes = 64 << 20
+	// readChunkBytes is the chunk size for reading a key or value.
+	readChunkBytes = 256 << 10
 )
 
 // ErrDamaged means that the snapshot is truncated or corrupt.
@@ -94,7 +94,7 @@ func (s Snapshot) Write(w io.Writer) error {
 // to put. The checksum comes last, so the caller must discard all pairs if Read fails. The error is
 // ErrDamaged, ErrVersion, or an error from begin or put.
 func Read(source io.Reader, begin func(*storagepb.ImageMeta) error, put func(key, value []byte) error) error {
-	r := &summingReader{r: bufio.NewReaderSize(source, 256<<10), sum: crc32.New(castagnoli)}
+	r := &checksumReader{r: bufio.NewReaderSize(source, 256<<10), sum: crc32.New(castagnoli)}
 	meta, err := readMeta(r)
 	if err != nil {
 		return err
@@ -138,7 +138,7 @@ func readMeta(r io.Reader) (*storagepb.ImageMeta, error) {
 		return nil, fmt.Errorf("%w: it does not begin like a snapshot of metasrv, or a later version of metasrv has written it", ErrDamaged)
 	}
 	length := binary.BigEndian.Uint32(header[len(magic):])
-	if length > maxMeta {
+	if length > maxMetaBytes {
 		return nil, fmt.Errorf("%w: its first record has %d bytes", ErrDamaged, length)
 	}
 	encoded := make([]byte, length)
@@ -167,18 +167,18 @@ func DecodeMeta(encoded []byte) (*storagepb.ImageMeta, error) {
 	return meta, nil
 }
 
-func readItem(r *summingReader) ([]byte, error) {
+func readItem(r *checksumReader) ([]byte, error) {
 	length, err := binary.ReadUvarint(r)
 	if err != nil {
 		return nil, fmt.Errorf("%w: it ends early (%w)", ErrDamaged, err)
 	}
-	if length > maxItem {
+	if length > maxItemBytes {
 		return nil, fmt.Errorf("%w: it has an entry of %d bytes", ErrDamaged, length)
 	}
 	// Allocate memory as bytes arrive, because a damaged length may be very large.
-	item := make([]byte, 0, min(length, itemStep))
+	item := make([]byte, 0, min(length, readChunkBytes))
 	for have := uint64(0); have < length; have = uint64(len(item)) {
-		step := min(length-have, itemStep)
+		step := min(length-have, readChunkBytes)
 		item = slices.Grow(item, int(step))[:have+step]
 		if _, err := io.ReadFull(r, item[have:]); err != nil {
 			return nil, fmt.Errorf("%w: it ends early (%w)", ErrDamaged, err)
@@ -187,30 +187,30 @@ func readItem(r *summingReader) ([]byte, error) {
 	return item, nil
 }
 
-// summingReader computes the checksum of the bytes that it reads.
-type summingReader struct {
-	r   *bufio.Reader
-	sum hash.Hash32
-	one [1]byte
+// checksumReader computes the checksum of the bytes that it reads.
+type checksumReader struct {
+	r       *bufio.Reader
+	sum     hash.Hash32
+	byteBuf [1]byte
 }
 
-func (s *summingReader) Read(p []byte) (int, error) {
+func (s *checksumReader) Read(p []byte) (int, error) {
 	n, err := s.r.Read(p)
 	s.sum.Write(p[:n])
 	return n, err
 }
 
-func (s *summingReader) ReadByte() (byte, error) {
+func (s *checksumReader) ReadByte() (byte, error) {
 	b, err := s.r.ReadByte()
 	if err == nil {
-		s.one[0] = b
-		s.sum.Write(s.one[:])
+		s.byteBuf[0] = b
+		s.sum.Write(s.byteBuf[:])
 	}
 	return b, err
 }
 
-// Begins reports whether r starts with the snapshot magic bytes. It doesn't check the rest.
-func Begins(r io.Reader) bool {
+// HasMagic reports whether r starts with the snapshot magic bytes. It doesn't check the rest.
+func HasMagic(r io.Reader) bool {
 	start := make([]byte, len(magic))
 	_, err := io.ReadFull(r, start)
 	return err == nil && string(start) == magic

@@ -35,9 +35,9 @@ type CodedByHand interface {
 	LeftToProtobuf() []proto.Message
 }
 
-// byHand returns m as a CodedByHand, with its encoded size. It returns nil if m needs the protobuf
-// library.
-func byHand(m proto.Message) (CodedByHand, int) {
+// asHandCoded returns m as a CodedByHand, with its encoded size. It returns nil if m needs the
+// protobuf library.
+func asHandCoded(m proto.Message) (CodedByHand, int) {
 	if c, ok := m.(CodedByHand); ok {
 		if size, ok := c.WireSize(); ok {
 			return c, size
@@ -62,7 +62,7 @@ func Encode(m proto.Message) []byte {
 // must outlive b.
 func Decode(b []byte, m proto.Message) error {
 	proto.Reset(m)
-	if len(b) == 0 || decodedByHand(b, m) {
+	if len(b) == 0 || tryDecodeByHand(b, m) {
 		return nil
 	}
 	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, m); err != nil {
@@ -90,9 +90,9 @@ func DecodeAgain(b []byte, m CodedByHand) error {
 	return Decode(b, m)
 }
 
-// decodedByHand decodes b into m with a hand-written decoder, if possible. If it returns false, m
+// tryDecodeByHand decodes b into m with a hand-written decoder, if possible. If it returns false, m
 // may be partly filled.
-func decodedByHand(b []byte, m proto.Message) bool {
+func tryDecodeByHand(b []byte, m proto.Message) bool {
 	switch m := m.(type) {
 	case *storagepb.Entry:
 		return decodeEntry(b, m)
@@ -108,70 +108,70 @@ func decodeError(m proto.Message, err error) error {
 
 // Known returns an error if m or a nested message has unknown fields, which Decode would reject.
 func Known(m proto.Message) error {
-	c, _ := byHand(m)
-	return known(m, c)
+	c, _ := asHandCoded(m)
+	return checkKnownFields(m, c)
 }
 
-// known implements Known. c is the result of byHand(m).
-func known(m proto.Message, c CodedByHand) error {
+// checkKnownFields implements Known. c is the result of handCoded(m).
+func checkKnownFields(m proto.Message, c CodedByHand) error {
 	if c == nil {
-		return knownPart(m)
+		return checkKnownByReflection(m)
 	}
 	for _, part := range c.LeftToProtobuf() {
-		if err := knownPart(part); err != nil {
+		if err := checkKnownByReflection(part); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func knownPart(m proto.Message) error {
-	if name := messageWithUnknown(m.ProtoReflect()); name != "" {
+func checkKnownByReflection(m proto.Message) error {
+	if name := findUnknownFields(m.ProtoReflect()); name != "" {
 		return fmt.Errorf("%s has fields that this version of metasrv does not know", name)
 	}
 	return nil
 }
 
-// messageWithUnknown returns the type name of the first message with unknown fields, searching m
+// findUnknownFields returns the type name of the first message with unknown fields, searching m
 // recursively. It returns "" if there is none.
-func messageWithUnknown(m protoreflect.Message) string {
+func findUnknownFields(m protoreflect.Message) string {
 	if len(m.GetUnknown()) > 0 {
 		return string(m.Descriptor().FullName())
 	}
 	for _, fd := range messageFields(m.Descriptor()) {
-		if name := messageWithUnknownIn(m, fd); name != "" {
+		if name := findUnknownFieldsIn(m, fd); name != "" {
 			return name
 		}
 	}
 	return ""
 }
 
-func messageWithUnknownIn(m protoreflect.Message, fd protoreflect.FieldDescriptor) (found string) {
+func findUnknownFieldsIn(m protoreflect.Message, fd protoreflect.FieldDescriptor) (found string) {
 	if !m.Has(fd) {
 		return ""
 	}
 	switch v := m.Get(fd); {
 	case fd.IsMap():
 		v.Map().Range(func(_ protoreflect.MapKey, v protoreflect.Value) bool {
-			found = messageWithUnknown(v.Message())
+			found = findUnknownFields(v.Message())
 			return found == ""
 		})
 	case fd.IsList():
 		for i := 0; i < v.List().Len() && found == ""; i++ {
-			found = messageWithUnknown(v.List().Get(i).Message())
+			found = findUnknownFields(v.List().Get(i).Message())
 		}
 	default:
-		found = messageWithUnknown(v.Message())
+		found = findUnknownFields(v.Message())
 	}
 	return found
 }
 
-// fieldsOfMessages caches the message-typed fields of each message descriptor. Finding them would
+// messageFieldCache caches the message-typed fields of each message descriptor. Finding them would
 // otherwise dominate the check for unknown fields.
-var fieldsOfMessages sync.Map
+var messageFieldCache sync.Map
 
 func messageFields(d protoreflect.MessageDescriptor) []protoreflect.FieldDescriptor {
-	if found, ok := fieldsOfMessages.Load(d); ok {
+	if found, ok := messageFieldCache.Load(d); ok {
 		return found.([]protoreflect.FieldDescriptor)
 	}
 	var list []protoreflect.FieldDescriptor
@@ -181,6 +181,6 @@ func messageFields(d protoreflect.MessageDescriptor) []protoreflect.FieldDescrip
 			list = append(list, fd)
 		}
 	}
-	fieldsOfMessages.Store(d, list)
+	messageFieldCache.Store(d, list)
 	return list
 }

@@ -12,10 +12,10 @@ import (
 
 // Command binds a command kind to the function that executes it.
 type Command struct {
-	kind  storagepb.CommandKind
-	since uint32
-	needs func(payload proto.Message) uint32
-	apply func(tx Tx, payload []byte) (proto.Message, error)
+	kind         storagepb.CommandKind
+	sinceVersion uint32
+	minVersionOf func(payload proto.Message) uint32
+	apply        func(tx Tx, payload []byte) (proto.Message, error)
 	// payload is a nil pointer of the payload's type.
 	payload proto.Message
 }
@@ -23,7 +23,7 @@ type Command struct {
 // Since returns a copy of c marked as introduced in the given command version. Proposals of c are
 // rejected until all members support that version.
 func (c Command) Since(version uint32) Command {
-	c.since = version
+	c.sinceVersion = version
 	return c
 }
 
@@ -31,7 +31,7 @@ func (c Command) Since(version uint32) Command {
 // payload gains new fields. needs returns the minimum version, or 0 for any. A proposal is rejected
 // until all members support that version.
 func Needing[P proto.Message](c Command, needs func(P) uint32) Command {
-	c.needs = func(payload proto.Message) uint32 {
+	c.minVersionOf = func(payload proto.Message) uint32 {
 		p, ok := payload.(P)
 		if !ok {
 			return 0
@@ -48,14 +48,15 @@ func On[C any, P interface {
 	*C
 	proto.Message
 }, R proto.Message](kind storagepb.CommandKind, apply func(Tx, P) (R, error)) Command {
-	return on(kind, apply, func(payload []byte) (P, error) {
+	return newCommand(kind, apply, func(payload []byte) (P, error) {
 		command := P(new(C))
 		return command, Decode(payload, command)
 	})
 }
 
-// maxReused is the largest payload, in bytes, that OnReused decodes into its reused message.
-const maxReused = 64 << 10
+// maxReusedPayloadBytes is the largest payload, in bytes, that OnReused decodes into its reused
+// message.
+const maxReusedPayloadBytes = 64 << 10
 
 // OnReused is like On, but saves allocations by decoding every payload into the same C. Neither
 // apply nor its result may retain the message or its slices.
@@ -64,16 +65,16 @@ func OnReused[C any, P interface {
 	CodedByHand
 }, R proto.Message](kind storagepb.CommandKind, apply func(Tx, P) (R, error)) Command {
 	reused := P(new(C))
-	return on(kind, apply, func(payload []byte) (P, error) {
+	return newCommand(kind, apply, func(payload []byte) (P, error) {
 		command := reused
-		if len(payload) > maxReused {
+		if len(payload) > maxReusedPayloadBytes {
 			command = new(C)
 		}
 		return command, DecodeAgain(payload, command)
 	})
 }
 
-func on[P, R proto.Message](kind storagepb.CommandKind, apply func(Tx, P) (R, error), decode func([]byte) (P, error)) Command {
+func newCommand[P, R proto.Message](kind storagepb.CommandKind, apply func(Tx, P) (R, error), decode func([]byte) (P, error)) Command {
 	var none P
 	return Command{kind: kind, payload: none, apply: func(tx Tx, payload []byte) (proto.Message, error) {
 		command, err := decode(payload)
@@ -106,15 +107,15 @@ type applier map[storagepb.CommandKind]Command
 func (a applier) Kinds() []storagepb.CommandKind { return slices.Sorted(maps.Keys(a)) }
 
 // Since returns the command version that introduced kind, or 0 if kind has always existed.
-func (a applier) Since(kind storagepb.CommandKind) uint32 { return a[kind].since }
+func (a applier) Since(kind storagepb.CommandKind) uint32 { return a[kind].sinceVersion }
 
 // Needs returns the minimum command version for the given kind and payload, or 0 if any will do.
 func (a applier) Needs(kind storagepb.CommandKind, payload proto.Message) uint32 {
 	c := a[kind]
-	if c.needs == nil {
-		return c.since
+	if c.minVersionOf == nil {
+		return c.sinceVersion
 	}
-	return max(c.since, c.needs(payload))
+	return max(c.sinceVersion, c.minVersionOf(payload))
 }
 
 // NewPayload returns an empty payload message for kind, which must be one of a.Kinds.

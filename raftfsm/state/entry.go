@@ -57,22 +57,22 @@ func decodeCommandID(b []byte, m *storagepb.CommandId) bool {
 // Prepared is a validated proposal with its encoded size, ready to be appended to a log entry.
 type Prepared struct {
 	proposal *Proposal
-	// byHand is the payload if it has a hand-written encoder, and otherwise nil.
-	byHand      CodedByHand
+	// handCoded is the payload if it has a hand-written encoder, and otherwise nil.
+	handCoded   CodedByHand
 	payloadSize int
 }
 
 // Prepare validates p and computes its encoded size. p must not change afterwards. Prepare fails if
 // the payload has unknown fields, because other members could not decode it.
 func Prepare(p *Proposal) (Prepared, error) {
-	c, size := byHand(p.Payload)
-	if err := known(p.Payload, c); err != nil {
+	c, size := asHandCoded(p.Payload)
+	if err := checkKnownFields(p.Payload, c); err != nil {
 		return Prepared{}, err
 	}
 	if c == nil {
 		size = proto.Size(p.Payload)
 	}
-	return Prepared{proposal: p, byHand: c, payloadSize: size}, nil
+	return Prepared{proposal: p, handCoded: c, payloadSize: size}, nil
 }
 
 // Size returns the number of bytes that Append adds to an entry. The first command adds
@@ -90,8 +90,8 @@ func (p Prepared) Append(entry []byte) []byte {
 	entry = wire.AppendVarint(entry, 1, uint64(p.proposal.Kind))
 	switch {
 	case p.payloadSize == 0:
-	case p.byHand != nil:
-		entry = p.byHand.AppendWire(wire.AppendHead(entry, 2, p.payloadSize))
+	case p.handCoded != nil:
+		entry = p.handCoded.AppendWire(wire.AppendHead(entry, 2, p.payloadSize))
 	default:
 		entry = wire.AppendProto(wire.AppendHead(entry, 2, p.payloadSize), p.proposal.Payload)
 	}

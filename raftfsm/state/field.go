@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-var errField = errors.New("a stored record can't be read")
+var errMalformedRecord = errors.New("a stored record can't be read")
 
 // EachField calls f for every field of the protobuf-encoded record, with the field's number and its
 // varint or bytes. It is about ten times as fast as a full decode. bytes aliases record.
@@ -15,7 +15,7 @@ func EachField(record []byte, f func(number protowire.Number, varint uint64, byt
 		number, kind, n := protowire.Number(b[0]>>3), protowire.Type(b[0]&7), 1
 		if b[0] >= 0x80 || number == 0 {
 			if number, kind, n = protowire.ConsumeTag(b); n < 0 {
-				return errField
+				return errMalformedRecord
 			}
 		}
 		b = b[n:]
@@ -34,7 +34,7 @@ func EachField(record []byte, f func(number protowire.Number, varint uint64, byt
 			n = protowire.ConsumeFieldValue(number, kind, b)
 		}
 		if n < 0 {
-			return errField
+			return errMalformedRecord
 		}
 		if err := f(number, varint, bytes); err != nil {
 			return err

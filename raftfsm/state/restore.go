@@ -11,9 +11,9 @@ const (
 	restoredKey = "sys/restored"
 	// rateOriginMs is 2025-01-01 UTC.
 	rateOriginMs = 1_735_689_600_000
-	// skippedSeconds times its Rate is added to a sequence that is already ahead of the wall clock
-	// at a restore.
-	skippedSeconds = 1 << 20
+	// restoreJumpSeconds times its Rate is added to a sequence that is already ahead of the wall
+	// clock at a restore.
+	restoreJumpSeconds = 1 << 20
 )
 
 // Rate is the assumed maximum growth of a sequence per second. It converts the time of a restore to
@@ -21,14 +21,14 @@ const (
 type Rate uint64
 
 const (
-	// IDs is the Rate for revisions and 64-bit ids. At this rate they stay below 2^53 for 270
+	// IDRate is the Rate for revisions and 64-bit ids. At this rate they stay below 2^53 for 270
 	// years.
-	IDs Rate = 1 << 20
-	// Versions is the Rate for epochs and versions. It is low to keep their varints short, because
-	// every record stores them.
-	Versions Rate = 1 << 10
-	// TableIDs is the Rate for table ids. At this rate their 32 bits last until 2059.
-	TableIDs Rate = 4
+	IDRate Rate = 1 << 20
+	// VersionRate is the Rate for epochs and versions. It is low to keep their varints short,
+	// because every record stores them.
+	VersionRate Rate = 1 << 10
+	// TableIDRate is the Rate for table ids. At this rate their 32 bits last until 2059.
+	TableIDRate Rate = 4
 )
 
 // SetRestoredAt records the wall time of a restore, in milliseconds since 1970. The recorded time
@@ -53,23 +53,23 @@ func (r Rate) Floor(v View) uint64 {
 	return ms/1000*uint64(r) + ms%1000*uint64(r)/1000
 }
 
-// After returns the value at which a sequence resumes after a restore. n is its value in the
+// AfterRestore returns the value at which a sequence resumes after a restore. n is its value in the
 // backup.
-func (r Rate) After(v View, n uint64) uint64 {
+func (r Rate) AfterRestore(v View, n uint64) uint64 {
 	if floor := r.Floor(v); floor > n {
 		return floor
 	}
-	return n + skippedSeconds*uint64(r)
+	return n + restoreJumpSeconds*uint64(r)
 }
 
-// Raise advances the sequence stored under key to the value that After computes for it.
+// Raise advances the sequence stored under key to the value that AfterRestore computes for it.
 func (r Rate) Raise(tx Tx, key string, first uint64) {
-	Skip(tx, key, first, r.After(tx, Peek(tx, key, first))-1)
+	SkipPast(tx, key, first, r.AfterRestore(tx, Peek(tx, key, first))-1)
 }
 
-// Skip advances the sequence stored under key, if necessary, so that its next number is greater
+// SkipPast advances the sequence stored under key, if necessary, so that its next number is greater
 // than last.
-func Skip(tx Tx, key string, first, last uint64) {
+func SkipPast(tx Tx, key string, first, last uint64) {
 	if next := Peek(tx, key, first); next <= last {
 		Raise(tx, key, first, last+1-next)
 	}

@@ -60,7 +60,7 @@ func (f *fault) restoreBackup() {
 	f.leading <- struct{}{}
 	f.mu.Lock()
 	i := f.random.IntN(len(f.backups) + 1)
-	backup := machine.Lost(memory.ClusterID)
+	backup := machine.NewEmptyView(memory.ClusterID)
 	if i < len(f.backups) {
 		backup = f.backups[i]
 	}

@@ -49,7 +49,7 @@ func TestRestoreWithoutTheGroup(t *testing.T) {
 		c.awaitWrites(groupLog)
 		old.start()
 		c.eventually("both nodes are in sync", func() bool { return c.groupRecord().GetReplicas()[0].GetInSync() })
-		c.restoreFrom(machine.Lost(memory.ClusterID))
+		c.restoreFrom(machine.NewEmptyView(memory.ClusterID))
 		c.awaitWrites(groupLog)
 
 		old.change(func() { c.neverShrink = false })
@@ -57,7 +57,7 @@ func TestRestoreWithoutTheGroup(t *testing.T) {
 		c.awaitWrites(groupLog)
 		next.kill()
 		old.start()
-		c.restoreFrom(machine.Lost(memory.ClusterID))
+		c.restoreFrom(machine.NewEmptyView(memory.ClusterID))
 		c.confirm(false)
 		c.wantNoWrites(groupLog)
 		c.awaitGroupProblem("may have newer writes")

@@ -388,7 +388,7 @@ func TestRebuildFromDatanodes(t *testing.T) {
 		regions := c.table("t", 6, 3)
 		c.run(drain(1))
 		time.Sleep(lease)
-		c.restoreFrom(machine.Lost(memory.ClusterID))
+		c.restoreFrom(machine.NewEmptyView(memory.ClusterID))
 		c.awaitWrites(regions...)
 		c.confirm(false)
 		c.awaitReplicated(regions, 3, 1)
@@ -557,7 +557,7 @@ func TestRestoreAfterARemovalAndADrop(t *testing.T) {
 func TestRestoreOfARebuiltCluster(t *testing.T) {
 	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
-		c.restoreFrom(machine.Lost(memory.ClusterID))
+		c.restoreFrom(machine.NewEmptyView(memory.ClusterID))
 		c.confirm(false)
 		c.restoreFrom(c.backUp())
 		if table := c.awaitTableState(region, tableUnchanged); table.GetCreatedLater() {

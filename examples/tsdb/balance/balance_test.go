@@ -14,8 +14,8 @@ import (
 var start = time.Unix(1_700_000_000, 0)
 
 // seconds returns a span from one second until another one.
-func seconds(begin, end int) span {
-	return span{start.Add(time.Duration(begin) * time.Second), start.Add(time.Duration(end) * time.Second)}
+func seconds(begin, end int) timeSpan {
+	return timeSpan{start.Add(time.Duration(begin) * time.Second), start.Add(time.Duration(end) * time.Second)}
 }
 
 func TestLatencyOfSpans(t *testing.T) {
@@ -25,14 +25,14 @@ func TestLatencyOfSpans(t *testing.T) {
 	}
 	w.add(start, time.Hour, errors.New("refused"))
 	for _, c := range []struct {
-		spans []span
-		want  latency
+		spans []timeSpan
+		want  latencySummary
 	}{
-		{nil, latency{}},
-		{[]span{seconds(0, 101)}, latency{101, 50 * time.Millisecond, 99 * time.Millisecond}},
-		{[]span{seconds(0, 10), seconds(5, 10), seconds(190, 200)}, latency{20, 9 * time.Millisecond, 199 * time.Millisecond}},
+		{nil, latencySummary{}},
+		{[]timeSpan{seconds(0, 101)}, latencySummary{101, 50 * time.Millisecond, 99 * time.Millisecond}},
+		{[]timeSpan{seconds(0, 10), seconds(5, 10), seconds(190, 200)}, latencySummary{20, 9 * time.Millisecond, 199 * time.Millisecond}},
 	} {
-		if got := w.during(c.spans...); got.String() != c.want.String() {
+		if got := w.latencyDuring(c.spans...); got.String() != c.want.String() {
 			t.Errorf("in %v: %v, want %v", c.spans, got, c.want)
 		}
 	}
@@ -56,19 +56,19 @@ func TestDecisions(t *testing.T) {
 		"decision 6: make node 2 the leader of region 1024/0 of t0, in place of node 1\n          even",
 		"decision 7: move a replica of region 1024/3 of t0 from node 1 to node 2\n          node 1 is full\n          this takes 5 %",
 	}
-	if news := c.add([]*metasrvpb.Decision{move, lead, {DecisionId: 8}}); !slices.Equal(news, want) {
-		t.Errorf("got %q, want %q", news, want)
+	if descriptions := c.add([]*metasrvpb.Decision{move, lead, {DecisionId: 8}}); !slices.Equal(descriptions, want) {
+		t.Errorf("got %q, want %q", descriptions, want)
 	}
-	if news := c.add([]*metasrvpb.Decision{move, lead}); len(news) > 0 {
-		t.Errorf("%q is printed again", news)
+	if descriptions := c.add([]*metasrvpb.Decision{move, lead}); len(descriptions) > 0 {
+		t.Errorf("%q is printed again", descriptions)
 	}
-	if spans := c.spans(); !slices.Equal(spans, []span{seconds(0, 5)}) {
+	if spans := c.executionSpans(); !slices.Equal(spans, []timeSpan{seconds(0, 5)}) {
 		t.Errorf("the spans are %v", spans)
 	}
 }
 
 func TestUsageTable(t *testing.T) {
-	var u usages
+	var u usageSeries
 	for i := range 20 {
 		used := []float64{0.2, 0.6}
 		if i >= 10 {
@@ -82,7 +82,7 @@ func TestUsageTable(t *testing.T) {
 busiest                   60 %      40 %
 spread (CV)               0.50      0.00
 `
-	got := u.table([]float64{0.1, 0.05}, []period{{"before", seconds(0, 10)}, {"after", seconds(10, 20)}})
+	got := u.formatTable([]float64{0.1, 0.05}, []period{{"before", seconds(0, 10)}, {"after", seconds(10, 20)}})
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
@@ -106,7 +106,7 @@ func TestSpreadMustFall(t *testing.T) {
 		{"unknown", nil, "have not reported"},
 		{"more uneven", []float64{0.1, 0.7}, "and 0.75 after that"},
 	} {
-		var u usages
+		var u usageSeries
 		u.add(start, nodesUsing(0.2, 0.6), utilisation)
 		if c.used != nil {
 			u.add(start.Add(10*time.Second), nodesUsing(c.used...), utilisation)

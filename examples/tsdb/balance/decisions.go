@@ -13,40 +13,40 @@ import (
 
 // decisionLog records the scheduler's decisions about regions.
 type decisionLog struct {
-	all map[uint64]*metasrvpb.Decision
+	byID map[uint64]*metasrvpb.Decision
 }
 
 // add records decisions, and returns a description of each one not seen before.
-func (c *decisionLog) add(decisions []*metasrvpb.Decision) (news []string) {
-	if c.all == nil {
-		c.all = map[uint64]*metasrvpb.Decision{}
+func (c *decisionLog) add(decisions []*metasrvpb.Decision) (descriptions []string) {
+	if c.byID == nil {
+		c.byID = map[uint64]*metasrvpb.Decision{}
 	}
 	slices.SortFunc(decisions, func(a, b *metasrvpb.Decision) int { return cmp.Compare(a.GetDecisionId(), b.GetDecisionId()) })
 	for _, d := range decisions {
 		if d.GetRegionId() == 0 {
 			continue // skip decisions to add or remove datanodes
 		}
-		if c.all[d.GetDecisionId()] == nil {
-			news = append(news, describe(d))
+		if c.byID[d.GetDecisionId()] == nil {
+			descriptions = append(descriptions, describeDecision(d))
 		}
-		c.all[d.GetDecisionId()] = d
+		c.byID[d.GetDecisionId()] = d
 	}
-	return news
+	return descriptions
 }
 
-// spans returns the execution interval of each finished decision.
-func (c *decisionLog) spans() []span {
-	var spans []span
-	for _, d := range c.all {
+// executionSpans returns the execution interval of each finished decision.
+func (c *decisionLog) executionSpans() []timeSpan {
+	var spans []timeSpan
+	for _, d := range c.byID {
 		if d.GetStartedAtMs() > 0 && d.GetEndedAtMs() > 0 {
-			spans = append(spans, span{time.UnixMilli(d.GetStartedAtMs()), time.UnixMilli(d.GetEndedAtMs())})
+			spans = append(spans, timeSpan{time.UnixMilli(d.GetStartedAtMs()), time.UnixMilli(d.GetEndedAtMs())})
 		}
 	}
 	return spans
 }
 
-// describe formats d's action and reason for printing.
-func describe(d *metasrvpb.Decision) string {
+// describeDecision formats d's action and reason for printing.
+func describeDecision(d *metasrvpb.Decision) string {
 	region := fmt.Sprintf("region %s of %s", metasrv.RegionID(d.GetRegionId()), d.GetTableName().GetTableName())
 	what := fmt.Sprintf("split %s", region)
 	switch d.GetKind() {

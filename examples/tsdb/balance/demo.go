@@ -18,9 +18,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// speeds are the speeds of the datanodes, as fractions of a core. Their sum is less than one core,
-// so that the datanodes hardly compete for the CPU.
-var speeds = []float64{0.12, 0.12, 0.12, 0.08, 0.08, 0.08, 0.05, 0.05}
+// datanodeSpeeds are the speeds of the datanodes, as fractions of a core. Their sum is less than
+// one core, so that the datanodes hardly compete for the CPU.
+var datanodeSpeeds = []float64{0.12, 0.12, 0.12, 0.08, 0.08, 0.08, 0.05, 0.05}
 
 const (
 	// loadWindow and cooldown shorten two settings of the scheduler: the planning interval (usually
@@ -38,18 +38,18 @@ type demo struct {
 	out      *local.StepPrinter
 	bin      local.Binaries
 	duration time.Duration
-	// writes is the number of writes per second.
-	writes float64
-	keep   bool
+	// writesPerSecond is the number of writes per second.
+	writesPerSecond float64
+	keepData        bool
 
-	cluster *local.Cluster
-	client  *client.Client
-	load    *load
-	changes decisionLog
-	replay  replay
-	// usages samples each datanode's utilisation, including CPU. served samples only its request
-	// load.
-	usages, served usages
+	cluster   *local.Cluster
+	client    *client.Client
+	load      *workload
+	decisions decisionLog
+	replay    replay
+	// utilisation samples each datanode's utilisation, including CPU. served samples only its
+	// request load.
+	utilisation, served usageSeries
 }
 
 // run starts a cluster, runs the demo on it, and shuts it down.
@@ -58,17 +58,17 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if d.cluster, err = local.New(dir, d.bin, local.Size{Members: 1, Datanodes: len(speeds), Frontends: 1}); err != nil {
+	if d.cluster, err = local.New(dir, d.bin, local.Size{Members: 1, Datanodes: len(datanodeSpeeds), Frontends: 1}); err != nil {
 		return err
 	}
-	d.replay = replay{metactl: runner(d.bin.Metactl), dir: dir}
+	d.replay = replay{metactl: commandRunner(d.bin.Metactl), dir: dir}
 	d.out.Print("data and logs in %s (removed at the end)", dir)
 	defer func() {
 		if d.client != nil {
 			err = errors.Join(err, d.client.Close())
 		}
 		err = errors.Join(err, d.cluster.Stop())
-		if d.keep || err != nil && ctx.Err() == nil {
+		if d.keepData || err != nil && ctx.Err() == nil {
 			d.out.Print("data and logs stay in %s", dir)
 			return
 		}
@@ -77,7 +77,7 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if err := d.start(ctx); err != nil {
 		return err
 	}
-	return d.balance(ctx)
+	return d.runPhases(ctx)
 }
 
 // start starts all processes and creates the tables.
@@ -87,7 +87,7 @@ func (d *demo) start(ctx context.Context) (err error) {
 		return err
 	}
 	for i, n := range c.Datanodes {
-		n.Speed = speeds[i]
+		n.Speed = datanodeSpeeds[i]
 		if err := c.StartDatanode(n); err != nil {
 			return err
 		}
@@ -99,7 +99,7 @@ func (d *demo) start(ctx context.Context) (err error) {
 		return err
 	}
 	if err := c.Wait(ctx, "all datanodes and the frontend are live", func() bool {
-		return local.LiveDatanodes(ctx, d.client) == len(speeds) && c.Frontends[0].Healthy(ctx)
+		return local.LiveDatanodes(ctx, d.client) == len(datanodeSpeeds) && c.Frontends[0].Healthy(ctx)
 	}); err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (d *demo) start(ctx context.Context) (err error) {
 	}}}); err != nil {
 		return err
 	}
-	if err := d.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
+	if err := d.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
 		return err
 	}
 	return d.createTables(ctx)
@@ -120,13 +120,13 @@ func (d *demo) createTables(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	for table := range tables {
+	for table := range numTables {
 		if _, err := db.ExecContext(ctx, fmt.Sprintf("CREATE TABLE t%d (host VARCHAR(64) NOT NULL, ts DATETIME(6) NOT NULL, busy DOUBLE, "+
-			"PRIMARY KEY (host, ts)) COMMENT 'replicas=2' PARTITION BY HASH (host) PARTITIONS %d", table, regions)); err != nil {
+			"PRIMARY KEY (host, ts)) COMMENT 'replicas=2' PARTITION BY HASH (host) PARTITIONS %d", table, regionsPerTable)); err != nil {
 			return fmt.Errorf("create table t%d: %w", table, err)
 		}
 	}
-	d.out.Print("%d datanodes of unequal speed have %d tables, with %d regions and 2 replicas each", len(speeds), tables, regions)
+	d.out.Print("%d datanodes of unequal speed have %d tables, with %d regions and 2 replicas each", len(datanodeSpeeds), numTables, regionsPerTable)
 	return nil
 }
 
@@ -135,8 +135,8 @@ func (d *demo) configure(ctx context.Context, change *metasrvpb.ConfigureSchedul
 	return err
 }
 
-// allowMoves turns balancing by load on or off.
-func (d *demo) allowMoves(ctx context.Context, mode metasrvpb.PolicyMode) error {
+// setBalancingMode turns balancing by load on or off.
+func (d *demo) setBalancingMode(ctx context.Context, mode metasrvpb.PolicyMode) error {
 	for _, policy := range []metasrvpb.SchedulerPolicy{
 		metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF,
 	} {
@@ -149,17 +149,17 @@ func (d *demo) allowMoves(ctx context.Context, mode metasrvpb.PolicyMode) error 
 	return nil
 }
 
-// balance writes to the tables and lets metasrv balance the load.
-func (d *demo) balance(ctx context.Context) error {
-	d.load = newLoad(d.cluster.Frontends[0].HTTP, d.writes)
+// runPhases writes to the tables and lets metasrv balance the load.
+func (d *demo) runPhases(ctx context.Context) error {
+	d.load = newWorkload(d.cluster.Frontends[0].HTTP, d.writesPerSecond)
 	var background sync.WaitGroup
 	defer background.Wait()
 	loading, stop := context.WithCancel(ctx)
 	defer stop()
 	background.Go(func() { d.load.run(loading) })
-	background.Go(func() { d.watch(loading) })
+	background.Go(func() { d.monitor(loading) })
 
-	d.out.Print("clients write %.0f times a second, about half of that to table t0, and nothing may move", d.writes)
+	d.out.Print("clients write %.0f times a second, about half of that to table t0, and nothing may move", d.writesPerSecond)
 	before, err := d.wait(ctx, d.duration/4)
 	if err != nil {
 		return err
@@ -167,7 +167,7 @@ func (d *demo) balance(ctx context.Context) error {
 	if err := d.replay.record(ctx, d.cluster.Endpoints()[0]); err != nil {
 		return err
 	}
-	if err := d.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO); err != nil {
+	if err := d.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO); err != nil {
 		return err
 	}
 	d.out.Print("the cluster is recorded as a scenario, and metasrv may balance the load")
@@ -179,8 +179,8 @@ func (d *demo) balance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.load.setHottest(tables - 1)
-	d.out.Print("table t%d becomes the hottest one", tables-1)
+	d.load.setHottest(numTables - 1)
+	d.out.Print("table t%d becomes the hottest one", numTables-1)
 	changed, err := d.wait(ctx, d.duration*3/8)
 	if err != nil {
 		return err
@@ -189,7 +189,7 @@ func (d *demo) balance(ctx context.Context) error {
 	background.Wait()
 	d.out.Print("clients have stopped\n")
 	err = d.report(before, []period{
-		{"before", tailOf(before)}, {"balanced", balanced}, {"new hot table", span{changed.begin, changed.begin.Add(loadWindow)}}, {"in the end", tailOf(changed)},
+		{"before", lastWindow(before)}, {"balanced", balanced}, {"new hot table", timeSpan{changed.begin, changed.begin.Add(loadWindow)}}, {"in the end", lastWindow(changed)},
 	})
 	return errors.Join(err, d.reportReplay(ctx, phases{before, balancing, balanced}))
 }
@@ -197,33 +197,33 @@ func (d *demo) balance(ctx context.Context) error {
 // waitWithoutMoves turns balancing off for one reportWindow, and returns that interval for
 // measurement. Replica copies would distort the result, because they can keep a slow datanode busy
 // for seconds.
-func (d *demo) waitWithoutMoves(ctx context.Context) (span, error) {
-	if err := d.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
-		return span{}, err
+func (d *demo) waitWithoutMoves(ctx context.Context) (timeSpan, error) {
+	if err := d.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
+		return timeSpan{}, err
 	}
 	if err := d.cluster.Wait(ctx, "the last move has ended", func() bool {
 		running, err := d.client.Cluster().ListProcedures(ctx, &metasrvpb.ListProceduresRequest{})
 		return err == nil && len(running.GetProcedures()) == 0
 	}); err != nil {
-		return span{}, err
+		return timeSpan{}, err
 	}
 	d.out.Print("nothing may move for %s, in which the spread is measured", reportWindow)
 	held, err := d.wait(ctx, reportWindow)
 	if err != nil {
 		return held, err
 	}
-	return held, d.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
+	return held, d.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
 }
 
-// tailOf returns the last reportWindow of s, or all of s if it is shorter.
-func tailOf(s span) span {
-	return span{s.end.Add(-min(reportWindow, s.end.Sub(s.begin))), s.end}
+// lastWindow returns the last reportWindow of s, or all of s if it is shorter.
+func lastWindow(s timeSpan) timeSpan {
+	return timeSpan{s.end.Add(-min(reportWindow, s.end.Sub(s.begin))), s.end}
 }
 
 // wait sleeps for length and returns the elapsed interval. It fails if a cluster process exits
 // meanwhile.
-func (d *demo) wait(ctx context.Context, length time.Duration) (span, error) {
-	s := span{begin: time.Now()}
+func (d *demo) wait(ctx context.Context, length time.Duration) (timeSpan, error) {
+	s := timeSpan{begin: time.Now()}
 	for end := s.begin.Add(length); time.Now().Before(end); {
 		if !loadgen.Sleep(ctx, time.Second) {
 			return s, ctx.Err()
@@ -236,18 +236,18 @@ func (d *demo) wait(ctx context.Context, length time.Duration) (span, error) {
 	return s, nil
 }
 
-// watch samples datanode utilisation every second and prints new scheduler decisions, until ctx is
-// done.
-func (d *demo) watch(ctx context.Context) {
+// monitor samples datanode utilisation every second and prints new scheduler decisions, until ctx
+// is done.
+func (d *demo) monitor(ctx context.Context) {
 	for loadgen.Sleep(ctx, time.Second) {
 		nodes, err := d.client.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
 		if err == nil {
-			d.usages.add(time.Now(), nodes.GetNodes(), utilisation)
+			d.utilisation.add(time.Now(), nodes.GetNodes(), utilisation)
 			d.served.add(time.Now(), nodes.GetNodes(), servedLoad)
 		}
 		decisions, err := d.client.Scheduler().ListDecisions(ctx, &metasrvpb.ListDecisionsRequest{})
 		if err == nil {
-			for _, text := range d.changes.add(decisions.GetDecisions()) {
+			for _, text := range d.decisions.add(decisions.GetDecisions()) {
 				d.out.Print("%s", text)
 			}
 		}
@@ -256,19 +256,19 @@ func (d *demo) watch(ctx context.Context) {
 
 // report prints the results, and returns an error if they miss the targets. periods[0] and
 // periods[1] must be the same workload before and after balancing.
-func (d *demo) report(before span, periods []period) error {
-	d.out.PrintRaw("Use of the datanodes, relative to their speed:\n\n" + d.usages.table(speeds, periods))
-	written, moves := &d.load.written, d.changes.spans()
-	quiet, moving := written.during(before), written.during(moves...)
+func (d *demo) report(before timeSpan, periods []period) error {
+	d.out.PrintRaw("Use of the datanodes, relative to their speed:\n\n" + d.utilisation.formatTable(datanodeSpeeds, periods))
+	written, moves := &d.load.written, d.decisions.executionSpans()
+	quiet, moving := written.latencyDuring(before), written.latencyDuring(moves...)
 	d.out.PrintRaw(fmt.Sprintf("\n%d changes were executed. Writes of clients:\n\nbefore         %s\nduring moves   %s\nin the end     %s\n\n",
-		len(moves), quiet, moving, written.during(periods[len(periods)-1].span)))
+		len(moves), quiet, moving, written.latencyDuring(periods[len(periods)-1].span)))
 	if failed, err := written.failures(); failed > 0 {
 		return fmt.Errorf("%d writes failed; the last error: %w", failed, err)
 	}
 	if len(moves) == 0 {
 		return errors.New("metasrv has moved nothing, although the load was uneven")
 	}
-	if err := d.usages.checkSpread(periods[0], periods[1]); err != nil {
+	if err := d.utilisation.checkSpread(periods[0], periods[1]); err != nil {
 		return err
 	}
 	if moving.count > 0 && moving.p99 > 2*quiet.p99 {

@@ -13,59 +13,59 @@ import (
 )
 
 const (
-	// tables is the number of tables. Each has regionsPerTable regions.
-	tables  = 4
-	regions = 16
-	// hosts is the number of hosts that write to each table. A host always writes to the same
-	// region.
-	hosts = 128
-	// writeRows is the number of rows per write, about 1 KB in total.
-	writeRows    = 20
+	// numTables is the number of tables. Each has regionsPerTable regions.
+	numTables       = 4
+	regionsPerTable = 16
+	// hostsPerTable is the number of hosts that write to each table. A host always writes to the
+	// same region.
+	hostsPerTable = 128
+	// rowsPerWrite is the number of rows per write, about 1 KB in total.
+	rowsPerWrite = 20
 	writeTimeout = 30 * time.Second
 )
 
-// load generates skewed writes at a constant mean rate. A few hosts write most rows, and half of
-// the rows go to one table.
-type load struct {
-	writer    local.Writer
-	perSecond float64
-	written   writeLog
+// workload generates skewed writes at a constant mean rate. A few hosts write most rows, and half
+// of the rows go to one table.
+type workload struct {
+	writer          local.Writer
+	writesPerSecond float64
+	written         writeLog
 
 	mu sync.Mutex
-	// hottest is the table that gets the most writes.
-	hottest int
+	// hottestTable is the table that gets the most writes.
+	hottestTable int
 }
 
-func newLoad(addr string, perSecond float64) *load {
+func newWorkload(addr string, perSecond float64) *workload {
 	writer := local.NewWriter(addr, 256)
 	writer.Client.Timeout = writeTimeout
-	return &load{writer: writer, perSecond: perSecond}
+	return &workload{writer: writer, writesPerSecond: perSecond}
 }
 
 // setHottest directs the largest share of the writes to table.
-func (l *load) setHottest(table int) {
+func (l *workload) setHottest(table int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.hottest = table
+	l.hottestTable = table
 }
 
 // run sends writes until ctx is done. The load is open-loop, as from real sensors: a slow write
 // doesn't delay later ones.
-func (l *load) run(ctx context.Context) {
+func (l *workload) run(ctx context.Context) {
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	random := rand.New(rand.NewPCG(1, 2))
-	writers, next := newWriters(), time.Now()
+	writers, next := newTargetPicker(), time.Now()
 	for {
-		next = next.Add(time.Duration(random.ExpFloat64() / l.perSecond * float64(time.Second)))
+		next = next.Add(time.Duration(random.ExpFloat64() / l.writesPerSecond * float64(time.Second)))
 		if !loadgen.Sleep(ctx, time.Until(next)) {
 			return
 		}
 		rank, host := writers.next()
 		l.mu.Lock()
-		table := (l.hottest + rank) % tables
+		table := (l.hottestTable + rank) % numTables
 		l.mu.Unlock()
-		due, rows := next, lines(table, host, time.Now())
+		due, rows := next, formatRows(table, host, time.Now())
 		writing.Go(func() {
 			err := l.writer.Write(context.WithoutCancel(ctx), rows)
 			l.written.add(due, time.Since(due), err)
@@ -73,10 +73,10 @@ func (l *load) run(ctx context.Context) {
 	}
 }
 
-// lines returns one write's rows for the given table and host, in InfluxDB line protocol.
-func lines(table, host int, at time.Time) string {
+// formatRows returns one write's rows for the given table and host, in InfluxDB line protocol.
+func formatRows(table, host int, at time.Time) string {
 	var rows strings.Builder
-	for i := range writeRows {
+	for i := range rowsPerWrite {
 		fmt.Fprintf(&rows, "t%d,host=h%d busy=%d %d\n", table, host, i, at.Add(time.Duration(i)*time.Microsecond).UnixNano())
 	}
 	return rows.String()

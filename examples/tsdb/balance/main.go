@@ -34,8 +34,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.StringVar(&d.bin.Metactl, "metactl", "", "path of the metactl binary")
 	flags.StringVar(&d.bin.TSDB, "tsdb", "", "path of the tsdb binary")
 	flags.DurationVar(&d.duration, "duration", 5*time.Minute, "how long clients write, besides half a minute in which the spread is measured")
-	flags.Float64Var(&d.writes, "writes", 80, "writes per second")
-	flags.BoolVar(&d.keep, "keep", false, "keep the folder with data and logs")
+	flags.Float64Var(&d.writesPerSecond, "writes", 80, "writes per second")
+	flags.BoolVar(&d.keepData, "keep", false, "keep the folder with data and logs")
 	if err := flags.Parse(args); err != nil {
 		return 2
 	}
@@ -43,7 +43,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintln(stderr, "balance:", err, "(run it by make balance)")
 		return 2
 	}
-	if d.duration < minDuration || d.writes <= 0 {
+	if d.duration < minDuration || d.writesPerSecond <= 0 {
 		fmt.Fprintf(stderr, "balance: -duration must be at least %s, and -writes above 0\n", minDuration)
 		return 2
 	}

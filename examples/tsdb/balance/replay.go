@@ -17,9 +17,9 @@ const (
 	// timeScale is the ratio of simulated to real time. It compensates for the demo's shortened
 	// load window, because the simulator uses the default.
 	timeScale = 10 * time.Minute / loadWindow
-	// tolerance is the maximum allowed difference between the real and the simulated load spread
-	// (coefficient of variation).
-	tolerance = 0.05
+	// spreadTolerance is the maximum allowed difference between the real and the simulated load
+	// spread (coefficient of variation).
+	spreadTolerance = 0.05
 )
 
 // replay records the cluster as a scenario and replays it with metactl simulate.
@@ -33,8 +33,8 @@ type replay struct {
 	step     time.Duration
 }
 
-// runner returns a function that runs program and returns its standard output.
-func runner(program string) func(context.Context, ...string) ([]byte, error) {
+// commandRunner returns a function that runs program and returns its standard output.
+func commandRunner(program string) func(context.Context, ...string) ([]byte, error) {
 	return func(ctx context.Context, args ...string) ([]byte, error) {
 		out, err := exec.CommandContext(ctx, program, args...).Output()
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
@@ -60,22 +60,22 @@ func (r *replay) record(ctx context.Context, endpoint string) error {
 	return nil
 }
 
-// spread returns the simulated load spread after policy has run for the given real time. The
-// simulator prints only the mean over all steps, so the last step's value is the difference of two
-// runs.
-func (r *replay) spread(ctx context.Context, policy string, after time.Duration) (float64, error) {
+// simulatedSpread returns the simulated load spread after policy has run for the given real time.
+// The simulator prints only the mean over all steps, so the last step's value is the difference of
+// two runs.
+func (r *replay) simulatedSpread(ctx context.Context, policy string, after time.Duration) (float64, error) {
 	steps := int(after * timeScale / r.step)
-	without, err := r.play(ctx, policy, steps)
+	without, err := r.simulate(ctx, policy, steps)
 	if err != nil {
 		return 0, err
 	}
-	with, err := r.play(ctx, policy, steps+1)
+	with, err := r.simulate(ctx, policy, steps+1)
 	return with - without, err
 }
 
-// play simulates policy for the given number of steps, and returns the load spread summed over
+// simulate simulates policy for the given number of steps, and returns the load spread summed over
 // them.
-func (r *replay) play(ctx context.Context, policy string, steps int) (float64, error) {
+func (r *replay) simulate(ctx context.Context, policy string, steps int) (float64, error) {
 	if steps == 0 {
 		return 0, nil
 	}
@@ -99,15 +99,15 @@ func (r *replay) play(ctx context.Context, policy string, steps int) (float64, e
 	return stats.Policies[0].CV * float64(steps), nil
 }
 
-// comparison pairs a measured load spread with the simulated one.
-type comparison struct {
+// spreadComparison pairs a measured load spread with the simulated one.
+type spreadComparison struct {
 	name           string
 	real, replayed float64
 }
 
 // phases holds the intervals of the demo's three phases. The scenario is recorded at the end of
 // "before". Replicas move only during "balancing".
-type phases struct{ before, balancing, balanced span }
+type phases struct{ before, balancing, balanced timeSpan }
 
 // compare replays the scenario, and pairs the measured and simulated load spread at two times:
 //
@@ -116,20 +116,20 @@ type phases struct{ before, balancing, balanced span }
 //
 // It compares request load only. The simulator doesn't model CPU usage, which is higher per write
 // on a lightly loaded datanode.
-func (r *replay) compare(ctx context.Context, served *usages, p phases) ([]comparison, error) {
-	still, err := r.spread(ctx, "none", 0)
+func (r *replay) compare(ctx context.Context, served *usageSeries, p phases) ([]spreadComparison, error) {
+	still, err := r.simulatedSpread(ctx, "none", 0)
 	if err != nil {
 		return nil, err
 	}
-	balanced, err := r.spread(ctx, "balance", p.balancing.end.Sub(p.balancing.begin))
-	return []comparison{
-		{"served load, before", spread(served.mean(tailOf(p.before))), still},
+	balanced, err := r.simulatedSpread(ctx, "balance", p.balancing.end.Sub(p.balancing.begin))
+	return []spreadComparison{
+		{"served load, before", spread(served.mean(lastWindow(p.before))), still},
 		{"served load, balanced", spread(served.mean(p.balanced)), balanced},
 	}, err
 }
 
 // comparisonTable formats the measured and simulated load spreads as a text table.
-func comparisonTable(all []comparison) string {
+func comparisonTable(all []spreadComparison) string {
 	text := fmt.Sprintf("%-22s%10s%11s\n", "", "cluster", "simulator")
 	for _, c := range all {
 		text += fmt.Sprintf("%-22s%10.3f%11.3f\n", c.name, c.real, c.replayed)
@@ -138,11 +138,11 @@ func comparisonTable(all []comparison) string {
 }
 
 // checkReplay returns an error if a simulated load spread is too far from the measured one.
-func checkReplay(all []comparison) error {
+func checkReplay(all []spreadComparison) error {
 	for _, c := range all {
-		if !(math.Abs(c.real-c.replayed) <= tolerance) {
+		if !(math.Abs(c.real-c.replayed) <= spreadTolerance) {
 			return fmt.Errorf("the spread (%s) is %.3f in the cluster and %.3f in the simulator, but they may differ by %g at most",
-				c.name, c.real, c.replayed, tolerance)
+				c.name, c.real, c.replayed, spreadTolerance)
 		}
 	}
 	return nil

@@ -50,7 +50,7 @@ func TestReplayIsCompared(t *testing.T) {
 		if err := r.record(t.Context(), ""); err != nil {
 			t.Fatal(err)
 		}
-		var u usages
+		var u usageSeries
 		for second, used := range map[int][]float64{50: c.before, 100: {0, 1}, 170: c.balanced} {
 			u.add(start.Add(time.Duration(second)*time.Second), nodesUsing(used...), utilisation)
 		}
@@ -79,8 +79,8 @@ func TestUtilisation(t *testing.T) {
 // Each half minute has nearly the same writes, and about half of them go to the first table.
 func TestWritersAreSteady(t *testing.T) {
 	const writes = 2400
-	w := newWriters()
-	var counts [2][tables][hosts]float64
+	w := newTargetPicker()
+	var counts [2][numTables][hostsPerTable]float64
 	first := 0.0
 	for i := range 2 * writes {
 		rank, host := w.next()
@@ -88,8 +88,8 @@ func TestWritersAreSteady(t *testing.T) {
 			first += 0.5 / writes
 		}
 	}
-	for rank := range tables {
-		for host := range hosts {
+	for rank := range numTables {
+		for host := range hostsPerTable {
 			if a, b := counts[0][rank][host], counts[1][rank][host]; math.Abs(a-b) > 4 {
 				t.Errorf("host %d writes %g and then %g times to the table of rank %d", host, a, b, rank)
 			}

@@ -12,14 +12,14 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// usages is a time series of datanode utilisation.
-type usages struct {
-	mu  sync.Mutex
-	all []usage
+// usageSeries is a time series of datanode utilisation.
+type usageSeries struct {
+	mu      sync.Mutex
+	samples []usageSample
 }
 
-// usage is one sample of the utilisation of each datanode. 1 means fully used.
-type usage struct {
+// usageSample is one sample of the utilisation of each datanode. 1 means fully used.
+type usageSample struct {
 	at    time.Time
 	nodes []float64
 }
@@ -34,23 +34,23 @@ func servedLoad(n *metasrvpb.Node) float64 {
 }
 
 // add records one sample for each datanode.
-func (u *usages) add(at time.Time, nodes []*metasrvpb.Node, metric func(*metasrvpb.Node) float64) {
-	now := usage{at: at}
+func (u *usageSeries) add(at time.Time, nodes []*metasrvpb.Node, metric func(*metasrvpb.Node) float64) {
+	now := usageSample{at: at}
 	for _, n := range nodes {
 		now.nodes = append(now.nodes, metric(n))
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.all = append(u.all, now)
+	u.samples = append(u.samples, now)
 }
 
 // mean returns each datanode's mean utilisation during s.
-func (u *usages) mean(s span) []float64 {
+func (u *usageSeries) mean(s timeSpan) []float64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	var sum []float64
 	count := 0.0
-	for _, usage := range u.all {
+	for _, usage := range u.samples {
 		if !s.contains(usage.at) {
 			continue
 		}
@@ -85,7 +85,7 @@ func spread(nodes []float64) float64 {
 const minImprovement = 0.2
 
 // checkSpread returns an error unless the spread has fallen by minImprovement.
-func (u *usages) checkSpread(before, after period) error {
+func (u *usageSeries) checkSpread(before, after period) error {
 	used := u.mean(after.span)
 	if len(used) == 0 {
 		return errors.New("the datanodes have not reported their load after metasrv balanced it")
@@ -101,22 +101,22 @@ func (u *usages) checkSpread(before, after period) error {
 // period is a named time span in the report.
 type period struct {
 	name string
-	span span
+	span timeSpan
 }
 
-// table formats the utilisation of each datanode, and the spread, for each period.
-func (u *usages) table(speeds []float64, periods []period) string {
+// formatTable formats the utilisation of each datanode, and the spread, for each period.
+func (u *usageSeries) formatTable(speeds []float64, periods []period) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%-12s%8s", "DATANODE", "SPEED")
 	means := make([][]float64, len(periods))
 	for i, m := range periods {
-		fmt.Fprintf(&b, "%*s", columnOf(m), m.name)
+		fmt.Fprintf(&b, "%*s", columnWidth(m), m.name)
 		means[i] = u.mean(m.span)
 	}
 	row := func(name, speed string, value func(moment int) string) {
 		fmt.Fprintf(&b, "\n%-12s%8s", name, speed)
 		for i, m := range periods {
-			fmt.Fprintf(&b, "%*s", columnOf(m), value(i))
+			fmt.Fprintf(&b, "%*s", columnWidth(m), value(i))
 		}
 	}
 	for n, speed := range speeds {
@@ -133,4 +133,4 @@ func (u *usages) table(speeds []float64, periods []period) string {
 	return b.String()
 }
 
-func columnOf(m period) int { return max(10, len(m.name)+3) }
+func columnWidth(m period) int { return max(10, len(m.name)+3) }

@@ -11,15 +11,15 @@ import (
 
 // writeLog records write latencies and failures.
 type writeLog struct {
-	mu     sync.Mutex
-	all    []write
-	failed int
-	err    error // the last error
+	mu      sync.Mutex
+	samples []writeSample
+	failed  int
+	err     error // the last error
 }
 
-type write struct {
-	at   time.Time
-	took time.Duration
+type writeSample struct {
+	startedAt time.Time
+	latency   time.Duration
 }
 
 func (w *writeLog) add(at time.Time, took time.Duration, err error) {
@@ -29,35 +29,35 @@ func (w *writeLog) add(at time.Time, took time.Duration, err error) {
 		w.failed, w.err = w.failed+1, err
 		return
 	}
-	w.all = append(w.all, write{at, took})
+	w.samples = append(w.samples, writeSample{at, took})
 }
 
-// span is the time interval from begin to end.
-type span struct{ begin, end time.Time }
+// timeSpan is the time interval from begin to end.
+type timeSpan struct{ begin, end time.Time }
 
-func (s span) contains(at time.Time) bool { return !at.Before(s.begin) && at.Before(s.end) }
+func (s timeSpan) contains(at time.Time) bool { return !at.Before(s.begin) && at.Before(s.end) }
 
-// latency summarises the durations of a set of writes.
-type latency struct {
+// latencySummary summarises the durations of a set of writes.
+type latencySummary struct {
 	count    int
 	p50, p99 time.Duration
 }
 
-// during returns the latency of the writes that began in one of the spans.
-func (w *writeLog) during(spans ...span) latency {
+// latencyDuring returns the latency of the writes that began in one of the spans.
+func (w *writeLog) latencyDuring(spans ...timeSpan) latencySummary {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var took loadgen.Histogram
-	for _, write := range w.all {
-		if slices.ContainsFunc(spans, func(s span) bool { return s.contains(write.at) }) {
-			took.Add(write.took)
+	for _, write := range w.samples {
+		if slices.ContainsFunc(spans, func(s timeSpan) bool { return s.contains(write.startedAt) }) {
+			took.Add(write.latency)
 		}
 	}
-	return latency{int(took.Count()), took.Quantile(0.5), took.Quantile(0.99)}
+	return latencySummary{int(took.Count()), took.Quantile(0.5), took.Quantile(0.99)}
 }
 
 // String implements fmt.Stringer.
-func (l latency) String() string {
+func (l latencySummary) String() string {
 	if l.count == 0 {
 		return "no writes"
 	}

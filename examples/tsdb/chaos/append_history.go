@@ -12,23 +12,23 @@ type appendHistory struct {
 
 	mu sync.Mutex
 	// rows has the state of each sent row. rows[0] is row 1.
-	rows []outcome
+	rows []rowState
 }
 
-type outcome byte
+type rowState byte
 
-// A sent row may or may not be stored. An acknowledged row must be stored.
+// A rowSent row may or may not be stored. An acknowledged row must be stored.
 const (
-	sent outcome = iota
-	acknowledged
+	rowSent rowState = iota
+	rowAcknowledged
 )
 
-// send allocates n row numbers for a write, and returns the first.
-func (s *appendHistory) send(n int) (first int) {
+// recordSent allocates n row numbers for a write, and returns the first.
+func (s *appendHistory) recordSent(n int) (first int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	first = len(s.rows) + 1
-	s.rows = append(s.rows, make([]outcome, n)...)
+	s.rows = append(s.rows, make([]rowState, n)...)
 	return first
 }
 
@@ -37,7 +37,7 @@ func (s *appendHistory) acknowledge(first, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range n {
-		s.rows[first-1+i] = acknowledged
+		s.rows[first-1+i] = rowAcknowledged
 	}
 }
 
@@ -46,32 +46,32 @@ func (s *appendHistory) counts() (all, known int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range s.rows {
-		if o == acknowledged {
+		if o == rowAcknowledged {
 			known++
 		}
 	}
 	return len(s.rows), known
 }
 
-// expectation describes what a read must return. The read covers row numbers starting at from.
+// expectedRows describes what a read must return. The read covers row numbers starting at from.
 // required lists the rows that were acknowledged before the read began.
-type expectation struct {
-	stream   *appendHistory
+type expectedRows struct {
+	history  *appendHistory
 	from     int
 	required []int
 }
 
 // expect returns the expected result of reading the newest rows. last is their count, or 0 for all
 // rows.
-func (s *appendHistory) expect(last int) expectation {
+func (s *appendHistory) expect(last int) expectedRows {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e := expectation{stream: s, from: 1}
+	e := expectedRows{history: s, from: 1}
 	if last > 0 {
 		e.from = max(1, len(s.rows)-last+1)
 	}
 	for n := e.from; n <= len(s.rows); n++ {
-		if s.rows[n-1] == acknowledged {
+		if s.rows[n-1] == rowAcknowledged {
 			e.required = append(e.required, n)
 		}
 	}
@@ -79,15 +79,15 @@ func (s *appendHistory) expect(last int) expectation {
 }
 
 // check returns an error if found contains a duplicate or unsent row, or lacks a required one.
-func (e expectation) check(found []int) error {
-	all, _ := e.stream.counts()
+func (e expectedRows) check(found []int) error {
+	all, _ := e.history.counts()
 	seen := make(map[int]bool, len(found))
 	for _, n := range found {
 		switch {
 		case seen[n]:
-			return fmt.Errorf("row %d of writer %d is there twice", n, e.stream.writer)
+			return fmt.Errorf("row %d of writer %d is there twice", n, e.history.writer)
 		case n < e.from || n > all:
-			return fmt.Errorf("row %d of writer %d was never sent", n, e.stream.writer)
+			return fmt.Errorf("row %d of writer %d was never sent", n, e.history.writer)
 		}
 		seen[n] = true
 	}
@@ -99,7 +99,7 @@ func (e expectation) check(found []int) error {
 	}
 	if len(missed) > 0 {
 		return fmt.Errorf("%d rows of writer %d were acknowledged before the read began, and are not there: %s",
-			len(missed), e.stream.writer, abbreviate(missed))
+			len(missed), e.history.writer, abbreviate(missed))
 	}
 	return nil
 }

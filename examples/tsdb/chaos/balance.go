@@ -18,16 +18,16 @@ const (
 	// memberFaultPeriod limits metasrv member faults to every third round when testing balancing. A
 	// new leader needs time to collect load history before it moves regions.
 	memberFaultPeriod = 3
-	// memberCrash is the name prefix of the datanode fault that also kills the metasrv leader.
-	memberCrash = "metasrv leader dies"
+	// leaderCrashFault is the name prefix of the datanode fault that also kills the metasrv leader.
+	leaderCrashFault = "metasrv leader dies"
 )
 
 // balanceSpeeds are the datanodes' speeds, as fractions of a core. They are unequal, so that the
 // balancer has work to do.
 var balanceSpeeds = []float64{1, 1, 0.5, 0.5, 0.25}
 
-// allowMoves sets the mode of the load balancing policies, and shortens their cooldowns.
-func (c *chaos) allowMoves(ctx context.Context, mode metasrvpb.PolicyMode) error {
+// setBalancingMode sets the mode of the load balancing policies, and shortens their cooldowns.
+func (c *chaos) setBalancingMode(ctx context.Context, mode metasrvpb.PolicyMode) error {
 	changes := []*metasrvpb.ConfigureSchedulerRequest{{Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: &metasrvpb.SchedulerLimits{
 		MoveRestMs: proto.Uint64(uint64(regionCooldown.Milliseconds())), LeaderRestMs: proto.Uint64(uint64(regionCooldown.Milliseconds())),
 	}}}}
@@ -46,13 +46,13 @@ func (c *chaos) allowMoves(ctx context.Context, mode metasrvpb.PolicyMode) error
 	return nil
 }
 
-// endMoves turns load balancing off, so that the cluster can settle. It fails if a long run had no
-// moves, because balancing went untested.
-func (c *chaos) endMoves() error {
+// stopBalancing turns load balancing off, so that the cluster can settle. It fails if a long run
+// had no moves, because balancing went untested.
+func (c *chaos) stopBalancing() error {
 	c.faults.retry("metasrv moves no more regions", func(ctx context.Context) error {
-		return c.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF)
+		return c.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF)
 	})
-	c.countMoves()
+	c.recordMoves()
 	states := map[metasrvpb.DecisionState]int{}
 	for _, state := range c.moves {
 		states[state]++
@@ -65,9 +65,9 @@ func (c *chaos) endMoves() error {
 	return nil
 }
 
-// countMoves copies the scheduler's move decisions to c.moves, so that they can be counted even
+// recordMoves copies the scheduler's move decisions to c.moves, so that they can be counted even
 // after a restore erases them.
-func (c *chaos) countMoves() {
+func (c *chaos) recordMoves() {
 	if !c.balance {
 		return
 	}
@@ -82,8 +82,8 @@ func (c *chaos) countMoves() {
 	})
 }
 
-// skipsMemberFault reports whether to skip f in the given round (0-based), so that one metasrv
+// shouldSkipMemberFault reports whether to skip f in the given round (0-based), so that one metasrv
 // leader lasts long enough to balance the load.
-func (c *chaos) skipsMemberFault(round int, l *lane, f fault) bool {
-	return c.balance && round%memberFaultPeriod != 0 && (l.exclusive != nil || matchesPrefix(f, memberCrash))
+func (c *chaos) shouldSkipMemberFault(round int, l *faultLane, f fault) bool {
+	return c.balance && round%memberFaultPeriod != 0 && (l.exclusive != nil || matchesPrefix(f, leaderCrashFault))
 }

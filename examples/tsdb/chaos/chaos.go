@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	members   = 3
-	datanodes = 5
-	frontends = 2
+	numMembers   = 3
+	numDatanodes = 5
+	numFrontends = 2
 	// writeTimeout is the write timeout of the frontends. It is longer than any fault.
 	writeTimeout = "45s"
 	// repairAfter is how long a node must be silent before metasrv rebuilds its replicas on other
@@ -45,19 +45,19 @@ var errWrongData = fmt.Errorf("%w: rows or journals are wrong", errViolation)
 // chaos is the state of one chaos run.
 type chaos struct {
 	config
-	out     *local.StepPrinter
-	cluster *local.Cluster
-	links   *links.Links
-	client  *client.Client
-	dbs     []*sql.DB
-	load    *load
-	epochs  *epochs
-	record  *journalIndex
-	// tables lists the region ids of the workload's tables.
-	tables   []uint64
-	lock     exclusionCheck
-	election exclusionCheck
-	faults   *injector
+	out           *local.StepPrinter
+	cluster       *local.Cluster
+	links         *links.Links
+	client        *client.Client
+	dbs           []*sql.DB
+	load          *workload
+	leaderHistory *leaderHistory
+	journalIndex  *journalIndex
+	// regionIDs lists the region ids of the workload's tables.
+	regionIDs []uint64
+	lock      exclusionCheck
+	election  exclusionCheck
+	faults    *injector
 	// backups has the paths of the saved backups.
 	backups []string
 	// moves maps the id of each region move decision to its last seen state.
@@ -66,14 +66,14 @@ type chaos struct {
 	// stopFaults stops fault injection. It is called at the end of the run or after the first
 	// violation.
 	stopFaults context.CancelFunc
-	// watching tracks the goroutines that wait for child processes to exit.
-	watching sync.WaitGroup
+	// exitWatchers tracks the goroutines that wait for child processes to exit.
+	exitWatchers sync.WaitGroup
 
 	mu sync.Mutex
 	// violations counts all violations. wrongData counts those found in rows or datanode journals.
 	violations, wrongData int
-	// allowed holds the processes whose exit is expected and is not a violation.
-	allowed map[*proc.Process]expectedExit
+	// expectedExits holds the processes whose exit is expected and is not a violation.
+	expectedExits map[*proc.Process]expectedExit
 }
 
 // reportViolation reports a violation and ends the run.
@@ -88,15 +88,15 @@ func (c *chaos) reportViolation(err error) {
 	c.stopFaults()
 }
 
-// check reports err as a violation, unless it is nil.
-func (c *chaos) check(err error) {
+// reportIfError reports err as a violation, unless it is nil.
+func (c *chaos) reportIfError(err error) {
 	if err != nil {
 		c.reportViolation(err)
 	}
 }
 
-// foundWrongData reports a violation found in rows or datanode journals, and stops the run.
-func (c *chaos) foundWrongData(err error) {
+// reportWrongData reports a violation found in rows or datanode journals, and stops the run.
+func (c *chaos) reportWrongData(err error) {
 	c.mu.Lock()
 	c.wrongData++
 	c.mu.Unlock()
@@ -124,18 +124,18 @@ func (c *chaos) run(ctx context.Context) (err error) {
 		return err
 	}
 	target := "chaos"
-	if c.upgrades() {
+	if c.isUpgrade() {
 		target = "upgrade"
 	}
-	c.out.Print("seed %d, for %s; SEED=%d make %s makes the same faults again; data and logs in %s", c.seed, c.length(), c.seed, target, dir)
+	c.out.Print("seed %d, for %s; SEED=%d make %s makes the same faults again; data and logs in %s", c.seed, c.describeLength(), c.seed, target, dir)
 	c.links = links.New()
-	if c.cluster, err = local.New(dir, c.bin, local.Size{Members: members, Datanodes: datanodes, Frontends: frontends}); err != nil {
+	if c.cluster, err = local.New(dir, c.bin, local.Size{Members: numMembers, Datanodes: numDatanodes, Frontends: numFrontends}); err != nil {
 		return err
 	}
-	if c.upgrades() {
+	if c.isUpgrade() {
 		c.useRelease()
 	}
-	err = c.exercise(ctx)
+	err = c.runAndVerify(ctx)
 	c.close()
 	if err = cmp.Or(err, c.violationError()); err == nil {
 		err = c.checkCoverage()
@@ -144,23 +144,23 @@ func (c *chaos) run(ctx context.Context) (err error) {
 		c.out.Print("nothing acknowledged was lost, missed or there twice (seed %d)", c.seed)
 		err = c.faults.checkAllInjected()
 	}
-	if c.keep || err != nil && !c.caught(err) {
+	if c.keepData || err != nil && !c.isExpectedFailure(err) {
 		c.out.Print("data and logs stay in %s", dir)
 		return err
 	}
 	return errors.Join(err, os.RemoveAll(dir))
 }
 
-// exercise starts the cluster, injects faults, and verifies the rows. It does not return
+// runAndVerify starts the cluster, injects faults, and verifies the rows. It does not return
 // violations: call violationError for those.
-func (c *chaos) exercise(ctx context.Context) error {
-	disturbed, end := context.WithCancel(ctx)
+func (c *chaos) runAndVerify(ctx context.Context) error {
+	faultCtx, end := context.WithCancel(ctx)
 	defer end()
 	c.stopFaults = end
 	if err := c.start(ctx); err != nil {
 		return err
 	}
-	if err := c.disturb(ctx, disturbed); err != nil || c.hasViolations() {
+	if err := c.runWithFaults(ctx, faultCtx); err != nil || c.hasViolations() {
 		return err
 	}
 	return c.verify(ctx)
@@ -169,19 +169,19 @@ func (c *chaos) exercise(ctx context.Context) error {
 // checkCoverage returns an error if the run passed vacuously, for example because no row was
 // acknowledged.
 func (c *chaos) checkCoverage() error {
-	_, acknowledged := c.load.rows()
+	_, acknowledged := c.load.rowCounts()
 	for _, n := range []struct {
 		count int
 		none  string
 	}{
-		{c.faults.total(), "no fault was made"},
+		{c.faults.totalInjected(), "no fault was made"},
 		{acknowledged, "no row was acknowledged"},
 		{int(c.load.reads.Load() - c.load.failedReads.Load()), "no read was served"},
 		{c.lock.acquisitions(), "no client had the lock"},
 		{c.election.acquisitions(), "no client won the election"},
 	} {
 		if n.count == 0 {
-			return fmt.Errorf("seed %d: %s in %s, so the run proves nothing", c.seed, n.none, c.length())
+			return fmt.Errorf("seed %d: %s in %s, so the run proves nothing", c.seed, n.none, c.describeLength())
 		}
 	}
 	return nil
@@ -198,61 +198,61 @@ func (c *chaos) close() {
 	c.links.Close()
 }
 
-// disturb runs the workload and injects faults until c.duration has passed or faultCtx is done. It
-// then waits for the cluster to recover.
-func (c *chaos) disturb(ctx, disturbed context.Context) error {
+// runWithFaults runs the workload and injects faults until c.duration has passed or faultCtx is
+// done. It then waits for the cluster to recover.
+func (c *chaos) runWithFaults(ctx, faultCtx context.Context) error {
 	clients, stop := context.WithCancel(ctx)
 	defer stop()
-	if c.hasDuration() && !c.upgrades() {
+	if c.hasDuration() && !c.isUpgrade() {
 		var cancel context.CancelFunc
-		disturbed, cancel = context.WithTimeout(disturbed, c.duration)
+		faultCtx, cancel = context.WithTimeout(faultCtx, c.duration)
 		defer cancel()
 	}
 	var working sync.WaitGroup
-	c.load = newLoad(c.dbs, c.foundWrongData)
-	c.lock.what, c.election.what = "lock", "leadership"
+	c.load = newWorkload(c.dbs, c.reportWrongData)
+	c.lock.resourceName, c.election.resourceName = "lock", "leadership"
 	c.lock.retryTimeouts, c.election.retryTimeouts = c.overloaded, c.overloaded
-	if c.broken != "" {
+	if c.disabledCheck != "" {
 		c.load.writePause /= 10 // so that more writes are in progress when a node is paused
 	}
-	for w := range writers {
+	for w := range numWriters {
 		working.Go(func() { c.load.writeEvents(clients, w) })
 		working.Go(func() { c.load.writeLatest(clients, w) })
 	}
-	for r := range readers {
-		working.Go(func() { c.load.read(clients, r) })
+	for r := range numReaders {
+		working.Go(func() { c.load.runReader(clients, r) })
 	}
-	for range waiters {
+	for range numContenders {
 		working.Go(func() { c.lock.compete(clients, c.client, claimLock, c.reportViolation) })
 		working.Go(func() { c.election.compete(clients, c.client, claimElection, c.reportViolation) })
 	}
-	working.Go(func() { c.epochs.watch(clients, c.client, c.reportViolation) })
-	working.Go(func() { c.progress(disturbed) })
-	c.faults = newFaults(c)
+	working.Go(func() { c.leaderHistory.watch(clients, c.client, c.reportViolation) })
+	working.Go(func() { c.reportProgress(faultCtx) })
+	c.faults = newInjector(c)
 	disturb := c.faults.runRounds
-	if c.upgrades() {
+	if c.isUpgrade() {
 		disturb = c.faults.upgrade
 	}
-	err := disturb(disturbed)
+	err := disturb(faultCtx)
 	c.stopFaults()
-	c.out.Print("the faults are over: %s", c.faults.tally())
+	c.out.Print("the faults are over: %s", c.faults.formatCounts())
 	c.out.Print("the lock was acquired %d times and the election won %d times, each by one client at a time", c.lock.acquisitions(), c.election.acquisitions())
 	if err == nil && c.balance && !c.hasViolations() {
-		err = c.endMoves()
+		err = c.stopBalancing()
 	}
 	if err == nil && !c.hasViolations() {
-		err = c.settle(ctx)
+		err = c.awaitFullRecovery(ctx)
 	}
 	stop()
 	working.Wait()
 	return err
 }
 
-// progress periodically prints workload statistics and verifies the datanode journals.
-func (c *chaos) progress(ctx context.Context) {
+// reportProgress periodically prints workload statistics and verifies the datanode journals.
+func (c *chaos) reportProgress(ctx context.Context) {
 	for n := 1; loadgen.Sleep(ctx, 5*time.Second); n++ {
 		if n%3 == 0 {
-			c.summary()
+			c.printSummary()
 		}
 		if _, err := c.verifyJournals(); err != nil {
 			c.reportViolation(err)
@@ -260,14 +260,14 @@ func (c *chaos) progress(ctx context.Context) {
 	}
 }
 
-func (c *chaos) summary() {
-	all, known := c.load.rows()
+func (c *chaos) printSummary() {
+	all, known := c.load.rowCounts()
 	last := ""
 	if f := c.load.lastFailure.Swap(nil); f != nil {
 		last = "; last failure: " + *f
 	}
 	c.out.Print("%d rows sent, %d acknowledged; %d writes, %d failed, the slowest took %s; %d reads, %d failed%s", all, known,
-		c.load.writes.Load(), c.load.failedWrites.Load(), time.Duration(c.load.slowest.Swap(0)).Round(time.Millisecond),
+		c.load.writes.Load(), c.load.failedWrites.Load(), time.Duration(c.load.slowestWrite.Swap(0)).Round(time.Millisecond),
 		c.load.reads.Load(), c.load.failedReads.Load(), last)
 }
 
@@ -298,11 +298,11 @@ func (c *chaos) start(ctx context.Context) (err error) {
 			return err
 		}
 		d.Zone = fmt.Sprintf("zone-%d", d.ID%3)
-		d.Journal, d.Environment = c.journalFile(d.ID), []string{"TSDB_BROKEN=" + c.broken}
+		d.Journal, d.Environment = c.journalFile(d.ID), []string{"TSDB_BROKEN=" + c.disabledCheck}
 	}
 	first := c.cluster.Datanodes
-	if c.upgrades() {
-		first = first[:datanodes-1]
+	if c.isUpgrade() {
+		first = first[:numDatanodes-1]
 	}
 	for _, d := range first {
 		if err := c.startDatanode(d); err != nil {
@@ -326,34 +326,34 @@ func (c *chaos) start(ctx context.Context) (err error) {
 	}); err != nil {
 		return err
 	}
-	c.out.Print("%d members, %d datanodes and %d frontends run", members, len(first), frontends)
-	return c.prepare(ctx)
+	c.out.Print("%d members, %d datanodes and %d frontends run", numMembers, len(first), numFrontends)
+	return c.setUpCluster(ctx)
 }
 
-// prepare creates the tables, configures the scheduler, and saves the first backup.
-func (c *chaos) prepare(ctx context.Context) error {
-	c.epochs, c.record, c.moves = newEpochs(), newJournalIndex(), map[uint64]metasrvpb.DecisionState{}
-	for _, statement := range []string{createEvents, createLatest} {
+// setUpCluster creates the tables, configures the scheduler, and saves the first backup.
+func (c *chaos) setUpCluster(ctx context.Context) error {
+	c.leaderHistory, c.journalIndex, c.moves = newLeaderHistory(), newJournalIndex(), map[uint64]metasrvpb.DecisionState{}
+	for _, statement := range []string{createEventsSQL, createLatestSQL} {
 		if _, err := c.dbs[0].ExecContext(ctx, statement); err != nil {
 			return fmt.Errorf("%s: %w", statement, err)
 		}
 	}
-	regions, err := c.regions(ctx)
+	regions, err := c.listRegions(ctx)
 	for _, r := range regions {
-		c.tables = append(c.tables, r.GetRegionId())
+		c.regionIDs = append(c.regionIDs, r.GetRegionId())
 	}
 	if err != nil {
 		return err
 	}
-	if len(regions) != allRegions {
-		return fmt.Errorf("metasrv lists %d regions, want %d", len(regions), allRegions)
+	if len(regions) != totalRegions {
+		return fmt.Errorf("metasrv lists %d regions, want %d", len(regions), totalRegions)
 	}
 	if c.balance {
-		if err := c.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO); err != nil {
+		if err := c.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO); err != nil {
 			return err
 		}
 	}
-	_, err = c.saveBackup(ctx, cmp.Or(c.old.Metactl, c.bin.Metactl))
+	_, err = c.saveBackup(ctx, cmp.Or(c.oldRelease.Metactl, c.bin.Metactl))
 	return err
 }
 
@@ -376,7 +376,7 @@ func (c *chaos) connect() (err error) {
 		if err != nil {
 			return err
 		}
-		db.SetMaxIdleConns(2*writers + readers)
+		db.SetMaxIdleConns(2*numWriters + numReaders)
 		c.dbs = append(c.dbs, db)
 	}
 	return nil
@@ -407,8 +407,9 @@ func (c *chaos) startDatanode(d *local.Datanode) error {
 	return nil
 }
 
-// dial connects directly to d, bypassing the fault-injection proxy at its advertised address.
-func dial(d *local.Datanode) (*grpc.ClientConn, error) {
+// dialDatanode connects directly to d, bypassing the fault-injection proxy at its advertised
+// address.
+func dialDatanode(d *local.Datanode) (*grpc.ClientConn, error) {
 	return grpc.NewClient(d.Addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 }
 

@@ -19,23 +19,23 @@ func newIdleRun(t *testing.T, c config) (*chaos, context.Context) {
 	t.Helper()
 	ctx, end := context.WithCancel(t.Context())
 	t.Cleanup(end)
-	run := &chaos{config: c, out: local.NewStepPrinter(io.Discard), stopFaults: end, cluster: &local.Cluster{}, record: newJournalIndex()}
-	run.load, run.faults = newLoad(nil, run.foundWrongData), newFaults(run)
+	run := &chaos{config: c, out: local.NewStepPrinter(io.Discard), stopFaults: end, cluster: &local.Cluster{}, journalIndex: newJournalIndex()}
+	run.load, run.faults = newWorkload(nil, run.reportWrongData), newInjector(run)
 	return run, ctx
 }
 
 // TestCaught checks that only wrong rows or journals count as detecting a broken datanode.
 func TestCaught(t *testing.T) {
-	c, _ := newIdleRun(t, config{broken: "lease"})
-	if c.caught(c.violationError()) {
+	c, _ := newIdleRun(t, config{disabledCheck: "lease"})
+	if c.isExpectedFailure(c.violationError()) {
 		t.Error("a run without violations has caught the datanodes")
 	}
-	c.foundWrongData(errors.New("a row is lost"))
-	if !c.caught(c.violationError()) {
+	c.reportWrongData(errors.New("a row is lost"))
+	if !c.isExpectedFailure(c.violationError()) {
 		t.Error("a lost row has not caught the datanodes")
 	}
 	c.reportViolation(errors.New("a process has crashed"))
-	if err := c.violationError(); c.caught(err) || !errors.Is(err, errViolation) {
+	if err := c.violationError(); c.isExpectedFailure(err) || !errors.Is(err, errViolation) {
 		t.Errorf("after a crash, the result is %v", err)
 	}
 }
@@ -45,14 +45,14 @@ func TestCaught(t *testing.T) {
 func TestFaultsAreCounted(t *testing.T) {
 	for name, test := range map[string]struct {
 		possible func(try int) bool
-		made     int
+		count    int
 		want     string
 	}{
 		"every other fault is possible": {func(try int) bool { return try%2 == 0 }, 30, ""},
 		"no fault is possible":          {func(int) bool { return false }, 0, "no fault was possible"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c, ctx := newIdleRun(t, config{maxFaults: 30, only: "pause datanode"})
+			c, ctx := newIdleRun(t, config{maxFaults: 30, faultFilter: "pause datanode"})
 			f, tries := c.faults, 0
 			f.lanes = f.lanes[:1]
 			f.lanes[0].faults[0].inject = func(ctx context.Context, _ *injector, _ *rand.Rand) string {
@@ -63,8 +63,8 @@ func TestFaultsAreCounted(t *testing.T) {
 				return "made"
 			}
 			check(t, name, f.runRounds(ctx), test.want)
-			if f.total() != test.made {
-				t.Errorf("%s: %d faults were made, want %d", name, f.total(), test.made)
+			if f.totalInjected() != test.count {
+				t.Errorf("%s: %d faults were made, want %d", name, f.totalInjected(), test.count)
 			}
 		})
 	}
@@ -80,7 +80,7 @@ func TestCheckCoverage(t *testing.T) {
 		add  func()
 	}{
 		{"no fault was made", func() { c.faults.countFault("kill datanode") }},
-		{"no row was acknowledged", func() { c.load.streams[0].acknowledge(c.load.streams[0].send(1), 1) }},
+		{"no row was acknowledged", func() { c.load.appendHistories[0].acknowledge(c.load.appendHistories[0].recordSent(1), 1) }},
 		{"no read was served", func() { c.load.reads.Add(1) }},
 		{"no client had the lock", func() { c.lock.count++ }},
 		{"no client won the election", func() { c.election.count++ }},

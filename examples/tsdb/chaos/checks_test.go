@@ -19,11 +19,11 @@ func check(t *testing.T, what string, err error, want string) {
 
 func TestAppendHistory(t *testing.T) {
 	s := &appendHistory{writer: 7}
-	s.acknowledge(s.send(2), 2)
-	s.send(1)
-	s.acknowledge(s.send(1), 1)
+	s.acknowledge(s.recordSent(2), 2)
+	s.recordSent(1)
+	s.acknowledge(s.recordSent(1), 1)
 	before := s.expect(0)
-	s.acknowledge(s.send(1), 1) // during the read
+	s.acknowledge(s.recordSent(1), 1) // during the read
 	for _, c := range []struct {
 		name  string
 		found []int
@@ -45,7 +45,7 @@ func TestAppendHistory(t *testing.T) {
 func TestOverwriteHistory(t *testing.T) {
 	l := newOverwriteHistory(7)
 	write := func(ok bool) int {
-		key, value := l.send()
+		key, value := l.nextWrite()
 		l.recordOutcome(key, value, ok)
 		return key
 	}
@@ -54,7 +54,7 @@ func TestOverwriteHistory(t *testing.T) {
 		write(true)
 	}
 	write(true) // value 2 of the key
-	minValues := l.expect()
+	minValues := l.minValues()
 	found := map[int]int{0: 1, 1: 1, 2: 1, 3: 1, 4: 1}
 	found[key] = 2
 	check(t, "all there", l.check(minValues, found), "")
@@ -76,8 +76,8 @@ func TestOverwriteHistory(t *testing.T) {
 func TestCheckJournals(t *testing.T) {
 	start := time.Unix(1000, 0)
 	after := func(seconds int) time.Time { return start.Add(time.Duration(seconds) * time.Second) }
-	history := func() *epochs {
-		e := newEpochs()
+	history := func() *leaderHistory {
+		e := newLeaderHistory()
 		for i, r := range []*metasrvpb.RegionRoute{
 			{Region: &metasrvpb.Region{Id: 1}, LeaderEpoch: 1, LeaderReplicaId: 11},
 			{Region: &metasrvpb.Region{Id: 1}, LeaderEpoch: 2, LeaderReplicaId: 12},
@@ -89,10 +89,10 @@ func TestCheckJournals(t *testing.T) {
 		return e
 	}
 	line := func(kind string, replica, epoch uint64, seconds int) journalLine {
-		return journalLine{kind: kind, region: 1, replica: replica, epoch: epoch, at: after(seconds), position: uint64(seconds), write: fmt.Sprint(seconds)}
+		return journalLine{kind: kind, region: 1, replica: replica, epoch: epoch, at: after(seconds), position: uint64(seconds), writeID: fmt.Sprint(seconds)}
 	}
 	at := func(l journalLine, place uint64, write string) journalLine {
-		l.position, l.write = place, write
+		l.position, l.writeID = place, write
 		return l
 	}
 	for _, c := range []struct {
@@ -122,11 +122,11 @@ func TestCheckJournals(t *testing.T) {
 }
 
 func TestExclusionCheck(t *testing.T) {
-	lock := &exclusionCheck{what: "lock"}
-	check(t, "the first", lock.begin(1, 5), "")
-	check(t, "a second one meanwhile", lock.begin(2, 6), "holders 1 and 2 have the lock at the same time")
-	lock.end()
-	check(t, "a token that was there before", lock.begin(3, 6), "holder 3 has the lock under the fencing token 6, after 6")
-	lock.end()
-	check(t, "the next", lock.begin(4, 7), "")
+	lock := &exclusionCheck{resourceName: "lock"}
+	check(t, "the first", lock.recordAcquire(1, 5), "")
+	check(t, "a second one meanwhile", lock.recordAcquire(2, 6), "holders 1 and 2 have the lock at the same time")
+	lock.recordRelease()
+	check(t, "a token that was there before", lock.recordAcquire(3, 6), "holder 3 has the lock under the fencing token 6, after 6")
+	lock.recordRelease()
+	check(t, "the next", lock.recordAcquire(4, 7), "")
 }

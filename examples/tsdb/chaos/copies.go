@@ -17,7 +17,7 @@ import (
 const (
 	// maxLostNodes is the maximum number of datanodes with a lasting fault. It is at most half,
 	// because metasrv suspends failover when more datanodes are down.
-	maxLostNodes = datanodes / 2
+	maxLostNodes = numDatanodes / 2
 	// settleDelay is the wait between killing a datanode and checking its regions. It lets metasrv
 	// finish the datanode's last requests.
 	settleDelay = 700 * time.Millisecond
@@ -29,16 +29,16 @@ const (
 // lastingFault is a datanode fault that outlasts its round of faults, and is undone only after the
 // cluster has recovered.
 type lastingFault struct {
-	node *local.Datanode
-	what string
-	undo func()
+	node        *local.Datanode
+	description string
+	undo        func()
 }
 
 // regionSnapshot is the result of one ListRegions call, keyed by region id.
 type regionSnapshot map[uint64]*metasrvpb.RegionInfo
 
 func (f *injector) snapshotRegions(ctx context.Context) regionSnapshot {
-	regions, err := f.regions(ctx)
+	regions, err := f.listRegions(ctx)
 	if err != nil {
 		return nil
 	}
@@ -49,42 +49,42 @@ func (f *injector) snapshotRegions(ctx context.Context) regionSnapshot {
 	return all
 }
 
-// loseDisk calls fn, which takes away d's disk, once that is safe. If a region would lose its last
-// complete replica, it skips fn and returns the reason.
+// loseDiskIfSafe calls fn, which takes away d's disk, once that is safe. If a region would lose its
+// last complete replica, it skips fn and returns the reason.
 //
 // d must be dead, so that it acknowledges no more writes. before is a snapshot from while d was
 // alive. d is nil if fn affects no datanode's real disk.
-func (f *injector) loseDisk(ctx context.Context, d *local.Datanode, before regionSnapshot, fn func()) (why string) {
+func (f *injector) loseDiskIfSafe(ctx context.Context, d *local.Datanode, before regionSnapshot, fn func()) (reason string) {
 	switch {
 	case before == nil:
 		return "metasrv did not respond before"
 	case !loadgen.Sleep(ctx, settleDelay):
 		return "the round is over"
 	}
-	return f.whenRedundant(ctx, d, before, redundancyTimeout, fn)
+	return f.runWhenRedundant(ctx, d, before, redundancyTimeout, fn)
 }
 
-// whenRedundant calls fn as soon as every region has a complete replica on a datanode other than d.
-// On timeout it skips fn and returns the reason.
-func (f *injector) whenRedundant(ctx context.Context, d *local.Datanode, before regionSnapshot, timeout time.Duration, fn func()) (why string) {
+// runWhenRedundant calls fn as soon as every region has a complete replica on a datanode other than
+// d. On timeout it skips fn and returns the reason.
+func (f *injector) runWhenRedundant(ctx context.Context, d *local.Datanode, before regionSnapshot, timeout time.Duration, fn func()) (reason string) {
 	for deadline := time.Now().Add(timeout); ; {
-		if why = f.ifRedundant(ctx, d, before, fn); why == "" {
+		if reason = f.runIfRedundant(ctx, d, before, fn); reason == "" {
 			return ""
 		}
 		if time.Now().After(deadline) || !loadgen.Sleep(ctx, 200*time.Millisecond) {
-			return why
+			return reason
 		}
 	}
 }
 
-func (f *injector) ifRedundant(ctx context.Context, d *local.Datanode, before regionSnapshot, fn func()) (why string) {
+func (f *injector) runIfRedundant(ctx context.Context, d *local.Datanode, before regionSnapshot, fn func()) (reason string) {
 	f.lastingMu.Lock()
 	defer f.lastingMu.Unlock()
 	now := f.snapshotRegions(ctx)
 	if now == nil {
 		return "metasrv does not respond"
 	}
-	if _, err := f.journals(); err != nil {
+	if _, err := f.readJournals(); err != nil {
 		return err.Error()
 	}
 	away := map[uint64]bool{}
@@ -95,7 +95,7 @@ func (f *injector) ifRedundant(ctx context.Context, d *local.Datanode, before re
 		away[l.node.ID] = true
 	}
 	for id, r := range now {
-		if !f.survives(before[id], r, away) {
+		if !f.hasCompleteReplica(before[id], r, away) {
 			return fmt.Sprintf("region %d has no other complete copy", id)
 		}
 	}
@@ -103,16 +103,16 @@ func (f *injector) ifRedundant(ctx context.Context, d *local.Datanode, before re
 	return ""
 }
 
-// survives reports whether a region still has a complete replica without the datanodes in away. A
-// replica is complete if it is in sync, its journal shows every acknowledged write, and its file is
-// on disk. Datanodes with temporary faults count, because they return with their disks.
+// hasCompleteReplica reports whether a region still has a complete replica without the datanodes in
+// away. A replica is complete if it is in sync, its journal shows every acknowledged write, and its
+// file is on disk. Datanodes with temporary faults count, because they return with their disks.
 //
 // If the leader epoch is unchanged, only the current in-sync set counts, because the leader may
 // have dropped a lagging replica. After an election, the set in before counts too, because an
 // election should drop only replicas that metasrv doesn't need. The final checks verify this.
 //
 // A replica that has been moved away doesn't count, because its datanode is about to delete it.
-func (f *injector) survives(before, now *metasrvpb.RegionInfo, away map[uint64]bool) bool {
+func (f *injector) hasCompleteReplica(before, now *metasrvpb.RegionInfo, away map[uint64]bool) bool {
 	present := map[uint64]bool{}
 	for _, p := range now.GetReplicas() {
 		present[p.GetReplicaId()] = true
@@ -123,7 +123,7 @@ func (f *injector) survives(before, now *metasrvpb.RegionInfo, away map[uint64]b
 	}
 	for _, r := range from {
 		for _, p := range r.GetReplicas() {
-			if node := p.GetPeer().GetId(); p.GetInSync() && present[p.GetReplicaId()] && !away[node] && f.record.isComplete(r.GetRegionId(), p.GetReplicaId()) &&
+			if node := p.GetPeer().GetId(); p.GetInSync() && present[p.GetReplicaId()] && !away[node] && f.journalIndex.isComplete(r.GetRegionId(), p.GetReplicaId()) &&
 				f.isOnDisk(node, r.GetRegionId(), p.GetReplicaId()) {
 				return true
 			}
@@ -136,45 +136,46 @@ func (f *injector) survives(before, now *metasrvpb.RegionInfo, away map[uint64]b
 func (f *injector) isOnDisk(node, region, replica uint64) bool {
 	id := metasrv.RegionID(region)
 	name := fmt.Sprintf("region-%d-%d-%d.db", id.Table(), id.Number(), replica)
-	_, err := os.Stat(filepath.Join(f.folder(f.cluster.Datanodes[node-1]), name))
+	_, err := os.Stat(filepath.Join(f.realDataDir(f.cluster.Datanodes[node-1]), name))
 	return err == nil
 }
 
-// folder returns d's real data directory. It differs from d.Dir during a "volume not mounted"
+// realDataDir returns d's real data directory. It differs from d.Dir during a "volume not mounted"
 // fault.
-func (f *injector) folder(d *local.Datanode) string {
+func (f *injector) realDataDir(d *local.Datanode) string {
 	return filepath.Join(f.cluster.Dir, fmt.Sprintf("datanode-%d", d.ID))
 }
 
-// keepFaulty keeps fault l on d until the end of the recovery phase, provided that every region has
-// a complete replica elsewhere. If it returns false, the caller must undo the fault and call
+// tryKeepFault keeps fault l on d until the end of the recovery phase, provided that every region
+// has a complete replica elsewhere. If it returns false, the caller must undo the fault and call
 // releaseNode.
-func (f *injector) keepFaulty(ctx context.Context, d *local.Datanode, before regionSnapshot, l lastingFault, maxAway int) bool {
+func (f *injector) tryKeepFault(ctx context.Context, d *local.Datanode, before regionSnapshot, l lastingFault, maxAway int) bool {
 	l.node = d
-	if f.awayCount() >= maxAway {
+	if f.lastingFaultCount() >= maxAway {
 		return false
 	}
-	why := f.loseDisk(ctx, d, before, func() { f.lasting = append(f.lasting, l) })
-	if why != "" && ctx.Err() == nil {
-		f.out.Print("  %s does not stay %s: %s", datanodeName(d), l.what, why)
+	reason := f.loseDiskIfSafe(ctx, d, before, func() { f.lasting = append(f.lasting, l) })
+	if reason != "" && ctx.Err() == nil {
+		f.out.Print("  %s does not stay %s: %s", datanodeName(d), l.description, reason)
 	}
-	return why == ""
+	return reason == ""
 }
 
-func (f *injector) awayCount() int {
+func (f *injector) lastingFaultCount() int {
 	f.lastingMu.Lock()
 	defer f.lastingMu.Unlock()
 	return len(f.lasting)
 }
 
-// undoLasting undoes the faults that were kept beyond their round, and releases their datanodes.
-func (f *injector) undoLasting() {
+// undoLastingFaults undoes the faults that were kept beyond their round, and releases their
+// datanodes.
+func (f *injector) undoLastingFaults() {
 	f.lastingMu.Lock()
 	defer f.lastingMu.Unlock()
 	for _, l := range f.lasting {
 		l.undo()
 		f.releaseNode(l.node)
-		f.out.Print("  %s is no longer %s", datanodeName(l.node), l.what)
+		f.out.Print("  %s is no longer %s", datanodeName(l.node), l.description)
 	}
 	f.lasting = nil
 }

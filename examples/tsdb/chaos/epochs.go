@@ -12,30 +12,31 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// epochs records the elected leader of every region in every epoch, as seen by a route watch.
-type epochs struct {
+// leaderHistory records the elected leader of every region in every epoch, as seen by a route
+// watch.
+type leaderHistory struct {
 	mu      sync.Mutex
-	leaders map[epoch]elected
-	// numbers maps a region id to its epochs that have a known leader, in ascending order.
-	numbers map[uint64][]uint64
-	latest  map[uint64]uint64
+	leaders map[regionEpoch]electedLeader
+	// epochsByRegion maps a region id to its epochs that have a known leader, in ascending order.
+	epochsByRegion map[uint64][]uint64
+	latestEpoch    map[uint64]uint64
 }
 
-// epoch identifies one leader_epoch of one region.
-type epoch struct{ region, number uint64 }
+// regionEpoch identifies one leader_epoch of one region.
+type regionEpoch struct{ region, number uint64 }
 
-// elected records the replica that won an epoch, and when the route watch reported it.
-type elected struct {
-	replica uint64
-	known   time.Time
+// electedLeader records the replica that won an epoch, and when the route watch reported it.
+type electedLeader struct {
+	replica    uint64
+	observedAt time.Time
 }
 
-func newEpochs() *epochs {
-	return &epochs{leaders: map[epoch]elected{}, numbers: map[uint64][]uint64{}, latest: map[uint64]uint64{}}
+func newLeaderHistory() *leaderHistory {
+	return &leaderHistory{leaders: map[regionEpoch]electedLeader{}, epochsByRegion: map[uint64][]uint64{}, latestEpoch: map[uint64]uint64{}}
 }
 
 // watch records region leaders from a route watch until ctx is done.
-func (e *epochs) watch(ctx context.Context, cl *client.Client, violated func(error)) {
+func (e *leaderHistory) watch(ctx context.Context, cl *client.Client, onViolation func(error)) {
 	next, seen := uint64(0), uint64(0)
 	for ctx.Err() == nil {
 		stream, err := cl.Router().Watch(ctx, &metasrvpb.WatchRoutesRequest{
@@ -49,7 +50,7 @@ func (e *epochs) watch(ctx context.Context, cl *client.Client, violated func(err
 			for _, event := range resp.GetEvents() {
 				for _, r := range event.GetUpdated().GetRegionRoutes() {
 					if err := e.record(r, time.Now()); err != nil {
-						violated(err)
+						onViolation(err)
 					}
 				}
 			}
@@ -66,46 +67,48 @@ func (e *epochs) watch(ctx context.Context, cl *client.Client, violated func(err
 
 // record stores the leader and epoch of r. It fails if the epoch went backwards or already has
 // another leader.
-func (e *epochs) record(r *metasrvpb.RegionRoute, now time.Time) error {
+func (e *leaderHistory) record(r *metasrvpb.RegionRoute, now time.Time) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	region, number, replica := r.GetRegion().GetId(), r.GetLeaderEpoch(), r.GetLeaderReplicaId()
-	if last := e.latest[region]; number < last {
+	if last := e.latestEpoch[region]; number < last {
 		return fmt.Errorf("the leader_epoch of region %d went back from %d to %d", region, last, number)
 	}
-	e.latest[region] = number
+	e.latestEpoch[region] = number
 	if replica == 0 {
 		return nil // the region has no leader while a restore reconciles its replicas
 	}
-	at := epoch{region, number}
+	at := regionEpoch{region, number}
 	if known, ok := e.leaders[at]; ok && known.replica != replica {
 		return fmt.Errorf("region %d has two leaders in epoch %d: replicas %d and %d", region, number, known.replica, replica)
 	}
 	if _, ok := e.leaders[at]; !ok {
-		e.leaders[at] = elected{replica: replica, known: now}
-		e.numbers[region] = append(e.numbers[region], number)
+		e.leaders[at] = electedLeader{replica: replica, observedAt: now}
+		e.epochsByRegion[region] = append(e.epochsByRegion[region], number)
 	}
 	return nil
 }
 
-// knows reports whether the watch has seen a leader for region in the given epoch or a later one.
-func (e *epochs) knows(region, number uint64) bool {
+// hasSeenEpoch reports whether the watch has seen a leader for region in the given epoch or a later
+// one.
+func (e *leaderHistory) hasSeenEpoch(region, number uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.lastElection(region) >= number
+	return e.lastElectedEpoch(region) >= number
 }
 
-// lastElection returns region's latest epoch with a known leader, or 0. The caller holds e.mu.
-func (e *epochs) lastElection(region uint64) uint64 {
-	if numbers := e.numbers[region]; len(numbers) > 0 {
+// lastElectedEpoch returns region's latest epoch with a known leader, or 0. The caller holds e.mu.
+func (e *leaderHistory) lastElectedEpoch(region uint64) uint64 {
+	if numbers := e.epochsByRegion[region]; len(numbers) > 0 {
 		return numbers[len(numbers)-1]
 	}
 	return 0
 }
 
-// elections returns the total number of region leader elections, not counting the initial leaders.
-func (e *epochs) elections() int {
+// electionCount returns the total number of region leader elections, not counting the initial
+// leaders.
+func (e *leaderHistory) electionCount() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return len(e.leaders) - len(e.latest)
+	return len(e.leaders) - len(e.latestEpoch)
 }

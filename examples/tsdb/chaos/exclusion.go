@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// waiters is the number of clients that compete for the lock. As many again compete in the
-	// election.
-	waiters = 3
+	// numContenders is the number of clients that compete for the lock. As many again compete in
+	// the election.
+	numContenders = 3
 	// holdTime is how long a client keeps the lock or the leadership.
 	holdTime = 200 * time.Millisecond
 	// holderTTL is the TTL of the lock sessions. It exceeds any injected metasrv outage, so that
@@ -28,7 +28,7 @@ const (
 
 // exclusionCheck checks mutual exclusion for a lock or an election.
 type exclusionCheck struct {
-	what string
+	resourceName string
 	// retryTimeouts makes clients retry after errors such as timeouts, without reporting a
 	// violation.
 	retryTimeouts bool
@@ -49,9 +49,9 @@ type claim interface{ FencingToken() uint64 }
 // errExclusion means that mutual exclusion was violated.
 var errExclusion = errors.New("mutual exclusion is violated")
 
-// begin records that holder has acquired the lock or won the election. It fails if the previous
-// holder hasn't released it, or if the fencing token has not increased.
-func (t *exclusionCheck) begin(holder, token uint64) error {
+// recordAcquire records that holder has acquired the lock or won the election. It fails if the
+// previous holder hasn't released it, or if the fencing token has not increased.
+func (t *exclusionCheck) recordAcquire(holder, token uint64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	before, last := t.holder, t.token
@@ -59,16 +59,16 @@ func (t *exclusionCheck) begin(holder, token uint64) error {
 	t.count++
 	switch {
 	case before != 0:
-		return fmt.Errorf("%w: holders %d and %d have the %s at the same time", errExclusion, before, holder, t.what)
+		return fmt.Errorf("%w: holders %d and %d have the %s at the same time", errExclusion, before, holder, t.resourceName)
 	case token <= last:
-		return fmt.Errorf("%w: holder %d has the %s under the fencing token %d, after %d", errExclusion, holder, t.what, token, last)
+		return fmt.Errorf("%w: holder %d has the %s under the fencing token %d, after %d", errExclusion, holder, t.resourceName, token, last)
 	}
 	return nil
 }
 
-// end records a release. Call it before the actual release, so that the next holder can't be
-// recorded first.
-func (t *exclusionCheck) end() {
+// recordRelease records a release. Call it before the actual release, so that the next holder can't
+// be recorded first.
+func (t *exclusionCheck) recordRelease() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.holder = 0
@@ -90,13 +90,13 @@ func (t *exclusionCheck) allowErrors() (done func()) {
 // compete acquires and releases the lock or leadership in a loop until ctx is done. The client
 // library must mask metasrv faults, so any error is a violation, except with retryTimeouts or
 // during a restore.
-func (t *exclusionCheck) compete(ctx context.Context, cl *client.Client, claim func(context.Context, *client.Holder) (claim, error), violated func(error)) {
+func (t *exclusionCheck) compete(ctx context.Context, cl *client.Client, claim func(context.Context, *client.Holder) (claim, error), onViolation func(error)) {
 	for ctx.Err() == nil {
 		before := t.restores.Load()
 		err := t.acquireOnce(ctx, cl, claim)
 		excused := t.retryTimeouts || before%2 == 1 || t.restores.Load() != before
 		if err != nil && ctx.Err() == nil && (!excused || errors.Is(err, errExclusion)) {
-			violated(fmt.Errorf("a client that wants the %s: %w", t.what, err))
+			onViolation(fmt.Errorf("a client that wants the %s: %w", t.resourceName, err))
 		}
 	}
 }
@@ -119,8 +119,8 @@ func (t *exclusionCheck) acquireOnce(ctx context.Context, cl *client.Client, cla
 	if err != nil {
 		return err
 	}
-	defer t.end()
-	if err := t.begin(h.ID(), has.FencingToken()); err != nil {
+	defer t.recordRelease()
+	if err := t.recordAcquire(h.ID(), has.FencingToken()); err != nil {
 		return err
 	}
 	loadgen.Sleep(ctx, holdTime)

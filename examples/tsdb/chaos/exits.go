@@ -16,16 +16,16 @@ type expectedExit struct {
 var (
 	// exitOnFullDisk matches a datanode that exits at startup because its disk is full.
 	exitOnFullDisk = expectedExit{1, regexp.MustCompile(`(?m)^tsdb: data folder.*: file too large$`)}
-	// exitOfRemoved matches a member that exits because it was removed from the cluster.
-	exitOfRemoved = expectedExit{3, regexp.MustCompile(`(?m)^metasrv: .*was removed from the cluster`)}
+	// exitAfterRemoval matches a member that exits because it was removed from the cluster.
+	exitAfterRemoval = expectedExit{3, regexp.MustCompile(`(?m)^metasrv: .*was removed from the cluster`)}
 )
 
 // watchProcess registers p with the proxies under name, and reports a violation if p exits
 // unexpectedly. See allowExit.
 func (c *chaos) watchProcess(name string, p *proc.Process) {
 	c.links.RegisterProcess(name, p.PID())
-	c.watching.Go(func() {
-		if exit := p.Wait(); exit != nil && !c.isAllowed(p, exit) {
+	c.exitWatchers.Go(func() {
+		if exit := p.Wait(); exit != nil && !c.isExpectedExit(p, exit) {
 			c.reportViolation(exit)
 		}
 	})
@@ -36,21 +36,21 @@ func (c *chaos) watchProcess(name string, p *proc.Process) {
 func (c *chaos) allowExit(p *proc.Process, reason expectedExit) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.allowed == nil {
-		c.allowed = map[*proc.Process]expectedExit{}
+	if c.expectedExits == nil {
+		c.expectedExits = map[*proc.Process]expectedExit{}
 	}
-	c.allowed[p] = reason
+	c.expectedExits[p] = reason
 }
 
-func (c *chaos) isAllowed(p *proc.Process, exit *proc.Exit) bool {
+func (c *chaos) isExpectedExit(p *proc.Process, exit *proc.Exit) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	reason, ok := c.allowed[p]
+	reason, ok := c.expectedExits[p]
 	return ok && exit.State.ExitCode() == reason.code && reason.output.MatchString(exit.Output)
 }
 
 // killAll kills all processes, and waits until any unexpected exits have been reported.
 func (c *chaos) killAll() {
 	c.cluster.Kill()
-	c.watching.Wait()
+	c.exitWatchers.Wait()
 }

@@ -22,7 +22,7 @@ var datanodeAddressFaults = []fault{
 		d.Process.Kill()
 		d.DialAddr = f.moveAddress(d.DialAddr, datanodeName(d), d.Addr)
 		loadgen.Sleep(ctx, away)
-		f.restart(d)
+		f.restartDatanode(d)
 		return fmt.Sprintf("%s was away for %s", datanodeName(d), away)
 	})},
 	{"swap addresses of datanodes", 2, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
@@ -38,7 +38,7 @@ var datanodeAddressFaults = []fault{
 		loadgen.Sleep(ctx, away)
 		for _, n := range []*local.Datanode{d, other} {
 			f.links.Redirect(n.DialAddr, datanodeName(n), n.Addr)
-			f.restart(n)
+			f.restartDatanode(n)
 		}
 		return fmt.Sprintf("%s and %s were away for %s", datanodeName(d), datanodeName(other), away)
 	})},
@@ -88,7 +88,7 @@ var memberAddressFaults = []fault{
 // address.
 func (f *injector) moveAddress(via, name, addr string) string {
 	next, err := f.links.Listen(name, addr)
-	if f.check(err); err != nil {
+	if f.reportIfError(err); err != nil {
 		return via
 	}
 	f.links.Redirect(via, name, "")

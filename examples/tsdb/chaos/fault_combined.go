@@ -19,23 +19,23 @@ var combinedFaults = []fault{
 	{"second datanode dies in a failover", 3, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		// A gap of 0 to 5 s spans the 3 s lease, so the second kill lands before, during or just
 		// after the first failover.
-		first, second, gap := killPlan{stays: r.IntN(3) == 0}, killPlan{stays: r.IntN(2) == 0}, randomDuration(r, 0, 5*time.Second)
+		first, second, gap := killPlan{staysDead: r.IntN(3) == 0}, killPlan{staysDead: r.IntN(2) == 0}, randomDuration(r, 0, 5*time.Second)
 		first.downtime, second.downtime = randomDuration(r, 4*time.Second, 9*time.Second), randomDuration(r, 0, 7*time.Second)
-		second.after = gap
-		return f.kill(ctx, r, first, second)
+		second.delay = gap
+		return f.killDatanodes(ctx, r, first, second)
 	}},
 	{"power cut", 3, func(ctx context.Context, f *injector, r *rand.Rand) string {
-		deaths := make([]killPlan, 2+r.IntN(datanodes-1))
-		for i := range deaths {
-			deaths[i].downtime = randomDuration(r, 0, 7*time.Second)
+		plans := make([]killPlan, 2+r.IntN(numDatanodes-1))
+		for i := range plans {
+			plans[i].downtime = randomDuration(r, 0, 7*time.Second)
 		}
-		deaths[0].stays = r.IntN(3) > 0
-		return f.kill(ctx, r, deaths...)
+		plans[0].staysDead = r.IntN(3) > 0
+		return f.killDatanodes(ctx, r, plans...)
 	}},
 	{"metasrv leader dies with a datanode", 3, func(ctx context.Context, f *injector, r *rand.Rand) string {
-		f.members.Lock()
-		defer f.members.Unlock()
-		away, death := randomDuration(r, 0, 4*time.Second), killPlan{downtime: randomDuration(r, 0, 8*time.Second), stays: r.IntN(2) == 0}
+		f.memberFaultMu.Lock()
+		defer f.memberFaultMu.Unlock()
+		away, death := randomDuration(r, 0, 4*time.Second), killPlan{downtime: randomDuration(r, 0, 8*time.Second), staysDead: r.IntN(2) == 0}
 		m := f.cluster.Leader(ctx)
 		if m == nil {
 			return ""
@@ -49,7 +49,7 @@ var combinedFaults = []fault{
 				f.restartMember(m)
 			})
 		}
-		what := f.kill(ctx, r, death)
+		what := f.killDatanodes(ctx, r, death)
 		if what == "" {
 			return ""
 		}
@@ -65,7 +65,7 @@ var combinedFaults = []fault{
 		defer dying.Wait()
 		killed := ""
 		drained := f.drain(ctx, d, func(p *metasrvpb.Procedure) {
-			target := f.targetOf(ctx, p)
+			target := f.drainTarget(ctx, p)
 			if killed != "" || target == nil || !f.reserveNode(target) {
 				return
 			}
@@ -73,7 +73,7 @@ var combinedFaults = []fault{
 			target.Process.Kill()
 			dying.Go(func() {
 				loadgen.Sleep(ctx, away)
-				f.restart(target)
+				f.restartDatanode(target)
 				f.releaseNode(target)
 			})
 		})
@@ -86,29 +86,29 @@ var combinedFaults = []fault{
 
 // killPlan describes when to kill one datanode and when to restart it.
 type killPlan struct {
-	// after is the delay before the kill.
-	after time.Duration
-	// downtime is the time until the restart. If staysDead is set, the restart waits for the end of
-	// the recovery phase.
-	downtime time.Duration
-	stays    bool
+	// delay is the delay before the kill.
+	delay time.Duration
+	// downtime is the time until the restart. If staysDeadSuffix is set, the restart waits for the
+	// end of the recovery phase.
+	downtime  time.Duration
+	staysDead bool
 	// onKill is called when the datanode is killed. It may be nil.
 	onKill func()
 }
 
-// staysDead is the log suffix for a killed datanode that is not restarted in this round.
-const staysDead = "and stays dead"
+// staysDeadSuffix is the log suffix for a killed datanode that is not restarted in this round.
+const staysDeadSuffix = "and stays dead"
 
-// kill kills and restarts one fault-free datanode per plan. It returns a log description, or "" if
-// too few datanodes were available.
-func (f *injector) kill(ctx context.Context, r *rand.Rand, deaths ...killPlan) string {
+// killDatanodes kills and restarts one fault-free datanode per plan. It returns a log description,
+// or "" if too few datanodes were available.
+func (f *injector) killDatanodes(ctx context.Context, r *rand.Rand, plans ...killPlan) string {
 	var victims []*local.Datanode
-	for range deaths {
+	for range plans {
 		if d := f.reserveRandomNode(r); d != nil {
 			victims = append(victims, d)
 		}
 	}
-	if len(victims) < min(2, len(deaths)) {
+	if len(victims) < min(2, len(plans)) {
 		for _, d := range victims {
 			f.releaseNode(d)
 		}
@@ -117,38 +117,38 @@ func (f *injector) kill(ctx context.Context, r *rand.Rand, deaths ...killPlan) s
 	parts := make([]string, len(victims))
 	var dying sync.WaitGroup
 	for i, d := range victims {
-		dying.Go(func() { parts[i] = f.killOne(ctx, d, deaths[i]) })
+		dying.Go(func() { parts[i] = f.killOne(ctx, d, plans[i]) })
 	}
 	dying.Wait()
 	return strings.Join(parts, ", ")
 }
 
-func (f *injector) killOne(ctx context.Context, d *local.Datanode, how killPlan) string {
+func (f *injector) killOne(ctx context.Context, d *local.Datanode, plan killPlan) string {
 	var before regionSnapshot
-	if loadgen.Sleep(ctx, how.after); how.stays {
+	if loadgen.Sleep(ctx, plan.delay); plan.staysDead {
 		before = f.snapshotRegions(ctx)
 	}
-	if how.onKill != nil {
-		how.onKill()
+	if plan.onKill != nil {
+		plan.onKill()
 	}
 	d.Process.Kill()
 	died := time.Now()
-	if how.stays && f.keepFaulty(ctx, d, before, f.deadNodeFault(d), maxLostNodes) {
-		return fmt.Sprintf("%s died after %s, %s", datanodeName(d), how.after, staysDead)
+	if plan.staysDead && f.tryKeepFault(ctx, d, before, f.deadNodeFault(d), maxLostNodes) {
+		return fmt.Sprintf("%s died after %s, %s", datanodeName(d), plan.delay, staysDeadSuffix)
 	}
-	loadgen.Sleep(ctx, how.downtime-time.Since(died))
-	f.restart(d)
+	loadgen.Sleep(ctx, plan.downtime-time.Since(died))
+	f.restartDatanode(d)
 	f.releaseNode(d)
-	return fmt.Sprintf("%s died after %s, and was away for %s", datanodeName(d), how.after, time.Since(died).Round(time.Millisecond))
+	return fmt.Sprintf("%s died after %s, and was away for %s", datanodeName(d), plan.delay, time.Since(died).Round(time.Millisecond))
 }
 
 // deadNodeFault returns a lastingFault for the killed datanode d. Undoing it restarts d.
 func (f *injector) deadNodeFault(d *local.Datanode) lastingFault {
-	return lastingFault{what: "dead", undo: func() { f.restart(d) }}
+	return lastingFault{description: "dead", undo: func() { f.restartDatanode(d) }}
 }
 
-// targetOf returns a datanode that is receiving a replica because of a drain, or nil.
-func (f *injector) targetOf(ctx context.Context, drain *metasrvpb.Procedure) *local.Datanode {
+// drainTarget returns a datanode that is receiving a replica because of a drain, or nil.
+func (f *injector) drainTarget(ctx context.Context, drain *metasrvpb.Procedure) *local.Datanode {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	resp, err := f.client.Cluster().ListProcedures(ctx, &metasrvpb.ListProceduresRequest{})

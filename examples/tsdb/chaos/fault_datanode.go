@@ -17,32 +17,32 @@ var datanodeFaults = []fault{
 		away := randomDuration(r, 0, 7*time.Second)
 		d.Process.Kill()
 		loadgen.Sleep(ctx, away)
-		f.restart(d)
+		f.restartDatanode(d)
 		return fmt.Sprintf("%s was away for %s", datanodeName(d), away)
 	})},
 	{"stop datanode", 1, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
 		away := randomDuration(r, 0, 5*time.Second)
-		f.check(d.Process.Stop())
+		f.reportIfError(d.Process.Stop())
 		loadgen.Sleep(ctx, away)
-		f.restart(d)
+		f.restartDatanode(d)
 		return fmt.Sprintf("%s ended in order, and was away for %s", datanodeName(d), away)
 	})},
 	{"pause datanode", 4, onDatanode(func(ctx context.Context, _ *injector, d *local.Datanode, r *rand.Rand) string {
-		lasts := randomDuration(r, 100*time.Millisecond, 7*time.Second)
+		duration := randomDuration(r, 100*time.Millisecond, 7*time.Second)
 		d.Process.Pause()
-		loadgen.Sleep(ctx, lasts)
+		loadgen.Sleep(ctx, duration)
 		d.Process.Resume()
-		return fmt.Sprintf("%s stood still for %s", datanodeName(d), lasts)
+		return fmt.Sprintf("%s stood still for %s", datanodeName(d), duration)
 	})},
 	{"cut datanode from metasrv", 3, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
-		lasts := randomDuration(r, 500*time.Millisecond, 8*time.Second)
+		duration := randomDuration(r, 500*time.Millisecond, 8*time.Second)
 		ways := []string{"both ways", "to it", "from it"}
 		way := r.IntN(len(ways))
-		f.partition(ctx, lasts, datanodeName(d), f.memberNames(), way != 1, way != 2)
-		return fmt.Sprintf("%s for %s, %s", datanodeName(d), lasts, ways[way])
+		f.partition(ctx, duration, datanodeName(d), f.memberNames(), way != 1, way != 2)
+		return fmt.Sprintf("%s for %s, %s", datanodeName(d), duration, ways[way])
 	})},
 	{"cut datanode from the others", 3, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
-		lasts := randomDuration(r, 500*time.Millisecond, 8*time.Second)
+		duration := randomDuration(r, 500*time.Millisecond, 8*time.Second)
 		var others []string
 		for _, o := range f.cluster.Datanodes {
 			others = append(others, datanodeName(o))
@@ -50,18 +50,18 @@ var datanodeFaults = []fault{
 		for _, o := range f.cluster.Frontends {
 			others = append(others, frontendName(o))
 		}
-		f.partition(ctx, lasts, datanodeName(d), others, true, true)
-		return fmt.Sprintf("%s from datanodes and frontends, not from metasrv, for %s", datanodeName(d), lasts)
+		f.partition(ctx, duration, datanodeName(d), others, true, true)
+		return fmt.Sprintf("%s from datanodes and frontends, not from metasrv, for %s", datanodeName(d), duration)
 	})},
 	{"cut two datanodes", 2, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
-		lasts := randomDuration(r, 500*time.Millisecond, 8*time.Second)
+		duration := randomDuration(r, 500*time.Millisecond, 8*time.Second)
 		other := f.cluster.Datanodes[r.IntN(len(f.cluster.Datanodes))]
 		oneWay := r.IntN(2) == 0
 		if other == d {
 			return ""
 		}
-		f.partition(ctx, lasts, datanodeName(d), []string{datanodeName(other)}, true, !oneWay)
-		return fmt.Sprintf("%s and %s for %s, one way: %t", datanodeName(d), datanodeName(other), lasts, oneWay)
+		f.partition(ctx, duration, datanodeName(d), []string{datanodeName(other)}, true, !oneWay)
+		return fmt.Sprintf("%s and %s for %s, one way: %t", datanodeName(d), datanodeName(other), duration, oneWay)
 	})},
 	{"reset connections", 1, onDatanode(func(_ context.Context, f *injector, d *local.Datanode, _ *rand.Rand) string {
 		f.links.Reset(datanodeName(d))
@@ -84,8 +84,8 @@ func onDatanode(
 	}
 }
 
-func (f *injector) restart(d *local.Datanode) {
-	f.check(f.startDatanode(d))
+func (f *injector) restartDatanode(d *local.Datanode) {
+	f.reportIfError(f.startDatanode(d))
 }
 
 func (f *injector) memberNames() []string {
@@ -99,7 +99,7 @@ func (f *injector) memberNames() []string {
 // partition holds back traffic between the process name and others, in the selected directions. In
 // half of the cases it then resets the connections, which drops the held data. Otherwise the data
 // arrives late.
-func (f *injector) partition(ctx context.Context, lasts time.Duration, name string, others []string, to, from bool) {
+func (f *injector) partition(ctx context.Context, duration time.Duration, name string, others []string, to, from bool) {
 	for _, o := range others {
 		if to {
 			f.links.Hold(name, o)
@@ -108,8 +108,8 @@ func (f *injector) partition(ctx context.Context, lasts time.Duration, name stri
 			f.links.Hold(o, name)
 		}
 	}
-	loadgen.Sleep(ctx, lasts)
-	if lasts.Milliseconds()%2 == 0 {
+	loadgen.Sleep(ctx, duration)
+	if duration.Milliseconds()%2 == 0 {
 		f.links.Reset(name)
 	}
 	for _, o := range others {

@@ -18,50 +18,50 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// fullDisks is a comma-separated list of the faults that need Process.FillDisk.
-const fullDisks = "full disk,disk stays full,rebuild beside a full disk"
+// fullDiskFaultNames is a comma-separated list of the faults that need Process.FillDisk.
+const fullDiskFaultNames = "full disk,disk stays full,rebuild beside a full disk"
 
 // diskFaults wipe, unmount or fill a datanode's disk.
 var diskFaults = []fault{
 	{"empty disk", 2, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, _ *rand.Rand) string {
 		before := f.snapshotRegions(ctx)
 		d.Process.Kill()
-		defer f.restart(d)
-		why := f.loseDisk(ctx, d, before, func() {
-			f.check(os.RemoveAll(d.Dir))
+		defer f.restartDatanode(d)
+		reason := f.loseDiskIfSafe(ctx, d, before, func() {
+			f.reportIfError(os.RemoveAll(d.Dir))
 			f.diskEmptied.Store(true)
 		})
-		if why != "" && ctx.Err() == nil {
-			f.out.Print("  %s keeps its disk: %s", datanodeName(d), why)
+		if reason != "" && ctx.Err() == nil {
+			f.out.Print("  %s keeps its disk: %s", datanodeName(d), reason)
 		}
-		if why != "" {
+		if reason != "" {
 			return ""
 		}
 		return datanodeName(d)
 	})},
 	{"volume not mounted", 3, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
-		lasts := randomDuration(r, 300*time.Millisecond, 15*time.Second)
+		duration := randomDuration(r, 300*time.Millisecond, 15*time.Second)
 		d.Process.Kill()
 		d.Dir = filepath.Join(f.cluster.Dir, fmt.Sprintf("mount-point-%d", d.ID))
-		f.restart(d)
-		loadgen.Sleep(ctx, lasts)
+		f.restartDatanode(d)
+		loadgen.Sleep(ctx, duration)
 		f.remount(d)
-		return fmt.Sprintf("%s ran on an empty folder for %s, then on its own disk again", datanodeName(d), lasts)
+		return fmt.Sprintf("%s ran on an empty folder for %s, then on its own disk again", datanodeName(d), duration)
 	})},
 	{"full disk", 3, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
-		lasts, restarts := randomDuration(r, 500*time.Millisecond, 12*time.Second), r.IntN(3) == 0
+		duration, restarts := randomDuration(r, 500*time.Millisecond, 12*time.Second), r.IntN(3) == 0
 		f.fillDisk(d, true)
 		if restarts {
-			loadgen.Sleep(ctx, lasts/2)
+			loadgen.Sleep(ctx, duration/2)
 			d.Process.Kill()
-			f.restart(d)
+			f.restartDatanode(d)
 			f.fillDisk(d, true)
-			loadgen.Sleep(ctx, lasts/2)
+			loadgen.Sleep(ctx, duration/2)
 		} else {
-			loadgen.Sleep(ctx, lasts)
+			loadgen.Sleep(ctx, duration)
 		}
 		f.freeDisk(d)
-		return fmt.Sprintf("%s could write nothing for %s, restarted meanwhile: %t", datanodeName(d), lasts, restarts)
+		return fmt.Sprintf("%s could write nothing for %s, restarted meanwhile: %t", datanodeName(d), duration, restarts)
 	})},
 	{"disk stays full", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		d := f.reserveRandomNode(r)
@@ -70,7 +70,7 @@ var diskFaults = []fault{
 		}
 		before := f.snapshotRegions(ctx)
 		f.fillDisk(d, true)
-		if f.keepFaulty(ctx, d, before, f.fullDiskFault(d), maxLostNodes) {
+		if f.tryKeepFault(ctx, d, before, f.fullDiskFault(d), maxLostNodes) {
 			return datanodeName(d)
 		}
 		f.freeDisk(d)
@@ -90,28 +90,28 @@ const remountTimeout = 3 * time.Minute
 func (f *injector) remount(d *local.Datanode) {
 	for began := time.Now(); ; {
 		// Wait before killing d, because other datanodes can copy its replicas only while it runs.
-		_ = f.whenRedundant(context.Background(), nil, regionSnapshot{}, rebuildRedundancyTimeout, func() {})
+		_ = f.runWhenRedundant(context.Background(), nil, regionSnapshot{}, rebuildRedundancyTimeout, func() {})
 		d.Process.Kill()
-		why := f.loseDisk(context.Background(), nil, regionSnapshot{}, func() {
-			f.check(os.RemoveAll(d.Dir))
-			d.Dir = f.folder(d)
+		reason := f.loseDiskIfSafe(context.Background(), nil, regionSnapshot{}, func() {
+			f.reportIfError(os.RemoveAll(d.Dir))
+			d.Dir = f.realDataDir(d)
 		})
-		f.restart(d)
-		if why == "" || f.hasViolations() {
+		f.restartDatanode(d)
+		if reason == "" || f.hasViolations() {
 			return
 		}
 		if time.Since(began) > remountTimeout {
-			f.reportViolation(fmt.Errorf("%s could not get its disk back for %s: %s", datanodeName(d), remountTimeout, why))
+			f.reportViolation(fmt.Errorf("%s could not get its disk back for %s: %s", datanodeName(d), remountTimeout, reason))
 			return
 		}
-		f.out.Print("  %s stays on an empty folder: %s", datanodeName(d), why)
+		f.out.Print("  %s stays on an empty folder: %s", datanodeName(d), reason)
 		loadgen.Sleep(context.Background(), 2*time.Second)
 	}
 }
 
 // fullDiskFault returns a lastingFault for d's full disk. Undoing it frees the disk.
 func (f *injector) fullDiskFault(d *local.Datanode) lastingFault {
-	return lastingFault{what: "without space", undo: func() { f.freeDisk(d) }}
+	return lastingFault{description: "without space", undo: func() { f.freeDisk(d) }}
 }
 
 func (f *injector) fillDisk(d *local.Datanode, full bool) {
@@ -146,13 +146,13 @@ func (f *injector) freeDisk(d *local.Datanode) {
 		f.out.Print("  %s has not finished its start, and is restarted", datanodeName(d))
 	}
 	d.Process.Kill()
-	f.restart(d)
+	f.restartDatanode(d)
 }
 
 // hasStarted reports whether d passes its health check. From then on, a full disk can't make d
 // exit.
 func (f *injector) hasStarted(d *local.Datanode) bool {
-	conn, err := dial(d)
+	conn, err := dialDatanode(d)
 	if err != nil {
 		return false
 	}

@@ -25,16 +25,16 @@ var memberFaults = []fault{
 		return fmt.Sprintf("%s was away for %s", m.Name, away)
 	}},
 	{"pause member", 5, func(ctx context.Context, f *injector, r *rand.Rand) string {
-		m, lasts := f.randomMember(ctx, r), randomDuration(r, 100*time.Millisecond, 5*time.Second)
+		m, duration := f.randomMember(ctx, r), randomDuration(r, 100*time.Millisecond, 5*time.Second)
 		m.Process.Pause()
-		loadgen.Sleep(ctx, lasts)
+		loadgen.Sleep(ctx, duration)
 		m.Process.Resume()
-		return fmt.Sprintf("%s stood still for %s", m.Name, lasts)
+		return fmt.Sprintf("%s stood still for %s", m.Name, duration)
 	}},
 	{"cut member", 4, func(ctx context.Context, f *injector, r *rand.Rand) string {
-		m, lasts := f.randomMember(ctx, r), randomDuration(r, 500*time.Millisecond, 5*time.Second)
-		f.partition(ctx, lasts, m.ID, f.memberNames(), true, true)
-		return fmt.Sprintf("%s from the other members for %s", m.Name, lasts)
+		m, duration := f.randomMember(ctx, r), randomDuration(r, 500*time.Millisecond, 5*time.Second)
+		f.partition(ctx, duration, m.ID, f.memberNames(), true, true)
+		return fmt.Sprintf("%s from the other members for %s", m.Name, duration)
 	}},
 	{"transfer metasrv leadership", 2, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		m := f.cluster.Members[r.IntN(len(f.cluster.Members))]
@@ -90,9 +90,9 @@ var frontendFaults = []fault{
 	{"kill frontend", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		e, away := f.cluster.Frontends[r.IntN(len(f.cluster.Frontends))], randomDuration(r, 0, 2*time.Second)
 		e.Process.Kill()
-		f.load.killed.Add(1)
+		f.load.frontendKills.Add(1)
 		loadgen.Sleep(ctx, away)
-		f.check(f.startFrontend(e))
+		f.reportIfError(f.startFrontend(e))
 		return fmt.Sprintf("%s was away for %s", frontendName(e), away)
 	}},
 }
@@ -108,7 +108,7 @@ func (f *injector) randomMember(ctx context.Context, r *rand.Rand) *local.Member
 	return m
 }
 
-func (f *injector) restartMember(m *local.Member) { f.check(f.startMember(m)) }
+func (f *injector) restartMember(m *local.Member) { f.reportIfError(f.startMember(m)) }
 
 // restartGracefully stops a member, starts it again, and waits until it is ready.
 func (f *injector) restartGracefully(m *local.Member) {
@@ -132,7 +132,7 @@ func (f *injector) stopMembers(members ...*local.Member) time.Duration {
 	var stopping sync.WaitGroup
 	for _, m := range members {
 		stopping.Go(func() {
-			f.check(m.Process.Stop())
+			f.reportIfError(m.Process.Stop())
 		})
 	}
 	stopping.Wait()
@@ -146,7 +146,7 @@ func (f *injector) replaceMember(m *local.Member, lost bool) string {
 	if lost {
 		m.Process.Kill()
 	}
-	f.allowExit(m.Process, exitOfRemoved)
+	f.allowExit(m.Process, exitAfterRemoval)
 	f.retry(old+" is removed", func(ctx context.Context) error {
 		// Removing a live member needs Shrink, because only two voters remain until the replacement
 		// is promoted.
@@ -160,20 +160,21 @@ func (f *injector) replaceMember(m *local.Member, lost bool) string {
 		return nil
 	})
 	m.Process.Kill()
-	f.check(os.RemoveAll(folder))
-	f.rename(m)
-	f.join(m)
+	f.reportIfError(os.RemoveAll(folder))
+	f.assignNewID(m)
+	f.joinAsVoter(m)
 	return fmt.Sprintf("%s by %s within %s, lost before: %t", old, m.Name, time.Since(began).Round(time.Millisecond), lost)
 }
 
-// rename assigns m a member id that has never been used.
-func (f *injector) rename(m *local.Member) {
-	f.replaced++
-	m.Name = fmt.Sprintf("m%d", members+f.replaced)
+// assignNewID assigns m a member id that has never been used.
+func (f *injector) assignNewID(m *local.Member) {
+	f.replacedMembers++
+	m.Name = fmt.Sprintf("m%d", numMembers+f.replacedMembers)
 }
 
-// join starts m with an empty data directory, adds it to the cluster, and promotes it to a voter.
-func (f *injector) join(m *local.Member) {
+// joinAsVoter starts m with an empty data directory, adds it to the cluster, and promotes it to a
+// voter.
+func (f *injector) joinAsVoter(m *local.Member) {
 	f.restartMember(m)
 	f.retry(m.Name+" is added", func(ctx context.Context) error {
 		_, err := f.client.Maintenance().AddMember(ctx, &metasrvpb.AddMemberRequest{Id: m.Name, RaftAddr: m.DialRaft})

@@ -15,7 +15,7 @@ import (
 // operatorFaults are actions of operators. They may be refused, or fail because of other faults.
 var operatorFaults = []fault{
 	{"transfer region leader", 4, func(ctx context.Context, f *injector, r *rand.Rand) string {
-		region := f.anyRegion(ctx, r)
+		region := f.randomRegion(ctx, r)
 		return f.runProcedure(ctx, fmt.Sprintf("region %d", region), 15*time.Second, &metasrvpb.StartProcedureRequest{
 			Procedure: &metasrvpb.StartProcedureRequest_TransferRegionLeader{
 				TransferRegionLeader: &metasrvpb.TransferRegionLeader{RegionId: region},
@@ -23,7 +23,7 @@ var operatorFaults = []fault{
 		})
 	}},
 	{"migrate region", 4, func(ctx context.Context, f *injector, r *rand.Rand) string {
-		region := f.anyRegion(ctx, r)
+		region := f.randomRegion(ctx, r)
 		return f.runProcedure(ctx, fmt.Sprintf("region %d", region), 30*time.Second, &metasrvpb.StartProcedureRequest{
 			Procedure: &metasrvpb.StartProcedureRequest_MigrateRegion{MigrateRegion: &metasrvpb.MigrateRegion{RegionId: region}},
 		})
@@ -43,10 +43,10 @@ func (f *injector) drain(ctx context.Context, d *local.Datanode, watch func(*met
 	return what
 }
 
-// anyRegion returns the id of a random region, or 0 if metasrv doesn't respond.
-func (f *injector) anyRegion(ctx context.Context, r *rand.Rand) uint64 {
+// randomRegion returns the id of a random region, or 0 if metasrv doesn't respond.
+func (f *injector) randomRegion(ctx context.Context, r *rand.Rand) uint64 {
 	n := r.IntN(1 << 20)
-	regions, err := f.regions(ctx)
+	regions, err := f.listRegions(ctx)
 	if err != nil || len(regions) == 0 {
 		return 0
 	}
@@ -67,13 +67,13 @@ func (f *injector) runProcedure(
 	}
 	began := time.Now()
 	p := started.GetProcedure()
-	for !ended(p) && time.Since(began) < timeout && loadgen.Sleep(ctx, 200*time.Millisecond) {
+	for !isFinished(p) && time.Since(began) < timeout && loadgen.Sleep(ctx, 200*time.Millisecond) {
 		p = f.refreshProcedure(ctx, p)
 		for _, w := range watch {
 			w(p)
 		}
 	}
-	if !ended(p) {
+	if !isFinished(p) {
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		defer cancel()
 		_, err := f.client.Cluster().CancelProcedure(call, &metasrvpb.CancelProcedureRequest{ProcedureId: p.GetProcedureId(), Reason: "chaos"})
@@ -94,7 +94,7 @@ func (f *injector) refreshProcedure(ctx context.Context, p *metasrvpb.Procedure)
 	return resp.GetProcedure()
 }
 
-func ended(p *metasrvpb.Procedure) bool {
+func isFinished(p *metasrvpb.Procedure) bool {
 	switch p.GetState() {
 	case metasrvpb.ProcedureState_PROCEDURE_STATE_DONE, metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED,
 		metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED:

@@ -27,12 +27,12 @@ var recoveryFaults = []fault{
 		return f.killSequentially(ctx, r, 1)
 	})},
 	{"three datanodes die in turn", 1, recoveryFault(func(ctx context.Context, f *injector, r *rand.Rand) error {
-		f.undoLasting()
+		f.undoLastingFaults()
 		return f.killSequentially(ctx, r, 3)
 	})},
 	{"rebuild beside a full disk", 1, recoveryFault(func(ctx context.Context, f *injector, r *rand.Rand) error {
-		f.undoLasting()
-		return f.rebuild(ctx, r)
+		f.undoLastingFaults()
+		return f.rebuildBesideFullDisk(ctx, r)
 	})},
 }
 
@@ -71,10 +71,10 @@ func (f *injector) killSequentially(ctx context.Context, r *rand.Rand, n int) er
 	return nil
 }
 
-// rebuild fills the disk of one datanode and kills another datanode. metasrv must rebuild the
-// replicas of both on the other datanodes. It must not choose the datanode with the full disk,
-// although that datanode has the fewest replicas.
-func (f *injector) rebuild(ctx context.Context, r *rand.Rand) error {
+// rebuildBesideFullDisk fills the disk of one datanode and kills another datanode. metasrv must
+// rebuild the replicas of both on the other datanodes. It must not choose the datanode with the
+// full disk, although that datanode has the fewest replicas.
+func (f *injector) rebuildBesideFullDisk(ctx context.Context, r *rand.Rand) error {
 	if f.disableNode(ctx, r, maxLostNodes, f.fullDiskFault, func(d *local.Datanode) { f.fillDisk(d, true) }).IsZero() {
 		return errNotPossible
 	}
@@ -88,13 +88,13 @@ func (f *injector) rebuild(ctx context.Context, r *rand.Rand) error {
 	paused := max(0, f.diskFreedAt.Add(creationBackoff).Sub(died)).Round(time.Second)
 	f.mu.Unlock()
 	for {
-		why := f.underReplicated(ctx)
-		if why == "" {
-			f.out.Print("recovery phase: every region got its replicas back after %s%s", time.Since(died).Round(100*time.Millisecond), f.describeLasting())
+		reason := f.describeUnderReplicated(ctx)
+		if reason == "" {
+			f.out.Print("recovery phase: every region got its replicas back after %s%s", time.Since(died).Round(100*time.Millisecond), f.describeLastingFaults())
 			return nil
 		}
 		if within := paused + rebuildTimeout + f.slack; time.Since(died) > within {
-			return fmt.Errorf("seed %d: not rebuilt within %s%s: %s\n%s", f.seed, within, f.describeLasting(), why, f.nodeProblems(ctx))
+			return fmt.Errorf("seed %d: not rebuilt within %s%s: %s\n%s", f.seed, within, f.describeLastingFaults(), reason, f.describeNodes(ctx))
 		}
 		if !loadgen.Sleep(ctx, 200*time.Millisecond) || f.hasViolations() {
 			return nil
@@ -106,24 +106,24 @@ func (f *injector) rebuild(ctx context.Context, r *rand.Rand) error {
 // It first waits until every region has a complete replica elsewhere. It returns the injection
 // time, or the zero time if the fault was not possible.
 func (f *injector) disableNode(
-	ctx context.Context, r *rand.Rand, maxAway int, as func(*local.Datanode) lastingFault, do func(*local.Datanode),
+	ctx context.Context, r *rand.Rand, maxAway int, newFault func(*local.Datanode) lastingFault, do func(*local.Datanode),
 ) (at time.Time) {
-	if f.awayCount() >= maxAway {
+	if f.lastingFaultCount() >= maxAway {
 		return at
 	}
 	d := f.reserveRandomNode(r)
 	if d == nil {
 		return at
 	}
-	if why := f.whenRedundant(ctx, d, nil, rebuildRedundancyTimeout, func() {}); why != "" {
-		f.out.Print("  recovery phase: %s goes on: %s", datanodeName(d), why)
+	if reason := f.runWhenRedundant(ctx, d, nil, rebuildRedundancyTimeout, func() {}); reason != "" {
+		f.out.Print("  recovery phase: %s goes on: %s", datanodeName(d), reason)
 		f.releaseNode(d)
 		return at
 	}
-	before, began, l := f.snapshotRegions(ctx), time.Now(), as(d)
+	before, began, l := f.snapshotRegions(ctx), time.Now(), newFault(d)
 	do(d)
-	if f.keepFaulty(ctx, d, before, l, maxAway) {
-		f.out.Print("  recovery phase: %s is %s", datanodeName(d), l.what)
+	if f.tryKeepFault(ctx, d, before, l, maxAway) {
+		f.out.Print("  recovery phase: %s is %s", datanodeName(d), l.description)
 		return began
 	}
 	l.undo()
@@ -131,9 +131,9 @@ func (f *injector) disableNode(
 	return at
 }
 
-// underReplicated returns a description of a region that lacks replicas on working datanodes, or
-// "".
-func (f *injector) underReplicated(ctx context.Context) string {
+// describeUnderReplicated returns a description of a region that lacks replicas on working
+// datanodes, or "".
+func (f *injector) describeUnderReplicated(ctx context.Context) string {
 	now := f.snapshotRegions(ctx)
 	if now == nil {
 		return "metasrv does not respond"
@@ -143,7 +143,7 @@ func (f *injector) underReplicated(ctx context.Context) string {
 	for id, r := range now {
 		there := 0
 		for _, p := range r.GetReplicas() {
-			if p.GetInSync() && !f.isAway(p) {
+			if p.GetInSync() && !f.isOnFaultyNode(p) {
 				there++
 			}
 		}
@@ -154,9 +154,9 @@ func (f *injector) underReplicated(ctx context.Context) string {
 	return ""
 }
 
-// isAway reports whether replica p is on a datanode with a lasting fault. The caller holds
+// isOnFaultyNode reports whether replica p is on a datanode with a lasting fault. The caller holds
 // lastingMu.
-func (f *injector) isAway(p *metasrvpb.Replica) bool {
+func (f *injector) isOnFaultyNode(p *metasrvpb.Replica) bool {
 	for _, l := range f.lasting {
 		if l.node.ID == p.GetPeer().GetId() {
 			return true

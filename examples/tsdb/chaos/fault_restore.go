@@ -32,7 +32,7 @@ var backupFaults = []fault{
 var restoreFaults = []fault{
 	{"restore backup", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		file := f.backups[r.IntN(len(f.backups))]
-		f.check(f.restore(ctx, file, randomDuration(r, 0, 8*time.Second)))
+		f.reportIfError(f.restore(ctx, file, randomDuration(r, 0, 8*time.Second)))
 		return filepath.Base(file)
 	}},
 }
@@ -41,21 +41,21 @@ var restoreFaults = []fault{
 // a time.
 func (c *chaos) saveBackup(ctx context.Context, metactl string) (string, error) {
 	file := filepath.Join(c.cluster.Dir, fmt.Sprintf("backup-%d.snap", len(c.backups)+1))
-	if err := c.metactl(ctx, metactl, "snapshot", "save", file); err != nil {
+	if err := c.runMetactl(ctx, metactl, "snapshot", "save", file); err != nil {
 		return "", err
 	}
 	c.backups = append(c.backups, file)
 	return file, nil
 }
 
-// metactl runs the metactl binary at program with the cluster's endpoints and args.
-func (c *chaos) metactl(ctx context.Context, program string, args ...string) error {
-	return c.command(ctx, program, append([]string{"--endpoints", strings.Join(c.cluster.Endpoints(), ",")}, args...)...)
+// runMetactl runs the metactl binary at program with the cluster's endpoints and args.
+func (c *chaos) runMetactl(ctx context.Context, program string, args ...string) error {
+	return c.runCommand(ctx, program, append([]string{"--endpoints", strings.Join(c.cluster.Endpoints(), ",")}, args...)...)
 }
 
-// command runs program, and registers it with the proxies as "operator". On failure, the error
+// runCommand runs program, and registers it with the proxies as "operator". On failure, the error
 // includes its output.
-func (c *chaos) command(ctx context.Context, program string, args ...string) error {
+func (c *chaos) runCommand(ctx context.Context, program string, args ...string) error {
 	var out strings.Builder
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Stdout, cmd.Stderr = &out, &out
@@ -73,7 +73,7 @@ func (c *chaos) command(ctx context.Context, program string, args ...string) err
 // restore wipes all members and restores the backup in file, following the documented procedure.
 // late is the delay before the lasting datanode faults are undone.
 func (f *injector) restore(ctx context.Context, file string, late time.Duration) error {
-	f.countMoves()
+	f.recordMoves()
 	defer f.lock.allowErrors()()
 	defer f.election.allowErrors()()
 	for _, m := range f.cluster.Members {
@@ -83,19 +83,19 @@ func (f *injector) restore(ctx context.Context, file string, late time.Duration)
 		if err := os.RemoveAll(f.cluster.DataDir(m)); err != nil {
 			return err
 		}
-		f.rename(m)
+		f.assignNewID(m)
 	}
 	first := f.cluster.Members[0]
-	if err := f.command(ctx, f.bin.Metasrv, "restore", file, "--member-id", first.Name, "--data-dir", f.cluster.DataDir(first),
+	if err := f.runCommand(ctx, f.bin.Metasrv, "restore", file, "--member-id", first.Name, "--data-dir", f.cluster.DataDir(first),
 		"--raft-addr", first.Raft, "--advertise-raft-addr", first.DialRaft); err != nil {
 		return err
 	}
 	f.restartMember(first)
 	for _, m := range f.cluster.Members[1:] {
-		f.join(m)
+		f.joinAsVoter(m)
 	}
 	loadgen.Sleep(ctx, late)
-	f.undoLasting()
+	f.undoLastingFaults()
 	f.endQuarantine(false)
 	err := f.awaitWrites(ctx, time.Now())
 	if emptied := f.diskEmptied.Swap(false); err != nil && emptied && f.waitsForMissingReplicas(ctx) {
@@ -108,7 +108,7 @@ func (f *injector) restore(ctx context.Context, file string, late time.Duration)
 	for _, d := range f.cluster.Datanodes {
 		f.undrain(d) // the backup may have been taken during a drain
 	}
-	return errors.Join(err, f.settle(ctx))
+	return errors.Join(err, f.awaitFullRecovery(ctx))
 }
 
 // waitsForMissingReplicas reports whether restored tables are blocked only by replicas that the

@@ -25,15 +25,15 @@ type fault struct {
 // injector injects faults into the cluster.
 type injector struct {
 	*chaos
-	lanes []*lane
+	lanes []*faultLane
 	// recoveries supplies the single fault that is injected in each recovery phase, between rounds.
-	recoveries *lane
+	recoveries *faultLane
 	// restores supplies the backup restores, which follow a recovery phase.
-	restores *lane
-	// members serializes faults that affect metasrv members.
-	members sync.Mutex
-	// replaced counts the replaced members, to generate unique member ids.
-	replaced int
+	restores *faultLane
+	// memberFaultMu serializes faults that affect metasrv members.
+	memberFaultMu sync.Mutex
+	// replacedMembers counts the replaced members, to generate unique member ids.
+	replacedMembers int
 	// lastingMu guards lasting. It also makes checking a region's redundancy and taking away a
 	// replica atomic.
 	lastingMu sync.Mutex
@@ -44,29 +44,29 @@ type injector struct {
 
 	mu       sync.Mutex
 	injected map[string]int
-	// busy is the set of datanodes that are reserved by a fault.
-	busy map[*local.Datanode]bool
+	// reserved is the set of datanodes that are reserved by a fault.
+	reserved map[*local.Datanode]bool
 	// diskFreedAt is when the last full-disk fault ended.
 	diskFreedAt time.Time
 }
 
-func newFaults(c *chaos) *injector {
-	f := &injector{chaos: c, injected: map[string]int{}, busy: map[*local.Datanode]bool{}}
-	f.recoveries = &lane{name: "recovery phase", faults: recoveryFaults}
-	f.restores = &lane{name: "restore", faults: restoreFaults}
-	for i, l := range []*lane{
-		{name: "datanode", pause: time.Second, faults: slices.Concat(datanodeFaults, datanodeAddressFaults)},
-		{name: "second datanode", pause: 4 * time.Second, faults: datanodeFaults},
-		{name: "member", pause: 3 * time.Second, faults: slices.Concat(memberFaults, memberAddressFaults), exclusive: &f.members},
-		{name: "frontend", pause: 20 * time.Second, faults: frontendFaults},
-		{name: "operator", pause: 3 * time.Second, faults: operatorFaults},
-		{name: "several at once", pause: time.Second, faults: combinedFaults},
-		{name: "disk", pause: 2 * time.Second, faults: diskFaults},
+func newInjector(c *chaos) *injector {
+	f := &injector{chaos: c, injected: map[string]int{}, reserved: map[*local.Datanode]bool{}}
+	f.recoveries = &faultLane{name: "recovery phase", faults: recoveryFaults}
+	f.restores = &faultLane{name: "restore", faults: restoreFaults}
+	for i, l := range []*faultLane{
+		{name: "datanode", meanPause: time.Second, faults: slices.Concat(datanodeFaults, datanodeAddressFaults)},
+		{name: "second datanode", meanPause: 4 * time.Second, faults: datanodeFaults},
+		{name: "member", meanPause: 3 * time.Second, faults: slices.Concat(memberFaults, memberAddressFaults), exclusive: &f.memberFaultMu},
+		{name: "frontend", meanPause: 20 * time.Second, faults: frontendFaults},
+		{name: "operator", meanPause: 3 * time.Second, faults: operatorFaults},
+		{name: "several at once", meanPause: time.Second, faults: combinedFaults},
+		{name: "disk", meanPause: 2 * time.Second, faults: diskFaults},
 		f.recoveries,
-		{name: "backup", pause: 15 * time.Second, faults: backupFaults},
+		{name: "backup", meanPause: 15 * time.Second, faults: backupFaults},
 		f.restores,
 	} {
-		l.faults = filterFaults(l.faults, c.only)
+		l.faults = filterFaults(l.faults, c.faultFilter)
 		l.random = rand.New(rand.NewPCG(c.seed, uint64(i)))
 		if len(l.faults) > 0 && l != f.recoveries && l != f.restores {
 			f.lanes = append(f.lanes, l)
@@ -79,7 +79,7 @@ func newFaults(c *chaos) *injector {
 // only, or all faults if it is empty. It omits faults that this OS doesn't support.
 func filterFaults(all []fault, only string) []fault {
 	return slices.DeleteFunc(slices.Clone(all), func(f fault) bool {
-		return !proc.CanFillDisk && matchesPrefix(f, fullDisks) || only != "" && !matchesPrefix(f, only)
+		return !proc.CanFillDisk && matchesPrefix(f, fullDiskFaultNames) || only != "" && !matchesPrefix(f, only)
 	})
 }
 
@@ -96,8 +96,8 @@ func (f *injector) reserveRandomNode(r *rand.Rand) *local.Datanode {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range f.cluster.Datanodes {
-		if d := f.cluster.Datanodes[(first+i)%len(f.cluster.Datanodes)]; !f.busy[d] {
-			f.busy[d] = true
+		if d := f.cluster.Datanodes[(first+i)%len(f.cluster.Datanodes)]; !f.reserved[d] {
+			f.reserved[d] = true
 			return d
 		}
 	}
@@ -108,38 +108,40 @@ func (f *injector) reserveRandomNode(r *rand.Rand) *local.Datanode {
 func (f *injector) reserveNode(d *local.Datanode) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	free := !f.busy[d]
-	f.busy[d] = true
+	free := !f.reserved[d]
+	f.reserved[d] = true
 	return free
 }
 
 func (f *injector) releaseNode(d *local.Datanode) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.busy, d)
+	delete(f.reserved, d)
 }
 
-// tally formats the injection count of each kind of fault.
-func (f *injector) tally() string {
+// formatCounts formats the injection count of each kind of fault.
+func (f *injector) formatCounts() string {
 	var parts []string
-	f.forEachFault(func(name string, made int) { parts = append(parts, fmt.Sprintf("%s %d", name, made)) })
+	f.forEachFault(func(name string, count int) { parts = append(parts, fmt.Sprintf("%s %d", name, count)) })
 	return strings.Join(parts, ", ")
 }
 
-// missing returns the names of the faults that were never injected.
-func (f *injector) missing() (names []string) {
-	f.forEachFault(func(name string, made int) {
-		if made == 0 {
+// neverInjected returns the names of the faults that were never injected.
+func (f *injector) neverInjected() (names []string) {
+	f.forEachFault(func(name string, count int) {
+		if count == 0 {
 			names = append(names, name)
 		}
 	})
 	return names
 }
 
-func (f *injector) allLanes() []*lane { return append(slices.Clone(f.lanes), f.recoveries, f.restores) }
+func (f *injector) allLanes() []*faultLane {
+	return append(slices.Clone(f.lanes), f.recoveries, f.restores)
+}
 
 // forEachFault calls fn once for each kind of fault.
-func (f *injector) forEachFault(fn func(name string, made int)) {
+func (f *injector) forEachFault(fn func(name string, count int)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	seen := map[string]bool{}

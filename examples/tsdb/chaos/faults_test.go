@@ -14,7 +14,7 @@ import (
 // TestQueue checks that each refill has every kind of fault. A fault that was not possible must
 // come first after the next refill.
 func TestQueue(t *testing.T) {
-	l := &lane{faults: []fault{{name: "often", weight: 3}, {name: "rare", weight: 1}}, random: rand.New(rand.NewPCG(1, 1))}
+	l := &faultLane{faults: []fault{{name: "often", weight: 3}, {name: "rare", weight: 1}}, random: rand.New(rand.NewPCG(1, 1))}
 	count := map[string]int{}
 	for range 4 {
 		count[l.next().name]++
@@ -33,7 +33,7 @@ func TestQueue(t *testing.T) {
 // acknowledged write. It must also be on the disk of a datanode that will return.
 func TestSurvives(t *testing.T) {
 	dir := t.TempDir()
-	c := &chaos{record: newJournalIndex(), cluster: &local.Cluster{Dir: dir, Datanodes: []*local.Datanode{{ID: 1}, {ID: 2}, {ID: 3}}}}
+	c := &chaos{journalIndex: newJournalIndex(), cluster: &local.Cluster{Dir: dir, Datanodes: []*local.Datanode{{ID: 1}, {ID: 2}, {ID: 3}}}}
 	f := &injector{chaos: c}
 	for name, text := range map[string]string{
 		"journal-1": "ack 4294967296 11 2 7 1 aa\nack 4294967296 11 2 8 1 bb\nack 4294967296 11 2 9 1",
@@ -53,7 +53,7 @@ func TestSurvives(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := c.journals(); err != nil {
+	if _, err := c.readJournals(); err != nil {
 		t.Fatal(err)
 	}
 	region := func(inSync ...uint64) *metasrvpb.RegionInfo {
@@ -74,23 +74,23 @@ func TestSurvives(t *testing.T) {
 		{"the leader goes, nobody else is in sync", region(1), 1, false},
 		{"a follower goes", region(1, 2), 2, true},
 	} {
-		if got := f.survives(nil, c.region, map[uint64]bool{c.away: true}); got != c.want {
+		if got := f.hasCompleteReplica(nil, c.region, map[uint64]bool{c.away: true}); got != c.want {
 			t.Errorf("%s: survives is %t", c.name, got)
 		}
 	}
 	later := region(3)
 	later.LeaderEpoch++
-	if f.survives(region(1, 2), later, map[uint64]bool{3: true}) {
+	if f.hasCompleteReplica(region(1, 2), later, map[uint64]bool{3: true}) {
 		t.Error("replicas count that were moved away")
 	}
 	later.Replicas = append(later.Replicas, &metasrvpb.Replica{ReplicaId: 12, Peer: &metasrvpb.Peer{Id: 2}})
-	if !f.survives(region(1, 2), later, map[uint64]bool{3: true}) {
+	if !f.hasCompleteReplica(region(1, 2), later, map[uint64]bool{3: true}) {
 		t.Error("a replica doesn't count that an election has taken out of the in-sync set")
 	}
 	if err := os.Remove(filepath.Join(dir, "datanode-2/region-1-0-12.db")); err != nil {
 		t.Fatal(err)
 	}
-	if f.survives(nil, region(1, 2), map[uint64]bool{1: true}) {
+	if f.hasCompleteReplica(nil, region(1, 2), map[uint64]bool{1: true}) {
 		t.Error("a replica counts whose file is gone")
 	}
 }
@@ -99,12 +99,12 @@ func TestSurvives(t *testing.T) {
 // round only, and datanodes in each. Other runs disturb both in each round.
 func TestMembersAreSpared(t *testing.T) {
 	for _, balance := range []bool{false, true} {
-		f := newFaults(&chaos{config: config{balance: balance}})
+		f := newInjector(&chaos{config: config{balance: balance}})
 		for round := range 6 {
 			for _, l := range f.lanes {
 				for _, fault := range l.faults {
 					takesLeader := l.name == "member" || fault.name == "metasrv leader dies with a datanode"
-					if got, want := f.skipsMemberFault(round, l, fault), balance && takesLeader && round%3 > 0; got != want {
+					if got, want := f.shouldSkipMemberFault(round, l, fault), balance && takesLeader && round%3 > 0; got != want {
 						t.Errorf("balance %t, round %d: %q is left out: %t, want %t", balance, round, fault.name, got, want)
 					}
 				}

@@ -25,15 +25,15 @@ type journalLine struct {
 	kind                             string
 	region, replica, epoch, position uint64
 	at                               time.Time
-	// write is the id of the acknowledged write.
-	write string
+	// writeID is the id of the acknowledged write.
+	writeID string
 }
 
 // journalIndex holds the parsed write journals of all datanodes.
 type journalIndex struct {
 	mu sync.Mutex
-	// read is the number of bytes read from each journal, by path.
-	read map[string]int64
+	// bytesRead is the number of bytes read from each journal, by path.
+	bytesRead map[string]int64
 	// lines has the lines of each journal, by path.
 	lines map[string][]journalLine
 	// acked has the last acknowledged write of each region. stored has the last stored write of
@@ -43,7 +43,7 @@ type journalIndex struct {
 
 func newJournalIndex() *journalIndex {
 	return &journalIndex{
-		read: map[string]int64{}, lines: map[string][]journalLine{},
+		bytesRead: map[string]int64{}, lines: map[string][]journalLine{},
 		acked: map[uint64]journalLine{}, stored: map[uint64]journalLine{},
 	}
 }
@@ -61,7 +61,7 @@ func (r *journalIndex) update(path string) error {
 		return err
 	}
 	defer func() { _ = file.Close() }()
-	if _, err := file.Seek(r.read[path], io.SeekStart); err != nil {
+	if _, err := file.Seek(r.bytesRead[path], io.SeekStart); err != nil {
 		return err
 	}
 	text, err := io.ReadAll(file)
@@ -69,7 +69,7 @@ func (r *journalIndex) update(path string) error {
 		return err
 	}
 	text = text[:bytes.LastIndexByte(text, '\n')+1]
-	r.read[path] += int64(len(text))
+	r.bytesRead[path] += int64(len(text))
 	for line := range bytes.Lines(text) {
 		if l, ok := parseLine(string(line)); ok {
 			r.lines[path] = append(r.lines[path], l)
@@ -81,7 +81,7 @@ func (r *journalIndex) update(path string) error {
 
 func parseLine(line string) (l journalLine, ok bool) {
 	var nanos int64
-	n, _ := fmt.Sscanf(line, "%s %d %d %d %d %d %s", &l.kind, &l.region, &l.replica, &l.epoch, &l.position, &nanos, &l.write)
+	n, _ := fmt.Sscanf(line, "%s %d %d %d %d %d %s", &l.kind, &l.region, &l.replica, &l.epoch, &l.position, &nanos, &l.writeID)
 	l.at = time.Unix(0, nanos)
 	return l, n == 7 || n == 6 && l.kind == "store"
 }
@@ -121,18 +121,18 @@ func (r *journalIndex) lastAck(region uint64) time.Time {
 	return r.acked[region].at
 }
 
-// journals reads any new journal lines, and returns each datanode's whole journal.
-func (c *chaos) journals() ([][]journalLine, error) {
+// readJournals reads any new journal lines, and returns each datanode's whole journal.
+func (c *chaos) readJournals() ([][]journalLine, error) {
 	var journals [][]journalLine
 	for _, d := range c.cluster.Datanodes {
 		path := c.journalFile(d.ID)
-		if err := c.record.update(path); err != nil {
+		if err := c.journalIndex.update(path); err != nil {
 			return nil, err
 		}
-		c.record.mu.Lock()
+		c.journalIndex.mu.Lock()
 		// The slice needs no copy, because it is append-only.
-		journals = append(journals, c.record.lines[path])
-		c.record.mu.Unlock()
+		journals = append(journals, c.journalIndex.lines[path])
+		c.journalIndex.mu.Unlock()
 	}
 	return journals, nil
 }

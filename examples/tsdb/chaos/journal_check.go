@@ -8,7 +8,7 @@ import (
 
 // checkJournals verifies the datanodes' write journals against each other and against the elected
 // leaders in e. It returns the first violation.
-func checkJournals(journals [][]journalLine, e *epochs) error {
+func checkJournals(journals [][]journalLine, e *leaderHistory) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	var acks []journalLine
@@ -31,13 +31,13 @@ func checkJournals(journals [][]journalLine, e *epochs) error {
 	places := map[string]uint64{} // log positions by write id
 	for _, l := range acks {
 		at := logPosition{l.region, l.position}
-		if other, ok := placed[at]; ok && other != l.write {
-			return fmt.Errorf("region %d acknowledged writes %s and %s for the same place %d", l.region, other, l.write, l.position)
+		if other, ok := placed[at]; ok && other != l.writeID {
+			return fmt.Errorf("region %d acknowledged writes %s and %s for the same place %d", l.region, other, l.writeID, l.position)
 		}
-		if other, ok := places[l.write]; ok && other != l.position {
-			return fmt.Errorf("region %d acknowledged write %s at place %d and at place %d", l.region, l.write, other, l.position)
+		if other, ok := places[l.writeID]; ok && other != l.position {
+			return fmt.Errorf("region %d acknowledged write %s at place %d and at place %d", l.region, l.writeID, other, l.position)
 		}
-		placed[at], places[l.write] = l.write, l.position
+		placed[at], places[l.writeID] = l.writeID, l.position
 		if err := e.checkAck(l, last[l.region]); err != nil {
 			return err
 		}
@@ -51,10 +51,10 @@ type logPosition struct{ region, seq uint64 }
 
 // checkAck verifies that the ack l came from the region's leader at that time. before is the
 // region's previous ack. The caller holds e.mu.
-func (e *epochs) checkAck(l, before journalLine) error {
-	leader, ok := e.leaders[epoch{l.region, l.epoch}]
+func (e *leaderHistory) checkAck(l, before journalLine) error {
+	leader, ok := e.leaders[regionEpoch{l.region, l.epoch}]
 	switch {
-	case !ok && l.epoch > e.lastElection(l.region):
+	case !ok && l.epoch > e.lastElectedEpoch(l.region):
 		return nil // the watch has not seen this epoch yet
 	case !ok:
 		return fmt.Errorf("replica %d of region %d acknowledged in epoch %d, in which metasrv elected nobody", l.replica, l.region, l.epoch)
@@ -65,11 +65,11 @@ func (e *epochs) checkAck(l, before journalLine) error {
 		return fmt.Errorf("replica %d of region %d acknowledged in epoch %d at %s, replica %d had in epoch %d at %s",
 			l.replica, l.region, l.epoch, l.at.Format(timeFormat), before.replica, before.epoch, before.at.Format(timeFormat))
 	}
-	own, _ := slices.BinarySearch(e.numbers[l.region], l.epoch)
-	for _, number := range e.numbers[l.region][own+1:] {
-		if next := e.leaders[epoch{l.region, number}]; l.at.After(next.known) {
+	own, _ := slices.BinarySearch(e.epochsByRegion[l.region], l.epoch)
+	for _, number := range e.epochsByRegion[l.region][own+1:] {
+		if next := e.leaders[regionEpoch{l.region, number}]; l.at.After(next.observedAt) {
 			return fmt.Errorf("replica %d of region %d acknowledged in epoch %d at %s: metasrv had elected replica %d in epoch %d by %s",
-				l.replica, l.region, l.epoch, l.at.Format(timeFormat), next.replica, number, next.known.Format(timeFormat))
+				l.replica, l.region, l.epoch, l.at.Format(timeFormat), next.replica, number, next.observedAt.Format(timeFormat))
 		}
 	}
 	return nil

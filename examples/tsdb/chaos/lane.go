@@ -10,13 +10,13 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// lane is a sequence of faults. Lanes run concurrently, so faults of different lanes overlap.
-type lane struct {
+// faultLane is a sequence of faults. Lanes run concurrently, so faults of different lanes overlap.
+type faultLane struct {
 	name string
-	// pause is the average time between two faults.
-	pause  time.Duration
-	faults []fault
-	random *rand.Rand
+	// meanPause is the average time between two faults.
+	meanPause time.Duration
+	faults    []fault
+	random    *rand.Rand
 	// exclusive, if not nil, is locked during each fault of this lane.
 	exclusive sync.Locker
 	// queue holds the upcoming faults, shuffled. A refill adds each fault weight times.
@@ -28,7 +28,7 @@ type lane struct {
 
 // next returns the next fault. Each refill of the queue has every kind of fault, so a long run
 // injects all of them.
-func (l *lane) next() fault {
+func (l *faultLane) next() fault {
 	if len(l.queue) == 0 {
 		for _, f := range l.faults {
 			l.queue = append(l.queue, slices.Repeat([]fault{f}, f.weight)...)
@@ -43,24 +43,24 @@ func (l *lane) next() fault {
 
 // requeue schedules f, which could not be injected, for the next refill of the queue. It ignores
 // duplicates.
-func (l *lane) requeue(f fault) {
+func (l *faultLane) requeue(f fault) {
 	if !slices.ContainsFunc(l.skipped, func(other fault) bool { return other.name == f.name }) {
 		l.skipped = append(l.skipped, f)
 	}
 }
 
-// run injects l's faults one after another until ctx is done. On return, the last fault is undone
-// or handed over as a lastingFault.
-func (f *injector) run(ctx context.Context, round int, l *lane) {
-	for loadgen.Sleep(ctx, jitter(l.random, l.pause)) {
-		if fault := l.next(); f.skipsMemberFault(round, l, fault) || !f.tryInject(ctx, l, fault) {
+// runLane injects l's faults one after another until ctx is done. On return, the last fault is
+// undone or handed over as a lastingFault.
+func (f *injector) runLane(ctx context.Context, round int, l *faultLane) {
+	for loadgen.Sleep(ctx, jitter(l.random, l.meanPause)) {
+		if fault := l.next(); f.shouldSkipMemberFault(round, l, fault) || !f.tryInject(ctx, l, fault) {
 			l.requeue(fault)
 		}
 	}
 }
 
 // tryInject injects, logs and counts fault. It returns false if the fault was not possible.
-func (f *injector) tryInject(ctx context.Context, l *lane, fault fault) bool {
+func (f *injector) tryInject(ctx context.Context, l *faultLane, fault fault) bool {
 	// Give each fault its own generator, so that its random draws don't affect later faults.
 	r := rand.New(rand.NewPCG(l.random.Uint64(), 0))
 	what := f.injectOne(ctx, l, fault, r)
@@ -84,18 +84,18 @@ func (f *injector) countFault(name string) {
 	f.mu.Lock()
 	f.injected[name]++
 	f.mu.Unlock()
-	if f.maxFaults > 0 && f.total() >= f.maxFaults {
+	if f.maxFaults > 0 && f.totalInjected() >= f.maxFaults {
 		f.stopFaults()
 	}
 }
 
-// total returns how many faults were injected.
-func (f *injector) total() (sum int) {
-	f.forEachFault(func(_ string, made int) { sum += made })
+// totalInjected returns how many faults were injected.
+func (f *injector) totalInjected() (sum int) {
+	f.forEachFault(func(_ string, count int) { sum += count })
 	return sum
 }
 
-func (f *injector) injectOne(ctx context.Context, l *lane, fault fault, r *rand.Rand) string {
+func (f *injector) injectOne(ctx context.Context, l *faultLane, fault fault, r *rand.Rand) string {
 	if l.exclusive != nil {
 		l.exclusive.Lock()
 		defer l.exclusive.Unlock()

@@ -13,27 +13,27 @@ import (
 )
 
 const (
-	// writers is the number of writing clients per table. It must be large enough to reach every
+	// numWriters is the number of writing clients per table. It must be large enough to reach every
 	// region, because the recovery check waits for a write to each.
-	writers = 24
-	readers = 4
+	numWriters = 24
+	numReaders = 4
 	// writePause and readPause are the average pauses of a client between two statements.
 	writePause = 300 * time.Millisecond
 	readPause  = 100 * time.Millisecond
 	// statementTimeout limits each SQL statement.
 	statementTimeout = 60 * time.Second
-	// lastRows is the number of a writer's newest rows that each read verifies.
-	lastRows = 200
+	// rowsPerCheck is the number of a writer's newest rows that each read verifies.
+	rowsPerCheck = 200
 )
 
-const createEvents = `CREATE TABLE events (writer BIGINT NOT NULL, seq BIGINT NOT NULL, note VARCHAR(64))
+const createEventsSQL = `CREATE TABLE events (writer BIGINT NOT NULL, seq BIGINT NOT NULL, note VARCHAR(64))
   COMMENT 'replicas=3' PARTITION BY KEY (writer) PARTITIONS 8`
 
-const createLatest = `CREATE TABLE latest (writer BIGINT NOT NULL, k BIGINT NOT NULL, v BIGINT, PRIMARY KEY (writer, k))
+const createLatestSQL = `CREATE TABLE latest (writer BIGINT NOT NULL, k BIGINT NOT NULL, v BIGINT, PRIMARY KEY (writer, k))
   COMMENT 'replicas=2' PARTITION BY KEY (writer) PARTITIONS 4`
 
-// allRegions is the number of regions of both tables.
-const allRegions = 8 + 4
+// totalRegions is the number of regions of both tables.
+const totalRegions = 8 + 4
 
 // replicaCount returns the number of replicas of a table's regions.
 func replicaCount(table string) int {
@@ -43,41 +43,41 @@ func replicaCount(table string) int {
 	return 3
 }
 
-// load runs the SQL writers and readers, and records their histories.
-type load struct {
-	frontends []*sql.DB
-	streams   []*appendHistory
-	latest    []*overwriteHistory
+// workload runs the SQL writers and readers, and records their histories.
+type workload struct {
+	frontends          []*sql.DB
+	appendHistories    []*appendHistory
+	overwriteHistories []*overwriteHistory
 	// writePause is the average pause of a writer between two statements.
 	writePause time.Duration
-	// violated is called for each violation that a reader detects.
-	violated func(error)
+	// onViolation is called for each violation that a reader detects.
+	onViolation func(error)
 
 	writes, failedWrites, reads, failedReads atomic.Int64
-	// killed counts frontend kills, each of which fails the statements in progress.
-	killed      atomic.Int64
-	slowest     atomic.Int64
-	lastFailure atomic.Pointer[string]
+	// frontendKills counts frontend kills, each of which fails the statements in progress.
+	frontendKills atomic.Int64
+	slowestWrite  atomic.Int64
+	lastFailure   atomic.Pointer[string]
 }
 
-func newLoad(frontends []*sql.DB, violated func(error)) *load {
-	l := &load{frontends: frontends, violated: violated, writePause: writePause}
-	for w := range writers {
-		l.streams = append(l.streams, &appendHistory{writer: w})
-		l.latest = append(l.latest, newOverwriteHistory(w))
+func newWorkload(frontends []*sql.DB, onViolation func(error)) *workload {
+	l := &workload{frontends: frontends, onViolation: onViolation, writePause: writePause}
+	for w := range numWriters {
+		l.appendHistories = append(l.appendHistories, &appendHistory{writer: w})
+		l.overwriteHistories = append(l.overwriteHistories, newOverwriteHistory(w))
 	}
 	return l
 }
 
 // writeEvents runs writer w on the append-only table "events" until ctx is done. It lets the last
 // statement finish.
-func (l *load) writeEvents(ctx context.Context, w int) {
-	l.write(ctx, w, func(random *rand.Rand, frontend int) error {
+func (l *workload) writeEvents(ctx context.Context, w int) {
+	l.runWriter(ctx, w, func(random *rand.Rand, frontend int) error {
 		n := 1 + random.IntN(4)
-		first := l.streams[w].send(n)
-		err := l.exec(frontend, insertEvents(w, first, n))
+		first := l.appendHistories[w].recordSent(n)
+		err := l.exec(frontend, insertEventsSQL(w, first, n))
 		if err == nil {
-			l.streams[w].acknowledge(first, n)
+			l.appendHistories[w].acknowledge(first, n)
 		}
 		return err
 	})
@@ -85,28 +85,28 @@ func (l *load) writeEvents(ctx context.Context, w int) {
 
 // writeLatest runs writer w on the keyed table "latest" until ctx is done. It lets the last
 // statement finish.
-func (l *load) writeLatest(ctx context.Context, w int) {
-	l.write(ctx, w, func(_ *rand.Rand, frontend int) error {
-		key, value := l.latest[w].send()
+func (l *workload) writeLatest(ctx context.Context, w int) {
+	l.runWriter(ctx, w, func(_ *rand.Rand, frontend int) error {
+		key, value := l.overwriteHistories[w].nextWrite()
 		err := l.exec(frontend, fmt.Sprintf("INSERT INTO latest VALUES (%d, %d, %d)", w, key, value))
-		l.latest[w].recordOutcome(key, value, err == nil)
+		l.overwriteHistories[w].recordOutcome(key, value, err == nil)
 		return err
 	})
 }
 
-// write calls writeOne with a frontend index until ctx is done. After an error, it switches to the
-// next frontend.
-func (l *load) write(ctx context.Context, w int, one func(random *rand.Rand, frontend int) error) {
+// runWriter calls writeOne with a frontend index until ctx is done. After an error, it switches to
+// the next frontend.
+func (l *workload) runWriter(ctx context.Context, w int, writeOne func(random *rand.Rand, frontend int) error) {
 	random := rand.New(rand.NewPCG(uint64(w), 1))
 	at := w % len(l.frontends)
 	for loadgen.Sleep(ctx, jitter(random, l.writePause)) {
-		if err := one(random, at); err != nil {
+		if err := writeOne(random, at); err != nil {
 			at = (at + 1) % len(l.frontends)
 		}
 	}
 }
 
-func insertEvents(w, first, n int) string {
+func insertEventsSQL(w, first, n int) string {
 	rows := make([]string, n)
 	for i := range rows {
 		rows[i] = fmt.Sprintf("(%d, %d, 'row %d of writer %d')", w, first+i, first+i, w)
@@ -114,14 +114,14 @@ func insertEvents(w, first, n int) string {
 	return "INSERT INTO events VALUES " + strings.Join(rows, ", ")
 }
 
-func (l *load) exec(frontend int, statement string) error {
+func (l *workload) exec(frontend int, statement string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), statementTimeout)
 	defer cancel()
 	began := time.Now()
 	_, err := l.frontends[frontend].ExecContext(ctx, statement)
 	l.writes.Add(1)
-	if took := int64(time.Since(began)); err == nil && took > l.slowest.Load() {
-		l.slowest.Store(took)
+	if took := int64(time.Since(began)); err == nil && took > l.slowestWrite.Load() {
+		l.slowestWrite.Store(took)
 	}
 	if err != nil {
 		l.failedWrites.Add(1)
@@ -130,25 +130,25 @@ func (l *load) exec(frontend int, statement string) error {
 	return err
 }
 
-func (l *load) recordFailure(failure string) { l.lastFailure.Store(&failure) }
+func (l *workload) recordFailure(failure string) { l.lastFailure.Store(&failure) }
 
-// read repeatedly reads and verifies a random writer's rows until ctx is done.
-func (l *load) read(ctx context.Context, r int) {
+// runReader repeatedly reads and verifies a random writer's rows until ctx is done.
+func (l *workload) runReader(ctx context.Context, r int) {
 	random := rand.New(rand.NewPCG(uint64(r), 2))
 	for loadgen.Sleep(ctx, jitter(random, readPause)) {
-		w, frontend := random.IntN(writers), random.IntN(len(l.frontends))
+		w, frontend := random.IntN(numWriters), random.IntN(len(l.frontends))
 		var wrong, err error
 		if random.IntN(2) > 0 {
-			expect := l.streams[w].expect(lastRows)
+			expect := l.appendHistories[w].expect(rowsPerCheck)
 			var found []int
-			if found, err = l.events(frontend, w, expect.from); err == nil {
+			if found, err = l.queryEvents(frontend, w, expect.from); err == nil {
 				wrong = expect.check(found)
 			}
 		} else {
-			minValues := l.latest[w].expect()
+			minValues := l.overwriteHistories[w].minValues()
 			var found map[int]int
-			if found, err = l.values(frontend, w); err == nil {
-				wrong = l.latest[w].check(minValues, found)
+			if found, err = l.queryLatest(frontend, w); err == nil {
+				wrong = l.overwriteHistories[w].check(minValues, found)
 			}
 		}
 		l.reads.Add(1)
@@ -157,13 +157,13 @@ func (l *load) read(ctx context.Context, r int) {
 			l.recordFailure(fmt.Sprintf("read through frontend %d: %v", frontend, err))
 		}
 		if wrong != nil {
-			l.violated(fmt.Errorf("a read through frontend %d: %w", frontend, wrong))
+			l.onViolation(fmt.Errorf("a read through frontend %d: %w", frontend, wrong))
 		}
 	}
 }
 
-// events returns writer w's row numbers in the table "events", starting at from.
-func (l *load) events(frontend, w, from int) (found []int, err error) {
+// queryEvents returns writer w's row numbers in the table "events", starting at from.
+func (l *workload) queryEvents(frontend, w, from int) (found []int, err error) {
 	err = l.query(frontend, fmt.Sprintf("SELECT seq FROM events WHERE writer = %d AND seq >= %d", w, from), func(rows *sql.Rows) error {
 		var seq int
 		err := rows.Scan(&seq)
@@ -173,8 +173,8 @@ func (l *load) events(frontend, w, from int) (found []int, err error) {
 	return found, err
 }
 
-// values returns writer w's key-value pairs in the table "latest".
-func (l *load) values(frontend, w int) (found map[int]int, err error) {
+// queryLatest returns writer w's key-value pairs in the table "latest".
+func (l *workload) queryLatest(frontend, w int) (found map[int]int, err error) {
 	found = map[int]int{}
 	err = l.query(frontend, fmt.Sprintf("SELECT k, v FROM latest WHERE writer = %d", w), func(rows *sql.Rows) error {
 		var k, v int
@@ -185,7 +185,7 @@ func (l *load) values(frontend, w int) (found map[int]int, err error) {
 	return found, err
 }
 
-func (l *load) query(frontend int, statement string, row func(*sql.Rows) error) error {
+func (l *workload) query(frontend int, statement string, row func(*sql.Rows) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), statementTimeout)
 	defer cancel()
 	rows, err := l.frontends[frontend].QueryContext(ctx, statement)
@@ -201,9 +201,9 @@ func (l *load) query(frontend int, statement string, row func(*sql.Rows) error) 
 	return rows.Err()
 }
 
-// rows returns how many rows were sent and how many were acknowledged.
-func (l *load) rows() (all, known int) {
-	for _, s := range l.streams {
+// rowCounts returns how many rows were sent and how many were acknowledged.
+func (l *workload) rowCounts() (all, known int) {
+	for _, s := range l.appendHistories {
 		a, k := s.counts()
 		all, known = all+a, known+k
 	}

@@ -10,9 +10,9 @@ import (
 // loadTitle is the heading row for this benchmark in the table in docs/performance.md.
 const loadTitle = "| **Example database**, 2 datanodes, 1,000 rows a write | | |\n"
 
-// writeRow formats a write benchmark result as a Markdown table row. best is the highest rows/s
-// measured with fewer writers, or 0.
-func writeRow(writers int, d loadResult, best float64) string {
+// formatWriteResult formats a write benchmark result as a Markdown table row. best is the highest
+// rows/s measured with fewer writers, or 0.
+func formatWriteResult(writers int, d loadResult, best float64) string {
 	rate := d.perSecond(batchRows)
 	text := fmt.Sprintf("%s rows/s", formatRate(rate))
 	if d.refused > 0 && best > 0 {
@@ -32,8 +32,8 @@ func writeRow(writers int, d loadResult, best float64) string {
 	return fmt.Sprintf("| %d %s | %s | |\n", writers, name, text)
 }
 
-// queryRow formats all query benchmark results as one Markdown table row.
-func queryRow(readers []int, results []loadResult) string {
+// formatQueryResults formats all query benchmark results as one Markdown table row.
+func formatQueryResults(readers []int, results []loadResult) string {
 	var counts, rates, medians []string
 	failed := 0
 	for i, d := range results {
@@ -46,7 +46,7 @@ func queryRow(readers []int, results []loadResult) string {
 	if failed > 0 {
 		text += fmt.Sprintf("; %s queries failed", formatThousands(failed))
 	}
-	return fmt.Sprintf("| %s readers of an average over %d rows | %s | |\n", joinWithAnd(counts), readRows, text)
+	return fmt.Sprintf("| %s readers of an average over %d rows | %s | |\n", joinWithAnd(counts), rowsPerQuery, text)
 }
 
 // joinWithAnd joins values as in "1, 8 and 64".

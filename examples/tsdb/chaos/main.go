@@ -33,37 +33,37 @@ func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 // config has the settings of a run.
 type config struct {
 	bin local.Binaries
-	// old holds the binaries of an earlier release. If set, the run tests an upgrade from them and
-	// injects no random faults.
-	old      local.Binaries
-	seed     uint64
-	duration time.Duration
+	// oldRelease holds the binaries of an earlier release. If set, the run tests an upgrade from
+	// them and injects no random faults.
+	oldRelease local.Binaries
+	seed       uint64
+	duration   time.Duration
 	// maxFaults is the number of faults after which the run ends. 0 means no limit.
 	maxFaults int
-	// only is a comma-separated list of name prefixes that selects the faults to inject.
-	only string
-	// broken is the safety check ("lease" or "epoch") that datanodes skip, to prove that the run
-	// detects it. It needs the build tag "broken".
-	broken string
+	// faultFilter is a comma-separated list of name prefixes that selects the faults to inject.
+	faultFilter string
+	// disabledCheck is the safety check ("lease" or "epoch") that datanodes skip, to prove that the
+	// run detects it. It needs the build tag "broken".
+	disabledCheck string
 	// slack extends every recovery deadline.
 	slack time.Duration
 	// overloaded is true if the machine is so busy that processes may stall for seconds.
 	overloaded bool
 	// balance enables load-based region moves during the run.
 	balance bool
-	// keep preserves the data and log directory after the run.
-	keep bool
+	// keepData preserves the data and log directory after the run.
+	keepData bool
 }
 
-func (c config) upgrades() bool { return c.old != local.Binaries{} }
+func (c config) isUpgrade() bool { return c.oldRelease != local.Binaries{} }
 
 // hasDuration reports whether the run has a time limit. With -faults, the limit is optional.
 func (c config) hasDuration() bool { return c.duration > 0 || c.maxFaults == 0 }
 
-// length describes how long the run lasts.
-func (c config) length() string {
+// describeLength describes how long the run lasts.
+func (c config) describeLength() string {
 	switch {
-	case c.upgrades():
+	case c.isUpgrade():
 		return "an upgrade"
 	case c.maxFaults == 0:
 		return c.duration.String()
@@ -73,12 +73,14 @@ func (c config) length() string {
 	return fmt.Sprintf("%d faults", c.maxFaults)
 }
 
-// caught reports whether err is the expected failure of a run with -broken.
-func (c config) caught(err error) bool { return c.broken != "" && errors.Is(err, errWrongData) }
+// isExpectedFailure reports whether err is the expected failure of a run with -broken.
+func (c config) isExpectedFailure(err error) bool {
+	return c.disabledCheck != "" && errors.Is(err, errWrongData)
+}
 
 // validate returns an error for the first invalid flag.
 func (c config) validate() error {
-	if err := c.old.Check(); c.upgrades() && err != nil {
+	if err := c.oldRelease.Check(); c.isUpgrade() && err != nil {
 		return fmt.Errorf("-upgrade: %w", errors.Unwrap(err))
 	}
 	if c.maxFaults < 0 {
@@ -86,7 +88,7 @@ func (c config) validate() error {
 	}
 	all := slices.Concat(datanodeFaults, datanodeAddressFaults, memberFaults, memberAddressFaults,
 		frontendFaults, operatorFaults, combinedFaults, diskFaults, recoveryFaults, backupFaults, restoreFaults)
-	for name := range strings.SplitSeq(c.only, ",") {
+	for name := range strings.SplitSeq(c.faultFilter, ",") {
 		if name != "" && !slices.ContainsFunc(all, func(f fault) bool { return matchesPrefix(f, name) }) {
 			return fmt.Errorf("-only: no fault has a name that begins with %q", name)
 		}
@@ -104,18 +106,18 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.Uint64Var(&c.seed, "seed", 0, "what the faults are made from; 0 takes one from the clock")
 	flags.DurationVar(&c.duration, "duration", time.Minute, "how long the cluster is disturbed")
 	flags.IntVar(&c.maxFaults, "faults", 0, "end after this many faults; then the time is limited only if -duration is given too")
-	flags.StringVar(&c.only, "only", "", "make only the faults whose names begin like this, or like one of several: 'empty disk,drain'")
-	flags.StringVar(&c.broken, "broken", "", "fence that datanodes leave out: lease, epoch (needs a tsdb that was built with the tag broken)")
+	flags.StringVar(&c.faultFilter, "only", "", "make only the faults whose names begin like this, or like one of several: 'empty disk,drain'")
+	flags.StringVar(&c.disabledCheck, "broken", "", "fence that datanodes leave out: lease, epoch (needs a tsdb that was built with the tag broken)")
 	flags.BoolVar(&c.balance, "balance", false, "have metasrv move regions because of their load meanwhile, between datanodes of unequal speed")
 	slack := flags.Duration("slack", 0, "like -extra-time, but also with longer leases and elections, for a machine that is overloaded")
 	extra := flags.Duration("extra-time", 0, "how much longer the cluster may take to recover")
 	times := flags.Bool("times", false, "instead, measure how long a failover takes, and what a drain costs clients")
 	load := flags.Bool("load", false, "instead, measure how many rows and queries a second there are for more and more clients")
 	flags.Func("upgrade", "instead of rounds, upgrade from the released programs in this `folder`", func(dir string) error {
-		c.old = releaseIn(dir)
+		c.oldRelease = releaseBinaries(dir)
 		return nil
 	})
-	flags.BoolVar(&c.keep, "keep", false, "keep the folder with data and logs")
+	flags.BoolVar(&c.keepData, "keep", false, "keep the folder with data and logs")
 	if err := flags.Parse(args); err != nil {
 		return 2
 	}
@@ -141,18 +143,18 @@ func run(args []string, stdout, stderr io.Writer) int {
 	out := local.NewStepPrinter(stdout)
 	do := (&chaos{config: c, out: out}).run
 	if *times {
-		do = func(ctx context.Context) error { return measure(ctx, c.bin, out) }
+		do = func(ctx context.Context) error { return measureFailoverAndDrain(ctx, c.bin, out) }
 	}
 	if *load {
-		do = func(ctx context.Context) error { return throughput(ctx, c.bin, out) }
+		do = func(ctx context.Context) error { return measureThroughput(ctx, c.bin, out) }
 	}
 	err := do(ctx)
 	switch {
 	case ctx.Err() != nil:
 		out.Print("interrupted")
 		return exitInterrupted
-	case c.caught(err):
-		out.Print("caught: datanodes without the fence %q", c.broken)
+	case c.isExpectedFailure(err):
+		out.Print("caught: datanodes without the fence %q", c.disabledCheck)
 		return 0
 	case errors.Is(err, errViolation):
 		out.Print("FAILED with seed %d", c.seed)
@@ -160,8 +162,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 	case err != nil:
 		out.PrintFailure(err)
 		return 1
-	case c.broken != "":
-		out.Print("FAILED: datanodes without the fence %q were not caught", c.broken)
+	case c.disabledCheck != "":
+		out.Print("FAILED: datanodes without the fence %q were not caught", c.disabledCheck)
 		return 1
 	}
 	return 0

@@ -17,31 +17,31 @@ type overwriteHistory struct {
 	writer int
 
 	mu sync.Mutex
-	// values is indexed by key. activeKeys lists the keys that are still being overwritten.
-	values  []value
-	current [keysPerWriter]int
-	nextKey int
+	// watermarks is indexed by key. activeKeys lists the keys that are still being overwritten.
+	watermarks []keyWatermarks
+	activeKeys [keysPerWriter]int
+	nextKey    int
 }
 
-// value holds the highest sent and the highest acknowledged value of one key. 0 means none.
-type value struct{ sent, acknowledged int }
+// keyWatermarks holds the highest sent and the highest acknowledged value of one key. 0 means none.
+type keyWatermarks struct{ sent, acknowledged int }
 
 func newOverwriteHistory(writer int) *overwriteHistory {
-	l := &overwriteHistory{writer: writer, values: make([]value, keysPerWriter)}
-	for i := range l.current {
-		l.current[i] = i
+	l := &overwriteHistory{writer: writer, watermarks: make([]keyWatermarks, keysPerWriter)}
+	for i := range l.activeKeys {
+		l.activeKeys[i] = i
 	}
 	return l
 }
 
-// send returns the next key and value to write, and records that they are sent.
-func (l *overwriteHistory) send() (key, value int) {
+// nextWrite returns the next key and value to write, and records that they are sent.
+func (l *overwriteHistory) nextWrite() (key, value int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.nextKey = (l.nextKey + 1) % keysPerWriter
-	key = l.current[l.nextKey]
-	l.values[key].sent++
-	return key, l.values[key].sent
+	key = l.activeKeys[l.nextKey]
+	l.watermarks[key].sent++
+	return key, l.watermarks[key].sent
 }
 
 // recordOutcome records the result of a write. If the write failed, it replaces key with a new key.
@@ -49,19 +49,19 @@ func (l *overwriteHistory) recordOutcome(key, sent int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if ok {
-		l.values[key].acknowledged = sent
+		l.watermarks[key].acknowledged = sent
 		return
 	}
-	l.current[l.nextKey] = len(l.values)
-	l.values = append(l.values, value{})
+	l.activeKeys[l.nextKey] = len(l.watermarks)
+	l.watermarks = append(l.watermarks, keyWatermarks{})
 }
 
-// expect returns the minimum value of each key for a read that begins now.
-func (l *overwriteHistory) expect() []int {
+// minValues returns the minimum value of each key for a read that begins now.
+func (l *overwriteHistory) minValues() []int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	minValues := make([]int, len(l.values))
-	for key, v := range l.values {
+	minValues := make([]int, len(l.watermarks))
+	for key, v := range l.watermarks {
 		minValues[key] = v.acknowledged
 	}
 	return minValues
@@ -73,7 +73,7 @@ func (l *overwriteHistory) check(minValues []int, found map[int]int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for key, v := range found {
-		if key < 0 || key >= len(l.values) || v < 1 || v > l.values[key].sent {
+		if key < 0 || key >= len(l.watermarks) || v < 1 || v > l.watermarks[key].sent {
 			return fmt.Errorf("key %d of writer %d has the value %d, which was never sent", key, l.writer, v)
 		}
 	}

@@ -30,7 +30,7 @@ const (
 	//     takes one lease.
 	//   - A follower that is away leaves the in-sync set after 2 s.
 	//   - A frontend gives up a datanode that hangs after 5 s.
-	recoveryTimeout = 3*time.Second + 3*lease + 2*time.Second + 5*time.Second
+	recoveryTimeout = 3*time.Second + 3*leaseDuration + 2*time.Second + 5*time.Second
 )
 
 // runRounds injects rounds of faults until ctx is done, and then undoes all faults. After each
@@ -41,7 +41,7 @@ func (f *injector) runRounds(ctx context.Context) error {
 		round, end := context.WithTimeout(ctx, roundDuration)
 		var disturbing sync.WaitGroup
 		for _, lane := range f.lanes {
-			disturbing.Go(func() { f.run(round, n, lane) })
+			disturbing.Go(func() { f.runLane(round, n, lane) })
 		}
 		disturbing.Wait()
 		end()
@@ -54,14 +54,14 @@ func (f *injector) runRounds(ctx context.Context) error {
 		if due := last || n%memberFaultPeriod == memberFaultPeriod-1; due && err == nil && !f.hasViolations() && len(f.restores.faults) > 0 {
 			f.tryInject(context.WithoutCancel(ctx), f.restores, f.restores.next())
 		}
-		f.undoLasting()
+		f.undoLastingFaults()
 		if err != nil {
 			return err
 		}
 		if last || ctx.Err() != nil {
 			return f.injectMissing(context.WithoutCancel(ctx))
 		}
-		if !timed && n+1 >= maxEmptyRounds && f.total() == 0 {
+		if !timed && n+1 >= maxEmptyRounds && f.totalInjected() == 0 {
 			return fmt.Errorf("seed %d: no fault was possible in %d rounds", f.seed, maxEmptyRounds)
 		}
 	}
@@ -78,7 +78,7 @@ func (f *injector) injectMissing(ctx context.Context) error {
 			for tries := 0; tries < 10 && !f.wasInjected(fault.name) && !f.hasViolations(); tries++ {
 				if f.tryInject(ctx, l, fault) {
 					err := f.awaitWrites(ctx, time.Now())
-					f.undoLasting()
+					f.undoLastingFaults()
 					if err != nil {
 						return err
 					}
@@ -92,7 +92,7 @@ func (f *injector) injectMissing(ctx context.Context) error {
 
 // checkAllInjected returns an error if a long run has not injected every kind of fault.
 func (f *injector) checkAllInjected() error {
-	if missing := f.missing(); f.duration >= fullCoverageDuration && len(missing) > 0 {
+	if missing := f.neverInjected(); f.duration >= fullCoverageDuration && len(missing) > 0 {
 		return fmt.Errorf("seed %d: faults that were never made in %s: %s", f.seed, f.duration, strings.Join(missing, ", "))
 	}
 	return nil
@@ -113,16 +113,16 @@ func (f *injector) runRecoveryPhase(ctx context.Context, timeLeft bool) error {
 // awaitWrites waits until every region has acknowledged a write after since.
 func (f *injector) awaitWrites(ctx context.Context, since time.Time) error {
 	for {
-		if _, err := f.journals(); err != nil {
+		if _, err := f.readJournals(); err != nil {
 			return err
 		}
 		waiting := f.regionsWithoutWrites(since)
 		if len(waiting) == 0 {
-			f.out.Print("recovery phase: every region was written again after %s%s", time.Since(since).Round(100*time.Millisecond), f.describeLasting())
+			f.out.Print("recovery phase: every region was written again after %s%s", time.Since(since).Round(100*time.Millisecond), f.describeLastingFaults())
 			return nil
 		}
 		if within := recoveryTimeout + f.slack; time.Since(since) > within {
-			return fmt.Errorf("seed %d: not written again %s after a round%s: %s", f.seed, within, f.describeLasting(), f.describe(ctx, waiting))
+			return fmt.Errorf("seed %d: not written again %s after a round%s: %s", f.seed, within, f.describeLastingFaults(), f.describeRegions(ctx, waiting))
 		}
 		if !loadgen.Sleep(ctx, 100*time.Millisecond) || f.hasViolations() {
 			return nil
@@ -132,34 +132,35 @@ func (f *injector) awaitWrites(ctx context.Context, since time.Time) error {
 
 // regionsWithoutWrites returns the regions that have acknowledged no write after since.
 func (f *injector) regionsWithoutWrites(since time.Time) (waiting []uint64) {
-	for _, region := range f.tables {
-		if !f.record.lastAck(region).After(since) {
+	for _, region := range f.regionIDs {
+		if !f.journalIndex.lastAck(region).After(since) {
 			waiting = append(waiting, region)
 		}
 	}
 	return waiting
 }
 
-// describeLasting lists the datanode faults that are still active, as a suffix for log messages.
-func (f *injector) describeLasting() string {
+// describeLastingFaults lists the datanode faults that are still active, as a suffix for log
+// messages.
+func (f *injector) describeLastingFaults() string {
 	f.lastingMu.Lock()
 	defer f.lastingMu.Unlock()
 	text := ""
 	for _, l := range f.lasting {
-		text += fmt.Sprintf(", while %s is %s", datanodeName(l.node), l.what)
+		text += fmt.Sprintf(", while %s is %s", datanodeName(l.node), l.description)
 	}
 	return text
 }
 
-// describe formats metasrv's view of the given regions for an error message.
-func (f *injector) describe(ctx context.Context, ids []uint64) string {
+// describeRegions formats metasrv's view of the given regions for an error message.
+func (f *injector) describeRegions(ctx context.Context, ids []uint64) string {
 	now := f.snapshotRegions(ctx)
 	var parts []string
 	for _, id := range ids {
 		var replicas []string
 		for _, p := range now[id].GetReplicas() {
 			text := describeReplica(p)
-			if f.record.isComplete(id, p.GetReplicaId()) {
+			if f.journalIndex.isComplete(id, p.GetReplicaId()) {
 				text += " complete"
 			}
 			replicas = append(replicas, text)
@@ -169,8 +170,8 @@ func (f *injector) describe(ctx context.Context, ids []uint64) string {
 	return strings.Join(parts, "\n  ")
 }
 
-// nodeProblems formats each node's state and the running procedures for an error message.
-func (f *injector) nodeProblems(ctx context.Context) string {
+// describeNodes formats each node's state and the running procedures for an error message.
+func (f *injector) describeNodes(ctx context.Context) string {
 	nodes, err := f.client.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{})
 	if err != nil {
 		return err.Error()

@@ -20,14 +20,14 @@ import (
 )
 
 const (
-	// batchRows is how many rows a writer sends at a time. hosts is the number of distinct hosts in
-	// the rows.
+	// batchRows is how many rows a writer sends at a time. numHosts is the number of distinct hosts
+	// in the rows.
 	batchRows = 1_000
-	hosts     = 1_000
-	// loadTime is how long the throughput is measured for each number of clients. warmUp is how
-	// long the clients work before that, so that the queues fill.
-	loadTime = 15 * time.Second
-	warmUp   = 5 * time.Second
+	numHosts  = 1_000
+	// measureDuration is how long the throughput is measured for each number of clients. warmUp is
+	// how long the clients work before that, so that the queues fill.
+	measureDuration = 15 * time.Second
+	warmUp          = 5 * time.Second
 )
 
 var (
@@ -35,9 +35,9 @@ var (
 	readerCounts = []int{1, 8, 64}
 )
 
-// throughput measures the rows per second and the queries per second of one frontend and two
+// measureThroughput measures the rows per second and the queries per second of one frontend and two
 // datanodes. It repeats this with more and more clients.
-func throughput(ctx context.Context, bin local.Binaries, out *local.StepPrinter) (err error) {
+func measureThroughput(ctx context.Context, bin local.Binaries, out *local.StepPrinter) (err error) {
 	_ = mysql.SetLogger(discardLogger{}) // the only error is a nil logger
 	dir, err := os.MkdirTemp("", "metasrv-load-")
 	if err != nil {
@@ -87,20 +87,20 @@ func throughput(ctx context.Context, bin local.Binaries, out *local.StepPrinter)
 	for _, clients := range writerCounts {
 		d := runClients(ctx, clients, func(ctx context.Context) error { return writeBatch(ctx, writer) })
 		out.Print("%d clients write: %s", clients, d)
-		table.WriteString(writeRow(clients, d, best))
+		table.WriteString(formatWriteResult(clients, d, best))
 		best = max(best, d.perSecond(batchRows))
 	}
 	db.SetMaxIdleConns(slices.Max(readerCounts)) // otherwise, most queries would open a connection
 	var queries []loadResult
 	for _, clients := range readerCounts {
-		d := runClients(ctx, clients, reader(db))
+		d := runClients(ctx, clients, newQueryFunc(db))
 		out.Print("%d clients query: %s", clients, d)
 		queries = append(queries, d)
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	table.WriteString(queryRow(readerCounts, queries))
+	table.WriteString(formatQueryResults(readerCounts, queries))
 	out.Print("the rows for docs/performance.md:")
 	out.PrintRaw(table.String())
 	return nil
@@ -115,14 +115,14 @@ type loadResult struct {
 }
 
 // perSecond returns the throughput in items per second, given the number of items per call.
-func (d loadResult) perSecond(each int) float64 {
-	return float64(d.latency.Count()) * float64(each) / loadTime.Seconds()
+func (d loadResult) perSecond(itemsPerCall int) float64 {
+	return float64(d.latency.Count()) * float64(itemsPerCall) / measureDuration.Seconds()
 }
 
 // String returns the results in one line.
 func (d loadResult) String() string {
 	text := fmt.Sprintf("%.1f calls a second, half in %s, 99 %% in %s, %d refused, %d failed",
-		d.perSecond(1), ms(d.latency.Quantile(0.5)), ms(d.latency.Quantile(0.99)), d.refused, d.failed)
+		d.perSecond(1), roundToMillis(d.latency.Quantile(0.5)), roundToMillis(d.latency.Quantile(0.99)), d.refused, d.failed)
 	if d.err != nil {
 		text += fmt.Sprintf("; the last error: %s", strings.TrimSpace(d.err.Error()))
 	}
@@ -132,7 +132,7 @@ func (d loadResult) String() string {
 // runClients calls do in a loop from the given number of goroutines. It excludes the warm-up period
 // from the result.
 func runClients(ctx context.Context, clients int, do func(context.Context) error) loadResult {
-	ctx, cancel := context.WithTimeout(ctx, warmUp+loadTime)
+	ctx, cancel := context.WithTimeout(ctx, warmUp+measureDuration)
 	defer cancel()
 	measured := time.Now().Add(warmUp)
 	var mu sync.Mutex

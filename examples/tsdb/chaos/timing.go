@@ -24,20 +24,20 @@ import (
 const (
 	// timedRegions is how many regions a datanode leads when it is killed or drained.
 	timedRegions = 500
-	// kills is the number of failovers. The first is excluded from the result, because it only
+	// numKills is the number of failovers. The first is excluded from the result, because it only
 	// gathers all region leaders on one datanode.
-	kills = 6
-	// lease is metasrv's default region lease duration. failoverSlack is the extra time allowed for
-	// a failover after the lease expires.
-	lease, slack = 3 * time.Second, 500 * time.Millisecond
+	numKills = 6
+	// leaseDuration is metasrv's default region lease duration. failoverSlack is the extra time
+	// allowed for a failover after the lease expires.
+	leaseDuration, failoverSlack = 3 * time.Second, 500 * time.Millisecond
 	// probeAttempts is the maximum number of attempts per probe write. Few are needed, because the
 	// frontend also retries internally.
 	probeAttempts = 3
 	drainWriters  = 4
-	// electionPoll is the interval for polling the region leaders. It is not shorter, because each
-	// poll lists all regions.
-	electionPoll = 100 * time.Millisecond
-	drainTimeout = 5 * time.Minute
+	// leaderPollInterval is the interval for polling the region leaders. It is not shorter, because
+	// each poll lists all regions.
+	leaderPollInterval = 100 * time.Millisecond
+	drainTimeout       = 5 * time.Minute
 )
 
 // timingRun measures the effects of a killed and of a drained datanode, with the default settings
@@ -50,7 +50,7 @@ type timingRun struct {
 	db      *sql.DB
 }
 
-func measure(ctx context.Context, bin local.Binaries, out *local.StepPrinter) (err error) {
+func measureFailoverAndDrain(ctx context.Context, bin local.Binaries, out *local.StepPrinter) (err error) {
 	dir, err := os.MkdirTemp("", "metasrv-times-")
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func measure(ctx context.Context, bin local.Binaries, out *local.StepPrinter) (e
 	}
 	defer func() { _ = t.db.Close() }()
 	defer func() { _ = t.client.Close() }()
-	return errors.Join(t.failover(ctx), t.drain(ctx))
+	return errors.Join(t.measureFailover(ctx), t.measureDrain(ctx))
 }
 
 // start starts two datanodes and creates a table with replicas of all regions on both. Then it
@@ -99,19 +99,19 @@ func (t *timingRun) start(ctx context.Context) (err error) {
 		return err
 	}
 	began := time.Now()
-	if _, err := t.db.ExecContext(ctx, createTimed()); err != nil {
+	if _, err := t.db.ExecContext(ctx, timingTableSQL()); err != nil {
 		return err
 	}
 	t.out.Print("a table of %d regions with 2 replicas was created in %s", timedRegions, time.Since(began).Round(time.Millisecond))
 	if err := c.StartDatanode(c.Datanodes[2]); err != nil {
 		return err
 	}
-	_, err = t.probe(ctx, 0)
+	_, err = t.probeRegions(ctx, 0)
 	return err
 }
 
-// createTimed returns the CREATE TABLE statement for the timing test. Key k maps to region k.
-func createTimed() string {
+// timingTableSQL returns the CREATE TABLE statement for the timing test. Key k maps to region k.
+func timingTableSQL() string {
 	bounds := make([]string, timedRegions)
 	for i := range bounds {
 		bounds[i] = fmt.Sprintf("PARTITION p%d VALUES LESS THAN (%d)", i, i+1)
@@ -121,9 +121,9 @@ func createTimed() string {
 		strings.Join(bounds, ", ") + ")"
 }
 
-// probe concurrently writes one row to each region, with retries, and returns the sorted latencies.
-// After a kill, they show how long each region was unavailable.
-func (t *timingRun) probe(ctx context.Context, v int) ([]time.Duration, error) {
+// probeRegions concurrently writes one row to each region, with retries, and returns the sorted
+// latencies. After a kill, they show how long each region was unavailable.
+func (t *timingRun) probeRegions(ctx context.Context, v int) ([]time.Duration, error) {
 	took, errs := make([]time.Duration, timedRegions), make([]error, timedRegions)
 	var clients sync.WaitGroup
 	began := time.Now()
@@ -145,10 +145,11 @@ func (t *timingRun) probe(ctx context.Context, v int) ([]time.Duration, error) {
 	return took, errors.Join(errs...)
 }
 
-// failover measures the failover time by repeatedly killing the datanode that leads all regions.
-func (t *timingRun) failover(ctx context.Context) error {
+// measureFailover measures the failover time by repeatedly killing the datanode that leads all
+// regions.
+func (t *timingRun) measureFailover(ctx context.Context) error {
 	var elections, writes []time.Duration
-	for n := range kills {
+	for n := range numKills {
 		victim := t.cluster.Datanodes[n%2]
 		if err := t.awaitInSync(ctx); err != nil {
 			return err
@@ -158,7 +159,7 @@ func (t *timingRun) failover(ctx context.Context) error {
 			return err
 		}
 		// Measure a fault-free baseline, which also warms up the connections.
-		well, err := t.probe(ctx, n+1)
+		baseline, err := t.probeRegions(ctx, n+1)
 		if err != nil {
 			return err
 		}
@@ -166,14 +167,14 @@ func (t *timingRun) failover(ctx context.Context) error {
 		loadgen.Sleep(ctx, time.Duration(rand.Int64N(int64(time.Second))))
 		victim.Process.Kill()
 		elected := t.awaitElections(ctx, victim.ID)
-		gone, err := t.probe(ctx, n+1)
+		afterKill, err := t.probeRegions(ctx, n+1)
 		if err != nil {
 			return err
 		}
-		election, first, middle, last := <-elected, gone[0], gone[timedRegions/2], gone[timedRegions-1]
+		election, first, middle, last := <-elected, afterKill[0], afterKill[timedRegions/2], afterKill[timedRegions-1]
 		t.out.Print("killed datanode %d with %d region leaders → the last led elsewhere after %s; writes to %d regions acknowledged after "+
-			"%s (first), %s (median), %s (last); while all was well %s (last)", victim.ID, led, ms(election), timedRegions, ms(first), ms(middle),
-			ms(last), ms(well[timedRegions-1]))
+			"%s (first), %s (median), %s (last); while all was well %s (last)", victim.ID, led, roundToMillis(election), timedRegions, roundToMillis(first), roundToMillis(middle),
+			roundToMillis(last), roundToMillis(baseline[timedRegions-1]))
 		if n > 0 {
 			elections, writes = append(elections, election), append(writes, last)
 		}
@@ -183,14 +184,14 @@ func (t *timingRun) failover(ctx context.Context) error {
 	}
 	elected, written := median(elections), median(writes)
 	t.out.Print("median of %d: the last of %d regions led elsewhere after %s, written elsewhere after %s (lease %s)",
-		len(elections), timedRegions, ms(elected), ms(written), lease)
-	if written > lease+slack {
-		return fmt.Errorf("the median until the last region is written elsewhere is %s, above %s", ms(written), lease+slack)
+		len(elections), timedRegions, roundToMillis(elected), roundToMillis(written), leaseDuration)
+	if written > leaseDuration+failoverSlack {
+		return fmt.Errorf("the median until the last region is written elsewhere is %s, above %s", roundToMillis(written), leaseDuration+failoverSlack)
 	}
 	return nil
 }
 
-func ms(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
+func roundToMillis(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 
 func median(list []time.Duration) time.Duration {
 	slices.Sort(list)
@@ -201,7 +202,7 @@ func median(list []time.Duration) time.Duration {
 func (t *timingRun) awaitElections(ctx context.Context, node uint64) <-chan time.Duration {
 	began, elected := time.Now(), make(chan time.Duration, 1)
 	go func() {
-		for loadgen.Sleep(ctx, electionPoll) {
+		for loadgen.Sleep(ctx, leaderPollInterval) {
 			if n, err := t.leaderCount(ctx, node); err == nil && n == 0 {
 				break
 			}
@@ -227,12 +228,12 @@ func (t *timingRun) leaderCount(ctx context.Context, node uint64) (n int, err er
 	return n, err
 }
 
-// drain drains the datanode that leads all regions while clients write. No write may fail.
-func (t *timingRun) drain(ctx context.Context) error {
+// measureDrain drains the datanode that leads all regions while clients write. No write may fail.
+func (t *timingRun) measureDrain(ctx context.Context) error {
 	if err := t.awaitInSync(ctx); err != nil {
 		return err
 	}
-	d := t.cluster.Datanodes[kills%2]
+	d := t.cluster.Datanodes[numKills%2]
 	led, err := t.leaderCount(ctx, d.ID)
 	if err != nil {
 		return err
@@ -259,7 +260,7 @@ func (t *timingRun) drain(ctx context.Context) error {
 		DrainNode: &metasrvpb.DrainNode{NodeId: d.ID},
 	}})
 	p := started.GetProcedure()
-	for err == nil && !ended(p) && time.Since(began) < drainTimeout && loadgen.Sleep(ctx, 200*time.Millisecond) {
+	for err == nil && !isFinished(p) && time.Since(began) < drainTimeout && loadgen.Sleep(ctx, 200*time.Millisecond) {
 		var resp *metasrvpb.GetProcedureResponse
 		resp, err = t.client.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: p.GetProcedureId()})
 		p = resp.GetProcedure()

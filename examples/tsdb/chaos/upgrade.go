@@ -17,34 +17,34 @@ import (
 // upgradeSteps is the script for a rolling upgrade from a release to the current build. The last
 // datanode never runs the release: it joins once an upgraded member leads.
 var upgradeSteps = []fault{
-	step("upgrade a member, and let it lead", func(f *injector) {
-		f.install(f.cluster.Members[0], "")
+	upgradeStep("upgrade a member, and let it lead", func(f *injector) {
+		f.restartMemberWith(f.cluster.Members[0], "")
 		f.transferLeadership(f.cluster.Members[0])
 	}),
-	step("add a new datanode", func(f *injector) { f.restart(f.cluster.Datanodes[datanodes-1]) }),
-	step("upgrade a datanode and a frontend", func(f *injector) { f.installDatanode(f.cluster.Datanodes[0], "") }, onFrontend(0, false)),
-	step("change regions under the new leader", (*injector).changeRegions),
-	step("let an old member lead", func(f *injector) { f.transferLeadership(f.cluster.Members[1]) }),
-	step("change regions under an old leader", (*injector).changeRegions),
-	step("go back with the member, the datanode and the frontend", func(f *injector) {
-		f.install(f.cluster.Members[0], f.old.Metasrv)
+	upgradeStep("add a new datanode", func(f *injector) { f.restartDatanode(f.cluster.Datanodes[numDatanodes-1]) }),
+	upgradeStep("upgrade a datanode and a frontend", func(f *injector) { f.restartDatanodeWith(f.cluster.Datanodes[0], "") }, restartFrontendAction(0, false)),
+	upgradeStep("change regions under the new leader", (*injector).changeRegions),
+	upgradeStep("let an old member lead", func(f *injector) { f.transferLeadership(f.cluster.Members[1]) }),
+	upgradeStep("change regions under an old leader", (*injector).changeRegions),
+	upgradeStep("go back with the member, the datanode and the frontend", func(f *injector) {
+		f.restartMemberWith(f.cluster.Members[0], f.oldRelease.Metasrv)
 		f.transferLeadership(f.cluster.Members[0])
-		f.installDatanode(f.cluster.Datanodes[0], f.old.TSDB)
-	}, onFrontend(0, true)),
-	step("upgrade all members", (*injector).upgradeMembers),
-	step("change regions of old datanodes", (*injector).changeRegions),
-	step("restore the backup of the release", func(f *injector) {
-		f.check(f.restore(context.Background(), f.backups[0], 0))
+		f.restartDatanodeWith(f.cluster.Datanodes[0], f.oldRelease.TSDB)
+	}, restartFrontendAction(0, true)),
+	upgradeStep("upgrade all members", (*injector).upgradeMembers),
+	upgradeStep("change regions of old datanodes", (*injector).changeRegions),
+	upgradeStep("restore the backup of the release", func(f *injector) {
+		f.reportIfError(f.restore(context.Background(), f.backups[0], 0))
 	}),
-	step("upgrade all datanodes and frontends", func(f *injector) {
-		for _, d := range f.cluster.Datanodes[:datanodes-1] {
-			f.installDatanode(d, "")
+	upgradeStep("upgrade all datanodes and frontends", func(f *injector) {
+		for _, d := range f.cluster.Datanodes[:numDatanodes-1] {
+			f.restartDatanodeWith(d, "")
 		}
-	}, onFrontend(0, false), onFrontend(1, false)),
+	}, restartFrontendAction(0, false), restartFrontendAction(1, false)),
 }
 
-// step wraps parts as a fault, so that the injector can run them as one upgrade step.
-func step(name string, parts ...func(*injector)) fault {
+// upgradeStep wraps parts as a fault, so that the injector can run them as one upgrade step.
+func upgradeStep(name string, parts ...func(*injector)) fault {
 	return fault{name, 1, func(_ context.Context, f *injector, _ *rand.Rand) string {
 		for _, part := range parts {
 			part(f)
@@ -53,70 +53,70 @@ func step(name string, parts ...func(*injector)) fault {
 	}}
 }
 
-// releaseIn returns the paths of the release binaries in dir.
-func releaseIn(dir string) local.Binaries {
+// releaseBinaries returns the paths of the release binaries in dir.
+func releaseBinaries(dir string) local.Binaries {
 	return local.Binaries{Metasrv: filepath.Join(dir, "metasrv"), Metactl: filepath.Join(dir, "metactl"), TSDB: filepath.Join(dir, "tsdb")}
 }
 
 // useRelease configures the processes to start with the old release's binaries.
 func (c *chaos) useRelease() {
 	for _, m := range c.cluster.Members {
-		m.ReleaseBinary = c.old.Metasrv
+		m.ReleaseBinary = c.oldRelease.Metasrv
 	}
-	for _, d := range c.cluster.Datanodes[:datanodes-1] {
-		d.ReleaseBinary = c.old.TSDB
+	for _, d := range c.cluster.Datanodes[:numDatanodes-1] {
+		d.ReleaseBinary = c.oldRelease.TSDB
 	}
 	for _, f := range c.cluster.Frontends {
-		f.ReleaseBinary = c.old.TSDB
+		f.ReleaseBinary = c.oldRelease.TSDB
 	}
 }
 
 // upgrade runs the steps of an upgrade. After each step, every region must accept writes, and both
 // versions of metactl must report a healthy cluster.
 func (f *injector) upgrade(ctx context.Context) error {
-	steps := &lane{faults: upgradeSteps, random: f.recoveries.random}
-	f.lanes = []*lane{steps}
+	steps := &faultLane{faults: upgradeSteps, random: f.recoveries.random}
+	f.lanes = []*faultLane{steps}
 	for _, s := range steps.faults {
 		if f.tryInject(ctx, steps, s); f.hasViolations() {
 			return nil
 		}
-		if err := errors.Join(f.awaitWrites(ctx, time.Now()), f.settle(ctx)); err != nil {
+		if err := errors.Join(f.awaitWrites(ctx, time.Now()), f.awaitFullRecovery(ctx)); err != nil {
 			return err
 		}
-		for _, metactl := range []string{f.old.Metactl, f.bin.Metactl} {
-			f.retry("the cluster is healthy", func(ctx context.Context) error { return f.metactl(ctx, metactl, "status") })
+		for _, metactl := range []string{f.oldRelease.Metactl, f.bin.Metactl} {
+			f.retry("the cluster is healthy", func(ctx context.Context) error { return f.runMetactl(ctx, metactl, "status") })
 		}
 	}
 	return nil
 }
 
-// install restarts m with the binary at the path release, or with the current build if release is
-// "".
-func (f *injector) install(m *local.Member, release string) {
+// restartMemberWith restarts m with the binary at the path release, or with the current build if
+// release is "".
+func (f *injector) restartMemberWith(m *local.Member, release string) {
 	m.ReleaseBinary = release
 	f.restartGracefully(m)
 }
 
-// installDatanode restarts d with the binary at the path release ("" for the current build), and
-// waits until all replicas are in sync.
-func (f *injector) installDatanode(d *local.Datanode, release string) {
-	f.check(d.Process.Stop())
+// restartDatanodeWith restarts d with the binary at the path release ("" for the current build),
+// and waits until all replicas are in sync.
+func (f *injector) restartDatanodeWith(d *local.Datanode, release string) {
+	f.reportIfError(d.Process.Stop())
 	d.ReleaseBinary = release
-	f.restart(d)
-	f.check(errors.Join(f.awaitWrites(context.Background(), time.Now()), f.settle(context.Background())))
+	f.restartDatanode(d)
+	f.reportIfError(errors.Join(f.awaitWrites(context.Background(), time.Now()), f.awaitFullRecovery(context.Background())))
 }
 
-// onFrontend returns an action that restarts frontend i with the old release if old is true, and
-// otherwise with the current build.
-func onFrontend(i int, old bool) func(*injector) {
+// restartFrontendAction returns an action that restarts frontend i with the old release if old is
+// true, and otherwise with the current build.
+func restartFrontendAction(i int, old bool) func(*injector) {
 	return func(f *injector) {
 		e := f.cluster.Frontends[i]
-		f.check(e.Process.Stop())
-		f.load.killed.Add(1)
+		f.reportIfError(e.Process.Stop())
+		f.load.frontendKills.Add(1)
 		if e.ReleaseBinary = ""; old {
-			e.ReleaseBinary = f.old.TSDB
+			e.ReleaseBinary = f.oldRelease.TSDB
 		}
-		f.check(f.startFrontend(e))
+		f.reportIfError(f.startFrontend(e))
 	}
 }
 
@@ -143,7 +143,7 @@ func (f *injector) upgradeMembers() {
 		return err
 	})
 	for _, m := range f.cluster.Members {
-		f.install(m, "")
+		f.restartMemberWith(m, "")
 	}
 	f.retry("the cluster uses a later command version", func(ctx context.Context) error {
 		now, err := version(ctx)
@@ -166,13 +166,13 @@ func (f *injector) changeRegions() {
 			})
 		}
 	}
-	region := f.tables[r.IntN(len(f.tables))]
+	region := f.regionIDs[r.IntN(len(f.regionIDs))]
 	moved := f.runProcedure(ctx, fmt.Sprintf("region %d", region), 30*time.Second+f.slack, &metasrvpb.StartProcedureRequest{
 		Procedure: &metasrvpb.StartProcedureRequest_MigrateRegion{MigrateRegion: &metasrvpb.MigrateRegion{RegionId: region}},
 	})
 	if f.out.Print("  migrate %s", moved); !strings.Contains(moved, metasrvpb.ProcedureState_PROCEDURE_STATE_DONE.String()) {
 		f.reportViolation(fmt.Errorf("region %d did not move", region))
 	}
-	f.check(f.killSequentially(ctx, r, 1))
-	f.undoLasting()
+	f.reportIfError(f.killSequentially(ctx, r, 1))
+	f.undoLastingFaults()
 }

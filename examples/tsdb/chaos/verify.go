@@ -22,8 +22,8 @@ import (
 // settleTimeout is how long the cluster may take to recover completely after the last fault.
 const settleTimeout = 90 * time.Second
 
-// regions returns metasrv's description of all regions.
-func (c *chaos) regions(ctx context.Context) ([]*metasrvpb.RegionInfo, error) {
+// listRegions returns metasrv's description of all regions.
+func (c *chaos) listRegions(ctx context.Context) ([]*metasrvpb.RegionInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	resp, err := c.client.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
@@ -39,13 +39,13 @@ func leaderOf(r *metasrvpb.RegionInfo) *metasrvpb.Replica {
 	return nil
 }
 
-// settle waits until the cluster has recovered completely. Every region must have a leader and all
-// of its replicas in sync, and no procedure may be running.
-func (c *chaos) settle(ctx context.Context) error {
+// awaitFullRecovery waits until the cluster has recovered completely. Every region must have a
+// leader and all of its replicas in sync, and no procedure may be running.
+func (c *chaos) awaitFullRecovery(ctx context.Context) error {
 	began := time.Now()
 	for {
-		why := c.unsettled(ctx)
-		if why == "" {
+		reason := c.recoveryBlocker(ctx)
+		if reason == "" {
 			c.out.Print("every region is led and has its replicas in sync, and no procedure runs, after %s", time.Since(began).Round(100*time.Millisecond))
 			return nil
 		}
@@ -53,7 +53,7 @@ func (c *chaos) settle(ctx context.Context) error {
 			return err
 		}
 		if within := settleTimeout + c.slack; time.Since(began) > within {
-			return fmt.Errorf("seed %d: not whole again %s after the last fault: %s", c.seed, within, why)
+			return fmt.Errorf("seed %d: not whole again %s after the last fault: %s", c.seed, within, reason)
 		}
 		if !loadgen.Sleep(ctx, 200*time.Millisecond) {
 			return ctx.Err()
@@ -61,9 +61,9 @@ func (c *chaos) settle(ctx context.Context) error {
 	}
 }
 
-// unsettled returns the first reason why the cluster has not fully recovered, or "".
-func (c *chaos) unsettled(ctx context.Context) string {
-	regions, err := c.regions(ctx)
+// recoveryBlocker returns the first reason why the cluster has not fully recovered, or "".
+func (c *chaos) recoveryBlocker(ctx context.Context) string {
+	regions, err := c.listRegions(ctx)
 	if err != nil {
 		return err.Error()
 	}
@@ -79,7 +79,7 @@ func (c *chaos) unsettled(ctx context.Context) string {
 			return name + ": " + r.GetProblem()
 		case len(r.GetReplicas()) < replicaCount(r.GetTableName().GetTableName()):
 			return fmt.Sprintf("%s has only %d replicas", name, len(r.GetReplicas()))
-		case !c.epochs.knows(r.GetRegionId(), r.GetLeaderEpoch()):
+		case !c.leaderHistory.hasSeenEpoch(r.GetRegionId(), r.GetLeaderEpoch()):
 			return name + ": the watch of its leaders is behind"
 		}
 		for _, p := range r.GetReplicas() {
@@ -92,8 +92,8 @@ func (c *chaos) unsettled(ctx context.Context) string {
 	if err != nil {
 		return err.Error()
 	}
-	if voters := slices.DeleteFunc(all.GetMembers(), func(m *metasrvpb.Member) bool { return !m.GetVoter() }); len(voters) != members {
-		return fmt.Sprintf("%d members of metasrv vote, not %d", len(voters), members)
+	if voters := slices.DeleteFunc(all.GetMembers(), func(m *metasrvpb.Member) bool { return !m.GetVoter() }); len(voters) != numMembers {
+		return fmt.Sprintf("%d members of metasrv vote, not %d", len(voters), numMembers)
 	}
 	running, err := c.client.Cluster().ListProcedures(ctx, &metasrvpb.ListProceduresRequest{})
 	switch {
@@ -117,22 +117,22 @@ func (c *chaos) unsettled(ctx context.Context) string {
 // verify reads all rows through each frontend and from each replica, and checks them. It also
 // checks the journals.
 func (c *chaos) verify(ctx context.Context) error {
-	c.summary()
+	c.printSummary()
 	for frontend := range c.dbs {
-		for w := range writers {
-			found, err := c.load.events(frontend, w, 0)
+		for w := range numWriters {
+			found, err := c.load.queryEvents(frontend, w, 0)
 			if err != nil {
 				return fmt.Errorf("reading everything back through frontend %d: %w", frontend, err)
 			}
-			if err := c.load.streams[w].expect(0).check(found); err != nil {
-				c.foundWrongData(fmt.Errorf("in the end, through frontend %d: %w", frontend, err))
+			if err := c.load.appendHistories[w].expect(0).check(found); err != nil {
+				c.reportWrongData(fmt.Errorf("in the end, through frontend %d: %w", frontend, err))
 			}
-			values, err := c.load.values(frontend, w)
+			values, err := c.load.queryLatest(frontend, w)
 			if err != nil {
 				return fmt.Errorf("reading everything back through frontend %d: %w", frontend, err)
 			}
-			if err := c.load.latest[w].check(c.load.latest[w].expect(), values); err != nil {
-				c.foundWrongData(fmt.Errorf("in the end, through frontend %d: %w", frontend, err))
+			if err := c.load.overwriteHistories[w].check(c.load.overwriteHistories[w].minValues(), values); err != nil {
+				c.reportWrongData(fmt.Errorf("in the end, through frontend %d: %w", frontend, err))
 			}
 		}
 	}
@@ -140,14 +140,14 @@ func (c *chaos) verify(ctx context.Context) error {
 		return err
 	}
 	acks, err := c.verifyJournals()
-	c.out.Print("%d acknowledgements of datanodes under %d elections were looked at", acks, c.epochs.elections())
+	c.out.Print("%d acknowledgements of datanodes under %d elections were looked at", acks, c.leaderHistory.electionCount())
 	return err
 }
 
 // verifyJournals checks the datanodes' write journals, and returns the number of acknowledged
 // writes in them.
 func (c *chaos) verifyJournals() (acks int, err error) {
-	journals, err := c.journals()
+	journals, err := c.readJournals()
 	if err != nil {
 		return 0, err
 	}
@@ -158,8 +158,8 @@ func (c *chaos) verifyJournals() (acks int, err error) {
 			}
 		}
 	}
-	if err := checkJournals(journals, c.epochs); err != nil {
-		c.foundWrongData(err)
+	if err := checkJournals(journals, c.leaderHistory); err != nil {
+		c.reportWrongData(err)
 	}
 	return acks, nil
 }
@@ -170,19 +170,19 @@ func (c *chaos) verifyJournals() (acks int, err error) {
 func (c *chaos) compareReplicas(ctx context.Context) error {
 	for deadline := time.Now().Add(settleTimeout + c.slack); ; {
 		err := c.compareReplicasOnce(ctx)
-		passes := status.Code(err) == codes.Unavailable || status.Code(err) == codes.FailedPrecondition
-		if !passes || time.Now().After(deadline) || !loadgen.Sleep(ctx, time.Second) {
+		transient := status.Code(err) == codes.Unavailable || status.Code(err) == codes.FailedPrecondition
+		if !transient || time.Now().After(deadline) || !loadgen.Sleep(ctx, time.Second) {
 			return err
 		}
 		c.out.Print("again: %v", err)
-		if err := c.settle(ctx); err != nil {
+		if err := c.awaitFullRecovery(ctx); err != nil {
 			return err
 		}
 	}
 }
 
 func (c *chaos) compareReplicasOnce(ctx context.Context) error {
-	regions, err := c.regions(ctx)
+	regions, err := c.listRegions(ctx)
 	if err != nil {
 		return err
 	}
@@ -190,7 +190,7 @@ func (c *chaos) compareReplicasOnce(ctx context.Context) error {
 	for _, r := range regions {
 		var first []string
 		for i, p := range r.GetReplicas() {
-			rows, err := c.dump(ctx, r, p)
+			rows, err := c.dumpReplica(ctx, r, p)
 			if err != nil {
 				return fmt.Errorf("rows of replica %d of region %d on node %d: %w", p.GetReplicaId(), r.GetRegionId(), p.GetPeer().GetId(), err)
 			}
@@ -200,7 +200,7 @@ func (c *chaos) compareReplicasOnce(ctx context.Context) error {
 				continue
 			}
 			if !slices.Equal(first, rows) {
-				c.foundWrongData(fmt.Errorf("region %d of %s: replica %d has %d rows, replica %d has %d, and they differ", r.GetRegionId(),
+				c.reportWrongData(fmt.Errorf("region %d of %s: replica %d has %d rows, replica %d has %d, and they differ", r.GetRegionId(),
 					r.GetTableName().GetTableName(), r.GetReplicas()[0].GetReplicaId(), len(first), p.GetReplicaId(), len(rows)))
 			}
 		}
@@ -209,9 +209,9 @@ func (c *chaos) compareReplicasOnce(ctx context.Context) error {
 	return nil
 }
 
-// dump returns the sorted rows of one replica as text.
-func (c *chaos) dump(ctx context.Context, r *metasrvpb.RegionInfo, p *metasrvpb.Replica) ([]string, error) {
-	conn, err := dial(c.cluster.Datanodes[p.GetPeer().GetId()-1])
+// dumpReplica returns the sorted rows of one replica as text.
+func (c *chaos) dumpReplica(ctx context.Context, r *metasrvpb.RegionInfo, p *metasrvpb.Replica) ([]string, error) {
+	conn, err := dialDatanode(c.cluster.Datanodes[p.GetPeer().GetId()-1])
 	if err != nil {
 		return nil, err
 	}
@@ -234,7 +234,7 @@ func (c *chaos) dump(ctx context.Context, r *metasrvpb.RegionInfo, p *metasrvpb.
 		resp, err := stream.Recv()
 		if err != nil {
 			sort.Strings(rows)
-			return rows, endOfStream(err)
+			return rows, ignoreEOF(err)
 		}
 		for i := range int(resp.GetRows().GetRowCount()) {
 			row := ""
@@ -246,8 +246,8 @@ func (c *chaos) dump(ctx context.Context, r *metasrvpb.RegionInfo, p *metasrvpb.
 	}
 }
 
-// endOfStream returns nil if err is io.EOF, and err otherwise.
-func endOfStream(err error) error {
+// ignoreEOF returns nil if err is io.EOF, and err otherwise.
+func ignoreEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil
 	}

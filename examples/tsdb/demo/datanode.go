@@ -19,7 +19,7 @@ func (d *demo) killDatanode(ctx context.Context, w *writer) error {
 	if err := d.wait(ctx, "all replicas to be in sync", inSync); err != nil {
 		return err
 	}
-	victim, led, err := d.busiest(ctx)
+	victim, led, err := d.busiestDatanode(ctx)
 	if err != nil {
 		return err
 	}
@@ -53,8 +53,9 @@ func (d *demo) killDatanode(ctx context.Context, w *writer) error {
 	return nil
 }
 
-// busiest returns the datanode that leads the most regions, and the number of these regions.
-func (d *demo) busiest(ctx context.Context) (*local.Datanode, uint32, error) {
+// busiestDatanode returns the datanode that leads the most regions, and the number of these
+// regions.
+func (d *demo) busiestDatanode(ctx context.Context) (*local.Datanode, uint32, error) {
 	resp, err := d.client.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
 	if err != nil {
 		return nil, 0, err

@@ -32,14 +32,14 @@ const (
 )
 
 const (
-	// speed is each datanode's speed, as a fraction of a core. It yields a capacity of nodeCapacity
-	// write capacity units per second (WCU/s).
-	speed     = 0.1
-	nodeUnits = 140
-	// fullLoad is the peak load in WCU/s. Four datanodes would be 79 % utilised, which triggers
+	// datanodeSpeed is each datanode's speed, as a fraction of a core. It yields a capacity of
+	// nodeCapacity write capacity units per second (WCU/s).
+	datanodeSpeed = 0.1
+	nodeCapacity  = 140
+	// peakLoad is the peak load in WCU/s. Four datanodes would be 79 % utilised, which triggers
 	// scaling up; five are 64 % utilised.
-	fullLoad = 445
-	// maxDatanodes is the number of datanodes that fullLoad needs.
+	peakLoad = 445
+	// maxDatanodes is the number of datanodes that peakLoad needs.
 	maxDatanodes = 5
 	// loadDuration is how long the load lasts with -stay.
 	loadDuration = 5 * time.Minute
@@ -67,8 +67,8 @@ func (d *demo) enableAutoscaling(ctx context.Context) error {
 	return nil
 }
 
-// fleet tracks the datanodes and the scaling decisions.
-type fleet struct {
+// fleetTracker tracks the datanodes and the scaling decisions.
+type fleetTracker struct {
 	mu sync.Mutex
 	// ids lists the registered datanodes. sizes is the history of their count.
 	ids   []string
@@ -77,8 +77,8 @@ type fleet struct {
 	decisions map[uint64]metasrvpb.DecisionState
 }
 
-// watch prints scaling decisions and changes to the set of datanodes until ctx is done.
-func (d *demo) watch(ctx context.Context, f *fleet) {
+// watchScaling prints scaling decisions and changes to the set of datanodes until ctx is done.
+func (d *demo) watchScaling(ctx context.Context, f *fleetTracker) {
 	for sleep(ctx, time.Second) == nil {
 		decisions, err := d.client.Scheduler().ListDecisions(ctx, &metasrvpb.ListDecisionsRequest{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY})
 		if err == nil {
@@ -88,7 +88,7 @@ func (d *demo) watch(ctx context.Context, f *fleet) {
 		}
 		nodes, err := d.client.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
 		if err == nil {
-			if text := f.changed(nodes.GetNodes()); text != "" {
+			if text := f.updateNodes(nodes.GetNodes()); text != "" {
 				d.out.Print("%s", text)
 			}
 		}
@@ -96,7 +96,7 @@ func (d *demo) watch(ctx context.Context, f *fleet) {
 }
 
 // describeDecisions returns a log message for each decision that is new or has just finished.
-func (f *fleet) describeDecisions(decisions []*metasrvpb.Decision) (news []string) {
+func (f *fleetTracker) describeDecisions(decisions []*metasrvpb.Decision) (messages []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.decisions == nil {
@@ -112,19 +112,19 @@ func (f *fleet) describeDecisions(decisions []*metasrvpb.Decision) (news []strin
 				metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE:  fmt.Sprintf("remove datanode %d", d.GetFromNodeId()),
 				metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE: fmt.Sprintf("replace datanode %d", d.GetFromNodeId()),
 			}[d.GetKind()]
-			news = append(news, fmt.Sprintf("metasrv advises to %s (decision %d):\n%10s%s", what, id, "", d.GetReason()))
+			messages = append(messages, fmt.Sprintf("metasrv advises to %s (decision %d):\n%10s%s", what, id, "", d.GetReason()))
 		}
 		if d.GetEndedAtMs() != 0 && (!known || state != before) {
 			name := strings.ToLower(strings.TrimPrefix(state.String(), "DECISION_STATE_"))
-			news = append(news, strings.TrimSuffix(fmt.Sprintf("decision %d is %s: %s", id, name, d.GetNote()), ": "))
+			messages = append(messages, strings.TrimSuffix(fmt.Sprintf("decision %d is %s: %s", id, name, d.GetNote()), ": "))
 		}
 	}
-	return news
+	return messages
 }
 
-// changed records the current datanodes. It returns a log message if the set has changed, and ""
-// otherwise.
-func (f *fleet) changed(nodes []*metasrvpb.Node) string {
+// updateNodes records the current datanodes. It returns a log message if the set has changed, and
+// "" otherwise.
+func (f *fleetTracker) updateNodes(nodes []*metasrvpb.Node) string {
 	var ids []string
 	for _, n := range nodes {
 		ids = append(ids, fmt.Sprint(n.GetPeer().GetId()))
@@ -139,21 +139,21 @@ func (f *fleet) changed(nodes []*metasrvpb.Node) string {
 }
 
 // size returns the number of datanodes.
-func (f *fleet) size() int {
+func (f *fleetTracker) size() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(f.ids)
 }
 
-// allSizes returns the history of the number of datanodes.
-func (f *fleet) allSizes() []int {
+// sizeHistory returns the history of the number of datanodes.
+func (f *fleetTracker) sizeHistory() []int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.sizes)
 }
 
-// settled reports whether no scaling decision is admitted or running.
-func (f *fleet) settled() bool {
+// isSettled reports whether no scaling decision is admitted or running.
+func (f *fleetTracker) isSettled() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, state := range f.decisions {
@@ -164,10 +164,11 @@ func (f *fleet) settled() bool {
 	return true
 }
 
-// putLoad writes at a rising rate until ctx is done. It returns the number of acknowledged rows.
-func (d *demo) putLoad(ctx context.Context) (int, error) {
-	d.out.Print("clients write more and more, up to %d WCU/s. A datanode can take %d WCU/s", fullLoad, nodeUnits)
-	rows, err := load.Write(ctx, d.db, fullLoad)
+// generateLoad writes at a rising rate until ctx is done. It returns the number of acknowledged
+// rows.
+func (d *demo) generateLoad(ctx context.Context) (int, error) {
+	d.out.Print("clients write more and more, up to %d WCU/s. A datanode can take %d WCU/s", peakLoad, nodeCapacity)
+	rows, err := load.Write(ctx, d.db, peakLoad)
 	d.out.Print("the load has ended, after %d rows", rows)
 	return rows, err
 }
@@ -175,12 +176,12 @@ func (d *demo) putLoad(ctx context.Context) (int, error) {
 // checkAutoscaling checks that the cluster scales up under load and back down afterwards, without
 // losing rows.
 func (d *demo) checkAutoscaling(ctx context.Context) error {
-	f := &fleet{}
+	f := &fleetTracker{}
 	var background sync.WaitGroup
 	defer background.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	background.Go(func() { d.watch(ctx, f) })
+	background.Go(func() { d.watchScaling(ctx, f) })
 
 	loading, endLoad := context.WithCancel(ctx)
 	defer endLoad()
@@ -188,7 +189,7 @@ func (d *demo) checkAutoscaling(ctx context.Context) error {
 	loaded := make(chan error, 1)
 	background.Go(func() {
 		var err error
-		rows, err = d.putLoad(loading)
+		rows, err = d.generateLoad(loading)
 		loaded <- err
 	})
 	if err := d.awaitSize(ctx, f, maxDatanodes); err != nil {
@@ -198,10 +199,10 @@ func (d *demo) checkAutoscaling(ctx context.Context) error {
 	if err := <-loaded; err != nil {
 		return err
 	}
-	if err := d.awaitSize(ctx, f, datanodes); err != nil {
+	if err := d.awaitSize(ctx, f, numDatanodes); err != nil {
 		return err
 	}
-	if sizes, want := f.allSizes(), []int{3, 4, 5, 4, 3}; !slices.Equal(sizes, want) {
+	if sizes, want := f.sizeHistory(), []int{3, 4, 5, 4, 3}; !slices.Equal(sizes, want) {
 		return fmt.Errorf("the numbers of datanodes were %v, want %v", sizes, want)
 	}
 	var stored int
@@ -216,10 +217,10 @@ func (d *demo) checkAutoscaling(ctx context.Context) error {
 }
 
 // awaitSize waits until the cluster has size datanodes and no scaling decision is in progress.
-func (d *demo) awaitSize(ctx context.Context, f *fleet, size int) error {
+func (d *demo) awaitSize(ctx context.Context, f *fleetTracker, size int) error {
 	defer d.out.ReportWaiting(fmt.Sprintf("the cluster to have %d datanodes, which takes minutes", size))()
 	last, since := f.size(), time.Now()
-	for f.size() != size || !f.settled() {
+	for f.size() != size || !f.isSettled() {
 		if now := f.size(); now != last {
 			last, since = now, time.Now()
 		}

@@ -9,7 +9,7 @@ import (
 
 // Each piece of advice is printed once, with its reason, and once more when it has ended.
 func TestAdviceIsPrintedOnce(t *testing.T) {
-	var f fleet
+	var f fleetTracker
 	adding := &metasrvpb.Decision{
 		DecisionId: 1, Kind: metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE, State: metasrvpb.DecisionState_DECISION_STATE_RUNNING, Reason: "it is full",
 	}
@@ -21,17 +21,17 @@ func TestAdviceIsPrintedOnce(t *testing.T) {
 		"metasrv advises to add a datanode (decision 1):\n          it is full",
 		"metasrv advises to remove datanode 7 (decision 2):\n          it is idle", "decision 2 is expired: the load has changed",
 	}
-	if news := f.describeDecisions([]*metasrvpb.Decision{removing, adding}); !slices.Equal(news, want) {
-		t.Errorf("got %q, want %q", news, want)
+	if messages := f.describeDecisions([]*metasrvpb.Decision{removing, adding}); !slices.Equal(messages, want) {
+		t.Errorf("got %q, want %q", messages, want)
 	}
-	if f.settled() {
+	if f.isSettled() {
 		t.Error("the datanode that is being added is forgotten")
 	}
 	adding.State, adding.EndedAtMs = metasrvpb.DecisionState_DECISION_STATE_DONE, 9
-	if news := f.describeDecisions([]*metasrvpb.Decision{removing, adding}); !slices.Equal(news, []string{"decision 1 is done"}) {
-		t.Errorf("after the end: %q", news)
+	if messages := f.describeDecisions([]*metasrvpb.Decision{removing, adding}); !slices.Equal(messages, []string{"decision 1 is done"}) {
+		t.Errorf("after the end: %q", messages)
 	}
-	if !f.settled() || len(f.describeDecisions([]*metasrvpb.Decision{removing, adding})) > 0 {
+	if !f.isSettled() || len(f.describeDecisions([]*metasrvpb.Decision{removing, adding})) > 0 {
 		t.Error("the advice has not settled")
 	}
 }

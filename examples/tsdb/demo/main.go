@@ -52,14 +52,14 @@ func run(args []string, stdout, stderr io.Writer) int {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	d := &demo{out: local.NewStepPrinter(stdout), bin: bin, keep: *keep, encrypt: *encrypt}
+	d := &demo{out: local.NewStepPrinter(stdout), bin: bin, keepData: *keep, encrypt: *encrypt}
 	scenario := d.checkFailover
 	if *stay || *fleet {
-		d.platform = &local.Platform{Bin: *platform, Speed: speed}
+		d.platform = &local.Platform{Bin: *platform, Speed: datanodeSpeed}
 	}
 	switch {
 	case *stay:
-		scenario, d.keepRunning, d.loaded = d.runUntilInterrupted, true, *loaded
+		scenario, d.keepRunning, d.withLoad = d.runUntilInterrupted, true, *loaded
 	case *fleet:
 		scenario = d.checkAutoscaling
 	}

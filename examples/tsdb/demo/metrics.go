@@ -16,21 +16,21 @@ import (
 // point is one row of the "metrics" table.
 type point struct {
 	metric, device string
-	// at is the timestamp, truncated to the MySQL protocol's microsecond precision.
-	at    time.Time
-	value float64
+	// timestamp is the timestamp, truncated to the MySQL protocol's microsecond precision.
+	timestamp time.Time
+	value     float64
 }
 
-// line returns the point in InfluxDB line protocol. The time is in microseconds.
-func (p point) line(table, host string) string {
+// lineProtocol returns the point in InfluxDB line protocol. The time is in microseconds.
+func (p point) lineProtocol(table, host string) string {
 	return fmt.Sprintf("%s,host=%s,metric=%s,device=%s value=%s %d",
-		table, escape(host), p.metric, escape(p.device), formatValue(p.value), p.at.UnixMicro())
+		table, escapeTag(host), p.metric, escapeTag(p.device), formatValue(p.value), p.timestamp.UnixMicro())
 }
 
 // formatValue formats a value with enough digits to read back exactly the same value.
 func formatValue(v float64) string { return fmt.Sprintf("%.17g", v) }
 
-func escape(tag string) string {
+func escapeTag(tag string) string {
 	return strings.NewReplacer(" ", `\ `, ",", `\,`, "=", `\=`).Replace(tag)
 }
 
@@ -42,12 +42,12 @@ func hostName() string {
 	return name
 }
 
-// collect returns the current metrics of the machine.
-func collect(ctx context.Context, dir string) ([]point, error) {
+// collectMetrics returns the current metrics of the machine.
+func collectMetrics(ctx context.Context, dir string) ([]point, error) {
 	at := time.Now().Truncate(time.Microsecond)
 	var points []point
 	add := func(metric, device string, value float64) {
-		points = append(points, point{metric: metric, device: device, at: at, value: value})
+		points = append(points, point{metric: metric, device: device, timestamp: at, value: value})
 	}
 	cores, err := cpu.PercentWithContext(ctx, 0, true)
 	if err != nil {

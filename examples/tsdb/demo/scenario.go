@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	tableName   = "metrics"
-	secondTable = "deploys"
-	datanodes   = 3
-	regions     = 4
-	replicas    = 2
+	tableName    = "metrics"
+	secondTable  = "deploys"
+	numDatanodes = 3
+	numRegions   = 4
+	numReplicas  = 2
 )
 
-const createMetrics = `CREATE TABLE metrics (
+const createMetricsSQL = `CREATE TABLE metrics (
   host VARCHAR(255) NOT NULL,
   metric VARCHAR(64) NOT NULL,
   device VARCHAR(64) NOT NULL,
@@ -31,7 +31,7 @@ const createMetrics = `CREATE TABLE metrics (
   PRIMARY KEY (host, metric, device, ts)
 ) PARTITION BY KEY (metric, device) PARTITIONS 4`
 
-const createDeploys = `CREATE TABLE deploys (
+const createDeploysSQL = `CREATE TABLE deploys (
   service VARCHAR(64) NOT NULL,
   ts TIMESTAMP(6) NOT NULL,
   version VARCHAR(64),
@@ -50,12 +50,12 @@ type demo struct {
 	keepRunning bool
 	out         *local.StepPrinter
 	bin         local.Binaries
-	keep        bool
+	keepData    bool
 	// platform is the autoscaler process that starts and stops datanodes. If nil, the demo starts
 	// them itself.
 	platform *local.Platform
-	// loaded enables the load generator in -stay mode.
-	loaded bool
+	// withLoad enables the load generator in -stay mode.
+	withLoad bool
 	// encrypt enables TLS on all connections.
 	encrypt bool
 
@@ -70,7 +70,7 @@ func (d *demo) run(ctx context.Context, scenario func(context.Context) error) (e
 	if err != nil {
 		return err
 	}
-	size := local.Size{Members: 3, Datanodes: datanodes, Frontends: 1}
+	size := local.Size{Members: 3, Datanodes: numDatanodes, Frontends: 1}
 	if d.platform != nil {
 		size.Datanodes = 0
 	}
@@ -90,7 +90,7 @@ func (d *demo) run(ctx context.Context, scenario func(context.Context) error) (e
 		d.out.Print("metasrv, the datanodes, the frontend and their clients encrypt all connections")
 	}
 	defer func() {
-		stopped := d.end()
+		stopped := d.shutDown()
 		if ctx.Err() != nil { // after an interrupt, other errors are only its consequences
 			err = errInterrupted
 			if d.keepRunning {
@@ -99,7 +99,7 @@ func (d *demo) run(ctx context.Context, scenario func(context.Context) error) (e
 		}
 		err = errors.Join(err, stopped)
 		switch {
-		case d.keep, err != nil && !errors.Is(err, errInterrupted):
+		case d.keepData, err != nil && !errors.Is(err, errInterrupted):
 			d.out.Print("data and logs stay in %s", dir)
 		default:
 			err = errors.Join(err, os.RemoveAll(dir))
@@ -111,7 +111,7 @@ func (d *demo) run(ctx context.Context, scenario func(context.Context) error) (e
 	return scenario(ctx)
 }
 
-func (d *demo) end() error {
+func (d *demo) shutDown() error {
 	var errs []error
 	if d.db != nil {
 		errs = append(errs, d.db.Close())
@@ -133,8 +133,8 @@ func (d *demo) wait(ctx context.Context, what string, condition func() bool) err
 	return d.cluster.Wait(ctx, what, condition)
 }
 
-// leader waits until a metasrv leader is elected, and returns it.
-func (d *demo) leader(ctx context.Context, what string) (leader *local.Member, err error) {
+// awaitLeader waits until a metasrv leader is elected, and returns it.
+func (d *demo) awaitLeader(ctx context.Context, what string) (leader *local.Member, err error) {
 	err = d.wait(ctx, what, func() bool {
 		leader = d.cluster.Leader(ctx)
 		return leader != nil
@@ -145,7 +145,7 @@ func (d *demo) leader(ctx context.Context, what string) (leader *local.Member, e
 // awaitNodes waits until metasrv has heard from all datanodes, and the frontend responds.
 func (d *demo) awaitNodes(ctx context.Context) error {
 	return d.wait(ctx, "three live datanodes and the frontend", func() bool {
-		return local.LiveDatanodes(ctx, d.client) == datanodes && d.cluster.Frontends[0].Healthy(ctx)
+		return local.LiveDatanodes(ctx, d.client) == numDatanodes && d.cluster.Frontends[0].Healthy(ctx)
 	})
 }
 
@@ -161,7 +161,7 @@ func (d *demo) start(ctx context.Context) error {
 			return err
 		}
 	}
-	leader, err := d.leader(ctx, "a metasrv leader")
+	leader, err := d.awaitLeader(ctx, "a metasrv leader")
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (d *demo) start(ctx context.Context) error {
 		}
 	}
 	if d.platform != nil {
-		if err := c.StartPlatform(datanodes); err != nil {
+		if err := c.StartPlatform(numDatanodes); err != nil {
 			return err
 		}
 	}
@@ -191,7 +191,7 @@ func (d *demo) start(ctx context.Context) error {
 			return err
 		}
 	}
-	return d.createTable(ctx, createMetrics, tableName, regions)
+	return d.createTable(ctx, createMetricsSQL, tableName, numRegions)
 }
 
 func (d *demo) connect() (err error) {
@@ -221,12 +221,12 @@ func (d *demo) createTable(ctx context.Context, statement, name string, wantRegi
 		return fmt.Errorf("table %s has %d regions, want %d", name, n, wantRegions)
 	}
 	for _, r := range route.RegionRoutes {
-		if n := 1 + len(r.FollowerPeerIndexes); n != replicas {
-			return fmt.Errorf("region %d of table %s has %d replicas, want %d", r.Region.Id, name, n, replicas)
+		if n := 1 + len(r.FollowerPeerIndexes); n != numReplicas {
+			return fmt.Errorf("region %d of table %s has %d replicas, want %d", r.Region.Id, name, n, numReplicas)
 		}
 	}
 	d.out.Print("table %s created in %s: %d regions with %d replicas each on %d datanodes",
-		name, took.Round(time.Millisecond), wantRegions, replicas, len(resp.Peers))
+		name, took.Round(time.Millisecond), wantRegions, numReplicas, len(resp.Peers))
 	return nil
 }
 
@@ -240,7 +240,7 @@ func (d *demo) checkFailover(ctx context.Context) error {
 		return err
 	}
 	type outcome struct {
-		ledger *ledger
+		ledger *writeHistory
 		err    error
 	}
 	written := make(chan outcome, 1)
@@ -259,10 +259,10 @@ func (d *demo) checkFailover(ctx context.Context) error {
 	if err := d.awaitNodes(ctx); err != nil { // the new leader needs their heartbeats first
 		return err
 	}
-	if err := d.createTable(ctx, createDeploys, secondTable, 2); err != nil {
+	if err := d.createTable(ctx, createDeploysSQL, secondTable, 2); err != nil {
 		return err
 	}
-	if err := d.restart(ctx, killed); err != nil {
+	if err := d.restartMember(ctx, killed); err != nil {
 		return err
 	}
 	if err := d.killDatanode(ctx, w); err != nil {
@@ -287,7 +287,7 @@ func (d *demo) checkFailover(ctx context.Context) error {
 }
 
 func (d *demo) killLeader(ctx context.Context) (*local.Member, error) {
-	old, err := d.leader(ctx, "a metasrv leader to kill")
+	old, err := d.awaitLeader(ctx, "a metasrv leader to kill")
 	if err != nil {
 		return nil, err
 	}
@@ -295,7 +295,7 @@ func (d *demo) killLeader(ctx context.Context) (*local.Member, error) {
 	old.Process.Kill()
 	old.Process = nil
 	d.out.Print("metasrv leader %s killed (kill -9), still writing", old.ID)
-	next, err := d.leader(ctx, "a new metasrv leader")
+	next, err := d.awaitLeader(ctx, "a new metasrv leader")
 	if err != nil {
 		return nil, err
 	}
@@ -303,9 +303,9 @@ func (d *demo) killLeader(ctx context.Context) (*local.Member, error) {
 	return old, nil
 }
 
-// restart starts a killed member again. It waits until the member has caught up with the metasrv
-// leader.
-func (d *demo) restart(ctx context.Context, m *local.Member) error {
+// restartMember starts a killed member again. It waits until the member has caught up with the
+// metasrv leader.
+func (d *demo) restartMember(ctx context.Context, m *local.Member) error {
 	if err := d.cluster.StartMember(m); err != nil {
 		return err
 	}

@@ -24,12 +24,12 @@ func (d *demo) runUntilInterrupted(ctx context.Context) error {
 		failed <- err
 	}()
 	d.out.PrintRaw(d.usageHints())
-	background.Go(func() { d.watch(ctx, &fleet{}) })
-	if d.loaded {
+	background.Go(func() { d.watchScaling(ctx, &fleetTracker{}) })
+	if d.withLoad {
 		background.Go(func() {
 			loading, end := context.WithTimeout(ctx, loadDuration)
 			defer end()
-			if _, err := d.putLoad(loading); err != nil && ctx.Err() == nil {
+			if _, err := d.generateLoad(loading); err != nil && ctx.Err() == nil {
 				d.out.Print("%v", err)
 			}
 		})
@@ -70,7 +70,7 @@ func (d *demo) usageHints() string {
 		"",
 		"With load, metasrv asks for more datanodes, within some minutes. Put some on it in another terminal, and end that by Ctrl-C:",
 		"",
-		fmt.Sprintf("  %s load --addr %s%s --wcus %d", c.Bin.TSDB, c.Frontends[0].MySQL, tsdb, fullLoad),
+		fmt.Sprintf("  %s load --addr %s%s --wcus %d", c.Bin.TSDB, c.Frontends[0].MySQL, tsdb, peakLoad),
 		"",
 		"Ctrl-C ends the cluster.",
 		"",

@@ -8,7 +8,7 @@ import (
 )
 
 // verify reads all rows through the MySQL protocol and compares them with the acknowledged rows.
-func (d *demo) verify(ctx context.Context, l *ledger) error {
+func (d *demo) verify(ctx context.Context, l *writeHistory) error {
 	defer d.out.ReportWaiting("the rows to be read back")()
 	if err := d.compareRows(ctx, l); err != nil {
 		return err
@@ -16,7 +16,7 @@ func (d *demo) verify(ctx context.Context, l *ledger) error {
 	return d.compareAggregates(ctx, l)
 }
 
-func (d *demo) compareRows(ctx context.Context, l *ledger) error {
+func (d *demo) compareRows(ctx context.Context, l *writeHistory) error {
 	begin := time.Now()
 	rows, err := d.db.QueryContext(ctx, "SELECT metric, device, ts, value FROM metrics")
 	if err != nil {
@@ -69,7 +69,7 @@ type aggregate struct {
 	sum             float64
 }
 
-func (d *demo) compareAggregates(ctx context.Context, l *ledger) error {
+func (d *demo) compareAggregates(ctx context.Context, l *writeHistory) error {
 	want := map[string]*aggregate{}
 	for k, v := range l.acknowledged {
 		a := want[k.metric]

@@ -16,8 +16,8 @@ type rowKey struct {
 	micros         int64
 }
 
-// ledger records the acknowledged rows, for the final verification.
-type ledger struct {
+// writeHistory records the acknowledged rows, for the final verification.
+type writeHistory struct {
 	// acknowledged has the value of each acknowledged row. All of them must be read back.
 	acknowledged map[rowKey]float64
 	// batches counts the acknowledged batches. retries counts the failed attempts.
@@ -42,8 +42,8 @@ func (d *demo) newWriter(every time.Duration) (*writer, error) {
 
 // run writes until ctx is done, retrying each batch until it is acknowledged. Retries are
 // idempotent, because they reuse the primary keys.
-func (w *writer) run(ctx context.Context) (*ledger, error) {
-	l := &ledger{acknowledged: map[rowKey]float64{}}
+func (w *writer) run(ctx context.Context) (*writeHistory, error) {
+	l := &writeHistory{acknowledged: map[rowKey]float64{}}
 	ticker := time.NewTicker(w.interval)
 	defer ticker.Stop()
 	for {
@@ -52,7 +52,7 @@ func (w *writer) run(ctx context.Context) (*ledger, error) {
 		case <-ctx.Done():
 			return l, nil
 		}
-		points, err := collect(ctx, w.dir)
+		points, err := collectMetrics(ctx, w.dir)
 		if err != nil {
 			if ctx.Err() != nil {
 				return l, nil
@@ -68,10 +68,10 @@ func (w *writer) run(ctx context.Context) (*ledger, error) {
 // batchTimeout limits how long one batch is retried.
 const batchTimeout = 30 * time.Second
 
-func (w *writer) send(points []point, l *ledger) error {
+func (w *writer) send(points []point, l *writeHistory) error {
 	var body strings.Builder
 	for _, p := range points {
-		body.WriteString(p.line(tableName, w.host) + "\n")
+		body.WriteString(p.lineProtocol(tableName, w.host) + "\n")
 	}
 	deadline := time.Now().Add(batchTimeout)
 	for {
@@ -88,7 +88,7 @@ func (w *writer) send(points []point, l *ledger) error {
 	l.batches++
 	w.acknowledged.Add(1)
 	for _, p := range points {
-		l.acknowledged[rowKey{p.metric, p.device, p.at.UnixMicro()}] = p.value
+		l.acknowledged[rowKey{p.metric, p.device, p.timestamp.UnixMicro()}] = p.value
 	}
 	return nil
 }

@@ -1,7 +1,7 @@
 package tree
 
 // minPageKeys is the number of keys below which a page is merged with its neighbour.
-const minPageKeys = pageKeys / 4
+const minPageKeys = maxPageKeys / 4
 
 // Delete removes a key, and returns its value.
 func (t *Map) Delete(key string) (prev []byte, existed bool) {
@@ -57,9 +57,9 @@ func (p *page) remove(i int) {
 // evenly.
 func (t *Map) mergeChildren(p *page, i int) {
 	left, right := t.writablePage(&p.children[i]), t.writablePage(&p.children[i+1])
-	var keys [2*pageKeys + 1]string
-	var values [2*pageKeys + 1][]byte
-	var children [2*pageKeys + 2]*page
+	var keys [2*maxPageKeys + 1]string
+	var values [2*maxPageKeys + 1][]byte
+	var children [2*maxPageKeys + 2]*page
 	n := copy(keys[:], left.keys[:left.n])
 	copy(values[:], left.values[:left.n])
 	if left.children != nil {
@@ -70,24 +70,24 @@ func (t *Map) mergeChildren(p *page, i int) {
 	}
 	copy(values[n:], right.values[:right.n])
 	n += copy(keys[n:], right.keys[:right.n])
-	if n <= pageKeys {
-		left.fill(keys[:n], values[:n], children[:n+1])
+	if n <= maxPageKeys {
+		left.setContents(keys[:n], values[:n], children[:n+1])
 		p.remove(i)
 		return
 	}
 	half := n / 2
-	left.fill(keys[:half], values[:half], children[:half+1])
+	left.setContents(keys[:half], values[:half], children[:half+1])
 	p.keys[i] = keys[half]
 	from := half
 	if left.children != nil {
 		from++
 	}
-	right.fill(keys[from:n], values[from:n], children[from:n+1])
-	p.refresh()
+	right.setContents(keys[from:n], values[from:n], children[from:n+1])
+	p.recomputeHeads()
 }
 
-// fill replaces the content of a page.
-func (p *page) fill(keys []string, values [][]byte, children []*page) {
+// setContents replaces the content of a page.
+func (p *page) setContents(keys []string, values [][]byte, children []*page) {
 	p.n = int32(copy(p.keys[:], keys))
 	copy(p.values[:], values)
 	if p.children != nil {

@@ -9,7 +9,7 @@ func (t *Map) Set(key string, value []byte) (prev []byte, existed bool) {
 	}
 	prev, existed, split := t.set(&t.root, key, value)
 	if split != nil {
-		root := &page{owner: t.owner, children: &[pageKeys + 1]*page{t.root}}
+		root := &page{owner: t.owner, children: &[maxPageKeys + 1]*page{t.root}}
 		root.insert(0, split.key, nil, split.right)
 		t.root = root
 	}
@@ -19,8 +19,8 @@ func (t *Map) Set(key string, value []byte) (prev []byte, existed bool) {
 	return prev, existed
 }
 
-// split describes the new right sibling created by splitting a full page.
-type split struct {
+// pageSplit describes the new right sibling created by splitting a full page.
+type pageSplit struct {
 	// key is the lowest key of right.
 	key   string
 	right *page
@@ -29,7 +29,7 @@ type split struct {
 // Replace is a fast path for Set that skips the search, given the result of Find(key). It also
 // returns the stored key string, so that the caller can share its memory. It does nothing and
 // returns false if the leaf is shared with a copy, or if at doesn't point to key.
-func (t *Map) Replace(at Place, key string, value []byte) (own string, prev []byte, done bool) {
+func (t *Map) Replace(at Place, key string, value []byte) (storedKey string, prev []byte, done bool) {
 	// Checking the leaf's owner is enough, because the ancestors of an unshared leaf are unshared
 	// too.
 	if at.leaf == nil || at.leaf.owner != t.owner || at.leaf.keys[at.i] != key {
@@ -39,7 +39,7 @@ func (t *Map) Replace(at Place, key string, value []byte) (own string, prev []by
 	return at.leaf.keys[at.i], prev, true
 }
 
-func (t *Map) set(at **page, key string, value []byte) (prev []byte, existed bool, _ *split) {
+func (t *Map) set(at **page, key string, value []byte) (prev []byte, existed bool, _ *pageSplit) {
 	p := t.writablePage(at)
 	if p.children == nil {
 		i, found := p.search(key)
@@ -64,52 +64,52 @@ func (t *Map) writablePage(at **page) *page {
 	if p.owner == t.owner {
 		return p
 	}
-	mine := *p
-	mine.owner = t.owner
+	clone := *p
+	clone.owner = t.owner
 	if p.children != nil {
 		children := *p.children
-		mine.children = &children
+		clone.children = &children
 	}
-	*at = &mine
-	return &mine
+	*at = &clone
+	return &clone
 }
 
 // insert inserts key at index i of p, with its value (leaf) or right child (inner page). If p is
 // full, it splits p and returns the new sibling.
-func (t *Map) insert(p *page, i int, key string, value []byte, child *page) *split {
-	if p.n < pageKeys {
+func (t *Map) insert(p *page, i int, key string, value []byte, child *page) *pageSplit {
+	if p.n < maxPageKeys {
 		p.insert(i, key, value, child)
 		return nil
 	}
-	middle := pageKeys / 2
-	if i == pageKeys {
-		middle = pageKeys - 1 // split at the end, so that ascending inserts keep pages full
+	middle := maxPageKeys / 2
+	if i == maxPageKeys {
+		middle = maxPageKeys - 1 // split at the end, so that ascending inserts keep pages full
 	}
-	s := t.split(p, middle)
+	s := t.splitPage(p, middle)
 	if i <= int(p.n) {
 		p.insert(i, key, value, child)
 	} else {
-		s.right.insert(i-(pageKeys-int(s.right.n)), key, value, child)
+		s.right.insert(i-(maxPageKeys-int(s.right.n)), key, value, child)
 	}
 	return s
 }
 
-// split moves the keys at index middle and above from the full page p to a new right sibling.
-func (t *Map) split(p *page, middle int) *split {
+// splitPage moves the keys at index middle and above from the full page p to a new right sibling.
+func (t *Map) splitPage(p *page, middle int) *pageSplit {
 	right := &page{owner: t.owner}
-	s := &split{key: p.keys[middle], right: right}
+	s := &pageSplit{key: p.keys[middle], right: right}
 	from := middle
 	if p.children != nil {
 		// The separator in the middle moves to the parent.
 		from++
-		right.children = new([pageKeys + 1]*page)
+		right.children = new([maxPageKeys + 1]*page)
 		copy(right.children[:], p.children[from:])
 		clear(p.children[from:])
 	}
 	right.n = int32(copy(right.keys[:], p.keys[from:]))
 	copy(right.values[:], p.values[from:])
 	p.truncate(middle)
-	right.refresh()
+	right.recomputeHeads()
 	return s
 }
 
@@ -118,13 +118,13 @@ func (p *page) truncate(n int) {
 	clear(p.keys[n:])
 	clear(p.values[n:])
 	p.n = int32(n)
-	p.refresh()
+	p.recomputeHeads()
 }
 
 // insert inserts a key into a page that is not full.
 func (p *page) insert(i int, key string, value []byte, child *page) {
 	n := int(p.n)
-	beginsAlike := n > 0 && strings.HasPrefix(key, p.keys[0][:p.skip])
+	sharesPrefix := n > 0 && strings.HasPrefix(key, p.keys[0][:p.prefixLen])
 	copy(p.heads[i+1:n+1], p.heads[i:n])
 	copy(p.keys[i+1:n+1], p.keys[i:n])
 	p.keys[i] = key
@@ -136,9 +136,9 @@ func (p *page) insert(i int, key string, value []byte, child *page) {
 		p.children[i+1] = child
 	}
 	p.n++
-	if !beginsAlike {
-		p.refresh()
+	if !sharesPrefix {
+		p.recomputeHeads()
 		return
 	}
-	p.heads[i] = headOf(key, int(p.skip))
+	p.heads[i] = headOf(key, int(p.prefixLen))
 }

@@ -12,44 +12,44 @@ import "strings"
 type Map struct {
 	root *page
 	// owner tags the pages that this Map may modify in place.
-	owner *owner
+	owner *ownerToken
 	count int
 }
 
-// owner is a copy-on-write ownership token, compared by address. It has a non-zero size, because
-// zero-size values may share an address.
-type owner struct{ _ byte }
+// ownerToken is a copy-on-write ownership token, compared by address. It has a non-zero size,
+// because zero-size values may share an address.
+type ownerToken struct{ _ byte }
 
-// pageKeys is the number of keys in a full page. A page of this size just fits one of the size
+// maxPageKeys is the number of keys in a full page. A page of this size just fits one of the size
 // classes of Go's allocator (1,792 bytes).
-const pageKeys = 36
+const maxPageKeys = 36
 
 // page is a B+tree node. A leaf holds keys and values. In an inner page, keys[i] is the lower bound
 // of children[i+1].
 type page struct {
-	owner *owner
+	owner *ownerToken
 	// children is nil in a leaf. It is declared here to share a cache line with the other fields
 	// that a search reads first.
-	children *[pageKeys + 1]*page
+	children *[maxPageKeys + 1]*page
 	n        int32
-	// skip is the length of a prefix that all keys in the page share.
-	skip int32
+	// prefixLen is the length of a prefix that all keys in the page share.
+	prefixLen int32
 	// heads holds each key's first eight bytes after the shared prefix, big-endian and zero-padded.
-	heads  [pageKeys]uint64
-	keys   [pageKeys]string
-	values [pageKeys][]byte
+	heads  [maxPageKeys]uint64
+	keys   [maxPageKeys]string
+	values [maxPageKeys][]byte
 }
 
 // New returns an empty map.
-func New() *Map { return &Map{owner: new(owner)} }
+func New() *Map { return &Map{owner: new(ownerToken)} }
 
 // Len returns the number of keys.
 func (t *Map) Len() int { return t.count }
 
 // Copy returns an independent copy of t in constant time.
 func (t *Map) Copy() *Map {
-	t.owner = new(owner)
-	return &Map{root: t.root, owner: new(owner), count: t.count}
+	t.owner = new(ownerToken)
+	return &Map{root: t.root, owner: new(ownerToken), count: t.count}
 }
 
 // Get returns the value of a key.
@@ -122,8 +122,8 @@ func (p *page) childIndex(key string) int {
 
 // search returns the index of the first key >= key, and whether it is an exact match.
 func (p *page) search(key string) (int, bool) {
-	head := headOf(key, int(p.skip))
-	i := p.firstHead(head)
+	head := headOf(key, int(p.prefixLen))
+	i := p.searchHeads(head)
 	if i < int(p.n) && p.heads[i] == head && p.keys[i] == key {
 		return i, true
 	}
@@ -131,7 +131,7 @@ func (p *page) search(key string) (int, bool) {
 		return 0, false
 	}
 	// Heads omit the page's shared prefix, so check that key has this prefix.
-	if prefix := p.keys[0][:p.skip]; !strings.HasPrefix(key, prefix) {
+	if prefix := p.keys[0][:p.prefixLen]; !strings.HasPrefix(key, prefix) {
 		if key < prefix {
 			return 0, false
 		}
@@ -140,8 +140,8 @@ func (p *page) search(key string) (int, bool) {
 	return p.searchSameHead(i, head, key)
 }
 
-// firstHead returns the first index i with p.heads[i] >= head, or p.n.
-func (p *page) firstHead(head uint64) int {
+// searchHeads returns the first index i with p.heads[i] >= head, or p.n.
+func (p *page) searchHeads(head uint64) int {
 	low, high := 0, int(p.n)
 	for low < high {
 		middle := (low + high) / 2
@@ -199,14 +199,14 @@ func bigEndian(s string) uint64 {
 		uint64(s[4])<<24 | uint64(s[5])<<16 | uint64(s[6])<<8 | uint64(s[7])
 }
 
-// refresh recomputes p.prefixLen and p.heads from p.keys.
-func (p *page) refresh() {
-	p.skip = 0
+// recomputeHeads recomputes p.prefixLen and p.heads from p.keys.
+func (p *page) recomputeHeads() {
+	p.prefixLen = 0
 	if p.n > 0 {
-		p.skip = int32(commonPrefixLen(p.keys[0], p.keys[p.n-1]))
+		p.prefixLen = int32(commonPrefixLen(p.keys[0], p.keys[p.n-1]))
 	}
 	for i := range p.n {
-		p.heads[i] = headOf(p.keys[i], int(p.skip))
+		p.heads[i] = headOf(p.keys[i], int(p.prefixLen))
 	}
 }
 

@@ -51,11 +51,11 @@ func checkPages(t interface{ Fatalf(string, ...any) }, p *page) {
 		return
 	}
 	for i := range int(p.n) {
-		if p.keys[i][:p.skip] != p.keys[0][:p.skip] || p.heads[i] != headOf(p.keys[i], int(p.skip)) {
-			t.Fatalf("key %q of a page that begins with %q, %d bytes in common", p.keys[i], p.keys[0], p.skip)
+		if p.keys[i][:p.prefixLen] != p.keys[0][:p.prefixLen] || p.heads[i] != headOf(p.keys[i], int(p.prefixLen)) {
+			t.Fatalf("key %q of a page that begins with %q, %d bytes in common", p.keys[i], p.keys[0], p.prefixLen)
 		}
 	}
-	for i := int(p.n); i < pageKeys; i++ {
+	for i := int(p.n); i < maxPageKeys; i++ {
 		if p.keys[i] != "" || p.values[i] != nil || p.children != nil && p.children[i+1] != nil {
 			t.Fatalf("a page of %d keys keeps what was at %d", p.n, i)
 		}
@@ -119,12 +119,12 @@ func TestTreeIsAnOrderedMap(t *testing.T) {
 				if rapid.Bool().Draw(t, "copied meanwhile") {
 					copies = append(copies, &treeModel{tree: m.tree.Copy(), pairs: maps.Clone(m.pairs)})
 				}
-				own, prev, done := m.tree.Replace(at, key, []byte(value))
+				storedKey, prev, done := m.tree.Replace(at, key, []byte(value))
 				if !done {
 					return
 				}
-				if want, ok := m.pairs[key]; !ok || own != key || want != string(prev) {
-					t.Fatalf("%q was replaced as %q, it was %q, want %q (%t)", key, own, prev, want, ok)
+				if want, ok := m.pairs[key]; !ok || storedKey != key || want != string(prev) {
+					t.Fatalf("%q was replaced as %q, it was %q, want %q (%t)", key, storedKey, prev, want, ok)
 				}
 				m.pairs[key] = value
 			},
@@ -201,7 +201,7 @@ func TestTreeLoadedInOrderIsFull(t *testing.T) {
 		}
 	}
 	count(tree.root)
-	if maxPages := keys/pageKeys*11/10 + 10; pages > maxPages {
+	if maxPages := keys/maxPageKeys*11/10 + 10; pages > maxPages {
 		t.Errorf("%d pages for %d keys, want at most %d", pages, keys, maxPages)
 	}
 	if size := unsafe.Sizeof(page{}); size > 1792 {

@@ -59,14 +59,14 @@ func (m *RouteRecord) AppendWire(b []byte) []byte {
 	for _, region := range m.Regions {
 		s := region.size()
 		n, _ := s.Size()
-		b = region.append(wire.AppendHead(b, 3, n))
+		b = region.appendWire(wire.AppendHead(b, 3, n))
 	}
 	b = wire.AppendVarint(b, 4, uint64(m.Replicas))
 	b = wire.AppendBool(b, 5, m.UncleanFailover)
 	return wire.AppendVarint(b, 6, uint64(m.Storage))
 }
 
-func (m *RegionRecord) append(b []byte) []byte {
+func (m *RegionRecord) appendWire(b []byte) []byte {
 	b = wire.AppendVarint(b, 1, m.RegionId)
 	b = wire.AppendVarint(b, 2, uint64(m.PartitionNumber))
 	b = wire.AppendMessage(b, 3, m.Partition)

@@ -22,7 +22,7 @@ func AppendText(b []byte, field protowire.Number, v string) []byte {
 // Deprecated: Use Bytes.
 func (r *Reader) Text(field protowire.Number) string {
 	v := r.Bytes(field)
-	r.broken = r.broken || !utf8.Valid(v) // protobuf refuses it
+	r.invalid = r.invalid || !utf8.Valid(v) // protobuf refuses it
 	return string(v)
 }
 
@@ -73,7 +73,7 @@ func MessageBy[M any, P interface {
 		return m
 	}
 	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, m); err != nil || proto.Size(m) != len(b) {
-		r.broken = true
+		r.invalid = true
 	}
 	return m
 }

@@ -11,15 +11,15 @@ import (
 // requested field counts as absent unless it is next in the input. Done reports whether any input
 // was unexpected.
 type Reader struct {
-	b      []byte
-	broken bool
+	b       []byte
+	invalid bool
 }
 
 // Read returns a Reader for the encoded message b.
 func Read(b []byte) Reader { return Reader{b: b} }
 
-func (r *Reader) next(field protowire.Number, kind protowire.Type) bool {
-	if r.broken || len(r.b) == 0 || r.b[0] != byte(field<<3)|byte(kind) {
+func (r *Reader) consumeTag(field protowire.Number, kind protowire.Type) bool {
+	if r.invalid || len(r.b) == 0 || r.b[0] != byte(field<<3)|byte(kind) {
 		return false
 	}
 	r.b = r.b[1:]
@@ -28,12 +28,12 @@ func (r *Reader) next(field protowire.Number, kind protowire.Type) bool {
 
 // Varint reads the given varint field. It returns 0 if the field is absent.
 func (r *Reader) Varint(field protowire.Number) uint64 {
-	if !r.next(field, protowire.VarintType) {
+	if !r.consumeTag(field, protowire.VarintType) {
 		return 0
 	}
 	v, n := protowire.ConsumeVarint(r.b)
 	if n < 0 || v == 0 { // an explicit zero is not canonical
-		r.broken = true
+		r.invalid = true
 		return 0
 	}
 	r.b = r.b[n:]
@@ -43,19 +43,19 @@ func (r *Reader) Varint(field protowire.Number) uint64 {
 // Bool reads the given bool field. It returns false if the field is absent.
 func (r *Reader) Bool(field protowire.Number) bool {
 	v := r.Varint(field)
-	r.broken = r.broken || v > 1
+	r.invalid = r.invalid || v > 1
 	return v == 1
 }
 
 // Bytes reads the given length-delimited field. It returns nil if the field is absent. The result
 // aliases the input.
 func (r *Reader) Bytes(field protowire.Number) []byte {
-	if !r.next(field, protowire.BytesType) {
+	if !r.consumeTag(field, protowire.BytesType) {
 		return nil
 	}
 	v, n := protowire.ConsumeBytes(r.b)
 	if n < 0 {
-		r.broken = true
+		r.invalid = true
 		return nil
 	}
 	r.b = r.b[n:]
@@ -66,10 +66,10 @@ func (r *Reader) Bytes(field protowire.Number) []byte {
 // field must be next in the input.
 func (r *Reader) Count(field protowire.Number) int {
 	ahead, n := *r, 0
-	for ahead.next(field, protowire.BytesType) {
+	for ahead.consumeTag(field, protowire.BytesType) {
 		_, size := protowire.ConsumeBytes(ahead.b)
 		if size < 0 {
-			r.broken = true
+			r.invalid = true
 			return 0
 		}
 		ahead.b = ahead.b[size:]
@@ -79,7 +79,7 @@ func (r *Reader) Count(field protowire.Number) int {
 }
 
 // Done reports whether the whole message was read, without an unexpected field.
-func (r *Reader) Done() bool { return !r.broken && len(r.b) == 0 }
+func (r *Reader) Done() bool { return !r.invalid && len(r.b) == 0 }
 
 // Message decodes the given message field with the protobuf library. It returns nil if the field is
 // absent. The last argument is used only for type inference.
@@ -93,7 +93,7 @@ func Message[M any, P interface {
 	}
 	m := P(new(M))
 	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, m); err != nil || proto.Size(m) != len(b) {
-		r.broken = true
+		r.invalid = true
 	}
 	return m
 }

@@ -50,7 +50,7 @@ func (s *MaintenanceService) Sessions(ctx context.Context, req *metasrvpb.Sessio
 	}
 	page := s.budget.NewPage(ctx, req.GetLimit())
 	page.FieldNumber = sessionsField
-	sessions := seq.FromPairs(machine.SessionsBehind(view, after), func(id uint64, r *storagepb.SessionRecord) *metasrvpb.SessionInfo {
+	sessions := seq.FromPairs(machine.SessionsAfter(view, after), func(id uint64, r *storagepb.SessionRecord) *metasrvpb.SessionInfo {
 		return &metasrvpb.SessionInfo{Session: id, IdleMs: uint64(now) - min(uint64(now), r.LastUsedMs), Results: r.Results, ResultBytes: r.ResultBytes}
 	})
 	resp.NextPageToken, err = respond.Paginate(page, resp, sessions,
