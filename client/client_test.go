@@ -173,7 +173,7 @@ func TestRedirectLoop(t *testing.T) {
 		err := rangeAll(ctx, c)
 		wantIs(t, err, metasrv.ErrNotLeader)
 		wantIs(t, err, context.DeadlineExceeded)
-		// There is time for 20 pauses of at least 25 ms, each after at most maxRedirects+1 attempts.
+		// Time allows 20 pauses of at least 25 ms, each after at most maxRedirects+1 attempts.
 		if n := a.count(rangeMethod) + b.count(rangeMethod) - before; n > 21*(maxRedirects+1) {
 			t.Errorf("%d attempts in half a second", n)
 		}

@@ -30,7 +30,7 @@ func (k *groupKeeperAt) ask(inSync ...uint64) (groupLeaseRequest, *metasrvpb.Hea
 	return k.fillRequest(request), request
 }
 
-// writtenBy returns the status of a group with the nodes 1, 2 and 3. pendingInSync has the nodes that are
+// writtenBy returns the status of a group with the nodes 1, 2 and 3. inSync has the nodes that are
 // in sync.
 func writtenBy(writer, epoch, version uint64, granted time.Duration, inSync ...uint64) *metasrvpb.GroupStatus {
 	status := &metasrvpb.GroupStatus{
