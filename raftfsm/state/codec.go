@@ -112,7 +112,7 @@ func Known(m proto.Message) error {
 	return checkKnownFields(m, c)
 }
 
-// checkKnownFields implements Known. c is the result of handCoded(m).
+// checkKnownFields implements Known. c is the result of asHandCoded(m).
 func checkKnownFields(m proto.Message, c CodedByHand) error {
 	if c == nil {
 		return checkKnownByReflection(m)
