@@ -90,6 +90,9 @@ func RegionOf(v state.View, id metasrv.RegionID, replica metasrv.ReplicaID) (reg
 type Regions struct {
 	state metasrvpb.TableState
 	route StoredRoute
+	// cursor is at the region that was found last, if positioned is true.
+	cursor     regionIterator
+	positioned bool
 }
 
 // RegionsOf returns the Regions of a table. It has no regions if the table does not exist.
@@ -99,11 +102,15 @@ func RegionsOf(v state.View, table metasrv.TableID) *Regions {
 	return &Regions{state: tableState(v, table), route: Stored(v, table)}
 }
 
-// Find returns the same as RegionOf.
+// Find returns the same as RegionOf. If regions are requested in route order, all calls together
+// read the route only once.
 func (r *Regions) Find(id metasrv.RegionID, replica metasrv.ReplicaID) (region RegionState, ok bool, err error) {
-	it := regionIterator{rest: r.route.Value}
-	if !it.seek(id) {
-		return RegionState{}, false, routeError(r.route.Table, it.err)
+	it := &r.cursor
+	if !r.positioned || it.region.id != id && !it.seek(id) {
+		*it = regionIterator{rest: r.route.Value}
+		if r.positioned = it.seek(id); !r.positioned {
+			return RegionState{}, false, routeError(r.route.Table, it.err)
+		}
 	}
 	s := &it.region
 	region = RegionState{Table: r.state, Leader: s.leader, LeaderEpoch: s.leaderEpoch, ConfVersion: s.confVersion, Demoting: s.demoting}
@@ -160,4 +167,18 @@ func (r StoredRoute) Names(node metasrv.NodeID) bool {
 // Deprecated: Use Successors.
 func Succeed(route *storagepb.RouteRecord, region *storagepb.RegionRecord, condition func(*storagepb.ReplicaRecord) Condition) Succession {
 	return Successors(route, region, condition)
+}
+
+// EncodeCreation returns the encoded fields peers and table_routes of a Router.Create response.
+//
+// Deprecated: Use Builder.AddCreation.
+func (e *Encoder) EncodeCreation(v state.View, r Record, now state.LeaderTime) []byte {
+	b := NewBuilder(func(id metasrv.NodeID) string {
+		if value := e.nodes.Value(v, id); value != nil {
+			return e.nodes.Address(value)
+		}
+		return ""
+	})
+	route := b.AddCreation(r, now)
+	return state.Encode(&metasrvpb.RouteResponse{Peers: b.Peers(), TableRoutes: []*metasrvpb.TableRoute{route}})
 }

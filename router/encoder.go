@@ -67,7 +67,7 @@ func (e *Encoder) Encode(v state.View, names []*metasrvpb.TableName, ids []uint6
 func (e *Encoder) EncodeWithin(
 	ctx context.Context, v state.View, names []*metasrvpb.TableName, ids []uint64, reserve func(size int) error,
 ) ([]byte, error) {
-	resp, w := routeResponse{reserve: reserve}, routeWriter{public: true}
+	resp, w := routeResponse{reserve: reserve}, routeWriter{}
 	resp.beginList(len(names))
 	for i, name := range names {
 		r, err := e.find(v, &w, catalog.NameOf(name))

@@ -19,7 +19,7 @@ func TestResponsesMatchBuilder(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		nodes := rapid.SampledFrom([]uint64{3, 6, 40, 300}).Draw(t, "nodes")
 		b := NewBuilder(func(metasrv.NodeID) string { return "" })
-		want, a, w := &metasrvpb.RouteResponse{}, routeResponse{}, routeWriter{public: true}
+		want, a, w := &metasrvpb.RouteResponse{}, routeResponse{}, routeWriter{}
 		for range rapid.IntRange(0, 12).Draw(t, "tables") {
 			record := anyRecord(t, nodes)
 			want.TableRoutes = append(want.TableRoutes, b.Add(record))

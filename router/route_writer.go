@@ -19,8 +19,6 @@ import (
 const (
 	tableField           = 1  // of TableRoute
 	routeVersionField    = 20 // of TableRoute
-	creationTokenField   = 21 // of TableRoute
-	creationTimeField    = 22 // of TableRoute
 	regionField          = 1  // of RegionRoute
 	leaderEpochField     = 20 // of RegionRoute
 	confVersionField     = 21 // of RegionRoute
@@ -40,8 +38,6 @@ type routeWriter struct {
 	// greptimeRule is the table's partition rule if the GreptimeDB protocol can express it, and nil
 	// otherwise.
 	greptimeRule *partition.Partitioner
-	// public is true if the table is PUBLIC.
-	public bool
 	// record is reused by encode.
 	record storagepb.RouteRecord
 }
@@ -94,7 +90,7 @@ func greptimeRule(table *storagepb.TableRecord) *partition.Partitioner {
 func (w *routeWriter) indexNodes(route *storagepb.RouteRecord) {
 	for _, region := range route.Regions {
 		for _, replica := range region.Replicas {
-			if isVisibleToClients(region, replica, w.public) {
+			if isVisibleToClients(region, replica, true) {
 				w.nodes.index(metasrv.NodeID(replica.NodeId))
 			}
 		}
@@ -170,7 +166,7 @@ func (w *routeWriter) writeFollowers(field protowire.Number, r *storagepb.Region
 	before := len(w.b)
 	start := w.beginField(field)
 	for _, replica := range r.Replicas {
-		if replica.ReplicaId != r.LeaderReplicaId && isVisibleToClients(r, replica, w.public) {
+		if replica.ReplicaId != r.LeaderReplicaId && isVisibleToClients(r, replica, true) {
 			w.b = protowire.AppendVarint(w.b, number(replica))
 		}
 	}

@@ -164,7 +164,6 @@ func tableCodecs() []codec {
 	return []codec{
 		roundTrips("commands", true, creation, commit),
 		roundTrips("stored route", false, first.Route, first.Route),
-		newCodec(create, "response", 1, func() { encoder.EncodeCreation(view, first, 0) }, func(l library) { respond(l, first) }),
 		newCodec(route, "response", 1, func() { must(encoder.Encode(view, nil, ids)) }, func(l library) { respond(l, records...) }),
 		newCodec(list, "stored tables", 1, func() {
 			var b []byte

@@ -3,7 +3,6 @@ package tables
 import (
 	"context"
 	"errors"
-	"sync"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
@@ -32,8 +31,6 @@ type RouterService struct {
 	watches watch.TopicCaches[routeChange]
 	// routes caches the encoded routes of tables.
 	routes *router.Encoder
-	// routePool is a pool of *storagepb.RouteRecord.
-	routePool sync.Pool
 }
 
 // NewRouter returns the Router service.
@@ -61,15 +58,9 @@ func (s *RouterService) create(ctx context.Context, req *metasrvpb.CreateRequest
 	if err := t.Restore.AwaitNames(ctx); err != nil {
 		return nil, err
 	}
-	// Use a pooled route record. That is safe because the response keeps no reference to it.
-	blank, _ := s.routePool.Get().(*storagepb.RouteRecord)
-	if blank == nil {
-		blank = &storagepb.RouteRecord{}
-	}
-	defer s.routePool.Put(blank)
 	for plans := 1; ; plans++ {
 		view := s.member.View()
-		result := storagepb.TableResult{Route: blank}
+		var result storagepb.TableResult
 		command, done, err := t.Creations.Plan(ctx, view, req, public)
 		if err != nil {
 			h, err := s.member.ResultOfRetry(ctx, req.GetHeader(), err, &result)
@@ -94,11 +85,9 @@ func (s *RouterService) create(ctx context.Context, req *metasrvpb.CreateRequest
 
 // createResponse builds the response of Create from the command's result.
 func (s *RouterService) createResponse(h *metasrvpb.ResponseHeader, t *member.Term, result *storagepb.TableResult) *metasrvpb.RouteResponse {
-	resp := &metasrvpb.RouteResponse{Header: h}
-	record := router.Record{Table: result.GetTable(), Route: result.GetRoute()}
-	// Attach the pre-encoded route as unknown fields, which protobuf marshals verbatim.
-	resp.ProtoReflect().SetUnknown(s.routes.EncodeCreation(s.member.View(), record, t.Now()))
-	return resp
+	b := router.NewBuilder(member.NodeAddressLookup(s.member.View()))
+	route := b.AddCreation(router.Record{Table: result.GetTable(), Route: result.GetRoute()}, t.Now())
+	return &metasrvpb.RouteResponse{Header: h, Peers: b.Peers(), TableRoutes: []*metasrvpb.TableRoute{route}}
 }
 
 // routeCacheBytes limits the cache of encoded routes, in bytes.
