@@ -45,7 +45,7 @@ func (rg *raftGroup) reloadConfig(change func(*raft.ReloadableConfig)) {
 	c := rg.raft.ReloadableConfig()
 	change(&c)
 	if err := rg.raft.ReloadConfig(c); err != nil {
-		rg.log.Warn("raft has refused a new election timeout", "error", err)
+		rg.log.Warn("raft has refused new settings", "error", err)
 	}
 }
 

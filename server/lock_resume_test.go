@@ -83,8 +83,8 @@ func (l *repeatedLock) loseOne() uint64 {
 	return l.line()[1]
 }
 
-// A caller without a holder repeats its request after a lost response or with a new token. Its claim
-// keeps its place for that long.
+// A caller without a holder repeats its request after a lost response or with a new token. Its
+// claim keeps its place for that long.
 func TestRepeatedLockKeepsItsPlace(t *testing.T) {
 	l, key := startLocks(t, time.Hour)
 	holder := l.loseOne()

@@ -114,11 +114,11 @@ func (a *app) benchTableCommand() *cobra.Command {
 			f.Uint32Var(&t.Replicas, "replicas", 2, "`N` replicas of a region")
 			addKeepFlag(o, f)
 		})
-	cmd.Example = "  metactl bench create-table --count 1000"
+	cmd.Example = "  metactl bench create-table --nodes 3 --count 1000"
 	return cmd
 }
 
-// heartbeatSetupClients is the default --clients of "bench heartbeat", whose clients only create
+// heartbeatSetupClients is the default --clients of "bench heartbeat --nodes 10", whose clients only create
 // tables. It is low, because placing tables on many nodes is CPU-intensive for the members.
 const heartbeatSetupClients = "4"
 
@@ -144,7 +144,7 @@ func (a *app) benchHeartbeatCommand() *cobra.Command {
 			clients.DefValue = heartbeatSetupClients
 			_ = clients.Value.Set(heartbeatSetupClients) // can't fail for this constant
 		})
-	cmd.Example = "  metactl bench heartbeat"
+	cmd.Example = "  metactl bench heartbeat --nodes 10"
 	return cmd
 }
 
