@@ -66,6 +66,7 @@ func (l *CopyLimiter) Wait(ctx context.Context, bytes int) error {
 	for bytes > 0 && l.Limit() > 0 {
 		part := l.PartSize(bytes)
 		if !sleepContext(ctx, l.reserve(part)) {
+			<-ctx.Done() // sleepContext returns early if the deadline is near
 			break
 		}
 		bytes -= part

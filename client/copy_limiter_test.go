@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -31,5 +33,17 @@ func TestCopiesShareTheLimit(t *testing.T) {
 		expect(10 * time.Second)
 		time.AfterFunc(2*time.Second, func() { l.SetLimit(0) })
 		expect(2 * time.Second)
+	})
+}
+
+func TestCopyLimitHoldsNearADeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l CopyLimiter
+		l.SetLimit(1e6)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := l.Wait(ctx, 5e6); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("5 MB within 1 s at 1 MB/s: got %v, want DeadlineExceeded", err)
+		}
 	})
 }
