@@ -32,8 +32,8 @@ type Addition struct {
 	Rules []placement.Rule
 	// Bytes is the size of the replica, or 0 if it is unknown.
 	Bytes uint64
-	// LastCopy reports that the region has only one replica left. It lets Add violate the placement
-	// rules if no other node is available.
+	// LastCopy reports that the region has only one replica left. If it is set, Add may violate the
+	// placement rules when no compliant node is available.
 	LastCopy bool
 }
 
@@ -42,8 +42,8 @@ type Addition struct {
 var ErrBusy = errors.New("the best datanodes are busy")
 
 // Add chooses the node for one more replica of a region. It ranks nodes first by the constraints
-// that the replica would violate, and then as Place does. A node marked NodeLoad.Unable is the last
-// resort, and only if NodeLoad.Retry is set.
+// that the replica would violate, and then as Place does. A node that recently failed an
+// instruction (NodeLoad.Unable) is a last resort, and is eligible only if NodeLoad.Retry is set.
 //
 // Add returns metasrv.ErrTooFewDatanodes if no node can take the replica. If the nodes with the
 // fewest violations are busy, the error also wraps ErrBusy. Like Place, Add returns

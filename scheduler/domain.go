@@ -54,8 +54,8 @@ func (p *location) addToDomainCounts(used []int, replicas int) {
 }
 
 // assignGroups gives the same group number to nodes with equal failure domains and leader rules,
-// and returns the number of groups. Single-node domains are ignored, because a region never uses a
-// node twice.
+// and returns the number of groups. It ignores domains with a single node, because two replicas of
+// a region can never share such a domain.
 func assignGroups(nodes []*node, domains int) int {
 	sizes := make([]int, domains)
 	for _, n := range nodes {

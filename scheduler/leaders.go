@@ -40,8 +40,9 @@ type leaderSearch struct {
 	nodes []*node
 	// ledRegions lists, for each node, the indexes of the regions that it leads.
 	ledRegions [][]int
-	// reachedVia holds the edge by which the breadth-first search reached each node. searchID
-	// numbers the searches, so that reachedVia never needs clearing.
+	// reachedVia holds the edge by which the breadth-first search reached each node. An entry is
+	// valid only if it carries the current searchID, so the slice needs no clearing between
+	// searches.
 	reachedVia []chainStep
 	searchID   int
 }

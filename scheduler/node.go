@@ -51,8 +51,8 @@ type NodeLoad struct {
 	// as used, even if the tables are idle.
 	ReservedRCUs, ReservedWCUs uint64
 	// Arrived is the net number of replicas added so recently that the load fields don't reflect
-	// them. Each is assumed to have average load. It is negative if more replicas were removed than
-	// added.
+	// them. It is negative if more replicas were removed than added. Placement assumes an average
+	// load for each of these replicas.
 	Arrived float64
 	// CPU is the CPU utilisation across all cores, from 0 to 1.
 	CPU float64

@@ -19,9 +19,9 @@ type Request struct {
 	// Rotation shifts the tie-break order of equally good nodes, so that small tables don't all
 	// start on the same node. Use a number that differs between tables, such as the next table id.
 	Rotation uint64
-	// AllowLegacy allows nodes that support only the GreptimeDB protocol. Set it only for tables
-	// that become PUBLIC without a commit, as in that protocol. Legacy nodes can't execute
-	// instructions or report which process created a replica.
+	// AllowLegacy allows nodes that support only the GreptimeDB protocol. Such nodes can't execute
+	// instructions or report which process created a replica. So set it only for tables that become
+	// PUBLIC without a commit step.
 	AllowLegacy bool
 	// ReservedRCUs and ReservedWCUs are the read and write capacity units per second that each
 	// replica reserves. Place chooses only nodes with that much free capacity, falling back to
@@ -107,8 +107,8 @@ func eligibleNodes(s *candidateSearch, req Request) ([]candidate, int, error) {
 	if replicas == 0 {
 		replicas = min(2, max(1, usable))
 		if usable == 1 && found.unknown > 0 {
-			// Require two replicas anyway, because the datanodes that have not reached the new
-			// metasrv leader yet may be live.
+			// Don't fall back to one replica yet, because more datanodes may be live and still
+			// reconnecting to the new metasrv leader.
 			replicas = 2
 		}
 	}
@@ -228,7 +228,8 @@ func (t *tablePlacement) placeReplicas() bool {
 			t.assign(n, used)
 			region[j] = n
 		}
-		// Push the nodes back only after the region is complete, so that it can't use a node twice.
+		// Return the nodes to their heaps only after all the region's replicas are placed, so that
+		// no node is chosen twice.
 		for _, n := range region {
 			n.addToDomainCounts(used, -1)
 			n.score = t.policy.score(n)
@@ -266,9 +267,8 @@ func (t *tablePlacement) compare(used []int, a, b *node) int {
 	if c := cmp.Compare(a.score, b.score); c != 0 {
 		return c
 	}
-	// Break ties by the zone's replicas per node, to keep the zones balanced. Otherwise one zone
-	// could fall behind, and later regions, which must span zones, would pile up replicas in the
-	// other zones.
+	// Prefer the zone with the fewest replicas per node. Each region must span several zones, so a
+	// zone that falls behind can't catch up later.
 	if c := cmp.Compare(t.replicasByZone[a.zone]*b.zoneSize, t.replicasByZone[b.zone]*a.zoneSize); c != 0 {
 		return c
 	}

@@ -78,8 +78,9 @@ type scoreInputs struct {
 	replicaLoad int64
 }
 
-// defaultScore returns n's score under the default policy; lower is better. It sums three linear
-// terms: 2 at a fair share of this table, 1 at an average total replica count, and 2 at full load.
+// defaultScore returns n's score under the default policy; lower is better. The score is a weighted
+// sum of three terms: the used fraction of n's fair share of this table (weight 2), n's replica
+// density (weight 1), and n's load (weight 2).
 //
 // With these weights, a new, empty node receives at most about 1.5 times its fair share of a table.
 // A busy node receives less than its share, and no replicas of a small table.
@@ -100,8 +101,8 @@ func computeScoreInputs(nodes []*node, total int) {
 		replicas += int64(n.load.Replicas)
 		load += n.inputs.load
 	}
-	// Cap the estimated load per replica at a tenth of a node, because with few replicas most of
-	// the measured load is unrelated to them.
+	// In a cluster with few replicas, most of the measured load is background work. So cap the
+	// estimated load per replica at a tenth of a node's capacity.
 	step := min(max(fixedOne/50, load/max(1, replicas)), fixedOne/minReplicasPerNode)
 	if replicas == 0 {
 		step = fixedOne / 50

@@ -158,7 +158,8 @@ func (t *tablePlacement) placeByFreeCapacity() {
 			t.assign(best, used)
 			t.regions[i] = append(t.regions[i], best)
 		}
-		// Push the nodes back only after the region is complete, so that it can't use a node twice.
+		// Return the nodes to their heaps only after all the region's replicas are placed, so that
+		// no node is chosen twice.
 		for _, n := range t.regions[i] {
 			n.addToDomainCounts(used, -1)
 			n.score = t.policy.score(n)

@@ -1,7 +1,7 @@
 package balance
 
-// alternatives converts the moves and the leader transfer that lost against m to Alternatives. It
-// skips nil candidates.
+// alternatives returns the rejected candidates, moves and t, as Alternatives to the chosen move m.
+// It skips nil candidates.
 func (m *moveCandidate) alternatives(moves []*moveCandidate, t *leaderCandidate) (list []Alternative) {
 	for _, o := range moves {
 		if o != nil {
@@ -14,7 +14,8 @@ func (m *moveCandidate) alternatives(moves []*moveCandidate, t *leaderCandidate)
 	return list
 }
 
-// alternatives returns the move m as the only alternative to t, or nil if m is nil.
+// alternatives returns the rejected move m as the only Alternative to the chosen transfer t. It
+// returns nil if m is nil.
 func (t *leaderCandidate) alternatives(m *moveCandidate) []Alternative {
 	if m == nil {
 		return nil

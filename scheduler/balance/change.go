@@ -21,8 +21,8 @@ type moveCandidate struct {
 	gain float32
 }
 
-// gainPerPrice returns the score by which moves are ranked. A node runs only a few copies at once,
-// so this ratio balances the load faster than ranking by absolute gain.
+// gainPerPrice returns the benefit-to-cost ratio by which moves are ranked. Concurrent copies are
+// limited, so several small, quick moves balance the load sooner than one large move.
 func (m *moveCandidate) gainPerPrice() float32 { return m.gain / m.price }
 
 // leaderCandidate is a possible leader transfer to a follower.
@@ -137,8 +137,8 @@ func (m *moveCandidate) chooseTarget(p *plan) {
 	}
 }
 
-// mayMoveTo reports whether balancing may move r's replica between the given nodes. A leader
-// replica may not move to a node that is too slow to lead, unless r has no followers.
+// mayMoveTo reports whether balancing may move r's replica between the given nodes. The leader of a
+// region with followers may not move to a node that is too slow to lead.
 func (p *plan) mayMoveTo(r *Region, from, to int) bool {
 	if n := &p.cluster.Nodes[to]; n.OnProbation || from == r.Replicas[0] && len(r.Replicas) > 1 && n.isTooSlowToLead() {
 		return false

@@ -107,8 +107,8 @@ type Region struct {
 	// Moved is the time of the last replica move, and Led is the time of the last leader change, in
 	// Unix seconds.
 	Moved, Led int64
-	// Manual is the time of the last replica move by an operator, or 0. Failure domain violations
-	// are not fixed until the cooldown after that move has expired.
+	// Manual is the time at which an operator last moved a replica, or 0. To respect the operator's
+	// choice, plans tolerate failure domain violations for Limits.MoveRest after this time.
 	Manual int64
 	// Reserved is the throughput that each replica reserves.
 	Reserved placement.Throughput

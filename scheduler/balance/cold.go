@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// balanceDisks evens out disk usage by moving cold replicas, which load balancing never moves. It
-// is throttled to one copy per node, and skips nodes that are already copying.
+// balanceDisks evens out disk usage by moving cold replicas, which have too little load for load
+// balancing to move them. It skips nodes that already have a copy in progress.
 func (p *plan) balanceDisks() {
 	var known []int
 	used, size := 0.0, 0.0
@@ -48,7 +48,7 @@ func (p *plan) balanceDisks() {
 // nodes.
 func (p *plan) largestColdReplica(from, to int, maxMB float64) (best correctiveMove) {
 	largest := 0.0
-	// hot is the load per MB above which a replica isn't cold.
+	// A replica counts as cold if its load per MB is at most this threshold.
 	hot := coldLoadRatio * float64(forecastMean(&p.evenUtilisation)*p.nodes[from].capacity/p.meanMB)
 	for i := range p.cluster.Regions {
 		r := &p.cluster.Regions[i]

@@ -64,9 +64,9 @@ func (p *plan) inMoveCooldown(r *Region, replica int) bool {
 	return p.now-r.Moved <= p.limits.MoveRest || replica == 0 && p.now-r.Led <= p.limits.LeadRest
 }
 
-// inLeaderCooldown reports whether r's leader changed too recently for a transfer to the given
-// node. A node that recovered after that change is exempt, so that it can regain the leaders it
-// lost by failing.
+// inLeaderCooldown reports whether r's leader changed too recently for another transfer. The
+// cooldown doesn't apply if the target node recovered after that change, so that a restarted node
+// regains its leaders quickly.
 func (p *plan) inLeaderCooldown(r *Region, to int) bool {
 	returned := p.cluster.Nodes[to].Returned
 	return p.now-r.Led <= p.limits.LeadRest && (returned == 0 || returned < r.Led)

@@ -18,7 +18,7 @@ type diskUsage struct {
 // usedAfterMoves returns the used space after all planned moves.
 func (d *diskUsage) usedAfterMoves() float64 { return d.used + d.incoming - d.outgoing }
 
-// excessMB returns how many MB above the fullDiskThreshold threshold remain after all planned
+// excessMB returns the MB by which the used space will exceed fullDiskThreshold after all planned
 // moves, or 0.
 func (d *diskUsage) excessMB() float64 {
 	if d.size <= 0 {

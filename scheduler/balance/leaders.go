@@ -6,8 +6,9 @@ import "fmt"
 // regions.
 func (n *Node) isTooSlowToLead() bool { return n.Speed > 0 && n.Speed <= minLeaderSpeed }
 
-// countLeaders increments the leader count of the node that leads r. It also splits one unit of
-// fairLeaderShare among the nodes that could lead r, in proportion to their capacity.
+// countLeaders adds r to the leader count of its leader's node. It also divides r among the nodes
+// eligible to lead it, in proportion to capacity, and adds each fraction to that node's
+// fairLeaderShare.
 func (p *plan) countLeaders(r *Region) {
 	if len(r.Replicas) == 0 {
 		return
@@ -62,8 +63,8 @@ func (p *plan) transferSurplusLeader(region int, gap float64, maxCost float32) {
 	leader, slow := &p.nodes[from], p.cluster.Nodes[from].isTooSlowToLead()
 	gap = max(gap, leaderTolerance*leader.fairLeaderShare) + 0.01 // allow for rounding errors
 	for _, n := range r.Replicas[1:] {
-		// Leave the leaders of regions with read load to load balancing, unless the follower's node
-		// has just recovered.
+		// Transferring a leader also shifts its read load, so load balancing handles regions with
+		// reads. The exception is a transfer to a node that has just recovered.
 		returned := p.cluster.Nodes[n].Returned
 		byLoad := !p.idle && (returned == 0 || p.now-returned > p.limits.LeadRest) && r.History.Current().Read > 0
 		switch difference := leader.leaderSurplus() - p.nodes[n].leaderSurplus(); {

@@ -12,9 +12,9 @@ const (
 // loadVector holds one load value per time point of a load.Outlook, followed by a count sketch of
 // the load per table.
 //
-// The sketch makes the balancer spread each table over the nodes, because a table's regions often
-// become busy together. Each table hashes to one bucket and a sign, so collisions cancel out on
-// average. Nodes with equal sketches therefore have about equal shares of each table.
+// A table's regions often become busy together, so each table should be spread over the nodes.
+// Balancing the sketch achieves this, because nodes with equal sketches have about equal shares of
+// each table. Each table hashes to one bucket and a sign, so collisions cancel out on average.
 type loadVector = [loadVectorLen]float32
 
 // replicaLoad returns the load that a replica puts on its node.

@@ -6,7 +6,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// speedTolerance is the largest difference in speed that is ignored.
+// speedTolerance is how far Node.Speed may deviate from 1 before the node's capacity is scaled.
 const speedTolerance = 0.05
 
 // capacityFactor returns the factor by which the node's capacity is scaled.

@@ -10,7 +10,7 @@ const (
 	hotUtilisation = 0.85
 	// deferredPeriod is the planning interval while changes wait for replica copies to finish.
 	deferredPeriod = 60
-	// historyDelay is the delay between the end of a period and the update of the load histories.
+	// historyDelay is how long after the end of a planning period the load histories are updated.
 	historyDelay = 15
 )
 
@@ -32,7 +32,8 @@ const (
 	// idleUtilisation is the utilisation below which a node counts as idle. Load balancing is off
 	// while all nodes are idle.
 	idleUtilisation = 0.05
-	// focusNodesPerEnd limits load balancing to this many nodes at each end of the ranking by load.
+	// focusNodesPerEnd is how many of the most loaded nodes, and how many of the least loaded
+	// nodes, load balancing considers.
 	focusNodesPerEnd = 16
 	// maxCandidates is the maximum number of candidate moves per node in plan.focusNodes. The same
 	// limit applies to leader transfers.
@@ -41,9 +42,12 @@ const (
 	// replicas move away.
 	fullDiskThreshold = placement.NearlyFull
 	// Disk balancing starts when the usage of two disks differs by more than diskTolerance times
-	// the mean, and at least minImbalanceMB can move. A replica is cold if its load per MB is at
-	// most coldLoadRatio times the mean. Moving a replica smaller than smallReplicaFraction times
-	// the used space triggers the next plan early.
+	// the mean, and at least minImbalanceMB can move.
+	//
+	// A replica is cold if its load per MB is at most coldLoadRatio times the mean.
+	//
+	// A replica is small if it takes less than smallReplicaFraction of its node's used space.
+	// Moving a small replica achieves little, so the next plan runs early.
 	diskTolerance        = 0.15
 	minImbalanceMB       = 500
 	coldLoadRatio        = 0.25
@@ -64,8 +68,8 @@ const (
 const (
 	// historyWeight is the weight of the load history. The forecast has the remaining weight.
 	historyWeight = 0.7
-	// tableWeight is the weight of the penalty for spreading a table unevenly. It estimates the
-	// relative variance of a table's load that the load history can't predict.
+	// tableWeight is the weight of the penalty for spreading a table unevenly. Its value estimates
+	// the unpredictable part of a table's load, as a relative variance.
 	tableWeight = 0.3
 	// Utilisation above overloadThreshold has an extra penalty, with the weight overloadWeight.
 	overloadThreshold = 0.8
@@ -79,7 +83,7 @@ const (
 	// transferPreference favours leader transfers, because they often make a move unnecessary. A
 	// move is chosen only if it gains at least this many times as much as the best transfer.
 	transferPreference = 1.3
-	// diskUsagePenalty steers mandatory moves towards emptier disks. A completely full target disk
-	// costs as much as a load 30% above the mean.
+	// diskUsagePenalty is the cost added to a corrective move per unit of the target's disk usage,
+	// so that emptier disks are preferred. A full disk costs as much as a load 30% above the mean.
 	diskUsagePenalty = 0.1
 )

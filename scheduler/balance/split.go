@@ -13,8 +13,8 @@ type heavyReplica struct {
 	load float32
 }
 
-// recordHeavyReplica adds r to p.heavyRegions if l, the load of its replica on the given node, is
-// too high for any node. Only the busiest replica of each region is kept.
+// recordHeavyReplica adds r to p.heavyRegions if the replica load l is too high for any node. Only
+// the busiest replica of each region is recorded.
 func (p *plan) recordHeavyReplica(r *Region, node int, l *loadVector) {
 	if !p.cluster.Splits || p.cluster.IgnoreLoad || forecastMean(l) <= splitThreshold*p.maxCapacity {
 		return

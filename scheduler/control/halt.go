@@ -48,8 +48,8 @@ func Halted(v state.View) (Halt, *storagepb.ClusterConfig, error) {
 	return Halt{}, c, nil
 }
 
-// Paused returns the reason why failover is suspended, or "" if it is not. t may be nil on a
-// follower. Only the metasrv leader can report a halt caused by too many unresponsive datanodes.
+// Paused returns the reason why failover is suspended, or "" if it is not. t is nil on a follower.
+// A follower receives no heartbeats, so it never reports a HaltStorm.
 func (t *Term) Paused(v state.View) string {
 	if h, _, err := Halted(v); err == nil && h.Kind != "" {
 		return h.Reason
@@ -62,8 +62,8 @@ func (t *Term) Paused(v state.View) string {
 	return ""
 }
 
-// SetStorm records whether h is a HaltStorm, which means that too many datanodes stopped sending
-// heartbeats at once. Paused reports the recorded reason.
+// SetStorm stores the reason of h for Paused if h is a HaltStorm (too many datanodes stopped
+// sending heartbeats at once). Any other h clears the stored reason.
 func (t *Term) SetStorm(h Halt) {
 	if h.Kind != HaltStorm {
 		t.stormReason.Store(nil)

@@ -30,8 +30,8 @@ type Flags struct {
 
 // Settings holds the cluster settings for leases and repairs, which the metasrv leader caches.
 type Settings struct {
-	// Lease is the duration of new leases. longestLease is the maximum duration of any lease that
-	// may still be valid, or 0 if none is longer than Lease.
+	// Lease is the duration of new leases. After Lease is reduced, longestLease is the duration of
+	// the longest earlier lease that may still be valid. Otherwise it is 0.
 	Lease, longestLease time.Duration
 	// leaseChanges is the number of times that Lease has been changed.
 	leaseChanges uint64
@@ -87,7 +87,7 @@ func (f Flags) trackerConfig(s Settings) heartbeat.Config {
 const MinBeats = 2
 
 // CheckRecorded returns ErrNotReady until the initial lease duration is stored in the replicated
-// state. The duration must not be changed earlier. On a follower, t is nil and the check is
+// state. Call it before changing the lease duration. On a follower, t is nil and the check is
 // skipped.
 func (t *Term) CheckRecorded() error {
 	if t != nil && !t.Settings().Recorded {
@@ -138,9 +138,8 @@ func (t *Term) proposeConfigChange(ctx context.Context, command *storagepb.Confi
 	return nil
 }
 
-// pollSettings polls the cluster settings and applies changes until ctx is cancelled. After the
-// lease duration is reduced, it also records in the state when all older, longer leases have
-// expired.
+// pollSettings polls the cluster settings and applies changes until ctx is cancelled. After a
+// reduction of the lease duration, it proposes SettleLease once all the longer leases have expired.
 func (t *Term) pollSettings(ctx context.Context) {
 	ticker := time.NewTicker(settingsPollInterval)
 	defer ticker.Stop()

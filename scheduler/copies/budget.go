@@ -56,7 +56,8 @@ func (b *Budget) Wait(nodes ...metasrv.NodeID) string {
 }
 
 // WaitToRepair is like Wait, but for a repair. It ignores the bandwidth limit if no copy is
-// running. Otherwise the overdraft of a large failed copy could delay the repair for hours.
+// running. A copy is charged in full when it starts, so a large failed copy could otherwise delay
+// the repair for hours.
 func (b *Budget) WaitToRepair(nodes ...metasrv.NodeID) string {
 	return b.waitReason(b.bytesLeft < 0 && b.total > 0, nodes)
 }

@@ -57,7 +57,7 @@ func (l *Loop) Reserve(ctx context.Context, id metasrv.TableID, schema *metasrvp
 }
 
 // checkExtraReservation returns ErrTooFewDatanodes if the additional reservation would exceed n's
-// capacity. It ignores n's current load, which already includes the table's own load. A node of
+// capacity. It ignores n's current load, to avoid counting the table's own load twice. A node of
 // unknown capacity always passes, although it can't guarantee the reservation.
 func checkExtraReservation(n *scheduler.NodeLoad, extra catalog.Throughput) error {
 	for _, kind := range []struct {

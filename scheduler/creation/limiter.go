@@ -38,8 +38,8 @@ func (r *limiter) admit(size int) error {
 	return nil
 }
 
-// beginCount must be called before scanning the state for pending creations. It folds r.admitted
-// into r.counted, which serves as the estimate until endCount replaces it.
+// beginCount must be called before scanning the state for pending creations. It moves r.admitted
+// into r.counted, so that these creations still count until endCount stores the scan's result.
 func (r *limiter) beginCount() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

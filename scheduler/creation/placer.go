@@ -34,9 +34,8 @@ type Placer struct {
 	// changes.
 	reserved   observed.Counts
 	candidates *candidateCache
-	// appliedRevision is the revision of the last applied table creation. Replica counts must be
-	// read at this revision or later, because that table's replicas have been removed from
-	// reserved.
+	// appliedRevision is the revision of the last applied table creation. Once applied, a table's
+	// replicas leave reserved, so replica counts read at an older revision would miss them.
 	appliedRevision uint64
 	// rotation counts the placements. It supplies scheduler.Request.Rotation, which varies
 	// tie-breaks.
@@ -89,8 +88,9 @@ func (p *Placer) place(
 	}, nil
 }
 
-// refreshCandidates updates p.candidates, and reports whether it reused the cached node list.
-// promised is the throughput reserved by moves that have just started. The caller must hold p.mu.
+// refreshCandidates updates p.candidates, and reports whether it reused the cached node list. The
+// promised argument is the throughput reserved by moves that have just started. The caller must
+// hold p.mu.
 func (p *Placer) refreshCandidates(t *control.Term, counted, promised observed.Counts, arrived observed.Arrived, nodesRevision uint64) (cached bool, err error) {
 	now := time.Now()
 	if cached = p.candidates.isValid(t.Tracker, nodesRevision, now); !cached {
@@ -133,8 +133,8 @@ type candidateCache struct {
 	loads []scheduler.NodeLoad
 
 	tracker *heartbeat.Tracker
-	// nodesRevision is the revision of the last node record change at the time of caching. A newer
-	// change invalidates the cache.
+	// nodesRevision is the revision at which any node record last changed before the cache was
+	// filled. A later change invalidates the cache.
 	nodesRevision uint64
 	expires       time.Time
 }

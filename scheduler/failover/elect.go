@@ -17,8 +17,8 @@ type takeover struct {
 	change *storagepb.RegionChange
 	// newLeaderNode is the node of the elected replica.
 	newLeaderNode metasrv.NodeID
-	// leaseExpiry is the expiry of the old leader's last lease, if lease renewal is already blocked
-	// for the region. Otherwise it is zero.
+	// leaseExpiry is when the old leader's last lease expires. It is zero until lease renewal has
+	// been blocked for the region.
 	leaseExpiry time.Time
 }
 
@@ -69,8 +69,8 @@ func (f *Loop) elect(ctx context.Context, batch []takeover) (elected int, err er
 
 // releaseAfterElection allows leases for the region again after its election is applied.
 //
-// If the term has ended, it leaves leases blocked, because the outcome is unknown. The next metasrv
-// leader may apply the election while this member is still responding to a heartbeat.
+// If the term has ended, leases stay blocked, because the next metasrv leader may still apply the
+// election. A heartbeat response in progress on this member must not renew the old leader's lease.
 func (f *Loop) releaseAfterElection(ctx context.Context, t takeover) {
 	if ctx.Err() == nil {
 		f.Tracker.Release(t.node, t.region())

@@ -126,9 +126,9 @@ func (f *Loop) round(ctx context.Context) (time.Duration, error) {
 	return wait, nil
 }
 
-// isFailureImminent reports whether a node may be declared failed so soon that the leader index
-// should be built now. next is the earliest time of a failure. isFailureImminent returns false
-// during the term's first lease period, to leave CPU time for the reconnecting nodes.
+// isFailureImminent reports whether next, the earliest time at which a node may be declared failed,
+// is close enough to start building the leader index. Building is expensive, so the result is false
+// during the term's first lease period, while all nodes reconnect.
 func (f *Loop) isFailureImminent(next, now time.Time) bool {
 	return !next.IsZero() && next.Sub(now) <= f.Interval()+2*Period &&
 		now.Sub(f.termStart) > heartbeat.HeldFor(f.Settings().Lease)

@@ -17,8 +17,9 @@ const (
 	// minRescanBackoff is the initial delay before retrying the regions of a failed node that could
 	// not fail over.
 	minRescanBackoff = time.Second
-	// maxRescanBackoff caps the rescan delay. The delay doubles after each scan, because reading
-	// all routes of a node is expensive. It is reset when a node with an in-sync replica recovers.
+	// maxRescanBackoff caps the delay between scans of a failed node's regions. The delay doubles
+	// after each scan, because reading all routes of a node is expensive. The delay is reset when a
+	// node with an in-sync replica recovers.
 	maxRescanBackoff = 30 * time.Second
 )
 
@@ -176,8 +177,9 @@ func (f *Loop) appendTableElections(p *planner, node metasrv.NodeID, s *regionSc
 	return batch, nil
 }
 
-// recordAwaitedNodes records when to retry a region that could not fail over. Failed nodes with an
-// in-sync follower are added to awaitedNodes, and any other in-sync follower sets retrySoon.
+// recordAwaitedNodes records what a region that could not fail over is waiting for. For each
+// in-sync follower, it adds the node to awaitedNodes if the node has failed, and sets retrySoon
+// otherwise.
 func (l *regionScan) recordAwaitedNodes(p *planner, route *storagepb.RouteRecord, region *storagepb.RegionRecord) {
 	l.retrySoon = l.retrySoon || route.GetUncleanFailover() // unclean failover becomes possible once nodes are declared down
 	for _, r := range region.GetReplicas() {

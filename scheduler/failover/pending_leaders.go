@@ -19,8 +19,8 @@ const (
 	// started leading.
 	pendingLeaderPeriod = 20 * time.Millisecond
 	// tableBatchDelay is how long an in-sync set change waits to be batched with other regions of
-	// the same table. Batching matters because every route change reconciles all regions of the
-	// table with the heartbeat reports.
+	// the same table. Batching saves work, because each route change causes all the table's regions
+	// to be compared with the heartbeat reports.
 	tableBatchDelay = 250 * time.Millisecond
 	// pendingLeaderTimeout is how long failover waits for an elected replica to start leading.
 	// After the timeout, the new leader must itself request the removal of failed replicas from the
@@ -30,8 +30,9 @@ const (
 
 // pendingLeaders tracks the newly elected leader of each region until it starts leading.
 //
-// Replicas on failed nodes stay in the in-sync set during that time, because the elected replica
-// may prove unable to lead. No write is acknowledged before they are removed from the set.
+// The elected replica may prove unable to lead, so replicas on failed nodes stay in the in-sync set
+// as a fallback until then. They miss no rows, because no write is acknowledged until they leave
+// the set.
 type pendingLeaders map[metasrv.RegionID]pendingLeader
 
 type pendingLeader struct {

@@ -86,8 +86,8 @@ func (f *Loop) planRepairs(p *planner, regions []metasrv.RegionID) (repairPlan, 
 // in-sync set, or nil. The change lets the leader acknowledge writes without them.
 //
 // A follower is removed only if the leader is serving and has sent a heartbeat since the follower
-// went missing. Otherwise both nodes may have failed together, and the follower, though not
-// reopened yet, may be the only replica with all rows.
+// went missing. Otherwise both nodes may have crashed together. In that case the follower must stay
+// electable, because it may be the only surviving replica with all rows.
 func (p *planner) planMissingFollowerRemoval(region *storagepb.RegionRecord) *storagepb.RegionChange {
 	if !p.IsLed(region) {
 		return nil
@@ -136,8 +136,8 @@ type withheldRegion struct {
 	node metasrv.NodeID
 }
 
-// planLeaderReplacement plans an election if the region's leader is on a live node but can't serve,
-// and stops renewing its lease. It returns true once all leases for the region have expired.
+// planLeaderReplacement plans an election if the region's leader is on a live node but can't serve.
+// It stops renewing that leader's lease, and returns true only once the lease has expired.
 func (f *Loop) planLeaderReplacement(p *planner, route *storagepb.RouteRecord, region *storagepb.RegionRecord) (takeover, bool) {
 	id, node := metasrv.RegionID(region.GetRegionId()), observed.LeaderNode(region)
 	leader := observed.Replica(region, region.GetLeaderReplicaId())
@@ -210,7 +210,7 @@ func (f *Loop) allowLeasesExcept(wanted map[metasrv.RegionID]bool) {
 	}
 }
 
-// leadFailureReason returns a message that says why a node can't lead a region.
+// leadFailureReason returns a message explaining why u.Node can't lead u.Region.
 func leadFailureReason(u heartbeat.UnledRegion) string {
 	if u.Refusal != "" {
 		return fmt.Sprintf("it can't lead region %s: %s", u.Region, u.Refusal)

@@ -13,7 +13,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// Propose replicates and applies a ChangeGroup command, and returns the updated group.
+// Propose is a function that replicates and applies a ChangeGroup command, and returns the updated
+// group.
 type Propose func(context.Context, *storagepb.ChangeGroup) (*storagepb.GroupRecord, error)
 
 // ChangeWriter makes the requested node the writer of a datanode group. If the group already has a

@@ -106,8 +106,8 @@ func newGroupMembershipCheck(currentView func() state.View) func(metasrv.NodeID)
 }
 
 // applyChanges updates the tracked tables for the changes of one revision. It returns true if a
-// node joined or left a group, which requires a rescan of all routes. That rescan makes it safe to
-// ignore table changes while no group exists.
+// node joined or left a group, which requires a rescan of all routes. Table changes are ignored
+// while no group exists, because the first node to join a group triggers a rescan.
 func (f *routeSyncer) applyChanges(currentView func() state.View, anyGroup bool, changes []state.Change) (rescan bool, err error) {
 	for i := range changes {
 		if strings.HasPrefix(changes[i].Key, heartbeat.GroupPrefix) {
@@ -160,8 +160,8 @@ func (f *routeSyncer) syncLeaders(ctx context.Context) error {
 			return err
 		}
 	}
-	// Rejected changes need no retry here. They conflict with a concurrent region change, which
-	// adds the table to f.dirtyTables again.
+	// Rejected changes need no retry here. A rejection is caused by a concurrent region change, and
+	// that change marks the table dirty again.
 	clear(f.dirtyTables)
 	return nil
 }

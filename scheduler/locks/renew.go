@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Renew is the in-memory fallback for a lock holder's renewal whose proposal failed with
-// proposeErr. It keeps live holders from expiring while the raft log rejects client writes. It
+// Renew renews a lock holder (a session) in memory, after proposing the renewal failed with
+// proposeErr. This keeps live holders from expiring while the raft log rejects client writes. Renew
 // returns the current state and the holder's record, or proposeErr if the fallback doesn't apply.
 func (l *Loop) Renew(
 	ctx context.Context, barrier state.Barrier, holder uint64, proposeErr error,

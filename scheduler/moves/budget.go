@@ -19,7 +19,8 @@ import (
 // throttled.
 const repairPriorityPeriod = 3 * RepairPeriod
 
-// copyLimiter holds the replica copy limits' state that Loop.Run and Loop.Execute share.
+// copyLimiter enforces the limits on replica copies across Loop.Run and Loop.Execute, which run
+// concurrently.
 type copyLimiter struct {
 	// budgetLock is a cancellable mutex. Hold it from counting the running copies until the new
 	// copies are committed.
@@ -114,8 +115,8 @@ func (d *Loop) reserveTarget(obs *observation, region *storagepb.RegionRecord, r
 	if why != "" && (repair == nil || obs.repairThrottled) {
 		return 0, errors.New(why)
 	}
-	// Choose a node even if the budget is exhausted, because a waiting repair should block other
-	// copies only if it has a possible target.
+	// A throttled repair blocks all other copies, which is pointless if the repair has no possible
+	// target. So look for a target even if the budget is exhausted.
 	to, err := obs.chooseTarget(region, scheduler.Addition{
 		Leaves: metasrv.NodeID(replacedNode), LastCopy: repair != nil && repair.healthyReplicas <= 1,
 		Busy: d.budget.Busy(func(node metasrv.NodeID) bool { // limit nodes that failed recently to one copy

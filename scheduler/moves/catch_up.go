@@ -59,12 +59,12 @@ func (c catchUpTracker) prune(now time.Time) {
 	}
 }
 
-// stuckReason returns why replica r can't catch up, or "" if it still may. It also makes scheduling
-// temporarily avoid the node of a stuck replica.
+// stuckReason returns why replica r can't catch up, or "" if r is not stuck. If r is stuck,
+// scheduling temporarily avoids its node.
 //
-// isNew marks a replica that a procedure is creating. It fails fast, because the procedure can try
-// another node. Other replicas get the full repair delay, because their node may need minutes to
-// open them or may be out of disk space.
+// isNew marks a replica that a procedure is creating. A new replica is given up early, because the
+// procedure can try another node. An existing replica gets the full repair delay, because its node
+// may need minutes to open it or may be out of disk space.
 func (d *Loop) stuckReason(obs *observation, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord, isNew bool) string {
 	id, node := metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId)
 	leader := observed.Replica(region, region.LeaderReplicaId)

@@ -14,8 +14,8 @@ type etaEstimator struct {
 	byProcedure map[uint64]stepEstimate
 }
 
-// stepEstimate is the completion estimate for one procedure step. done is the work finished when it
-// was made, and end is the step's expected total duration in ms.
+// stepEstimate is the completion estimate for one procedure step. done is the amount of work
+// finished at the time of the estimate. end is the step's expected total duration in ms.
 type stepEstimate struct{ step, done, end uint64 }
 
 // timeLeft estimates the remaining milliseconds of a procedure step, plus extraMs. done and left

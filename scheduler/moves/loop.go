@@ -189,8 +189,8 @@ func (d *Loop) resumeLeaseRenewal(id uint64) {
 	}
 }
 
-// pruneEnded drops the in-memory state and unblocks the leases of procedures that are not in
-// running.
+// pruneEnded cleans up after the procedures that have ended: it drops their in-memory state and
+// unblocks their leases. running is the set of procedure ids to keep.
 func (d *Loop) pruneEnded(running map[uint64]bool) {
 	for id := range d.withheldLeases {
 		if !running[id] {

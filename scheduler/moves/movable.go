@@ -12,9 +12,9 @@ import (
 
 // checkMovable returns an error if procedures can't change region's leader or replicas.
 //
-// It returns ErrNodeKeepsNoLease if the leader's node doesn't use leases and so can't be fenced, or
-// belongs to a self-replicating group. It also fails if the region still awaits reconciliation
-// after a restore.
+// It returns ErrNodeKeepsNoLease if the leader's node uses no leases, because such a leader can't
+// be fenced. The same applies to a node in a self-replicating group. It also fails if the region
+// still awaits reconciliation after a restore.
 func (s *observation) checkMovable(region *storagepb.RegionRecord) error {
 	id := metasrv.RegionID(region.RegionId)
 	if router.AwaitsRestore(region) {

@@ -159,8 +159,8 @@ func (d *Loop) refreshQueue(p childPlanner, obs *observation, r *storagepb.Proce
 }
 
 // refill replaces the queue's contents with regions. New regions go first, and previously queued
-// regions keep their order. This prevents starvation, because each attempt gives up after a few
-// failures.
+// regions keep their order. Each planning attempt stops after a few failures, so resetting the
+// order could starve the regions at the back.
 func (q *moveQueue) refill(regions []metasrv.RegionID) {
 	position := make(map[metasrv.RegionID]int, len(q.regions))
 	for i, id := range q.regions {

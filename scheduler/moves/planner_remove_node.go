@@ -14,7 +14,8 @@ import (
 // removeNodePlanner removes a node's replicas from their regions, and then finishes the procedure.
 // It relies on failover to replace the region leaders on the node.
 //
-// A region's last complete replica is kept in the route, as the only record of where the data was.
+// It leaves a region's last complete replica in the route, because that entry is the only record of
+// where the data was.
 type removeNodePlanner struct{ replicaProgress }
 
 func (removeNodePlanner) replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error) {

@@ -25,8 +25,8 @@ func (s *observation) fillProgress(r *storagepb.ProcedureRecord, p *metasrvpb.Pr
 	now := uint64(s.loop.Now())
 	p.AgeMs, p.StepAgeMs = now-min(now, r.CreatedAtMs), now-min(now, r.StepSinceMs)
 	if wall := s.Now.UnixMilli(); r.StartedWallMs > 0 && wall > r.StartedWallMs {
-		// Use the wall clock as a lower bound, because leader time can lag by days: a new metasrv
-		// leader resumes it from the last command.
+		// The leader clock can lag by days, because a new metasrv leader resumes it from the last
+		// command's timestamp. So report at least the wall-clock age.
 		p.AgeMs = max(p.AgeMs, uint64(wall-r.StartedWallMs))
 	}
 	if r.StepTimeoutMs > p.StepAgeMs {

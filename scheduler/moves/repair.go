@@ -18,8 +18,8 @@ import (
 
 const (
 	// RepairPeriod is the interval between scans for missing replicas. Each scan covers only about
-	// regionsPerRepairScan regions, because a million regions would take a second of CPU time. A
-	// full pass over that many takes several minutes.
+	// regionsPerRepairScan regions, because scanning a million at once would take a second of CPU
+	// time. A full pass over a million regions therefore takes several minutes.
 	RepairPeriod         = time.Second
 	regionsPerRepairScan = 2000
 	// maxRepairs limits the number of concurrent repairs. Each repair copies a replica, and
@@ -74,7 +74,8 @@ func (d *Loop) planRepairs(ctx context.Context, obs *observation, running int) (
 // first retries the table whose repair was throttled.
 func (d *Loop) scanForRepairs(obs *observation, limit int) (work []proposal, err error) {
 	visit := func(table metasrv.TableID) error {
-		// Read only the table's state, to avoid decoding what may be hundreds of columns.
+		// Decode only the table's state field, because the full record may have hundreds of
+		// columns.
 		if catalog.StateIn(catalog.TableValue(obs.View, table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 			return nil
 		}
@@ -203,8 +204,8 @@ func (d *Loop) planRegionRepair(obs *observation, region *storagepb.RegionRecord
 	return nil
 }
 
-// countHealthyReplicas counts region's in-sync replicas, except lost replicas and replicas on nodes
-// that are down long enough for repair.
+// countHealthyReplicas counts region's in-sync replicas. It excludes lost replicas, and replicas on
+// nodes that have been down for at least the repair delay.
 func (d *Loop) countHealthyReplicas(obs *observation, region *storagepb.RegionRecord) (copies int) {
 	for _, r := range region.Replicas {
 		if _, silent := d.repairScan.silentNodes[metasrv.NodeID(r.NodeId)]; !silent && !obs.Lost(r) && r.InSync {

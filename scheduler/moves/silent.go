@@ -11,8 +11,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// hasTooManySilentNodes refreshes the set of datanodes that are down long enough for repair. It
-// reports whether more than maxPercent of the datanodes need their replicas rebuilt.
+// hasTooManySilentNodes reports whether more than maxPercent of the datanodes need their replicas
+// rebuilt. It also refreshes repairScan.silentNodes, the datanodes that have been down for at least
+// the repair delay.
 func (d *Loop) hasTooManySilentNodes(ctx context.Context, obs *observation, maxPercent int) (bool, error) {
 	statuses, err := d.Tracker.Nodes(obs.View, obs.Now)
 	if err != nil {
@@ -50,8 +51,8 @@ func (d *Loop) hasTooManySilentNodes(ctx context.Context, obs *observation, maxP
 // scan of all routes.
 const rebuildableCacheTTL = 10 * time.Second
 
-// countRebuildable returns how many silent nodes have replicas that can be rebuilt. A replica can
-// be rebuilt while its region has a leader that serves it.
+// countRebuildable returns how many silent nodes have replicas that can be rebuilt. Rebuilding a
+// replica requires a serving region leader to copy from.
 func (d *Loop) countRebuildable(obs *observation) (int, error) {
 	r := &d.repairScan
 	if obs.Now.Before(r.countedAt.Add(rebuildableCacheTTL)) && r.silentAtCount == len(r.silentNodes) {

@@ -121,7 +121,7 @@ func (s *observation) bestLeader(region *storagepb.RegionRecord, eligible []*sto
 		among[i] = metasrv.NodeID(r.NodeId)
 	}
 	rules, _ := s.Rules(metasrv.RegionID(region.RegionId).Table()) // after an error, choose without rules
-	// Fall back to the first replica if ChooseBy returns -1, because all candidates have just
-	// become unresponsive. The procedure's next step rechecks liveness.
+	// ChooseBy returns -1 if all candidates have just become unresponsive. Falling back to the
+	// first replica is safe, because the procedure's next step rechecks liveness.
 	return eligible[max(0, s.elector.ChooseBy(rules, observed.LeaderNode(region), among))]
 }

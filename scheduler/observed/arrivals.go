@@ -12,8 +12,8 @@ const (
 	// arrivalDecayInterval. It matches the rate at which their load appears in load.History.
 	arrivalDecay         = 0.75
 	arrivalDecayInterval = 10 * time.Minute
-	// ArrivalPeriod is how often Counter.Use must be called for the Counter to track when replicas
-	// were added to nodes.
+	// ArrivalPeriod is how often Counter.Use must be called. The Counter timestamps new replicas
+	// when it reads the change feed, so rarer calls make those times inaccurate.
 	ArrivalPeriod = 10 * time.Second
 )
 
@@ -27,8 +27,8 @@ type recentReplicaCounter struct {
 	count Arrived
 	// decayedAt is when the counts were last decayed, and readAt is when the Counter was last used.
 	decayedAt, readAt time.Time
-	// stale makes add ignore route changes. It is set after a long idle time, when unread changes
-	// may not be recent.
+	// stale makes add ignore route changes. It is set if the change feed was not read for a long
+	// time, because the backlog may contain old changes.
 	stale bool
 }
 

@@ -232,15 +232,15 @@ func (c *Cluster) IsAbsent(replica *storagepb.ReplicaRecord) bool {
 }
 
 // IsHeardSince reports whether node has sent a heartbeat since the given replica, on another node,
-// was first reported missing. This detects two nodes that failed together, even before their leases
-// expire. It returns true if the replica was not reported missing.
+// was first reported missing. A false result suggests that both nodes failed together, even if
+// their leases have not expired. The result is true if the replica was not reported missing.
 func (c *Cluster) IsHeardSince(node metasrv.NodeID, missing *storagepb.ReplicaRecord) bool {
 	absence, reported := c.Absent[metasrv.ReplicaID(missing.GetReplicaId())]
 	return !reported || c.Now.Add(-c.nodes[node].Age).After(absence.Since)
 }
 
-// IsLed reports whether region's designated leader is reachable and has started leading. Before it
-// starts, no writes are acknowledged in its epoch, so any in-sync replica can safely replace it.
+// IsLed reports whether region's designated leader is reachable and has started leading. A leader
+// that has not started has acknowledged no writes, so any in-sync replica can safely replace it.
 func (c *Cluster) IsLed(region *storagepb.RegionRecord) bool {
 	leader := Replica(region, region.GetLeaderReplicaId())
 	if leader == nil || c.ElectionCondition(region)(leader) != router.Reachable {
@@ -248,14 +248,14 @@ func (c *Cluster) IsLed(region *storagepb.RegionRecord) bool {
 	}
 	report, reported := c.Tracker.Region(
 		metasrv.NodeID(leader.GetNodeId()), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(leader.GetReplicaId()))
-	// A missing report counts as leading, because the node has confirmed the replica through the
-	// digest in its heartbeat.
+	// A node can confirm its replicas with a digest, without reporting each one. So a reachable
+	// leader without a report counts as leading.
 	return !reported || report.Leads() && report.LeaderEpoch == region.GetLeaderEpoch()
 }
 
-// ElectionCondition returns a stricter variant of Condition for electing region's leader. It
-// classifies a replica that its node has not reported yet as router.Silent: not electable, but
-// still in sync.
+// ElectionCondition returns a stricter variant of Condition for electing region's leader. Until a
+// node has reported its replica, the replica counts as router.Silent: not electable, but still in
+// sync.
 func (c *Cluster) ElectionCondition(region *storagepb.RegionRecord) func(*storagepb.ReplicaRecord) router.Condition {
 	return func(r *storagepb.ReplicaRecord) router.Condition {
 		found := c.Condition(r)
@@ -343,8 +343,8 @@ func toProcedureNode(status heartbeat.NodeStatus) procedure.Node {
 	}
 }
 
-// Lost reports whether r's node now runs with a different storage (data folder) from the one that
-// held r.
+// Lost reports whether r's node has switched to a different storage (data folder) since r was
+// created.
 func (c *Cluster) Lost(r *storagepb.ReplicaRecord) bool {
 	id := metasrv.NodeID(r.NodeId)
 	current, ok := c.Registration(id)

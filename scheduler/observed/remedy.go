@@ -85,8 +85,8 @@ func (u *Unserved) addRecoverySteps(m remedies, region *storagepb.RegionRecord, 
 		}
 		s := u.remedyFor(r)
 		if u.condition(r) == router.Absent {
-			// Suggest fixing the disk, because a node with a full disk reports no replicas although
-			// it still has them.
+			// The replica may still exist, because a node with a full disk reports no replicas. So
+			// suggest fixing the disk.
 			s = remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_MEND_DISK, node: r.GetNodeId()}
 		}
 		switch s.kind {

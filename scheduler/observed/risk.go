@@ -18,9 +18,9 @@ import (
 
 // Risks describes conditions that need no immediate action, but should be fixed.
 type Risks struct {
-	// OneZone counts the replicated regions that are confined to one zone, although their rules
-	// allow a live datanode in another zone. Region, Table and Zone identify one example. Moving
-	// its replica from node From to node To would fix it.
+	// OneZone counts the regions whose replicas are all in one zone, although a datanode in another
+	// zone is eligible. Region, Table and Zone identify one such region. The suggested fix for that
+	// region is to move a replica from node From to node To.
 	OneZone  uint64
 	Region   metasrv.RegionID
 	Table    metasrv.TableName

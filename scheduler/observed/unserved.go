@@ -66,8 +66,8 @@ func (u *Unserved) Add(route *storagepb.RouteRecord) {
 }
 
 // AddRest updates Fewest for the healthy tables that Index.Doubtful skipped. Pass the minimum
-// replica count from Index.Totals. That minimum also covers the tables passed to Add, which is
-// harmless because Add never counts more replicas.
+// replica count from Index.Totals. That minimum also covers the unhealthy tables, but can't distort
+// Fewest: a region never has fewer replicas than available replicas.
 func (u *Unserved) AddRest(minReplicas int) { u.Fewest = minKnown(u.Fewest, minReplicas) }
 
 // minKnown returns the smaller of a and b, ignoring a value of -1 (unknown).
@@ -97,8 +97,8 @@ func (u *Unserved) canServe(replica *storagepb.ReplicaRecord) bool {
 
 // hasSuccessor reports whether region could fail over to another replica now.
 func (u *Unserved) hasSuccessor(route *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
-	// Check for a reachable replica first, because that is much cheaper than Succession and rules
-	// out most regions when whole zones are down.
+	// Succession is expensive, so first check that any replica is reachable. This rules out most
+	// regions when whole zones are down.
 	reachable := func(r *storagepb.ReplicaRecord) bool { return u.condition(r) == router.Reachable }
 	return !u.failoverPaused && !router.AwaitsRestore(region) && slices.ContainsFunc(region.GetReplicas(), reachable) && len(u.cluster.Succession(route, region).Candidates) > 0
 }

@@ -24,8 +24,9 @@ type Violation struct {
 // Violations returns one Violation per rule, in the order of rules. It reads the routes of all
 // PUBLIC tables to which a rule applies.
 //
-// Node failures are reported separately. It therefore skips regions with a replica on a removed
-// node, and leaders that are misplaced only because a node is unresponsive.
+// It omits violations caused by node failures, which are reported separately. These are regions
+// with a replica on a removed node, and leaders that are misplaced only because a node is
+// unresponsive.
 func (x *Index) Violations(ctx context.Context, nodes []scheduler.NodeLoad, rules placement.Rules) ([]Violation, error) {
 	if len(rules) == 0 {
 		return nil, nil

@@ -26,8 +26,8 @@ func (s *violationScan) addTable(name metasrv.TableName, stored router.StoredRou
 	if err := stored.Decode(&s.route); err != nil {
 		return err
 	}
-	// Remember the replica count at which each rule was last checked, because Obstacle depends on
-	// nothing else within a table.
+	// Within a table, Obstacle's result depends only on the rule and the replica count. Record the
+	// count last checked for each rule, to skip repeated calls.
 	checked := make([]int, len(s.violations))
 	for _, region := range s.route.GetRegions() {
 		if !s.loadReplicas(region) {

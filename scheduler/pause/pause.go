@@ -1,5 +1,6 @@
 // Package pause resumes a paused scheduler when the pause expires, even if the wall clock was wrong
-// when it began. It doesn't enforce the pause: each policy checks decision.Settings.Paused.
+// at the start of the pause. The package doesn't enforce the pause: each policy checks
+// decision.Settings.Paused.
 package pause
 
 import (
@@ -38,8 +39,9 @@ func Run(ctx context.Context, t *control.Term) {
 // planPauseUpdate returns the command that removes an expired pause or corrects its end time, or
 // nil if neither is needed.
 //
-// It takes the larger of the elapsed wall time and the elapsed leader time. Wall clocks can be
-// wrong, and leader time stops while there is no metasrv leader.
+// The pause expires as soon as its duration has elapsed on either the wall clock or the leader
+// clock. Neither is reliable alone: wall clocks can be wrong, and the leader clock stops while
+// there is no metasrv leader.
 func planPauseUpdate(settings decision.Settings, now time.Time, leaderNow state.LeaderTime) *storagepb.ConfigureScheduler {
 	p := settings.GetPause()
 	if p.GetDurationMs() == 0 {

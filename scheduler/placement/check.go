@@ -21,7 +21,8 @@ func Move(from, to int) Change { return Change{from: from, to: to} }
 // Lead returns the Change that transfers the region's leadership to the given node.
 func Lead(to int) Change { return Change{from: noNode, to: to, isLeaderTransfer: true} }
 
-// appendResult appends replicas to the empty buffer list, and applies ch to that copy.
+// appendResult returns the replica list that results from applying ch to replicas. It builds the
+// result in list, which must be empty.
 func (ch Change) appendResult(list, replicas []int) []int {
 	list = append(list, replicas...)
 	i := slices.Index(list, ch.from)
@@ -151,8 +152,8 @@ func (r *compiledRule) countMisplaced(replicas []int) (count int) {
 	return count
 }
 
-// spreadViolations counts the replicas that duplicate a value of the rule's Spread label, although
-// an unused value is available.
+// spreadViolations counts the replicas that share their value of the rule's Spread label with
+// another replica, but could move to a node with an unused value.
 func (c *Cluster) spreadViolations(r *Region, rule int, replicas []int) int {
 	spread := c.rules[rule].spread
 	if spread == nil {

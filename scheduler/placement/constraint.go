@@ -42,7 +42,7 @@ const (
 	Hard = LabelRules | DiskSpace | NoDrain
 )
 
-// The disk usages at which a node violates DiskHeadroom and DiskSpace.
+// The used fractions of a disk at which a node violates DiskHeadroom and DiskSpace, respectively.
 const (
 	NearlyFull = 0.85
 	Full       = 0.98

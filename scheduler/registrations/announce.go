@@ -106,9 +106,9 @@ func newAddressChange(region *storagepb.RegionRecord) *storagepb.RegionChange {
 	}
 }
 
-// raiseConfVersions proposes changes in batches. It retries a change that conflicts with a
-// concurrent region change, because a leader that requested that change receives no addresses in
-// the response.
+// raiseConfVersions proposes changes in batches, and retries each change that conflicts with a
+// concurrent region change. The concurrent change raises conf_version too, but a region leader that
+// requested it learns the new version without the addresses.
 //
 // Other rejections are ignored: the region was dropped, or it awaits reconciliation after a restore
 // and will get a new configuration anyway.

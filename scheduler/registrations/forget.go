@@ -21,8 +21,8 @@ const (
 	crowdedForgetAfter = 10 * time.Minute
 )
 
-// Forget periodically unregisters nodes that host no replicas and have long sent no heartbeats,
-// until ctx is cancelled.
+// Forget periodically unregisters nodes that host no replicas and have sent no heartbeats for a
+// long time. It runs until ctx is cancelled.
 func Forget(ctx context.Context, t *control.Term) {
 	ticker := time.NewTicker(forgetPeriod)
 	defer ticker.Stop()
@@ -42,8 +42,8 @@ func Forget(ctx context.Context, t *control.Term) {
 	}
 }
 
-// unregisterSilentNodes unregisters all unused nodes that have long sent no heartbeats, and returns
-// how many it unregistered.
+// unregisterSilentNodes unregisters all unused nodes that have sent no heartbeats for a long time,
+// and returns their number.
 func unregisterSilentNodes(ctx context.Context, t *control.Term, now time.Time) (forgotten int, err error) {
 	for {
 		view := t.View()
@@ -104,9 +104,10 @@ func nodesInUse(ctx context.Context, t *control.Term, view state.View) (map[uint
 // unregisterNodes unregisters the given nodes if they are still silent, and returns how many it
 // unregistered.
 //
-// The command can't verify that a node is silent and empty. The nodes are therefore blocked from
-// reconnecting until it completes, which also keeps them from receiving replicas. Unblocking them
-// after an error is safe, because an unknown outcome means that the term has ended.
+// The ForgetNodes command can't verify that a node is still silent and empty. So the nodes are
+// blocked from reconnecting, and hence from receiving replicas, until the command completes.
+// Unblocking them after an error is safe: either the command has definitely failed, or this
+// member's term has ended.
 func unregisterNodes(ctx context.Context, t *control.Term, silent []*storagepb.SilentNode, now time.Time, silence time.Duration) (int, error) {
 	barred := t.Tracker.Bar(silent, now, silence)
 	if len(barred) == 0 {

@@ -171,8 +171,9 @@ func (l *Loop) reconcileOnce(ctx context.Context, acceptsLoss func(metasrv.Table
 	return busy || changed, err
 }
 
-// orphanNodesCommand returns the command that records which datanodes have orphaned replicas. The
-// record lets the next metasrv leader know this even for nodes that are down.
+// orphanNodesCommand returns the command that records which datanodes have orphaned replicas.
+// Storing this in the state lets the next metasrv leader identify these nodes even while they are
+// down.
 //
 // An empty replica list never overwrites an existing record, because a node with a full disk may
 // list no replicas without reporting an error.
@@ -244,9 +245,9 @@ func (s *inventoryScan) buildCommands(findings map[metasrv.TableID]*tableFinding
 	return commands
 }
 
-// resolveNameConflict returns the change that sets aside an older table whose name f's adopted
-// table needs, or nil. It does so only if no datanode reports the older table, which shows that it
-// was dropped after the backup.
+// resolveNameConflict handles an older table with the same name as the table being adopted in f. If
+// no datanode reports the older table, it was dropped after the backup, and the returned change
+// sets it aside. Otherwise the result is nil.
 func (s *inventoryScan) resolveNameConflict(findings map[metasrv.TableID]*tableFinding, f *tableFinding) *storagepb.RestoreTable {
 	if f.change.GetDefinition() == nil {
 		return nil

@@ -71,8 +71,8 @@ func (s *inventoryScan) inspectOrphans(id metasrv.TableID, idInUse bool) (*table
 // reason why the table can't be adopted, or "".
 func fillAdoption(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas []reportedReplica) string {
 	count, err := router.CountRegions(definition)
-	// Accept only the region numbers that the table was created with. Datanodes don't report
-	// partitions, so the partition of any other region is unknown.
+	// Datanodes don't report partition bounds, so they must be derived from the table definition.
+	// That works only for the table's original regions, so reject any other region number.
 	index := router.SequentialIndex(count)
 	unexpected := func(r reportedReplica) bool {
 		_, ok := index.Position(r.Region.Number())

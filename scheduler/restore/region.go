@@ -76,13 +76,13 @@ type replicaComparison struct {
 
 // compare determines whether the reported replicas of a region contain all acknowledged writes.
 //
-// A region leader replicates only to the replicas in its configuration, so only they can succeed
-// it. If they have all reported, and none reports a newer configuration, no later leader exists.
+// Only a replica in a region leader's configuration can become the next leader. So if all these
+// replicas have reported, and none has a newer configuration, no later leader exists.
 func compare(e evidence) replicaComparison {
 	c := replicaComparison{evidence: e, config: configOf(e.backup)}
 	if slices.ContainsFunc(e.reported, func(r reportedReplica) bool { return r.Rows > 0 && r.Log() == succession.Log{} }) {
-		// Ignore all log positions, because at least one non-empty replica doesn't report its
-		// position.
+		// A non-empty replica reports no log position, so the replicas can't be ranked by position.
+		// Clear all positions.
 		c.reported = slices.Clone(e.reported)
 		for i := range c.reported {
 			c.reported[i].LogEpoch, c.reported[i].LogSequence = 0, 0
@@ -105,8 +105,8 @@ func compare(e evidence) replicaComparison {
 		})
 		return c
 	}
-	// Find the leader's report of its final in-sync set, if any. It rules out replicas that could
-	// never have been elected.
+	// Look for a report in which the leader declares its in-sync set final. With that report, there
+	// is no need to wait for out-of-sync replicas that could never have been elected.
 	leader := slices.IndexFunc(e.reported, func(r reportedReplica) bool {
 		return r.description.GetInSyncFinal() && r.id() == c.config.LeaderReplicaId && versionOf(r.description.GetConfig()) == versionOf(c.config)
 	})
@@ -234,8 +234,8 @@ func addReplica(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) {
 	}
 }
 
-// wasServed reports whether r has data or a version above the initial version created. Either
-// proves that the table's creation was committed.
+// wasServed reports whether r contains data, or has a configuration newer than the given initial
+// version. Either proves that the table's creation was committed.
 func (r reportedReplica) wasServed(created configVersion) bool {
 	return r.Rows > 0 || r.Log() != succession.Log{} || r.version().compare(created) > 0
 }

@@ -27,8 +27,8 @@ type inventoryScan struct {
 	nodes           map[metasrv.NodeID]datanode
 	// silentNodes lists the datanodes that use region leases and have not sent a final report yet.
 	silentNodes []metasrv.NodeID
-	// waitingGroups marks the datanode groups that are not reconciled yet or lack a node's final
-	// report.
+	// waitingGroups is true for each datanode group that is not reconciled yet, or that contains a
+	// node without a final report.
 	waitingGroups map[string]bool
 	// awaitsInventory is true if a running datanode with region leases has not listed its replicas
 	// yet.

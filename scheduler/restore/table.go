@@ -86,8 +86,9 @@ func (s *inventoryScan) inspectTable(id metasrv.TableID) (*tableFinding, error) 
 	return f, nil
 }
 
-// unchangedRegions returns the regions in backup whose leader can't have changed since. That holds
-// if the leader's node never used leases, and no newer replica is reported.
+// unchangedRegions returns the regions whose leader can't have changed since the backup. Failover
+// requires leases, so a region qualifies if its leader's node never used leases and no newer
+// replica is reported.
 func (s *inventoryScan) unchangedRegions(backup *storagepb.RouteRecord, r *tableReports) (regions []*storagepb.RegionRecord) {
 	for _, region := range backup.Regions {
 		fixed := slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
@@ -104,8 +105,9 @@ func (s *inventoryScan) unchangedRegions(backup *storagepb.RouteRecord, r *table
 	return regions
 }
 
-// inspectUnverified checks a table whose datanodes used no leases at the time of the backup. If any
-// of them uses leases now, the table is suspended for reconciliation.
+// inspectUnverified checks a table whose datanodes used no leases at the time of the backup, so
+// that its leaders could not change. If any of these nodes has since enabled leases, the table is
+// suspended for reconciliation.
 func (s *inventoryScan) inspectUnverified(table *storagepb.TableRecord, backup *storagepb.RouteRecord) *tableFinding {
 	f := &tableFinding{id: metasrv.TableID(table.Id), name: table.Name, state: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED}
 	switch {

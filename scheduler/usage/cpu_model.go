@@ -4,8 +4,8 @@ import "math"
 
 const (
 	// initialBaseCPU is the initial estimate of the idle CPU usage, and baseStdDev is its standard
-	// deviation. Under equal, constant load, a CPU difference of up to 16 percentage points is
-	// therefore attributed to idle usage.
+	// deviation. Two equally loaded nodes can differ by about two standard deviations (16
+	// percentage points of CPU) before one counts as slower.
 	initialBaseCPU, baseStdDev = 0.05, 0.08
 	maxBaseCPU                 = 0.5
 	// initialSlopeStdDev is the uncertainty of the initial estimate of cpuModel.slope. The estimate
@@ -18,8 +18,9 @@ const (
 	baseDrift, slopeDrift = 0.0003, 0.002
 	// saturatedCPU is the CPU usage above which additional load can't be measured.
 	saturatedCPU = 0.97
-	// minSensitivity is the lower bound for the derivative that cappedUsage returns. Without it,
-	// the filter could never correct a slope so high that it predicts saturation.
+	// minSensitivity is the lower bound for the derivative that cappedUsage returns. The derivative
+	// scales each correction and approaches 0 at saturation, so without this bound an overestimated
+	// slope would never be corrected.
 	minSensitivity = 0.2
 	// residualWeight is the smoothing factor of the moving average cpuModel.meanResidual.
 	residualWeight = 0.25
@@ -80,8 +81,9 @@ func (r *cpuModel) observe(load, cpu, cpuScale float64) {
 	r.baseVariance += baseDrift * baseDrift
 	r.slopeVariance += slopeDrift * slopeDrift * r.slope * r.slope
 	if r.meanResidual += (miss - r.meanResidual) * residualWeight; math.Abs(r.meanResidual) > 1.5*noise {
-		// The error persists, so raise the uncertainty to adapt faster. At almost no load,
-		// attribute it to the base (background work), and otherwise to the slope.
+		// The prediction error persists, so raise a variance to make the filter adapt faster. At
+		// almost no load, only the base (background work) can explain the error. Otherwise
+		// attribute the error to the slope.
 		jump := r.meanResidual * r.meanResidual
 		if r.slope*load < baseStdDev {
 			r.baseVariance += jump

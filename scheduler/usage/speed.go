@@ -13,9 +13,9 @@ import (
 const (
 	// averagingPeriod is the time over which samples are averaged. Shorter periods are too noisy.
 	averagingPeriod = time.Minute
-	// differThreshold and alikeThreshold provide hysteresis. A datanode's speed counts as different
-	// once it deviates from the median by more than differThreshold, and until the deviation falls
-	// below alikeThreshold.
+	// differThreshold and alikeThreshold provide hysteresis. A datanode's speed is flagged as
+	// different when it deviates from the median by more than differThreshold. The flag is cleared
+	// when the deviation falls below alikeThreshold.
 	differThreshold, alikeThreshold = 0.1, 0.05
 	// minSpeed and maxSpeed clamp a relative speed, because more extreme values are measurement
 	// errors.
@@ -36,9 +36,9 @@ type Speeds struct {
 	byNode map[metasrv.NodeID]*nodeEstimate
 	// periodStart is the beginning of the current period.
 	periodStart time.Time
-	// cpuScale is a cluster-wide multiplier for the predicted CPU usage, and meanCPUScale is its
-	// moving average. It absorbs workload changes that affect all datanodes, so that they aren't
-	// mistaken for slow nodes.
+	// cpuScale is a cluster-wide multiplier for the predicted CPU usage. It absorbs workload
+	// changes that affect all datanodes, which would otherwise look like slow nodes. meanCPUScale
+	// is the moving average of cpuScale.
 	cpuScale, meanCPUScale float64
 	// drift is the moving average of the median CPU prediction error across datanodes, in standard
 	// errors.
@@ -106,9 +106,9 @@ func (n *nodeEstimate) periodMeans() (load, cpu float64) {
 }
 
 // updateCPUScale adjusts s.cpuScale if most datanodes deviate significantly from their models in
-// the same direction. Otherwise the models would adapt at different times, and show false speed
-// differences. Nearly idle datanodes are ignored, because background work dominates their CPU
-// usage.
+// the same direction. Without this shared correction, each model would adapt at its own pace,
+// causing false speed differences. Nearly idle datanodes are ignored, because background work
+// dominates their CPU usage.
 func (s *Speeds) updateCPUScale() {
 	var ratios, deviations []float64
 	for _, n := range s.byNode {
@@ -148,8 +148,8 @@ func (s *Speeds) Keep(registered func(metasrv.NodeID) bool) {
 }
 
 // Compare returns the speed of each given datanode, relative to the median datanode. A speed is 1
-// unless the difference is statistically significant. The second result is the fraction of its
-// nominal capacity that the median datanode can serve, capped at 1.
+// unless the difference is statistically significant. The second result is the median datanode's
+// effective capacity divided by its nominal capacity, capped at 1.
 func (s *Speeds) Compare(ids []metasrv.NodeID) (speeds []float64, all float64) {
 	speeds = slices.Repeat([]float64{1}, len(ids))
 	median := s.medianEstimate(ids)
@@ -174,8 +174,8 @@ func (s *Speeds) Compare(ids []metasrv.NodeID) (speeds []float64, all float64) {
 	return speeds, 1 / max(1, s.meanCPUScale*(median.slope-3*median.slopeStdDev()))
 }
 
-// usageConfirmsSlope reports whether n and other differ in predicted CPU usage, at n's mean load,
-// in the same direction as their slopes. This filters out noise, which can change the fitted slope
+// usageConfirmsSlope reports whether the estimate with the steeper slope also predicts clearly
+// higher CPU usage at n's mean load. The check filters out noise, which can change a fitted slope
 // but barely affects the usage at the mean load.
 func (n *nodeEstimate) usageConfirmsSlope(other *nodeEstimate) bool {
 	ratio := n.usageAt(n.meanLoad) / other.usageAt(n.meanLoad)
