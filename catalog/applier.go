@@ -73,8 +73,8 @@ func createSchema(tx state.Tx, cmd *storagepb.CreateSchema) (*storagepb.SchemaRe
 	return record, nil
 }
 
-// dropSchema deletes an empty schema. It checks only the name index, which excludes ABORTING and
-// DROPPING tables. Those tables may outlive their schema until their replicas are dropped.
+// dropSchema deletes a schema that has no CREATING or PUBLIC tables. ABORTING and DROPPING tables
+// don't block the drop, so they may outlive their schema.
 func dropSchema(tx state.Tx, cmd *storagepb.DropSchema) (*storagepb.SchemaRecord, error) {
 	record, err := GetSchema(tx, cmd.CatalogName, cmd.SchemaName)
 	if err != nil {

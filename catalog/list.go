@@ -35,8 +35,8 @@ func (f Filter) Matches(t StoredTable) bool {
 		(f.Catalog == "" || t.Name.Catalog == f.Catalog) && (f.Schema == "" || t.Name.Schema == f.Schema)
 }
 
-// eachRetired calls add for each table that is ABORTING or DROPPING. Such a table has released its
-// name.
+// eachRetired calls add with the id of each ABORTING or DROPPING table. These tables are not in the
+// name index.
 func eachRetired(v state.View, add func(metasrv.TableID) error) error {
 	for id, err := range PendingIDs(v) {
 		if err == nil && !holdsName(StateIn(TableValue(v, id))) {

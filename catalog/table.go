@@ -51,9 +51,9 @@ func saturatingDeadline(now state.LeaderTime, timeoutMs uint64) uint64 {
 	return uint64(now) + timeoutMs
 }
 
-// Publish moves a table from CREATING to PUBLIC. If schema is not nil, it replaces the planned
-// schema. Publish returns ErrInvalidArgument if that would change the partition columns or their
-// types.
+// Publish moves a table from CREATING to PUBLIC. A non-nil schema replaces the schema given at
+// creation. Publish returns ErrInvalidArgument if schema removes a partition column or changes its
+// type.
 func Publish(tx state.Tx, table *storagepb.TableRecord, schema *metasrvpb.TableSchema) error {
 	if schema != nil && !proto.Equal(schema, table.Schema) {
 		if err := checkPartitionColumns(table, schema); err != nil {

@@ -51,15 +51,15 @@ func ThroughputOf(field string, options map[string]string) (Throughput, error) {
 	return parseThroughput(field, options, nil)
 }
 
-// ThroughputAfter is like ThroughputOf for the new options of an existing table, whose encoded
-// record is value. An invalid option that is unchanged counts as 0, because older releases stored
-// options without validation.
+// ThroughputAfter is like ThroughputOf, but for altering a table. value is the table's current
+// encoded record. Older releases stored options without validation, so an invalid option is read as
+// 0 if the alteration leaves it unchanged.
 func ThroughputAfter(field string, options map[string]string, value []byte) (Throughput, error) {
 	return parseThroughput(field, options, decodeOptions(value))
 }
 
-// parseThroughput returns the throughput that options reserve. It ignores invalid values that are
-// also in stored.
+// parseThroughput parses the throughput options. An invalid value is an error, unless stored (the
+// table's current options) already has the same value.
 func parseThroughput(field string, options, stored map[string]string) (t Throughput, err error) {
 	for _, o := range [...]struct {
 		name  string

@@ -112,8 +112,9 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureCluster) (*storagepb.Cluster
 	return c, nil
 }
 
-// setLease sets the lease duration. If the duration shrinks, earlier leases may still be valid.
-// LongestLeaseMs keeps the old duration until the metasrv leader has waited for them to expire.
+// setLease sets the lease duration. If the duration shrinks, leases granted with the old duration
+// may still be valid. LongestLeaseMs therefore keeps the old duration until those leases have
+// expired.
 func setLease(c *storagepb.ClusterConfig, ms uint64) error {
 	if ms < uint64(MinLease.Milliseconds()) || ms > uint64(MaxLease.Milliseconds()) {
 		return metasrv.InvalidArgument("lease_ms", "is %d ms, but must be %s to %s", ms, MinLease, MaxLease)

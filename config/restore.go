@@ -7,9 +7,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// RestoreHook returns a hook that records longest as the maximum duration of outstanding leases. It
-// is needed if the lease duration was raised after the backup, because nodes may still hold the
-// longer leases. If longest is 0, the hook does nothing.
+// RestoreHook returns a hook that records longest as the maximum duration of outstanding leases.
+// Nodes may hold longer leases than the restored settings allow, if the duration was raised after
+// the backup. If longest is 0, the hook does nothing.
 func RestoreHook(longest time.Duration) state.RestoreHook {
 	return func(tx state.Tx) error {
 		if longest == 0 {

@@ -8,7 +8,7 @@ import (
 // commandVersion is the command version that introduced the commands of this package.
 const commandVersion = 2
 
-// OwnersSince is the command version that introduced the Owner field of holders (lock sessions).
+// OwnersSince is the command version that added the Owner field to holders (lock sessions).
 const OwnersSince = 4
 
 // NewApplier returns the applier for lock and election commands.

@@ -124,8 +124,8 @@ func proclaim(tx state.Tx, cmd *storagepb.Proclaim) (*storagepb.ClaimResult, err
 	return claimResultAt(claims, 0)
 }
 
-// removeClaims removes from the queue stored under key each claim whose holder satisfies
-// shouldRemove.
+// removeClaims removes claims from the queue stored under key. shouldRemove selects them by holder
+// id.
 func removeClaims(tx state.Tx, key string, shouldRemove func(holder uint64) bool) error {
 	claims, err := readQueue(tx, key)
 	if err != nil {
@@ -140,8 +140,8 @@ func removeClaims(tx state.Tx, key string, shouldRemove func(holder uint64) bool
 	return storeQueue(tx, key, left)
 }
 
-// storeQueue writes the queue claims under key. A claim that has just reached the head is assigned
-// a fencing token, and its holder is renewed.
+// storeQueue stores claims under key. If the first claim has just acquired the lock, storeQueue
+// assigns its fencing token and renews its holder (lock session).
 func storeQueue(tx state.Tx, key string, claims queue) error {
 	if len(claims) == 0 {
 		tx.Delete(key)

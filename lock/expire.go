@@ -6,8 +6,9 @@ import (
 )
 
 // expireHolders removes the holders (lock sessions) listed in cmd, unless they were renewed or
-// their TTL has not elapsed. The grace period after a leader change is enforced by Renewals.Expire,
-// not here. No holder expires early, because leader time pauses while there is no metasrv leader.
+// their TTL has not elapsed. TTLs are measured in leader time, which pauses while there is no
+// metasrv leader, so no holder expires early. Renewals.Expire adds the grace period after a leader
+// change.
 func expireHolders(tx state.Tx, cmd *storagepb.ExpireHolders) (*storagepb.ExpireHoldersResult, error) {
 	gone, order := make(map[uint64]bool, len(cmd.Holders)), make([]uint64, 0, len(cmd.Holders))
 	for _, use := range cmd.Holders {

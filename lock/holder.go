@@ -59,9 +59,9 @@ func closeHolder(tx state.Tx, cmd *storagepb.CloseHolder) (*storagepb.HolderResu
 	return result, removeHolders(tx, map[uint64]bool{cmd.Holder: true}, []uint64{cmd.Holder})
 }
 
-// removeHolders deletes the given holders and their claims. idSet and ids must contain the same
-// holders. Each queue is updated in a single write, so the lock is never granted to a holder that
-// is about to be deleted.
+// removeHolders deletes the given holders (lock sessions) and their claims. idSet and ids must
+// contain the same ids. All their claims leave a queue in one write, so the lock never passes to
+// another of the deleted holders.
 func removeHolders(tx state.Tx, idSet map[uint64]bool, ids []uint64) error {
 	for _, holder := range ids {
 		prefix := holderKey(holder) + "/"

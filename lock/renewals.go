@@ -19,14 +19,14 @@ type Renewals struct {
 	// unloggedRenewals maps each holder to the time of its latest renewal that could not be written
 	// to the raft log.
 	unloggedRenewals map[uint64]state.LeaderTime
-	// expiring contains the holders with an expiry command in flight. The value is the RenewedAtMs
-	// that the command expects.
+	// expiring maps each holder with an in-flight ExpireHolders command to the renewal time
+	// (RenewedAtMs) in that command.
 	expiring map[uint64]uint64
 }
 
-// Refused records in memory a renewal that could not be written to the raft log. now must not
-// precede the renewal's arrival. Refused returns false and ignores the renewal if an expiry command
-// for holder may be in flight.
+// Refused renews holder in memory, after its renewal could not be written to the raft log. now must
+// not precede the arrival of the request. Refused does nothing and returns false if a command to
+// expire holder may be in flight.
 //
 // After a true result, the caller must start a read barrier before acknowledging the renewal. The
 // barrier confirms that this member still leads, and its view shows whether the holder still

@@ -120,8 +120,8 @@ func AnyNotRenewed(v state.View, kind storagepb.ClaimKind, name []byte, since st
 	return false
 }
 
-// SameFirst reports whether c, a change of a lock or election queue, left the owner's claim
-// unchanged.
+// SameFirst reports whether the first claim of a lock or election queue is the same before and
+// after the change c.
 func SameFirst(c *state.Change) bool { return bytes.Equal(firstClaim(c.Prev), firstClaim(c.Value)) }
 
 var (

@@ -35,8 +35,8 @@ type Effects struct {
 	SetDrain func(state.Tx, metasrv.NodeID, metasrvpb.NodeDrain) (metasrvpb.NodeDrain, error)
 	// RemoveNode removes a node permanently.
 	RemoveNode func(state.Tx, metasrv.NodeID) error
-	// NodeRemoved marks the replicas of a removed node as dropped, so that table drops don't wait
-	// for the node's confirmation.
+	// NodeRemoved marks the replicas of a removed node as dropped. Otherwise dropping a table would
+	// wait forever for that node to confirm.
 	NodeRemoved func(state.Tx, metasrv.NodeID) error
 	// SetReplicas sets how many replicas each region of a table should have. It returns the
 	// previous number.

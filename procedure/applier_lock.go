@@ -55,8 +55,8 @@ func ignoreNotFound(err error) error {
 	return err
 }
 
-// asCommandError converts err to a *metasrv.Error, so that it fails only the command. Other error
-// types are fatal to the member.
+// asCommandError converts err to a *metasrv.Error, which fails only the current command. An applier
+// that returns any other error type stops the member.
 func asCommandError(err error) error {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		return e

@@ -93,9 +93,9 @@ func trimHistory(tx state.Tx, justEndedID uint64) error {
 	return nil
 }
 
-// evictionCandidate returns the key of the finished procedure to evict. It prefers the oldest child
-// procedure, because operators care more about the results of parents. If the oldest
-// maxEvictionScan procedures include no child, it returns the oldest.
+// evictionCandidate returns the key of the finished procedure to evict. It prefers child
+// procedures, because operators care more about the results of parents. It picks the first child
+// among the oldest maxEvictionScan records, or else the oldest record.
 func evictionCandidate(tx state.Tx, justEndedID uint64) (oldest string, err error) {
 	scanned := 0
 	for key, value := range tx.Ascend(endedPrefix, endedPrefixEnd) {

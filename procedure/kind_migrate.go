@@ -60,8 +60,8 @@ func (migrateRegion) planRemoval(p planContext) Decision {
 	return p.removeSource()
 }
 
-// undo removes the new replica. If the new replica is the region leader and can't hand the
-// leadership back, undo removes the source replica instead.
+// undo removes the new replica. If the new replica has become region leader and the leadership
+// can't be transferred back, undo removes the source replica instead.
 func (migrateRegion) undo(p planContext) Decision {
 	if p.isLeader(p.target()) {
 		return p.undo(p.source())

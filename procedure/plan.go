@@ -61,8 +61,7 @@ type Report struct {
 	LeaderEpoch uint64
 	// Demoted is true if the replica led in LeaderEpoch and has stopped acknowledging writes.
 	Demoted bool
-	// Missing is true if the node is live, but lacks the replica or some of its rows, or has not
-	// opened the replica yet.
+	// Missing is true if the node is live but the replica is absent, incomplete or not yet open.
 	Missing bool
 	// Unfit is true if the replica was recently elected region leader but failed to take over.
 	Unfit bool

@@ -59,8 +59,8 @@ func (p planContext) awaitCatchUp(next Decision) Decision {
 // for the given reason.
 type ineligibleTargetFunc func(p planContext, reason string) Decision
 
-// demoteSource is like demote, for a procedure that removes its source replica afterwards. It skips
-// the leader transfer if neither source nor target leads, as after a failover.
+// demoteSource starts the leader transfer that precedes the removal of the source replica. If a
+// third replica already leads, as after a failover, it skips to step REMOVE.
 func (p planContext) demoteSource(targetCannotLead ineligibleTargetFunc) Decision {
 	if !p.isLeader(p.target()) && !p.isLeader(p.source()) {
 		return p.advanceTo(stepRemove, nil)
@@ -172,8 +172,9 @@ func (p planContext) handOverTo(target *storagepb.ReplicaRecord) Decision {
 	return d
 }
 
-// successor returns the best candidate for the next region leader. If there is none, found is nil,
-// and unheard may be a candidate whose node has not yet contacted the new metasrv leader.
+// successor returns the best candidate for the next region leader, or nil. If found is nil, unheard
+// is an in-sync replica worth waiting for, if any: its node has not yet contacted the new metasrv
+// leader.
 func (p planContext) successor() (found, unheard *storagepb.ReplicaRecord) {
 	var eligible []*storagepb.ReplicaRecord
 	for _, r := range p.region.Replicas {
@@ -219,9 +220,9 @@ func (p planContext) undo(toRemove *storagepb.ReplicaRecord) Decision {
 	return d
 }
 
-// restoreLeader returns the next step towards reinstating the previous region leader, or false if
-// nothing is left to do. A leader that is being demoted can be re-elected immediately, because no
-// other replica holds a lease.
+// restoreLeader returns the next rollback step that reinstates the previous region leader, or false
+// if none is needed. Re-electing a leader during its own demotion needs no wait for lease expiry,
+// because no other replica holds a lease.
 func (p planContext) restoreLeader() (Decision, bool) {
 	source, leader := p.source(), p.leader()
 	taken := source != nil && p.isLeader(p.target())

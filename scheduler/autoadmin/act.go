@@ -61,7 +61,8 @@ func (l *Loop) startDecision(ctx context.Context, d *metasrvpb.Decision) error {
 	return l.expireDecision(ctx, d, err.Error())
 }
 
-// downgradePolicy switches a policy from mode auto to mode advise.
+// downgradePolicy switches policy from "auto" to "advise" mode, in which its decisions need an
+// operator's approval.
 func (l *Loop) downgradePolicy(ctx context.Context, m *roundState, policy metasrvpb.SchedulerPolicy, why string) error {
 	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, m.SetBack(m.view, policy, why))
 	if err == nil {

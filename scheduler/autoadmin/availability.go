@@ -9,9 +9,9 @@ import (
 const (
 	// flapResetAfter is how long a datanode must stay up before its rejoin count is reset.
 	flapResetAfter = time.Hour
-	// A flapping datanode, which has rejoined flapThreshold times in a row, is excluded from
-	// balancing for flapBackoff. The backoff doubles with each further rejoin, up to a factor of
-	// 16.
+	// A datanode is flapping once it has rejoined flapThreshold times in a row. It is then excluded
+	// from balancing for flapBackoff. The backoff doubles with each further rejoin, up to a factor
+	// of 16.
 	flapThreshold = 3
 	flapBackoff   = 2 * time.Minute
 )
@@ -26,16 +26,16 @@ type availability struct {
 	// consecutive rejoins.
 	rejoinedAt  time.Time
 	rejoinCount int
-	// spikedAt is when the node's utilisation last exceeded spikeLevel. overloadedAt is the same
-	// for the reported load alone, ignoring CPU usage.
+	// spikedAt is when the node's utilisation last exceeded spikeLevel. overloadedAt is when its
+	// read and write load last did so, regardless of CPU usage.
 	spikedAt, overloadedAt time.Time
-	// inferredSize is the relative speed at which inferCapacityFromSpeed last classified the node
-	// as a smaller machine, or 0 if it never did.
+	// inferredSize is the node's size relative to a typical node, as estimated by
+	// inferCapacityFromSpeed. It is 0 unless the node was classified as a smaller machine.
 	inferredSize float64
 }
 
-// newAvailability starts tracking a node. In the first round of a term, it uses the registration
-// time as the last rejoin, because the node may have restarted just before the term.
+// newAvailability starts tracking a node. A new metasrv leader has not seen earlier restarts, so in
+// its first round the node's registration time counts as the last rejoin.
 func newAvailability(record *storagepb.NodeRecord, firstRound bool, now time.Time) *availability {
 	p := &availability{incarnation: record.GetIncarnation()}
 	if at := record.GetRegisteredAtMs(); firstRound && at > 0 && !isFuture(at, now) {

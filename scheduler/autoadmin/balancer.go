@@ -19,9 +19,9 @@ const (
 	leaderWriteOverhead = 0.03
 	// startupDelay is how long a new metasrv leader waits for heartbeats before it plans anything.
 	startupDelay = 2 * samplePeriod
-	// fastRecheckPeriod is how long every round rechecks placement after the nodes or the settings
-	// change. One check is not enough, because the replicas of a rejoined node need time to catch
-	// up.
+	// After the nodes or the settings change, placement is checked in every round for
+	// fastRecheckPeriod. One check is not enough, because the replicas of a rejoined node need time
+	// to catch up.
 	fastRecheckPeriod = time.Minute
 )
 
@@ -47,7 +47,7 @@ type balancer struct {
 	fingerprint                          uint64
 	fastRecheckUntil, nextPlacementCheck time.Time
 
-	// autoSince maps each policy to the time when it was first observed in mode auto.
+	// autoSince maps each policy to the time when it was first seen in "auto" mode.
 	autoSince map[metasrvpb.SchedulerPolicy]time.Time
 	// measuredAt is when the loop last looked for finished decisions whose effect should be
 	// measured.
@@ -67,8 +67,8 @@ func newBalancer(window time.Duration, now time.Time) balancer {
 // minute, or one window if that is shorter, as in tests.
 func (b *balancer) warmUpTime() time.Duration { return min(time.Minute, b.window) }
 
-// blockReasons returns why all moves are blocked, and why load balancing is blocked. Both texts are
-// for operators, and are "" if nothing is blocked.
+// blockReasons returns two explanations for operators: why no change at all may start, and why no
+// load-driven change may start. Each is "" if it doesn't apply.
 func (b *balancer) blockReasons(m *roundState, loadHistory history.Snapshot) (all, forLoad string) {
 	isNew := "the metasrv leader is new, and first hears the datanodes for "
 	switch {

@@ -9,8 +9,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// changeKind classifies region changes for cooldowns. Each kind also starts the cooldowns of the
-// lower kinds, because moving a replica may also move the leadership.
+// changeKind classifies region changes for cooldowns. A change also starts the cooldowns of the
+// kinds declared before its own: a replica move counts as a leader transfer too.
 type changeKind int
 
 const (

@@ -75,9 +75,10 @@ func (b *balancer) addNodes(m *roundState, statuses []heartbeat.NodeStatus) {
 	}
 }
 
-// inferCapacityFromSpeed infers capacities from measured speeds when nodes report no capacity. If
-// several nodes are similarly slow, it treats them as smaller machines rather than faulty ones, so
-// they keep their share of leaders. A node stays classified as smaller while its peers are down.
+// inferCapacityFromSpeed estimates capacities from measured speeds, for clusters whose nodes report
+// no capacity. A single slow node is presumed faulty. Several similarly slow nodes are treated as
+// smaller machines, and keep their share of leaders. This classification persists while some of
+// them are down.
 func (b *balancer) inferCapacityFromSpeed(nodes []balance.Node) {
 	var slower []*balance.Node
 	for i := range nodes {
@@ -122,8 +123,8 @@ func (b *balancer) toBalanceNode(m *roundState, s heartbeat.NodeStatus, d usage.
 	}
 	recent := b.usage.Since(s.ID, m.now.Add(-b.window/5))
 	n.Utilisation, n.Recent = max(part(d.Used), float64(d.Used.CPU)), max(part(recent), float64(recent.CPU))
-	// A spike counts only if the reported load confirms it. Otherwise noise in the CPU usage would
-	// move regions.
+	// Record a spike only if the node's read and write rates account for it. Otherwise noise in the
+	// CPU usage would cause region moves.
 	explained := max(part(recent), b.speeds.Needs(s.ID, m.Load(recent.Reads, recent.Writes)))
 	if explained > spikeLevel && n.Recent > spikeLevel {
 		p.spikedAt = m.now

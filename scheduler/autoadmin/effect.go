@@ -16,14 +16,14 @@ const (
 	measureAfter = load.Window*time.Second + time.Minute
 	// measureUntil is the maximum delay between finishing a decision and measuring its effect.
 	measureUntil = 2 * measureAfter
-	// A decision is evaluated only if its expected gain is at least minMeasurableGain, and at least
-	// noiseSigmas standard deviations of the load's noise.
+	// The effect of a decision is evaluated only if it is large enough to measure. Its expected
+	// gain must reach both minMeasurableGain and noiseSigmas standard deviations of the load noise.
 	minMeasurableGain, noiseSigmas = 0.02, 3
-	// maxNoiseThreshold caps the expected gain that a decision needs in order to be evaluated.
-	// Without the cap, a policy that itself makes the load noisy would never be evaluated.
+	// maxNoiseThreshold caps the noise threshold, below which the gain of a decision is too small
+	// to evaluate. Without the cap, a policy that makes the load noisy would escape evaluation.
 	maxNoiseThreshold = 0.3
-	// evaluatedDecisions is the number of recent decisions by which a policy is evaluated. If
-	// failureThreshold of them have failed, the policy is switched to mode advise.
+	// A policy is switched to "advise" mode if failureThreshold of its last evaluatedDecisions
+	// decisions were ineffective.
 	evaluatedDecisions, failureThreshold = 8, 5
 	// minGainRatio is the fraction of its expected gain that a decision must achieve.
 	minGainRatio = 1.0 / 3
@@ -67,8 +67,8 @@ func effectOf(d *metasrvpb.Decision, all []*metasrvpb.Decision, threshold float6
 	return e, e.expected >= threshold
 }
 
-// isLoadDriven reports whether d was made to balance or relieve load. Load measurements can't
-// evaluate the other decisions, which relieve full disks or enforce placement rules.
+// isLoadDriven reports whether d was made because of load, as opposed to a full disk or a placement
+// rule. Only load-driven decisions can be evaluated by measuring load.
 func isLoadDriven(d *metasrvpb.Decision) bool {
 	switch d.Policy {
 	case metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE:
@@ -83,7 +83,7 @@ func isLoadDriven(d *metasrvpb.Decision) bool {
 // isUrgent reports whether d relieves a full disk or fixes a placement violation.
 func isUrgent(d *metasrvpb.Decision) bool { return !isLoadDriven(d) }
 
-// downgradeReason returns why policy must be switched to mode advise, or "" if it is effective
+// downgradeReason returns why policy must be switched to "advise" mode, or "" if it is effective
 // enough. The decisions must be sorted newest first. Decisions older than since are ignored.
 func downgradeReason(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision, since time.Time, threshold float64) string {
 	n, bad := 0, 0

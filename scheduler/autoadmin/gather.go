@@ -40,19 +40,19 @@ type clusterModel struct {
 	replicaArena []int
 }
 
-// replicaChunkSize is the number of elements allocated at a time for cluster.replicaArena.
+// replicaChunkSize is the number of elements allocated at a time for clusterModel.replicaArena.
 const replicaChunkSize = 1 << 16
 
-// tableRange locates a table's regions in cluster.Regions. They are contiguous, in route order,
-// starting at index first.
+// tableRange locates a table's regions in clusterModel.Regions. They are contiguous, in route
+// order, starting at index first.
 type tableRange struct {
 	id    metasrv.TableID
 	first int
 	index router.RegionIndex
 }
 
-// regionIndex returns the index of the given region in cluster.Regions, or -1 if the table has no
-// such region.
+// regionIndex returns the index of the given region in clusterModel.Regions, or -1 if the table has
+// no such region.
 func (t tableRange) regionIndex(id metasrv.RegionID) int {
 	if i, ok := t.index.Position(id.Number()); ok {
 		return t.first + i

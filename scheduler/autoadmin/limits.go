@@ -38,8 +38,8 @@ type admissionLimits struct {
 type backoff struct {
 	until    time.Time
 	rejected bool
-	// urgentUntil is when the backoff expires for urgent changes. A failed or rejected decision of
-	// the balance policy doesn't extend it.
+	// urgentUntil is when the backoff expires for urgent changes, which fix full disks or placement
+	// violations. Failed or rejected load balancing decisions extend only until, not urgentUntil.
 	urgentUntil time.Time
 }
 

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// samplePeriod is the time between two rounds. Each round takes a sample of the nodes, and
-	// starts approved decisions.
+	// samplePeriod is the time between two rounds. Each round samples the nodes' load and starts
+	// approved decisions.
 	samplePeriod = 5 * time.Second
 	// measurePeriod is how often the loop looks for finished decisions whose effect can be
 	// measured.

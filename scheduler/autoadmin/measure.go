@@ -15,8 +15,8 @@ const (
 	maxDecisions   = 1000
 )
 
-// evaluatePolicies records the measured effects of decisions. It switches a policy to mode advise
-// if its decisions gain too little.
+// evaluatePolicies records the measured effects of decisions. It switches a policy to "advise" mode
+// if its decisions improve the balance too little.
 func (l *Loop) evaluatePolicies(ctx context.Context, m *roundState) error {
 	due, policy, why, err := l.measureEffects(m, decision.Latest(m.view, decision.Filter{State: metasrvpb.DecisionState_DECISION_STATE_DONE}, 0))
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 // noiseWindows is the approximate number of samples in the moving average of the noise.
 const noiseWindows = 24
 
-// noiseEstimator estimates the natural fluctuation of the utilisation gap between two nodes over
-// measureAfter. A decision's effect is measurable only if it exceeds this noise.
+// noiseEstimator estimates how much the utilisation gap between two nodes varies by chance within
+// the duration measureAfter. A decision's effect is measurable only if it exceeds this noise.
 type noiseEstimator struct {
 	sampledAt time.Time
 	// utilisation maps each live node to its utilisation at sampledAt.

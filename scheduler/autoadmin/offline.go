@@ -57,8 +57,9 @@ func (o *Offline) Observe(now time.Time, nodes []heartbeat.NodeStatus) {
 	o.collectRoundState(now, nodes, nil)
 }
 
-// Round plans once and returns the decisions to start now. An earlier decision counts as done once
-// running contains no procedure for its region. tables must be sorted by id.
+// Round runs one planning round and returns the decisions to start now. running lists the
+// unfinished procedures; an earlier decision whose region has none is marked as done. tables must
+// be sorted by id.
 func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure, tables iter.Seq[Table]) []*metasrvpb.Decision {
 	m := o.collectRoundState(now, nodes, running)
 	if _, policy, why, _ := o.measureEffects(m, o.newestFirst); why != "" {
@@ -100,7 +101,7 @@ func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []P
 	return begun
 }
 
-// SetBack returns why a policy was switched to mode advise, or "" if none was.
+// SetBack returns why a policy was switched to "advise" mode, or "" if none was.
 func (o *Offline) SetBack() string { return o.downgradeReason }
 
 // collectRoundState closes finished and expired decisions, and returns the input of a round.

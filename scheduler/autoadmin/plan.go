@@ -130,8 +130,8 @@ type planResult struct {
 	// heldByPolicy and heldByRegion record why proposed changes were held back.
 	heldByPolicy map[metasrvpb.SchedulerPolicy][]string
 	heldByRegion map[metasrv.RegionID]string
-	// assessment scores hypothetical changes against the loads used by the plan. Its node indexes
-	// refer to nodes.
+	// assessment evaluates what-if changes with the load data of this plan. It identifies each node
+	// by its index in the nodes field.
 	assessment *balance.Assessment
 	nodes      []balance.Node
 	rules      placement.Rules

@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// proposal is a planned change that has not been admitted yet.
+// proposal is a planned change that has not yet been checked against the policy modes and limits.
 type proposal struct {
 	decision *metasrvpb.Decision
 	// size is the replica's size in bytes. source is the node from which it would be copied.
@@ -20,8 +20,8 @@ type proposal struct {
 }
 
 // addPending adds running procedures and open decisions to c.Pending, so that the planner accounts
-// for them. While a node needs urgent relief, it omits decisions that await approval, because they
-// may never run.
+// for them. Decisions that await approval may never run, so they are left out while a hot or full
+// node needs automatic relief.
 func (c *clusterModel) addPending(m *roundState) {
 	relief := m.hasAutoRelief() && slices.ContainsFunc(m.nodes, func(n balance.Node) bool { return n.Hot() || n.Full() })
 	busy := map[int]bool{}

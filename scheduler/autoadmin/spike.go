@@ -14,8 +14,8 @@ import (
 const (
 	// spikeLevel is the recent utilisation above which a node has a load spike.
 	spikeLevel = 0.95
-	// spikeWindows is the number of load windows that a load history needs to reflect most of a
-	// sudden increase.
+	// spikeWindows is how many load windows (10-minute intervals) pass before the smoothed load
+	// history reflects most of a sudden increase.
 	spikeWindows = 6
 	// Per-minute loads are recorded for up to watchedRegions regions on each of the watchedNodes
 	// hottest nodes.
@@ -54,8 +54,9 @@ func (b *balancer) raiseSpikeForecasts(m *roundState, c *clusterModel, loadHisto
 	}
 }
 
-// watchHotNodes enables per-minute load recording for the busiest regions of hot nodes. In a large
-// cluster, previously idle regions would otherwise have no per-minute data.
+// watchHotNodes enables per-minute load recording for the busiest regions of hot nodes. By default
+// only the cluster's busiest regions are recorded per minute, which misses regions that were idle
+// before a spike.
 func (l *Loop) watchHotNodes(m *roundState) {
 	hot := slices.DeleteFunc(slices.Clone(m.nodes), func(n balance.Node) bool { return !n.Hot() })
 	if len(hot) == 0 || m.now.Sub(l.watchedAt) < hotRegionScanPeriod {

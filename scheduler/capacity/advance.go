@@ -34,8 +34,8 @@ func (l *Loop) advanceOpenDecisions(ctx context.Context, view state.View, settin
 	return open, nil
 }
 
-// advanceDecision closes d if it is complete or obsolete. Otherwise it admits d in mode auto, or
-// delivers an admitted d to the platform's webhook.
+// advanceDecision closes d if it is complete or obsolete. Otherwise an ADMITTED decision is sent to
+// the platform's webhook, and a PROPOSED decision is admitted if the policy is in "auto" mode.
 func (l *Loop) advanceDecision(ctx context.Context, view state.View, settings decision.Settings, d *metasrvpb.Decision, now time.Time) error {
 	begun, finished := executionProgress(view, l.lastSample.statuses, d)
 	switch {
@@ -117,7 +117,8 @@ func (l *Loop) isStillValid(o observation, d *metasrvpb.Decision, t Times, now t
 	return ok
 }
 
-// isSilent reports whether a datanode is registered, not drained, and not live.
+// isSilent reports whether datanode id has stopped sending heartbeats. It returns false for an
+// unregistered, draining or drained datanode.
 func (o observation) isSilent(id metasrv.NodeID) bool {
 	for _, s := range o.statuses {
 		if s.ID == id {

@@ -10,10 +10,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// Confirm revalidates d against the current datanodes, regions and settings just before the
-// platform accepts it. If d is obsolete, Confirm withdraws it and returns true, and the caller must
-// reread the decision. It returns ErrDecisionNotAdmitted if d has to wait. It is safe for
-// concurrent use.
+// Confirm checks that the scaling decision d is still valid, just before the platform executes it.
+// If d is obsolete, Confirm withdraws it and returns true; the caller must then reread the
+// decision. Confirm returns ErrDecisionNotAdmitted if d has to wait. It is safe for concurrent use.
 func (l *Loop) Confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bool, err error) {
 	if d.Policy != capacityPolicy || d.State == proposed || !isWithdrawable(d) {
 		return false, nil
@@ -30,8 +29,8 @@ func (l *Loop) Confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bo
 	case v.withdrawReason == "" && d.State == admitted:
 		return false, metasrv.ErrDecisionNotAdmitted.With("decision %d must not be executed yet: %s", d.DecisionId, v.delayReason)
 	case v.withdrawReason == "":
-		// Withdraw rather than delay, because the platform already has the event and won't retry.
-		// The next plan issues the advice again.
+		// A delivered event is not sent again, so a delayed decision would be stuck. Withdraw it
+		// instead; the next plan issues the advice again.
 		v.withdrawReason = "it could not begin: " + v.delayReason
 	}
 	return true, l.finishDecision(ctx, d, expired, v.withdrawReason, now)
@@ -44,8 +43,8 @@ type checkResult struct {
 	withdrawReason, delayReason string
 }
 
-// revalidate revalidates d against the current state of the datanodes. For a node removal, it also
-// scans all routes.
+// revalidate checks whether d may still be executed, given the current state of the datanodes. For
+// a node removal, it also scans all routes.
 func (l *Loop) revalidate(ctx context.Context, view state.View, settings decision.Settings, d *metasrvpb.Decision, now time.Time) (v checkResult, err error) {
 	statuses, err := l.Tracker.Nodes(view, now)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// rejectedCooldown is the minimum time before rejected or failed advice is followed by advice of
-// the same kind.
+// rejectedCooldown is the minimum wait before the same kind of advice is given again after a
+// rejection or failure.
 const rejectedCooldown = 6 * time.Hour
 
 // isCooldownOver reports whether enough time has passed since the earlier decision to give advice
@@ -22,8 +22,9 @@ func (t Times) isCooldownOver(now time.Time, kind metasrvpb.DecisionKind, earlie
 		case kind == kindAdd:
 			cooldown = t.AddRest
 		case kind == kindRemove && earlier.Kind != kindAdd:
-			// Wait at least t.Past. Until then the summed load history is too low, because it omits
-			// the removed datanode.
+			// The cluster's load history is summed over the remaining datanodes, so it understates
+			// the load before the removal. Wait until that time has left the lookback period
+			// t.Past.
 			cooldown = max(t.RemoveRest, t.Past)
 		default:
 			cooldown = t.RemoveRest
@@ -63,7 +64,8 @@ func (o *observation) dropReplaced(view state.View, now time.Time) error {
 // wasReplaced reports whether the platform has already replaced n, a dead datanode that is still
 // registered.
 func wasReplaced(n DeadNode, earlier []*metasrvpb.Decision, now time.Time) bool {
-	// Look back at least this far, because n.Silent restarts at zero after a metasrv leader change.
+	// A replacement counts only if it happened during the node's outage. n.Silent understates the
+	// outage after a metasrv leader change, so look back at least this far.
 	const minLookback = 30 * 24 * time.Hour
 	return slices.ContainsFunc(earlier, func(d *metasrvpb.Decision) bool {
 		return d.Kind == kindReplace && d.State == done && d.FromNodeId == uint64(n.ID) &&

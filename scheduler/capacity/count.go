@@ -25,7 +25,7 @@ func ordinalOf(record *storagepb.NodeRecord) int {
 }
 
 // clusterSize returns the number of datanodes that are not drained. If they have StatefulSet
-// ordinals, it returns their highest one-based ordinal instead.
+// ordinals, it returns the highest ordinal plus 1 instead.
 func clusterSize(statuses []heartbeat.NodeStatus) int {
 	count, last := 0, 0
 	for _, s := range statuses {
@@ -70,8 +70,9 @@ func Count(view state.View, statuses []heartbeat.NodeStatus, now time.Time) (Num
 		case d.Kind == kindAdd:
 			n.Advised++
 			cleared := settings.Paused(now) == "" && (d.State != proposed || settings.Mode(capacityPolicy) == modeAuto)
-			// Require d.Datanodes, the cluster size at decision time. Without it the addition never
-			// counts as finished, and Wanted would grow with each datanode that joins.
+			// An addition is finished once the cluster has more than d.Datanodes nodes. Skip
+			// decisions that lack this field: they never finish, so Wanted would grow with each new
+			// datanode.
 			if d.Datanodes != 0 && (cleared || !isWithdrawable(d)) {
 				n.Wanted++
 			}

@@ -57,7 +57,7 @@ func (l *Loop) deliver(ctx context.Context, view state.View, settings decision.S
 }
 
 // scheduleRetry schedules the next attempt after a failed delivery. On 410 Gone, it expires d and
-// switches the policy to mode advise.
+// switches the policy to "advise" mode.
 func (l *Loop) scheduleRetry(ctx context.Context, settings decision.Settings, d *metasrvpb.Decision, failure error) error {
 	now := time.Now()
 	pause := min(max(roundPeriod, 2*l.retries[d.DecisionId].backoff), maxBackoff)

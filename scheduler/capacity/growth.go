@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// A scale-out is evaluated only after minAdditionsToEvaluate additions that together should
-	// have cut the utilisation by the fraction minExpectedDrop. A smaller drop could be hidden by
-	// noise.
+	// A scale-out is evaluated only once its effect should stand out from noise. That takes
+	// minAdditionsToEvaluate added datanodes, and an expected relative utilisation drop of
+	// minExpectedDrop.
 	minAdditionsToEvaluate = 3
 	minExpectedDrop        = 0.2
 	// minAchievedFraction is the fraction of the expected utilisation drop that a scale-out must
@@ -51,7 +51,7 @@ func hasDoubled(count int, earlier []*metasrvpb.Decision, now time.Time) bool {
 }
 
 // evaluateScaleOut measures the effect of the most recently added datanode, once its cooldown is
-// over. If recent additions have not helped, it switches the policy to mode advise. The
+// over. If recent additions have not helped, it switches the policy to "advise" mode. The
 // measurements are stored in the decisions, so they survive a leader change.
 func (l *Loop) evaluateScaleOut(ctx context.Context, now time.Time) error {
 	view := l.View()
@@ -88,9 +88,10 @@ func (l *Loop) evaluateScaleOut(ctx context.Context, now time.Time) error {
 // have no cause.
 func causeOf(d *metasrvpb.Decision) metasrvpb.AdviceCause { return cmp.Or(d.Cause, causeLoad) }
 
-// whyIneffective returns why adding datanodes has not helped, or "". changes lists the executed
-// decisions, newest first. It considers only consecutive additions that left the utilisation above
-// the threshold, so that gradual load growth is not mistaken for failure.
+// whyIneffective returns a message if the latest datanode additions failed to lower the
+// utilisation, and "" otherwise. changes lists the executed decisions, newest first. Only
+// consecutive additions that left the utilisation above the threshold count, so that gradual load
+// growth is not mistaken for failure.
 func whyIneffective(changes []*metasrvpb.Decision) string {
 	cause, now := causeOf(changes[0]), changes[0].GetMeasured().GetMeanUtilisation()
 	limit, what := addThreshold, "mean utilisation"

@@ -194,7 +194,8 @@ func (l *Loop) finishDecision(ctx context.Context, d *metasrvpb.Decision, outcom
 	return l.recordDecision(ctx, d)
 }
 
-// demotePolicy switches the capacity policy from mode auto to mode advise.
+// demotePolicy switches the capacity policy from "auto" to "advise" mode, in which its decisions
+// need an operator's approval.
 func (l *Loop) demotePolicy(ctx context.Context, settings decision.Settings, why string) error {
 	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, settings.SetBack(l.View(), capacityPolicy, sanitizeText(why)))
 	if err == nil {

@@ -35,9 +35,9 @@ func (r *nodeChanges) update(statuses []heartbeat.NodeStatus, now time.Time) {
 	r.active = staying
 }
 
-// changedRecently reports whether a datanode joined or left too recently to allow a removal. A
-// departure blocks for at least t.Past, because the load history omits the departed node. The value
-// receiver keeps the call free of side effects.
+// changedRecently reports whether a datanode joined or left too recently to allow a removal. The
+// load history omits departed nodes, so a departure blocks removals for at least the lookback
+// period t.Past. r is passed by value, so the call records nothing.
 func (r nodeChanges) changedRecently(statuses []heartbeat.NodeStatus, now time.Time, t Times) bool {
 	r.update(statuses, now)
 	return now.Sub(r.lastJoinAt) < t.RemoveRest || now.Sub(r.lastLeaveAt) < max(t.RemoveRest, t.Past)

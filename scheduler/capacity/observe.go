@@ -23,8 +23,8 @@ const (
 	// heartbeats, in case it is only restarting.
 	restartGracePeriod = 10 * time.Minute
 	// forgetFailuresAfter is the failure-free time after which a datanode's failure history is
-	// reset. It must exceed the time for which a failing datanode is avoided, which is at most an
-	// hour.
+	// reset. The scheduler avoids a failing datanode for up to an hour, which hides further
+	// failures, so this value must be longer.
 	forgetFailuresAfter = 2 * time.Hour
 )
 
@@ -139,7 +139,8 @@ func (l *Loop) buildObservation(now time.Time, times Times, statuses []heartbeat
 	return o
 }
 
-// addSilent counts a datanode that has sent no heartbeat for the given duration as silent or dead.
+// addSilent records a datanode that has sent no heartbeat for the given duration. It is added to
+// o.Dead after replaceDeadAfter, and counted in o.Silent before that.
 func (o *observation) addSilent(id metasrv.NodeID, silence time.Duration) {
 	o.Unheard = true
 	if silence >= replaceDeadAfter {
@@ -186,8 +187,8 @@ func (l *Loop) addLoads(o *observation, now time.Time, times Times) {
 	}
 }
 
-// isNewNode reports whether the load history r is younger than within. Because histories are
-// persisted, this detects new datanodes across leader changes.
+// isNewNode reports whether a datanode's load history r began within the given duration before now.
+// Histories are replicated, so this check also works after a leader change.
 func isNewNode(r history.Report, now time.Time, within time.Duration) bool {
 	before := now.Add(-within).Unix()
 	return (r.Since == 0 || r.Since > before) && (len(r.Hours) == 0 || r.Hours[0].Start+int64(time.Hour.Seconds()) > before)

@@ -53,8 +53,8 @@ func (l *Loop) plan(ctx context.Context, open []*metasrvpb.Decision, now time.Ti
 	return nil
 }
 
-// refreshDecision refreshes the open decision d. It withdraws a removal that replica placement has
-// made impossible. If d awaits approval, it updates d's forecast.
+// refreshDecision re-evaluates the open decision d. It withdraws a node removal if the node's
+// replicas can't be placed elsewhere. If d awaits approval, it updates d's forecast.
 func (l *Loop) refreshDecision(ctx context.Context, settings decision.Settings, d *metasrvpb.Decision, now time.Time) error {
 	node := metasrv.NodeID(d.FromNodeId)
 	a, ok := reevaluate(now, l.lastSample.Cluster, TimesOf(settings), d.Kind, node)

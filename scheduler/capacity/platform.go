@@ -156,8 +156,8 @@ type responseError struct {
 	retryAfter time.Duration
 }
 
-// Error uses the standard status text, because the server's own status line may contain arbitrary
-// bytes and be of any length.
+// Error implements error. It uses http.StatusText, because the server's own status line may contain
+// arbitrary bytes and be of any length.
 func (r *responseError) Error() string {
 	return fmt.Sprintf("it responded with %d %s: %s", r.status, http.StatusText(r.status), r.text)
 }

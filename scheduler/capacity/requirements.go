@@ -48,8 +48,8 @@ func (l *Loop) addRequirements(ctx context.Context, view state.View, settings de
 	return nil
 }
 
-// updateMaxReplicas recomputes the highest configured replication factor of any table. It skips
-// tables without one, because they never have more replicas than there are datanodes.
+// updateMaxReplicas recomputes the highest configured replication factor of any table. Tables with
+// no configured factor are skipped, because they never need more datanodes than already exist.
 func (l *Loop) updateMaxReplicas(ctx context.Context) error {
 	view, largest := l.View(), 1
 	for route, err := range activeRoutes(ctx, view, router.StoredAfter(view, 0)) {

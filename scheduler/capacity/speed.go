@@ -13,16 +13,17 @@ const minSpeed = 0.1
 
 // nodeSpeed tracks how much load a datanode serves per unit of CPU.
 type nodeSpeed struct {
-	// pace is the last result of usage.Capacities.Pace, or 0. relative is pace divided by the
-	// median pace of the live datanodes.
+	// pace is the measured capacity as a fraction of the reported capacity (see
+	// usage.Capacities.Pace), or 0 if unknown. relative is pace divided by the median pace of the
+	// live datanodes.
 	pace, relative float64
 	// slowFor is how long the relative speed has been below slowSpeed, excluding periods without a
 	// measurement.
 	slowFor time.Duration
 }
 
-// capacityScale is a correction factor for the capacities that datanodes report. It is their median
-// usage.Capacities.Pace, or 0 if unknown. A value below 1 means that they overstate their capacity.
+// capacityScale is the datanodes' median ratio of measured to reported capacity, or 0 if unknown. A
+// value below 1 means that they overstate their capacity.
 type capacityScale float64
 
 // factor returns the ratio of actual to reported capacity, between minSpeed and 1.

@@ -6,15 +6,15 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 )
 
-// historyWarmUpTime returns how long a load history needs fresh samples before they outweigh the
-// old ones.
+// historyWarmUpTime returns how long load must be recorded after a gap until the new samples
+// outweigh the old ones.
 func historyWarmUpTime(window time.Duration) time.Duration {
 	return min(max(3*window, time.Minute), 30*time.Minute).Truncate(time.Minute)
 }
 
 // isStale reports whether the load histories are outdated, as after a long outage of all members.
-// They are outdated if none has samples for at least half of the last 2*refresh. Histories younger
-// than that period are ignored.
+// It examines the most recent period of length 2*refresh, ignoring histories that began within it.
+// The rest are outdated if none has samples for half of that period.
 func isStale(reports []history.Report, now time.Time, refresh time.Duration) (stale bool) {
 	from := now.Add(-2*refresh - time.Minute).Unix() // the current minute is not recorded yet
 	for _, r := range reports {

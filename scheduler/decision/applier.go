@@ -18,9 +18,9 @@ import (
 const (
 	// Since is the command version that introduced decisions.
 	Since = 3
-	// ControlsSince is the command version that introduced scheduler pauses, excluded tables,
-	// datanode count limits, PolicySetting.SetBack, and the Decision fields checked by
-	// recordMinVersion.
+	// ControlsSince is the command version that introduced operator controls: scheduler pauses,
+	// excluded tables and datanode count limits. It also added PolicySetting.SetBack and the
+	// Decision fields that recordMinVersion checks.
 	ControlsSince = 4
 	// MaxOpen is the maximum number of unfinished decisions. New decisions beyond it are dropped.
 	MaxOpen = 1000
@@ -106,8 +106,8 @@ func openLimit(s metasrvpb.DecisionState) int {
 	return MaxOpen
 }
 
-// isValidPolicy reports whether p is a valid policy in command version 3. The range is hard-coded
-// because a newer build's generated enum may have more values, and members would disagree.
+// isValidPolicy reports whether p is a policy known to command version 3. All members must reach
+// the same result, so it doesn't consult the generated enum, which may grow in newer builds.
 func isValidPolicy(p metasrvpb.SchedulerPolicy) bool {
 	return p > 0 && p <= metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY
 }
@@ -163,8 +163,8 @@ func deleteDecision(tx state.Tx, key string) {
 	}
 }
 
-// trimHistory evicts the oldest finished decisions until KeptEnded and KeptBytes are satisfied. It
-// never evicts the decision keepID.
+// trimHistory evicts the oldest finished decisions until their count and size are within KeptEnded
+// and KeptBytes. It never evicts the decision keepID.
 func trimHistory(tx state.Tx, keepID uint64) {
 	for state.Peek(tx, endedCountKey, 0) > KeptEnded || state.Peek(tx, endedBytesKey, 0) > KeptBytes {
 		oldest := ""

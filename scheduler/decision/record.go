@@ -87,8 +87,8 @@ func Latest(v state.View, f Filter, before uint64) iter.Seq2[*metasrvpb.Decision
 		if before > 0 {
 			end = min(end, before)
 		}
-		// A View can't iterate backwards, so read batches of ids and reverse each batch. Double the
-		// size after an empty batch, to cross the large id gap left by a restore quickly.
+		// A View can't iterate backwards, so read batches of ids and reverse each batch. A restore
+		// leaves a large gap in the ids, so double the batch size after each empty batch.
 		for ids := uint64(idBatchSize); end > firstSequence; {
 			from := end - min(end, ids)
 			found := scanIDRange(v, f, from, end)

@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Default values of the scheduler settings. A "rest" is a cooldown.
+// Default values of the scheduler settings.
 const (
 	DefaultCopiesPerNode = 2
 	DefaultMoveRest      = 4 * time.Hour
@@ -101,7 +101,7 @@ func (s Settings) Mode(policy metasrvpb.SchedulerPolicy) metasrvpb.PolicyMode {
 	return metasrvpb.PolicyMode_POLICY_MODE_OFF
 }
 
-// SetBack returns the command that switches policy to mode advise. The command fails if the
+// SetBack returns the command that switches policy to "advise" mode. The command fails if the
 // settings have changed since s was read from v.
 func (s Settings) SetBack(v state.View, policy metasrvpb.SchedulerPolicy, why string) *storagepb.ConfigureScheduler {
 	return &storagepb.ConfigureScheduler{Version: s.Version, Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{

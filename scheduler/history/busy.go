@@ -17,8 +17,8 @@ const (
 	// busyHysteresis is the factor by which a region must be busier than a tracked region to
 	// displace it. It keeps small fluctuations from discarding detailed histories.
 	busyHysteresis = 1.25
-	// rankingLoadOffset is added to each region's load for ranking, because multiplying by
-	// busyHysteresis has no effect on a load of zero.
+	// rankingLoadOffset is added to each region's load for ranking. It keeps the load of idle
+	// regions above zero, so that the busyHysteresis factor also protects them from displacement.
 	rankingLoadOffset = 0.001
 
 	packedBytes = 4
@@ -190,8 +190,8 @@ func (c *topRegions) truncate() {
 	c.ranked = c.ranked[:min(len(c.ranked), c.limit)]
 }
 
-// chooseBusiest returns up to limit regions with the highest loads. It ranks each region by the
-// higher of its current load and its four-day mean, so that regions with daytime peaks stay
+// chooseBusiest returns up to limit regions with the highest loads. A region is ranked by its
+// current load or its four-day mean, whichever is higher. Regions with daytime peaks therefore stay
 // selected at night.
 func (s *Store) chooseBusiest(limit int) []metasrv.RegionID {
 	c := topRegions{limit: limit}

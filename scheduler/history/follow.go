@@ -35,7 +35,8 @@ type Ask func(context.Context, *peerpb.LoadsRequest) (*peerpb.LoadsResponse, err
 // Follow replicates the metasrv leader's load history until ctx is cancelled. It retries after any
 // error, including from an older leader that lacks the RPC. It logs when it first catches up.
 //
-// The leader callback returns an Ask for the current leader, or nil if no other member leads.
+// The leader callback returns a function that queries the current leader, or nil if no other member
+// leads.
 func (s *Store) Follow(ctx context.Context, leader func() Ask, log *slog.Logger) {
 	follow := func() bool {
 		ask := leader()
@@ -76,8 +77,8 @@ func rateLimited(ask Ask) Ask {
 	}
 }
 
-// catchUp fetches missing load records from another member. It starts with a full sync if that
-// member has compacted needed records and has a longer history.
+// catchUp fetches missing load records from a peer. If the peer has already compacted some of them,
+// catchUp does a full sync, provided that the peer's history is longer. Otherwise it skips the gap.
 func (s *Store) catchUp(ctx context.Context, ask Ask) error {
 	for {
 		response, err := ask(ctx, &peerpb.LoadsRequest{After: s.latestRecord()})

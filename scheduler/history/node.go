@@ -37,8 +37,8 @@ type nodeHistory struct {
 	history       sampledHistory
 	// forecastPeak is the peak load forecast for the next 24 hours.
 	forecastPeak load.Load
-	// empty is true from when the node loses its last replica, which resets its history, until the
-	// next observation.
+	// empty is true if the history was reset because the node had no replicas, and no load has been
+	// observed since.
 	empty bool
 	// since is the start of the history, in Unix seconds.
 	since int64
@@ -94,8 +94,8 @@ func (n *nodeHistory) meanBetween(start, end int64) (mean load.Load, known bool)
 // emptied is true, the node had no replicas at some point in the window. The history is then reset,
 // because former replicas don't predict future load.
 //
-// If peersHaveHistory is true, an empty node's history starts at zero. The node takes over load
-// that the other nodes' averages still include, which would otherwise be counted twice.
+// A previously empty node takes over load that its peers' averages still include. To avoid counting
+// that load twice, its history starts at zero if peersHaveHistory is true.
 func (n *nodeHistory) endWindow(end int64, emptied, peersHaveHistory bool, mean load.Load, known bool) {
 	if emptied {
 		n.history, n.forecastPeak, n.empty = sampledHistory{}, load.Load{}, true

@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// sampledHistory is a load history with its number of samples.
+// sampledHistory is a load.History plus a count of the samples recorded in it so far.
 type sampledHistory struct {
 	load.History
 	// samples is the number of samples since the first observation.

@@ -46,8 +46,8 @@ func (s *Store) Node(id metasrv.NodeID, now time.Time) Report {
 		return Report{}
 	}
 	r := buildReport([]load.History{n.history.History}, []uint8{n.history.samples}, s.lastWindowEnd, now)
-	// Drop expired intervals here too, because a node without heartbeats gets no updates that would
-	// drop them.
+	// addMinute normally drops expired intervals, but it isn't called for a node that sends no
+	// heartbeats. So drop them here too.
 	n.minutes, n.hours = dropBefore(n.minutes, now.Unix()-minuteRetention-minute), dropBefore(n.hours, now.Unix()-hourRetention)
 	r.Minutes, r.Hours, r.Samples, r.Since = slices.Clone(n.minutes), slices.Clone(n.hours), nil, n.since
 	return r

@@ -56,8 +56,8 @@ func (s *Store) seriesOf(id metasrv.TableID, now time.Time) []RegionSeries {
 			for _, h := range dropBefore(cellsToIntervals(b.Hours[:], b.LastMinute, hour), now.Unix()-hourRetention) {
 				hourly.add(h.Start, h.Mean)
 			}
-			// Prefer hourly means, unless the region became busy recently and its samples reach
-			// further back.
+			// Prefer the hourly means, unless the coarser samples reach further back. That happens
+			// if the region only recently became busy enough for hourly recording.
 			if len(hourly.Means) > 0 && (len(series.Means) == 0 || hourly.Start < series.Start+2*sampleStep) {
 				series = hourly
 			}

@@ -198,8 +198,8 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index route
 		h := *own
 		l, known := readPacked(loads[i*packedBytes:]).Load()
 		if !known {
-			// No replica of the region was reported. Carry the current load forward, because the
-			// traffic will return after the outage.
+			// No node reported the region, so it is probably unavailable. Repeat its current load
+			// instead of recording zero, because the traffic will return after the outage.
 			l = h.Current()
 		}
 		if known || h.Begun() {
@@ -250,8 +250,9 @@ func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
 		s.hasGap = false
 		return // delete nothing: absent tables may be in the missed records
 	}
-	// Delete the tables that have no data for this window, unless a full sync delivered a newer
-	// version. Comparing with != also deletes tables with future timestamps from a skewed clock.
+	// A table without data for this window was dropped, so delete its history, unless a full sync
+	// delivered a newer version. Using != rather than < also catches future timestamps from a
+	// skewed clock.
 	for id, t := range s.tables {
 		if t.lastWindowEnd != end && t.lastRecord < r.GetNumber() {
 			delete(s.tables, id)

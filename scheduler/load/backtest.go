@@ -61,8 +61,8 @@ func (h *History) Error(ahead Horizon) (relative float64, pattern bool) {
 }
 
 // runBacktest updates the forecast errors by comparing actual with forecasts made from earlier
-// samples. It tests only the first observation of each hour, because after that the daily profile
-// already includes data from this hour.
+// samples. It runs only for the first observation of each hour. Later in the hour, the daily
+// profile already includes this hour's load, which would bias the test.
 func (h *History) runBacktest(number int64, actual float32) {
 	if floorMod(number*Window, hour) != 0 {
 		return

@@ -61,7 +61,7 @@ func (h *History) Refresh(l Load) {
 	updateMean(&h.read.current, l.Read, currentWeight)
 }
 
-// Raise raises the current load to at least l.
+// Raise sets the current read and write loads to those of l, where l is higher.
 func (h *History) Raise(l Load) {
 	h.write.current = newFloat16(max(h.write.current.float(), l.Write))
 	h.read.current = newFloat16(max(h.read.current.float(), l.Read))

@@ -9,8 +9,8 @@ const (
 	Points = numSamples + Ahead
 
 	forecastStep = hour / 2
-	// deviationPersistence is the fraction of the current deviation from the mean load that is
-	// assumed to persist until the region is next moved.
+	// deviationPersistence is the fraction of the gap between a region's current and mean load that
+	// an Outlook assumes will last.
 	deviationPersistence = 0.75
 	// maxScale caps the factor by which an Outlook scales historical samples up to the expected
 	// load.
@@ -45,8 +45,9 @@ func (t *series) fillOutlook(now int64, seasonalWeight float32, to *[Points]floa
 		targetTime := now + int64(i)*forecastStep + forecastStep/2
 		to[numSamples+i] = t.blendForecasts(current, now, targetTime, mean, pointDecays[i], seasonalWeight)
 	}
-	// Scale the samples to the expected load, by at most maxScale. Add the remainder as a constant,
-	// because the samples say little about the shape of a much larger load.
+	// Adjust the samples so that their mean equals the expected load. Multiply them by at most
+	// maxScale and add the rest as an offset, because small samples don't predict the peaks of a
+	// much larger load.
 	expected := mean + (current-mean)*deviationPersistence
 	scale := float32(1)
 	if mean > 0 {

@@ -40,8 +40,8 @@ func (h *History) Mean() Load { return Load{Write: h.write.mean(), Read: h.read.
 // Ahead returns the horizon's lead time in seconds.
 func (h Horizon) Ahead() int64 { return [numHorizons]int64{1 * hour, 6 * hour, 24 * hour}[h] }
 
-// IsTested reports whether a History with the given sample count is old enough to have backtest
-// results for h.
+// IsTested reports whether the given number of samples spans enough time to backtest forecasts at
+// horizon h.
 func (h Horizon) IsTested(samples int) bool {
 	return int64(samples)*sampleStride*Window >= h.Ahead()+2*hour
 }

@@ -72,8 +72,9 @@ func (g *statsCollector) countDecision(at int64, r *balance.Region, d balance.De
 	}
 }
 
-// movesBack reports whether d returns a replica, or the leadership if leader is set, to a node that
-// it left within the last hour. It also records the departure from d.From.
+// movesBack reports whether d reverses a move made within the last hour. It checks the region's
+// leadership if leader is set, and its replica otherwise. It also records the departure from
+// d.From.
 func (g *statsCollector) movesBack(at int64, d balance.Decision, leader bool) bool {
 	left, was := g.leftAt[location{d.Region, d.To, leader}]
 	g.leftAt[location{d.Region, d.From, leader}] = at

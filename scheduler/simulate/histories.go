@@ -11,8 +11,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 )
 
-// historyCycle is the common period of a load history's ring buffers, in seconds. Scenarios start
-// at a multiple of it, so that scenario time and Unix time map to the same slots.
+// historyCycle is the time, in seconds, after which all ring buffers of a load history are back at
+// their first slot. Scenarios start at a multiple of it, so that scenario time and Unix time map to
+// the same slots.
 const historyCycle = 91 * 24 * hour
 
 // historyRecorder records the simulated region loads in a real history.Store.

@@ -74,7 +74,7 @@ func (c *cluster) finishRestarts(at int64) {
 	}
 }
 
-// failOver immediately fails the region over to its best live replica, if there is one.
+// failOver immediately makes the best live replica, if any, the leader of the region.
 func (c *cluster) failOver(constraints *placement.Cluster, region, from int, why string) []balance.Decision {
 	r := &c.visible.Regions[region]
 	live := slices.DeleteFunc(slices.Clone(r.Replicas), func(n int) bool { return !c.visible.Nodes[n].Live })

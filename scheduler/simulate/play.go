@@ -14,7 +14,7 @@ type Result struct {
 	Log []Entry
 	// Utilisation is indexed by step and then by node. It is NaN while a node is offline.
 	Utilisation [][]float32
-	// SetBack is the reason why a policy was switched from mode auto to mode advise, or "".
+	// SetBack is the reason why a policy was downgraded from "auto" to "advise" mode, or "".
 	SetBack string
 	// Violations[i] is the number of regions that violate Scenario.Rules[i] at the end of the run.
 	Violations []int

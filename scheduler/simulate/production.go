@@ -77,8 +77,8 @@ func (p *productionPolicy) observe(at int64) {
 	p.scheduler.Observe(p.histories.wallTime(at+p.scenario.Step), p.heartbeats())
 }
 
-// decide implements Policy. It runs the scheduler at the end of the step, because the step's loads
-// are already recorded.
+// decide implements Policy. It passes the step's end as the scheduler's current time, because the
+// load history already covers the whole step.
 func (p *productionPolicy) decide(at int64, _ *balance.Cluster) (decided []balance.Decision) {
 	var running []autoadmin.Procedure
 	for _, c := range p.copies {

@@ -89,8 +89,8 @@ func (r *Recorder) addSeries(step int64, values []float32) []Part {
 	for _, v := range values {
 		b = append(strconv.AppendFloat(b, float64(v), 'g', 4, 32), ',')
 	}
-	// Repeat the last value. A series wraps around, so its final interval would otherwise be
-	// interpolated towards the first value.
+	// Append the last value a second time. A series wraps around, so its final interval would
+	// otherwise be interpolated towards the first value.
 	b = strconv.AppendFloat(b, float64(values[len(values)-1]), 'g', 4, 32)
 	r.print(string(b) + "]}")
 	return []Part{{Series: name, Scale: 1}}

@@ -98,9 +98,9 @@ func (r *RecordedNodes) Weigh(writes []float32) []float32 {
 	return weighted
 }
 
-// Nodes returns the nodes of the scenario. A node that is excluded from balancing is marked Absent.
-// Its capacity is its declared value if the cluster uses declared capacities, and the cluster mean
-// otherwise.
+// Nodes returns the nodes of the scenario. Nodes that are excluded from balancing are marked
+// Absent. They get their declared capacity if the cluster uses declared capacities, and the mean
+// capacity otherwise.
 func (r *RecordedNodes) Nodes() []Node {
 	sum, count := 0.0, 0.0
 	for _, capacity := range r.capacities.Of {

@@ -30,8 +30,8 @@ type Cluster struct {
 	*memory.Node
 	// Quarantined makes View report the quarantine that follows a restore.
 	Quarantined atomic.Bool
-	// SequentialNumbers makes new tables number their regions 0 to n-1. By default they use the
-	// shuffled numbers of RegionID.
+	// SequentialNumbers makes new tables number their regions 0 to n-1. By default the numbers are
+	// shuffled; see the RegionID function.
 	SequentialNumbers bool
 	// OnPropose, if set, is called before each command. If it returns an error, the command is
 	// refused. It must be set before the loops start.
@@ -51,7 +51,7 @@ func (c *Cluster) Propose(ctx context.Context, p state.Proposal) (state.Result, 
 	return c.Node.Propose(ctx, p)
 }
 
-// Glance calls use with the current state.
+// Glance passes the current state to the callback use.
 func (c *Cluster) Glance(use func(state.View)) { use(c.View()) }
 
 // View returns the current state.

@@ -26,7 +26,8 @@ func putRoute(tx state.Tx, route *storagepb.RouteRecord) (*storagepb.RouteRecord
 	return &storagepb.RouteRecord{}, nil
 }
 
-// renumber rewrites route with the shuffled region ids of RegionID.
+// renumber replaces the region ids in route with the shuffled ids that the RegionID function
+// returns.
 func (c *Cluster) renumber(route *storagepb.RouteRecord) {
 	c.t.Helper()
 	for i, region := range route.Regions {
