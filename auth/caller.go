@@ -17,8 +17,8 @@ type Caller struct {
 	Node metasrv.NodeID
 	// Proof is the authentication method.
 	Proof metasrvpb.Proof
-	// Identity is the name that the caller's token inherited from the token that it replaced. It is
-	// empty if no token was replaced.
+	// Identity keeps the caller's identity stable across token rotations. It is the name of the
+	// original token, or empty if the caller's token is not a replacement.
 	Identity string
 }
 
@@ -41,9 +41,11 @@ func (c Caller) Check(method string) error {
 // ShortName returns the name of an RPC for display, such as Cluster/StartProcedure.
 func ShortName(method string) string { return strings.TrimPrefix(method, "/metasrv.v1.") }
 
-// ActsAs returns ErrPermissionDenied if the caller may not act as the node that beat identifies. A
-// frontend may not register as a datanode, or vice versa. first marks the first heartbeat of a
-// stream. A first heartbeat without NodeInfo registers a datanode.
+// ActsAs returns ErrPermissionDenied if the caller may not act as the node identified in beat. A
+// frontend may not register as a datanode, or vice versa.
+//
+// Set first for the first heartbeat of a stream. If that heartbeat has no NodeInfo, it counts as
+// the registration of a datanode.
 func (c Caller) ActsAs(beat *metasrvpb.HeartbeatRequest, first bool) error {
 	if beat.GetPeer() == nil { // a GreptimeDB handshake, which has no node id yet
 		return nil

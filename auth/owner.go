@@ -34,9 +34,9 @@ func (c Caller) MayRenew(owner *storagepb.Owner) bool {
 	return c.Is(owner) || operatorRoles.Has(c.Role) || c.hasSameTokenScope(owner)
 }
 
-// MayUse reports whether the caller may close a lock holder (session) of owner, or acquire and
-// release locks with it. If owner has no valid token left, any token with the same role and node is
-// accepted.
+// MayUse reports whether the caller may close owner's lock holder (session), or acquire and release
+// locks with it. To support token rotation, any token with the same role and node is accepted once
+// owner has no valid token left.
 func (c Caller) MayUse(v state.View, owner *storagepb.Owner, nowMs int64) bool {
 	switch {
 	case c.Is(owner), operatorRoles.Has(c.Role):

@@ -8,8 +8,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// A restored backup may contain tokens that were revoked after the backup, so an admin must confirm
-// them. A token is confirmed if its ConfirmedRestoreMs equals the time of the latest restore. Each
+// confirmTokens marks all tokens as confirmed by an admin. Confirmation is needed because a restore
+// can bring back tokens that were revoked after the backup.
+//
+// A token is confirmed if its ConfirmedRestoreMs equals the time of the latest restore. Each
 // restore therefore makes all tokens unconfirmed.
 
 func confirmTokens(tx state.Tx, _ *storagepb.ConfirmTokens) (*storagepb.ConfirmTokensResult, error) {

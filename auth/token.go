@@ -102,8 +102,8 @@ func createToken(tx state.Tx, cmd *storagepb.CreateToken) (*storagepb.TokenResul
 	return &storagepb.TokenResult{Token: t}, nil
 }
 
-// inheritIdentity copies the identity of the token named replaces to t. It does nothing if replaces
-// is empty.
+// inheritIdentity gives t the identity of the token that t replaces. The replaces argument is the
+// old token's name, or empty if there is none.
 func inheritIdentity(v state.View, t *metasrvpb.Token, replaces string) error {
 	if replaces == "" {
 		return nil

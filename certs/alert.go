@@ -15,9 +15,9 @@ const alertTimeout = 100 * time.Millisecond
 // rejection, a write only sees a closed connection, so alertConn reads the alert to get the cause.
 type alertConn struct {
 	net.Conn
-	// receivedData is set once the server has sent data. Until then, reads are serialized by the
-	// channel below. Waiting on a channel lets synctest time advance, whereas waiting on the mutex
-	// in tls.Conn does not.
+	// receivedData is set once the server has sent data. Until then, Write may read an alert, so
+	// readLock serializes all reads. readLock is a channel because blocking on the mutex in
+	// tls.Conn would stop the fake clock of synctest.
 	receivedData atomic.Bool
 	readLock     chan struct{}
 }

@@ -28,9 +28,9 @@ func Describe(cert *x509.Certificate) string {
 	return fmt.Sprintf("certificate of %.128q (issuer %.64q, serial %.20X)", NameOf(cert), cert.Issuer.CommonName, cert.SerialNumber.Bytes())
 }
 
-// verifyChain returns the verified chains for presented, a leaf followed by its intermediates. If
-// no chain is currently valid, it retries the verification as of the time earlier.
-func (c *tlsMaterial) verifyChain(presented []*x509.Certificate, earlier time.Time) ([][]*x509.Certificate, error) {
+// verifyChain verifies the presented certificates, a leaf followed by its intermediates, and
+// returns the valid chains. If no chain is currently valid, it retries as of fallbackTime.
+func (c *tlsMaterial) verifyChain(presented []*x509.Certificate, fallbackTime time.Time) ([][]*x509.Certificate, error) {
 	if len(presented) == 0 {
 		return nil, errors.New("there is no certificate")
 	}
@@ -38,7 +38,7 @@ func (c *tlsMaterial) verifyChain(presented []*x509.Certificate, earlier time.Ti
 	if chains, err := presented[0].Verify(options); err == nil {
 		return chains, nil
 	}
-	options.CurrentTime = earlier
+	options.CurrentTime = fallbackTime
 	return presented[0].Verify(options)
 }
 

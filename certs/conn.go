@@ -41,7 +41,7 @@ type Conn struct {
 	localMaterial *tlsMaterial
 	peerCerts     []*x509.Certificate
 	verifiedAt    time.Time
-	// chains contains the peer's certificate chains, as verified against cas.
+	// chains contains the peer's certificate chains, as verified against the CA pool in c.cas.
 	chains atomic.Pointer[[][]*x509.Certificate]
 	cas    *x509.CertPool
 	// revokedAt is when the peer's certificate was first found to be revoked, or zero.
@@ -53,9 +53,9 @@ type Conn struct {
 // Incoming returns a Conn for an accepted connection. The store may be nil.
 func (s *Store) Incoming(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, incoming: true} }
 
-// Outgoing returns a Conn for a dialed connection. The store also closes this connection when a
-// local certificate that is about to expire is renewed. Without a new handshake, the server would
-// keep warning about the old certificate.
+// Outgoing returns a Conn for a dialed connection. If the local certificate is close to expiry and
+// gets renewed, the store closes the connection to force a new handshake. Otherwise the server
+// would keep warning about the old certificate.
 func (s *Store) Outgoing(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, closeOnRenewal: true} }
 
 // Handshake calls run, which must perform a TLS handshake on c with config. Handshake modifies
@@ -102,8 +102,8 @@ func (c *Conn) Close() error {
 	return c.Conn.Close()
 }
 
-// revalidate revalidates the connection against the current TLS files. It returns an error if the
-// connection must be closed.
+// revalidate checks the connection's certificates against the current TLS files. It returns an
+// error if the connection must be closed.
 func (c *Conn) revalidate(files *tlsMaterial, now time.Time) error {
 	if files.cas != nil && files.cas != c.cas {
 		chains, err := files.verifyChain(c.peerCerts, c.verifiedAt)
@@ -135,7 +135,8 @@ func (c *tlsMaterial) isRenewalOf(old *tlsMaterial, now time.Time) bool {
 	if !slices.ContainsFunc(old.chain, func(cert *x509.Certificate) bool { return ValidityOf(cert).EndsSoon(now) }) {
 		return false
 	}
-	// Keep a working connection if the new certificate is invalid.
+	// A renewal closes working connections, so first check that servers will accept the new
+	// certificate.
 	next, last := c.chain[0], old.chain[0]
 	if RoleOf(next) != RoleOf(last) || !slices.Equal(NodesOf(next), NodesOf(last)) || !hasUsage(next, x509.ExtKeyUsageClientAuth) {
 		return false

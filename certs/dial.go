@@ -146,8 +146,8 @@ func (c *clientConn) Write(b []byte) (int, error) {
 	return n, c.annotateError(err)
 }
 
-// annotateError annotates err if the server rejected the local certificate. A TLS alert carries no
-// details, so it adds a description of the certificate and the likely cause.
+// annotateError adds context to err if the server rejected the local certificate. TLS alerts carry
+// no details, so the returned error describes the certificate and the likely cause.
 func (c *clientConn) annotateError(err error) error {
 	if err == nil || c.localCert == nil || !IsAlert(err) || !strings.Contains(err.Error(), "certificate") {
 		return err

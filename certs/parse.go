@@ -46,8 +46,8 @@ const derSequence = 0x30
 // or 2. It returns an error if there is no list, or if a list is damaged. It checks no signature.
 func ParseRevocationLists(text []byte) (lists []*x509.RevocationList, err error) {
 	blocks := PEMBlocks(text, "X509 CRL")
-	// Check the block count, because package pem silently skips a damaged block. That would drop
-	// the block's revocations.
+	// Check the block count, because package pem silently skips a damaged block. The certificates
+	// revoked in that block would be accepted again.
 	if len(blocks) < bytes.Count(text, []byte("-----BEGIN X509 CRL")) {
 		return nil, errors.New("a PEM block is damaged or incomplete")
 	}

@@ -17,8 +17,8 @@ const (
 	// maxLinesPerWindow lines in total.
 	logWindow         = time.Minute
 	maxLinesPerWindow = 20
-	// expiredRetention is how long to keep a chain that was rejected as expired. It exceeds the
-	// maximum reconnect backoff of gRPC clients.
+	// expiredRetention is how long a chain that was rejected as expired is still reported. It
+	// exceeds gRPC's maximum reconnect backoff, so a retrying client is reported without gaps.
 	expiredRetention = 3 * time.Minute
 )
 

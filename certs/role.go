@@ -54,8 +54,8 @@ func hasUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) bool {
 	return unrestricted || slices.Contains(cert.ExtKeyUsage, usage) || slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageAny)
 }
 
-// CheckRole returns an error unless cert contains the given role. A certificate without a role
-// passes as RoleMember, because member certificates may come from an external CA.
+// CheckRole returns an error unless cert contains the given role. A certificate without a role is
+// accepted as RoleMember, because external CAs may issue member certificates without a role.
 func CheckRole(cert *x509.Certificate, role string) error {
 	switch got := RoleOf(cert); {
 	case got == role, got == "" && role == RoleMember:

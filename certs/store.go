@@ -63,7 +63,7 @@ type tlsMaterial struct {
 	// cert is nil if Files.Cert is empty, and cas is nil if Files.TrustedCA is empty.
 	cert *tls.Certificate
 	cas  *x509.CertPool
-	// chain lists the parsed certificates of cert. caList lists the certificates in the pool cas.
+	// chain is the parsed local certificate chain. caList contains the trusted CAs, as a slice.
 	chain, caList []*x509.Certificate
 	// revoked is nil if Files.CRL is empty.
 	revoked revocations
@@ -94,8 +94,8 @@ func OpenChecked(files Files, check func(*x509.Certificate) error, log *slog.Log
 	return s, nil
 }
 
-// Reload loads files and returns a function that installs the result in the store. Paths may
-// change, but a path can't be added or removed. On an error, the store is unchanged.
+// Reload loads files and returns a function that installs the result in the store. A file may move
+// to a new path, but files can't be added or removed. On an error, the store is unchanged.
 func (s *Store) Reload(files Files) (apply func(), err error) {
 	s.mu.Lock()
 	files = s.files.withPathsFrom(files)
@@ -137,7 +137,8 @@ func (s *Store) currentMaterial() *tlsMaterial {
 	if filesUnchanged(versions, s.fileInfos) && (s.lastError == "" || time.Now().Before(s.retryAt)) {
 		return s.material
 	}
-	// Apply a new revocation list even if the certificate and the key don't match yet.
+	// Use the result even after a partial failure, so that a mismatched key pair doesn't delay a
+	// new revocation list.
 	next, err := s.files.read(*s.material, s.validateCert)
 	for revoked := range s.material.revoked {
 		if _, still := next.revoked[revoked]; !still {

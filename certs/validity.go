@@ -13,8 +13,8 @@ type Validity struct{ From, Until time.Time }
 // soon.
 const expiryWarningPeriod = 14 * 24 * time.Hour
 
-// EndsSoon reports whether less than 14 days and less than a fifth of the period v remain. The
-// second condition keeps short-lived certificates from always counting as expiring.
+// EndsSoon reports whether the remaining lifetime is under both 14 days and a fifth of the total
+// lifetime. The second limit keeps short-lived certificates from always counting as expiring.
 func (v Validity) EndsSoon(now time.Time) bool {
 	left := v.Until.Sub(now)
 	return !v.Until.IsZero() && left < expiryWarningPeriod && left < v.Until.Sub(v.From)/5
@@ -26,9 +26,9 @@ func ValidityOf(cert *x509.Certificate) Validity { return Validity{cert.NotBefor
 // Validity returns the validity periods of the local certificate and of the trusted CAs. It reloads
 // changed files first.
 //
-// The local certificate's period ends at the earliest expiry in its chain. cas is the period of its
-// first issuer to expire. If no trusted CA issued it, cas is the period of the last CA to expire,
-// because the bundle may still contain a retired CA.
+// The certificate's period ends at the earliest expiry in its chain. The CA period comes from the
+// earliest-expiring issuer of the certificate. If the certificate has no trusted issuer, the
+// latest-expiring trusted CA is used, because the other CAs may be retired.
 func (s *Store) Validity() (own, cas Validity) {
 	c := s.currentMaterial()
 	return c.certValidity, c.caValidity

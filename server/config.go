@@ -37,8 +37,8 @@ type Config struct {
 	NodeID string
 	// DataDir is the folder with the member's log and state.
 	DataDir string
-	// LongestLease is the longest region lease configured since the backup was taken, or 0 if the
-	// lease was never increased. Only Restore and Recover use it.
+	// LongestLease is the longest region lease duration configured since the backup was taken, or 0
+	// if the duration was never increased. Only Restore and Recover use it.
 	LongestLease time.Duration
 
 	// GRPCAddr, RaftAddr and HTTPAddr are the addresses to listen on, as host:port.
@@ -69,8 +69,8 @@ type Config struct {
 	// and PeerClientCertAuth require the corresponding TrustedCA.
 	TLS, PeerTLS                       certs.Files
 	ClientCertAuth, PeerClientCertAuth bool
-	// PeerAllowed is the allowlist of names in peer certificates. If it is empty and the local peer
-	// certificate has the role "member", peers must have that role too.
+	// PeerAllowed is the allowlist of CNs and URIs in peer certificates. Without an allowlist,
+	// peers need the role "member" if this member's own certificate has that role.
 	PeerAllowed peernet.CertAllowlist
 	// AllowPlaintext accepts plaintext connections in addition to TLS, for a rolling migration to
 	// TLS.

@@ -71,7 +71,8 @@ func (c *Config) validateAddresses() error {
 	}{
 		{"grpc-addr", c.GRPCAddr, "", c.TLS, c.Auth}, {"raft-addr", c.RaftAddr, "peer-", c.PeerTLS, false}, {"http-addr", c.HTTPAddr, "", c.TLS, c.Auth},
 	} {
-		// Tokens can replace client certificates, but they are only safe if the port enforces TLS.
+		// A port counts as authenticated if it requires client certificates, or tokens over
+		// mandatory TLS. Without TLS, tokens could be intercepted.
 		encrypted := a.files.Cert != "" && !c.AllowPlaintext
 		errs = append(errs, c.validateListen(a.flag, a.addr, a.filesPrefix, c.requiresClientCert(a.files) || encrypted && a.tokens))
 	}
@@ -104,7 +105,7 @@ func (c *Config) validateListen(flag, addr, filesPrefix string, authenticates bo
 	}
 	if !c.Insecure && !authenticates && !hostport.IsLoopback(host) {
 		tokens := ""
-		if filesPrefix == "" { // members have no tokens
+		if filesPrefix == "" { // the raft port doesn't support tokens
 			tokens = " or for tokens with --auth"
 		}
 		return flagError(flag, "%s can be reached from other machines, and whoever reaches it can read and change the metadata. "+

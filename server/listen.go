@@ -46,14 +46,14 @@ type listenerSpec struct {
 
 func listenTCP(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
 
-// listenError converts a failure to listen on p to a ConfigError with advice. before lists the
-// ports already opened.
-func (p listenerSpec) listenError(before []listenerSpec, err error) error {
+// listenError converts a failure to listen on p to a ConfigError with advice. It checks alreadyOpen
+// for a conflict with one of the member's own ports.
+func (p listenerSpec) listenError(alreadyOpen []listenerSpec, err error) error {
 	flag, addr := p.flag, p.addr
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		if i := slices.IndexFunc(before, p.conflictsWith); i >= 0 {
-			return p.conflictError(before[i])
+		if i := slices.IndexFunc(alreadyOpen, p.conflictsWith); i >= 0 {
+			return p.conflictError(alreadyOpen[i])
 		}
 		return flagError(flag, "%s is in use by another process; stop that one, or choose another address", addr)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
@@ -70,7 +70,7 @@ func (p listenerSpec) conflictError(by listenerSpec) error {
 	return flagError(p.flag, "%s has the same port as --%s %s; choose another port for one of them", p.addr, by.flag, by.addr)
 }
 
-// conflictsWith reports whether p's address overlaps with the address that opened is listening on.
+// conflictsWith reports whether p's address overlaps with the address of the given open listener.
 func (p listenerSpec) conflictsWith(opened listenerSpec) bool {
 	if *opened.dest == nil {
 		return false
@@ -103,12 +103,11 @@ type preopenedNetwork struct {
 // Listen returns the open listener. It ignores the address.
 func (n preopenedNetwork) Listen(string) (net.Listener, error) { return n.listener, nil }
 
-// raftAddrToAdvertise returns the raft address that peers dial: configured if set, or else the
-// listen address. A host name is kept, so that it is resolved on each dial.
+// raftAddrToAdvertise returns the raft address that peers dial: the configured address if set, or
+// else the listen address. A host name is kept, so that it is resolved on each dial.
 //
-// In contrast, the gRPC address is advertised as an IP address by default, because clients may be
-// unable to resolve the name. gRPC's DNS lookup of a service config can also delay a connection by
-// ten seconds.
+// This function is not used for the gRPC address, which defaults to an IP address. Clients may be
+// unable to resolve the name, and gRPC's DNS lookups can delay a connection by ten seconds.
 func raftAddrToAdvertise(configured, listen string, l net.Listener) string {
 	if configured != "" {
 		return configured

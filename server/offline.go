@@ -91,10 +91,11 @@ func (c *Config) claimDataDir() error {
 }
 
 // Recover converts a surviving member to a single-member cluster after quorum loss, in place. It
-// calls confirm before changing anything. kept is the directory that preserves the old files.
+// calls confirm before changing anything. The old files are preserved in oldFilesDir.
 //
-// The member may have missed a recent lease change, so cfg needs LongestLease as in Restore.
-func Recover(cfg *Config, confirm func(raftfsm.Found) error) (found raftfsm.Found, kept string, err error) {
+// The member may have missed a recent increase of the region lease, so cfg needs LongestLease as in
+// Restore.
+func Recover(cfg *Config, confirm func(raftfsm.Found) error) (found raftfsm.Found, oldFilesDir string, err error) {
 	if err := errors.Join(cfg.validateOffline(), validateLongestLease(cfg.LongestLease)); err != nil {
 		return found, "", err
 	}
@@ -111,12 +112,12 @@ func Recover(cfg *Config, confirm func(raftfsm.Found) error) (found raftfsm.Foun
 	if err != nil {
 		return found, "", err
 	}
-	found, kept, err = restoring.Recover("recovered from what member "+cfg.NodeID+" had", confirm)
+	found, oldFilesDir, err = restoring.Recover("recovered from what member "+cfg.NodeID+" had", confirm)
 	if err != nil {
-		return found, kept, fmt.Errorf("recover member %s in %s: %w", cfg.NodeID, cfg.DataDir, err)
+		return found, oldFilesDir, fmt.Errorf("recover member %s in %s: %w", cfg.NodeID, cfg.DataDir, err)
 	}
 	found.Warnings = warnings
-	return found, kept, nil
+	return found, oldFilesDir, nil
 }
 
 // SetAddresses rewrites the peer raft addresses stored by a stopped member. members lists all
@@ -184,9 +185,9 @@ func (c *Config) offlineMember() offline.Member {
 	}
 }
 
-// offlineMemberForRestore returns the offline.Member used for restore, recovery and rebuild. It
-// uses PeerTLS to check whether old members are still running. Its last restore hook stores
-// operator warnings in *warnings.
+// offlineMemberForRestore returns the offline.Member used for restore, recovery and rebuild. That
+// member uses PeerTLS to check whether the old members are still running. When the operation runs,
+// it stores warnings for the operator in *warnings.
 func (c *Config) offlineMemberForRestore(warnings *[]string) (offline.Member, error) {
 	o := c.offlineMember()
 	var err error

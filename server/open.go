@@ -82,9 +82,10 @@ func openNode(s *Server) (Node, error) {
 	return node, nil
 }
 
-// singleBootstrapDelay returns how long to wait before bootstrapping a single-member cluster. The
-// delay lets members of an existing cluster dial this address first, which they retry within that
-// time. It is 0 for port 0, because no peer can know an ephemeral port.
+// singleBootstrapDelay returns how long to wait before bootstrapping a single-member cluster. If
+// raftAddr already belongs to a cluster, its members dial the address within this time, which
+// prevents a second cluster. There is no delay for port 0, because no peer can know an ephemeral
+// port.
 func singleBootstrapDelay(raftAddr string) time.Duration {
 	if strings.HasSuffix(raftAddr, ":0") {
 		return 0

@@ -58,8 +58,9 @@ func Reloadable(flag string) bool {
 	return flagReloaders[flag] != nil || tlsFileFlags[flag] != nil
 }
 
-// Reloadable reports whether Reload can apply the value that flag has in next. A TLS file path can
-// be changed. Setting or clearing one needs a restart, because that changes who may connect.
+// Reloadable reports whether Reload can change flag to its value in the next configuration. A TLS
+// file may move to a new path. Adding or removing a TLS file needs a restart, because that changes
+// who may connect.
 func (s *Server) Reloadable(flag string, next *Config) bool {
 	if file := tlsFileFlags[flag]; file != nil {
 		return (file(&s.cfg) == "") == (file(next) == "")

@@ -237,9 +237,9 @@ func (s *Server) awaitNodeFailure(ctx context.Context) error {
 }
 
 // serveError wraps an error returned by Serve. It returns nil for the errors of a normal shutdown.
-func serveError(what string, err error) error {
+func serveError(protocol string, err error) error {
 	if err == nil || errors.Is(err, http.ErrServerClosed) || errors.Is(err, grpc.ErrServerStopped) || errors.Is(err, net.ErrClosed) {
 		return nil
 	}
-	return fmt.Errorf("serve %s: %w", what, err)
+	return fmt.Errorf("serve %s: %w", protocol, err)
 }

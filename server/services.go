@@ -57,8 +57,9 @@ func newServices(s *Server) *services {
 	}
 }
 
-// registerServices registers all gRPC services with r. It may run again after a reload of
-// --max-concurrent-streams, so it must only create stateless services.
+// registerServices registers all gRPC services with r. It runs again for each gRPC server that a
+// reload of --max-concurrent-streams creates. Stateful services must therefore be created once, in
+// newServices.
 func (s *Server) registerServices(r grpc.ServiceRegistrar) {
 	api := s.services
 	metasrvpb.RegisterHeartbeatServer(r, api.heartbeat)

@@ -98,7 +98,8 @@ func (c *Config) openTLS() (*access.TLS, error) {
 	return &access.TLS{Certs: store, ClientCertAuth: c.requiresClientCert(c.TLS), AllowPlaintext: c.AllowPlaintext, Log: c.Logger}, nil
 }
 
-// peerNetwork returns the transport between members: plain, wrapped in TLS if PeerTLS is set.
+// peerNetwork returns the transport between members. It wraps the given network in TLS if PeerTLS
+// is set.
 func (c *Config) peerNetwork(plain peernet.Network) (peernet.Network, error) {
 	if c.PeerTLS.IsZero() {
 		return plain, nil

@@ -34,8 +34,8 @@ func (c *Config) spanOptions() []otelgrpc.Option {
 		otelgrpc.WithTracerProvider(c.TracerProvider),
 		otelgrpc.WithPropagators(propagation.TraceContext{}),
 		otelgrpc.WithFilter(isTraced),
-		// Treat no code as an error, so that otelgrpc doesn't export error messages, which may
-		// contain user data. Package pipeline records only the error's reason.
+		// Declare all status codes as non-errors, so that otelgrpc doesn't export error messages,
+		// which may contain user data. Package pipeline records only the error's reason.
 		otelgrpc.WithNonErrorCodes(allCodes()...),
 	}
 }

@@ -121,14 +121,14 @@ func Write(t testing.TB, path string, content []byte) {
 	}
 }
 
-// Copy copies the file at the path from over the file at the path to.
-func Copy(t testing.TB, to, from string) {
+// Copy replaces the file at dst with a copy of the file at src.
+func Copy(t testing.TB, dst, src string) {
 	t.Helper()
-	content, err := os.ReadFile(from)
+	content, err := os.ReadFile(src)
 	if err != nil {
 		t.Fatal(err)
 	}
-	Write(t, to, content)
+	Write(t, dst, content)
 }
 
 // Serve runs s, such as a *grpc.Server, on a free loopback port until the test ends.

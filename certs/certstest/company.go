@@ -28,11 +28,11 @@ type Company struct {
 	root, chain []byte
 }
 
-// Template returns a certificate template for servers and clients on loopback. It is valid from a
-// year ago until now + left. role may be empty.
-func Template(name, role string, left time.Duration) *x509.Certificate {
+// Template returns a certificate template for servers and clients on loopback. Its validity started
+// a year ago and lasts for another validFor. role may be empty.
+func Template(name, role string, validFor time.Duration) *x509.Certificate {
 	c := &x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-Year), NotAfter: time.Now().Add(left), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-Year), NotAfter: time.Now().Add(validFor), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 	}
 	if role != "" {
 		c.Subject.Organization = []string{certs.RolePrefix + role}
@@ -52,9 +52,9 @@ func NewCompany(t testing.TB, name string) *Company {
 }
 
 // Intermediate creates an intermediate CA signed by c.
-func (c *Company) Intermediate(name string, left time.Duration) *Company {
+func (c *Company) Intermediate(name string, validFor time.Duration) *Company {
 	c.t.Helper()
-	template := Template(name, "", left)
+	template := Template(name, "", validFor)
 	template.IsCA, template.BasicConstraintsValid = true, true
 	return c.sign(template)
 }

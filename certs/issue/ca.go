@@ -110,8 +110,8 @@ func (ca *CA) clampValidity(template *x509.Certificate, now time.Time) error {
 	return nil
 }
 
-// encodeWithChain returns the certificate der and the intermediate CAs as PEM, so that peers only
-// need the root. It returns an error if the certificate violates the CA's constraints.
+// encodeWithChain PEM-encodes the given DER certificate and appends the intermediate CAs, so that
+// peers only need the root. It returns an error if the certificate violates the CA's constraints.
 func (ca *CA) encodeWithChain(der []byte) ([]byte, error) {
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {

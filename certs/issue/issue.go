@@ -34,11 +34,11 @@ type CA struct {
 	previousCert *x509.Certificate
 }
 
-// Renewing returns a copy of ca that issues certificates with the common name and URIs of earlier,
-// which may be nil. The names are preserved because allowlists may reference them.
-func (ca *CA) Renewing(earlier *x509.Certificate) *CA {
+// Renewing returns a copy of ca whose certificates keep the common name and URIs of the previous
+// certificate, which may be nil. The names are preserved because allowlists may reference them.
+func (ca *CA) Renewing(previous *x509.Certificate) *CA {
 	renewing := *ca
-	renewing.previousCert = earlier
+	renewing.previousCert = previous
 	return &renewing
 }
 

@@ -17,11 +17,12 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// Revoke returns a PEM-encoded certificate revocation list (CRL) with cert and all entries of this
-// CA in earlier. earlier is the content of the previous CRL file, or nil. CRLs of other CAs in that
-// file are appended unchanged. If cert is nil, no entry is added. CA and member certificates can't
-// be revoked.
-func (ca *CA) Revoke(earlier, cert []byte) ([]byte, error) {
+// Revoke adds cert to this CA's certificate revocation list (CRL), and returns the new CRL file as
+// PEM. oldCRLs is the content of the existing file, or nil. CRLs of other CAs in that file are kept
+// unchanged.
+//
+// If cert is nil, no entry is added. CA and member certificates can't be revoked.
+func (ca *CA) Revoke(oldCRLs, cert []byte) ([]byte, error) {
 	now := time.Now()
 	if err := checkExpiry(ca.cert, now); err != nil {
 		return nil, err
@@ -29,7 +30,7 @@ func (ca *CA) Revoke(earlier, cert []byte) ([]byte, error) {
 	// Make the CRL valid as long as the CA. Revocations are permanent, so an earlier NextUpdate
 	// would only cause alerts.
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: now.Add(-clockSkew), NextUpdate: ca.cert.NotAfter}
-	own, foreign, err := ca.splitCRLsByIssuer(earlier)
+	own, foreign, err := ca.splitCRLsByIssuer(oldCRLs)
 	if err != nil {
 		return nil, err
 	}
@@ -55,9 +56,9 @@ func (ca *CA) Revoke(earlier, cert []byte) ([]byte, error) {
 	return append(encodePEM(crlType, der), foreign...), nil
 }
 
-// splitCRLsByIssuer separates the CRLs in text into this CA's (parsed) and other CAs' (as PEM). It
-// returns an error if no CA in the bundle signed any of them, because the file probably belongs to
-// another cluster.
+// splitCRLsByIssuer returns the CRLs in text that this CA signed, and the remaining CRLs as PEM. It
+// fails if none of the CRLs was signed by a CA in ca.bundle, because such a file probably belongs
+// to another cluster.
 func (ca *CA) splitCRLsByIssuer(text []byte) (own []*x509.RevocationList, foreign []byte, err error) {
 	if text == nil {
 		return nil, nil, nil
@@ -101,8 +102,8 @@ func dedupeEntries(entries []x509.RevocationListEntry) (merged []x509.Revocation
 }
 
 // crlIssuer returns a copy of the CA certificate with the key usage and key id that
-// x509.CreateRevocationList requires. Filling in the key usage is safe, because a certificate
-// without one may sign anything.
+// x509.CreateRevocationList requires. Filling in a missing key usage grants nothing new, because
+// X.509 treats a missing key usage as unrestricted.
 func (ca *CA) crlIssuer() *x509.Certificate {
 	issuer := *ca.cert
 	issuer.KeyUsage = cmp.Or(issuer.KeyUsage, x509.KeyUsageCRLSign)

@@ -4,25 +4,25 @@
 // too. Each schedule is generated from a seed, and checks that
 //
 //   - no acknowledged write is lost, unless an operator has accepted that;
-//   - each region with a live, able and complete replica is written again, while other nodes stay
+//   - each region with a complete replica on a healthy node becomes writable, even if others stay
 //     dead;
 //   - the health status names each region that has not been writable for two leases, or has had a
 //     replica out of sync for a minute;
-//   - metasrv follows placement rules, reservations and the limits of copies, except where it has
+//   - metasrv follows placement rules, reservations and the replica copy limits, except where it has
 //     to break them, and the status names each violated rule and each overbooked node;
-//   - wrong reports are dropped and counted, and no decision is based on their stats.
+//   - implausible reports are dropped and counted, and no decision is based on their stats.
 //
-// Two of three schedules also have zones, and events of the kinds rules, reserve and wrong-reports.
-// These events come from their own random stream, and have numbers from 100 on.
+// Two in three schedules also have zones, and events of the kinds rules, reserve and wrong-reports.
+// These events come from their own random stream, and are numbered from 100.
 //
-// One of eight schedules runs with TLS and roles, and changes its CA every minute.
+// One in eight schedules runs with TLS and roles, and changes its CA every minute.
 //
 // To test a new feature, add its fault types to the table named kinds.
 //
 // The package also has the tests of failover, leases and procedures. Each of them is a scenario, in
 // which the test causes the faults itself: see runScenario.
 //
-// The server, its duties, the heartbeats and the client library are the real ones. They use gRPC
+// The server, its leader loops, the heartbeats and the client library are the real ones. They use gRPC
 // over a network in memory. Two parts are models: the state machine has no log, and a datanode
 // keeps the logs of its replicas in memory.
 //

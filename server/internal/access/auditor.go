@@ -123,8 +123,8 @@ func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller,
 	audited, bulk := auth.Audits(method, caller.Role)
 	owned := ""
 	if c := CallFromContext(ctx); c != nil && c.OtherOwner != "" {
-		// Always audit calls on another owner's lock holder. Operator calls get individual records.
-		// Node calls may be frequent, so they are aggregated.
+		// Always audit calls that use another caller's lock holder (session). Calls by operators
+		// get individual records. Calls by nodes may be frequent, so they are aggregated.
 		audited, bulk, owned = true, !audited, " of "+c.OtherOwner
 	}
 	if !refused && (!audited || isRetryable(err)) {

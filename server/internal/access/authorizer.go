@@ -211,8 +211,8 @@ func (a *Authorizer) isBootstrapToken(token string) bool {
 type Call struct {
 	method string
 	Caller auth.Caller
-	// OtherOwner is set by a handler that acts on another caller's lock holder (session). It
-	// describes that holder's owner, and forces the call to be audited.
+	// OtherOwner names the owner of the lock holder (session) that the call acts on, if the owner
+	// is not the caller. Handlers set it to force an audit record.
 	OtherOwner string
 }
 

@@ -32,7 +32,8 @@ func (a *Authorizer) CheckServing() error {
 	return nil
 }
 
-// CheckRead is like CheckServing, but consults v, which may be newer than the cached result.
+// CheckRead is like CheckServing, but reads the setting from v, which may be newer than the value
+// cached by Refresh.
 func (a *Authorizer) CheckRead(v state.View) error {
 	if !a.enabled && auth.Required(v) {
 		return a.errAuthMissing()

@@ -59,9 +59,9 @@ func (t *TLS) ServeProfiler(server *http.Server, l net.Listener) error {
 	return web.ServeEither(server, l, t.Certs)
 }
 
-// MemberDialOptions returns the target and the options to connect to the gRPC port of another
-// member. trusted returns further certificates to trust for that member.
-func (t *TLS) MemberDialOptions(addr string, trusted func(context.Context) []*x509.Certificate) (target string, options []grpc.DialOption) {
+// MemberDialOptions returns the gRPC target and dial options for the member at addr. The
+// extraTrusted callback returns certificates to trust in addition to the configured CAs.
+func (t *TLS) MemberDialOptions(addr string, extraTrusted func(context.Context) []*x509.Certificate) (target string, options []grpc.DialOption) {
 	options = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	if t == nil {
 		return "passthrough:///" + addr, options // resolves a name at each dial
@@ -69,7 +69,7 @@ func (t *TLS) MemberDialOptions(addr string, trusted func(context.Context) []*x5
 	// Do TLS in the dialer, because gRPC credentials can't fall back to plaintext for members that
 	// have no TLS yet.
 	return "passthrough:///" + addr, append(options, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-		d := certs.Dialer{Store: t.Certs, Protocols: []string{"h2"}, AllowPlaintext: t.AllowPlaintext, Dial: peernet.TCP{}.Dial, AlsoTrusted: trusted(ctx)}
+		d := certs.Dialer{Store: t.Certs, Protocols: []string{"h2"}, AllowPlaintext: t.AllowPlaintext, Dial: peernet.TCP{}.Dial, AlsoTrusted: extraTrusted(ctx)}
 		return d.DialContext(ctx, addr)
 	}))
 }

@@ -15,13 +15,12 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// ConnTracker tracks open client connections and enforces the connection limits. It also detects a
-// disconnect while a response is being sent. The RPC context can't, because it is cancelled when
-// the handler returns.
+// ConnTracker tracks open client connections and enforces the connection limits. It also detects
+// disconnects while a response is being sent, when the RPC context is already cancelled.
 //
 // A connection is either admitted or over the limit. An over-limit connection serves only
-// heartbeats, health checks and lock renewals until a slot is free. If too many are over the limit,
-// each new connection evicts one that carries no heartbeats.
+// heartbeats, health checks and lock renewals until a slot is free. If too many connections are
+// over the limit, each new one evicts an over-limit connection without a heartbeat stream.
 type ConnTracker struct {
 	// byRemoteAddr maps each remote address to its *Conn.
 	byRemoteAddr sync.Map
@@ -114,9 +113,10 @@ func (l Listener) Accept() (net.Conn, error) {
 	return conn, nil
 }
 
-// add registers conn. If there are too many connections, it returns one that the caller must close.
-// It prefers to evict an older connection, because a datanode may need conn for heartbeats. It
-// returns conn itself only if the file budget is exhausted and no other connection is evictable.
+// add registers conn. If there are too many connections, it returns a connection for the caller to
+// close. It prefers an older connection without heartbeats, because the new one may come from a
+// datanode. It returns conn itself only if the file descriptor budget is exhausted and no other
+// connection is evictable.
 func (c *ConnTracker) add(conn *Conn) (surplus *Conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -240,8 +240,8 @@ func (c *ConnTracker) HeartbeatConnCount() (n int) {
 	return n
 }
 
-// admitConnOf retries the admission of the call's connection. If the connection is still over a
-// limit, it returns the limit's name and ErrOverloaded.
+// admitConnOf tries to admit the connection of call, if that connection was over a limit. If there
+// is still no free slot, it returns the limit's name and ErrOverloaded.
 func (c *ConnTracker) admitConnOf(call context.Context) (flag string, err error) {
 	if c.overLimitCount.Load() == 0 {
 		return "", nil

@@ -37,10 +37,11 @@ type Limiter struct {
 	conns             *ConnTracker
 	inflight, streams atomic.Int64
 	// pending counts requests whose body has not arrived, and streams exempt from the other limits.
-	// They need their own limit, because a client can keep them open and each uses a goroutine.
+	// These calls need their own limit, because each occupies a goroutine for as long as the client
+	// wants.
 	pending atomic.Int64
-	// MinPendingLimit is the lower bound of the pending-call limit, so that a low --max-streams
-	// does not reject request bursts.
+	// MinPendingLimit is the lower bound of the limit on pending calls, which otherwise equals
+	// --max-streams. The bound keeps a low --max-streams from rejecting bursts of requests.
 	MinPendingLimit atomic.Int64
 	// ReceiveBudget and DecodeBudget are the memory budgets for receiving and for decoding
 	// requests.

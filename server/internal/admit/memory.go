@@ -87,8 +87,8 @@ func (m *MemoryBudget) Reserve(ctx context.Context, bytes int) (Reservation, err
 		limit>>20))
 }
 
-// retrySchedule staggers the retries of rejected requests, because each retry resends up to a full
-// flow-control window.
+// retrySchedule staggers the retries of rejected requests. Each retry resends up to a full
+// flow-control window, so simultaneous retries would flood the member.
 type retrySchedule struct {
 	mu          sync.Mutex
 	lastRetryAt time.Time

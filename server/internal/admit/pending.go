@@ -7,8 +7,9 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// maxExtraPending is each connection's allowance of pending calls above the member-wide limit. It
-// keeps one client from blocking the heartbeats and requests of other clients.
+// maxExtraPending is how many pending calls each connection may still add once the member-wide
+// limit is reached. This allowance keeps one client from blocking the heartbeats and requests of
+// other clients.
 const maxExtraPending = 16
 
 // AddPending counts a pending call: a request still being received, or a stream exempt from other

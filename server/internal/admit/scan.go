@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// maxWaitingScans is the maximum number of queued scans per method. Keep it far below the
-	// in-flight request limit, which queued scans count against.
+	// maxWaitingScans is the maximum number of queued scans per method. Queued scans count as
+	// in-flight requests, so keep this value far below the in-flight limit.
 	maxWaitingScans = 512
 	// MaxDownloads limits concurrent snapshot downloads and, separately, debug bundle downloads. It
 	// is generous because a slow client occupies its slot for a long time.

@@ -63,13 +63,13 @@ type Runner struct {
 	placerOnce sync.Once
 }
 
-// Run runs the leader-only loops for one term, until ctx is done. Leader RPCs are served once it
-// has called SetTerm. An error means that the member can't act as leader.
+// Run runs the leader-only loops for one term, until ctx is done. It enables the leader-only RPCs
+// by calling Member.SetTerm. An error means that the member can't act as leader.
 func (r *Runner) Run(ctx context.Context, l raftfsm.Leadership) error {
 	ctx, cancel := withCause(ctx, metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", r.Member.ID(), l.Term))
 	defer cancel()
 	select {
-	case <-r.Member.Opened(): // the node may win an election before that
+	case <-r.Member.Opened(): // raft may elect this member before Member.Open is called
 	case <-ctx.Done():
 		return nil
 	}
@@ -125,9 +125,9 @@ func withCause(parent context.Context, cause error) (context.Context, context.Ca
 	}
 }
 
-// stepDown tries to transfer leadership to a voter with --auth, until ctx is done. It replaces the
-// leader loops if this member lacks the required --auth. Such a member rejects heartbeats, so the
-// loops would consider all nodes failed.
+// stepDown tries to transfer leadership to a voter with --auth, until ctx is done. It is called if
+// the cluster requires authentication but this member lacks --auth. Such a member must not lead: it
+// rejects all heartbeats, so every node would appear failed.
 func (r *Runner) stepDown(ctx context.Context) {
 	for ok := true; ok; ok = control.Pause(ctx, time.Second) {
 		for _, m := range r.Member.Members() {

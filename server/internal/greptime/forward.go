@@ -70,13 +70,13 @@ func New(m Member, config Config) *Protocol {
 	return &Protocol{member: m, config: config}
 }
 
-// Forward proxies request to the metasrv leader after this member rejected it with refusal. It
-// returns refusal if no leader is known or the request was already forwarded once. It returns
+// Forward proxies request to the metasrv leader after it failed locally with localErr. It returns
+// localErr if no leader is known or the request was already forwarded once. It returns
 // ErrOutcomeUnknown if the leader doesn't respond. With --auth, the caller needs a token, because
 // certificates can't be forwarded.
-func (p *Protocol) Forward(ctx context.Context, fullMethod string, request proto.Message, refusal error) (proto.Message, error) {
+func (p *Protocol) Forward(ctx context.Context, fullMethod string, request proto.Message, localErr error) (proto.Message, error) {
 	if md, ok := metadata.FromIncomingContext(ctx); ok && len(md.Get(forwardedByKey)) > 0 {
-		return nil, refusal
+		return nil, localErr
 	}
 	if p.config.Auth && len(access.CredentialOf(ctx).Authorization) == 0 {
 		return nil, metasrv.ErrUnauthenticated.With("member %s forwards this request to the metasrv leader, but can't forward a certificate: send a token", p.member.ID())
@@ -84,11 +84,11 @@ func (p *Protocol) Forward(ctx context.Context, fullMethod string, request proto
 	method, _ := NativeMethod(fullMethod)
 	resp, err := newResponse(method)
 	if err != nil {
-		return nil, refusal
+		return nil, localErr
 	}
 	conn, err := p.leaderConn(ctx)
 	if err != nil {
-		return nil, refusal
+		return nil, localErr
 	}
 	ctx = metadata.AppendToOutgoingContext(access.ForwardToken(ctx), forwardedByKey, p.member.ID(), access.ForwardedForKey, access.CallerAddress(ctx))
 	var leader peer.Peer // set when the request has been sent on a connection
@@ -97,7 +97,7 @@ func (p *Protocol) Forward(ctx context.Context, fullMethod string, request proto
 	case err == nil:
 		return resp, nil
 	case leader.Addr == nil:
-		return nil, metasrv.ErrNotLeader.With("%v; the request can't be forwarded: %s", refusal, status.Convert(err).Message())
+		return nil, metasrv.ErrNotLeader.With("%v; the request can't be forwarded: %s", localErr, status.Convert(err).Message())
 	}
 	return nil, metasrv.ErrOutcomeUnknown.With("the request may have been executed or not: the metasrv leader at %s did not respond: %v",
 		leader.Addr, err)
@@ -123,9 +123,9 @@ func (p *Protocol) leaderConn(ctx context.Context) (*grpc.ClientConn, error) {
 	}
 }
 
-// trustedLeaderCerts returns the certificates to trust for the leader's gRPC port when no CA is
-// configured for it. It fetches the leader's certificate over the raft port. It also includes the
-// peer CAs, because older releases don't report a certificate.
+// trustedLeaderCerts returns the certificates to trust when dialing the leader's gRPC port, or nil
+// if a CA is configured for that port. It fetches the leader's certificate over the raft port.
+// Leaders of older releases don't send one, so the peer CAs are included as a fallback.
 func (p *Protocol) trustedLeaderCerts(ctx context.Context) (trusted []*x509.Certificate) {
 	if p.config.HasClientCA {
 		return nil

@@ -134,8 +134,8 @@ func (p *Protocol) Register(r grpc.ServiceRegistrar, s Services) {
 	r.RegisterService(serviceDesc("Store", metasrvpb.Store_ServiceDesc), s.Store)
 }
 
-// serviceDesc returns a copy of native under its GreptimeDB service name, restricted to
-// servedMethods.
+// serviceDesc returns a copy of the native service descriptor, renamed for GreptimeDB and
+// restricted to servedMethods.
 func serviceDesc(name string, native grpc.ServiceDesc) *grpc.ServiceDesc {
 	renamed := native
 	renamed.ServiceName = strings.Trim(MethodPrefix, "/") + name

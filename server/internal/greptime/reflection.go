@@ -81,8 +81,8 @@ func buildFileDescriptors() (*protoregistry.Files, error) {
 	return files, nil
 }
 
-// registerRenamedFile registers a copy of native with GreptimeDB names in files. It recursively
-// registers the imports first.
+// registerRenamedFile copies the native file descriptor, renames it for GreptimeDB, and adds it to
+// files. It recursively registers the imports first.
 func registerRenamedFile(files *protoregistry.Files, resolver protodesc.Resolver, native protoreflect.FileDescriptor) error {
 	file := protodesc.ToFileDescriptorProto(native)
 	file.Name = proto.String(toGreptimeName(file.GetName()))

@@ -90,8 +90,10 @@ func (s routerService) convertResponse(resp *metasrvpb.RouteResponse, err error)
 }
 
 // convertEncodedRoutes applies convertRoutes to an encoded RouteResponse. It decodes one route at a
-// time, because a decoded route is ten times larger. It works in place, because the response memory
-// budget tracks this buffer. That is safe, since a converted route never grows.
+// time, because a decoded route is ten times larger.
+//
+// The result overwrites the input buffer, because the response memory budget identifies the
+// response by that buffer. Overwriting is safe, since a converted route never grows.
 func convertEncodedRoutes(encoded []byte) ([]byte, error) {
 	converted := encoded[:0]
 	for read := 0; read < len(encoded); {

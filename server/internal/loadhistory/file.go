@@ -17,9 +17,9 @@ const (
 	// fileName is the name of the load history file. A save writes tempFileName and then renames
 	// it.
 	fileName, tempFileName = "loads", "loads.part"
-	// Saves are at least savePeriod apart, and further if needed to keep the average write rate
-	// below meanSaveRate. saveRate limits the write rate during a save. Both rates are in bytes per
-	// second.
+	// savePeriod is the minimum interval between saves. The interval grows for large files, to keep
+	// the average write rate below meanSaveRate. saveRate limits the write rate during a save. Both
+	// rates are in bytes per second.
 	savePeriod, meanSaveRate, saveRate = time.Minute, 512 << 10, 16 << 20
 	// bytesPerSync is the number of bytes written between fsyncs. It bounds the dirty data that can
 	// delay an fsync of the raft log.
@@ -99,8 +99,8 @@ func (k *Keeper) loadFile(ctx context.Context, origin history.Origin) error {
 	return nil
 }
 
-// saveFile atomically rewrites the history file if the history has changed. It sleeps for pause
-// after every bytesPerSync bytes.
+// saveFile atomically rewrites the history file if the history has changed. To throttle the write,
+// it sleeps for the given duration after each intermediate fsync.
 func (k *Keeper) saveFile(ctx context.Context, origin history.Origin, pause time.Duration) error {
 	latest := k.Store.Latest()
 	if latest == k.savedSeq {

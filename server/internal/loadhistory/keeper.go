@@ -69,8 +69,8 @@ func (k *Keeper) historyFetcher(memberID string) history.Ask {
 	}
 }
 
-// RunRecorder runs the leader's load recording loop l. It first catches up from the other members,
-// because a newly started member can become leader before it has replicated the history.
+// RunRecorder runs l, the leader's load recording loop. It first fetches missing history from the
+// other members, because a newly started member can become leader before it has caught up.
 func (k *Keeper) RunRecorder(ctx context.Context, l *history.Loop) {
 	if !k.awaitLoaded(ctx) {
 		return

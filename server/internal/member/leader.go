@@ -71,15 +71,16 @@ func (m *Member) TryTransferLeadership(ctx context.Context, log *slog.Logger, to
 	return err == nil
 }
 
-// AdmitWrite is like RequireLeader, but also records the write for leader reachability tracking.
+// AdmitWrite is like RequireLeader, but also reports the write to reach.Tracker, which detects a
+// leader that clients can't reach.
 func (m *Member) AdmitWrite(h *metasrvpb.RequestHeader) error {
 	err := m.RequireLeader()
 	m.Reachability().RecordWrite(h.GetLeaderUnreached() && errors.Is(err, metasrv.ErrNotLeader))
 	return err
 }
 
-// RequestTransfer is like TransferLeadership. On a follower, it forwards the request if the node is
-// a TransferRequester.
+// RequestTransfer is like TransferLeadership, but a follower forwards the request to the leader if
+// its Node implements TransferRequester.
 func (m *Member) RequestTransfer(ctx context.Context, id string) (string, error) {
 	if node, ok := m.Node.(TransferRequester); ok {
 		return node.RequestTransfer(ctx, id)

@@ -44,13 +44,13 @@ type Node interface {
 	// call. It also works on followers that can reach the metasrv leader.
 	ReadBarrier(ctx context.Context) (state.View, error)
 	// Age returns an upper bound for the staleness of the local state, or false if it is unknown. A
-	// view taken after the call includes every command acknowledged longer ago than that.
+	// view taken after the call can only miss commands that were acknowledged within that duration.
 	Age() (time.Duration, bool)
 	// WaitRevision waits until the local state reaches revision, and returns a view of the state.
 	WaitRevision(ctx context.Context, revision uint64) (state.View, error)
-	// Glance calls use with the live state while no command is being applied. It is for short,
-	// frequent reads. use must return within microseconds and must not retain anything from the
-	// view.
+	// Glance runs the callback on the live state, while no command is being applied. It is for
+	// short, frequent reads. The callback must return within microseconds and must not retain
+	// anything from the view.
 	Glance(use func(state.View))
 	// Leader returns the current metasrv leader, or false if none is known. The record may lack
 	// addresses.

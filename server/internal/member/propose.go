@@ -39,13 +39,15 @@ func (m *Member) Submit(
 	return m.Propose(ctx, state.Proposal{Kind: kind, Payload: command, ID: id})
 }
 
-// ResultOfRetry handles a request that failed with refusal before it was proposed. If an earlier
-// attempt with the same request id was applied, it decodes the stored result into result. Otherwise
-// it returns refusal.
-func (m *Member) ResultOfRetry(ctx context.Context, h *metasrvpb.RequestHeader, refusal error, result proto.Message) (*metasrvpb.ResponseHeader, error) {
+// ResultOfRetry looks up the result of an earlier attempt with the same request id, and decodes it
+// into result. If no earlier attempt was applied, it returns checkErr.
+//
+// Call it when a check fails before the proposal, because a retry can fail on the effects of its
+// own first attempt.
+func (m *Member) ResultOfRetry(ctx context.Context, h *metasrvpb.RequestHeader, checkErr error, result proto.Message) (*metasrvpb.ResponseHeader, error) {
 	id, err := commandID(h)
 	if err != nil || id == nil {
-		return nil, refusal
+		return nil, checkErr
 	}
 	view, err := m.Barrier(ctx)
 	if err != nil {
@@ -56,7 +58,7 @@ func (m *Member) ResultOfRetry(ctx context.Context, h *metasrvpb.RequestHeader, 
 	case err != nil:
 		return nil, err
 	case first == nil:
-		return nil, refusal
+		return nil, checkErr
 	}
 	r, err := machine.ResultOf(first)
 	if err != nil {

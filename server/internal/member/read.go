@@ -21,7 +21,8 @@ const maxRevisionWait = 5 * time.Second
 // ReadView is the view from which a read is served, with its staleness.
 type ReadView struct {
 	state.View
-	// age is an upper bound for the staleness of the view. It is known for some stale reads only.
+	// age is an upper bound for the staleness of the view. It is valid only if ageKnown is set,
+	// which never happens for linearizable reads.
 	age      time.Duration
 	ageKnown bool
 }
@@ -123,9 +124,11 @@ func (m *Member) ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (
 	return view, release, err
 }
 
-// BeginScan waits for a slot in the scan concurrency limiter. Call it after the read, so that a
-// slow barrier holds no slot. It drops view while waiting, to avoid pinning old state in memory,
-// and then sets it to the current state.
+// BeginScan waits for a slot in the scan concurrency limiter. Call it after ReadState or
+// ReadAsLeader, so that no slot is occupied during a slow read barrier.
+//
+// To avoid pinning old state in memory, it releases view while waiting, and then points view at the
+// current state.
 func (m *Member) BeginScan(ctx context.Context, view *ReadView) (release func(), err error) {
 	view.View = nil
 	if release, err = m.AcquireScanSlot(ctx, admit.MaxScans()); err != nil {

@@ -13,8 +13,8 @@ import (
 //  2. Transfer leadership.
 //  3. Cancel all streams and remaining blocked calls, and redirect their clients to the new leader.
 type Shutdown struct {
-	// Resigning is cancelled when phase 1 begins, and Closing when phase 3 begins. Their cause is
-	// the error to return to clients.
+	// Resigning is cancelled when shutdown begins, and Closing after the leadership transfer. Their
+	// context.Cause is the error to return to clients.
 	Resigning, Closing             context.Context
 	cancelResigning, cancelClosing context.CancelCauseFunc
 
@@ -58,8 +58,8 @@ func (o *Shutdown) Join() bool {
 // Leave marks a call registered by Join as finished.
 func (o *Shutdown) Leave() { o.activeCalls.Done() }
 
-// WithShutdownCancel returns a child of ctx that is also cancelled when phase is done, with the
-// cause of phase.
+// WithShutdownCancel returns a child of ctx that is also cancelled when the given shutdown phase
+// begins. The child inherits the phase's cancellation cause.
 func WithShutdownCancel(ctx, phase context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	unlink := context.AfterFunc(phase, func() { cancel(context.Cause(phase)) })

@@ -57,8 +57,8 @@ func (m *Member) ControlTerm() *control.Term {
 	return nil
 }
 
-// PauseReason returns why failover and region moves are halted, or "" if they are not. Only the
-// metasrv leader can report a halt caused by many simultaneous node failures.
+// PauseReason returns why failover and region moves are halted, or "" if they are not. A halt
+// caused by mass node failures is known only to the metasrv leader.
 func (m *Member) PauseReason(view state.View) string { return m.ControlTerm().Paused(view) }
 
 // SchedulerLoop exposes the in-memory status of the leader's load balancing loop. The status is not
@@ -69,8 +69,8 @@ type SchedulerLoop interface {
 	Policies() []*metasrvpb.PolicyStatus
 	// Balance returns how evenly the datanodes are used, or nil if that is not known yet.
 	Balance() *metasrvpb.LoadBalance
-	// Stays returns human-readable reasons why a region is not moved. It omits the reasons that
-	// package explain derives from the state.
+	// Stays returns human-readable reasons why the balancer leaves a region in place. Reasons that
+	// follow from the replicated state are omitted, because explain.Of reports them.
 	Stays(metasrv.RegionID) []string
 	// Flapping returns the datanodes that have repeatedly failed and recovered in the recent past.
 	Flapping() []metasrv.NodeID

@@ -114,8 +114,8 @@ func (m *Monitor) clusterHealth(ctx context.Context) health.Cluster {
 	return c
 }
 
-// partialHealth builds a fallback input for health.Evaluate from local information, after the full
-// evaluation failed with err.
+// partialHealth builds a reduced input for health.Evaluate from local information. It is the
+// fallback when the full evaluation has failed with err.
 func (m *Monitor) partialHealth(ctx context.Context, err error) health.Cluster {
 	if m.member.RequireLeader() == nil {
 		c := m.clusterHealth(ctx)

@@ -77,10 +77,10 @@ func (m *Monitor) Readiness() []CheckResult {
 const MaxStaleness = 10 * time.Second
 
 // checkDisk returns an error if a full disk keeps this follower from replicating. The leader always
-// passes: it would have transferred leadership if a healthier member existed.
+// passes. A leader with a full disk hands over if it can, so clients have no better member to use.
 func checkDisk(status raftfsm.Status, leads bool) error {
-	// Check both fields, because they are not read atomically. DiskFull may already be nil if space
-	// was just freed.
+	// DiskOut normally implies a non-nil DiskFull, but the two fields are not read atomically.
+	// Check both, in case space was freed in between.
 	if !status.DiskOut || status.DiskFull == nil || leads {
 		return nil
 	}

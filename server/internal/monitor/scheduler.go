@@ -14,8 +14,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// schedulerNotices warns if the scheduler is paused, and about each policy that was automatically
-// reverted to advise mode.
+// schedulerNotices returns a warning if the scheduler is paused, and a warning for each policy that
+// was automatically downgraded to advise mode.
 func schedulerNotices(view state.View, now time.Time) (notices []string) {
 	set, err := decision.SettingsOf(view)
 	if err != nil {

@@ -78,7 +78,7 @@ func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest)
 const observationTTL = 250 * time.Millisecond
 
 // Observe combines view with a snapshot of node liveness. If nextPage is true, it reuses a recent
-// snapshot. In large clusters, taking a snapshot costs more than building a page of regions.
+// snapshot, because in large clusters a new snapshot costs more than a page of regions.
 func (m *Monitor) Observe(view member.ReadView, nextPage bool) (*observed.Cluster, error) {
 	t, now := m.member.Term(), time.Now()
 	if t == nil {

@@ -34,8 +34,8 @@ func (m *Monitor) ProbePeers(ctx context.Context, peers *peernet.TLS) {
 	}
 }
 
-// tlsProblems returns one problem for each peer with a TLS failure, whether in failures or in the
-// latest probe.
+// tlsProblems returns one problem for each peer with a TLS failure. It combines the given failures
+// with the latest results of ProbePeers.
 func (m *Monitor) tlsProblems(failures []raftfsm.TLSFailure) (problems []*metasrvpb.Problem) {
 	if probed := m.failedProbes.Load(); probed != nil {
 		failures = slices.Concat(failures, *probed)

@@ -57,8 +57,8 @@ func (v *placementViolations) problems(view state.View, now time.Time) (problems
 	if v == nil || err != nil { // the scheduler loops log the error
 		return nil
 	}
-	// Report all violated rules as one problem. Lead with a rule that needs operator action, if
-	// there is one.
+	// Report all violated rules as one problem. List first a rule that the scheduler can't fix by
+	// itself, if there is one.
 	var worst *observed.Violation
 	others := map[string]uint64{}
 	for i, r := range v.rules {

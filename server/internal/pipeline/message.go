@@ -66,12 +66,14 @@ func decompress(name string, data mem.BufferSlice, limit int) (mem.BufferSlice, 
 }
 
 // receiveStreamRequest decodes the next stream request into m, and returns io.EOF after the last
-// one. It enforces maxStreamRequestBytes, because gRPC's size limit is too high for thousands of
-// streams. single is true if the client sends only one request.
-func (p *Pipeline) receiveStreamRequest(in messageReader, m any, single bool) error {
+// one. singleRequest is true if the client sends only one request.
+//
+// It enforces maxStreamRequestBytes, because thousands of streams with requests of gRPC's maximum
+// size would exhaust memory.
+func (p *Pipeline) receiveStreamRequest(in messageReader, m any, singleRequest bool) error {
 	var header [5]byte
 	if err := in.ReadMessageHeader(header[:]); err != nil {
-		if errors.Is(err, io.EOF) && !single {
+		if errors.Is(err, io.EOF) && !singleRequest {
 			return io.EOF
 		}
 		return incompleteError(err)
@@ -81,7 +83,7 @@ func (p *Pipeline) receiveStreamRequest(in messageReader, m any, single bool) er
 		return tooLargeError(maxStreamRequestBytes)
 	}
 	read := in.Read
-	if single {
+	if singleRequest {
 		read = func(n int) (mem.BufferSlice, error) { return readUnary(in, n) }
 	}
 	data, err := read(size)

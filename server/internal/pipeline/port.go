@@ -24,7 +24,8 @@ type Port struct {
 	// active is the listener of the server that accepts connections.
 	active  *serverListener
 	stopped bool
-	// handoff passes a connection accepted by a just-replaced listener to its successor.
+	// handoff carries a connection that the old server's listener accepted during a switch, so that
+	// the new server can serve it.
 	handoff chan net.Conn
 }
 

@@ -43,9 +43,11 @@ type unaryReceiver struct {
 	*Pipeline
 }
 
-// RegisterService registers service so that its unary requests go through the receiver. It declares
-// them as streams with neither ClientStreams nor ServerStreams, for which gRPC skips the stream
-// interceptor. That behavior is undocumented. If it changed, unary requests would be counted twice.
+// RegisterService registers service so that unaryReceiver reads its unary requests. It declares
+// each unary method as a stream with neither ClientStreams nor ServerStreams set.
+//
+// This relies on undocumented gRPC behavior: such streams skip the stream interceptor. Otherwise
+// both interceptors would count each request.
 func (r *unaryReceiver) RegisterService(desc *grpc.ServiceDesc, service any) {
 	received := *desc
 	received.Methods, received.Streams = nil, slices.Clone(desc.Streams)
@@ -90,18 +92,18 @@ func (r *unaryReceiver) withMemoryBudget(fullMethod string, next grpc.MethodHand
 			return next(service, ctx, decode, intercept)
 		}
 		began := time.Now()
-		var memory, cost admit.Reservation
-		defer memory.Shrink(0)
-		defer cost.Shrink(0)
+		var receiveMem, decodeMem admit.Reservation
+		defer receiveMem.Shrink(0)
+		defer decodeMem.Shrink(0)
 		var refusal error
 		resp, err := next(service, ctx, func(m any) error {
-			err := r.receive(ctx, fullMethod, in, m, &memory, &cost)
+			err := r.receive(ctx, fullMethod, in, m, &receiveMem, &decodeMem)
 			if _, ours := errors.AsType[*metasrv.Error](err); ours {
 				refusal = err
 			}
-			if rpcspec.Of(method).IsBlocking() { // release early: it may block for minutes, and lock queues are bounded
-				memory.Shrink(0)
-				cost.Shrink(0)
+			if rpcspec.Of(method).IsBlocking() { // release early, because a lock wait can last minutes (lock queues have their own limit)
+				receiveMem.Shrink(0)
+				decodeMem.Shrink(0)
 			}
 			return err
 		}, intercept)
@@ -112,9 +114,9 @@ func (r *unaryReceiver) withMemoryBudget(fullMethod string, next grpc.MethodHand
 	}
 }
 
-// receive reads a request and decodes it into m. It stores the reservation for the encoded bytes in
-// memory, and the reservation for decoding in cost.
-func (r *unaryReceiver) receive(ctx context.Context, fullMethod string, in messageReader, m any, memory, cost *admit.Reservation) error {
+// receive reads a request and decodes it into m. It reserves memory for both steps, and stores the
+// reservations in receiveMem and decodeMem for the caller to release.
+func (r *unaryReceiver) receive(ctx context.Context, fullMethod string, in messageReader, m any, receiveMem, decodeMem *admit.Reservation) error {
 	arriving, err := r.Limiter.AddPending(ctx)
 	if err != nil {
 		return r.shedLoad(err)
@@ -135,7 +137,7 @@ func (r *unaryReceiver) receive(ctx context.Context, fullMethod string, in messa
 			needed = max(size, admit.SmallRequestBytes)
 		}
 	}
-	data, err := r.reserveAndRead(ctx, fullMethod, in, size, needed, memory)
+	data, err := r.reserveAndRead(ctx, fullMethod, in, size, needed, receiveMem)
 	if err != nil {
 		return incompleteError(err)
 	}
@@ -143,10 +145,10 @@ func (r *unaryReceiver) receive(ctx context.Context, fullMethod string, in messa
 		if data, err = decompress(in.RecvCompress(), data, needed); err != nil {
 			return err
 		}
-		memory.Shrink(data.Len())
+		receiveMem.Shrink(data.Len())
 	}
 	if data.Len() > admit.SmallRequestBytes {
-		if *cost, err = r.reserveDecodeCost(ctx, &data, m); err != nil {
+		if *decodeMem, err = r.reserveDecodeCost(ctx, &data, m); err != nil {
 			data.Free()
 			return err
 		}
@@ -168,10 +170,10 @@ func (r *unaryReceiver) reserveDecodeCost(ctx context.Context, data *mem.BufferS
 	return taken, err
 }
 
-// reserveAndRead reserves needed bytes of memory and reads a request body of size bytes. A large
-// request that this member could not execute is rejected unread.
-func (r *unaryReceiver) reserveAndRead(ctx context.Context, fullMethod string, in messageReader, size, needed int, memory *admit.Reservation) (_ mem.BufferSlice, err error) {
-	if needed <= admit.SmallRequestBytes {
+// reserveAndRead reserves reserveBytes of memory, and then reads a request body of the given size.
+// If this member can't execute a large request, the request is rejected before it is read.
+func (r *unaryReceiver) reserveAndRead(ctx context.Context, fullMethod string, in messageReader, size, reserveBytes int, memory *admit.Reservation) (_ mem.BufferSlice, err error) {
+	if reserveBytes <= admit.SmallRequestBytes {
 		return readUnary(in, size)
 	}
 	if err := r.admitLargeRequest(ctx, fullMethod); err != nil {
@@ -180,12 +182,12 @@ func (r *unaryReceiver) reserveAndRead(ctx context.Context, fullMethod string, i
 	// Read a small compressed body before reserving memory, because the reservation is only needed
 	// for decompression.
 	var arrived mem.BufferSlice
-	if size < needed && size <= admit.StreamWindowBytes {
+	if size < reserveBytes && size <= admit.StreamWindowBytes {
 		if arrived, err = readUnary(in, size); err != nil {
 			return nil, err
 		}
 	}
-	if *memory, err = r.Limiter.ReceiveBudget.Reserve(ctx, needed); err != nil {
+	if *memory, err = r.Limiter.ReceiveBudget.Reserve(ctx, reserveBytes); err != nil {
 		arrived.Free()
 		return nil, r.shedLoad(err)
 	}

@@ -52,7 +52,7 @@ func (p *Pipeline) finishUnary(ctx context.Context, fullMethod string, started t
 }
 
 func (p *Pipeline) admitAndHandle(
-	ctx context.Context, method string, foreign bool, req any, handler grpc.UnaryHandler,
+	ctx context.Context, method string, compatProtocol bool, req any, handler grpc.UnaryHandler,
 ) (resp any, caller auth.Caller, err error) {
 	defer recoverPanic(&err)
 	end, err := p.Limiter.Admit(ctx, method, false)
@@ -67,7 +67,7 @@ func (p *Pipeline) admitAndHandle(
 		c.Caller = caller
 	}
 	if spec := rpcspec.Of(method); spec.Native {
-		if err := p.checkRequest(spec, foreign, req); err != nil {
+		if err := p.checkRequest(spec, compatProtocol, req); err != nil {
 			return nil, caller, err
 		}
 	}
@@ -77,8 +77,8 @@ func (p *Pipeline) admitAndHandle(
 	return resp, caller, err
 }
 
-// shedLoad converts an overload error to ErrNotReady if this member is a follower. That makes the
-// client try another member, whereas ErrOverloaded makes it retry the same one.
+// shedLoad converts an overload error to ErrNotReady if this member is a follower. Clients respond
+// to ErrNotReady by trying another member, but to ErrOverloaded by retrying the same member.
 func (p *Pipeline) shedLoad(err error) error {
 	if p.Member.RemoteLeader() == nil {
 		return err
@@ -97,11 +97,11 @@ func (p *Pipeline) admitCaller(ctx context.Context, method string) (auth.Caller,
 }
 
 // checkRequest checks the request's cluster id and, where required, that this member is the leader.
-// It skips the cluster id if foreign is true, meaning a compatibility protocol. Those clients send
-// an unrelated id from their own configuration.
-func (p *Pipeline) checkRequest(spec *rpcspec.Spec, foreign bool, req any) error {
+// It skips the cluster id for compatibility protocols, whose clients send an unrelated id from
+// their own configuration.
+func (p *Pipeline) checkRequest(spec *rpcspec.Spec, compatProtocol bool, req any) error {
 	header := requestHeader(req)
-	if !foreign {
+	if !compatProtocol {
 		if err := p.Member.CheckCluster(header); err != nil {
 			return err
 		}
@@ -202,9 +202,9 @@ func (e *panicError) Error() string {
 
 func (e *panicError) Unwrap() error { return metasrv.ErrInternal }
 
-// redirectAfterTransfer delays a not-leader error during shutdown until the leadership transfer is
-// over. The error can then point to the new leader, so clients retry there immediately. Other
-// errors are returned unchanged.
+// redirectAfterTransfer holds back a not-leader error while this member transfers leadership at
+// shutdown. Afterwards it returns an error that names the new leader, so clients can retry there
+// immediately. Other errors are returned unchanged.
 func (p *Pipeline) redirectAfterTransfer(ctx context.Context, method string, err error) error {
 	if err == nil || p.Member.Shutdown().Resigning.Err() == nil {
 		return err

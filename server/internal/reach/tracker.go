@@ -13,8 +13,9 @@ const (
 	// nodeSearchThreshold, with no gap above nodeMaxCallGap. A node that reaches the leader stops
 	// calling followers.
 	nodeSearchThreshold, nodeMaxCallGap = 2 * time.Second, 6 * time.Second
-	// Clients other than nodes get longer thresholds. A single command tunneled to a follower must
-	// not trigger a transfer, and clients may wait for the leader between calls.
+	// Clients other than nodes get longer limits. The threshold is longer so that one CLI command
+	// through a tunnel to a follower triggers no transfer. The gap is longer because clients may
+	// block on the unreachable leader between calls.
 	clientSearchThreshold, clientMaxCallGap = 15 * time.Second, 15 * time.Second
 	// anyClient is a pseudo node id that represents all clients other than datanodes and frontends.
 	anyClient = 0
@@ -53,17 +54,17 @@ func (series callSeries) hasEnded(node uint64, now time.Time) bool {
 	return series.inFlight == 0 && now.Sub(series.last) > gap
 }
 
-// RecordCall records a call from node. busy adjusts the count of in-flight heartbeats: +1 at the
-// start, -1 at the end, and 0 for other calls.
-func (t *Tracker) RecordCall(node uint64, busy int) {
+// RecordCall records a call from node. inFlightDelta is +1 when the handling of a heartbeat starts,
+// -1 when it ends, and 0 for other calls.
+func (t *Tracker) RecordCall(node uint64, inFlightDelta int) {
 	if node != anyClient {
-		t.record(node, busy)
+		t.record(node, inFlightDelta)
 	}
 }
 
 // RecordWrite records a client write. searching is true if the client reports that it can't reach
-// the metasrv leader. Reads are not recorded, because local monitoring would make the member look
-// reachable.
+// the metasrv leader. Only writes count as evidence of reachability, because reads may come from
+// monitoring on the same host.
 func (t *Tracker) RecordWrite(searching bool) {
 	if searching {
 		t.record(anyClient, 0)
@@ -84,12 +85,12 @@ func RealNodeIDs(nodes []uint64) []uint64 {
 }
 
 // record is like RecordCall, but also accepts anyClient as the node id.
-func (t *Tracker) record(node uint64, busy int) {
+func (t *Tracker) record(node uint64, inFlightDelta int) {
 	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	was, known := t.nodes[node]
-	if !known && (len(t.nodes) >= maxTrackedNodes || busy < 0) {
+	if !known && (len(t.nodes) >= maxTrackedNodes || inFlightDelta < 0) {
 		return
 	}
 	if was.hasEnded(node, now) {
@@ -98,7 +99,7 @@ func (t *Tracker) record(node uint64, busy int) {
 	if t.nodes == nil {
 		t.nodes = map[uint64]callSeries{}
 	}
-	t.nodes[node] = callSeries{was.first, now, max(0, was.inFlight+busy)}
+	t.nodes[node] = callSeries{was.first, now, max(0, was.inFlight+inFlightDelta)}
 	if slices.Contains(t.stranded, node) {
 		t.stranded = nil
 		t.clientsStranded.Store(false)
@@ -128,9 +129,10 @@ func (t *Tracker) SearchingNodes(now time.Time) (nodes []uint64) {
 }
 
 // connectedNodes returns the set of nodes that have called recently. It includes nodes with a
-// heartbeat in progress, so that an overloaded member doesn't look unreachable. A non-empty result
-// always includes anyClient, so that other clients can't force a transfer away from connected
-// nodes.
+// heartbeat in progress, so that an overloaded member doesn't look unreachable.
+//
+// If any node is connected, the pseudo node anyClient counts as connected too. Clients other than
+// nodes therefore can't trigger a transfer while a node reaches the leader.
 func (t *Tracker) connectedNodes(now time.Time) map[uint64]bool {
 	if t.sawWrite.Swap(false) {
 		t.record(anyClient, 0)

@@ -30,7 +30,8 @@ type checkResult struct {
 }
 
 // evaluateReachability finds the nodes that reach only followers, and picks a follower to take
-// over. A follower qualifies if its stranded nodes outweigh the nodes connected to the leader.
+// over. A follower qualifies if more of these nodes reach it than there are nodes connected to the
+// leader. In this count, one datanode outweighs all frontends.
 func evaluateReachability(connected map[uint64]bool, members []raftfsm.Member, isFrontend func(node uint64) bool) (r checkResult) {
 	weigh := func(nodes []uint64) (weight int) {
 		for _, node := range nodes {
@@ -74,8 +75,8 @@ type Leader interface {
 // Run periodically checks whether nodes can reach this leader, and transfers leadership if a
 // follower is more reachable. It returns when ctx is done.
 func (t *Tracker) Run(ctx context.Context, leader Leader, isFrontend func(node uint64) bool, log *slog.Logger) {
-	// Keep the stranded nodes on exit only if they caused a transfer. If leadership is lost for
-	// another reason, the next leader reevaluates reachability.
+	// On exit, keep reporting the stranded nodes only if they caused the leadership transfer.
+	// Otherwise clear them, because the next leader evaluates reachability afresh.
 	handsOver := false
 	defer func() {
 		if !handsOver {

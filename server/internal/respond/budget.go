@@ -50,9 +50,9 @@ type Budget struct {
 }
 
 const (
-	// maxResponseBytes is the size limit of a response. With little memory, the limit shrinks down
-	// to minResponseLimit. That still fits a Range response of MaxRangeBytes, unless its pairs are
-	// tiny.
+	// maxResponseBytes is the size limit of a response. On members with little memory the limit is
+	// lower, but at least minResponseLimit. That minimum fits MaxRangeBytes of keys and values plus
+	// typical encoding overhead.
 	maxResponseBytes, minResponseLimit = 128 << 20, MaxRangeBytes + MaxRangeBytes/8
 	// defaultLargeBytes is the default of Budget.LargeBytes.
 	defaultLargeBytes = 8 << 20
@@ -96,9 +96,9 @@ const (
 	memoryDivisor, minBudgetBytes = 16, 16 << 20
 )
 
-// scaleToMemory caps the budget size bytes at a fraction of memory, the Go memory limit.
-func scaleToMemory(memory int64, bytes int64) int64 {
-	return min(bytes, max(memory/memoryDivisor, minBudgetBytes))
+// scaleToMemory returns budgetBytes, reduced if necessary to a fraction of the Go memory limit.
+func scaleToMemory(memoryLimit int64, budgetBytes int64) int64 {
+	return min(budgetBytes, max(memoryLimit/memoryDivisor, minBudgetBytes))
 }
 
 // reservationFor returns the bytes to reserve for a response that has grown to size.

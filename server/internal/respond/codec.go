@@ -28,10 +28,10 @@ type preEncodedResponse struct {
 	shared []byte
 }
 
-// NewPreEncoded returns a response made of header and the pre-encoded body shared, which must not
-// be modified. empty must be a new message of the response type.
-func NewPreEncoded(empty proto.Message, header *metasrvpb.ResponseHeader, shared []byte) proto.Message {
-	return &preEncodedResponse{Message: empty, header: header, shared: shared}
+// NewPreEncoded returns a response made of header and a pre-encoded body, which must not be
+// modified. emptyMsg must be a new message of the response type.
+func NewPreEncoded(emptyMsg proto.Message, header *metasrvpb.ResponseHeader, body []byte) proto.Message {
+	return &preEncodedResponse{Message: emptyMsg, header: header, shared: body}
 }
 
 // GetHeader returns the header, so that the pipeline can fill it.
@@ -90,7 +90,7 @@ func (c Codec) marshal(m proto.Message) (mem.BufferSlice, error) {
 // Unmarshal implements encoding.CodecV2.
 func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if _, beat := v.(*metasrvpb.HeartbeatRequest); beat && data.Len() >= largeHeartbeatBytes {
-		// No timeout is needed, because slots are only held for CPU-bound work.
+		// Wait without a timeout. Slots are only held for CPU-bound work, so one will be free soon.
 		if err := c.slots.Acquire(context.Background()); err != nil {
 			return err
 		}
@@ -110,14 +110,14 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 // data is passed to gRPC as a separate buffer.
 const MaxCopiedBytes = 4 << 10
 
-// marshalWithSuffix marshals m and appends the pre-encoded buffer rest.
-func marshalWithSuffix(m proto.Message, rest mem.Buffer) (mem.BufferSlice, error) {
+// marshalWithSuffix marshals m and appends the pre-encoded suffix.
+func marshalWithSuffix(m proto.Message, suffix mem.Buffer) (mem.BufferSlice, error) {
 	head, err := proto.Marshal(m)
 	if err != nil {
-		rest.Free()
+		suffix.Free()
 		return nil, err
 	}
-	return mem.BufferSlice{mem.SliceBuffer(head), rest}, nil
+	return mem.BufferSlice{mem.SliceBuffer(head), suffix}, nil
 }
 
 // SetHeader sets the header of a message, if its type has one.

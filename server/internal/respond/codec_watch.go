@@ -68,18 +68,18 @@ func encodePairPrefix(p *metasrvpb.KeyValue) []byte {
 	}
 	b, err := proto.Marshal(&metasrvpb.KeyValue{Key: p.GetKey(), CreateRevision: p.GetCreateRevision(), ModRevision: p.GetModRevision(), Version: p.GetVersion()})
 	if err != nil {
-		return nil // these fields have no strings, so that can't happen
+		return nil // unreachable: only invalid strings make Marshal fail
 	}
 	return protowire.AppendVarint(protowire.AppendTag(b, valueField, protowire.BytesType), uint64(len(p.GetValue())))
 }
 
-// pairFieldSize returns the encoded size of p as the given field. fields is the result of
-// encodePairPrefix.
-func pairFieldSize(field protowire.Number, p *metasrvpb.KeyValue, fields []byte) int {
+// pairFieldSize returns the encoded size of p, including the tag for the given field number. prefix
+// is the result of encodePairPrefix(p).
+func pairFieldSize(field protowire.Number, p *metasrvpb.KeyValue, prefix []byte) int {
 	if p == nil {
 		return 0
 	}
-	return protowire.SizeTag(field) + protowire.SizeBytes(len(fields)+len(p.GetValue()))
+	return protowire.SizeTag(field) + protowire.SizeBytes(len(prefix)+len(p.GetValue()))
 }
 
 // bufferChain builds an encoded message as a list of buffers, so that large values are not copied.
@@ -88,13 +88,13 @@ type bufferChain struct {
 	tail    []byte
 }
 
-func (w *bufferChain) addPair(field protowire.Number, p *metasrvpb.KeyValue, fields []byte) {
+func (w *bufferChain) addPair(field protowire.Number, p *metasrvpb.KeyValue, prefix []byte) {
 	if p == nil {
 		return
 	}
 	value := p.GetValue()
-	w.tail = protowire.AppendVarint(protowire.AppendTag(w.tail, field, protowire.BytesType), uint64(len(fields)+len(value)))
-	w.tail = append(w.tail, fields...)
+	w.tail = protowire.AppendVarint(protowire.AppendTag(w.tail, field, protowire.BytesType), uint64(len(prefix)+len(value)))
+	w.tail = append(w.tail, prefix...)
 	if len(value) <= MaxCopiedBytes {
 		w.tail = append(w.tail, value...)
 		return

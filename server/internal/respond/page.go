@@ -31,9 +31,9 @@ type Page struct {
 	// Count is the number of entries added. candidates counts the calls to CheckContext.
 	Count, candidates int
 	encoded           []byte
-	// fullBuffers holds the full buffers that precede encoded, and fullBufferBytes is their total
-	// size. Only unpaginated responses use it: their size is unknown, and growing one buffer would
-	// copy it repeatedly.
+	// fullBuffers holds the filled buffers that precede p.encoded, and fullBufferBytes is their
+	// total size. Only unpaginated responses use several buffers, because growing a single buffer
+	// to an unknown size would copy it repeatedly.
 	fullBuffers     [][]byte
 	fullBufferBytes int
 	scratch         []byte
@@ -63,8 +63,9 @@ func (b *Budget) NewPage(ctx context.Context, limit uint32) *Page {
 	return &Page{budget: b, ctx: ctx, FieldNumber: entriesField, limit: int(limit), TooLargeHint: defaultTooLargeHint}
 }
 
-// WithScanRelease registers the function that releases the request's scan slot, and returns p. The
-// page calls release before it waits for Budget.LargeSlot, so that it doesn't block smaller lists.
+// WithScanRelease registers the function that releases the request's slot in the scan limiter, and
+// returns p. The page gives that slot up before waiting for Budget.LargeSlot, so that smaller list
+// requests can proceed.
 func (p *Page) WithScanRelease(release func()) *Page {
 	p.releaseScan = release
 	return p
@@ -108,8 +109,8 @@ func (p *Page) AddFunc(appendTo func([]byte) ([]byte, error)) error {
 	return nil
 }
 
-// grow makes room for at least need more bytes, plus headroom for later entries.
-func (p *Page) grow(need int) {
+// grow makes room for at least n more bytes, plus headroom for later entries.
+func (p *Page) grow(n int) {
 	// Double the capacity. With append's 25% growth, allocations would total five times the
 	// response size.
 	extra := max(len(p.encoded), minBufferBytes)
@@ -118,7 +119,7 @@ func (p *Page) grow(need int) {
 			p.fullBuffers = append(p.fullBuffers, p.encoded)
 			p.fullBufferBytes += len(p.encoded)
 		}
-		p.encoded = make([]byte, 0, max(min(2*extra, maxBufferBytes), need))
+		p.encoded = make([]byte, 0, max(min(2*extra, maxBufferBytes), n))
 		return
 	}
 	if p.Count >= sampleEntries {
@@ -128,7 +129,7 @@ func (p *Page) grow(need int) {
 		rest := min(entry*(p.limit-p.Count), max(p.budget.PageBytes-len(p.encoded), 0)+entry)
 		extra = rest + rest/16
 	}
-	p.encoded = slices.Grow(p.encoded, max(extra, need))
+	p.encoded = slices.Grow(p.encoded, max(extra, n))
 }
 
 // Reserve blocks until the budget allows the response to grow to size bytes. A large response waits

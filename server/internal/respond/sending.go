@@ -20,8 +20,8 @@ import (
 // connection closes.
 const LargeReadTimeout = 30 * time.Second
 
-// maxWaitingLargeBytes bounds the memory of the responses queued for Budget.LargeSlot. Each has
-// already buffered defaultLargeBytes.
+// maxWaitingLargeBytes bounds the memory of the responses queued for Budget.LargeSlot. Each queued
+// response already occupies defaultLargeBytes.
 const maxWaitingLargeBytes = 256 << 20
 
 // acquireLargeSlot waits for b.LargeSlot. It returns ErrOverloaded if the wait queue is full.
@@ -33,17 +33,17 @@ func (b *Budget) acquireLargeSlot(ctx context.Context) error {
 	return err
 }
 
-// holdSlotUntilSent schedules the release of b.LargeSlot for when encoded is sent, its connection
-// closes, or LargeReadTimeout expires.
+// holdSlotUntilSent keeps b.LargeSlot acquired until the encoded response is sent, its connection
+// closes, or LargeReadTimeout expires. It doesn't block.
 func (b *Budget) holdSlotUntilSent(call context.Context, encoded []byte) {
 	b.releaseWhenSent(call, encoded, LargeReadTimeout, func() { b.LargeSlot.Release(1) })
 }
 
-// releaseWhenSent calls release once encoded is sent, its connection closes, or timeout expires. On
-// a timeout, the response moves to b.Slow.
+// releaseWhenSent calls release once the encoded response is sent, its connection closes, or
+// timeout expires. On a timeout, the response moves to b.Slow.
 //
-// A response that never reaches gRPC is untracked by a GC cleanup. Therefore no closure here may
-// reference encoded.
+// If the response never reaches gRPC, its tracking ends when its buffer is garbage collected. The
+// closures here must not reference the buffer, or it would never be collected.
 func (b *Budget) releaseWhenSent(call context.Context, encoded []byte, timeout time.Duration, release func()) {
 	release = sync.OnceFunc(release)
 	key := weak.Make(&encoded[0])
@@ -87,8 +87,8 @@ func (b *Budget) ReleaseUnsent(resp proto.Message) {
 	}
 }
 
-// trackedBuffer wraps encoded in a gRPC buffer that releases the response's budget when gRPC frees
-// it.
+// trackedBuffer wraps an encoded response in a gRPC buffer. When gRPC frees that buffer, the
+// response's memory budget is released.
 func (b *Budget) trackedBuffer(encoded []byte) mem.Buffer {
 	if b == nil {
 		return mem.SliceBuffer(encoded)

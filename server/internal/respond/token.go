@@ -27,7 +27,7 @@ func ParseIDToken(req PageRequest) (uint64, error) {
 	return id, nil
 }
 
-// IDToken returns the page token that resumes a list after the id last.
+// IDToken returns the page token that resumes a list after the given id.
 func IDToken(last uint64) string {
 	return strconv.FormatUint(last, 10)
 }
@@ -42,7 +42,7 @@ func ParseNameToken(req PageRequest) (string, error) {
 	return string(name), nil
 }
 
-// NameToken returns the page token that resumes a list after the name last.
+// NameToken returns the page token that resumes a list after the given name.
 func NameToken(last string) string { return base64.RawURLEncoding.EncodeToString([]byte(last)) }
 
 // InvalidTokenError returns the error for a page token that can't be parsed.

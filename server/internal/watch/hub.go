@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	// maxLagBytes is how many bytes of changes may be dispatched during one blocked send before a
-	// lagging watch is cancelled. It is below the feed's capacity, so that the client can still
-	// resume.
+	// maxLagBytes limits the bytes of changes that may be dispatched while one send to a lagging
+	// watcher is blocked. Above it, the watch is cancelled. The limit is below the change feed's
+	// capacity, so that the client can still resume.
 	maxLagBytes = 16 << 20
-	// maxStallBytes is the stricter limit for a client that is already more than maxLagBytes
-	// behind.
+	// maxStallBytes replaces maxLagBytes as a stricter limit for blocked sends, if the client is
+	// already more than maxLagBytes behind.
 	maxStallBytes = 4 << 20
 	// lagCheckIntervalBytes is how many bytes of changes are dispatched between checks for lagging
 	// watchers.
@@ -150,9 +150,9 @@ func (h *Hub) dispatchOne(r *state.Revision) {
 			}
 			if w.collected == nil {
 				concerned = append(concerned, w)
-				// Copy the change, because r.Changes aliases the changes of a whole log entry,
-				// which a slow watcher would pin in memory. All watchers share the copy, since most
-				// revisions have only one change.
+				// Copy the change. r.Changes shares its backing array with the rest of the log
+				// entry, and a slow watcher would pin that whole array in memory. One copy serves
+				// all watchers, since most revisions have only one change.
 				if one == nil {
 					one = []state.Change{r.Changes[i]}
 				}
@@ -187,24 +187,24 @@ func (h *Hub) skipTo(revision uint64, reason error) {
 }
 
 // cancelLagging cancels lagging watchers whose next revision is compacted or whose client has
-// stalled. Stalled clients are cut off early, while they can still resume. The hub must do this,
-// because these watchers are blocked in a send. last is the latest dispatched revision.
-func (h *Hub) cancelLagging(last uint64) {
-	changed := h.dispatchedBytes.Load()
-	if changed-h.bytesAtLagCheck < lagCheckIntervalBytes {
+// stalled. Stalled clients are cut off early, while they can still resume. The watchers can't
+// cancel themselves, because they are blocked in a send.
+func (h *Hub) cancelLagging(latestRevision uint64) {
+	totalBytes := h.dispatchedBytes.Load()
+	if totalBytes-h.bytesAtLagCheck < lagCheckIntervalBytes {
 		return
 	}
-	h.bytesAtLagCheck = changed
+	h.bytesAtLagCheck = totalBytes
 	oldest, _ := h.source.Remembered()
 	for len(h.revisionOffsets) > 1 && h.revisionOffsets[1].revision < oldest {
 		h.revisionOffsets = h.revisionOffsets[1:]
 	}
-	h.revisionOffsets = append(h.revisionOffsets, revisionOffset{last, changed})
+	h.revisionOffsets = append(h.revisionOffsets, revisionOffset{latestRevision, totalBytes})
 	for w := range h.watchers {
-		stalled := h.isStalled(w, changed)
+		stalled := h.isStalled(w, totalBytes)
 		w.mu.Lock()
 		if w.lagging && (stalled || w.nextRevision < oldest) {
-			w.cancel(w.slowWatcherError("the member is at revision %d", last))
+			w.cancel(w.slowWatcherError("the member is at revision %d", latestRevision))
 		}
 		w.mu.Unlock()
 	}
@@ -213,18 +213,18 @@ func (h *Hub) cancelLagging(last uint64) {
 // isStalled reports whether w has been blocked in one send so long that its pending changes may
 // soon be compacted. A slow client that keeps accepting messages is not stalled, even if it is far
 // behind.
-func (h *Hub) isStalled(w *watcher, changed uint64) bool {
+func (h *Hub) isStalled(w *watcher, totalBytes uint64) bool {
 	began := w.sendStartOffset.Load()
 	if began == 0 {
 		return false
 	}
-	meanwhile := changed - (began - 1)
-	return meanwhile > maxLagBytes || meanwhile > maxStallBytes && h.bytesSince(w.resumeRevision.Load(), changed) > maxLagBytes
+	meanwhile := totalBytes - (began - 1)
+	return meanwhile > maxLagBytes || meanwhile > maxStallBytes && h.bytesSince(w.resumeRevision.Load(), totalBytes) > maxLagBytes
 }
 
-// bytesSince returns an upper bound for the bytes dispatched since revision. changed is the
-// current byte total.
-func (h *Hub) bytesSince(revision, changed uint64) uint64 {
+// bytesSince returns an upper bound for the bytes dispatched since revision. totalBytes is the
+// current value of h.dispatchedBytes.
+func (h *Hub) bytesSince(revision, totalBytes uint64) uint64 {
 	since := h.revisionOffsets[0].dispatchedBytes
 	for _, m := range h.revisionOffsets {
 		if m.revision >= revision {
@@ -232,7 +232,7 @@ func (h *Hub) bytesSince(revision, changed uint64) uint64 {
 		}
 		since = m.dispatchedBytes
 	}
-	return changed - since
+	return totalBytes - since
 }
 
 // Stats describes the progress of a hub.

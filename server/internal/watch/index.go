@@ -63,15 +63,15 @@ func (x *watchIndex) remove(w *watcher) {
 	}
 }
 
-// find calls found for each watcher of key, possibly more than once per watcher.
-func (x *watchIndex) find(key string, found func(*watcher)) {
+// find calls visit for each watcher of key, possibly more than once per watcher.
+func (x *watchIndex) find(key string, visit func(*watcher)) {
 	if x.ranges == nil {
 		x.ranges = newRangeIndex(x.rangeWatchers)
 	}
 	for w := range x.keyWatchers[key] {
-		found(w)
+		visit(w)
 	}
-	x.ranges.find(key, found)
+	x.ranges.find(key, visit)
 }
 
 // rangeIndex is a static interval tree of watched key ranges. It is stored as a slice sorted by
@@ -114,22 +114,22 @@ func (x *rangeIndex) setMaxEnd(low, high int) string {
 	return e.maxEnd
 }
 
-// find calls found with the watcher of each range that contains key.
-func (x *rangeIndex) find(key string, found func(*watcher)) { x.findIn(0, len(x.entries), key, found) }
+// find calls visit with the watcher of each range that contains key.
+func (x *rangeIndex) find(key string, visit func(*watcher)) { x.findIn(0, len(x.entries), key, visit) }
 
-func (x *rangeIndex) findIn(low, high int, key string, found func(*watcher)) {
+func (x *rangeIndex) findIn(low, high int, key string, visit func(*watcher)) {
 	for low < high {
 		middle := (low + high) / 2
 		e := &x.entries[middle]
 		if e.maxEnd <= key {
 			return
 		}
-		x.findIn(low, middle, key, found)
+		x.findIn(low, middle, key, visit)
 		if key < e.From {
 			return
 		}
 		if key < e.To {
-			found(e.watcher)
+			visit(e.watcher)
 		}
 		low = middle + 1
 	}

@@ -13,8 +13,8 @@ type KeyWatcher struct {
 	watcher *watcher
 }
 
-// WatchKeys watches keys for changes made after the view since. If filter is not nil, only the
-// changes that it accepts are reported.
+// WatchKeys watches keys for changes that are newer than the given view. If filter is not nil, only
+// the changes that it accepts are reported.
 func (h *Hub) WatchKeys(since state.View, filter func(*state.Change) bool, keys ...string) *KeyWatcher {
 	ranges := make([]KeyRange, len(keys))
 	for i, key := range keys {
@@ -25,8 +25,8 @@ func (h *Hub) WatchKeys(since state.View, filter func(*state.Change) bool, keys 
 	return c
 }
 
-// startWatcher registers the underlying watcher. New watchers start as lagging, so it signals wake
-// to make Next catch up from the feed.
+// startWatcher registers the underlying watcher and wakes it once. The hub doesn't notify a new
+// watcher until it has caught up, so without this wakeup Next would miss all changes.
 func (c *KeyWatcher) startWatcher(ranges []KeyRange, filter func(*state.Change) bool, since uint64) {
 	c.watcher = c.hub.addFilteredWatcher(ranges, filter, since+1)
 	c.watcher.wake <- struct{}{}

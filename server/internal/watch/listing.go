@@ -84,8 +84,9 @@ func (l *listing) produceNextPage() {
 	if !l.complete {
 		return
 	}
-	// Clear produce and restart, because they pin the view in memory. Keep restart if a reader has
-	// already missed a dropped page. No reader can miss one after the last page is produced.
+	// The listing is complete, so clear the produce and restart callbacks, which pin the view in
+	// memory. Keep restart only if a reader still needs an evicted page. From here on, pages are
+	// evicted only after all readers have consumed them.
 	l.produce = nil
 	for r := range l.readers {
 		if r.nextPage < l.firstPage {

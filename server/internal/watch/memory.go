@@ -3,7 +3,7 @@ package watch
 // In the worst case, every watch has a slow client and pins one message and a full queue. So each
 // limit below is a total divided by the number of watchers, clamped to a minimum and a maximum.
 const (
-	// These values determine the size at which a batch of events is flushed as a message.
+	// These constants bound the size at which a batch of events is flushed as a message.
 	maxMessageBytes, minMessageBytes, totalMessageBytes = 128 << 10, 8 << 10, 64 << 20
 	// These values determine the size limit of a watcher's queue. On overflow, the watcher reads
 	// the feed itself.

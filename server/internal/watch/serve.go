@@ -40,15 +40,15 @@ type Topic[M, E any] struct {
 	WantsView bool
 	// EventSize returns the approximate size of an event in a message, in bytes.
 	EventSize func(E) int
-	// NewMessage builds a response from events. revision is the client's resume point, or 0 if the
-	// current revision continues in the next message.
+	// NewMessage builds a response from events. revision is the client's resume point, or 0 if more
+	// events of the same revision follow in the next message.
 	NewMessage func(view state.View, h *metasrvpb.ResponseHeader, events []E, revision uint64) *M
 }
 
-// Serve streams the changes of t, starting at the revision from. If from is 0, it first sends the
-// current state. Followers can serve watches too.
+// Serve streams the changes of t, starting at startRevision. If startRevision is 0, it first sends
+// the current state. Followers can serve watches too.
 func Serve[M, E any](
-	h *Hub, stream grpc.ServerStreamingServer[M], header *metasrvpb.RequestHeader, from uint64, t Topic[M, E],
+	h *Hub, stream grpc.ServerStreamingServer[M], header *metasrvpb.RequestHeader, startRevision uint64, t Topic[M, E],
 ) error {
 	ctx := stream.Context()
 	view, err := h.source.AwaitRevision(ctx, header.GetMinRevision())
@@ -56,9 +56,9 @@ func Serve[M, E any](
 		return err
 	}
 	m := &batcher[M, E]{Topic: t, hub: h}
-	if from > 0 {
-		return m.serve(ctx, stream, from, func() error {
-			m.sender.watcher.resumeRevision.Store(from)
+	if startRevision > 0 {
+		return m.serve(ctx, stream, startRevision, func() error {
+			m.sender.watcher.resumeRevision.Store(startRevision)
 			return nil
 		})
 	}
@@ -73,16 +73,15 @@ func Serve[M, E any](
 	})
 }
 
-// serve registers a watcher at the given revision, calls begin to send the initial messages, and
-// then streams changes.
+// serve registers a watcher at startRevision, calls sendInitial, and then streams changes.
 func (m *batcher[M, E]) serve(
-	ctx context.Context, stream grpc.ServerStreamingServer[M], from uint64, begin func() error,
+	ctx context.Context, stream grpc.ServerStreamingServer[M], startRevision uint64, sendInitial func() error,
 ) error {
-	w := m.hub.addWatcher(m.Ranges, from)
+	w := m.hub.addWatcher(m.Ranges, startRevision)
 	defer m.hub.removeWatcher(w)
 	m.sender = newSender(stream, w)
 	defer m.sender.close()
-	if err := begin(); err != nil {
+	if err := sendInitial(); err != nil {
 		return err
 	}
 	return m.streamChanges(ctx, w)

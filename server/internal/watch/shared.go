@@ -27,15 +27,15 @@ type Listings struct {
 // then catch up on all later changes from the feed.
 const maxListingAge = time.Second
 
-// newReader returns a reader, which the caller must close. It reuses the current listing if that is
-// recent, still buffers page 0, and has a revision >= lowest. Otherwise it calls begin to create a
-// listing.
-func (l *Listings) newReader(lowest uint64, begin func() *listing) *listingReader {
+// newReader returns a reader, which the caller must close. It reuses the current listing if the
+// listing is recent, still buffers its first page, and is at minRevision or later. Otherwise it
+// calls create for a new listing.
+func (l *Listings) newReader(minRevision uint64, create func() *listing) *listingReader {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := &listingReader{lists: l, list: l.current}
-	if l.current == nil || l.current.revision < lowest || time.Since(l.current.createdAt) > maxListingAge || !l.current.addReader(r) {
-		r.list = begin()
+	if l.current == nil || l.current.revision < minRevision || time.Since(l.current.createdAt) > maxListingAge || !l.current.addReader(r) {
+		r.list = create()
 		r.list.addReader(r)
 		l.current = r.list
 	}

@@ -22,8 +22,8 @@ type watcher struct {
 	// collected accumulates this watcher's changes in the revision being dispatched. Only the hub
 	// accesses it.
 	collected []state.Change
-	// sendStartOffset is 1 + the hub's dispatched byte total at the start of the current send, or 0
-	// if no send is in progress.
+	// sendStartOffset is the value of Hub.dispatchedBytes when the current send began, plus 1. It
+	// is 0 if no send is in progress.
 	sendStartOffset atomic.Uint64
 	// resumeRevision is the revision from which the client can resume. 0 means that it must restart
 	// from the initial state.

@@ -23,8 +23,9 @@ const (
 	maxIdleConns = 100
 )
 
-// withLimits sets timeouts and connection limits on s. Above maxConns, it closes the least recently
-// active connection. It never rejects a new one, because health probes must always get through.
+// withLimits sets timeouts and connection limits on s. Above maxConns, the server closes its least
+// recently active connection. New connections are never rejected, because health probes must always
+// get through.
 func withLimits(s *http.Server, maxConns int) *http.Server {
 	s.ReadHeaderTimeout, s.ReadTimeout, s.IdleTimeout = readHeaderTimeout, readTimeout, idleTimeout
 	open := &httpConns{maxConns: maxConns}

@@ -115,9 +115,9 @@ func (s *AuthService) secretAsNameError(ctx context.Context, token string) error
 	return metasrv.InvalidArgument("name", "is a token, not the name of one; its name is %q, and it was not revoked", owner.Name)
 }
 
-// RequireAuth sets whether the cluster requires authentication. Enabling it needs a leader that
-// runs with --auth. That prevents a lockout: it proves that an admin can authenticate and that one
-// member keeps serving.
+// RequireAuth sets whether the cluster requires authentication. To prevent a lockout, only a leader
+// that runs with --auth can turn the requirement on. This rule guarantees that an admin has working
+// credentials, and that at least one member keeps serving.
 func (s *AuthService) RequireAuth(ctx context.Context, req *metasrvpb.RequireAuthRequest) (*metasrvpb.RequireAuthResponse, error) {
 	switch {
 	case req.Required == nil:

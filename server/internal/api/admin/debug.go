@@ -66,10 +66,10 @@ func (d *DebugSources) bundleFiles() []debugFile {
 	return files
 }
 
-func optionalTextWriter(text func() []byte, missing string) func(io.Writer) error {
+func optionalTextWriter(text func() []byte, missingMsg string) func(io.Writer) error {
 	return func(w io.Writer) error {
 		if text == nil {
-			return metasrv.ErrNotReady.With("%s", missing)
+			return metasrv.ErrNotReady.With("%s", missingMsg)
 		}
 		_, err := w.Write(text())
 		return err

@@ -20,8 +20,8 @@ import (
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
-// Quarantine reports whether a restored state still awaits an operator's confirmation, and which
-// replicas the confirmation would drop.
+// Quarantine reports whether the cluster is waiting for an operator to confirm a restore. It also
+// lists the replicas that the confirmation would drop.
 func (s *MaintenanceService) Quarantine(ctx context.Context, req *metasrvpb.QuarantineRequest) (*metasrvpb.QuarantineResponse, error) {
 	after, err := respond.ParseIDToken(req)
 	if err != nil {
@@ -97,7 +97,7 @@ func addUnknownReplicas(ctx context.Context, page *respond.Page, view state.View
 	return nil
 }
 
-// EndQuarantine confirms a restored or recovered state.
+// EndQuarantine records the operator's confirmation of a restore or recovery.
 func (s *MaintenanceService) EndQuarantine(ctx context.Context, req *metasrvpb.EndQuarantineRequest) (*metasrvpb.EndQuarantineResponse, error) {
 	view, err := s.member.Barrier(ctx)
 	if err != nil {
@@ -130,7 +130,7 @@ func (s *MaintenanceService) EndQuarantine(ctx context.Context, req *metasrvpb.E
 	return &metasrvpb.EndQuarantineResponse{Header: h, Report: report}, nil
 }
 
-// acceptDataLoss stops waiting for missing replicas, if the request sets accept_data_loss.
+// acceptDataLoss makes the restore stop waiting for missing replicas, if req sets accept_data_loss.
 func acceptDataLoss(ctx context.Context, t *member.Term, req *metasrvpb.EndQuarantineRequest) error {
 	if !req.GetAcceptDataLoss() {
 		if len(req.GetTableIds()) > 0 {

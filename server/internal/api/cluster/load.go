@@ -66,7 +66,7 @@ func (s *Service) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*
 }
 
 // requestedIntervals returns the load history for the time range and resolution in req.
-func requestedIntervals(known history.Report, req *metasrvpb.GetLoadRequest, now time.Time) ([]*metasrvpb.LoadInterval, error) {
+func requestedIntervals(report history.Report, req *metasrvpb.GetLoadRequest, now time.Time) ([]*metasrvpb.LoadInterval, error) {
 	begin, end := req.GetFromMs(), now.UnixMilli()
 	if req.UntilMs != nil {
 		end = min(end, req.GetUntilMs())
@@ -76,7 +76,7 @@ func requestedIntervals(known history.Report, req *metasrvpb.GetLoadRequest, now
 	}
 	resolution := min(req.GetResolutionMs(), uint64(maxResolution.Milliseconds()))
 	var out []*metasrvpb.LoadInterval
-	for _, s := range known.Spans(begin/1000, (end+999)/1000, int64(resolution/1000)) {
+	for _, s := range report.Spans(begin/1000, (end+999)/1000, int64(resolution/1000)) {
 		i := &metasrvpb.LoadInterval{StartMs: s.Start * 1000, Mean: toRate(s.Mean), LengthMs: uint64(s.Length) * 1000}
 		if s.Peaked {
 			i.Peak = toRate(s.Peak)

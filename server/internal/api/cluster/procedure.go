@@ -78,8 +78,8 @@ func (s *Service) ListProcedures(ctx context.Context, req *metasrvpb.ListProcedu
 	return resp, err
 }
 
-// proceduresAfter returns the procedures that match req and have id > after, sorted by id.
-func proceduresAfter(view member.ReadView, req *metasrvpb.ListProceduresRequest, after uint64) ([]*storagepb.ProcedureRecord, error) {
+// proceduresAfter returns the procedures that match req and whose id exceeds afterID, sorted by id.
+func proceduresAfter(view member.ReadView, req *metasrvpb.ListProceduresRequest, afterID uint64) ([]*storagepb.ProcedureRecord, error) {
 	known := []iter.Seq2[*storagepb.ProcedureRecord, error]{procedure.Running(view)}
 	if req.GetEnded() {
 		known = append(known, procedure.Ended(view))
@@ -90,7 +90,7 @@ func proceduresAfter(view member.ReadView, req *metasrvpb.ListProceduresRequest,
 			if err != nil {
 				return nil, err
 			}
-			if r.Id > after && matchesProcedureFilter(req, r) {
+			if r.Id > afterID && matchesProcedureFilter(req, r) {
 				list = append(list, r)
 			}
 		}

@@ -108,8 +108,8 @@ func (s *Service) newRegionLister(c *observed.Cluster) *regionLister {
 	return &regionLister{Cluster: c, problems: c.Problems(s.member.PauseReason(c.View))}
 }
 
-// candidateRoutes returns the candidate routes for the filters, starting after the given table id.
-// index may be nil if no filter is set.
+// candidateRoutes returns the routes that may match the request's filters, starting after the given
+// table id. index may be nil if no filter is set.
 func (l *regionLister) candidateRoutes(index *observed.Index, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
 	switch {
 	case l.node != 0:
@@ -120,8 +120,8 @@ func (l *regionLister) candidateRoutes(index *observed.Index, after metasrv.Tabl
 	return router.StoredAfter(l.View, after)
 }
 
-// addEncodedRoute is like add for an encoded route. It decodes only routes that may match the
-// request.
+// addEncodedRoute is like addTableRegions, but takes an encoded route. It decodes the route only if
+// it may match the node filter.
 func (l *regionLister) addEncodedRoute(page *respond.Page, stored router.StoredRoute) error {
 	if l.node != 0 && !stored.HasReplicaOn(metasrv.NodeID(l.node)) {
 		return nil

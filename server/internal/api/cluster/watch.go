@@ -61,8 +61,8 @@ func initialNodeEvents(view state.View, role metasrvpb.NodeRole) iter.Seq2[*meta
 	}
 }
 
-// nodeEvents converts the node changes in r to watch events, filtered by role. The filter is
-// stable, because a registered node never changes its role.
+// nodeEvents converts the node changes in r to watch events, filtered by role. A registered node
+// never changes its role, so no update moves a node into or out of the filter.
 func nodeEvents(r state.Revision, role metasrvpb.NodeRole) ([]*metasrvpb.NodeEvent, error) {
 	var events []*metasrvpb.NodeEvent
 	for i := range r.Changes {

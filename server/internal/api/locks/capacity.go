@@ -9,9 +9,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/locks"
 )
 
-// awaitQueueSpace blocks until the wait queue for name has room for another claim. The queue may be
-// full of crashed candidates that will soon expire. It returns ErrTooManyClaims if the queue is
-// still full once every queued holder has proven alive by renewing.
+// awaitQueueSpace blocks until the named election's queue has room for another candidate. Waiting
+// helps if the queue is full of crashed candidates that will soon expire. It returns
+// ErrTooManyClaims if the queue is still full after all candidates have renewed their sessions.
 func (s *ClaimQueues) awaitQueueSpace(ctx context.Context, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
 	t := s.member.Term()
 	err := lock.CheckCapacity(s.member.View(), kind, name, holder, value)

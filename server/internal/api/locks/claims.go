@@ -56,8 +56,8 @@ func NewClaimQueues(m Backend, hub *watch.Hub, authorizer Authorizer) *ClaimQueu
 	return &ClaimQueues{ResumeTimeout: defaultResumeTimeout, member: m, hub: hub, authorizer: authorizer}
 }
 
-// renewHolder renews a holder (a lock session, like an etcd lease). If the raft write is rejected,
-// package scheduler/locks may accept the renewal in memory.
+// renewHolder renews a holder (a lock session, like an etcd lease). If the cluster rejects writes,
+// for example because disks are full, the leader may record the renewal in memory.
 func (s *ClaimQueues) renewHolder(
 	ctx context.Context, h *metasrvpb.RequestHeader, holder uint64,
 ) (*metasrvpb.ResponseHeader, *storagepb.HolderRecord, error) {

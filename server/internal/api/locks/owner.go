@@ -38,9 +38,9 @@ const (
 	actionClose holderAction = "close"
 )
 
-// checkOwner returns ErrPermissionDenied if the caller may not perform action on holder. It returns
-// ErrHolderNotFound for an id that is not allocated yet, because another caller could receive that
-// id before the command is applied.
+// checkOwner returns ErrPermissionDenied if the caller may not perform action on holder (a lock
+// session). It rejects an unallocated id with ErrHolderNotFound. Otherwise the id could be
+// allocated to another caller between this check and the command.
 func (s *ClaimQueues) checkOwner(ctx context.Context, holder uint64, action holderAction) (err error) {
 	c := access.CallFromContext(ctx)
 	if c == nil {

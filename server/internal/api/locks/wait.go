@@ -28,25 +28,26 @@ type claimWaiter struct {
 	acquired  bool
 }
 
-// deadlineMarginDivisor makes a wait stop when a quarter of the caller's timeout remains, so that
-// the response arrives before the deadline.
+// deadlineMarginDivisor reserves a quarter of the caller's timeout as a margin. Blocking calls stop
+// waiting that early, so that their response arrives before the deadline.
 const deadlineMarginDivisor = 4
 
 const (
 	// defaultResumeTimeout is the default for ResumeTimeout. It exceeds the retry backoff of the
 	// client library.
 	defaultResumeTimeout = 3 * time.Second
-	// maxNewHolderAgeMs distinguishes first attempts from retries. If the holder was last renewed
-	// longer ago than this, the request counts as a retry.
+	// maxNewHolderAgeMs distinguishes a first Lock attempt from a retry. A first attempt has just
+	// created its holder (lock session), so a holder that was last renewed longer ago indicates a
+	// retry.
 	maxNewHolderAgeMs = 100
 )
 
 // awaitAcquired blocks until the claim wins its lock or election, and returns it. Its errors are:
 //
-//   - ErrNotHeld: the claim is gone.
+//   - ErrNotHeld: the claim was removed from the queue.
 //   - ErrNotLeader: this member can't renew the holder.
-//   - ErrNotReady: this member stops.
-//   - ErrUnauthenticated or ErrPermissionDenied: the caller has lost its rights while it waited.
+//   - ErrNotReady: this member is shutting down.
+//   - ErrUnauthenticated or ErrPermissionDenied: the caller lost its permission while waiting.
 //   - ErrStillWaiting: the caller's deadline is near. The claim keeps its place.
 func (w *claimWaiter) awaitAcquired(ctx context.Context) (*storagepb.ClaimRecord, error) {
 	ctx, cancel := member.WithShutdownCancel(ctx, w.shutdownCtx)
@@ -103,9 +104,9 @@ func (w *claimWaiter) awaitQueueHead(ctx context.Context) (*storagepb.ClaimRecor
 	}
 }
 
-// renewIfRetried renews the holder if this request is a retry. The holder was not renewed between
-// the attempts, and may have acquired the lock meanwhile. The renewal gives the caller the lock's
-// full TTL.
+// renewIfRetried renews the holder (lock session) if this request is a retry. The server doesn't
+// renew holders between attempts, so the caller could otherwise receive a lock that is about to
+// expire.
 func (w *claimWaiter) renewIfRetried(ctx context.Context) error {
 	leadership, leads := w.member.Leadership()
 	if !w.resumable || !leads {
@@ -118,10 +119,10 @@ func (w *claimWaiter) renewIfRetried(ctx context.Context) error {
 	return w.keepAlive(ctx)
 }
 
-// awaitPredecessor blocks until this claim or its predecessor leaves the queue. before is the
-// predecessor's holder id. Both claims must exist in view.
-func (w *claimWaiter) awaitPredecessor(ctx context.Context, view state.View, before uint64, renewal <-chan time.Time) error {
-	changes := w.hub.WatchKeys(view, nil, lock.ClaimKey(w.kind, w.name, before), lock.ClaimKey(w.kind, w.name, w.holder))
+// awaitPredecessor blocks until this claim, or the claim directly ahead of it, leaves the queue.
+// predecessor is the holder id of the claim ahead. Both claims must exist in view.
+func (w *claimWaiter) awaitPredecessor(ctx context.Context, view state.View, predecessor uint64, renewal <-chan time.Time) error {
+	changes := w.hub.WatchKeys(view, nil, lock.ClaimKey(w.kind, w.name, predecessor), lock.ClaimKey(w.kind, w.name, w.holder))
 	defer changes.Close()
 	for {
 		changed, err := changes.Next(ctx, renewal)
@@ -143,8 +144,8 @@ func (w *claimWaiter) keepAlive(ctx context.Context) error {
 	return err
 }
 
-// cleanup cleans up when the RPC returns. If the lock was not acquired, it removes the claim from
-// the queue. A resumable claim is removed only after ResumeTimeout, to allow a retry.
+// cleanup removes the claim from the queue if the RPC returns without the lock. A resumable claim
+// is removed only after ResumeTimeout, to allow a retry.
 func (w *claimWaiter) cleanup(ctx context.Context) {
 	switch {
 	case w.acquired:

@@ -131,8 +131,8 @@ type nodeStream struct {
 	stream  grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]
 }
 
-// serve responds to the requests of the node, beginning with first. Between requests it pushes new
-// instructions and leases.
+// serve handles the node's heartbeats, starting with the request that was already received. Between
+// heartbeats it pushes new instructions and leases.
 func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatRequest, inbox *heartbeatInbox) error {
 	var pause <-chan time.Time // set for minPushInterval after a push
 	members := n.member.MembersChanged()
@@ -177,8 +177,11 @@ func (n *nodeStream) handleHeartbeat(ctx context.Context, req *metasrvpb.Heartbe
 	return n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.HandleBeat(ctx, req) })
 }
 
-// respond calls build and sends the result, unless it is nil. Leader step-down waits for build but
-// not for Send. Otherwise a node that stops reading could keep this member from leading again.
+// respond calls build and sends the result, unless it is nil.
+//
+// Only build runs as part of the leadership term, because ending a term waits for the term's work.
+// If Send were included, a node that stops reading could block this member from starting its next
+// term.
 func (n *nodeStream) respond(build func() (*metasrvpb.HeartbeatResponse, error)) error {
 	if !n.term.Join() {
 		return n.member.NotLeaderError()

@@ -14,8 +14,8 @@ const (
 	// maxInboxRequests is the maximum number of queued requests. A node sends at most 20 per
 	// heartbeat interval.
 	maxInboxRequests = 32
-	// maxInboxBytes limits the total encoded size of the queued requests, excluding the first. A
-	// single larger request is counted as maxInboxBytes.
+	// maxInboxBytes limits the total encoded size of the queued requests. A request that finds the
+	// queue empty is not counted, and an oversized request counts as maxInboxBytes.
 	maxInboxBytes = 128 << 10
 )
 
@@ -67,7 +67,8 @@ func (in *heartbeatInbox) receiveLoop(ctx context.Context, recv func() (*metasrv
 	}
 }
 
-// release returns the budget of r. It must be called for every dequeued request.
+// release returns the bytes charged for r to the inbox's budget. It must be called for every
+// dequeued request.
 func (in *heartbeatInbox) release(r recvResult) {
 	in.waiting.Add(-1)
 	in.budget.Release(r.size)

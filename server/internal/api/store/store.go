@@ -80,8 +80,8 @@ func (s *Service) beginScanIfLarge(ctx context.Context, view *member.ReadView, r
 	return s.member.BeginScan(ctx, view)
 }
 
-// rangeResponse builds the response for the key range r. It encodes pairs as it reads them, because
-// a small pair needs ten times its size as a Go message.
+// rangeResponse builds the response for the key range r. It encodes each key-value pair
+// immediately, because a small pair takes ten times more memory as a Go struct.
 func (s *Service) rangeResponse(ctx context.Context, view member.ReadView, r kv.Range, o kv.Options) (*metasrvpb.RangeResponse, error) {
 	page := s.budget.NewPage(ctx, 0)
 	defer page.Close()

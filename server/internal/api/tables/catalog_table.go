@@ -21,8 +21,8 @@ func (s *CatalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableRe
 	if err != nil {
 		return nil, err
 	}
-	// A table definition can be large, so copy it undecoded into a page, which counts against the
-	// response memory budget.
+	// A table definition can be large. Send it through a Page, which avoids decoding it and charges
+	// its size to the response memory budget.
 	page := s.budget.NewPage(ctx, 0)
 	defer page.Close()
 	if err := page.Reserve(len(catalog.TableValue(view, id))); err != nil {
@@ -86,9 +86,9 @@ func (s *CatalogService) AlterTable(ctx context.Context, req *metasrvpb.AlterTab
 	return &metasrvpb.AlterTableResponse{Header: h, Table: catalog.ToTable(result.GetTable())}, nil
 }
 
-// reserveThroughput sets aside datanode capacity for the throughput that schema requests, or fails
-// if there is too little. Call done with the revision of the change, or 0 on failure. On followers
-// it is a no-op, because they can't change tables.
+// reserveThroughput reserves datanode capacity for the throughput requested in schema, and fails if
+// capacity is insufficient. The caller must call done with the revision of its table change, or 0
+// if the change failed. On a follower, reserveThroughput is a no-op.
 func (s *CatalogService) reserveThroughput(ctx context.Context, table uint64, schema *metasrvpb.TableSchema) (done func(uint64), err error) {
 	t := s.member.Term()
 	if t == nil || schema == nil {

@@ -71,8 +71,8 @@ func (s *RouterService) create(ctx context.Context, req *metasrvpb.CreateRequest
 		}
 		h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command, &result)
 		done(h.GetRevision())
-		// A chosen node has re-registered, so plan again. The request id can be reused, because
-		// this error is not stored for deduplication.
+		// A chosen node has re-registered, so plan again. Reusing the request id is safe, because
+		// the deduplication cache doesn't store this error.
 		if errors.Is(err, metasrv.ErrStaleIncarnation) && plans < maxPlacementAttempts {
 			continue
 		}
