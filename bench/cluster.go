@@ -26,7 +26,8 @@ type storeDriver interface {
 	leader(ctx context.Context, c *cluster) (int, error)
 	// runWorkload runs the workload l against the cluster, in a separate load generator process.
 	runWorkload(ctx context.Context, c *cluster, l workload) (*loadgen.Report, error)
-	// writer returns a function that writes one key, with the client library of the store.
+	// writer returns put, which writes one key through the store's client library, and end, which
+	// closes the client.
 	writer(c *cluster) (put func(context.Context) error, end func(), err error)
 }
 

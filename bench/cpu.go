@@ -12,8 +12,9 @@ import (
 // interpolation error at the start and end of a measurement.
 const samplePeriod = 50 * time.Millisecond
 
-// cpuMeter periodically samples the CPU time of the servers. Sampling is needed because the end of
-// the warm-up is only known afterwards, from the load generator's report.
+// cpuMeter periodically samples the CPU time of the servers. The CPU time of the warm-up must be
+// excluded, but only the load generator's final report says when the warm-up ended. The samples
+// allow looking that moment up afterwards.
 type cpuMeter struct {
 	pids  []int
 	times []time.Time

@@ -76,8 +76,8 @@ func (m metasrv) runWorkload(ctx context.Context, c *cluster, l workload) (*load
 // runLoadCommand runs the load generator cmd, and parses the JSON report that it prints.
 func runLoadCommand(cmd *exec.Cmd) (*loadgen.Report, error) { return runLoadCommandWithHook(cmd, nil) }
 
-// outputTrigger is an io.Writer that buffers output. It starts callback in a goroutine as soon as
-// the output contains the string in the text field.
+// outputTrigger is an io.Writer that buffers output. It runs callback once, in a goroutine, as soon
+// as the output contains the marker string.
 type outputTrigger struct {
 	output   bytes.Buffer
 	text     string

@@ -39,7 +39,8 @@ func runNoopServer(addr string) error {
 	return s.Serve(l)
 }
 
-// noopTarget is a no-op server. It shows the cost of gRPC alone on this machine.
+// noopTarget is a child process that runs the no-op gRPC server. It gives a baseline for the cost
+// of gRPC alone.
 type noopTarget struct {
 	process *proc.Process
 	addr    string

@@ -20,8 +20,8 @@ func (c *comparison) heartbeatLoad() workload {
 	}}
 }
 
-// benchHeartbeat measures the cost of the leases for many regions, and the effect on nodes when the
-// leader is killed.
+// benchHeartbeat measures the cost of renewing the leases of many regions. It runs twice:
+// undisturbed, and with a leader kill.
 func (c *comparison) benchHeartbeat(ctx context.Context) error {
 	for _, kill := range []bool{false, true} {
 		clusters, end, err := c.startClusters(ctx, c.metasrvDriver())

@@ -24,8 +24,7 @@ const (
 	maxJoinTime = 20 * time.Second
 )
 
-// measureJoin measures writes, first without a new member, and then while a new member receives the
-// state.
+// measureJoin compares write latency before and while a new member receives its snapshot.
 func (c *comparison) measureJoin(ctx context.Context, cl *cluster) error {
 	help, err := exec.CommandContext(ctx, c.metactl, "member", "--help").CombinedOutput()
 	if err != nil {

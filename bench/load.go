@@ -93,8 +93,8 @@ func (l *loadGenerator) close() {
 	}
 }
 
-// operation returns a factory for each client's request function. The functions match metactl
-// bench, except for the message types.
+// operation returns a factory that builds the request function of each client. The requests mirror
+// those of "metactl bench", using the target's message types.
 func (l *loadGenerator) operation() (func(int) loadgen.Op, error) {
 	names := loadgen.NewKeyGenerator("metactl-bench/", l.keys)
 	first := names.Append(nil, 0)

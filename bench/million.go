@@ -50,8 +50,8 @@ func (c *comparison) measureMillionRegions(ctx context.Context) error {
 	return c.measureJoin(ctx, cl)
 }
 
-// printMemory prints each member's memory use, and its growth per region relative to the baseline
-// in before.
+// printMemory prints each member's memory use, and the growth per region since the before
+// measurement.
 func (c *comparison) printMemory(when string, cl *cluster, before []proc.Memory, regions uint64) {
 	perRegion := func(b, a int64) float64 { return float64(a-min(a, b)) / float64(regions) }
 	for i, now := range cl.memory()[:clusterSize] {

@@ -118,8 +118,9 @@ func (a *app) benchTableCommand() *cobra.Command {
 	return cmd
 }
 
-// heartbeatSetupClients is the default --clients of "bench heartbeat --nodes 10", whose clients only create
-// tables. It is low, because placing tables on many nodes is CPU-intensive for the members.
+// heartbeatSetupClients is the default --clients of the heartbeat benchmark, where clients only
+// create the tables. It is low, because placing tables on many nodes is CPU-intensive for the
+// members.
 const heartbeatSetupClients = "4"
 
 func (a *app) benchHeartbeatCommand() *cobra.Command {

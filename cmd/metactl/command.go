@@ -63,7 +63,7 @@ func usagef(format string, args ...any) error { return &usageError{fmt.Sprintf(f
 // app holds the streams, global flags and credentials of one metactl invocation.
 type app struct {
 	in io.Reader
-	// interactive and size are copied from streams.
+	// interactive and terminalSize are copied from streams.
 	interactive  bool
 	terminalSize func() (width, height int, terminal bool)
 	out, err     *output.Printer
@@ -75,8 +75,8 @@ type app struct {
 	environ []string
 
 	endpoints []string
-	// Connection security. The gRPC dial options and the HTTPS configuration are derived from the
-	// TLS files and the token. The HTTPS configuration is nil without TLS.
+	// tls and credential hold the TLS files and the auth token. dialOptions and httpsConfig are
+	// derived from them. httpsConfig is nil without TLS.
 	tls         client.TLSFiles
 	credential  credential
 	dialOptions []grpc.DialOption
@@ -86,7 +86,7 @@ type app struct {
 	stale       bool
 	// initGlobals validates the global flags, and loads the token and TLS files.
 	initGlobals func(cmd *cobra.Command) error
-	// table is the table that the command is about, if any.
+	// table is the table named on the command line, if any. It is used to suggest similar names.
 	table metasrv.TableName
 	// span traces the whole command. It is nil until the command line is parsed.
 	span trace.Span
@@ -304,8 +304,8 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	return usagef("%s", msg)
 }
 
-// expectArgs wraps the argument validator check, so that it fails with a usageError. want describes
-// the expected arguments.
+// expectArgs returns an argument validator that runs check, and reports a failure as a usageError.
+// want describes the expected arguments.
 func expectArgs(check cobra.PositionalArgs, want string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := check(cmd, args); err != nil {

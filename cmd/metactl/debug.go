@@ -103,8 +103,8 @@ func (a *app) saveBundle(ctx context.Context, to string, profileDuration time.Du
 	return errIfInterrupted(ctx, to)
 }
 
-// checkBundlePath validates the --output path of a debug bundle. It rejects values such as "json",
-// which --output means in other commands.
+// checkBundlePath validates the --output path of a debug bundle. In other commands --output selects
+// a format, so a value such as "json" is rejected as a likely mistake.
 func (a *app) checkBundlePath(to string) error {
 	info, err := os.Stat(to)
 	switch {

@@ -36,7 +36,7 @@ type manifest struct {
 type bundleFile struct {
 	Name  string `json:"name"`
 	Bytes int    `json:"bytes"`
-	// From is the member that has sent the file, or the command that has printed it.
+	// From is the source of the file: a member or a metactl command.
 	From string `json:"from"`
 	// Error says why the file is missing or incomplete.
 	Error string `json:"error,omitempty"`
@@ -48,8 +48,8 @@ func newBundle(w io.Writer, folder string) *bundle {
 	return &bundle{folder: folder, zip: zip, tar: tar.NewWriter(zip), manifest: manifest{Created: time.Now().UTC(), Metactl: cli.Version()}}
 }
 
-// add adds a file to the archive. A non-empty failed explains why the file is missing or
-// incomplete, and is saved as NAME.error.txt.
+// add adds a file to the archive. If the file is missing or incomplete, the last argument gives the
+// reason, which is saved as NAME.error.txt.
 func (b *bundle) add(name, from string, content []byte, failed string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

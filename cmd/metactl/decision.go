@@ -215,7 +215,7 @@ func printDecision(w *output.Printer, d *metasrvpb.Decision) {
 	}
 }
 
-// explainDecisionState returns a one-line explanation of d's state.
+// explainDecisionState returns a one-line explanation of the state of decision d.
 func explainDecisionState(d *metasrvpb.Decision) string {
 	if d.AwaitsAcceptance {
 		return "the platform has got it, but has not accepted it yet"

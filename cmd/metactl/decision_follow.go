@@ -112,8 +112,9 @@ func applyRemoveNodeAdvice(ctx context.Context, c *client.Client, d *metasrvpb.D
 	return fmt.Sprintf("procedure %d drains node %d", started.GetProcedure().GetProcedureId(), d.FromNodeId), err
 }
 
-// applyAddNodeAdvice handles the add-datanode decision d by undraining the node that the autoscaler
-// restarted. It returns a status message.
+// applyAddNodeAdvice carries out the add-datanode decision d. A node that was scaled down earlier
+// is still marked as drained when the autoscaler restarts it, so this function undrains it. It
+// returns a status message.
 func applyAddNodeAdvice(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
 	for req := (&metasrvpb.ListNodesRequest{}); ; {
 		list, err := c.Cluster().ListNodes(ctx, req)

@@ -162,8 +162,8 @@ func isFileError(err error) bool {
 	return path || link || saved || errors.Is(err, snapshot.ErrDamaged) || errors.Is(err, snapshot.ErrVersion)
 }
 
-// textWithCause returns the message of domain. For ErrOutcomeUnknown, it appends the underlying
-// error err.
+// textWithCause returns the message of the metasrv error. If that error is ErrOutcomeUnknown, it
+// appends the text of err, the underlying cause.
 func textWithCause(domain *metasrv.Error, err error) string {
 	if said := err.Error(); !strings.Contains(domain.Error(), said) && domain.Reason == metasrv.ErrOutcomeUnknown.Reason {
 		return domain.Error() + ": " + said
@@ -173,8 +173,8 @@ func textWithCause(domain *metasrv.Error, err error) string {
 
 const msgNoLeader = "the cluster has no metasrv leader"
 
-// waitingMember returns the first successful result if all responding members are still waiting to
-// bootstrap or join. Otherwise it returns nil.
+// waitingMember returns the first responding member if every responding member is still waiting to
+// bootstrap or join a cluster. Otherwise it returns nil.
 func waitingMember(results []probeResult) *probeResult {
 	var first *probeResult
 	for i, a := range results {

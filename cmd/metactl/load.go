@@ -227,8 +227,8 @@ func printLoadCharts(w *output.Printer, resp *metasrvpb.GetLoadResponse, history
 	g.Flush()
 }
 
-// addRow adds a sparkline and summary statistics to g, for the rate (reads or writes) that value
-// selects.
+// addRow adds a row with a sparkline and summary statistics to g. The value function selects the
+// read or the write rate.
 func (c chart) addRow(g *output.Grid, what string, value func(*metasrvpb.LoadRate) float64) {
 	lowest, highest, sum, peak := math.Inf(1), 0.0, 0.0, output.None
 	top := 0.0

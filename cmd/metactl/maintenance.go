@@ -47,8 +47,8 @@ operators start go on. If maintenance mode is on already, the command changes th
 	return commandGroup("maintenance", "Maintenance mode, in which failover and repair are off", on, off, status)
 }
 
-// beginMaintenance turns maintenance mode on. If the mode was already on, it prints the overwritten
-// reason, because another operator may still depend on the mode.
+// beginMaintenance turns maintenance mode on. If another operator had already turned it on, this
+// overwrites their reason, so the old reason is printed.
 func (a *app) beginMaintenance(ctx context.Context, c *client.Client, reason string) error {
 	before, err := c.Cluster().GetConfig(ctx, &metasrvpb.GetConfigRequest{})
 	if err != nil {

@@ -56,7 +56,7 @@ Afterwards, the node stays drained. "metactl node remove" forgets it, and "metac
 	return cmd
 }
 
-// warnIfNodeDown explains what a drain does if the node is down.
+// warnIfNodeDown prints a warning if the node that is about to be drained is down.
 func (a *app) warnIfNodeDown(ctx context.Context, id uint64) {
 	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error { // the drain itself reports errors
 		resp, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: id})

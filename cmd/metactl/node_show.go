@@ -62,7 +62,7 @@ func storageText(n *metasrvpb.Node) string {
 	return s
 }
 
-// leaseText describes when n's leases expire, which is when its regions can fail over.
+// leaseText describes when the leases of node n expire. Its regions can't fail over before then.
 func leaseText(n *metasrvpb.Node) string {
 	switch {
 	case n.GetLegacy():
@@ -77,7 +77,8 @@ func leaseText(n *metasrvpb.Node) string {
 	return "ended"
 }
 
-// groupText formats n's replication group and, if n reports being the writer, its followers.
+// groupText formats the replication group of node n. If n reports that it is the group's writer,
+// the text also lists its followers.
 func groupText(n *metasrvpb.Node) string {
 	name := n.GetInfo().GetGroup()
 	if !n.GetIsLeader() {

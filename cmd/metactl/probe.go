@@ -165,8 +165,7 @@ const (
 	failureWrongProtocol
 )
 
-// isReachable reports whether a server responded at all. If so, the reason is phrased to follow the
-// endpoint, as in "HOST has no TLS".
+// isReachable reports whether a server responded, although the call failed.
 func (c failureKind) isReachable() bool { return c == failureRejected || c == failureWrongProtocol }
 
 // errorReason returns a short explanation of a connection error.
@@ -184,7 +183,8 @@ func (a probeResult) failureMessage() string {
 	return a.endpoint + " does not respond: " + reason
 }
 
-// classifyError returns the kind of a connection error, and a short explanation.
+// classifyError returns the kind of a connection error, and a short explanation. If the server is
+// reachable, the explanation is worded to follow its address, as in "has no TLS".
 func classifyError(err error) (failureKind, string) {
 	c := causeOf(err)
 	return c.kind, c.reason

@@ -24,8 +24,9 @@ type clusterProbe struct {
 }
 
 const (
-	// redialAfter is how long metactl waits for the members' advertised addresses to respond. After
-	// that, it retries endpoints that may be load balancers.
+	// redialAfter is how long metactl waits for the members to respond at their advertised
+	// addresses. It then tries to reach the missing members through the endpoints, which may be
+	// load balancers.
 	redialAfter = 300 * time.Millisecond
 	// redialsPerMember limits the attempts, per member, to reach all members through a load
 	// balancer.
@@ -82,9 +83,9 @@ func (a *app) probeCluster(ctx context.Context) clusterProbe {
 	return mergeProbes(current, slices.Concat(given, behind), others)
 }
 
-// fetchLeaderMemberList fetches the leader's version of the member list, if the leader's address is
-// in addrs. It falls back to list if the leader doesn't respond, or reports different members or
-// addresses.
+// fetchLeaderMemberList refetches the member list from the leader, because only the leader tracks
+// unresponsive members. It returns the given list if the leader's address is not in addrs, the call
+// fails, or the members or their addresses differ.
 func (a *app) fetchLeaderMemberList(ctx context.Context, list *metasrvpb.ListMembersResponse, addrs []string) *metasrvpb.ListMembersResponse {
 	for _, m := range list.GetMembers() {
 		if !m.GetLeader() || isFromLeader(list) || !slices.Contains(addrs, m.GetGrpcAddr()) {
@@ -101,8 +102,8 @@ func (a *app) fetchLeaderMemberList(ctx context.Context, list *metasrvpb.ListMem
 	return list
 }
 
-// isFrom reports whether the probe succeeded and reached member m of the cluster that list
-// describes.
+// isFrom reports whether the probe reached member m. The responder must have m's id, and belong to
+// the same cluster as the member list.
 func (a probeResult) isFrom(list *metasrvpb.ListMembersResponse, m *metasrvpb.Member) bool {
 	return a.err == nil && a.id == m.GetId() && !a.isFromOtherCluster(list)
 }
@@ -183,8 +184,9 @@ func mergeProbes(list *metasrvpb.ListMembersResponse, given, others []probeResul
 	return c
 }
 
-// isActiveInRaft reports whether list shows member id as active in raft. A follower's list can
-// confirm this only for the leader.
+// isActiveInRaft reports whether the member list shows that the given member responds to raft
+// messages. Followers only hear from the leader, so a list from a follower confirms no other
+// member.
 func isActiveInRaft(list *metasrvpb.ListMembersResponse, id string) bool {
 	return slices.ContainsFunc(list.GetMembers(), func(m *metasrvpb.Member) bool {
 		return m.GetId() == id && (m.GetLeader() || isFromLeader(list) && m.GetSilentMs() == 0)

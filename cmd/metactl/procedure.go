@@ -252,8 +252,8 @@ type startFlags struct {
 	wait   bool
 }
 
-// newProcedureCommand makes cmd start the procedure that request builds, and adds the --reason and
-// --wait flags.
+// newProcedureCommand turns cmd into a command that starts a procedure, and adds the --reason and
+// --wait flags. The request function builds the RPC request from the arguments.
 func (a *app) newProcedureCommand(cmd *cobra.Command, request func(args []string) (*metasrvpb.StartProcedureRequest, error)) *cobra.Command {
 	s := &startFlags{}
 	cmd.Flags().StringVar(&s.reason, "reason", "", "`TEXT` reason, which is shown with the procedure")

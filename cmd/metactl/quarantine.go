@@ -151,7 +151,8 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 	})
 }
 
-// showDataLossCommand prints the --accept-data-loss command, if it would change anything.
+// showDataLossCommand prints the "quarantine end --accept-data-loss" command as a hint, if any
+// table or group still waits for missing datanodes.
 func showDataLossCommand(w *output.Printer, cluster uint64, r *metasrvpb.RestoreReport) {
 	const advice = "\nStart the datanodes that are missing. Only if they are lost for good: metactl quarantine end %d --accept-data-loss"
 	switch tables := slices.ContainsFunc(r.GetTables(), func(t *metasrvpb.RestoredTable) bool { return t.WouldLose != "" }); {
@@ -176,8 +177,8 @@ func printReportingNodes(w *output.Printer, r *metasrvpb.RestoreReport) {
 	}
 }
 
-// printSilentNodes prints the datanodes without a heartbeat since the restore, separating those in
-// the backup from those added after it.
+// printSilentNodes prints the datanodes that have sent no heartbeat since the restore. Datanodes
+// added after the backup are listed separately.
 func printSilentNodes(w *output.Printer, registered, later []uint64) {
 	if len(registered) > 0 {
 		w.Printf("\nNo heartbeat yet from datanodes %v. Their replicas are not in this list.\n", registered)

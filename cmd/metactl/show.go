@@ -29,7 +29,7 @@ func showList[P output.Page](ctx context.Context, a *app, l output.List[P]) erro
 }
 
 // pageLimit returns the page size for the given page token. The first page is small, so that output
-// starts quickly. Later pages are larger, because the leader scans all nodes for each page.
+// starts quickly. Later pages are larger, to amortize the leader's scan of all nodes for each page.
 func pageLimit(token string) uint32 {
 	if token == "" {
 		return 1000

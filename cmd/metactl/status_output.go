@@ -47,7 +47,8 @@ func (a *app) showStatus(healthStatus health.Status, results []probeResult, stat
 	return a.out.PrintRaw(b.String())
 }
 
-// unknownNodesText returns the suffix for the node counts if some nodes have sent no heartbeat yet.
+// unknownNodesText returns ", N not heard yet" if N nodes have sent no heartbeat yet, and ""
+// otherwise.
 func unknownNodesText(stats *metasrvpb.StatsResponse) string {
 	if stats.GetUnknownNodes() == 0 {
 		return ""

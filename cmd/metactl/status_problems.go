@@ -20,7 +20,7 @@ func healthInput(results []probeResult, members []*metasrvpb.Member) health.Clus
 	if claims := claimedMemberProblems(results); len(claims) > 0 {
 		c.ProbeProblems = append(c.ProbeProblems, claims...)
 	} else {
-		// Skip responses from another cluster at a member's advertised address, because
+		// Skip other-cluster responses that came from a member's advertised address, because
 		// wrongAddressProblems already reports them.
 		c.ProbeProblems = append(c.ProbeProblems, mixedClusterProblems(slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool {
 			return a.otherCluster && len(membersAt(members, a.endpoint)) > 0
@@ -107,8 +107,8 @@ func noLeaderProblem(results []probeResult) health.Problem {
 	return health.NoLeader()
 }
 
-// isolatedMemberProblems returns a problem for each reachable member that sees no leader, although
-// leader exists. A likely cause is a wrong raft address for that member.
+// isolatedMemberProblems returns a problem for each reachable member that reports no leader while
+// the cluster has one. A likely cause is a wrong raft address for that member.
 func isolatedMemberProblems(results []probeResult, leader *probeResult) (faults []health.Problem) {
 	cluster := leader.status.GetHeader().GetClusterId()
 	for _, a := range results {
@@ -121,8 +121,9 @@ func isolatedMemberProblems(results []probeResult, leader *probeResult) (faults 
 	return faults
 }
 
-// claimedMemberProblems returns a problem for each process that another cluster claims as its
-// member. This explains differing cluster ids even though the endpoints are correct.
+// claimedMemberProblems returns a problem for each process that belongs to one cluster, but is also
+// listed as a member by another cluster. In that case, mismatched cluster ids don't mean that
+// --endpoints is wrong.
 func claimedMemberProblems(results []probeResult) (faults []health.Problem) {
 	for _, a := range results {
 		if claim := a.status.GetClaimedBy(); claim != "" {

@@ -20,8 +20,8 @@ const (
 	// minTopInterval is the shortest refresh interval of "metactl top". It limits the load on the
 	// cluster.
 	minTopInterval = 200 * time.Millisecond
-	// maxRankedRegions is the region count above which "metactl top" ranks only the regions of one
-	// node.
+	// maxRankedRegions limits the regions that "metactl top" fetches. In a larger cluster, it ranks
+	// only the regions of one node.
 	maxRankedRegions = 20_000
 )
 

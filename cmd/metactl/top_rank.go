@@ -67,8 +67,8 @@ func sortDescending[T any](list []T, value func(T) float64, id func(T) uint64) [
 	return list
 }
 
-// reportPeriods maps each node id to the seconds that its last heartbeat covers. Dividing a
-// region's counters by this period yields rates.
+// reportPeriods maps each node id to the length, in seconds, of the period that its last heartbeat
+// reported on. Dividing a region's counters by this period yields rates.
 func (l *topSnapshot) reportPeriods() map[uint64]float64 {
 	periods := map[uint64]float64{}
 	for _, n := range l.nodes.GetNodes() {
@@ -89,7 +89,8 @@ func regionRates(r *metasrvpb.RegionInfo, periods map[uint64]float64) (reads, wr
 	return float64(leader.Stat.Rcus) / period, float64(leader.Stat.Wcus) / period
 }
 
-// renderFrame renders l as at most height lines of text. A height of 0 means no limit.
+// renderFrame renders the snapshot as lines of text that fit the given screen height. A height of 0
+// means no limit.
 func (l *topSnapshot) renderFrame(o topOptions, height int) []string {
 	lines := []string{l.summary()}
 	if l.stale && l.stats.GetUnknownNodes() > 0 {

@@ -120,7 +120,7 @@ func inspectConfig(path string) (faults []error, warnings []string, err error) {
 	}
 	if why := loopbackAddrWarning(&cfg); why != "" {
 		// A file that sets member-id is specific to one member, so a missing grpc-addr is an error.
-		// In a shared file it is only a warning.
+		// A file shared by all members may leave the address to a flag, so only warn.
 		isSet := func(flag string) bool { return flags.Changed(flag) || os.Getenv(server.EnvName(flag)) != "" }
 		if flags.Changed("member-id") && !isSet("grpc-addr") && !isSet("advertise-grpc-addr") {
 			faults = append(faults, &configfile.ParseError{Path: path, Message: "grpc-addr is missing: " + why})

@@ -14,8 +14,8 @@ import (
 )
 
 var (
-	// variablePattern matches $NAME and $(…), which a configuration file doesn't expand. The parser
-	// already rejects ~ and ${NAME}.
+	// variablePattern matches the shell syntax $NAME and $(…), which configuration files don't
+	// expand. It omits ~ and ${NAME}, because the parser already rejects them.
 	variablePattern = regexp.MustCompile(`\$[A-Za-z_]\w*|\$\([^)]*\)`)
 	// remotePathPattern matches a remote path in mount or scp syntax, such as nas:/export or
 	// ann@nas:backups.

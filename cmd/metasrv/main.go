@@ -31,8 +31,8 @@ func main() {
 	// SIGHUP itself: see catchSignals.
 	signal.Ignore(syscall.SIGHUP)
 	ctx, stop := signal.NotifyContext(context.Background(), stopSignals()...)
-	// Restore the default handlers after the first signal, so that a second signal kills an offline
-	// command immediately.
+	// Restore the default handlers after the first signal, so that a second signal immediately
+	// kills a command such as "restore". A running member installs its own handlers.
 	context.AfterFunc(ctx, stop)
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }

@@ -18,7 +18,7 @@ type reloader struct {
 	log     *slog.Logger
 	// currentValues maps each flag name to its currently effective value.
 	currentValues map[string]string
-	// effective holds the effective settings as debug bundles show them.
+	// effective is the copy of the settings that goes into debug bundles.
 	effective *effectiveSettings
 }
 

@@ -26,15 +26,15 @@ func addOfflineFlags(cmd *cobra.Command, cfg *server.Config) {
 	addPeerTLSFlags(flags, &cfg.PeerTLS)
 }
 
-// addLongestLeaseFlag adds --longest-lease, which is needed if the lease duration was raised after
-// the backup.
+// addLongestLeaseFlag adds --longest-lease. If the lease duration was raised after the backup, the
+// restored state doesn't know how long existing leases last, so the operator must say.
 func addLongestLeaseFlag(cmd *cobra.Command, cfg *server.Config) {
 	cmd.Flags().DurationVar(&cfg.LongestLease, "longest-lease", 0,
 		"`DURATION` longest lease that was set after the backup, if leases were made longer. Silent datanodes keep their regions for so long")
 }
 
-// printLongestLease explains how long failover waits for old leases after a restore, or when
-// --longest-lease is needed.
+// printLongestLease prints how long failover will wait for existing leases to expire. If lease is 0
+// (flag not set), it explains when --longest-lease is needed.
 func printLongestLease(out io.Writer, lease time.Duration) {
 	if lease == 0 {
 		_, _ = fmt.Fprint(out, `

@@ -64,7 +64,7 @@ func stopSignals() []os.Signal {
 
 // abortSignals returns the signals that trigger a goroutine dump followed by a shutdown. systemd's
 // watchdog sends SIGABRT, and the kernel sends SIGXCPU at the CPU time limit. Fault signals such as
-// SIGSEGV are included because kill can send them.
+// SIGSEGV arrive here only if another process sends them.
 func abortSignals() []os.Signal {
 	list := []os.Signal{
 		syscall.SIGABRT, syscall.SIGXCPU, syscall.SIGSEGV, syscall.SIGBUS, syscall.SIGFPE, syscall.SIGILL, syscall.SIGTRAP, syscall.SIGSYS,
@@ -87,7 +87,7 @@ func ignoredSignals() []os.Signal {
 }
 
 // catchSignals handles signals until release is called. Goroutine dumps go to w. The returned
-// context is cancelled with parent, or by an abort signal.
+// context is cancelled when parent is cancelled or an abort signal arrives.
 func catchSignals(parent context.Context, w io.Writer, log *slog.Logger) (context.Context, *signalHandler) {
 	ctx, abort := context.WithCancelCause(parent)
 	s := &signalHandler{hangups: make(chan struct{}, 1), caught: make(chan os.Signal, 8), aborts: make(chan os.Signal, 8)}

@@ -164,7 +164,7 @@ var leaderChangeReasons = []string{
 // handleError rediscovers the members after a leader change or a connection error. After other
 // errors, it backs off briefly.
 func (l *connPool) handleError(k *connSet, err error) {
-	// A leader change calls for rediscovery only if the benchmark targets just the leader.
+	// A leader change requires rediscovery only if the benchmark sends all requests to the leader.
 	changed := l.memberFilter == MembersLeader && slices.Contains(leaderChangeReasons, client.Reason(err))
 	if !changed && !isConnectionError(err) {
 		loadgen.Sleep(l.ctx, rejectionBackoff)

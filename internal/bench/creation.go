@@ -19,7 +19,7 @@ type createdTable struct {
 	routes         int
 }
 
-// createdReplica is one replica of a new table. node is an index into creation.peers.
+// createdReplica is one replica of a new table. node is an index into createdTable.peers.
 type createdReplica struct{ region, replica, node uint64 }
 
 var (
@@ -87,8 +87,8 @@ func forEachField(b []byte, read func(number protowire.Number, value uint64, byt
 	return nil
 }
 
-// decode decodes only the fields of a RouteResponse that a commit needs. Full decoding would cost
-// as much CPU as the servers spend per table, and they may share the machine.
+// decode decodes only the RouteResponse fields needed to commit the table. Full decoding costs as
+// much CPU as creating the table, which would slow down servers on the same machine.
 func (c *createdTable) decode(response []byte) error {
 	*c = createdTable{peers: c.peers[:0], replicas: c.replicas[:0]}
 	err := forEachField(response, func(number protowire.Number, _ uint64, bytes []byte) error {

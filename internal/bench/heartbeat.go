@@ -39,8 +39,8 @@ type Heartbeat struct {
 	nodes  []*heartbeatNode
 	stop   context.CancelFunc
 	work   *errgroup.Group
-	// lastResponse is the time of the latest response to any node, in Unix nanoseconds. ended is
-	// set when the benchmark is over.
+	// lastResponse is the time of the latest heartbeat response to any node, in Unix nanoseconds.
+	// ended is set when the benchmark is over.
 	lastResponse atomic.Int64
 	ended        atomic.Bool
 }
@@ -244,8 +244,8 @@ func (h *Heartbeat) stopNodes() {
 	}
 }
 
-// clean drops the tables. Datanodes must acknowledge each drop, so it first restarts the simulated
-// nodes without replicas.
+// clean drops the benchmark's tables. A drop completes only when the datanodes report its replicas
+// gone, so the simulated nodes are first restarted empty.
 func (h *Heartbeat) clean(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
 	h.stopNodes()
 	if !o.Keep && h.stop != nil {
@@ -258,7 +258,8 @@ func (h *Heartbeat) clean(ctx context.Context, c *client.Client, o *Options) ([]
 	return h.tables.clean(ctx, c, o)
 }
 
-// committedConfVersion is the conf_version of a region when its table has been committed.
+// committedConfVersion is the conf_version that every region has right after its table is
+// committed.
 const committedConfVersion = 2
 
 // recordPlacement records on which nodes the replicas of a table were placed.

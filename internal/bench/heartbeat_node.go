@@ -34,7 +34,8 @@ type heartbeatNode struct {
 	keeper *client.RegionKeeper
 
 	mu sync.Mutex
-	// replicas is copy-on-write, except that collect updates the counters in place.
+	// replicas holds the simulated replicas. Instructions replace the slice (copy-on-write), but
+	// the load counters are updated in place.
 	replicas []*metasrvpb.RegionStat
 	// firstBusyReplica is the index of the first replica that receives simulated writes. collected
 	// counts the heartbeat reports.

@@ -21,8 +21,8 @@ type memberUsage struct {
 	// started is the start time of the process. It differs after a restart.
 	started, cpuSeconds float64
 	resident            uint64
-	// terms counts the leader terms of the process. failures counts the node failures that it
-	// detected.
+	// terms counts how often the process became leader. failures counts the datanode failures that
+	// it detected.
 	terms, failures float64
 }
 

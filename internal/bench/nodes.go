@@ -30,8 +30,8 @@ func nodeAddr(id uint64) string {
 
 func nodeID(i int) uint64 { return uint64(firstNodeID + i) }
 
-// nodeInfo returns the registration data of a simulated datanode. The nonce depends only on the id,
-// so metasrv sees the same process in each run.
+// nodeInfo returns the registration data of a simulated datanode. metasrv identifies a process by
+// its nonce, so the nonce is derived from the id to avoid looking like a restart.
 func nodeInfo(id uint64) *metasrvpb.NodeInfo {
 	return &metasrvpb.NodeInfo{
 		Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Version: "metactl bench", RegistrationNonce: id,

@@ -43,8 +43,8 @@ type Measurement interface {
 	plan(o *Options) (workload, error)
 }
 
-// workload defines the phases of a benchmark. It needs either the per-client operation or a custom
-// run function; the other fields are optional.
+// workload defines the phases of a benchmark. Either operation or run must be set; the other fields
+// are optional.
 type workload struct {
 	// writeNotice is a notice for the user about the data that the benchmark writes.
 	writeNotice string
@@ -56,8 +56,8 @@ type workload struct {
 	run func(ctx context.Context, cluster Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error)
 	// clean deletes the benchmark's data, and returns descriptions of anything left behind.
 	clean func(ctx context.Context, c *client.Client) (left []string, err error)
-	// itemUnit is the unit of a batch operation, such as "routes", and itemsPerOp is the batch
-	// size. Both are unset for single-item operations.
+	// itemUnit names what a batch operation processes, such as "routes", and itemsPerOp is the
+	// batch size. Both are unset for single-item operations.
 	itemUnit   string
 	itemsPerOp int
 	settings   map[string]any

@@ -172,8 +172,8 @@ func (t *CreateTable) clean(ctx context.Context, c *client.Client, o *Options) (
 	}
 	_, err = c.Catalog().DropSchema(ctx, &metasrvpb.DropSchemaRequest{CatalogName: tableCatalog, SchemaName: TableSchema})
 	if err != nil {
-		// Tables whose creation was interrupted can block the drop until metasrv aborts them, so
-		// just report the leftover schema.
+		// Interrupted table creations keep the schema non-empty until metasrv aborts them. So
+		// report the schema as left behind, rather than failing.
 		left = append(left, fmt.Sprintf("schema %s.%s", tableCatalog, TableSchema))
 	}
 	return left, nil

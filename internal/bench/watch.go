@@ -51,7 +51,7 @@ func (w *Watch) plan(o *Options) (workload, error) {
 	}, nil
 }
 
-// openWatches opens the watches.
+// openWatches starts all watch streams, and waits until each is established.
 func (w *Watch) openWatches(ctx context.Context, c *client.Client, o *Options) error {
 	if err := w.checkOverwrite(ctx, c, o); err != nil {
 		return err
@@ -135,8 +135,8 @@ func (w *Watch) receiveEvents(ctx context.Context, c *client.Client, index int, 
 	}
 }
 
-// notifyClient passes the revision of kv to the client that wrote it, if that client is assigned to
-// watch number index.
+// notifyClient sends the revision of kv to the client that wrote it. Every watch sees every event,
+// but each client is notified by only one watch, selected by index.
 func (w *Watch) notifyClient(index int, kv *metasrvpb.KeyValue) {
 	number, err := strconv.Atoi(strings.TrimPrefix(string(kv.GetKey()), w.Prefix))
 	if err != nil || number >= len(w.eventRevisions) || number%w.Watches != index {

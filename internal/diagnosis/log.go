@@ -19,8 +19,8 @@ type LogBuffer struct {
 	earlier, recent []byte
 }
 
-// NewLogBuffer returns a LogBuffer that uses at most maxBytes. Once full, it retains about half of
-// maxBytes or more.
+// NewLogBuffer returns a LogBuffer that uses at most maxBytes. When it is full, it discards the
+// older half of its lines.
 func NewLogBuffer(maxBytes int) *LogBuffer { return &LogBuffer{bufferSize: maxBytes / 2} }
 
 // Write stores one line, truncated to half of the capacity. It always succeeds.

@@ -1,9 +1,9 @@
 // Command fences mutation-tests the safety checks ("fences") that guarantee a single writer per
 // region. It removes one check at a time, and expects a specific test to fail. With -random, it
-// removes other checks, and expects a random fault schedule to fail.
+// removes the checks of a second list, and expects a random fault schedule to fail.
 //
-// Mutated files reach the compiler only through go test -overlay. So no build tag or environment
-// variable can disable a check, and the state machine needs no test switches.
+// The mutations are applied through go test -overlay, so production code needs no switch that could
+// disable these checks.
 package main
 
 import (
@@ -29,8 +29,8 @@ type fence struct {
 	// module is the folder of the Go module. file contains the safety check, and pkg contains the
 	// test. Both paths are relative to module.
 	module, file, pkg, test string
-	// The source text of the safety check, which must occur in file exactly once, and the text that
-	// replaces it.
+	// original is the source text of the safety check, and must occur in file exactly once. mutated
+	// is the replacement that disables the check.
 	original, mutated string
 	// env lists extra environment variables for the test.
 	env []string
@@ -104,7 +104,7 @@ func run(ctx context.Context, out io.Writer) error {
 	return errors.Join(errs...)
 }
 
-// verify returns nil if the test passes with the guard and fails without it.
+// verify returns nil if the test passes with the safety check, and fails without it.
 func (f fence) verify(ctx context.Context) error {
 	if output, err := f.run(ctx); err != nil {
 		return fmt.Errorf("%s fails with it, too: %w\n%s", f.test, err, output)
@@ -113,8 +113,8 @@ func (f fence) verify(ctx context.Context) error {
 	return err
 }
 
-// runWithoutGuard runs the test without the guard, and returns its output. The error is nil if the
-// test fails.
+// runWithoutGuard runs the test with the safety check removed, and returns its output. The test is
+// expected to fail, so passing is an error.
 func (f fence) runWithoutGuard(ctx context.Context, flags ...string) (output []byte, err error) {
 	dir, err := os.MkdirTemp("", "metasrv-fences-")
 	if err != nil {

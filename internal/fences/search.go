@@ -7,8 +7,7 @@ import (
 	"regexp"
 )
 
-// maxSchedules is the number of random fault schedules within which the removal of a safety check
-// must be detected.
+// maxSchedules limits the random fault schedules that are run to detect one removed safety check.
 const maxSchedules = "2000"
 
 // randomScheduleFences lists the safety checks that -random removes. Each removal must make some

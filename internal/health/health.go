@@ -99,8 +99,8 @@ func (c *Cluster) toleratedMemberFailures() int {
 	return max(0, ready-(voters/2+1))
 }
 
-// unreadyProblems returns a problem for each member that is reachable but not ready to serve.
-// Non-voters are included, because operators rely on them too.
+// unreadyProblems returns a problem for each member, voter or not, that is reachable but not ready
+// to serve.
 func (c *Cluster) unreadyProblems() (problems []Problem) {
 	if c.Leader == nil {
 		return nil // the missing leader is reported separately

@@ -13,8 +13,9 @@ import (
 // or what prevents it.
 type CorrectionMode int
 
-// The first three values are the modes of the "rules" policy. The last two mean that the scheduler
-// is paused, or that the table is excluded from moves.
+// The first three values mirror the mode (auto, advise or off) of the scheduler policy that
+// enforces placement rules. The last two mean that the scheduler is paused, or that the table is
+// excluded from moves.
 const (
 	CorrectionAuto CorrectionMode = iota
 	CorrectionAdvised
@@ -38,9 +39,9 @@ func (c CorrectionMode) remedy() string {
 	}
 }
 
-// RuleViolated returns the problem of n regions that violate a placement rule. region is an
-// example, and obstacle explains why it can't comply, or is "". others maps further violated rules
-// to their region counts.
+// RuleViolated describes n regions that violate a placement rule. region is one example. obstacle
+// explains why the rule can't be satisfied, or is "". The map holds the region count of each other
+// violated rule.
 func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle string, others map[string]uint64, c CorrectionMode) Problem {
 	text := fmt.Sprintf("the placement rule %q is violated by %s, such as %s", rule, plural(n, "region"), region)
 	remedy := c.remedy()
@@ -58,9 +59,9 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 	return Problem{text, remedy}
 }
 
-// NodesOverbooked returns the problem of a datanode whose reserved throughput exceeds its capacity.
-// more is the number of other overbooked datanodes. someExcluded is true if any table is excluded
-// from moves.
+// NodesOverbooked describes a datanode whose reserved throughput exceeds its capacity.
+// otherNodeCount is the number of other overbooked datanodes. someExcluded is true if any table is
+// excluded from moves.
 func NodesOverbooked(node metasrv.NodeID, more int, c CorrectionMode, someExcluded bool) Problem {
 	text := fmt.Sprintf("tables reserve more throughput on node %d than it can serve", node)
 	if more > 0 {

@@ -24,8 +24,8 @@ const (
 	cmdDisableMember = "systemctl disable --now metasrv"
 )
 
-// Commands that wait for a healthy cluster, as quoted in suggested fixes. One hour is the maximum
-// lease duration.
+// Commands that wait for a healthy cluster, as quoted in suggested fixes. cmdAwaitLease waits for
+// one hour, which is the maximum lease duration.
 const (
 	cmdAwaitElection = "metactl status --wait 1m"
 	cmdAwaitCatchUp  = "metactl status --wait 10m"
@@ -50,8 +50,8 @@ func MemberSilent(id string, silent time.Duration) Problem {
 	}
 }
 
-// MemberUnreachable describes a member whose status probe failed with the message failure. It
-// suggests removing the member only if hasLeader is true, because removal needs a leader.
+// MemberUnreachable describes a member whose status probe failed. failure is the error message. The
+// fix suggests removing the member only if hasLeader is true, because removal needs a leader.
 func MemberUnreachable(id, failure string, hasLeader bool) Problem {
 	fix := fmt.Sprintf("Start member %s on its machine: %s. If it runs, look at the firewalls and proxies before that address", id, cmdStartMember)
 	if hasLeader {
@@ -111,8 +111,8 @@ func MemberNotJoined(id, reason string) Problem {
 	return Problem{description, "To add it to this cluster, set its initial-cluster-state to existing, and start it again: " + cmdRestartMember}
 }
 
-// needsOperatorCommand reports whether a member's wait reason asks the operator to run a metactl
-// command. If not, the member is waiting for the other initial members.
+// needsOperatorCommand reports whether a member can't join until the operator runs a metactl
+// command. reason is the member's WaitsFor status text.
 func needsOperatorCommand(reason string) bool { return strings.Contains(reason, "Run: metactl ") }
 
 // NotPromoted describes a non-voter that is ready for promotion. It is only a notice, because
@@ -311,8 +311,8 @@ func CertificateExpires(member string, ports []string, end time.Time) Problem {
 	}
 }
 
-// CAExpires describes a trusted CA that expires soon. The message omits the member id, so that all
-// members produce identical text.
+// CAExpires describes a trusted CA that expires soon. The CA is shared by all members, so the
+// message contains no member id.
 func CAExpires(ports []string, end time.Time) Problem {
 	return Problem{
 		fmt.Sprintf("the CA for the %s of the members ends at %s", formatPorts(ports), formatTime(end)),

@@ -36,9 +36,12 @@ func keepDiskAdvice(r *metasrvpb.RegionRemedy, regions uint64) string {
 		r.GetNodeId(), awaitRegionsAdvice), r, regions)
 }
 
-// RegionsUnderReplicated describes n regions with too few in-sync replicas. needed is true if an
-// unavailable region may depend on the node in r. In that case the advice never suggests replacing
-// the node's disk, or a drain, which could not finish.
+// RegionsUnderReplicated describes n regions with too few in-sync replicas. r suggests an action on
+// one node.
+//
+// nodeDataNeeded is true if that node may hold the only complete copy of an unavailable region. The
+// advice then omits replacing its disk, which would lose data, and draining it, which could not
+// finish.
 func RegionsUnderReplicated(n uint64, r *metasrvpb.RegionRemedy, needed bool) Problem {
 	fix := remedyText(r, n)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK && needed {
@@ -68,20 +71,21 @@ func regionProblems(s *metasrvpb.StatsResponse) (problems []Problem) {
 	return problems
 }
 
-// mayDependOnNode reports whether any of the given number of regions may depend on node. It is
-// conservative: if r doesn't cover all the regions, the rest may depend on any node.
+// mayDependOnNode reports whether recovering the unavailable regions may require node. regions is
+// their count, and r is their suggested remedy. If r fixes only some of them, the function
+// conservatively returns true.
 func mayDependOnNode(node, regions uint64, r *metasrvpb.RegionRemedy) bool {
 	return regions > 0 && (r.GetNodeId() == node || r.GetRegions() < regions)
 }
 
-// remedyText returns the operator advice for the given number of regions. r is the action that
-// fixes the most regions.
+// remedyText formats the remedy r as operator advice. regions is the number of affected regions, of
+// which r may fix only some.
 func remedyText(r *metasrvpb.RegionRemedy, regions uint64) string {
 	return withRemainingRegionsHint(stepText(r), r, regions)
 }
 
-// withRemainingRegionsHint appends to text a hint for listing the remaining regions, if r fixes
-// only some of them.
+// withRemainingRegionsHint extends the advice text if the remedy r fixes only some of the affected
+// regions. The added hint shows how to list the rest.
 func withRemainingRegionsHint(text string, r *metasrvpb.RegionRemedy, regions uint64) string {
 	const list = "metactl region list --problem"
 	switch {
@@ -93,8 +97,7 @@ func withRemainingRegionsHint(text string, r *metasrvpb.RegionRemedy, regions ui
 	return text
 }
 
-// awaitRegionsAdvice ends advice that requires manual work on a datanode, for which metactl has no
-// command.
+// awaitRegionsAdvice is the closing sentence of any advice that asks for manual work on a datanode.
 const awaitRegionsAdvice = "Then wait for the regions: " + cmdAwaitCatchUp
 
 // stepText formats r's action as operator advice. It returns "" for an unknown action.

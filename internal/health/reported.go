@@ -48,15 +48,15 @@ func (c *Cluster) ReportedProblems() (problems []*metasrvpb.Problem) {
 	return problems
 }
 
-// HasLogConflict reports whether member rejects the leader to protect committed entries that the
-// leader lacks. Such a member looks unresponsive, but the usual advice to replace it would lose
-// those entries.
+// HasLogConflict reports whether member refuses to follow the leader, because it has committed
+// entries that the leader lacks. Such a member looks unresponsive, but replacing it, the usual
+// advice, would lose those entries.
 func HasLogConflict(problems []*metasrvpb.Problem, member string) bool {
 	return hasProblem(problems, KindLostEntries, member)
 }
 
-// HasKnownCause reports whether problems already contains the cause of member being unresponsive or
-// leaderless. If so, callers omit the generic advice, which would be wrong.
+// HasKnownCause reports whether one of the problems already explains why member is unresponsive or
+// sees no leader. If so, callers omit their generic advice, which would be misleading.
 func HasKnownCause(problems []*metasrvpb.Problem, member string) bool {
 	return HasLogConflict(problems, member) || hasProblem(problems, KindWrongAddress, member) || hasProblem(problems, KindSlowDisk, member) ||
 		hasProblem(problems, KindPeerTLS, member)
@@ -116,8 +116,8 @@ func ClientPortHangs(id, failure string, leads bool) Problem {
 	return Problem{fmt.Sprintf("%s, although the other members hear member %s", failure, id), fix}
 }
 
-// WrongMemberAtAddress describes a wrong address: addr belongs to member id, but a different member
-// answers there. cluster is the responder's cluster id, or 0 for the same cluster.
+// WrongMemberAtAddress describes a member whose address is answered by a different member. cluster
+// is the responder's cluster id, or 0 if it is in the same cluster.
 func WrongMemberAtAddress(id, addr, other string, cluster uint64) Problem {
 	if cluster != 0 {
 		other += fmt.Sprintf(" of another cluster (%d)", cluster)
@@ -160,8 +160,8 @@ func MembersOnLoopback(ids []string, addr string) Problem {
 	}
 }
 
-// MembersMissing describes voters that have not been replaced since a restore or recovery. event is
-// the kind of that operation, and lost lists the former voters' ids.
+// MembersMissing describes a cluster that still has fewer voters than before a restore or recovery.
+// event names that operation, and lost lists the ids of the former voters.
 func MembersMissing(missing int, lost []string, event string) Problem {
 	n := uint64(missing)
 	return Problem{
@@ -188,8 +188,8 @@ func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
 }
 
 // WrongNodeAtAddress describes a datanode whose address is answered by a different node. caller is
-// the node that detected this, and refusal is the error it received. more is the number of other
-// affected datanodes.
+// the node that detected this, and refusal is the error it received. otherNodeCount is the number
+// of other affected datanodes.
 func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller metasrv.NodeID, refusal string, more int) Problem {
 	text := fmt.Sprintf("another node responds at %s, the address of datanode %d. So requests for that datanode fail. Node %d was told: %s", addr, node, caller, refusal)
 	if more > 0 {
@@ -211,8 +211,8 @@ func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to m
 	}
 }
 
-// ReportsImplausible describes a node that keeps reporting implausible stats, such as example. more
-// is the number of other affected nodes.
+// ReportsImplausible describes a node that keeps reporting implausible stats. example is one such
+// value. otherNodeCount is the number of other affected nodes.
 func ReportsImplausible(node metasrv.NodeID, example string, more int) Problem {
 	text := fmt.Sprintf("node %d keeps reporting implausible stats, such as %s", node, example)
 	if more > 0 {
@@ -222,8 +222,8 @@ func ReportsImplausible(node metasrv.NodeID, example string, more int) Problem {
 		"If they can't be corrected, move its replicas away: metactl node drain %d", node, node)}
 }
 
-// TableDropsBlocked describes dropped tables whose cleanup is blocked by datanodes that are down,
-// such as node.
+// TableDropsBlocked describes dropped tables whose cleanup is blocked by datanodes that are down.
+// node is one of those datanodes.
 func TableDropsBlocked(tables uint64, node metasrv.NodeID) Problem {
 	return Problem{
 		fmt.Sprintf("the removal of %s waits for datanodes that are down, such as node %d", plural(tables, "dropped table"), node),

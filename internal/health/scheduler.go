@@ -29,7 +29,8 @@ func PolicyDowngraded(policy, reason string) Problem {
 	}
 }
 
-// NodesFlap describes a flapping datanode. more is the number of other flapping datanodes.
+// NodesFlap describes a flapping datanode. otherNodeCount is the number of other flapping
+// datanodes.
 func NodesFlap(node metasrv.NodeID, more int) Problem {
 	text := fmt.Sprintf("node %d has come back several times in a row, so no policy moves its regions or gives it region leaders", node)
 	if more > 0 {

@@ -65,8 +65,8 @@ func (all MemberSettings) Differences() []Setting {
 	return slices.DeleteFunc(Settings(), func(s Setting) bool { return len(all.byValue(s)) < 2 })
 }
 
-// Notices warns about settings that differ between members, and about raft ports that accept any
-// certificate of their CA.
+// Notices returns warnings about settings that differ between members, and about members that
+// accept any certificate from their CA as a raft peer.
 func (all MemberSettings) Notices() (notices []string) {
 	if len(all.Differences()) > 0 {
 		notices = append(notices, SettingsDiffer(all).String())

@@ -3,8 +3,8 @@ package heap
 import "runtime/debug"
 
 // GOGC tuning. With Go's default of 100, a small heap is collected several times a second under
-// load, which costs 10% of the CPU. So a small heap may grow to targetHeapBytes bytes, but by at
-// most maxGCPercent percent.
+// load, which costs 10% of the CPU. So GOGC is raised, up to maxGCPercent, to let a small heap
+// reach targetHeapBytes between collections.
 //
 // A large heap uses minGCPercent, which is below the default. Otherwise the garbage from a write
 // burst could grow as large as the state itself.

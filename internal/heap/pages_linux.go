@@ -49,7 +49,8 @@ func (p *pages) extend(held uint64) {
 	if strings.Contains(os.Getenv("GODEBUG"), "disablethp=1") || !canMap(size+extendBytes) {
 		return
 	}
-	// Suspend the memory limit and the GC, so that the large temporary block triggers neither.
+	// Disable the memory limit and the GC for now, so that allocating the large temporary block
+	// doesn't trigger a collection.
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	var block strings.Builder // Grow doesn't zero the memory, so it stays untouched

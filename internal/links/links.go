@@ -79,7 +79,8 @@ func (l *Links) Close() {
 	l.running.Wait()
 }
 
-// Hold delays everything that one process sends to another, until Release.
+// Hold pauses the traffic in one direction between two processes, until Release is called. No data
+// is lost.
 func (l *Links) Hold(from, to string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -89,7 +90,7 @@ func (l *Links) Hold(from, to string) {
 	}
 }
 
-// Release undoes Hold, and delivers the delayed data.
+// Release resumes the traffic that Hold paused, and delivers the delayed data.
 func (l *Links) Release(from, to string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -154,7 +155,7 @@ func (l *Links) serve(conn net.Conn, to, addr string) {
 	both.Wait()
 }
 
-// copy forwards data in one direction, pausing while Hold is in effect for that direction.
+// copy forwards data in one direction, and blocks while that direction is paused.
 func (l *Links) copy(to, from net.Conn, direction link) {
 	defer func() { _, _ = to.Close(), from.Close() }()
 	buffer := make([]byte, 64<<10)
@@ -172,7 +173,7 @@ func (l *Links) copy(to, from net.Conn, direction link) {
 	}
 }
 
-// awaitRelease blocks while Hold is in effect for the given direction.
+// awaitRelease blocks while the traffic in the given direction is paused.
 func (l *Links) awaitRelease(direction link) {
 	for {
 		l.mu.Lock()

@@ -20,7 +20,8 @@ type Template struct {
 	offsets []int
 }
 
-// NewTemplate returns a Template in which each occurrence of part in encoded is a placeholder.
+// NewTemplate returns a Template for the encoded request. Each occurrence of the byte sequence part
+// becomes a placeholder.
 func NewTemplate(encoded, part []byte) (*Template, error) {
 	t := &Template{encoded: encoded, len: len(part)}
 	for at := 0; ; {

@@ -63,7 +63,7 @@ type Report struct {
 	Seconds    float64   `json:"seconds"`
 	Operations uint64    `json:"operations"`
 	PerSecond  float64   `json:"per_second"`
-	// Items is the unit of a batch operation, such as "regions". It is empty for single-item
+	// Items names what a batch operation processes, such as "regions". It is empty for single-item
 	// operations.
 	Items          string  `json:"items,omitempty"`
 	ItemsPerSecond float64 `json:"items_per_second,omitempty"`

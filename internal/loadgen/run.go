@@ -108,8 +108,8 @@ type run struct {
 type client struct {
 	latency Histogram
 	errors  map[string]uint64
-	// longestPause is the longest period without any success, across all clients, that a success of
-	// this client ended.
+	// longestPause is the longest gap between a success of this client and the preceding success of
+	// any client.
 	longestPause time.Duration
 	lastEnd      time.Time
 

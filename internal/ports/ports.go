@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// firstPort and portCount define the range of ports. It is below the ephemeral range, so the system
-// can't assign the port of a stopped process to another socket.
+// firstPort and portCount define the range from which Free picks ports. It is below the ephemeral
+// range, so the kernel never gives a stopped server's port to an outgoing connection.
 const firstPort, portCount = 12000, 20000
 
 // reserved holds one UDP socket per port that Free has returned. Each socket acts as a

@@ -66,7 +66,7 @@ func tail(output string) string {
 
 // Config holds the options for Start.
 type Config struct {
-	// The output is appended to the file Name.log in the folder Dir.
+	// Dir and Name determine the log file, Dir/Name.log, to which the output is appended.
 	Dir, Name string
 	// Pipe makes the parent write the log file, so that a simulated full disk in the child doesn't
 	// affect logging.
@@ -132,8 +132,8 @@ func (p *Process) CheckRunning() error {
 	return nil
 }
 
-// Wait waits for the process to exit. It returns nil if Kill or Stop caused the exit. A crash just
-// before Kill still returns an Exit.
+// Wait waits for the process to exit. It returns nil if Kill or Stop caused the exit, and otherwise
+// describes the exit. A crash just before Kill is still reported.
 func (p *Process) Wait() *Exit {
 	<-p.done
 	if p.stopped.Load() || p.killed.Load() && p.wasKilledBy(syscall.SIGKILL) {

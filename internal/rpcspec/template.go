@@ -7,11 +7,13 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Template is a parsed MethodSpec.audit_object.
+// Template is a parsed MethodSpec.audit_object: a format string that describes a request's target
+// in the audit log.
 type Template []Part
 
-// Part is one element of a Template. Text alone is a literal. Field alone expands to that request
-// field's value. With both, Text is emitted only if the field is set.
+// Part is one element of a Template. If only Text is set, it is a literal. If only Field is set, it
+// expands to the value of that request field. If both are set, Text is emitted only if the request
+// has the field.
 type Part struct {
 	Text  string
 	Field protoreflect.FieldDescriptor

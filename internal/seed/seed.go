@@ -42,7 +42,7 @@ func One(t testing.TB) uint64 {
 }
 
 // lookup parses the named environment variable as a seed, and reports whether it is set. It rejects
-// 0, which means "pick a random seed" to rapid and the chaos test.
+// 0, because the rapid library and the chaos test treat 0 as "pick a random seed".
 func lookup(t testing.TB, name string) (uint64, bool) {
 	t.Helper()
 	text := os.Getenv(name)

@@ -11,8 +11,8 @@ type Poller struct {
 	Timeout time.Duration
 	// Interval is the pause between two checks.
 	Interval time.Duration
-	// MaxInterval, if set, lengthens the pause after slow checks, up to this limit. This keeps
-	// expensive checks from starving the programs under test of CPU.
+	// MaxInterval, if set, lets the pause grow with the duration of the last check, up to this
+	// limit. This leaves CPU time for the programs under test when checks are expensive.
 	MaxInterval time.Duration
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 // newExporter returns the exporter that OTEL_TRACES_EXPORTER selects. The exporter reads its other
-// variables itself. OpenTelemetry's autoexport package does the same, but would also link the
+// variables itself. OpenTelemetry's autoexport package is avoided, because it would also link the
 // metric and log exporters.
 func newExporter(ctx context.Context, console io.Writer) (sdktrace.SpanExporter, error) {
 	switch name := cmp.Or(os.Getenv("OTEL_TRACES_EXPORTER"), "otlp"); name {

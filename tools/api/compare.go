@@ -32,8 +32,8 @@ func (a *api) add(files *token.FileSet, pkg *types.Package, public bool) {
 		switch o := object.(type) {
 		case *types.TypeName:
 			a.grpcTypes[qualified] = strings.HasSuffix(files.Position(o.Pos()).Filename, "_grpc.pb.go")
-			// Overwrite the TypeName in place, so that the named type, which points to it, moves
-			// into the merged package.
+			// Move the type into the merged package. Its types.Named points to this TypeName, so
+			// overwrite the TypeName in place.
 			*o = *types.NewTypeName(o.Pos(), a.merged, exportPrefix+qualified, o.Type())
 		case *types.Const:
 			object = types.NewConst(o.Pos(), a.merged, exportPrefix+qualified, o.Type(), o.Val())

@@ -22,7 +22,7 @@ const (
 	exampleDir = "examples/tsdb"
 )
 
-// commitExample creates a child commit of parent, in which the example module requires the given
+// commitExample creates a commit on top of parent that makes the example module require the given
 // metasrv version. It returns the commit id, and changes no branch.
 func (r repository) commitExample(ctx context.Context, parent, version string) (string, error) {
 	tmp, err := os.MkdirTemp("", "metasrv-release-")
@@ -106,7 +106,7 @@ func goSumLines(files, version string) ([]string, error) {
 	return []string{modulePath + " " + version + " " + ofZip, modulePath + " " + version + "/go.mod " + ofMod}, err
 }
 
-// addHashes inserts metasrv's hashes into the go.sum content sum, keeping it sorted.
+// addHashes inserts the hash lines into the given go.sum content, keeping it sorted.
 func addHashes(sum string, hashes []string) []byte {
 	lines := strings.SplitAfter(sum, "\n")
 	at := slices.IndexFunc(lines, func(line string) bool { return line == "" || line > modulePath })

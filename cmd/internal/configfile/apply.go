@@ -11,10 +11,10 @@ import (
 )
 
 // Apply copies the file's settings into flags, skipping flags that are already set. It returns a
-// ParseError for each invalid setting. known contains all valid keys; flags may be a subset of
-// known.
+// ParseError for each invalid setting.
 //
-// Apply validates each value by setting it on known, so overridden values are checked too.
+// The known set defines all valid keys, and may contain more flags than the running command has.
+// Apply also assigns each value to known, which validates even the skipped settings.
 func (f *File) Apply(flags, known *pflag.FlagSet) error {
 	var errs []error
 	for _, s := range f.Settings {

@@ -21,8 +21,8 @@ type File struct {
 type Setting struct {
 	Name string
 	Line int
-	// Section is the enclosing TOML section, or "". Sections are invalid, so it only serves error
-	// messages.
+	// Section is the enclosing TOML section, or "". The file format allows no sections, so the
+	// field is only used in error messages.
 	Section string
 	// Values holds the value in command-line syntax: one element for a scalar, any number for a
 	// list.
@@ -100,8 +100,8 @@ func parse(path string, content []byte) (*File, error) {
 	return f, errors.Join(errs...)
 }
 
-// keyPositions returns the position of each key in text. The TOML library only reports the
-// positions of unknown keys, so this function decodes into an empty struct.
+// keyPositions returns the position of each key in text. The TOML library reports positions only
+// for unknown keys, so decode into an empty struct, which makes every key unknown.
 func keyPositions(text []byte) []toml.DecodeError {
 	var nothing struct{}
 	err := toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(&nothing)

@@ -49,8 +49,9 @@ func (f *File) fixSyntax(text []byte) (fixed []byte, errs []error) {
 		number = min(number, len(lines))
 		line := string(lines[number-1])
 		message := strings.TrimPrefix(wrong.Error(), "toml: ")
-		// An error on a line that is valid by itself means an unclosed quote or bracket above, so
-		// parsing can't continue. The exception is a duplicate key, the only error that sets Key.
+		// If the reported line parses on its own, the real error is an unclosed quote or bracket
+		// above it, and parsing can't continue. A duplicate key also parses on its own, but only
+		// that error has a non-empty Key.
 		unclosed := len(wrong.Key()) == 0 && isValidTOML(line)
 		corrected := ""
 		if unclosed {

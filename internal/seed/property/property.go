@@ -17,7 +17,7 @@ import (
 var seedFlagOnce sync.Once
 
 // Check is like rapid.Check, but takes its seed from seed.One. The -rapid.seed flag takes
-// precedence, because rapid's failure messages suggest that flag.
+// precedence, so that the replay command in rapid's failure messages works.
 func Check(t *testing.T, property func(*rapid.T)) {
 	t.Helper()
 	first := seed.One(t)

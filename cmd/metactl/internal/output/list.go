@@ -74,8 +74,8 @@ func (e *IncompleteError) Error() string { return "the list is not complete: " +
 
 func (e *IncompleteError) Unwrap() error { return e.Err }
 
-// mergeHeaders merges two response headers. The result is last, with the larger AgeMs of the two,
-// or with no AgeMs if either lacks it.
+// mergeHeaders merges the response headers of two pages. It returns a copy of the later header with
+// the larger AgeMs (staleness). AgeMs is unset if either header lacks it.
 func mergeHeaders(before, last *metasrvpb.ResponseHeader) *metasrvpb.ResponseHeader {
 	if before == nil || last == nil {
 		return last

@@ -33,8 +33,8 @@ type Renderer struct {
 	Stale bool
 }
 
-// Show prints m as JSON, or calls tables to print it as text and tables. For the response to a
-// stale read, it also prints the age.
+// Show prints m as JSON if that format is selected, and otherwise calls the text callback. In text
+// mode, it also prints the staleness of a stale read.
 func (r Renderer) Show(m proto.Message, tables func(w *Printer)) error {
 	if resp, ok := m.(interface {
 		GetHeader() *metasrvpb.ResponseHeader

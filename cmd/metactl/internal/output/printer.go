@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/cmd/internal/cli"
 )
 
-// Printer writes all human-readable output. Format strings are trusted. Arguments and table cells
-// are untrusted, so their control characters are escaped with cli.Sanitize.
+// Printer writes the output of metactl. It escapes control characters in format arguments and table
+// cells, which may come from the cluster. Format strings are trusted.
 type Printer struct {
 	w io.Writer
 	// Terminal is true if the output is a terminal rather than a pipe or file.

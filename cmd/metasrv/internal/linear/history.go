@@ -10,8 +10,9 @@ type Op struct {
 	Client int
 	// Call and Return are the logical timestamps of the invocation and the response.
 	Call, Return int64
-	// In is a KVCall, TableCall, IDCall or SessionExpiry, and Out is its response. Out is nil if
-	// the outcome is unknown, so the operation may take effect at any later time or never.
+	// In is the request: a KVCall, TableCall, IDCall or SessionExpiry. Out is the response, or nil
+	// if the outcome is unknown. An operation with an unknown outcome may take effect at any later
+	// time, or never.
 	In, Out any
 	// Revision is the revision in the response, or 0 if it has none.
 	Revision uint64

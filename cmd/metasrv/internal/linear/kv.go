@@ -66,7 +66,7 @@ type KVCall struct {
 	Compare []Compare
 	Then    []Action
 	Else    []Action
-	// Name is the request type that sends the operation, such as "put" or "txn".
+	// Name is the type of RPC that carries the operation, such as "put" or "txn".
 	Name string
 }
 
@@ -138,8 +138,8 @@ func (a Action) apply(s KVState) (after, found KVState) {
 	return after, found
 }
 
-// UpdateView updates a client's view of the key group, before, with the reads and writes that
-// response confirms.
+// UpdateView returns a client's cached values of the key group, updated with the reads and writes
+// that response confirms.
 func (c *KVCall) UpdateView(before KVState, response KVResponse) KVState {
 	for i, a := range c.executedBranch(&response) {
 		for slot, value := range response.Found[i] {

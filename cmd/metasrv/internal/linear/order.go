@@ -40,9 +40,9 @@ func checkIDs(ops []Op) (problems []string) {
 	return problems
 }
 
-// checkOrder checks real-time ordering. For each operation, it calls compare with the
-// highest-ranked operation that completed before it started. It returns the non-empty results of
-// compare.
+// checkOrder checks that ranks, such as revisions, respect real-time order. It pairs each operation
+// with the highest-ranked operation that had returned before its invocation. compare describes the
+// violation in a pair, or returns "".
 func checkOrder(ops []Op, compare func(before, after *Op) string, rank func(*Op) uint64) (problems []string) {
 	byCall, byReturn := slices.Clone(ops), slices.Clone(ops)
 	slices.SortFunc(byCall, func(a, b Op) int { return int(a.Call - b.Call) })

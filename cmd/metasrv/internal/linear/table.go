@@ -40,7 +40,7 @@ type TableResponse struct {
 
 type tableState struct {
 	phase tablePhase
-	// id is 0 if the response to the creation is unknown.
+	// id is the table id, or 0 if the create call got no response.
 	id uint64
 }
 

@@ -121,11 +121,11 @@ func pairsToState(group string, pairs []*metasrvpb.KeyValue) linear.KVState {
 // errOutcomeUnknown means that the operation may or may not have been executed.
 var errOutcomeUnknown = errors.New("outcome unknown")
 
-// errRefused means that the operation was not executed, and never will be.
+// errRefused means that the cluster rejected the operation, so it definitely has no effect.
 var errRefused = errors.New("refused")
 
-// isRefused reports whether an error means that the request was not executed, and never will be. It
-// panics for invalid requests, because the workload sends none.
+// isRefused reports whether err guarantees that the request has no effect. It panics on
+// ErrInvalidArgument, which indicates a bug in the workload.
 func isRefused(err error) bool {
 	switch client.Reason(err) {
 	case metasrv.ErrInvalidArgument.Reason:

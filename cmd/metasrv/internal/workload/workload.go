@@ -68,8 +68,8 @@ type worker struct {
 	random *rand.Rand
 	// valueCount counts the generated values, to make each one unique.
 	valueCount int
-	// maxRevision is the highest revision that the worker has seen. The map below caches the last
-	// seen values of each key group.
+	// maxRevision is the highest revision that the worker has seen. lastSeen caches the latest
+	// known values of each key group.
 	maxRevision uint64
 	lastSeen    map[string]linear.KVState
 	// session and sequence form the request id with which the server deduplicates the worker's own
@@ -195,8 +195,8 @@ func (w *worker) cacheResult(call *linear.KVCall, result *linear.KVResponse, rev
 	w.lastSeen[call.Group] = call.UpdateView(w.lastSeen[call.Group], *result)
 }
 
-// write executes call in one of three random ways. It uses the client library, a single RPC without
-// a request id, or retries with one request id on random members.
+// write executes call by a randomly chosen method, and records the outcome. The methods are the
+// client library, a single raw RPC, and sendWithRetries.
 func (w *worker) write(ctx context.Context, call linear.KVCall) {
 	var result linear.KVResponse
 	var revision uint64
