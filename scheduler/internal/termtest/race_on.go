@@ -2,5 +2,5 @@
 
 package termtest
 
-// Race is true if the race detector is enabled.
-const Race = true
+// RaceEnabled is true if the race detector is enabled.
+const RaceEnabled = true
