@@ -33,9 +33,9 @@ type Addressee struct {
 	Node    metasrv.NodeID
 }
 
-// DialOption returns an option that attaches a to every request on a connection. If a request fails
-// and IsWrongNode(err) is true, close the connection and redial, so that the host name is resolved
-// again. Also call Client.ReportWrongNode.
+// DialOption returns an option that attaches the Addressee to every request on a connection. If a
+// request fails and IsWrongNode(err) is true, close the connection and redial, so that the host
+// name is resolved again. Also call Client.ReportWrongNode.
 func (a Addressee) DialOption() grpc.DialOption {
 	return grpc.WithPerRPCCredentials(addresseeCredentials(a))
 }
@@ -52,8 +52,9 @@ func (a addresseeCredentials) GetRequestMetadata(context.Context, ...string) (ma
 // cluster id and the node id are not secret.
 func (addresseeCredentials) RequireTransportSecurity() bool { return false }
 
-// ServerOptions returns interceptors for the gRPC server of datanode a. They reject requests that
-// are meant for another datanode. Requests without addressee metadata are accepted.
+// ServerOptions returns interceptors for the gRPC server of the datanode that the Addressee
+// identifies. They reject requests meant for another datanode. Requests without addressee metadata
+// are accepted.
 func (a Addressee) ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
@@ -71,9 +72,9 @@ func (a Addressee) ServerOptions() []grpc.ServerOption {
 	}
 }
 
-// Check returns metasrv.ErrWrongNode if the given cluster id and node id don't match a. An id of 0
-// is a wildcard. If the node id matches but a's cluster id is still unknown, Check returns
-// metasrv.ErrNotReady. Check is for datanodes that don't use gRPC.
+// Check returns metasrv.ErrWrongNode if the given cluster id and node id don't match the Addressee.
+// An id of 0 is a wildcard. If the node id matches but the datanode's cluster id is still unknown,
+// Check returns metasrv.ErrNotReady. Check is for datanodes that don't use gRPC.
 func (a Addressee) Check(cluster uint64, node metasrv.NodeID) error {
 	if err := a.mismatchError(cluster, node); err != nil {
 		return err
@@ -94,7 +95,8 @@ func (a Addressee) mismatchError(cluster uint64, node metasrv.NodeID) *metasrv.E
 	return metasrv.ErrWrongNode.With("the request is for node %s of cluster %d, but node %s of cluster %d has this address", node, cluster, a.Node, own)
 }
 
-// checkCall returns a gRPC status error if the metadata in ctx is malformed or doesn't match a.
+// checkCall returns a gRPC status error if the metadata in ctx is malformed or identifies another
+// datanode.
 func (a Addressee) checkCall(ctx context.Context) error {
 	var ids [2]uint64
 	for i, key := range [...]string{clusterIDMetadataKey, nodeIDMetadataKey} {

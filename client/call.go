@@ -35,13 +35,14 @@ type call struct {
 	// totalTimeout is the caller's total timeout, 0 if there is no limit.
 	totalTimeout time.Duration
 	timeoutCount int
-	// leaderUnreached is true once this call has found a possible metasrv leader to be unreachable.
+	// leaderUnreached is true once an attempt got no response, or was redirected to an unresponsive
+	// leader. Later attempts report this in their request header.
 	leaderUnreached bool
 }
 
-// runAtMostOnce executes a write at most once. It sends the write under a request id of the
-// client's session. If the session has expired and the write certainly was not executed,
-// runAtMostOnce repeats it in a new session. Otherwise the outcome is unknown.
+// runAtMostOnce sends a write with a request id from the client's session, so that the cluster
+// deduplicates retries. If the session has expired, the write is repeated in a new session, but
+// only if it certainly was not executed.
 func (c *Client) runAtMostOnce(ctx context.Context, k *call) error {
 	request, header := cloneWithHeader(k.request)
 	if header == nil {
@@ -182,8 +183,9 @@ func (c *Client) sendAttempt(ctx context.Context, addr string, k *call) (sent bo
 	return p.Addr != nil, c.cfg.withTLSHint(err)
 }
 
-// buildRequest returns k's request with the header filled in. Writes carry the cluster id, because
-// gRPC silently reconnects to an address even if it was reassigned to another cluster.
+// buildRequest returns k's request with the header filled in. Writes carry the cluster id, so that
+// another cluster rejects them. This is needed because gRPC silently reconnects to an address that
+// was reassigned.
 func (c *Client) buildRequest(k *call) proto.Message {
 	var cluster uint64
 	if k.retryPolicy != retryRead && headerOf(k.request).GetClusterId() == 0 {
@@ -199,9 +201,9 @@ func (c *Client) buildRequest(k *call) proto.Message {
 	return request
 }
 
-// attemptTimeout returns the timeout of the next attempt. Before the first timeout it is at most
-// half of the caller's time, so that another member can be asked. It doubles after each timeout, so
-// that slow calls succeed.
+// attemptTimeout returns the timeout of the next attempt. Initially it is at most half of the
+// call's total timeout, which leaves time to try another member. It doubles whenever an attempt
+// times out, so that slow calls succeed.
 func (c *Client) attemptTimeout(k *call) time.Duration {
 	timeout := c.cfg.AttemptTimeout << min(k.timeoutCount, 10)
 	if k.timeoutCount == 0 && k.totalTimeout > 0 {

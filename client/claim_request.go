@@ -10,10 +10,10 @@ import (
 
 // claimRequest manages the request ids for one attempt to acquire or release a lock or an election.
 //
-// A request whose response is lost may be executed late. A late acquire would take a lock that
-// nobody wants. A late release would free a lock that the Holder has since reacquired. Therefore a
-// request keeps its id until its outcome is known. A release reuses the id of an acquire with an
-// unknown outcome, because the cluster executes only one request per id.
+// A request that got no response may still be executed later. A late acquire would take a lock that
+// nobody wants. A late release would free a lock that the Holder has since reacquired. The cluster
+// executes only one request per id, so an id is reused until its outcome is known. In particular, a
+// release reuses the id of an unanswered acquire, which prevents a late acquire.
 type claimRequest struct {
 	client *Client
 	// pendingID is the id of a request whose outcome is unknown, nil if there is none.
@@ -62,7 +62,8 @@ func isFinalOutcome(err error) bool {
 	return err == nil || v.definitive || v.action == renewSession || errors.Is(err, metasrv.ErrStillWaiting)
 }
 
-// withdraw sends the release request call, to undo a claim that an earlier request may have made.
+// withdraw sends a release request by invoking call. This undoes an earlier acquire request, in
+// case that request was executed.
 func (r *claimRequest) withdraw(ctx context.Context, call claimCall) error {
 	claimed := r.pendingID != nil
 	err := r.send(ctx, call)

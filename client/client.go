@@ -22,8 +22,9 @@ type Client struct {
 	conns    *connPool
 	token    *tokenSource
 	sessions *sessionManager
-	// claimSessions assigns request ids to lock and election requests. These can block for a long
-	// time, so in the main session they would keep the cluster from discarding cached results.
+	// claimSessions assigns request ids to lock and election requests, which can block for a long
+	// time. They use a separate session, because the cluster retains a session's results from its
+	// oldest unfinished request onward.
 	claimSessions *sessionManager
 	identities    identityTracker
 

@@ -48,8 +48,8 @@ const maxResponseBytes = 256 << 20
 
 func newConnPool(cfg Config, own *tokenSource, known *memberTracker) (*connPool, error) {
 	options := []grpc.DialOption{
-		// Cap the reconnect backoff, because gRPC fails calls during it. With the default of up to
-		// two minutes, the client would be slow to notice that a member is back.
+		// gRPC fails calls while it waits to reconnect, so cap that backoff. With the default of up
+		// to two minutes, the client would be slow to notice that a member is back.
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
 				BaseDelay: cfg.MinBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: cfg.MaxBackoff,

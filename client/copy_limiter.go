@@ -13,10 +13,9 @@ const (
 	minCopyChunkBytes = 1 << 10
 )
 
-// CopyLimiter limits the rate at which a node copies data to new replicas. metasrv sets the limit.
-// All copies of the node share it. Don't use it for the writes of clients, for their replication,
-// or for followers that catch up. It is safe for concurrent use. A nil or zero CopyLimiter has no
-// limit.
+// CopyLimiter limits the rate at which a node copies data to new replicas. metasrv sets the limit,
+// which all of the node's transfers share. Don't use it for client writes, regular replication or
+// follower catch-up. It is safe for concurrent use. A nil or zero CopyLimiter has no limit.
 //
 //	part := next(limiter.PartSize(1 << 20))
 //	if err := limiter.Wait(ctx, len(part)); err != nil { … }

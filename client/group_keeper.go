@@ -27,16 +27,16 @@ type GroupKeeper struct {
 	now func() time.Duration
 	// term is nil while the node is read-only. It is changed only with mu held.
 	term atomic.Pointer[writerTerm]
-	// inSyncCache caches the result of InSync. Writers hold mu and replace the whole slice.
+	// inSyncCache caches the result of InSync. To update it, hold mu and replace the whole slice.
 	inSyncCache atomic.Pointer[[]uint64]
 
 	mu     sync.Mutex
 	nodeID uint64
 	// status is the newest status of the group, nil before the first one.
 	status *metasrvpb.GroupStatus
-	// requestCount counts heartbeat requests across all streams. leasedRequest is the number of the
-	// request for which the current lease was granted. lastStatusRequest is the number of the
-	// latest request whose response contained a group status.
+	// requestCount is the serial number of the last heartbeat sent, counted across all streams.
+	// leasedRequest is the serial number of the heartbeat that obtained the current lease.
+	// lastStatusRequest is the serial number of the latest heartbeat answered with a group status.
 	requestCount, leasedRequest, lastStatusRequest uint64
 	// requestedSets holds the in-sync sets proposed by unanswered heartbeats, keyed by request
 	// number.
@@ -52,7 +52,7 @@ type writerTerm struct {
 	// leaseExpiry is the lease expiry on the lease clock, in ns. It is 0 before the first lease and
 	// after the term has ended.
 	leaseExpiry atomic.Int64
-	// firstRequest is the number of the first heartbeat request that reported this term, or 0 if
+	// firstRequest is the serial number of the first heartbeat that reported this term, or 0 if
 	// none has. It is guarded by GroupKeeper.mu.
 	firstRequest uint64
 }
@@ -171,14 +171,14 @@ type GroupWrite struct {
 // Epoch returns the writer's epoch at the time of BeginWrite.
 func (w GroupWrite) Epoch() uint64 { return w.term.epoch }
 
-// End checks that a write may be acknowledged. Call it when this node and the followers in stored
-// have stored the write, just before the acknowledgement.
+// End checks that a write may be acknowledged. Call it just before the acknowledgement, once this
+// node has persisted the write. stored lists the followers that have persisted it too.
 //
 // End returns metasrv.ErrNodeNotInSync if stored lacks an in-sync follower. Call End again when the
 // follower has stored the write or has left the in-sync set.
 //
-// End returns metasrv.ErrOutcomeUnknown if the epoch or the lease has ended. Another node may then
-// be the writer. The write must not be acknowledged, but it may survive.
+// End returns metasrv.ErrOutcomeUnknown if the epoch has ended or the lease has expired. Another
+// node may then be the writer. The write must not be acknowledged, but it may survive.
 func (w GroupWrite) End(stored []uint64) error {
 	for _, node := range w.keeper.cachedInSync() {
 		if !slices.Contains(stored, node) {
@@ -191,8 +191,8 @@ func (w GroupWrite) End(stored []uint64) error {
 	return metasrv.ErrOutcomeUnknown.With("the lease of the group's writer in epoch %d ended before the write was complete", w.term.epoch)
 }
 
-// groupLeaseRequest records the number and send time of a heartbeat. The group writer's lease is
-// measured from that time.
+// groupLeaseRequest records the serial number and send time of a heartbeat. A group writer's lease
+// granted in response starts at the send time.
 type groupLeaseRequest struct {
 	number uint64
 	sentAt time.Duration
@@ -258,9 +258,9 @@ func (k *GroupKeeper) handleResponse(t groupLeaseRequest, status *metasrvpb.Grou
 	return changed, o != nil && status.GetEpoch() == o.epoch && k.applyLease(o, t, clampedDuration(status.GetLeaseMs()))
 }
 
-// applyLease applies the lease granted for heartbeat t. It replaces the previous lease, even if
-// that shortens it. It returns false if lease is 0, or if a later heartbeat's lease is already
-// applied. The caller holds k.mu.
+// applyLease applies the lease granted for heartbeat t. The new expiry replaces the old one, even
+// if it is earlier. applyLease returns false if lease is 0, or if a later heartbeat's lease is
+// already applied. The caller holds k.mu.
 func (k *GroupKeeper) applyLease(o *writerTerm, t groupLeaseRequest, lease time.Duration) bool {
 	if lease == 0 || t.number < k.leasedRequest {
 		return false

@@ -13,9 +13,9 @@ import (
 // HeartbeatConfig.OnRegistered may call it.
 func (t *HeartbeatTask) ClusterID() uint64 { return cmp.Or(t.cfg.ClusterID, t.learnedClusterID.Load()) }
 
-// checkCluster returns metasrv.ErrClusterMismatch if the cluster id from member's response differs
-// from the node's. An id of 0 is accepted. If the node has no cluster id yet, it adopts the
-// member's, and learned is true.
+// checkCluster returns metasrv.ErrClusterMismatch if a member responded with a nonzero cluster id
+// that differs from the node's. If the node has no cluster id yet, it adopts the id from the
+// response, and learned is true.
 func (t *HeartbeatTask) checkCluster(member string, responded uint64) (learned bool, err error) {
 	if responded == 0 {
 		return false, nil
@@ -27,9 +27,9 @@ func (t *HeartbeatTask) checkCluster(member string, responded uint64) (learned b
 	return learned, nil
 }
 
-// diagnoseClusterMismatch queries member's cluster id after member has rejected a heartbeat with
-// the error refusal. It returns an otherClusterError if the id differs from the node's or is
-// unavailable. Otherwise it returns refusal.
+// diagnoseClusterMismatch asks a member that has rejected a heartbeat for its cluster id. It
+// returns an otherClusterError if the id differs from the node's or is unavailable. Otherwise it
+// returns the original error, refusal.
 func (t *HeartbeatTask) diagnoseClusterMismatch(ctx context.Context, member string, refusal error) error {
 	ctx, cancel := context.WithTimeout(ctx, t.client.cfg.AttemptTimeout)
 	defer cancel()

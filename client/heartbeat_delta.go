@@ -23,8 +23,9 @@ func ReplicaDigest(stats []*metasrvpb.RegionStat) uint64 { return digest.Of(stat
 
 // deltaEncoder delta-encodes the replica lists of successive heartbeats on one stream.
 type deltaEncoder struct {
-	// sent holds the last reported state of each replica. listed holds the same records in the
-	// order of the last report. The order rarely changes, so listed saves most map lookups.
+	// sent holds the last reported state of each replica. The slice listed holds the same records
+	// in the order of the last report. That order rarely changes, so most lookups can use the slice
+	// and skip the map.
 	sent   map[replicaKey]*sentReplica
 	listed []*sentReplica
 	// slab holds preallocated records for a full report, contiguous for cache locality.
@@ -37,9 +38,10 @@ type deltaEncoder struct {
 	digestOnlyBeats int
 }
 
-// fillDigestOnly sets only the digest of stats in request. It returns false if the request needs
-// the replica list, which is always the case after a stream's first heartbeats. Digests let a new
-// metasrv leader verify that nothing has changed, and fetch the full reports gradually.
+// fillDigestOnly puts a digest of stats into request, in place of the replica list. This lets a new
+// metasrv leader verify that nothing has changed, and fetch the nodes' full reports gradually. Only
+// the first heartbeats of a stream may omit the list. fillDigestOnly returns false if the list must
+// be sent.
 func (d *deltaEncoder) fillDigestOnly(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat) bool {
 	if d.sent != nil || len(stats) == 0 || d.digestOnlyBeats == maxDigestOnlyBeats {
 		return false
@@ -91,7 +93,7 @@ func (d *deltaEncoder) fillReplicas(request *metasrvpb.HeartbeatRequest, stats [
 	}
 }
 
-// reset resets the encoder for a full report with the given number of replicas.
+// reset clears the encoder, and sizes it for a full report with the given number of replicas.
 func (d *deltaEncoder) reset(replicas int) {
 	d.sent, d.listed, d.beats = make(map[replicaKey]*sentReplica, replicas), make([]*sentReplica, 0, replicas), 0
 	d.slab = make([]sentReplica, replicas)

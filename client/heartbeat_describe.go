@@ -98,9 +98,9 @@ func (k *RegionKeeper) recordInSyncRequest(change *metasrvpb.InSyncChange) {
 }
 
 // inSyncRequestedSince returns the replicas that may have joined region's in-sync set since config.
-// known is false unless this node leads the region in config's epoch and has been granted a lease.
-// Only the region leader adds replicas, and the lease proves that it has seen the changes requested
-// by earlier processes. k may be nil.
+// Only the region leader requests such additions, so known is true only if this node leads in
+// config's epoch. The node must also have been granted a lease, which proves that it has seen the
+// additions from before a restart. k may be nil.
 func (k *RegionKeeper) inSyncRequestedSince(region metasrv.RegionID, config *metasrvpb.RegionConfig) (ids []uint64, known bool) {
 	if k == nil {
 		return nil, false

@@ -90,8 +90,8 @@ func (w *instructionWorker) run(ctx context.Context) {
 	}
 }
 
-// dequeue dequeues region's next instruction. The caller has exclusive use of the region until it
-// calls finish.
+// dequeue removes and returns the region's next instruction. No other instruction for the region
+// starts until the caller calls finish.
 func (w *instructionWorker) dequeue(region uint64) queuedInstruction {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -20,8 +20,8 @@ func (s *heartbeatStream) recordLeaseRequest(request *metasrvpb.HeartbeatRequest
 	s.leaseRequests = append(s.leaseRequests, t)
 }
 
-// handleLease applies the lease in response to the heartbeat with the same sequence number. It
-// ignores the lease unless the digests match, which proves that metasrv checked the same replicas.
+// handleLease applies the lease that the response grants. It ignores the lease if the response's
+// replica digest differs from the heartbeat's, because metasrv has then checked different replicas.
 func (s *heartbeatStream) handleLease(response *metasrvpb.HeartbeatResponse) {
 	keeper := s.task.cfg.Keeper
 	if keeper == nil {

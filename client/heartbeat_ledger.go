@@ -10,12 +10,13 @@ import (
 // of gaps and overlaps, so that each count is in exactly one acknowledged heartbeat. Counts lost on
 // a broken stream are added to the next heartbeat.
 //
-// A lost response looks like a lost request, so its interval is reported twice.
+// The client can't tell a lost response from a lost request, so metasrv may receive an interval
+// twice.
 type reportLedger struct {
 	// units is HeartbeatConfig.Units. It may be nil.
 	units *UnitCounter
-	// intervalStart is the start of the next report interval. It is the end of the last interval
-	// sent on this stream. All times in ledger are in milliseconds.
+	// intervalStart is the start of the next report interval, which is the end of the last interval
+	// sent on this stream. Like deliveredEnd, it is a Unix time in milliseconds.
 	intervalStart uint64
 	// deliveredEnd is the end of the last interval that metasrv confirmed.
 	deliveredEnd uint64
@@ -83,7 +84,8 @@ func (l *reportLedger) fillNodeStat(request *metasrvpb.HeartbeatRequest, report 
 	total.add(l.carriedOver)
 	l.carriedOver = usageCounts{}
 	if now == l.intervalStart {
-		// Carry the counts over to the next report, because an empty interval has no rate.
+		// metasrv can't compute a rate over an interval of zero length, so defer the counts to the
+		// next report.
 		l.carriedOver, total = total, usageCounts{}
 	} else {
 		total.add(l.units.drainCounts())
@@ -99,7 +101,7 @@ func (l *reportLedger) fillNodeStat(request *metasrvpb.HeartbeatRequest, report 
 	return total
 }
 
-// carryOver carries report's counts over to the next report, whose interval will cover both.
+// carryOver adds the counts of an unsent report to the next report.
 func (l *reportLedger) carryOver(report HeartbeatReport) { l.carriedOver.add(usageCountsOf(report)) }
 
 // recordSent records request as in flight, and attaches the pending instruction replies to it.

@@ -10,8 +10,8 @@ import (
 
 // This file detects a leader change while the heartbeat stream hangs on a paused or partitioned
 // metasrv leader. The stream timeout is about as long as a lease, so waiting for it could cost the
-// node its lease. The node therefore asks other members for the leader earlier, and switches if it
-// has changed. A leader that is merely slow keeps its nodes.
+// node its lease. The node therefore asks other members for the leader before the timeout. It
+// reconnects only if they report a different leader.
 
 // leaderCheckHalfIntervals is how long a stream may be silent before the node asks other members
 // who leads. The unit is half a heartbeat interval.
@@ -57,8 +57,8 @@ func (s *heartbeatStream) watchForLeaderChange(ctx context.Context, end context.
 	}
 }
 
-// askForLeader asks one member other than except for the metasrv leader's address. It returns "" on
-// an error or a timeout, or if no leader is known.
+// askForLeader asks one member for the metasrv leader's address, skipping the member at the given
+// address. It returns "" on an error or a timeout, or if no leader is known.
 func (t *HeartbeatTask) askForLeader(ctx context.Context, except string, limit time.Duration) string {
 	member := t.client.members.nextExcept(except)
 	if member == except {
@@ -88,8 +88,8 @@ func (t *HeartbeatTask) askMemberForLeader(ctx context.Context, member string, l
 const probePeriod = 10 * time.Second
 
 // probeUnreachable periodically probes each unreachable member until it responds or ctx is done. A
-// member may have stepped down as leader because nodes couldn't reach it. The probe shows that
-// member that it is reachable again.
+// metasrv leader steps down if nodes can't reach it. From these probes, the former leader learns
+// that it is reachable again.
 func (t *HeartbeatTask) probeUnreachable(ctx context.Context) {
 	for sleepContext(ctx, probePeriod) {
 		t.mu.Lock()

@@ -20,8 +20,8 @@ type sentReplica struct {
 	queries                           uint32
 	// hash is this replica's contribution to the heartbeat digest.
 	hash uint64
-	// hadUsage is true if the last report had non-zero usage counters. The replica must be reported
-	// again to reset them.
+	// hadUsage is true if the last report had non-zero usage counters. The next delta must then
+	// include the replica, even if it is idle, so that metasrv sees the usage drop to zero.
 	hadUsage bool
 	// round is the deltaEncoder.round of the last report that included this replica.
 	round uint64

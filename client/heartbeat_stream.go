@@ -39,7 +39,8 @@ type heartbeatStream struct {
 	acceptsDeltas atomic.Bool
 	// fullReportWanted is true if metasrv has asked for a full report.
 	fullReportWanted atomic.Bool
-	// toDescribe has the tables that the next request must describe, or is nil.
+	// toDescribe lists the tables whose definitions and replicas the next heartbeat must report,
+	// after a restore. It is nil if there are none.
 	toDescribe atomic.Pointer[[]*metasrvpb.DescribeTable]
 	// leaseSequence is the sequence of the request for which the current lease was granted. It is 0
 	// if that request was sent on another stream.
@@ -72,8 +73,7 @@ func (t *HeartbeatTask) runStream(ctx context.Context, w *memberPicker, worker *
 	defer leaderWatch.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	// Wait for the first response as long as a unary call would: AttemptTimeout, doubled per
-	// failure.
+	// Allow AttemptTimeout for the first response, doubled after each failure, as for a unary call.
 	timeout := t.client.cfg.AttemptTimeout << min(w.failures, maxTimeoutDoublings)
 	watchdog := time.AfterFunc(timeout, func() { cancel(errNoResponse) })
 	defer watchdog.Stop()

@@ -28,9 +28,8 @@ type HeartbeatReport struct {
 	// Collect. Exclude usage that is already counted by HeartbeatConfig.Units.
 	NodeStat *metasrvpb.NodeStat
 	// RegionStats lists every replica that the node can serve, with its counters since the previous
-	// call of Collect. Leave out the replicas on a disk that refuses writes, and count them in
-	// NodeStat.UnlistedReplicas. metasrv then elects other nodes for their regions, and keeps the
-	// last copy of each region.
+	// Collect. Omit replicas whose disk fails writes, and count them in NodeStat.UnlistedReplicas.
+	// metasrv then fails their regions over to other nodes, but never drops a region's last copy.
 	RegionStats []*metasrvpb.RegionStat
 	// IsLeader is true if the node is the writer of its group. A GroupKeeper overrides this field.
 	IsLeader bool
@@ -44,7 +43,7 @@ type HeartbeatReport struct {
 
 // HeartbeatConfig configures a HeartbeatTask. Only Peer is required.
 type HeartbeatConfig struct {
-	// Peer has the node's id and the address to which frontends connect.
+	// Peer holds the node's id and the address to which frontends connect.
 	Peer *metasrvpb.Peer
 	// ClusterID is the cluster that the node's data belongs to. Members of other clusters refuse
 	// the node's heartbeats. Default: the first cluster that responds. HeartbeatTask.ClusterID
@@ -142,14 +141,15 @@ type HeartbeatTask struct {
 	client *Client
 	cfg    HeartbeatConfig
 	logger *slog.Logger
-	// startedAt is the start time of the task. Report times are this wall-clock time plus the
-	// monotonic time since then.
+	// startedAt is when the task was created. Report timestamps are computed as startedAt plus the
+	// elapsed monotonic time, so they never jump.
 	startedAt time.Time
 	// wake triggers an immediate heartbeat.
 	wake chan struct{}
 	// groupChanged signals that OnGroup must be called.
 	groupChanged chan struct{}
-	// outage is used by the receiving goroutine of a stream, and by Run between streams.
+	// outage needs no lock: a stream's receiving goroutine uses it, and Run does so only between
+	// streams.
 	outage      outageLog
 	copyLimiter CopyLimiter
 

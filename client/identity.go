@@ -24,8 +24,9 @@ type clusterIdentity struct {
 	restoredAt uint64
 }
 
-// compare returns -1 if i is older than known, 1 if it is newer, and 0 if the order is unknown. It
-// compares restore times first, because all restores of one backup share a generation.
+// compare returns -1 if i is an older incarnation than the given one, 1 if it is newer, and 0 if
+// the order is unknown. It compares restore times first, because two restores of the same backup
+// have equal generations.
 func (i clusterIdentity) compare(known clusterIdentity) int {
 	if i.restoredAt != 0 && i.restoredAt != known.restoredAt {
 		return cmp.Compare(i.restoredAt, known.restoredAt)
@@ -61,8 +62,9 @@ func (l *identityTracker) observe(member string, response any) error {
 }
 
 // checkCurrent returns an error if h is not from the current cluster incarnation. Unlike observe,
-// it never adopts a new incarnation, so background requests use it. Adopting one unnoticed would
-// let the application write on the basis of reads from before a restore.
+// it never switches to a newer incarnation, so background requests use it. A switch in the
+// background would hide a restore from the application, which could then base a write on outdated
+// reads.
 func (l *identityTracker) checkCurrent(member string, h *metasrvpb.ResponseHeader) error {
 	known := l.current.Load()
 	switch now := identityOf(h); {
@@ -115,8 +117,8 @@ func (l *identityTracker) clusterID() uint64 {
 	return 0
 }
 
-// incarnation returns the current incarnation. It returns 0 for the first incarnation, and if the
-// incarnation is unknown.
+// incarnation returns the id of the current cluster incarnation. It returns 0 if the cluster was
+// never restored or recovered, or has not responded yet.
 func (l *identityTracker) incarnation() uint64 {
 	if known := l.current.Load(); known != nil {
 		return known.incarnation
@@ -128,8 +130,9 @@ func (l *identityTracker) incarnation() uint64 {
 // or recovery.
 func (c *Client) incarnationNumber() uint64 { return c.identities.changeCount.Load() }
 
-// checkIncarnation fetches member's cluster incarnation after an ErrClusterMismatch, which doesn't
-// carry it in machine-readable form. It returns an error if member's responses must be discarded.
+// checkIncarnation asks member for its cluster incarnation, and returns an error if the member's
+// responses must be discarded. Call it after an ErrClusterMismatch, because that error lacks a
+// machine-readable incarnation.
 func (c *Client) checkIncarnation(ctx context.Context, member string) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.AttemptTimeout)
 	defer cancel()

@@ -15,7 +15,8 @@ type memberTracker struct {
 	logger     *slog.Logger
 	minBackoff time.Duration
 	maxBackoff time.Duration
-	// onAllFailed is called when a call has asked every member without success.
+	// onAllFailed triggers a refresh of the member list. It is called when a call has failed at
+	// every member, or has succeeded only after retries.
 	onAllFailed func()
 
 	endpoints []string // configured; never changed
@@ -117,8 +118,9 @@ func (m *memberTracker) addrLocked(i int) string {
 	return m.discovered[i-len(m.endpoints)]
 }
 
-// pick returns the best-ranked address that is not in asked, or "" if there is none. It advances
-// the round-robin cursor. It considers addresses of rankUnverified only if unverified is true.
+// pick returns the best-ranked address, excluding those already asked, or "" if there is none. It
+// advances the round-robin cursor. It considers addresses of rankUnverified only if unverified is
+// true.
 func (m *memberTracker) pick(asked []string, unverified bool) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -159,8 +161,8 @@ func (m *memberTracker) peekLocked(asked []string, unverified bool) (index int, 
 	return at, m.addrLocked(at)
 }
 
-// nextExcept returns the next member in round-robin order, skipping except. If there is no other
-// member, it returns except.
+// nextExcept returns the next member in round-robin order, skipping the given address unless there
+// is no other member.
 func (m *memberTracker) nextExcept(except string) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -237,8 +239,8 @@ func (m *memberTracker) allEndpointsForeign() bool {
 }
 
 // shouldFollowRedirect reports whether a call should follow a redirect to addr. It returns false if
-// addr is not a configured endpoint, was tried, and has never responded. The same member may be
-// reachable at another address.
+// every attempt to reach addr has failed, unless addr is a configured endpoint. The call then tries
+// other addresses, one of which may lead to the same member.
 func (m *memberTracker) shouldFollowRedirect(addr string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -303,7 +305,8 @@ func (m *memberTracker) forgetLeader(addr string) {
 	}
 }
 
-// setDiscovered replaces the discovered members with listed, unless the current list is newer.
+// setDiscovered replaces the discovered members with the given list, unless the current list is
+// newer.
 func (m *memberTracker) setDiscovered(listed []*metasrvpb.Member, now memberListVersion) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 type retryPolicy = metasrvpb.MethodSpec_Retry
 
 const (
-	// retryIfNotExecuted applies to RPCs that this client version doesn't know. They are retried
-	// only if they certainly were not executed.
+	// retryIfNotExecuted retries an RPC only if it certainly was not executed. It is the policy for
+	// RPCs that are unknown to this client version.
 	retryIfNotExecuted = metasrvpb.MethodSpec_RETRY_UNSPECIFIED
 	// retryRead applies to read-only RPCs, which are always safe to retry.
 	retryRead = metasrvpb.MethodSpec_RETRY_READ

@@ -83,8 +83,8 @@ func fetchAllPages(token *string, get func() (listPage, error)) (header *metasrv
 	}
 }
 
-// mergePageHeaders returns last, with AgeMs set to the larger AgeMs of both headers. AgeMs is nil
-// (unknown) if it is nil in either.
+// mergePageHeaders returns the header of the later page, with AgeMs set to the maximum of both
+// headers. AgeMs is nil (unknown) if it is nil in either.
 func mergePageHeaders(before, last *metasrvpb.ResponseHeader) *metasrvpb.ResponseHeader {
 	switch {
 	case before == nil || last == nil:

@@ -15,8 +15,8 @@ import (
 // healthy connection, so the client must redial.
 
 const (
-	// wrongMemberRedialAge is how old a connection must be before it is replaced for reaching an
-	// unexpected member. It can be long, because that member's responses are still valid.
+	// wrongMemberRedialAge is the minimum age at which a connection to the wrong member is
+	// replaced. Redialing is not urgent, because any member's responses are valid.
 	wrongMemberRedialAge = time.Second
 	// minRedialAge is how old a connection must be before an error can cause a redial. Without it,
 	// every redirect to a failed leader would open a new connection.
@@ -35,8 +35,8 @@ func (m *memberTracker) needsRedial(addr string, err error) bool {
 	if v.leader == addr {
 		return true
 	}
-	// Redial if the leader is unreachable and addr is not a member's own address. addr may be a
-	// load balancer, so a new connection may reach the leader.
+	// An address that no member advertises may be a load balancer. If the leader can't be reached
+	// directly, redial such an address, because a new connection may be routed to the leader.
 	if !m.isUnresponsive(v.leader) {
 		return false
 	}

@@ -36,8 +36,8 @@ type memberRefresher struct {
 	stopped   bool
 	// digest is the latest ResponseHeader.members_digest.
 	digest atomic.Uint32
-	// announcer is the address of a member that sent a new digest, whose member list must be
-	// fetched next, or "". fetching is true while a goroutine fetches these lists.
+	// announcer is the address of the last member that sent a changed digest, or "". The member
+	// list is fetched from there next. fetching is true while the fetching goroutine runs.
 	announcer string
 	fetching  bool
 }
@@ -132,9 +132,9 @@ func (r *memberRefresher) nextAnnouncer() (addr string) {
 	return addr
 }
 
-// refreshMembers refreshes the member list in the background. searching means that a failed call
-// triggered the refresh, which is then rate-limited. With searching or ReadFromAny, it also probes
-// the unverified addresses.
+// refreshMembers refreshes the member list in the background. A refresh triggered by a failed call
+// is rate-limited. After a failed call, or with ReadFromAny, it also probes the addresses that are
+// not known to respond.
 func (c *Client) refreshMembers(searching bool) {
 	minPeriod := time.Duration(0)
 	if searching {

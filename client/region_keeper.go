@@ -34,12 +34,13 @@ type RegionKeeper struct {
 	// replica's index in the last heartbeat report, which saves most map lookups. A cached entry is
 	// nil or outdated if the node does not lead that region.
 	leaderships, byReportIndex []*regionLeadership
-	// requestCount counts heartbeat requests across all streams. leasedRequest is the number of the
-	// request for which the current lease was granted.
+	// requestCount is the serial number of the last heartbeat sent, counted across all streams.
+	// leasedRequest is the serial number of the heartbeat that obtained the current lease.
 	requestCount, leasedRequest uint64
 	// lapses counts how often a region's lease expired before it was renewed.
 	lapses uint64
-	// firstLeaseGranted is closed and replaced whenever a newly led region gets its first lease.
+	// firstLeaseGranted wakes AwaitFirstLease. It is closed and replaced whenever a region gets its
+	// first lease after Lead.
 	firstLeaseGranted chan struct{}
 }
 
@@ -49,9 +50,9 @@ type regionLeadership struct {
 	// leaseExpiry is the lease expiry on the lease clock, in ns. It is 0 before the first lease and
 	// after the node stops leading.
 	leaseExpiry atomic.Int64
-	// All heartbeats numbered firstReported to lastReported listed this node as the region's
-	// leader. firstReported is 0 if the latest heartbeat did not. Both are guarded by
-	// RegionKeeper.mu.
+	// firstReported and lastReported delimit the latest unbroken run of heartbeats that reported
+	// this leadership, by serial number. firstReported is 0 if the last heartbeat omitted it. Both
+	// are guarded by RegionKeeper.mu.
 	firstReported, lastReported uint64
 	// index is the position in RegionKeeper.leaderships, or -1 after removal. It is guarded by
 	// RegionKeeper.mu.
@@ -180,14 +181,15 @@ func (w Write) End() error {
 
 // leaseRequest records a sent heartbeat. A lease granted in response is measured from sentAt.
 type leaseRequest struct {
-	// sequence numbers the heartbeat within its stream, and number across all streams.
+	// sequence is the heartbeat's position in its stream. number is its serial number across all
+	// streams.
 	sequence, number uint64
 	sentAt           time.Duration
 	digest           uint64
 }
 
-// newLeaseRequest numbers and timestamps an outgoing heartbeat, and records which regions stats
-// reports as led.
+// newLeaseRequest assigns a serial number and a send time to an outgoing heartbeat. It also records
+// for which regions stats reports this node as the leader.
 func (k *RegionKeeper) newLeaseRequest(stats []*metasrvpb.RegionStat) leaseRequest {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -219,10 +221,10 @@ func (k *RegionKeeper) newLeaseRequest(stats []*metasrvpb.RegionStat) leaseReque
 	return leaseRequest{number: k.requestCount, sentAt: k.now()}
 }
 
-// applyLease applies the lease that metasrv granted for heartbeat t. It covers the regions reported
-// as led in every heartbeat since t, except those in ungranted. Other regions keep their old
-// expiry, capped at the new one. If a later heartbeat's lease is already applied, applyLease does
-// nothing and returns false.
+// applyLease applies the lease that metasrv granted for heartbeat t. The lease covers a region if t
+// and all later heartbeats reported this node as its leader, unless the region is in ungranted. The
+// leases of other regions may be shortened, but are never extended. If a later heartbeat's lease is
+// already applied, applyLease does nothing and returns false.
 func (k *RegionKeeper) applyLease(t leaseRequest, lease time.Duration, ungranted []*metasrvpb.ReplicaRef) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

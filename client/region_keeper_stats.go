@@ -1,6 +1,6 @@
 package client
 
-// KeeperStats has the statistics of a RegionKeeper, for metrics.
+// KeeperStats holds the statistics of a RegionKeeper, for metrics.
 type KeeperStats struct {
 	// Led is the number of regions that the node leads. Covered is the number of these regions that
 	// have a lease at the moment.
@@ -13,7 +13,8 @@ type KeeperStats struct {
 	Lapses uint64
 }
 
-// Stats returns the current statistics. Its cost is linear in the number of led regions.
+// Stats returns the current statistics. Its cost is linear in the number of regions that the node
+// leads.
 func (k *RegionKeeper) Stats() KeeperStats {
 	k.mu.Lock()
 	defer k.mu.Unlock()

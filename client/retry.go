@@ -33,8 +33,8 @@ type retryDecision struct {
 	delay time.Duration
 	// outcomeUnknown is true if the request may have been executed, or may still be executed.
 	outcomeUnknown bool
-	// definitive is true if the error is the request's definitive result, even if an earlier
-	// attempt had an unknown outcome.
+	// definitive is true if the error settles the outcome of the request, including earlier
+	// attempts that got no response.
 	definitive bool
 	// noResponse is true if the member did not respond.
 	noResponse bool

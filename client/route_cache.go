@@ -45,8 +45,9 @@ type RouteCache struct {
 // routeEntry is the cache entry of one table name.
 type routeEntry struct {
 	route *TableRoute // nil before the first fetch has ended
-	// stale is true if the route must be refetched before its next use. The fetched route must have
-	// at least minVersion, unless its table id differs from minVersionTable.
+	// stale is true if the route must be refetched before its next use. minVersion is the lowest
+	// acceptable route version for that fetch. It applies only to the table id minVersionTable,
+	// because the name may be reused by a new table.
 	stale           bool
 	minVersion      uint64
 	minVersionTable metasrv.TableID
@@ -203,9 +204,9 @@ func (c *RouteCache) getAll(ctx context.Context, fresh bool, names ...metasrv.Ta
 	return routes, errors.Join(errs...)
 }
 
-// lookUpAll adds the cached routes of names to routes, and returns a fetch for each remaining table
-// that is not in failed. The caller must run the fetches in owned. Those in joined are run by other
-// callers.
+// lookUpAll adds the cached routes of the named tables to routes. For each cache miss it returns a
+// fetch, unless that table has already failed. The caller must run the owned fetches. Other callers
+// are already running the joined fetches.
 func (c *RouteCache) lookUpAll(
 	names []metasrv.TableName, fresh bool, routes map[metasrv.TableName]*TableRoute, failed map[metasrv.TableName]error,
 ) (owned, joined map[metasrv.TableName]*routeFetch) {

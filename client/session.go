@@ -13,8 +13,8 @@ type session struct {
 	id uint64
 
 	mu sync.Mutex
-	// lastSequence is the highest assigned sequence. acknowledged is the watermark: no request up
-	// to it will be sent again.
+	// lastSequence is the highest assigned sequence number. acknowledged is a watermark: all
+	// requests at or below it have finished, so the cluster may discard their results.
 	lastSequence uint64
 	acknowledged uint64
 	// finished holds the sequence numbers of finished requests above the acknowledged watermark.
@@ -54,8 +54,8 @@ func (s *session) endRequest(sequence uint64) (done bool) {
 }
 
 // maxUnacknowledged is the number of unacknowledged requests at which the client switches to a new
-// session. One slow request blocks the acknowledgement of all later ones, whose results the cluster
-// must keep. The value is well below the server's limit.
+// session. Acknowledgements are cumulative, so one slow request forces the cluster to retain the
+// results of all later requests. The value is well below the server's limit.
 const maxUnacknowledged = 2048
 
 // isBacklogged reports whether the session has reached maxUnacknowledged requests.
@@ -84,8 +84,8 @@ func (s *session) requestID(sequence uint64) *metasrvpb.RequestId {
 type sessionManager struct {
 	open    func(ctx context.Context) (id uint64, err error)
 	current atomic.Pointer[session]
-	// openSem is a semaphore that lets one call at a time open a session, under its own context.
-	// If that call fails, the next waiting call tries.
+	// openSem lets only one call at a time open a session. If that call fails or is cancelled, the
+	// next waiting call tries.
 	openSem chan struct{}
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/router/partition"
 )
 
-// Insert has rows for one table. SplitInsert reads only the values of the partition columns, so the
-// other columns may be left out. Its result refers to rows by index.
+// Insert holds rows for one table. SplitInsert reads only the partition columns and refers to rows
+// by index, so the other columns may be omitted.
 type Insert struct {
 	Table metasrv.TableName
 	// Columns lists the column names, in the order of each row's values. It must include the
@@ -31,8 +31,9 @@ type WriteGroup struct {
 	Rows []int
 }
 
-// leaderlessRouteTTL is how long a cached route with a leaderless region is trusted. It must expire
-// by age, because there is no leader that could report it as outdated.
+// leaderlessRouteTTL is how long a cached route is used if it shows a region without a leader.
+// Normally the region leader reports an outdated route by rejecting a write. With no leader to ask,
+// only a TTL can trigger the refetch.
 const leaderlessRouteTTL = 200 * time.Millisecond
 
 // SplitInsert splits a batch of rows by region. It returns one group for each region of each

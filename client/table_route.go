@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv/router/partition"
 )
 
-// TableRoute has the locations of a table's regions. It is shared and must not be changed.
+// TableRoute holds the locations of a table's regions. It is shared and must not be modified.
 type TableRoute struct {
 	ID            metasrv.TableID
 	Name          metasrv.TableName
@@ -25,7 +25,7 @@ type TableRoute struct {
 	Version uint64
 	// Revision is the revision of the state from which the route was read.
 	Revision uint64
-	// Regions is in the order of the partitions: Regions[i] has partition i.
+	// Regions is ordered by partition: Regions[i] stores partition i.
 	Regions []Region
 
 	partitioner *partition.Partitioner
@@ -35,7 +35,7 @@ type TableRoute struct {
 	cursor         atomic.Uint64
 }
 
-// Region is a part of a table.
+// Region describes one partition of a table and its replicas.
 type Region struct {
 	ID metasrv.RegionID
 	// Partition is the index of the region's partition in the table's rule.
@@ -199,7 +199,7 @@ func tableNameToProto(n metasrv.TableName) *metasrvpb.TableName {
 	return &metasrvpb.TableName{CatalogName: n.Catalog, SchemaName: n.Schema, TableName: n.Table}
 }
 
-// Errors of routing that the client itself detects. Compare them with errors.Is.
+// Routing errors that the client itself detects. Compare them with errors.Is.
 var (
 	// ErrRegionUnavailable: a region has no leader to write to, or no replica to read from.
 	ErrRegionUnavailable = &metasrv.Error{Kind: metasrv.KindUnavailable, Reason: "REGION_UNAVAILABLE"}

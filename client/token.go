@@ -53,8 +53,9 @@ func (b bearerCredentials) GetRequestMetadata(ctx context.Context, uri ...string
 	return map[string]string{authorizationKey: "Bearer " + value}, nil
 }
 
-// isNeeded reports whether connections to addr need b. Even without a configured token, b is needed
-// to keep WithToken tokens off unencrypted remote connections.
+// isNeeded reports whether these credentials must be installed on connections to addr. They may be
+// needed even without a configured token, because they keep a per-call token (WithToken) from
+// reaching a remote host unencrypted.
 func (b bearerCredentials) isNeeded(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	return b.token.isSet() || !b.allowPlaintext && (err != nil || !isLoopback(host))
@@ -84,8 +85,8 @@ func isLoopback(host string) bool {
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// WithToken returns a context whose calls send token in place of the token in Config. On
-// connections not managed by a Client, nothing prevents it from being sent unencrypted.
+// WithToken returns a context whose calls send the given token in place of Config.Token. Only
+// connections set up by this package refuse to send the token unencrypted.
 func WithToken(ctx context.Context, token string) context.Context {
 	if token == "" {
 		return ctx

@@ -85,8 +85,8 @@ func (t *tokenSource) reloadIfChanged() error {
 	return nil
 }
 
-// changedSince reloads the token file and reports whether the token has changed. changes is an
-// earlier value of t.changes.
+// changedSince reloads the token file, and reports whether the token has changed since t.changes
+// had the given value.
 func (t *tokenSource) changedSince(changes uint64) bool {
 	t.current()
 	return t.changes.Load() != changes

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// maxRedirects is the number of redirects that a call follows before it backs off. It breaks
+// maxRedirects is the number of redirects that a call follows before it backs off. The limit breaks
 // redirect loops between members.
 const maxRedirects = 4
 
@@ -69,8 +69,9 @@ func (w *memberPicker) checkClusterMismatch(v retryDecision, err error) error {
 // trying it.
 func (w *memberPicker) advance(v retryDecision) time.Duration {
 	failed := w.target
-	// Don't follow a redirect to an unreachable address or back to the same address. The latter
-	// means that the connection leads to the wrong member: see needsRedial.
+	// Try another member if the redirect target is unreachable, or is the address just tried. A
+	// redirect to the same address means that the connection leads to the wrong member: see
+	// needsRedial.
 	if v.action == followRedirect && (v.leader == failed || !w.members.shouldFollowRedirect(v.leader)) {
 		v.action = tryAnother
 	}

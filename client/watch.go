@@ -162,8 +162,9 @@ func (c *RouteCache) remove(id metasrv.TableID, name metasrv.TableName, revision
 	}
 }
 
-// updateAddress applies node's new address to all routes read before revision, including fetches in
-// progress. It doesn't advance their Revision, because they may lack other, earlier changes.
+// updateAddress applies a node's new address to all routes older than revision, including routes
+// still being fetched. The routes keep their Revision, because they may not include all other
+// changes up to revision.
 func (c *RouteCache) updateAddress(node *metasrvpb.Peer, revision uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

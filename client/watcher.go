@@ -155,9 +155,8 @@ func isPermanentWatchError(err error) bool {
 	return Reason(err) == metasrv.ErrClusterMismatch.Reason
 }
 
-// shouldAwaitNewToken reports whether err is an authentication failure that a rotated token file
-// may fix. It returns false if neverAccepted is true, meaning that the watch has never been
-// authenticated.
+// shouldAwaitNewToken reports whether a watch should retry after an authentication failure, because
+// the token file may be rotated soon. A watch that the server has never accepted is not retried.
 func (c *Client) shouldAwaitNewToken(err error, neverAccepted bool) bool {
 	return !neverAccepted && c.cfg.TokenFile != "" && status.Code(err) == codes.Unauthenticated
 }
@@ -181,8 +180,9 @@ func (f resumingWatch[E, M]) watchOnce(ctx context.Context, at *watchPosition) e
 		}
 		u := Update[E]{Begins: listing && fresh, Events: m.GetEvents(), Revision: at.minRevision}
 		fresh = false
-		// A non-zero revision marks the last part of an update. So does an empty message, because a
-		// cluster without any writes is at revision 0.
+		// An update may span several messages, and only the last one has a non-zero revision. An
+		// empty message also completes an update, because a cluster without any writes is at
+		// revision 0.
 		if revision := m.GetRevision(); revision > 0 || len(m.GetEvents()) == 0 {
 			u.Complete, u.Revision = true, revision
 			*at = watchPosition{startRevision: revision + 1, minRevision: revision}

@@ -54,8 +54,8 @@ func (f *Feed) trim() {
 		f.bytes -= revisionBytes(&f.revisions[drop])
 		drop++
 	}
-	// Allocate capacity for the revisions until the next trim. Growing in steps would copy the ring
-	// several times.
+	// Preallocate enough capacity to last until the next trim, so that append doesn't copy the
+	// slice repeatedly.
 	kept := f.revisions[drop:]
 	f.revisions = append(make([]state.Revision, 0, len(kept)+drop*5/4), kept...)
 }
@@ -86,8 +86,8 @@ func (f *Feed) Remembered() (oldest uint64, bytes int) {
 
 func (f *Feed) oldestRevision() uint64 { return f.lastRevision + 1 - uint64(len(f.revisions)) }
 
-// Read returns all revisions numbered from or higher, blocking until there is at least one. The
-// caller must not modify the result.
+// Read returns all revisions starting at the given number, blocking until there is at least one.
+// The caller must not modify the result.
 func (f *Feed) Read(ctx context.Context, from uint64) ([]state.Revision, error) {
 	for {
 		found, changed, err := f.tryRead(from)

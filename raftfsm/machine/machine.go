@@ -43,8 +43,8 @@ type Outcome struct {
 	// Results holds one result per command. Payload is set only for commands with a request id,
 	// whose results are encoded for deduplication. For other commands, see Messages.
 	Results []*storagepb.Result
-	// Messages holds, by command index, the result payloads that are not in Results. They are left
-	// unencoded, because followers never read them.
+	// Messages holds the unencoded results of commands without a request id, by command index.
+	// Encoding them would be wasted work on followers, which never read them.
 	Messages []proto.Message
 	// Revisions holds the changes to publish to the Feed.
 	Revisions []state.Revision
@@ -85,8 +85,8 @@ func (m *Machine) View() *View { return &View{tree: m.tree.Copy(), pos: m.pos, h
 // Get returns the value of key. The caller must not modify it.
 func (m *Machine) Get(key string) ([]byte, bool) { return m.tree.Get(key) }
 
-// Ascend returns the pairs with from <= key < to, sorted by key. An empty to means no upper limit.
-// Apply must not run at the same time.
+// Ascend returns the pairs with from <= key < to, sorted by key. If to == "", there is no upper
+// limit. Apply must not run at the same time.
 func (m *Machine) Ascend(from, to string) iter.Seq2[string, []byte] { return ascend(m.tree, from, to) }
 
 // Revision returns the number of commands that have changed the state.
@@ -200,9 +200,9 @@ func (m *Machine) commitTx(t *tx, out *Outcome) []state.Change {
 	return slices.Clip(out.changes[before:])
 }
 
-// reserveChanges makes room in o.changes for writes. If the array is full, it starts an empty one.
-// Growing it with append would needlessly copy changes that earlier revisions still reference in
-// the old array.
+// reserveChanges ensures that o.changes has capacity for the given writes. If it doesn't, o.changes
+// is replaced by a new, empty slice. The old elements need no copying, because earlier revisions
+// keep referencing the old array.
 func (o *Outcome) reserveChanges(writes []writeRecord) {
 	wanted := 0
 	for i := range writes {

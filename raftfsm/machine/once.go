@@ -61,9 +61,9 @@ func (m *Machine) executeOnce(term uint64, c *storagepb.Command, dst *storagepb.
 	case remembered != nil:
 		return remembered, nil
 	}
-	// Update the session in a separate transaction, because the command's own may be rolled back.
-	// Don't call t.Get before executing the command: Get caches a tree position that the command
-	// may invalidate.
+	// Update the session in a separate transaction, because the command's transaction may be rolled
+	// back. Don't call t.Get before executing the command: Get caches a tree position that the
+	// command may invalidate.
 	t := &tx{tree: m.tree}
 	others := m.resultMemory - sessionMemory(session)
 	deleteAckedResults(t, session, c.Id)
@@ -140,8 +140,8 @@ func Remembered(v state.View, id *storagepb.CommandId) (*storagepb.Result, error
 	return result, nil
 }
 
-// deleteAckedResults deletes the session's cached results up to id.Acknowledged, but never the
-// current command's.
+// deleteAckedResults deletes the session's cached results up to sequence number id.Acknowledged. It
+// caps that number at id.Sequence-1, so that a command can't acknowledge itself.
 func deleteAckedResults(t *tx, session *storagepb.SessionRecord, id *storagepb.CommandId) {
 	acknowledged := min(id.Acknowledged, id.Sequence-1)
 	if acknowledged <= session.Acknowledged {

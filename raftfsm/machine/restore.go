@@ -20,7 +20,7 @@ type RestoreOptions struct {
 	Member string
 	// Voters are the ids of the voters before the restore.
 	Voters []string
-	// KeepIDs marks all other old members as removed, so that their ids can't be reused.
+	// KeepIDs keeps the ids of the other old members reserved, by marking those members as removed.
 	KeepIDs bool
 	// Origin is a human-readable description of the state's source. WallTimeMs is the time of the
 	// restore, from which new ids and revisions are derived: see state.Rate.
@@ -76,8 +76,8 @@ func resetMembers(t *tx, opts RestoreOptions) {
 	lost = lost[:min(len(lost), max(0, len(opts.Voters)-1))] // opts.Member replaces one voter
 	putPlan(t, &storagepb.MemberPlan{Lost: lost, Recovered: opts.KeepIDs && len(lost) > 0})
 	if !opts.KeepIDs {
-		// Allow the ids of removed members again, because members from before the restore can't
-		// join the new raft group.
+		// Ids of removed members are reserved so that those members can't vote again. They can't
+		// join the restored raft group anyway, so free the ids.
 		for key := range t.Ascend(removedPrefix, prefixEnd(removedPrefix)) {
 			t.Delete(key)
 		}

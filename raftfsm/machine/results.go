@@ -13,9 +13,9 @@ import (
 // Cluster-wide limits on the command results cached for deduplication. All members must use the
 // same limits, so changing them requires a new command version.
 //
-// For scale, 1,000 frontends with 64 concurrent requests each need about 20 MiB. Above
-// softResultLimit, only sessions beyond sessionFairShare are rejected. So a few clients that never
-// acknowledge results can't block the others.
+// Above hardResultLimit, all sessions' commands are rejected. Above softResultLimit, only sessions
+// that exceed sessionFairShare are affected, so a few clients that never acknowledge results can't
+// block the others. For scale, 1,000 frontends with 64 concurrent requests each need about 20 MiB.
 const (
 	hardResultLimit = 128 << 20
 	softResultLimit = hardResultLimit / 2

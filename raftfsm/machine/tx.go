@@ -48,7 +48,7 @@ func (t *tx) Get(key string) ([]byte, bool) {
 	return t.lastRead.Value()
 }
 
-// Ascend iterates over a copy, so that an applier can write at the same time.
+// Ascend iterates over a copy of the tree, so that the applier can write during the iteration.
 func (t *tx) Ascend(from, to string) iter.Seq2[string, []byte] {
 	return ascend(t.tree.Copy(), from, to)
 }

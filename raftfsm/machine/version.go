@@ -81,8 +81,8 @@ func (m *Machine) NewPayload(kind storagepb.CommandKind) proto.Message {
 // clusterVersionField is the protobuf field number of storagepb.ClusterRecord.version.
 const clusterVersionField = 10
 
-// storedClusterVersion returns the cluster version stored in v. It decodes only that field, so that
-// it also works on a newer build's record, whose unknown fields would fail a full decode.
+// storedClusterVersion returns the cluster version stored in v. It decodes only that field, because
+// a record written by a newer build may have unknown fields, which a full decode rejects.
 func storedClusterVersion(v Getter) uint32 {
 	record, _ := v.Get(clusterKey)
 	version, _ := state.Field(record, clusterVersionField)

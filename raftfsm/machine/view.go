@@ -52,7 +52,8 @@ func (v *View) At(pos Position) *View {
 // Get returns the value of key.
 func (v *View) Get(key string) ([]byte, bool) { return v.tree.Get(key) }
 
-// Ascend returns the pairs with from <= key < to, sorted by key. An empty to means no upper limit.
+// Ascend returns the pairs with from <= key < to, sorted by key. If to == "", there is no upper
+// limit.
 func (v *View) Ascend(from, to string) iter.Seq2[string, []byte] { return ascend(v.tree, from, to) }
 
 // Len returns the number of keys.

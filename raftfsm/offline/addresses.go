@@ -22,8 +22,8 @@ func (m Member) SetAddresses(members []raftfsm.Server) (changes []raftfsm.Addres
 	return changes, nil
 }
 
-// addressChanges pairs each server in known with its new address from members. It ignores extra
-// entries in members, which may have joined while this member was down.
+// addressChanges pairs each known server with its new address from the operator's list, members. It
+// ignores unknown servers in that list, because they may have joined while this member was down.
 func addressChanges(known, members []raftfsm.Server) ([]raftfsm.AddressChange, error) {
 	var changes []raftfsm.AddressChange
 	var missing []string

@@ -60,9 +60,9 @@ func (m Member) refuseIfClusterRuns(found raftfsm.Found, startable string) error
 	return fmt.Errorf("%s. If you want to give up their data, stop them first", msg)
 }
 
-// probeMembers sends a HistoryRequest to all members but the one whose id is except. It omits
-// members that don't respond. It returns an error for a TLS failure, because that member may be
-// running.
+// probeMembers asks the given members for their cluster id and generation, skipping the member with
+// the given id. It omits members that don't respond. It returns an error for a TLS failure, because
+// that member may be running.
 func (m Member) probeMembers(members []raftfsm.Member, except string) ([]*peerpb.HistoryResponse, error) {
 	network := m.Network
 	if network == nil {
@@ -112,8 +112,8 @@ func (m Member) currentMembers(found raftfsm.Found) []raftfsm.Member {
 	return members
 }
 
-// reusesAddressOf reports whether m reuses the raft address of one of members. In that case the old
-// members would connect to m, detect the restore, and shut down.
+// reusesAddressOf reports whether m has the same raft address as one of the given old members. If
+// so, the old members would connect to m, detect the restore, and shut down.
 func (m Member) reusesAddressOf(members []raftfsm.Member) bool {
 	return slices.ContainsFunc(members, func(old raftfsm.Member) bool { return old.Record.GetRaftAddr() == m.RaftAddr })
 }

@@ -28,8 +28,8 @@ func (c Command) Since(version uint32) Command {
 }
 
 // Needing returns a copy of c whose minimum command version depends on the payload. Use it when a
-// payload gains new fields. needs returns the minimum version, or 0 for any. A proposal is rejected
-// until all members support that version.
+// payload gains new fields. The callback returns the minimum version, or 0 for any. A proposal is
+// rejected until all members support that version.
 func Needing[P proto.Message](c Command, needs func(P) uint32) Command {
 	c.minVersionOf = func(payload proto.Message) uint32 {
 		p, ok := payload.(P)

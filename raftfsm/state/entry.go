@@ -79,8 +79,8 @@ func Prepare(p *Proposal) (Prepared, error) {
 // EntryHeaderBytes as well.
 func (p Prepared) Size() int { return wire.SizeMessage(commandSize(p.proposal, p.payloadSize)) }
 
-// Append appends the encoded command to the buffer entry. Pass an empty buffer for an entry's first
-// command.
+// Append appends the encoded command to a log entry under construction. Pass an empty buffer for an
+// entry's first command.
 func (p Prepared) Append(entry []byte) []byte {
 	size := commandSize(p.proposal, p.payloadSize)
 	if len(entry) == 0 {

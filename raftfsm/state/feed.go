@@ -14,7 +14,7 @@ type Change struct {
 // Size returns the number of bytes of the key and the values.
 func (c *Change) Size() int { return len(c.Key) + len(c.Value) + len(c.Prev) }
 
-// Revision has the changes that one command made.
+// Revision holds the changes that one command made.
 type Revision struct {
 	Number  uint64
 	Changes []Change
@@ -22,10 +22,10 @@ type Revision struct {
 
 // Feed is a log of recent state changes, grouped by revision.
 type Feed interface {
-	// Read returns revisions numbered from or higher, blocking until there is at least one. The
-	// caller must not modify the result. A View taken afterwards includes these revisions. If from
-	// was evicted or the state was replaced, Read returns ErrCompacted with the oldest readable
-	// revision.
+	// Read returns the revisions starting at the given number, blocking until there is at least
+	// one. The caller must not modify the result. A View taken afterwards includes these revisions.
+	// If the start revision was evicted or the state was replaced, Read returns ErrCompacted with
+	// the oldest readable revision.
 	Read(ctx context.Context, from uint64) ([]Revision, error)
 	// Remembered returns the oldest readable revision and the feed's memory use in bytes.
 	Remembered() (oldest uint64, bytes int)

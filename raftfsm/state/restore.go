@@ -9,10 +9,10 @@ import "encoding/binary"
 
 const (
 	restoredKey = "sys/restored"
-	// rateOriginMs is 2025-01-01 UTC.
+	// rateOriginMs is the time at which the clock-derived sequence values are zero: 2025-01-01 UTC.
 	rateOriginMs = 1_735_689_600_000
-	// restoreJumpSeconds times its Rate is added to a sequence that is already ahead of the wall
-	// clock at a restore.
+	// restoreJumpSeconds applies if a restored sequence already exceeds the value derived from the
+	// clock. The sequence then skips ahead by this many seconds of growth at its Rate.
 	restoreJumpSeconds = 1 << 20
 )
 
@@ -62,7 +62,8 @@ func (r Rate) AfterRestore(v View, n uint64) uint64 {
 	return n + restoreJumpSeconds*uint64(r)
 }
 
-// Raise advances the sequence stored under key to the value that AfterRestore computes for it.
+// Raise advances the sequence stored under key past all numbers that may have been issued since the
+// backup. See AfterRestore.
 func (r Rate) Raise(tx Tx, key string, first uint64) {
 	SkipPast(tx, key, first, r.AfterRestore(tx, Peek(tx, key, first))-1)
 }

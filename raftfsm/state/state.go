@@ -30,7 +30,7 @@ type LeaderTime uint64
 type View interface {
 	// Get returns the value of key, and whether it exists.
 	Get(key string) (value []byte, ok bool)
-	// Ascend returns the pairs with from <= key < to, sorted by key. An empty to means no upper
+	// Ascend returns the pairs with from <= key < to, sorted by key. If to == "", there is no upper
 	// limit.
 	Ascend(from, to string) iter.Seq2[string, []byte]
 	// Revision returns the number of commands that have changed the state, excluding any command in
@@ -108,8 +108,8 @@ func (r Result) Decode(m proto.Message) error {
 type Proposer interface {
 	// Propose returns when the command has been executed on this member. All errors are
 	// *metasrv.Error. ErrNotLeader, ErrNotReady and ErrOverloaded mean that the command was not
-	// executed. ErrOutcomeUnknown means that it may have been executed, or may still be. That
-	// includes a ctx that ends after the command was sent. Other errors come from the applier.
+	// executed. ErrOutcomeUnknown means that it may have been executed, or may still be, for
+	// example if ctx was cancelled after submission. Other errors come from the applier.
 	Propose(ctx context.Context, p Proposal) (Result, error)
 }
 
@@ -126,7 +126,8 @@ type Viewer interface {
 	View() View
 }
 
-// Next allocates the next number of the sequence stored under key. A new sequence starts at first.
+// Next allocates the next number of the sequence stored under key. first is the initial number of a
+// new sequence.
 func Next(tx Tx, key string, first uint64) uint64 { return Take(tx, key, first, 1) }
 
 // Take allocates count consecutive numbers from the sequence stored under key, and returns the
@@ -145,7 +146,8 @@ func Peek(v View, key string, first uint64) uint64 {
 	return first
 }
 
-// Raise adds by to the sequence stored under key. A new sequence starts at first.
+// Raise advances the sequence stored under key by the given amount. first is the initial number of
+// a new sequence.
 func Raise(tx Tx, key string, first, by uint64) {
 	tx.Put(key, binary.BigEndian.AppendUint64(nil, Peek(tx, key, first)+by))
 }

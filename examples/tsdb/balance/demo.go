@@ -47,8 +47,8 @@ type demo struct {
 	load      *workload
 	decisions decisionLog
 	replay    replay
-	// utilisation samples each datanode's utilisation, including CPU. served samples only its
-	// request load.
+	// utilisation records each datanode's utilisation, including CPU usage. served records only its
+	// read and write load.
 	utilisation, served usageSeries
 }
 
@@ -149,7 +149,8 @@ func (d *demo) setBalancingMode(ctx context.Context, mode metasrvpb.PolicyMode) 
 	return nil
 }
 
-// runPhases writes to the tables and lets metasrv balance the load.
+// runPhases runs the workload through the demo's phases: unbalanced, balancing, and with a new hot
+// table. It then prints the report.
 func (d *demo) runPhases(ctx context.Context) error {
 	d.load = newWorkload(d.cluster.Frontends[0].HTTP, d.writesPerSecond)
 	var background sync.WaitGroup

@@ -1,10 +1,10 @@
 // Command balance shows how metasrv balances load. It runs a whole cluster on loopback, with eight
-// datanodes of unequal speed. Few hosts write most rows, and half-way another table becomes the
-// hottest one.
+// datanodes of unequal speed. A few hosts write most rows, and the hot spot moves to another table
+// halfway through.
 //
-// It prints each decision of metasrv with its reason. In the end, it shows how evenly the datanodes
-// were used before and after, and how long the writes of clients took. It also records the uneven
-// cluster as a scenario, and checks that metactl simulate balances it as evenly as metasrv did.
+// It prints each scheduler decision with its reason. At the end, it prints datanode utilisation and
+// write latency, before and after balancing. It also records the unbalanced cluster as a scenario,
+// and checks that metactl simulate reaches the same balance as metasrv did.
 package main
 
 import (

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// timeScale is the ratio of simulated to real time. It compensates for the demo's shortened
-	// load window, because the simulator uses the default.
+	// timeScale is the ratio of simulated to real time. The simulator plans every 10 minutes and
+	// the demo every loadWindow, so this ratio gives both the same number of planning rounds.
 	timeScale = 10 * time.Minute / loadWindow
 	// spreadTolerance is the maximum allowed difference between the real and the simulated load
 	// spread (coefficient of variation).
@@ -28,7 +28,8 @@ type replay struct {
 	metactl func(ctx context.Context, args ...string) ([]byte, error)
 	// dir is the folder for scenarios.
 	dir string
-	// scenario has the fields of the recorded scenario, and step is the length of its time step.
+	// scenario holds the recorded scenario's top-level JSON fields. step is the simulator's time
+	// step.
 	scenario map[string]json.RawMessage
 	step     time.Duration
 }
@@ -55,14 +56,15 @@ func (r *replay) record(ctx context.Context, endpoint string) error {
 		return fmt.Errorf("read the recorded scenario: %w", err)
 	}
 	r.step = time.Duration(head.Step) * time.Second
-	// Make copies free in the simulation, because the real cluster is measured while no copies run.
+	// Set the simulated cost of copying a replica to zero, because the real cluster is measured
+	// while no replica is being copied.
 	r.scenario["copy_cost"] = json.RawMessage("0")
 	return nil
 }
 
-// simulatedSpread returns the simulated load spread after policy has run for the given real time.
-// The simulator prints only the mean over all steps, so the last step's value is the difference of
-// two runs.
+// simulatedSpread returns the simulated load imbalance (coefficient of variation) after policy has
+// run for the given real time. The simulator reports only an aggregate over all steps. To isolate
+// the last step, simulatedSpread subtracts the total of n steps from the total of n+1.
 func (r *replay) simulatedSpread(ctx context.Context, policy string, after time.Duration) (float64, error) {
 	steps := int(after * timeScale / r.step)
 	without, err := r.simulate(ctx, policy, steps)

@@ -11,7 +11,8 @@ import (
 type targetPicker struct {
 	// cdf is the cumulative distribution of writes over all (table rank, host) pairs.
 	cdf []float64
-	// point is the last point of a low-discrepancy sequence from 0 to 1.
+	// point is the current value of the golden-ratio sequence, which covers [0, 1) more evenly than
+	// random numbers.
 	point float64
 }
 

@@ -17,7 +17,7 @@ type appendHistory struct {
 
 type rowState byte
 
-// A rowSent row may or may not be stored. An acknowledged row must be stored.
+// A row in state rowSent may or may not be stored. A row in state rowAcknowledged must be stored.
 const (
 	rowSent rowState = iota
 	rowAcknowledged
@@ -53,15 +53,15 @@ func (s *appendHistory) counts() (all, known int) {
 	return len(s.rows), known
 }
 
-// expectedRows describes what a read must return. The read covers row numbers starting at from.
-// required lists the rows that were acknowledged before the read began.
+// expectedRows describes what a read must return. The field from is the first row number read, and
+// required lists the rows acknowledged before the read began.
 type expectedRows struct {
 	history  *appendHistory
 	from     int
 	required []int
 }
 
-// expect returns the expected result of reading the newest rows. last is their count, or 0 for all
+// expect returns the expected result of reading the given number of most recent rows. 0 means all
 // rows.
 func (s *appendHistory) expect(last int) expectedRows {
 	s.mu.Lock()
@@ -78,7 +78,8 @@ func (s *appendHistory) expect(last int) expectedRows {
 	return e
 }
 
-// check returns an error if found contains a duplicate or unsent row, or lacks a required one.
+// check returns an error if the rows read include a duplicate or a row that was never sent, or lack
+// an acknowledged row.
 func (e expectedRows) check(found []int) error {
 	all, _ := e.history.counts()
 	seen := make(map[int]bool, len(found))

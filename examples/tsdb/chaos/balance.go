@@ -46,8 +46,8 @@ func (c *chaos) setBalancingMode(ctx context.Context, mode metasrvpb.PolicyMode)
 	return nil
 }
 
-// stopBalancing turns load balancing off, so that the cluster can settle. It fails if a long run
-// had no moves, because balancing went untested.
+// stopBalancing turns load balancing off, so that the cluster can settle. It returns an error if a
+// long run moved no region, because such a run has not tested balancing.
 func (c *chaos) stopBalancing() error {
 	c.faults.retry("metasrv moves no more regions", func(ctx context.Context) error {
 		return c.setBalancingMode(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF)

@@ -58,7 +58,7 @@ type chaos struct {
 	lock      exclusionCheck
 	election  exclusionCheck
 	faults    *injector
-	// backups has the paths of the saved backups.
+	// backups lists the paths of the saved backups.
 	backups []string
 	// moves maps the id of each region move decision to its last seen state.
 	moves map[uint64]metasrvpb.DecisionState
@@ -421,6 +421,7 @@ func (c *chaos) startFrontend(f *local.Frontend) error {
 	return nil
 }
 
-// datanodeName and frontendName return the names that identify processes to the links proxies.
+// datanodeName and frontendName return the names by which the fault-injection proxies identify a
+// process.
 func datanodeName(d *local.Datanode) string { return fmt.Sprintf("d%d", d.ID) }
 func frontendName(f *local.Frontend) string { return fmt.Sprintf("f%d", f.ID) }

@@ -21,8 +21,9 @@ const (
 	// settleDelay is the wait between killing a datanode and checking its regions. It lets metasrv
 	// finish the datanode's last requests.
 	settleDelay = 700 * time.Millisecond
-	// redundancyTimeout limits the wait for enough replicas that a datanode can be lost safely.
-	// rebuildRedundancyTimeout applies when metasrv may first have to rebuild replicas.
+	// redundancyTimeout limits the wait until a datanode can be destroyed without losing data.
+	// rebuildRedundancyTimeout is the longer limit for when metasrv may have to rebuild replicas
+	// first.
 	redundancyTimeout, rebuildRedundancyTimeout = 8 * time.Second, 25 * time.Second
 )
 
@@ -49,11 +50,11 @@ func (f *injector) snapshotRegions(ctx context.Context) regionSnapshot {
 	return all
 }
 
-// loseDiskIfSafe calls fn, which takes away d's disk, once that is safe. If a region would lose its
-// last complete replica, it skips fn and returns the reason.
+// loseDiskIfSafe calls fn to make d's data unavailable, as soon as every region has a complete
+// replica elsewhere. If that doesn't happen in time, it skips fn and returns the reason.
 //
-// d must be dead, so that it acknowledges no more writes. before is a snapshot from while d was
-// alive. d is nil if fn affects no datanode's real disk.
+// d must be dead, so that it acknowledges no more writes. The region snapshot must date from before
+// d was killed. d is nil if fn removes only a temporary directory.
 func (f *injector) loseDiskIfSafe(ctx context.Context, d *local.Datanode, before regionSnapshot, fn func()) (reason string) {
 	switch {
 	case before == nil:
@@ -103,13 +104,13 @@ func (f *injector) runIfRedundant(ctx context.Context, d *local.Datanode, before
 	return ""
 }
 
-// hasCompleteReplica reports whether a region still has a complete replica without the datanodes in
-// away. A replica is complete if it is in sync, its journal shows every acknowledged write, and its
-// file is on disk. Datanodes with temporary faults count, because they return with their disks.
+// hasCompleteReplica reports whether a region has a complete replica outside the datanodes in away.
+// A replica is complete if it is in sync, its journal shows every acknowledged write, and its file
+// is on disk. Datanodes with temporary faults count, because they return with their disks.
 //
-// If the leader epoch is unchanged, only the current in-sync set counts, because the leader may
-// have dropped a lagging replica. After an election, the set in before counts too, because an
-// election should drop only replicas that metasrv doesn't need. The final checks verify this.
+// Normally only the current in-sync set counts, because the region leader may have evicted a
+// lagging replica. If there was an election since the earlier snapshot, the earlier set counts too.
+// An election must not evict a replica that metasrv still needs, and the final checks verify this.
 //
 // A replica that has been moved away doesn't count, because its datanode is about to delete it.
 func (f *injector) hasCompleteReplica(before, now *metasrvpb.RegionInfo, away map[uint64]bool) bool {
@@ -146,9 +147,9 @@ func (f *injector) realDataDir(d *local.Datanode) string {
 	return filepath.Join(f.cluster.Dir, fmt.Sprintf("datanode-%d", d.ID))
 }
 
-// tryKeepFault keeps fault l on d until the end of the recovery phase, provided that every region
-// has a complete replica elsewhere. If it returns false, the caller must undo the fault and call
-// releaseNode.
+// tryKeepFault leaves the given fault active on d until the recovery phase ends, provided that
+// every region has a complete replica elsewhere. If it returns false, the caller must undo the
+// fault and call releaseNode.
 func (f *injector) tryKeepFault(ctx context.Context, d *local.Datanode, before regionSnapshot, l lastingFault, maxAway int) bool {
 	l.node = d
 	if f.lastingFaultCount() >= maxAway {

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// numContenders is the number of clients that compete for the lock. As many again compete in
-	// the election.
+	// numContenders is the number of clients that compete for the lock, and also the number of
+	// candidates in the election.
 	numContenders = 3
 	// holdTime is how long a client keeps the lock or the leadership.
 	holdTime = 200 * time.Millisecond

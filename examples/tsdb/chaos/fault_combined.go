@@ -17,7 +17,7 @@ import (
 // combinedFaults hit several processes, timed to make recovery harder.
 var combinedFaults = []fault{
 	{"second datanode dies in a failover", 3, func(ctx context.Context, f *injector, r *rand.Rand) string {
-		// A gap of 0 to 5 s spans the 3 s lease, so the second kill lands before, during or just
+		// The lease lasts 3 s, so with a gap of 0 to 5 s the second kill may come before, during or
 		// after the first failover.
 		first, second, gap := killPlan{staysDead: r.IntN(3) == 0}, killPlan{staysDead: r.IntN(2) == 0}, randomDuration(r, 0, 5*time.Second)
 		first.downtime, second.downtime = randomDuration(r, 4*time.Second, 9*time.Second), randomDuration(r, 0, 7*time.Second)
@@ -86,10 +86,10 @@ var combinedFaults = []fault{
 
 // killPlan describes when to kill one datanode and when to restart it.
 type killPlan struct {
-	// delay is the delay before the kill.
+	// delay is how long to wait before killing the datanode.
 	delay time.Duration
-	// downtime is the time until the restart. If staysDeadSuffix is set, the restart waits for the
-	// end of the recovery phase.
+	// downtime is the time until the restart. If staysDead is set, the restart waits for the end of
+	// the recovery phase.
 	downtime  time.Duration
 	staysDead bool
 	// onKill is called when the datanode is killed. It may be nil.

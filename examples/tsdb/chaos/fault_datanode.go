@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// datanodeFaults affect a single datanode. Their random durations span the 3 s lease, so that only
-// some of them cause a failover.
+// datanodeFaults affect a single datanode. Each lasts a random time, shorter or longer than the 3 s
+// lease, so only some of them cause a failover.
 var datanodeFaults = []fault{
 	{"kill datanode", 4, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
 		away := randomDuration(r, 0, 7*time.Second)
@@ -69,8 +69,8 @@ var datanodeFaults = []fault{
 	})},
 }
 
-// onDatanode returns an inject function that reserves a random fault-free datanode and calls do on
-// it.
+// onDatanode returns a fault.inject function that reserves a random fault-free datanode and passes
+// it to the given callback.
 func onDatanode(
 	do func(context.Context, *injector, *local.Datanode, *rand.Rand) string,
 ) func(context.Context, *injector, *rand.Rand) string {
@@ -96,9 +96,9 @@ func (f *injector) memberNames() []string {
 	return names
 }
 
-// partition holds back traffic between the process name and others, in the selected directions. In
-// half of the cases it then resets the connections, which drops the held data. Otherwise the data
-// arrives late.
+// partition blocks traffic between the named process and the other given processes, in the selected
+// directions. Afterwards, it either drops the blocked data by resetting the connections, or
+// delivers it late. Both are equally likely.
 func (f *injector) partition(ctx context.Context, duration time.Duration, name string, others []string, to, from bool) {
 	for _, o := range others {
 		if to {

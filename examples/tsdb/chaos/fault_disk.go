@@ -132,8 +132,8 @@ func (f *injector) fillDisk(d *local.Datanode, full bool) {
 	}
 }
 
-// freeDisk ends d's full-disk fault, and restarts d unless it has finished starting. A datanode
-// that starts on a full disk exits, although a slow fsync may delay the exit by seconds.
+// freeDisk ends d's full-disk fault. If d has not finished starting, freeDisk also restarts it. A
+// datanode that started on a full disk is bound to exit, possibly seconds later.
 func (f *injector) freeDisk(d *local.Datanode) {
 	f.fillDisk(d, false)
 	if f.hasStarted(d) {

@@ -111,8 +111,9 @@ func (f *injector) undrain(d *local.Datanode) {
 	})
 }
 
-// retry calls step until it succeeds, even if the run's time is up. It stops after any violation,
-// and reports one itself after a minute plus f.slack.
+// retry calls step until it succeeds, even after the run's deadline. It gives up if the run has
+// found a violation. Failing for longer than a minute plus f.slack is itself reported as a
+// violation.
 func (f *injector) retry(what string, step func(context.Context) error) {
 	var err error
 	for deadline := time.Now().Add(time.Minute + f.slack); time.Now().Before(deadline); {

@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// rebuildTimeout is how long metasrv may take to rebuild the up to 24 replicas of two datanodes. It
-// allows for repairAfter (10 s), plus a few seconds for each batch of 8 replicas.
+// rebuildTimeout is how long metasrv may take to rebuild the replicas of two datanodes (at most
+// 24). It allows for repairAfter (10 s), plus a few seconds for each batch of 8 replicas.
 const rebuildTimeout = 40 * time.Second
 
 // creationBackoff is how long metasrv avoids a datanode that has failed to create a replica.
@@ -39,8 +39,8 @@ var recoveryFaults = []fault{
 // errNotPossible means that no datanode could be taken out of service for a fault.
 var errNotPossible = errors.New("the fault is not possible now")
 
-// recoveryFault adapts a function to a fault. The function returns errNotPossible, or another error
-// if metasrv doesn't recover in time.
+// recoveryFault adapts the given function to the signature of fault.inject. If the function returns
+// errNotPossible, the fault is skipped. Any other error is reported as a violation.
 func recoveryFault(do func(context.Context, *injector, *rand.Rand) error) func(context.Context, *injector, *rand.Rand) string {
 	return func(ctx context.Context, f *injector, r *rand.Rand) string {
 		switch err := do(ctx, f, r); {
@@ -83,8 +83,8 @@ func (f *injector) rebuildBesideFullDisk(ctx context.Context, r *rand.Rand) erro
 		return errNotPossible
 	}
 	f.mu.Lock()
-	// Extend the deadline while metasrv avoids a datanode whose disk was recently full, because
-	// that may be the only spare one.
+	// metasrv avoids a datanode for creationBackoff after its disk was full. That datanode may be
+	// the only possible target, so extend the deadline by the remaining backoff.
 	paused := max(0, f.diskFreedAt.Add(creationBackoff).Sub(died)).Round(time.Second)
 	f.mu.Unlock()
 	for {

@@ -71,7 +71,7 @@ func (c *chaos) runCommand(ctx context.Context, program string, args ...string) 
 }
 
 // restore wipes all members and restores the backup in file, following the documented procedure.
-// late is the delay before the lasting datanode faults are undone.
+// After the given delay, it also undoes the datanode faults that are still active.
 func (f *injector) restore(ctx context.Context, file string, late time.Duration) error {
 	f.recordMoves()
 	defer f.lock.allowErrors()()
@@ -99,8 +99,8 @@ func (f *injector) restore(ctx context.Context, file string, late time.Duration)
 	f.endQuarantine(false)
 	err := f.awaitWrites(ctx, time.Now())
 	if emptied := f.diskEmptied.Swap(false); err != nil && emptied && f.waitsForMissingReplicas(ctx) {
-		// Accepting data loss is safe here: the other replicas have all rows, so no check needs
-		// relaxing.
+		// The restore is blocked on a replica whose disk was wiped, so override it with
+		// AcceptDataLoss. No rows are actually lost, because the other replicas are complete.
 		f.out.Print("  a region waits for a replica on an emptied disk, so the operator accepts the loss")
 		f.endQuarantine(true)
 		err = f.awaitWrites(ctx, time.Now())

@@ -14,8 +14,9 @@ import (
 	"github.com/metasrv/metasrv/internal/proc"
 )
 
-// fault is one kind of fault. inject blocks until the fault is undone or handed over as a
-// lastingFault. It returns a log description, or "" if the fault was not possible.
+// fault is one kind of fault. inject blocks until the fault is undone, or is registered as a
+// lastingFault to be undone later. It returns a log description, or "" if the fault was not
+// possible.
 type fault struct {
 	name   string
 	weight int
@@ -34,10 +35,10 @@ type injector struct {
 	memberFaultMu sync.Mutex
 	// replacedMembers counts the replaced members, to generate unique member ids.
 	replacedMembers int
-	// lastingMu guards lasting. It also makes checking a region's redundancy and taking away a
-	// replica atomic.
+	// lastingMu guards lasting. It is also held from a redundancy check until the replica is
+	// destroyed, so that two faults can't each rely on the other's replica.
 	lastingMu sync.Mutex
-	// lasting has the faults that are undone only after the next recovery phase.
+	// lasting holds the faults that stay active until the next recovery phase ends.
 	lasting []lastingFault
 	// diskEmptied is true if a datanode's disk was wiped since the last restore.
 	diskEmptied atomic.Bool
@@ -75,8 +76,8 @@ func newInjector(c *chaos) *injector {
 	return f
 }
 
-// filterFaults returns the faults whose names start with one of the comma-separated prefixes in
-// only, or all faults if it is empty. It omits faults that this OS doesn't support.
+// filterFaults returns the faults whose names start with one of the given comma-separated prefixes.
+// An empty list selects all faults. Faults that this OS doesn't support are omitted.
 func filterFaults(all []fault, only string) []fault {
 	return slices.DeleteFunc(slices.Clone(all), func(f fault) bool {
 		return !proc.CanFillDisk && matchesPrefix(f, fullDiskFaultNames) || only != "" && !matchesPrefix(f, only)

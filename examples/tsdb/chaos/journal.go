@@ -34,10 +34,10 @@ type journalIndex struct {
 	mu sync.Mutex
 	// bytesRead is the number of bytes read from each journal, by path.
 	bytesRead map[string]int64
-	// lines has the lines of each journal, by path.
+	// lines holds the parsed lines of each journal, by path.
 	lines map[string][]journalLine
-	// acked has the last acknowledged write of each region. stored has the last stored write of
-	// each replica.
+	// acked maps a region id to its last acknowledged write. stored maps a replica id to its last
+	// stored write.
 	acked, stored map[uint64]journalLine
 }
 

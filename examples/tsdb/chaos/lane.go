@@ -19,7 +19,8 @@ type faultLane struct {
 	random    *rand.Rand
 	// exclusive, if not nil, is locked during each fault of this lane.
 	exclusive sync.Locker
-	// queue holds the upcoming faults, shuffled. A refill adds each fault weight times.
+	// queue holds the upcoming faults in random order. When it is refilled, each fault appears as
+	// often as its weight.
 	queue []fault
 	// skipped holds the faults that could not be injected. The next refill puts them at the front
 	// of queue.
@@ -49,8 +50,8 @@ func (l *faultLane) requeue(f fault) {
 	}
 }
 
-// runLane injects l's faults one after another until ctx is done. On return, the last fault is
-// undone or handed over as a lastingFault.
+// runLane injects the lane's faults one after another until ctx is done. When it returns, each
+// fault has been undone, or registered as a lastingFault to be undone later.
 func (f *injector) runLane(ctx context.Context, round int, l *faultLane) {
 	for loadgen.Sleep(ctx, jitter(l.random, l.meanPause)) {
 		if fault := l.next(); f.shouldSkipMemberFault(round, l, fault) || !f.tryInject(ctx, l, fault) {

@@ -162,7 +162,8 @@ func (l *workload) runReader(ctx context.Context, r int) {
 	}
 }
 
-// queryEvents returns writer w's row numbers in the table "events", starting at from.
+// queryEvents reads writer w's row numbers from the table "events", starting at the given row
+// number.
 func (l *workload) queryEvents(frontend, w, from int) (found []int, err error) {
 	err = l.query(frontend, fmt.Sprintf("SELECT seq FROM events WHERE writer = %d AND seq >= %d", w, from), func(rows *sql.Rows) error {
 		var seq int

@@ -30,7 +30,7 @@ import (
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 
-// config has the settings of a run.
+// config holds the settings of a run.
 type config struct {
 	bin local.Binaries
 	// oldRelease holds the binaries of an earlier release. If set, the run tests an upgrade from
@@ -43,7 +43,7 @@ type config struct {
 	// faultFilter is a comma-separated list of name prefixes that selects the faults to inject.
 	faultFilter string
 	// disabledCheck is the safety check ("lease" or "epoch") that datanodes skip, to prove that the
-	// run detects it. It needs the build tag "broken".
+	// run detects the resulting violations. It needs the build tag "broken".
 	disabledCheck string
 	// slack extends every recovery deadline.
 	slack time.Duration

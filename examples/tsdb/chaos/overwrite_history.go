@@ -67,8 +67,8 @@ func (l *overwriteHistory) minValues() []int {
 	return minValues
 }
 
-// check returns an error if found has a value that was never sent or is below minValues. Take
-// minValues before the read starts.
+// check returns an error if a value read was never sent, or is below its key's entry in minValues.
+// The caller must obtain minValues before the read starts.
 func (l *overwriteHistory) check(minValues []int, found map[int]int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

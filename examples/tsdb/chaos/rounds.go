@@ -19,8 +19,8 @@ const (
 	fullCoverageDuration = 5 * time.Minute
 	// minRoundDuration is the minimum remaining run time for starting another round.
 	minRoundDuration = 15 * time.Second
-	// maxEmptyRounds is how many rounds a run with -faults may go without any possible fault before
-	// it fails.
+	// maxEmptyRounds is the number of rounds after which a run without a time limit fails if it
+	// could not inject any fault.
 	maxEmptyRounds = 2 * memberFaultPeriod
 	// recoveryTimeout is how long it may take after a round until every region accepts writes
 	// again. It is the sum of these steps:

@@ -106,7 +106,7 @@ func measureThroughput(ctx context.Context, bin local.Binaries, out *local.StepP
 	return nil
 }
 
-// loadResult has the results of all clients of one measurement.
+// loadResult aggregates the results of all clients in one measurement.
 type loadResult struct {
 	latency loadgen.Histogram // of the successful calls
 	// refused counts the calls rejected because of overload. failed counts all other errors.
@@ -129,8 +129,8 @@ func (d loadResult) String() string {
 	return text
 }
 
-// runClients calls do in a loop from the given number of goroutines. It excludes the warm-up period
-// from the result.
+// runClients runs the given operation in a loop on the given number of goroutines. It excludes the
+// warm-up period from the result.
 func runClients(ctx context.Context, clients int, do func(context.Context) error) loadResult {
 	ctx, cancel := context.WithTimeout(ctx, warmUp+measureDuration)
 	defer cancel()

@@ -24,8 +24,8 @@ import (
 const (
 	// timedRegions is how many regions a datanode leads when it is killed or drained.
 	timedRegions = 500
-	// numKills is the number of failovers. The first is excluded from the result, because it only
-	// gathers all region leaders on one datanode.
+	// numKills is the number of failovers. The first is a setup step that moves all region leaders
+	// to one datanode, and is excluded from the result.
 	numKills = 6
 	// leaseDuration is metasrv's default region lease duration. failoverSlack is the extra time
 	// allowed for a failover after the lease expires.
@@ -34,8 +34,8 @@ const (
 	// frontend also retries internally.
 	probeAttempts = 3
 	drainWriters  = 4
-	// leaderPollInterval is the interval for polling the region leaders. It is not shorter, because
-	// each poll lists all regions.
+	// leaderPollInterval is the interval for polling the region leaders. Polling faster would be
+	// costly, because each poll lists all regions.
 	leaderPollInterval = 100 * time.Millisecond
 	drainTimeout       = 5 * time.Minute
 )

@@ -14,8 +14,8 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// upgradeSteps is the script for a rolling upgrade from a release to the current build. The last
-// datanode never runs the release: it joins once an upgraded member leads.
+// upgradeSteps is the script for a rolling upgrade from an old release to the current build. The
+// last datanode runs only the current build, and joins once an upgraded member is the leader.
 var upgradeSteps = []fault{
 	upgradeStep("upgrade a member, and let it lead", func(f *injector) {
 		f.restartMemberWith(f.cluster.Members[0], "")
@@ -43,7 +43,8 @@ var upgradeSteps = []fault{
 	}, restartFrontendAction(0, false), restartFrontendAction(1, false)),
 }
 
-// upgradeStep wraps parts as a fault, so that the injector can run them as one upgrade step.
+// upgradeStep combines the given actions into one step of the upgrade. The step has the type fault,
+// so that the injector can run and log it.
 func upgradeStep(name string, parts ...func(*injector)) fault {
 	return fault{name, 1, func(_ context.Context, f *injector, _ *rand.Rand) string {
 		for _, part := range parts {
@@ -90,15 +91,14 @@ func (f *injector) upgrade(ctx context.Context) error {
 	return nil
 }
 
-// restartMemberWith restarts m with the binary at the path release, or with the current build if
-// release is "".
+// restartMemberWith restarts m with the given binary. An empty path selects the current build.
 func (f *injector) restartMemberWith(m *local.Member, release string) {
 	m.ReleaseBinary = release
 	f.restartGracefully(m)
 }
 
-// restartDatanodeWith restarts d with the binary at the path release ("" for the current build),
-// and waits until all replicas are in sync.
+// restartDatanodeWith restarts d with the given binary, and waits until all replicas are in sync.
+// An empty path selects the current build.
 func (f *injector) restartDatanodeWith(d *local.Datanode, release string) {
 	f.reportIfError(d.Process.Stop())
 	d.ReleaseBinary = release

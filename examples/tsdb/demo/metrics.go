@@ -16,7 +16,7 @@ import (
 // point is one row of the "metrics" table.
 type point struct {
 	metric, device string
-	// timestamp is the timestamp, truncated to the MySQL protocol's microsecond precision.
+	// timestamp is truncated to microseconds, the precision of the MySQL protocol.
 	timestamp time.Time
 	value     float64
 }

@@ -126,8 +126,8 @@ func (d *demo) shutDown() error {
 	return errors.Join(errs...)
 }
 
-// wait polls until condition returns true. During a long wait it prints a progress message with
-// what.
+// wait polls until condition returns true. If that takes long, it prints a progress message with
+// the given description.
 func (d *demo) wait(ctx context.Context, what string, condition func() bool) error {
 	defer d.out.ReportWaiting(what)()
 	return d.cluster.Wait(ctx, what, condition)

@@ -62,7 +62,7 @@ func (d *demo) compareRows(ctx context.Context, l *writeHistory) error {
 	return nil
 }
 
-// aggregate has the expected aggregates of a metric over all regions.
+// aggregate holds the expected count, minimum, maximum and sum of one metric.
 type aggregate struct {
 	count           int
 	lowest, highest float64

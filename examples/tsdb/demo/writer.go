@@ -18,7 +18,7 @@ type rowKey struct {
 
 // writeHistory records the acknowledged rows, for the final verification.
 type writeHistory struct {
-	// acknowledged has the value of each acknowledged row. All of them must be read back.
+	// acknowledged maps each acknowledged row to its value. All of these rows must be read back.
 	acknowledged map[rowKey]float64
 	// batches counts the acknowledged batches. retries counts the failed attempts.
 	batches, retries int

@@ -21,14 +21,14 @@ func (t *Map) Set(key string, value []byte) (prev []byte, existed bool) {
 
 // pageSplit describes the new right sibling created by splitting a full page.
 type pageSplit struct {
-	// key is the lowest key of right.
+	// key is the separator to insert into the parent: the lower bound of the right sibling's keys.
 	key   string
 	right *page
 }
 
-// Replace is a fast path for Set that skips the search, given the result of Find(key). It also
-// returns the stored key string, so that the caller can share its memory. It does nothing and
-// returns false if the leaf is shared with a copy, or if at doesn't point to key.
+// Replace is a fast path for Set that skips the search, given the location returned by Find(key).
+// It also returns the stored key string, so that the caller can share its memory. It does nothing
+// and returns false if the location doesn't hold key, or if its leaf is shared with another Map.
 func (t *Map) Replace(at Place, key string, value []byte) (storedKey string, prev []byte, done bool) {
 	// Checking the leaf's owner is enough, because the ancestors of an unshared leaf are unshared
 	// too.

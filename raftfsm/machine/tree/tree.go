@@ -130,7 +130,8 @@ func (p *page) search(key string) (int, bool) {
 	if p.n == 0 {
 		return 0, false
 	}
-	// Heads omit the page's shared prefix, so check that key has this prefix.
+	// The comparison above skipped the prefix that the page's keys share. A key without that prefix
+	// sorts before or after the whole page.
 	if prefix := p.keys[0][:p.prefixLen]; !strings.HasPrefix(key, prefix) {
 		if key < prefix {
 			return 0, false
@@ -154,8 +155,8 @@ func (p *page) searchHeads(head uint64) int {
 	return low
 }
 
-// searchSameHead binary-searches for key in the run of keys that starts at low and has the given
-// head.
+// searchSameHead binary-searches for key among the adjacent keys whose entry in p.heads equals
+// head, starting at index low.
 func (p *page) searchSameHead(low int, head uint64, key string) (int, bool) {
 	high := low
 	for high < int(p.n) && p.heads[high] == head {

@@ -48,16 +48,15 @@ func (s *Sizer) Add(n int) { s.n += n }
 // Varint adds the size of a varint field.
 func (s *Sizer) Varint(v uint64) { s.n += SizeVarint(v) }
 
-// Look records whether a message is non-nil, and returns nonNil. A nil list element forces a
-// fallback to the protobuf library. Call Look for each nested message, followed by Unknown if it
-// returns true.
+// Look returns nonNil. If it is false, Look forces a fallback to the protobuf library, because
+// hand-written encoders don't support nil messages. Call it before reading a message's fields.
 func (s *Sizer) Look(nonNil bool) bool {
 	s.needsProtobuf = s.needsProtobuf || !nonNil
 	return nonNil
 }
 
-// Unknown forces a fallback to the protobuf library if fields, a message's unknown fields, is not
-// empty.
+// Unknown takes a message's unknown fields. If there are any, it forces a fallback to the protobuf
+// library.
 func (s *Sizer) Unknown(fields []byte) { s.needsProtobuf = s.needsProtobuf || len(fields) > 0 }
 
 // Message adds the number of bytes that AppendMessage appends for m.
@@ -67,7 +66,7 @@ func (s *Sizer) Message(m proto.Message) {
 	}
 }
 
-// Part adds the size of a nested message that was measured with part.
+// Part adds the size of a nested message that was measured with another Sizer.
 func (s *Sizer) Part(part Sizer) {
 	s.n += SizeMessage(part.n)
 	s.needsProtobuf = s.needsProtobuf || part.needsProtobuf
