@@ -26,13 +26,15 @@ const (
 	MaxBytes = 2 << 10
 )
 
-// Error reasons of denied calls. They select the class of a stored call, so they must never change.
+// Outcomes of calls that access control denied. ClassOf uses these strings to choose a call's key
+// range in the replicated state, so they must never change.
 const (
 	unauthenticated  = "UNAUTHENTICATED"
 	permissionDenied = "PERMISSION_DENIED"
 )
 
-// NewApplier returns the applier of audited calls.
+// NewApplier returns the state machine handler for RECORD_CALLS, the command that stores audited
+// calls.
 func NewApplier() state.Applier {
 	return state.NewApplier(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, recordCalls).Since(Since))
 }
@@ -72,8 +74,8 @@ func recordCalls(tx state.Tx, cmd *storagepb.RecordCalls) (*storagepb.RecordCall
 	return &storagepb.RecordCallsResult{}, nil
 }
 
-// storeCall stores c, and evicts the oldest call if the class is full. Identical denied calls are
-// merged into one record with the sum of their counts.
+// storeCall stores c. If c's Class is over its retention limit, the oldest call of that Class is
+// evicted. Identical denied calls are merged into one record with the sum of their counts.
 func storeCall(tx state.Tx, c *metasrvpb.AuditedCall) error {
 	s := classStores[ClassOf(c)]
 	c.Id = state.Next(tx, sequenceKey, firstSequence)
@@ -98,7 +100,7 @@ func storeCall(tx state.Tx, c *metasrvpb.AuditedCall) error {
 	return nil
 }
 
-// oldestKey returns the key of the oldest call of a class.
+// oldestKey returns the key of the oldest call in the key range of s.
 func oldestKey(tx state.Tx, s classStore) string {
 	found, lowest := "", Position{}
 	for key, value := range tx.Ascend(s.prefix, s.endKey) {

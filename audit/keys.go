@@ -37,7 +37,7 @@ func ClassOf(c *metasrvpb.AuditedCall) Class {
 	return OfPeople
 }
 
-// classStore has the key range and the size limit for the calls of one class.
+// classStore holds the key range and the retention limit for one Class of audited calls.
 type classStore struct {
 	prefix, endKey string
 	// countKey is the key that stores the number of calls.

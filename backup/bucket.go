@@ -112,8 +112,8 @@ func pipeSnapshot(ctx context.Context, s snapshot.Snapshot, progress func(), rea
 // put uploads an object with a checksum in each request, as Object Lock requires. The client
 // buffers one part at a time, so it can retry a request.
 func (b *bucketStore) put(ctx context.Context, file string, r io.Reader, size int64) error {
-	// Skip the checksum for large uploads to Google Cloud Storage. The client uses no multipart
-	// upload there, so it would buffer the whole object.
+	// Skip the checksum for large uploads to Google Cloud Storage. The S3 client sends those in one
+	// request, so it would buffer the whole object to compute the checksum.
 	checksum := size <= maxBufferedBytes || !s3utils.IsGoogleEndpoint(*b.client.EndpointURL())
 	_, err := b.client.PutObject(ctx, b.bucket, b.prefix+file, r, size,
 		minio.PutObjectOptions{ContentType: "application/octet-stream", SendContentMd5: checksum})
@@ -147,9 +147,9 @@ func (b *bucketStore) discard(ctx context.Context, name Name) error {
 	return fmt.Errorf("%s can't be removed, and is marked as failed: %w", name, refusal)
 }
 
-// removeLeftovers aborts this cluster's incomplete uploads that are older than next. It also
-// deletes the temporary object that an older release may have left. Errors are ignored, because the
-// permissions for this cleanup are optional.
+// removeLeftovers aborts this cluster's incomplete uploads that predate the backup named next. It
+// also deletes the temporary object that an older release may have left. Errors are ignored,
+// because the credentials need not permit this cleanup.
 func (b *bucketStore) removeLeftovers(ctx context.Context, next Name) {
 	part := next.tempName(b.Writer)
 	for upload := range b.client.ListIncompleteUploads(ctx, b.bucket, b.prefix+namePrefix, true) {
@@ -158,8 +158,8 @@ func (b *bucketStore) removeLeftovers(ctx context.Context, next Name) {
 			_ = minio.Core{Client: b.client}.AbortMultipartUpload(ctx, b.bucket, upload.Key, upload.UploadID)
 		}
 	}
-	// Delete the object only if it exists, because a versioned bucket would add a delete marker
-	// either way.
+	// Check that the object exists before deleting it. In a versioned bucket, even deleting a
+	// missing object would add a delete marker.
 	if _, err := b.client.StatObject(ctx, b.bucket, b.prefix+part, minio.StatObjectOptions{}); err == nil {
 		_ = b.remove(ctx, part)
 	}

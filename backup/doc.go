@@ -2,7 +2,7 @@
 //
 //   - Store saves, lists, opens and removes backups. Open returns the store at a location.
 //   - Verify reads a whole backup, with the checks of a restore.
-//   - Schedule has the metasrv leader save backups regularly, and removes old ones.
+//   - Schedule saves backups periodically on the metasrv leader, and removes old ones.
 //
 // The package depends on the snapshot format, but not on members or raft.
 package backup

@@ -14,7 +14,8 @@ import (
 
 const defaultEndpoint = "https://s3.amazonaws.com"
 
-// endpoint is the URL of a store. Errors never quote the whole URL, because it may have a secret.
+// endpoint is the URL of an S3-compatible server. Errors never quote the whole URL, because it may
+// contain a secret.
 type endpoint struct {
 	url *url.URL
 	// envVar is the environment variable that sets the URL.

@@ -54,7 +54,8 @@ func IsStore(location string) (bool, error) {
 	return err == nil && info.IsDir(), err
 }
 
-// Path returns the path of a backup, for OpenFile.
+// Path returns the file path or s3:// URL of the named backup in s, in the form that OpenFile
+// accepts.
 func Path(s Store, name Name) string {
 	if IsRemote(s.String()) {
 		return s.String() + "/" + name.String()

@@ -59,7 +59,8 @@ func ParseName(file string) (Name, bool) {
 	if len(parts) == 4 {
 		n.Incarnation, err4 = strconv.ParseUint(strings.TrimPrefix(parts[3], "i"), 16, 64)
 	}
-	// Accept only the exact output of String, so that unrelated files are never removed.
+	// Accept only the exact output of String, because retention may delete any file whose name
+	// parses as a backup.
 	return n, errors.Join(err1, err2, err3, err4) == nil && n.String() == file
 }
 

@@ -43,7 +43,8 @@ type Schedule struct {
 	// saveLock is a semaphore that allows one backup at a time. A hung call to the store keeps
 	// holding it.
 	saveLock chan struct{}
-	// sameDisk is set if the last backup was on the disk of the data folder. slot guards it.
+	// sameDisk is set if the last backup was written to the same disk as the data folder. saveLock
+	// guards it.
 	sameDisk bool
 	running  sync.WaitGroup
 
@@ -214,7 +215,8 @@ func nameOf(state *storagepb.ImageMeta) Name {
 	}
 }
 
-// removeOld deletes this cluster's backups that exceed s.Retain. It never deletes saved.
+// removeOld deletes this cluster's oldest backups, so that s.Retain remain. It always keeps the
+// backup just written, which is named by saved.
 func (s *Schedule) removeOld(ctx context.Context, saved Name) error {
 	ctx, cancel := context.WithTimeout(ctx, retentionTimeout)
 	defer cancel()
@@ -240,8 +242,9 @@ func filterByCluster(files []File, name Name) []File {
 	return slices.DeleteFunc(slices.Clone(files), func(f File) bool { return !f.sameCluster(name) })
 }
 
-// expiredBackups returns the backups to delete so that the newest retain backups remain. It never
-// returns saved. Backups dated after saved result from clock skew, and are deleted first.
+// expiredBackups returns the backups that exceed the retention count. The backup just written
+// (saved) is never included. Backups with a later timestamp result from clock skew, so they expire
+// first.
 func expiredBackups(files []File, saved Name, retain int) []File {
 	var past, future, old []File
 	for _, f := range files {

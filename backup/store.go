@@ -37,8 +37,8 @@ type Options struct {
 	Writer string
 	// MinFree is the free space in bytes that a backup must leave in a folder.
 	MinFree uint64
-	// DataDir is the member's data folder. A backup to the same disk logs a warning, and must leave
-	// more free space.
+	// DataDir is the member's data folder. If backups share its disk, a warning is logged, and each
+	// backup must leave a multiple of MinFree.
 	DataDir string
 }
 

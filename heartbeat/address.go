@@ -49,9 +49,11 @@ func checkAddr(node metasrv.NodeID, addr string) error {
 }
 
 // awaitFreeAddress checks that no other datanode uses the address in cmd, because requests could
-// otherwise reach the wrong node. If one is connected, it waits to see whether that node is alive,
-// and if so returns ErrInvalidArgument. GreptimeDB-protocol nodes are exempt, because they may be
-// frontends.
+// otherwise reach the wrong node. If another datanode is connected under that address, the call
+// waits for its next heartbeat, and returns ErrInvalidArgument if one arrives.
+//
+// Frontends need no unique address. GreptimeDB-protocol nodes may be frontends, so they are not
+// checked.
 func (a *addressBook) awaitFreeAddress(ctx context.Context, arrived time.Time, cmd *storagepb.RegisterNode) error {
 	peer := cmd.GetPeer()
 	found, _ := a.streams.Load(peer.GetAddr())

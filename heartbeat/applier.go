@@ -21,9 +21,9 @@ const (
 	computeUnitsSince = 3
 )
 
-// NewApplier returns the applier of this package. CHANGE_GROUP returns a ChangeGroupResult, and
-// FORGET_NODES a ForgetNodesResult. CONFIRM_ADDRESSES returns nothing. The other commands return a
-// RegisterNodeResult.
+// NewApplier returns the state machine handlers for the node and group commands. CHANGE_GROUP
+// returns a ChangeGroupResult, and FORGET_NODES a ForgetNodesResult. CONFIRM_ADDRESSES returns
+// nothing. The other commands return a RegisterNodeResult.
 func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, registerNode),
@@ -142,8 +142,9 @@ func nextNodeRecord(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, v
 	return next, false, nil
 }
 
-// checkNoIncarnation returns ErrStaleIncarnation unless cmd.Incarnation is 0. recorded is the
-// node's stored incarnation or 0, and only affects the error message.
+// checkNoIncarnation returns ErrStaleIncarnation if cmd claims an incarnation. Callers use it when
+// no such claim can be valid. recorded is the node's stored incarnation or 0, and only affects the
+// error message.
 func checkNoIncarnation(cmd *storagepb.RegisterNode, recorded uint64) error {
 	switch {
 	case cmd.Incarnation == 0:

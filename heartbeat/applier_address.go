@@ -11,8 +11,9 @@ import (
 // AddressesSince is the command version that introduced NodeRecord.address_state.
 const AddressesSince = 4
 
-// nextAddressState returns the AddressState for a node's new record, which tracks whether its
-// regions have been told its address. before is the previous record, or nil.
+// nextAddressState returns the AddressState for the new node record next. That state tracks whether
+// the node's address has been propagated to the other replicas of its regions. before is the
+// previous record, or nil.
 func nextAddressState(v state.View, before, next *storagepb.NodeRecord) storagepb.AddressState {
 	switch {
 	case v.ClusterVersion() < AddressesSince || !usesRegionLeases(next):

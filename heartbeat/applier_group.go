@@ -111,8 +111,9 @@ func beginHandover(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.HandOve
 	return true, nil
 }
 
-// setGroupInSync replaces the group's in-sync set at the writer's request. It also clears
-// CompleteStorageGeneration, because the members' detached disks will miss the writes that follow.
+// setGroupInSync replaces the group's in-sync set at the writer's request. It also clears each
+// member's CompleteStorageGeneration, which marks a detached disk as up to date. Such a disk will
+// miss the writes that follow.
 func setGroupInSync(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.SetGroupInSync) (changed bool, err error) {
 	writer := metasrv.NodeID(g.WriterNodeId)
 	current, ok := Registration(tx, writer)

@@ -17,9 +17,9 @@ const (
 	maxStorageUUIDBytes = 128
 )
 
-// recordStorage sets the storage generation and history in next, based on the current record. A
-// registration without a storage UUID keeps both, because it may come from an older build on the
-// same disk.
+// recordStorage sets the storage generation (the number of the node's data folder) and the folder
+// history in next. Both stay as in record if the node reports no storage UUID, because it may be an
+// older build on the same disk.
 func recordStorage(next, record *storagepb.NodeRecord, version uint32) {
 	next.StorageGeneration, next.EarlierStorages = record.StorageGeneration, record.EarlierStorages
 	oldUUID, newUUID := lastStorageUUID(record), next.GetInfo().GetStorageUuid()
@@ -34,9 +34,9 @@ func recordStorage(next, record *storagepb.NodeRecord, version uint32) {
 	}
 }
 
-// replaceStorage returns the storage generation and history of a node that switches from oldUUID to
-// newUUID. A storage found in the history gets its old generation back. Any other storage gets a
-// new generation.
+// replaceStorage returns the storage generation and history of a node that switches data folders
+// from oldUUID to newUUID. A folder found in the history gets its old generation back. Any other
+// folder gets a new generation.
 func replaceStorage(record *storagepb.NodeRecord, oldUUID, newUUID string) (generation uint64, earlier []*storagepb.StorageRecord) {
 	generation = record.StorageGeneration
 	found := false

@@ -35,8 +35,8 @@ type beat struct {
 	droppedStat string
 }
 
-// leaseKind is the type of lease that a node needs in order to write. For nodes that need a lease,
-// a heartbeat without a report counts as missed, because it can't renew the lease.
+// leaseKind is the type of lease that a node needs in order to write. It affects liveness: a bare
+// keepalive can't renew a lease, so it counts as a heartbeat only for noLease.
 type leaseKind int
 
 const (

@@ -11,8 +11,8 @@ import (
 // comparisonState tracks how a node's reported replicas differ from the replicated state. The
 // node's mutex guards it.
 //
-// Only dirty tables are compared. A heartbeat marks a table dirty when its report changes, and the
-// Dispatcher does so when its stored record changes.
+// Only dirty tables are compared. A table becomes dirty when the node's report of it changes, or
+// when its stored record changes.
 type comparisonState struct {
 	// digest is the sum of the hashes of the node's reported replicas: see package digest.
 	digest uint64
@@ -80,15 +80,15 @@ func (ns *nodeState) markTableDirty(table metasrv.TableID) {
 	ns.wake()
 }
 
-// scheduleFullComparison schedules a table-by-table comparison of all the node's replicas, after
-// its record has changed. ns.mu is held.
+// scheduleFullComparison schedules a table-by-table comparison of all the node's replicas with the
+// replicated state. It is called when the node's registration changes. ns.mu is held.
 func (ns *nodeState) scheduleFullComparison() {
 	ns.compareAll, ns.expected, ns.group.changed = true, nil, true
 	ns.wake()
 }
 
-// setExpectation schedules a comparison of all the node's tables, starting with a digest check
-// against e. e is nil if no replicas are assigned to the node. ns.mu is held.
+// setExpectation stores e as the node's expected replica digest, and schedules a comparison of all
+// its tables. e is nil if no replicas are assigned to the node. ns.mu is held.
 func (ns *nodeState) setExpectation(e *expectation) {
 	ns.compareAll, ns.expected, ns.assignedTables, ns.group.changed = true, e, nil, true
 	if e != nil {

@@ -25,8 +25,8 @@ type Config struct {
 	// Lease is how long a node may serve its regions after a heartbeat, measured from when the node
 	// sent it. Default 3 s.
 	Lease time.Duration
-	// Longest is the duration of the longest lease that may still be valid after Lease was reduced.
-	// 0 means Lease.
+	// Longest is the maximum duration of any outstanding lease. It exceeds Lease for a while after
+	// Lease is reduced. If it is 0, Lease is used.
 	Longest time.Duration
 }
 

@@ -35,7 +35,7 @@ type reconcileResult struct {
 	// its replicas yet. wantsFullReport asks the node for that list.
 	digestOnly, wantsFullReport bool
 	// instructions holds the encoded pending instructions, up to maxInstructions. newInstructions
-	// holds only the ones that this decision added.
+	// holds only the instructions that are new since the previous comparison.
 	instructions, newInstructions [][]byte
 	// changed is true if this response differs from the previous one.
 	changed bool
@@ -49,12 +49,13 @@ type reconcileResult struct {
 // decide compares the node's dirty tables with the replicated state, and grants a lease. It holds
 // the node's mutex throughout.
 //
-// The dispatcher must have caught up to a read barrier that began after the request arrived. It may
-// have marked more tables since, so decide uses the member's current state if that is newer than
-// barrierView.
+// barrierView must come from a read barrier that began after the heartbeat arrived, and the
+// dispatcher must have caught up to it. The dispatcher may also have marked tables dirty for later
+// changes, so the member's current state is used if it is newer.
 //
-// On the first call, only before.lease is set. If maxCompareTime expires, decide grants nothing and
-// sets unfinished. The caller must then call it again, with the result as before.
+// If maxCompareTime expires, the result is marked unfinished and grants nothing. To continue, call
+// again and pass that result in the last argument. On the first call, pass a result with only the
+// lease duration set.
 func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrierView state.View, b beat, before reconcileResult) (reconcileResult, error) {
 	ns := s.node
 	ns.mu.Lock()

@@ -22,16 +22,16 @@ type tableDiff struct {
 	absent []timedAbsence
 	// demoting lists the regions that the node leads and is handing over.
 	demoting []metasrv.RegionID
-	// hasOrphans is true if the node has unknown replicas that are not dropped, because they may be
-	// newer than the restored backup.
+	// hasOrphans is true if the node reports replicas that the state doesn't list after a restore.
+	// They are not dropped, because they may have been created after the backup.
 	hasOrphans bool
 }
 
 // timedAbsence is a missing or non-leading replica, with the times at which it was noticed.
 type timedAbsence struct {
 	Absence
-	// since is when the node's current process first reported without the replica, or zero.
-	// firstNoticed is like since, but is not reset when the node restarts.
+	// since is when the replica was first missing from a report of the node's current process, or
+	// zero. firstNoticed is the same timestamp, except that it survives node restarts.
 	since, firstNoticed time.Time
 	// leaseEnd is the expiry of the last lease granted before the replica went missing. Later
 	// leases don't cover the replica, because a lease covers only reported region leaders.
@@ -102,18 +102,19 @@ func (ns *nodeState) recordComparison(table metasrv.TableID, replicas regionRepo
 	}
 	out.droppedReplicas = append(out.droppedReplicas, a.Gone...)
 	if len(a.Gone) > 0 || a.Waits {
-		// Recheck the table on each heartbeat until the drops are committed and a.Waits is false.
+		// Recheck the table on each heartbeat while it has uncommitted drops, or while the rules
+		// ask for polling (a.Waits).
 		ns.recheck = append(ns.recheck, table)
 	}
 }
 
-// newTableDiff converts a to a difference, or returns nil if the table matches the replicated
-// state. It also sets matchedState on the reports of matching leaders.
+// newTableDiff converts the comparison result a to a tableDiff, or returns nil if the table matches
+// the replicated state. It also sets matchedState on the reports of matching leaders.
 //
-// A region leader with an outdated configuration keeps its lease if the same process matched
-// earlier in this epoch. This is safe because the in-sync set grows only at that process's request,
-// so it already waits for every in-sync replica. A restarted process may not know about earlier
-// requests, so it gets no lease until it reports the current configuration.
+// A region leader may hold a lease only if it knows every in-sync replica. The in-sync set grows
+// only at the leader's own request. So a process that has matched once in this epoch keeps its
+// lease, even with an outdated configuration. A restarted process may not know about earlier
+// requests, so it must match again.
 func newTableDiff(replicas regionReports, a *Agreement, arrived time.Time) *tableDiff {
 	d := &tableDiff{demoting: a.Demoting, hasOrphans: a.Kept}
 	for i, standing := range a.Standings {
@@ -141,7 +142,7 @@ func newTableDiff(replicas regionReports, a *Agreement, arrived time.Time) *tabl
 	return d
 }
 
-// addedInstructions returns the instructions that the previous difference didn't have.
+// addedInstructions returns the instructions of the current diff that are not in prev.
 func addedInstructions(prev, now *tableDiff) [][]byte {
 	if now == nil {
 		return nil

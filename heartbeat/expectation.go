@@ -13,8 +13,8 @@ import (
 type Placement struct {
 	Table metasrv.TableID
 	Node  metasrv.NodeID
-	// Exact is true if matching the digest of Report proves that the replica is up to date.
-	// Otherwise the table must be compared individually.
+	// Exact is true if a digest match is enough to verify the replica. If false, the replica's
+	// table needs a detailed comparison.
 	Exact  bool
 	Report RegionReport
 	// StorageGeneration identifies the data folder in which the replica was created. The replica
@@ -35,8 +35,8 @@ type expectation struct {
 	count         int
 	tables        []metasrv.TableID // ascending
 	inexactTables []metasrv.TableID // ascending
-	// table is the table that add is currently accumulating. tableSum, tableCount and tableInexact
-	// are its running totals.
+	// table is the table whose replicas are currently being added. tableSum, tableCount and
+	// tableInexact are its running totals.
 	table        metasrv.TableID
 	tableSum     uint64
 	tableCount   int
@@ -79,8 +79,8 @@ func (e *expectation) add(p Placement, exact bool) {
 	e.tableInexact = e.tableInexact || !exact
 }
 
-// finishTable adds the current table's totals to the digest, or lists the table as inexact, and
-// resets the totals.
+// finishTable adds the current table's totals to the expected digest, and resets them. A table that
+// a digest can't verify goes into inexactTables instead.
 func (e *expectation) finishTable() {
 	switch {
 	case e.tableInexact:

@@ -24,8 +24,9 @@ func (ns *nodeState) needsExpectation() bool {
 	return ns.compareAll && ns.expected == nil && len(ns.reports) >= minBatchReplicas
 }
 
-// batchExpectations computes the missing expected digests in one scan of the state, if shouldBatch
-// is true for the stream's node. It must be called after catchUp.
+// batchExpectations computes the expected replica digests of many nodes in one scan of the state.
+// It does nothing unless the node of s and enough other nodes need a digest. It must be called
+// after catchUp.
 func (d *Dispatcher) batchExpectations(ctx context.Context, s *stream, slots *Slots) error {
 	if !d.shouldBatch(s.node) {
 		return nil
@@ -98,8 +99,8 @@ func (d *Dispatcher) takeDirtyTables() dirtyTablesByNode {
 	return taken
 }
 
-// finishBatch sets the node's expected digest. If the batch failed, or if the node was compared
-// meanwhile, it marks the node's tables dirty again.
+// finishBatch stores the expected digest that batchExpectations computed for the node. If the
+// computation failed or is not needed any more, it restores the dirty tables saved in prev.
 func (ns *nodeState) finishBatch(expected map[metasrv.NodeID]*expectation, b *baseView, prev nodeDirtyTables) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()

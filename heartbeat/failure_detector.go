@@ -70,8 +70,8 @@ func (f *failureDetector) failureDeadline(ns *nodeState, since time.Time) time.T
 	if end := ns.grants.expiry(); end.After(at) {
 		at = end
 	}
-	// Also wait one lease period after the last valid heartbeat, because that heartbeat may not
-	// have been granted a lease.
+	// A heartbeat doesn't always renew the lease, so an expired lease doesn't prove that the node
+	// is silent. Also require one lease period without a valid heartbeat.
 	if silent := ns.arrivals.lastValidBeat.Add(HeldFor(f.cfg.lease())); ns.arrivals.received && silent.After(at) {
 		at = silent
 	}
@@ -86,9 +86,9 @@ func (f *failureDetector) Silence(s NodeStatus, now time.Time) time.Duration {
 	return f.pauses.elapsed(now.Add(-s.Unreported), now)
 }
 
-// DoubtfulAfter returns the time without heartbeats after which a node counts as possibly failing.
-// It is one interval less than the failure timeout. So when the first node of a correlated outage
-// fails, the others are already counted.
+// DoubtfulAfter returns the time without heartbeats after which a node counts as about to fail. It
+// is one heartbeat interval less than the failure timeout. Nodes that crash together time out up to
+// one interval apart, so this margin counts them all when the first one fails.
 func (c Config) DoubtfulAfter() time.Duration { return HeldFor(c.Lease) - c.Interval }
 
 // isConnectedAndLive reports whether the current process of a node has an open stream and is live.
@@ -144,9 +144,9 @@ func (f *failureDetector) stateOf(heard bool, silence time.Duration) metasrvpb.N
 	return metasrvpb.NodeState_NODE_STATE_LIVE
 }
 
-// hasFinalReport reports whether the node is live and has reported after all leases from previous
-// metasrv leaders expired. It adds one interval, because a report is collected before it arrives.
-// ns.mu is held.
+// hasFinalReport reports whether the node is live, and has reported since the last lease from a
+// previous metasrv leader expired. The report must have arrived over one heartbeat interval after
+// the expiry, because its data may be that old. ns.mu is held.
 func (f *failureDetector) hasFinalReport(ns *nodeState, now time.Time) bool {
 	return ns.arrivals.lastValidBeat.After(ns.inventory.inheritedLeaseEnd.Add(f.cfg.initial.Interval)) && now.Before(f.failureDeadline(ns, f.pauses.lastResume()))
 }

@@ -86,7 +86,7 @@ func (l *failureLog) NoteFailure(node metasrv.NodeID, why string, now time.Time)
 }
 
 // creationCooldown is how long a node gets no new replicas, even as a last resort, after failing to
-// create one. A node restart clears the pause, because the disk may have been repaired.
+// create one. A node restart ends the cooldown, because the disk may have been repaired.
 const creationCooldown = time.Minute
 
 // NoteFailedCreation implements [Tracker.NoteFailedCreation].

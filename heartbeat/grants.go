@@ -8,13 +8,15 @@ import "time"
 // if it is shorter. The node acknowledges its current lease in HeartbeatRequest.lease_sequence.
 // Until a lease is acknowledged, the older leases must be assumed valid too.
 type grantedLeases struct {
-	// leases holds the leases granted to the node on its current storage, and is never empty. It is
-	// sorted by ascending sequence number and descending expiry, because add drops leases that a
-	// newer lease outlasts.
+	// leases holds the leases granted to the node on its current data folder, and is never empty. A
+	// lease is removed once a newer lease expires no earlier. So sequence numbers ascend, and
+	// expiry times descend.
 	leases []grantedLease
-	// storageGeneration is the node's current storage generation, and is valid once storageKnown is
-	// true. otherStorageEnd is the latest expiry of a lease granted to a process on a different
-	// storage. That process may still be running, so the current process can't replace its lease.
+	// storageGeneration identifies the node's current data folder, and is valid if storageKnown is
+	// true.
+	//
+	// otherStorageEnd is the latest expiry of a lease granted while the node used another folder. A
+	// second process may still be running on that folder, so such a lease counts until it expires.
 	storageGeneration uint64
 	storageKnown      bool
 	otherStorageEnd   time.Time
@@ -58,7 +60,8 @@ func (g *grantedLeases) dropBefore(sequence uint64) {
 	}
 }
 
-// startStream keeps only the longest lease, because sequence numbers restart on a new stream.
+// startStream collapses all leases into the one that expires last, and gives it sequence 0. A new
+// stream restarts the sequence numbers, so the old numbers are meaningless.
 func (g *grantedLeases) startStream() {
 	g.leases = g.leases[:1]
 	g.leases[0].sequence = 0

@@ -19,15 +19,15 @@ type Elections struct {
 	log         *slog.Logger
 	groups      map[string]*electionState
 	pauseReason string
-	// Quarantined is true while a restored state awaits an operator's confirmation. Hold then only
-	// handles groups that are marked as Restored.
+	// Quarantined is true while a restored state awaits an operator's confirmation. During that
+	// time, elections run only for groups marked as Restored.
 	Quarantined bool
 	// afterPlan is a test hook that runs after an election is planned, before the writer's lease is
 	// withheld.
 	afterPlan func()
 }
 
-// electionState is the per-group state that persists between calls of Elections.Hold.
+// electionState tracks one group's writer election across election rounds.
 type electionState struct {
 	firstSeen time.Time
 	problem   string
@@ -39,14 +39,14 @@ type electionState struct {
 	awaitsWriter bool
 }
 
-// NewElections returns the elections for the tracker's term.
+// NewElections returns an Elections for the raft term of t.
 func NewElections(t *Tracker, proposer state.Proposer, log *slog.Logger) *Elections {
 	return &Elections{tracker: t, proposer: proposer, log: log, groups: make(map[string]*electionState)}
 }
 
-// Hold elects a writer for every group that needs one. view must be this member's current state. A
-// non-empty paused disables failover, and gives the reason. Failed elections are retried on the
-// next call, so an error only means that the state can't be read.
+// Hold elects a writer for every group that needs one. view must be this member's current state.
+// paused is the reason why failover is disabled, or "" if it is enabled. Failed elections are
+// retried on the next call, so an error only means that the state can't be read.
 func (e *Elections) Hold(ctx context.Context, view state.View, paused string) error {
 	e.pauseReason = paused
 	for g, err := range Groups(view) {
@@ -123,21 +123,21 @@ func (e *Elections) elect(ctx context.Context, g *storagepb.GroupRecord, progres
 	case err == nil:
 		e.log.Info("writer of group elected", "group", g.Name, "node_id", uint64(plan.Elect), "epoch", g.Epoch+1, "reason", plan.Reason)
 	case ctx.Err() != nil, errors.Is(err, metasrv.ErrGroupChanged), errors.Is(err, metasrv.ErrStaleIncarnation):
-		// Nothing to log: the next call of Hold plans the election again.
+		// Nothing to log: the next round plans the election again.
 	default:
 		e.log.Warn("the writer of a group could not be elected yet", "group", g.Name, "node_id", uint64(plan.Elect), "error", err)
 	}
 }
 
-// Command returns the command that executes the planned election in a group.
+// Command returns the ChangeGroup command that performs the planned election in g.
 func (p GroupPlan) Command(g *storagepb.GroupRecord) *storagepb.ChangeGroup {
 	return &storagepb.ChangeGroup{Name: g.Name, Version: g.Version, Change: &storagepb.ChangeGroup_Elect{Elect: &storagepb.ElectWriter{
 		NodeId: uint64(p.Elect), Incarnation: uint64(p.Incarnation), Failed: p.Failed, Unclean: p.Unclean,
 	}}}
 }
 
-// shrinkInSync removes failed nodes from the in-sync set once the newly elected writer is active.
-// Until then they stay electable, in case the new writer never starts.
+// shrinkInSync removes failed nodes from the group's in-sync set once the newly elected writer is
+// active. They are not removed earlier, so that they stay electable if the new writer never starts.
 func (e *Elections) shrinkInSync(ctx context.Context, view state.View, g *storagepb.GroupRecord, progress *electionState) error {
 	if !progress.awaitsWriter {
 		return nil

@@ -46,9 +46,9 @@ type groupState struct {
 	agreedEpoch uint64
 	// withholdCount counts the WithholdWriter calls not yet matched by ReleaseWriter.
 	withholdCount int
-	// inFlightChanges counts in-flight proposals to change the in-sync set. unknownOutcomes counts
-	// proposals that returned without a known outcome. resolvedOutcomes counts the unknown
-	// proposals that can't be applied any more.
+	// These fields count proposals to change the in-sync set. inFlightChanges have not returned
+	// yet, and unknownOutcomes have returned without a known outcome. resolvedOutcomes is the part
+	// of unknownOutcomes that can't take effect any more.
 	inFlightChanges, unknownOutcomes, resolvedOutcomes int
 	// changed is true if the group has changed since the node was last told about it.
 	changed bool
@@ -141,10 +141,11 @@ func (g *groupState) hasPendingChange() bool {
 	return g.inFlightChanges > 0 || g.unknownOutcomes > g.resolvedOutcomes
 }
 
-// beginChange marks a change of the in-sync set as in flight. After proposing it, the caller must
-// call end with whether the outcome is known. A known outcome also resolves all earlier proposals,
-// because they can't be applied after it. beginChange returns ErrStreamReplaced or
-// ErrStaleIncarnation if s is not the node's current stream.
+// beginChange marks a proposal to change the in-sync set as in flight. When the proposal returns,
+// the caller must call end(known), where known means that it was definitely applied or rejected.
+// Earlier proposals can't be applied after that, so they count as resolved too.
+//
+// It returns ErrStreamReplaced or ErrStaleIncarnation if s is not the node's current stream.
 func (s *stream) beginChange() (end func(known bool), err error) {
 	ns := s.node
 	ns.mu.Lock()
@@ -232,9 +233,9 @@ func (rc *reconciler) decideGroup(s *stream, viewer state.Viewer, barrierView st
 // qualifiesForWriterLease reports whether heartbeat b qualifies for the group's writer lease. ns.mu
 // is held.
 //
-// The process must have reported the current group version at least once in this epoch. After that,
-// the in-sync set grows only at its own request, so it knows every member of the set. A restarted
-// process may not know about earlier requests.
+// A writer must know every in-sync member, so its process must have reported the current group
+// version once in this epoch. Once is enough, because the in-sync set grows only at the writer's
+// own request. A restarted process may not know about earlier requests, so it must qualify again.
 func (ns *nodeState) qualifiesForWriterLease(record *storagepb.NodeRecord, g *storagepb.GroupRecord, b beat) bool {
 	if !canBeGroupWriter(record) || !isWriter(g, record.Peer.Id) || ns.group.withholdCount > 0 || !b.group.Leads || b.group.Epoch != g.Epoch {
 		return false

@@ -35,10 +35,11 @@ type GroupMember struct {
 	// Unable is true if the node is the elected writer, but didn't start writing in time. Avoided
 	// is true if the node is in backoff after a recent failure.
 	Unable, Avoided bool
-	// Final is true if the node is live and has reported after all leases from previous metasrv
-	// leaders expired.
+	// Final is true if the node is live, and has reported since the last lease from a previous
+	// metasrv leader expired.
 	Final bool
-	// Storage is the UUID of a previous data folder that would bring the node back in sync, or "".
+	// Storage is the UUID of a detached data folder of the node that still holds all acknowledged
+	// writes, or "".
 	Storage string
 }
 
@@ -80,8 +81,8 @@ type GroupView struct {
 	Known time.Duration
 	// Paused is the reason why writer failover is disabled, or "" if it is enabled.
 	Paused string
-	// WriterStorage is the UUID of a previous data folder that would bring the writer back in sync,
-	// or "".
+	// WriterStorage is the UUID of a detached data folder of the writer that still holds all
+	// acknowledged writes, or "".
 	WriterStorage string
 	// Due is true once all running nodes have had time to report: see Tracker.ReportsDue.
 	// AcceptLoss allows an election after a restore without waiting for silent nodes. Quarantined
@@ -251,11 +252,12 @@ func (p groupPlanner) storageAdvice() string {
 	return ""
 }
 
-// planAfterRestore plans the first election after a restore, which picks the newest log. All
-// members must have reported, because any of them may have been the writer since the backup. An
-// empty log on a different storage doesn't count as a report, because the real disk may be
-// unmounted. If the group is newer than the backup, its last writer must report, because only that
-// node knows all members.
+// planAfterRestore plans the first election after a restore, which picks the member with the newest
+// log. Any member may have been the writer since the backup, so all must report first. An empty log
+// in a different data folder doesn't count, because the real disk may be unmounted.
+//
+// A group created after the backup has no complete member list in the state. Only its last writer
+// knows all members, so that node must report too.
 func (p groupPlanner) planAfterRestore(due, acceptLoss bool) GroupPlan {
 	var heard []GroupMember
 	var silent []metasrv.NodeID
@@ -337,7 +339,8 @@ func compareBools(a, b bool) int {
 	return -1
 }
 
-// noCandidateMessage appends to why the explanation that no member is electable.
+// noCandidateMessage returns the given reason, followed by an explanation that no member can be
+// elected.
 func (p groupPlanner) noCandidateMessage(why string) string {
 	if p.group.Epoch == 0 {
 		return why + ", and none of its nodes is live and keeps leases"

@@ -128,9 +128,9 @@ func reportedInSyncSet(g *storagepb.GroupRecord, writer uint64, r GroupReport) (
 	return wanted, differs
 }
 
-// withholdGroupLease blocks the group writer's lease while a member registers with a different
-// storage. The caller must call release with the registration's error. If the lease has already
-// expired, it sets cmd.UnleasedGroupVersion.
+// withholdGroupLease blocks renewal of the group writer's lease while a member registers with a
+// different data folder. If the lease has already expired, it records that in
+// cmd.UnleasedGroupVersion. The caller must call release with the registration's error.
 func (s *Session) withholdGroupLease(cmd *storagepb.RegisterNode) (release func(error)) {
 	view := s.cfg.Viewer.View()
 	g, err := Group(view, cmd.GetInfo().GetGroup())

@@ -54,7 +54,8 @@ func (r *statusReader) fillConditions(m *GroupMember, now time.Time) {
 // Status returns the status of the group for display, without lease_ms.
 func (v GroupView) Status(view state.View) *metasrvpb.GroupStatus { return groupStatus(view, v.Group) }
 
-// Writing reports whether the writer has confirmed that it writes in the current epoch.
+// Writing reports whether the group's elected writer has reported itself as active in the current
+// epoch.
 func (v GroupView) Writing() bool {
 	for _, m := range v.Members {
 		if uint64(m.ID) == v.Group.WriterNodeId {

@@ -96,8 +96,8 @@ type Inventory struct {
 	Incarnation metasrv.Incarnation
 	// Since is when this metasrv leader first received the process's complete replica list.
 	Since time.Time
-	// Final is true if the node is live and has reported after all leases from previous metasrv
-	// leaders expired.
+	// Final is true if the node is live, and has reported since the last lease from a previous
+	// metasrv leader expired.
 	Final bool
 	// Tables lists the tables for which the node reports replicas. Kept is the subset with unknown
 	// replicas that may be newer than the restored backup.
@@ -121,8 +121,8 @@ func (c *inventoryCollector) Inventory(node metasrv.NodeID, now time.Time) (Inve
 	return found, !ns.inventory.listedAt.IsZero()
 }
 
-// tablesWithOrphans returns the tables with unknown replicas that are preserved after a restore:
-// see Agreement.Kept. ns.mu is held.
+// tablesWithOrphans returns the tables for which the node reports orphans: replicas that the
+// restored state doesn't list, but that must not be dropped. ns.mu is held.
 func (ns *nodeState) tablesWithOrphans() (tables []metasrv.TableID) {
 	for table, d := range ns.differences {
 		if d.hasOrphans {
@@ -132,7 +132,7 @@ func (ns *nodeState) tablesWithOrphans() (tables []metasrv.TableID) {
 	return tables
 }
 
-// Listing summarizes the list of a node's replicas.
+// Listing summarizes a node's reported replica list, for reconciliation after a restore.
 type Listing struct {
 	// Empty is true if the node reports no replicas. Kept is true if it has unknown replicas that
 	// may be newer than the restored backup.

@@ -20,8 +20,8 @@ type leaseManager struct {
 // valid for 1/20 longer than the node does, because their clocks may drift.
 const leaseMarginDivisor = 20
 
-// HeldFor returns the length of a lease plus the margin for clock drift. metasrv counts this time
-// from the arrival of the request.
+// HeldFor returns the given lease duration plus a margin for clock drift. metasrv treats a lease as
+// valid for this long after the heartbeat's arrival.
 func HeldFor(lease time.Duration) time.Duration { return lease + lease/leaseMarginDivisor }
 
 // maxLeaseWithMargin returns the duration of the longest lease that may still be valid, plus the
@@ -89,8 +89,8 @@ func (m *leaseManager) Release(node metasrv.NodeID, region metasrv.RegionID) {
 	if w.refs <= 0 {
 		delete(ns.withheld, region)
 	}
-	// Force a new comparison, because an in-flight heartbeat may have passed its read barrier
-	// before the election was committed.
+	// Mark the table dirty, so that the next lease reflects the election. Otherwise an in-flight
+	// heartbeat, whose read barrier predates the election, could renew the old leader's lease.
 	ns.markTableDirty(region.Table())
 }
 
@@ -161,11 +161,11 @@ func (ns *nodeState) acknowledgeLease(sequence uint64) {
 	}
 }
 
-// grantLease records a lease for heartbeat b, and returns the reported region leaders that are
-// excluded from it.
+// grantLease records a lease for heartbeat b, and returns the reported region leaders that the
+// lease doesn't cover.
 //
-// ns.mu must be held from before the comparison until grant returns. This ensures that a concurrent
-// Withhold either excludes its region from the lease, or sees the lease's expiry.
+// ns.mu must be held from before the comparison until grantLease returns. So a concurrent
+// Tracker.Withhold either excludes its region from the lease, or sees the lease's expiry.
 func (rc *reconciler) grantLease(ns *nodeState, b beat, lease time.Duration) []*metasrvpb.ReplicaRef {
 	var ungranted []*metasrvpb.ReplicaRef
 	for _, d := range ns.differences {

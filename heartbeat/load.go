@@ -27,13 +27,14 @@ type nodeLoad struct {
 	computeWeight computeWeight
 	served        servedUnits // since the last call of TakeNodeUnits
 	// samples holds the sorted per-replica counters as of the last SampleRegions call. sampledAt is
-	// the time of the report that they came from.
+	// when the node reported these counters.
 	samples   []loadSample
 	sampledAt time.Time
 	filter    statsFilter
 }
 
-// Units counts capacity units. Compute units are included as read units: see computeWeight.
+// Units holds counts of read and write capacity units. CPU load is converted to read units: see
+// computeWeight.
 type Units struct {
 	// RCUs counts read units, and WCUs counts write units. Their maximum is 2^32-1.
 	RCUs, WCUs uint32

@@ -49,7 +49,8 @@ func (ns *nodeState) clearReports() {
 	ns.reports, ns.digest, ns.compareAll, ns.digestOnly, ns.failures.instructions = nil, 0, true, false, nil
 }
 
-// resetAbsences restarts the timers of all missing replicas at the next comparison. ns.mu is held.
+// resetAbsences clears the missing-since time of each absent replica, so that its timeout restarts
+// at the next comparison. ns.mu is held.
 func (ns *nodeState) resetAbsences() {
 	for _, d := range ns.differences {
 		for i := range d.absent {
@@ -75,7 +76,7 @@ func errStaleIncarnation(id metasrv.NodeID, incarnation, current metasrv.Incarna
 		incarnation, id, current)
 }
 
-// setFrontend records whether the node is a frontend, which Tracker.Failed never reports.
+// setFrontend records whether the node is a frontend. Frontends are left out of Tracker.Failed.
 func (ns *nodeState) setFrontend(frontend bool) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()

@@ -20,7 +20,7 @@ type statusReader struct {
 	failures *failureLog
 }
 
-// Rates has capacity units per second, over the last report interval.
+// Rates holds the read, write and compute capacity units per second, over the last report interval.
 type Rates struct {
 	RCUs, WCUs, CCUs float64
 }
@@ -43,7 +43,8 @@ type NodeStatus struct {
 	Stat *metasrvpb.NodeStat
 	// Rates are zero until there is a report with a known interval.
 	Rates Rates
-	// ReadLoad is the rate of read units with the compute units included, as in NodeUnits.
+	// ReadLoad is the larger of the read rate and the weighted compute rate, in read capacity units
+	// per second.
 	ReadLoad float64
 	// Period is the time that the counters of the last report cover, or 0 if it is unknown.
 	Period time.Duration

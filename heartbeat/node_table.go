@@ -89,7 +89,8 @@ func (t *nodeTable) connect(id metasrv.NodeID, incarnation metasrv.Incarnation, 
 	return ns.stream, nil
 }
 
-// update calls change with the node's mutex held. It adds the node if it is unknown.
+// update calls change on the given node's state, with its mutex held. It creates the state if there
+// is none.
 func (t *nodeTable) update(node metasrv.NodeID, change func(*nodeState)) {
 	ns := t.getOrAdd(node)
 	ns.mu.Lock()
@@ -109,7 +110,7 @@ func (t *nodeTable) all(yield func(metasrv.NodeID, *nodeState) bool) {
 	}
 }
 
-// list returns all nodes, for loops that take too long to keep the table locked.
+// list returns the nodes as a slice, so that a slow loop needn't hold the table's lock.
 func (t *nodeTable) list() []*nodeState {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -122,7 +123,7 @@ func (t *nodeTable) len() int {
 	return len(t.byID)
 }
 
-// block makes connect refuse a node until unbar is called.
+// block rejects new streams from the given node until unblock is called.
 func (t *nodeTable) block(id metasrv.NodeID) { t.blocked.Store(id, true) }
 
 func (t *nodeTable) unblock(id metasrv.NodeID) { t.blocked.Delete(id) }

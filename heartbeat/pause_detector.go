@@ -48,8 +48,8 @@ func (p *pauseDetector) lastResume() time.Time {
 	return p.resumedAt
 }
 
-// elapsed returns the time from since until now. If this process paused in between, it counts from
-// the end of the pause.
+// elapsed returns now.Sub(since). If this process was paused in between, it counts only the time
+// after the pause.
 func (p *pauseDetector) elapsed(since, now time.Time) time.Duration {
 	return max(0, min(now.Sub(since), now.Sub(p.lastResume())))
 }

@@ -55,16 +55,18 @@ type statsFilter struct {
 	// invalidCPUCount counts consecutive reports with an out-of-range CPU usage.
 	invalidCPUCount int
 
-	// implausibleCount counts implausible reports, and restarts after faultResetAfter without any.
-	// lastImplausibleAt is the time of the latest one, and lastFault describes one of its values.
+	// implausibleCount counts implausible reports, and resets after a gap longer than
+	// faultResetAfter. lastImplausibleAt is the time of the latest such report, and lastFault
+	// describes a bad value in it.
 	implausibleCount  int
 	lastImplausibleAt time.Time
 	lastFault         string
 	loggedAt          time.Time
 }
 
-// sanitize replaces implausible stats in req with the previous values from stat and known. It
-// returns a description of one replaced value, or "".
+// sanitize replaces implausible stats in req with their previous values. stat is the previous node
+// stat, and known holds the previous replica reports. It returns a description of one replaced
+// value, or "".
 func (c *statsFilter) sanitize(req *metasrvpb.HeartbeatRequest, period time.Duration, stat *metasrvpb.NodeStat, known regionReports, now time.Time) string {
 	sums, wrong := sanitizeReplicas(req.GetRegionStats(), known)
 	wrong = cmp.Or(c.sanitizeCounters(req, sums, period, known, now), c.sanitizeGauges(req.GetNodeStat(), stat), wrong)
@@ -127,8 +129,8 @@ func (c *statsFilter) sanitizeCounters(req *metasrvpb.HeartbeatRequest, sums uni
 	return wrong
 }
 
-// sanitizeGauges replaces implausible gauges in stat with the values in before. Both arguments may
-// be nil.
+// sanitizeGauges replaces implausible gauges in stat with their values from the previous report.
+// Both arguments may be nil.
 func (c *statsFilter) sanitizeGauges(stat, before *metasrvpb.NodeStat) (wrong string) {
 	if stat == nil {
 		return ""

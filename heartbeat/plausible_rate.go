@@ -65,8 +65,8 @@ func (f *rateFilter) admit(count uint64, period time.Duration, capacity float64,
 	if capacity > 0 {
 		limit, burst = max(spikePeakFactor*f.peak, spikeCapacityFactor*capacity), burstCapacityFactor*capacity
 	}
-	// Skip the spike check for the first report, because there is no baseline yet. That report
-	// doesn't count towards the served units.
+	// Skip the spike check for the first report, because there is no baseline yet. The load totals
+	// exclude that report, so an outlier can't distort them.
 	first := f.accepted == 0 && (capacity == 0 || rate <= burst)
 	if rate > limit && !first && !f.confirmSpike(spike{rate, now}, burst) {
 		return false
@@ -78,8 +78,8 @@ func (f *rateFilter) admit(count uint64, period time.Duration, capacity float64,
 	return true
 }
 
-// confirmSpike records the spike j, and reports whether enough similar spikes preceded it to accept
-// it. burst is the highest rate accepted for spikes that recur but don't persist.
+// confirmSpike records the spike j, and reports whether it is real load because similar spikes
+// preceded it. Above the rate burst, those spikes must also be within the last eight reports.
 func (f *rateFilter) confirmSpike(j spike, burst float64) bool {
 	f.spikeBits |= 1
 	copy(f.spikes[1:], f.spikes[:])

@@ -19,9 +19,9 @@ const (
 	// pollsPerInterval is how many times per heartbeat interval a takeover checks whether the old
 	// process is gone.
 	pollsPerInterval = 20
-	// aliveWaitDivisor sets how long the old process's stream must stay open after a heartbeat to
-	// prove it alive: Interval/aliveWaitDivisor. The wait is needed because a killed process's last
-	// heartbeat may be handled after the new process's first.
+	// aliveWaitDivisor sets the wait (Interval/aliveWaitDivisor) before a heartbeat counts as proof
+	// that the old process is alive. The heartbeat may have been sent just before the process was
+	// killed, so its stream must stay open during the wait.
 	aliveWaitDivisor = 4
 )
 
@@ -74,11 +74,12 @@ func (ns *nodeState) setConnectTime(now time.Time) {
 }
 
 // awaitTakeover waits until the node's previously registered process is gone. It returns
-// ErrNodeIDTaken if that process still sends heartbeats. Calls are serialized, so a second new
-// process sees the first one as registered.
+// ErrNodeIDTaken if that process still sends heartbeats. Calls are serialized, so of two competing
+// new processes only one can take over.
 //
-// If otherStorage is true, the takeover would make the node's replicas unavailable. The wait then
-// continues while the old process counts as live, even after two missed heartbeats.
+// otherStorage means that the new process uses a different data folder, which would make the node's
+// replicas unavailable. In that case two missed heartbeats are not enough: the old process must
+// disconnect or leave the LIVE state.
 func (s *Session) awaitTakeover(ctx context.Context, arrived time.Time, record *storagepb.NodeRecord, otherStorage bool) error {
 	id, incarnation := metasrv.NodeID(record.GetPeer().GetId()), metasrv.Incarnation(record.GetIncarnation())
 	runs, err := s.cfg.Tracker.liveness.isRunning(ctx, id, incarnation, arrived, otherStorage)
@@ -88,9 +89,9 @@ func (s *Session) awaitTakeover(ctx context.Context, arrived time.Time, record *
 	return err
 }
 
-// isRunning blocks until it can report whether the given incarnation was still running after
-// arrived. If waitWhileLive is true, a connected process counts as gone only once it leaves the
-// LIVE state.
+// isRunning waits until the given incarnation of the node either shows activity later than the time
+// arrived, or is gone. It reports true in the first case. If waitWhileLive is true, a connected
+// process counts as gone only once it leaves the LIVE state.
 func (f *failureDetector) isRunning(ctx context.Context, id metasrv.NodeID, incarnation metasrv.Incarnation, arrived time.Time, waitWhileLive bool) (bool, error) {
 	var seenAt time.Time // when the process was first seen running
 	for {

@@ -15,8 +15,9 @@ func (s *Session) Wake() <-chan struct{} {
 	return s.stream.wake
 }
 
-// Repeat returns an extra response to the last heartbeat, without a lease or instructions, to carry
-// an updated header. It returns nil if the node may not support extra responses.
+// Repeat returns an extra response to the last heartbeat, without a lease or instructions. The
+// server uses it to push an updated header. It returns nil if the node may not support extra
+// responses.
 func (s *Session) Repeat() *metasrvpb.HeartbeatResponse {
 	if s.stream == nil || s.stream.legacy || s.lastBeat.sequence == 0 {
 		return nil
@@ -27,9 +28,9 @@ func (s *Session) Repeat() *metasrvpb.HeartbeatResponse {
 }
 
 // Push returns an extra response to the last heartbeat if the replicated state has changed, or nil
-// otherwise. This delivers new instructions and region leases before the next heartbeat. The lease
-// is not extended, because it is measured from the same request. Push returns the same errors as
-// HandleBeat.
+// otherwise. This delivers new instructions and region leases before the next heartbeat. A pushed
+// lease still counts from the last heartbeat, so its expiry doesn't move. It returns the same
+// errors as HandleBeat.
 func (s *Session) Push(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {
 	if s.inGroup() {
 		return s.pushGroup(ctx)

@@ -22,8 +22,8 @@ func Node(v state.View, id metasrv.NodeID) (*storagepb.NodeRecord, error) {
 	return record, err
 }
 
-// Value returns the encoded record of a node, or nil if the node is not registered. Callers that
-// cache something about a node can compare it to see whether the node has changed.
+// Value returns the encoded record of the given node, or nil if the node is not registered. Caches
+// can compare the bytes to detect that the record has changed.
 func Value(v state.View, id metasrv.NodeID) []byte {
 	value, _ := v.Get(nodeKey(id))
 	return value
@@ -41,7 +41,8 @@ const (
 	infoGroupField         = 21 // of NodeInfo
 )
 
-// Address returns the address in an encoded record, or "" if it has none. It decodes nothing else.
+// Address extracts the node's address from an encoded NodeRecord, without decoding the rest. It
+// returns "" if there is none.
 func Address(value []byte) string {
 	_, peer := state.Field(value, recordPeerField)
 	_, addr := state.Field(peer, peerAddrField)
@@ -99,7 +100,8 @@ func Registration(v state.View, id metasrv.NodeID) (metasrv.Registration, bool) 
 	return withGroupWriter(v, id, RegistrationIn(value)), true
 }
 
-// withGroupWriter returns r with GroupWriter set.
+// withGroupWriter returns r with GroupWriter set to whether the given node is the in-sync writer of
+// its group.
 func withGroupWriter(v state.View, id metasrv.NodeID, r metasrv.Registration) metasrv.Registration {
 	if r.Group != "" {
 		g, err := Group(v, r.Group)

@@ -87,7 +87,8 @@ func validateGroup(info *metasrvpb.NodeInfo) error {
 }
 
 // updateGroupMembership updates the node's group membership to match its new record, next. record
-// is the previous record, or nil. unleased is RegisterNode.unleased_group_version.
+// is the previous record, or nil. unleased is a group version in which no writer holds a lease, or
+// 0.
 func updateGroupMembership(tx state.Tx, record, next *storagepb.NodeRecord, unleased uint64) error {
 	prev, now := record.GetInfo().GetGroup(), next.GetInfo().GetGroup()
 	if prev != "" && prev != now {
@@ -128,10 +129,12 @@ func joinGroup(tx state.Tx, name string, node *storagepb.NodeRecord, unleased ui
 	return nil
 }
 
-// replaceMemberStorage records that m has switched to a different storage, which takes it out of
-// the in-sync set (docs/correctness.md, rule 21). It rejoins the set if it returns to its old
-// storage before any write can have been acknowledged. This applies to the writer itself, and to
-// other members if unleased is true, meaning that no writer holds a lease.
+// replaceMemberStorage records that m has switched to a different data folder, and removes m from
+// the in-sync set (docs/correctness.md, rule 21).
+//
+// The old folder stays up to date as long as the group can't acknowledge writes. That holds if m is
+// the writer, or if no writer has a lease (unleased). In these cases, m rejoins the set when it
+// switches back.
 func replaceMemberStorage(g *storagepb.GroupRecord, m *storagepb.GroupMemberRecord, generation uint64, version uint32, unleased bool) {
 	before, wasInSync := m.StorageGeneration, m.InSync
 	m.StorageGeneration, m.InSync = generation, false
@@ -155,8 +158,8 @@ func hasDetachedInSyncStorage(g *storagepb.GroupRecord) bool {
 	return slices.ContainsFunc(g.Members, func(m *storagepb.GroupMemberRecord) bool { return m.CompleteStorageGeneration != nil })
 }
 
-// leaveGroup removes node from the named group. An empty group is deleted only if it never had a
-// writer, because epochs must not be reused.
+// leaveGroup removes node from the named group. If the group becomes empty and never had a writer,
+// it is deleted. Otherwise its record stays, so that its epochs are never reused.
 func leaveGroup(tx state.Tx, name string, node uint64) error {
 	value, ok := tx.Get(groupKey(name))
 	if !ok {

@@ -48,7 +48,7 @@ type instructionFailure struct {
 	message string
 	count   int
 	// epoch and conf are the replica's reported leader epoch and conf version at the time of the
-	// failure. A later change means that the instruction has succeeded.
+	// failure. If the replica later reports other values, a retry has succeeded.
 	epoch, conf uint64
 }
 

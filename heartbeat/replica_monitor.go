@@ -65,9 +65,9 @@ func (m *replicaMonitor) PendingHandovers() []metasrv.RegionID {
 	return found
 }
 
-// restartDiscount is the divisor for the time that a replica has been missing across node restarts.
-// The discount gives each restart time to open replicas, while a crash-looping node still times out
-// eventually.
+// restartDiscount is the divisor applied to the total time that a replica has been missing across
+// node restarts. A restart resets the normal timer, so a crash-looping node would never time out
+// without this second, slower timer.
 const restartDiscount = 10
 
 // absentFor returns how long the replica has been missing as of lastBeat, excluding pauses of this

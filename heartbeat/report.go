@@ -29,15 +29,16 @@ type RegionReport struct {
 	Role             metasrvpb.ReplicaRole
 	// Queries is the number of queries in progress. Its maximum is 2^16-1.
 	Queries uint16
-	// Peers is a checksum of the other replicas that a region leader reports: the sum of their
-	// PeerHash values.
+	// Peers is a checksum of the region's other replicas, as reported by its leader. It is the sum
+	// of their PeerHash values.
 	Peers uint16
 	// Demoted is true if the replica led its region and has been told to stop.
 	Demoted bool
 	// matchedState is true if this leader's report has matched the replicated state at least once
 	// in its current epoch. It resets when the node restarts or the metasrv leader changes.
 	matchedState bool
-	// served has the capacity units since the last call of TakeRegionUnits.
+	// served accumulates the capacity units that the replica has served since the last
+	// TakeRegionUnits call.
 	served Units
 }
 
@@ -154,8 +155,8 @@ func (d *reportDelta) markTable(region metasrv.RegionID) {
 // reportsPool holds scratch slices for sorting full reports.
 var reportsPool = sync.Pool{New: func() any { return new(regionReports) }}
 
-// applyFull overwrites r with the full report stats. It reuses r's memory, because many heartbeats
-// with a thousand replicas each may arrive per second.
+// applyFull replaces the contents of r with stats, the node's complete replica list. It reuses r's
+// memory, because many heartbeats with a thousand replicas each may arrive per second.
 func (r regionReports) applyFull(stats []*metasrvpb.RegionStat, w computeWeight) (regionReports, reportDelta) {
 	list := reportsPool.Get().(*regionReports)
 	defer reportsPool.Put(list)

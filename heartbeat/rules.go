@@ -18,8 +18,8 @@ type Rules interface {
 	// Concerns calls f for each table affected by one revision's changes, with the nodes that have
 	// or had its replicas. f must not retain nodes.
 	//
-	// current returns a view that includes the changes. It is called lazily, because each view
-	// makes later writes copy pages.
+	// current returns a view that includes the changes. It is called only if needed, because views
+	// are copy-on-write and slow down later writes.
 	Concerns(current func() state.View, changes []state.Change, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error
 	// Agree compares a node's reported replicas of table with v. v must be at least as new as the
 	// report, so it must come from a read barrier that began after the report arrived.
@@ -68,11 +68,11 @@ type Agreement struct {
 	Absent []Absence
 	// Demoting has the regions that the node leads and is handing over.
 	Demoting []metasrv.RegionID
-	// Waits is true if the table must be rechecked on every heartbeat, because it awaits a change
-	// that Rules.Concerns doesn't report.
+	// Waits is true if the table must be compared again on every heartbeat. It is set when the
+	// result depends on an event that doesn't mark the table dirty.
 	Waits bool
-	// Kept is true if the node has unknown replicas that are not dropped, because they may be newer
-	// than the restored backup.
+	// Kept is true if the node reports replicas that the state doesn't list after a restore. They
+	// are not dropped, because they may have been created after the backup.
 	Kept bool
 }
 
@@ -87,7 +87,7 @@ type Absence struct {
 	// SetBack is true if the replica was rolled back: it lacks writes that it had before the node
 	// restarted.
 	SetBack bool
-	// Unled is the leader epoch of a promotion that the node has not completed. It is 0 if the
-	// replica is missing.
+	// Unled is non-zero if the replica exists and was elected, but is not leading yet. It holds the
+	// leader epoch of that election.
 	Unled uint64
 }

@@ -40,9 +40,8 @@ func (m *loadMeter) SampleRegions(regions []metasrv.RegionID) []RegionRates {
 	return rates
 }
 
-// sampleRegions adds this node's load for each of regions to the same index in rates, covering the
-// time since the last call. That time is measured between report arrivals, because the counters
-// advance only with reports.
+// sampleRegions adds this node's load on regions[i] since the last call to rates[i]. The elapsed
+// time is measured between report arrivals, because the counters advance only with reports.
 func (ns *nodeState) sampleRegions(regions []metasrv.RegionID, rates []RegionRates) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -73,8 +72,8 @@ func (ns *nodeState) sampleRegions(regions []metasrv.RegionID, rates []RegionRat
 	}
 }
 
-// add merges one replica's units, served over the given duration, into r. It sums reads, and takes
-// the maximum of writes.
+// add merges the units that one replica served during period into r. Reads are summed. For writes
+// it takes the maximum, because every replica applies the same writes.
 func (r *RegionRates) add(u Units, period time.Duration) {
 	if max(u.RCUs, u.WCUs) > math.MaxInt32 {
 		return // negative difference: the replica's counters were reset

@@ -51,8 +51,8 @@ type Session struct {
 	stream        *stream
 	// addr is the address that this session has claimed in Tracker.addresses, or "".
 	addr string
-	// lostIncarnation is the incarnation that the process had before its registration was forgotten
-	// or lost in a restore, or 0.
+	// lostIncarnation is the process's former incarnation, if its registration was
+	// garbage-collected or lost in a restore. Otherwise it is 0.
 	lostIncarnation uint64
 	// takeoverLock is the node's takeover lock while this session holds it, and nil otherwise. See
 	// lockTakeover.
@@ -62,8 +62,8 @@ type Session struct {
 	// ready.
 	lastBeat    beat
 	respondedAt time.Time
-	// warnedEpoch limits warnOfUnelectedWriter to one warning per group epoch. It is the last such
-	// epoch plus 1, or 0.
+	// warnedEpoch is 1 plus the group epoch in which warnOfUnelectedWriter last logged, or 0 if it
+	// never did. It limits the warnings to one per epoch.
 	warnedEpoch uint64
 	// failures counts the failed instructions since the last warning about them, which was logged
 	// at failuresLoggedAt.
@@ -76,7 +76,7 @@ func NewSession(cfg SessionConfig) *Session {
 	return &Session{cfg: cfg, log: cfg.Logger}
 }
 
-// HandleBeat handles a heartbeat. It registers the node if necessary, takes the report, and returns
+// HandleBeat handles a heartbeat. It registers the node if necessary, stores the report, and returns
 // the response without its header. The response is nil if the heartbeat needs none. The heartbeat
 // counts as arrived when HandleBeat is called. The session keeps the request, so the caller must
 // not use it afterwards.
@@ -212,7 +212,8 @@ func (s *Session) registerCommand(arrived time.Time, req *metasrvpb.HeartbeatReq
 	case s.stream.legacy:
 		cmd.Incarnation = 0
 	case cmd.Incarnation == 0, cmd.Incarnation == s.lostIncarnation:
-		// The node sent this request before it learned its incarnation, so fill it in.
+		// The node sent this request before it learned its incarnation, so use the incarnation that
+		// this session registered.
 		cmd.Incarnation = s.record.Incarnation
 	}
 	return cmd, nil
@@ -227,8 +228,8 @@ func (s *Session) sameAsRecorded(cmd *storagepb.RegisterNode) bool {
 }
 
 // proposeRegistration validates and commits the registration cmd, and returns the node's new
-// record. value is the encoded record from the local state. It may safely be stale, because
-// incarnations only increase, so a superseded one stays superseded.
+// record. value is the node's encoded record, read without a barrier. A stale read is safe:
+// incarnations only increase, so an incarnation that value shows as superseded really is.
 func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, value []byte, cmd *storagepb.RegisterNode) (*storagepb.NodeRecord, error) {
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	var record *storagepb.NodeRecord
@@ -237,8 +238,8 @@ func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, va
 			return nil, err
 		}
 		if s.stream == nil && cmd.GetInfo().GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND {
-			// Register a frontend whose record was garbage-collected as a new process. This is
-			// safe, because it serves no regions.
+			// This frontend has no record, for example after garbage collection, so register it as
+			// a new process. That is safe, because frontends serve no regions.
 			s.lostIncarnation, cmd.Incarnation = cmd.Incarnation, 0
 		}
 	} else {
@@ -272,8 +273,8 @@ func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, va
 		}
 	}
 	storageChanged := fresh && hasOtherStorage(record, cmd)
-	// Reject a storage change on an open stream here, because such a session skips awaitTakeover
-	// below.
+	// A process with a different data folder must not displace a live node. awaitTakeover below
+	// enforces that only for new streams, so check open streams here.
 	if storageChanged && s.stream != nil && s.cfg.Tracker.liveness.isConnectedAndLive(id, arrived) {
 		return nil, errNodeIDTaken(record, storageChanged)
 	}
@@ -305,9 +306,9 @@ func (s *Session) commitRegistration(ctx context.Context, record *storagepb.Node
 	}
 	proposal := state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, Payload: cmd}
 	if record != nil {
-		// Set PlannedTerm, so that the command is accepted even while client writes are refused.
-		// Failover keeps running in that mode, so a node unable to re-register would lose its
-		// regions.
+		// Set PlannedTerm, which lets the command through even while client writes are refused.
+		// Failover keeps running during that time, so a restarted node must be able to re-register,
+		// or it would lose its regions.
 		proposal.PlannedTerm = s.cfg.Tracker.term
 	}
 	out, err := s.cfg.Proposer.Propose(ctx, proposal)

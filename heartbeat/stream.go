@@ -24,8 +24,8 @@ func (s *stream) disconnect() {
 	}
 }
 
-// checkSequence reports whether sequence is a duplicate, and counts gaps and duplicates in a. It
-// ignores 0, because the GreptimeDB protocol has no sequence numbers.
+// checkSequence reports whether the heartbeat's sequence number is a duplicate, and updates the
+// anomaly counters. It ignores 0, because the GreptimeDB protocol has no sequence numbers.
 func (s *stream) checkSequence(sequence uint64, a *Anomalies) (repeated bool) {
 	switch {
 	case sequence == 0:

@@ -24,9 +24,9 @@ func (c *termConfig) SetLease(lease, longest time.Duration) {
 	c.current.Store(&cfg)
 }
 
-// lease returns the duration for new leases. Call it before starting the read barrier. The barrier
-// then proves that this member was still leader, so any later leader knows to wait for this
-// duration.
+// lease returns the duration for new leases. Call it before the read barrier, which then confirms
+// that this member was still the metasrv leader when it read the duration. So any later leader
+// knows about this duration, and waits for such leases to expire.
 func (c *termConfig) lease() time.Duration { return c.current.Load().Lease }
 
 // capLease returns the smaller of lease and the current lease duration, in case SetLease has

@@ -69,9 +69,9 @@ func (t *Tracker) Term() uint64 { return t.term }
 // Config returns the current configuration.
 func (t *Tracker) Config() Config { return t.cfg.Config() }
 
-// SetLease sets the duration of new leases. No lease granted after it returns is longer. longest is
-// the duration of the longest lease that may still be valid, or 0 to mean lease. The wait for
-// leases of previous metasrv leaders is not affected.
+// SetLease sets the duration of all leases granted after it returns. longest is the maximum
+// duration of any outstanding lease, and defaults to lease if it is 0. The wait for leases of
+// previous metasrv leaders is not affected.
 func (t *Tracker) SetLease(lease, longest time.Duration) { t.cfg.SetLease(lease, longest) }
 
 // PredecessorsEnd returns the time by which all leases granted by previous metasrv leaders have
@@ -83,8 +83,8 @@ func (t *Tracker) PredecessorsEnd() time.Time { return t.cfg.PredecessorsEnd() }
 // Config.Lease.
 func (t *Tracker) ReportsDue() time.Time { return t.cfg.ReportsDue() }
 
-// Tick signals that this process is not paused. After the first call, it must be called every
-// TickInterval.
+// Tick feeds the pause detector, which treats a long gap between calls as a stall of this process.
+// After the first call, it must be called every TickInterval.
 func (t *Tracker) Tick() { t.pauses.Tick() }
 
 // Failed returns the datanodes that have been silent for longer than a lease, and whose leases have
@@ -97,73 +97,81 @@ func (t *Tracker) Failed(now time.Time) (failed []metasrv.NodeID, next time.Time
 	return t.liveness.Failed(now)
 }
 
-// HasFailed reports whether one node has failed, as Failed defines it.
+// HasFailed reports whether the given node has been silent for longer than a lease, and all its
+// leases have expired.
 func (t *Tracker) HasFailed(node metasrv.NodeID, now time.Time) bool {
 	return t.liveness.HasFailed(node, now)
 }
 
 // Silence returns the time since the node's last valid report, or since the start of the term if it
-// has sent no heartbeat. Pauses of this process don't count. s must have been read at now.
+// has sent no heartbeat. Pauses of this process don't count. s must have been obtained with the
+// same value of now.
 func (t *Tracker) Silence(s NodeStatus, now time.Time) time.Duration {
 	return t.liveness.Silence(s, now)
 }
 
-// Withhold excludes region from the node's future leases, until a matching call of Release. It
-// returns when the region's last lease expires, on this member's monotonic clock. No other replica
-// may be elected before then.
+// Withhold excludes region from the node's future leases, until a matching call of Tracker.Release.
+// It returns the expiry time of the region's last lease, on this member's monotonic clock. No other
+// replica may be elected before then.
 //
-// To replace a region leader, call Withhold, wait until the returned time, and propose the
-// election. Call Release once the election is applied on this member, or has definitely failed.
+// To replace a region leader, withhold the lease, wait until the returned time, and propose the
+// election. Call Tracker.Release once the election is applied on this member, or has definitely
+// failed.
 func (t *Tracker) Withhold(node metasrv.NodeID, region metasrv.RegionID) time.Time {
 	return t.leases.Withhold(node, region)
 }
 
-// WithheldUntil returns when the last lease of a withheld region expires. This can be earlier than
-// the time returned by Withhold, if the node has since acknowledged a shorter lease.
+// WithheldUntil returns the expiry time of the last lease that covers a region blocked by
+// Tracker.Withhold. The time moves earlier if the node acknowledges a shorter lease.
 func (t *Tracker) WithheldUntil(node metasrv.NodeID, region metasrv.RegionID) time.Time {
 	return t.leases.WithheldUntil(node, region)
 }
 
-// Release undoes one Withhold call. The election's result must already be applied on this member,
-// because the next lease is decided from the local state.
+// Release lets the node renew its lease for region again, undoing one Tracker.Withhold call. The
+// region's election must already be applied on this member, because the next lease is decided from
+// the local state.
 func (t *Tracker) Release(node metasrv.NodeID, region metasrv.RegionID) {
 	t.leases.Release(node, region)
 }
 
-// Withheld returns the number of regions whose leases are blocked by Withhold.
+// Withheld returns the number of regions whose lease renewal is blocked by Tracker.Withhold.
 func (t *Tracker) Withheld() int { return t.leases.Withheld() }
 
-// WithholdWriter is like Withhold for a group's writer: it blocks the node's lease until
-// ReleaseWriter is called. It returns when the node's last lease expires.
+// WithholdWriter blocks lease renewal for a group's writer until ReleaseWriter is called. It
+// returns the expiry time of the node's last lease.
 func (t *Tracker) WithholdWriter(node metasrv.NodeID) time.Time { return t.leases.WithholdWriter(node) }
 
 // ReleaseWriter undoes one WithholdWriter call. The election's result must already be applied on
 // this member, because the next lease is decided from the local state.
 func (t *Tracker) ReleaseWriter(node metasrv.NodeID) { t.leases.ReleaseWriter(node) }
 
-// LeaseEnd returns when all of the node's leases have expired, on this member's monotonic clock.
-// Leases from previous metasrv leaders count until the node acknowledges a newer lease.
+// LeaseEnd returns the time by which all of the node's leases have expired, on this member's
+// monotonic clock. Leases from previous metasrv leaders count until the node acknowledges a newer
+// lease.
 func (t *Tracker) LeaseEnd(node metasrv.NodeID) time.Time { return t.leases.LeaseEnd(node) }
 
 // OnlyCurrentLeases reports whether all outstanding leases expire within the current lease
-// duration. If so, a future metasrv leader needn't wait for an older, longer duration.
+// duration. After the duration is reduced, this shows that a future metasrv leader needn't wait for
+// the old duration.
 func (t *Tracker) OnlyCurrentLeases() bool { return t.leases.OnlyCurrentLeases() }
 
 // BlockingLease returns the lease that must expire before region can get a new leader. It returns
-// false unless the node is silent or the region is withheld, and the lease is still valid.
+// false if the lease has expired, or if no leader change is pending. A change is pending if the
+// node is silent, or if lease renewal for region is blocked.
 func (t *Tracker) BlockingLease(node metasrv.NodeID, region metasrv.RegionID, now time.Time) (LeaseWait, bool) {
 	return t.leases.BlockingLease(node, region, now)
 }
 
-// BlockedRegions returns the regions of a node for which BlockingLease may return a lease. If
-// silent is true, BlockingLease may return a lease for any region of the node.
+// BlockedRegions returns the node's regions whose lease renewal is blocked for a leader change.
+// silent is true if the node has stopped sending heartbeats, so that any of its regions may be
+// waiting for the lease to expire.
 func (t *Tracker) BlockedRegions(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
 	return t.leases.BlockedRegions(node, now)
 }
 
-// LongWaits returns the unexpired leases that delay a leader change, at most one per node, sorted
-// by node. Silent nodes are always included. Live nodes are included only if a withheld region must
-// wait longer than DownAfter.
+// LongWaits returns the unexpired leases that delay a region leader change, at most one per node,
+// sorted by node. A silent node's lease is always included. A live node's lease is included only if
+// the remaining delay exceeds DownAfter.
 func (t *Tracker) LongWaits(now time.Time) []LeaseWait { return t.leases.LongWaits(now) }
 
 // Region returns the node's latest report of the given replica, or false if there is none.
@@ -191,8 +199,8 @@ func (t *Tracker) Anomalies() Anomalies { return t.reports.Anomalies() }
 // have sent no heartbeat in this term are skipped.
 func (t *Tracker) Absent() []NodeAbsence { return t.replicas.Absent() }
 
-// Unopened is like Absent, but also includes, without delay, replicas that the node has not opened
-// since its first report.
+// Unopened is like Tracker.Absent, but also includes replicas that a node has not opened since its
+// first report. These are listed immediately, without waiting for one lease duration.
 func (t *Tracker) Unopened() []NodeAbsence { return t.replicas.Unopened() }
 
 // Unled returns the regions whose elected leaders have not started leading. It skips failed nodes,
@@ -210,13 +218,13 @@ func (t *Tracker) TakeNodeUnits() []NodeUnits { return t.load.TakeNodeUnits() }
 
 // TakeRegionUnits appends the capacity units served by each of the node's replicas to dst, sorted
 // by region, and resets the counters. A replica's first report is not counted. It appends nothing
-// if the node has not reported after since.
+// unless the node's last report is newer than the given time.
 func (t *Tracker) TakeRegionUnits(dst []RegionUnits, node metasrv.NodeID, since time.Time) []RegionUnits {
 	return t.load.TakeRegionUnits(dst, node, since)
 }
 
-// SampleRegions returns the load of each of regions since the last call. regions must be sorted. A
-// region has rates only if it was also in the previous call. SampleRegions and TakeRegionUnits
+// SampleRegions returns the load of each given region since the last call. regions must be sorted.
+// A region has rates only if the previous call included it too. SampleRegions and TakeRegionUnits
 // don't affect each other.
 //
 // A region's read rate is the sum over its replicas, and its write rate is their maximum.
@@ -243,20 +251,21 @@ func (t *Tracker) NoteUnreached(node metasrv.NodeID, now time.Time) {
 	t.failures.NoteUnreached(node, now)
 }
 
-// NoteUnfit records that an elected replica failed to start leading. See Unfit.
+// NoteUnfit records that an elected replica failed to start leading, which starts its election
+// backoff. See Tracker.Unfit.
 func (t *Tracker) NoteUnfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) {
 	t.failures.NoteUnfit(node, replica, now)
 }
 
-// Unfit reports whether the replica failed to start leading within the last minute, and has
-// received no rows since. New rows clear the flag, because they can repair a replica whose disk was
-// rolled back.
+// Unfit reports whether the replica is in election backoff, because it failed to start leading
+// within the last minute. The backoff ends early if the replica's log grows, because new rows can
+// repair a rolled-back replica.
 func (t *Tracker) Unfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) bool {
 	return t.failures.Unfit(node, replica, now)
 }
 
-// InstructionTimeout returns how long node may take to execute an instruction. It doubles base for
-// each recent failure except the current one, in case the node is merely slow.
+// InstructionTimeout returns how long node may take to execute an instruction. The node may be
+// merely slow, so base is doubled for each recent failure whose backoff has ended.
 func (t *Tracker) InstructionTimeout(node metasrv.NodeID, base time.Duration, now time.Time) time.Duration {
 	return t.failures.InstructionTimeout(node, base, now)
 }
@@ -266,13 +275,14 @@ func (t *Tracker) Refusal(node metasrv.NodeID, replica metasrv.ReplicaID) string
 	return t.failures.Refusal(node, replica)
 }
 
-// SettledRefusal is like Refusal, but returns "" until the instruction has failed at least twice.
+// SettledRefusal returns the error message of an instruction for replica that has failed at least
+// twice on node, or "".
 func (t *Tracker) SettledRefusal(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) string {
 	return t.failures.SettledRefusal(node, region, replica)
 }
 
-// Inventory returns the tables of a node. It returns false if the node's current process has not
-// listed its replicas yet.
+// Inventory returns the tables for which node reports replicas. It returns false if the node's
+// current process has not listed its replicas yet.
 func (t *Tracker) Inventory(node metasrv.NodeID, now time.Time) (Inventory, bool) {
 	return t.inventories.Inventory(node, now)
 }
@@ -310,8 +320,8 @@ func (t *Tracker) Node(v state.View, id metasrv.NodeID, now time.Time) (NodeStat
 	return t.status.Node(v, id, now)
 }
 
-// GroupView returns the state of a group and its members at the time now. The caller sets Known and
-// Paused.
+// GroupView returns the current status of g and its members. It leaves the fields Known and Paused
+// for the caller to set.
 func (t *Tracker) GroupView(v state.View, g *storagepb.GroupRecord, now time.Time) (GroupView, error) {
 	return t.status.GroupView(v, g, now)
 }
@@ -338,33 +348,34 @@ func (t *Tracker) WrongAddresses(v state.View, now time.Time) (reports []WrongAd
 // IsCrowded reports whether the registrations have reached half of MaxNodes or MaxNodeBytes.
 func (t *Tracker) IsCrowded(v state.View, now time.Time) bool { return t.registrar.IsCrowded(v, now) }
 
-// Forgettable returns the nodes to garbage-collect because they have been silent for at least
-// silence in this term. The result fits into one ForgetNodes command. exclude must return true for
-// nodes that have replicas or are about to get some.
+// Forgettable returns the nodes whose registrations can be garbage-collected, because they have
+// sent no heartbeat for the given duration in this term. The result fits into one ForgetNodes
+// command. exclude must return true for nodes that have replicas or are about to get some.
 func (t *Tracker) Forgettable(v state.View, now time.Time, silence time.Duration, exclude func(metasrv.NodeID) bool) ([]*storagepb.SilentNode, error) {
 	return t.registrar.Forgettable(v, now, silence, exclude)
 }
 
-// Bar blocks the nodes that are still silent from connecting until Admit is called, and returns
-// them. This keeps a node from reconnecting and getting replicas while its registration is being
-// deleted.
+// Bar rejects new streams from the given nodes until Tracker.Admit is called. It skips nodes that
+// have become active again, and returns the blocked nodes. This keeps a node from reconnecting and
+// getting replicas while its registration is being deleted.
 func (t *Tracker) Bar(nodes []*storagepb.SilentNode, now time.Time, silence time.Duration) []*storagepb.SilentNode {
 	return t.registrar.Bar(nodes, now, silence)
 }
 
-// Admit allows barred nodes to connect again. The result of the ForgetNodes command must be applied
-// on this member before Admit is called.
+// Admit undoes Tracker.Bar, so that the given nodes can connect again. The ForgetNodes command for
+// them must already be applied on this member.
 func (t *Tracker) Admit(nodes []*storagepb.SilentNode) { t.registrar.Admit(nodes) }
 
 // Forget discards the in-memory state of the given nodes, except those still registered in v.
 func (t *Tracker) Forget(v state.View, nodes []*storagepb.SilentNode) { t.registrar.Forget(v, nodes) }
 
-// LimitCopies sets how many bytes per second each node may send to fill new replicas. others
-// applies to nodes not in byNode, and 0 means unlimited. The limits replace all earlier ones, and
-// are sent with the next heartbeat response. byNode is copied.
+// LimitCopies sets how many bytes per second each node may send to fill new replicas. The second
+// argument is the default for nodes not in byNode, and 0 means unlimited. The limits replace all
+// earlier ones, and are sent with the next heartbeat response. byNode is copied.
 func (t *Tracker) LimitCopies(byNode map[metasrv.NodeID]uint64, others uint64) {
 	t.copyLimits.LimitCopies(byNode, others)
 }
 
-// CopyLimit returns the limit that LimitCopies has set for a node, in bytes per second, or 0.
+// CopyLimit returns the node's bandwidth limit for copying replicas, in bytes per second, or 0 if
+// it is unlimited.
 func (t *Tracker) CopyLimit(node metasrv.NodeID) uint64 { return t.copyLimits.CopyLimit(node) }

@@ -62,9 +62,9 @@ func (a *addressBook) recordWrongAddresses(v state.View, now time.Time, caller m
 	}
 }
 
-// isCurrent reports whether report applies to the datanode's current address and stream. It rejects
-// reports received within two intervals of the datanode connecting, because they may predate the
-// connection.
+// isCurrent reports whether the wrong-address report applies to the datanode's current address and
+// stream. A report that arrives within two heartbeat intervals after the datanode connected doesn't
+// count, because it may describe an earlier failure.
 func (a *addressBook) isCurrent(v state.View, report WrongAddress) bool {
 	if record, err := a.records.get(v, report.Node); err != nil || record.GetPeer().GetAddr() != report.Addr {
 		return false

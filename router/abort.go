@@ -21,14 +21,14 @@ type Abort struct {
 	Reason string
 }
 
-// Command returns the AbortTable command for a. The creation token in it ensures that no other
-// creation is aborted.
+// Command returns the AbortTable command for this creation. The command carries the creation token,
+// so it can't abort another creation.
 func (a Abort) Command() *storagepb.AbortTable {
 	return &storagepb.AbortTable{TableId: uint64(a.Table), CreationToken: a.Token, Reason: a.Reason}
 }
 
 // Creations finds the table creations that must be aborted. It caches each creation's deadline and
-// nodes, so PlanAborts decodes only new creations. Use a new Creations in each term, because the
+// nodes, so PlanAborts decodes only new creations. Create a new one for each raft term, because the
 // cache assumes that views never go backwards.
 type Creations struct {
 	cache      map[metasrv.TableID]pendingTable
@@ -65,8 +65,8 @@ type nodeIncarnation struct {
 	number metasrv.Incarnation
 }
 
-// Gone reports whether an incarnation of a node will never come back, and why. The reason is shown
-// to operators.
+// Gone is a callback that reports whether the given incarnation of a node is permanently gone. It
+// also returns a reason for operators.
 type Gone func(metasrv.NodeID, metasrv.Incarnation) (bool, string)
 
 // PlanAborts returns the table creations to abort, because their deadline has passed or one of
@@ -145,8 +145,8 @@ func (c *pendingTable) abortReason(now state.LeaderTime, gone Gone) string {
 	return ""
 }
 
-// memoize caches the results of gone during one call of PlanAborts. Many creations use the same few
-// incarnations.
+// memoize wraps gone with a cache for one PlanAborts call, because many table creations check the
+// same few nodes.
 func memoize(gone Gone) Gone {
 	type entry struct {
 		is  bool

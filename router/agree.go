@@ -13,8 +13,8 @@ import (
 )
 
 // Agree compares a node's reported replicas of table with the replicated state. It returns which
-// replicas may lead, and the instructions that fix any differences. Its drop instructions match
-// ReplicasToDrop for a full report. address resolves a node id to its address.
+// replicas may lead, and the instructions that fix any differences. It drops replicas by the same
+// rules as ReplicasToDrop. address resolves a node id to its address.
 //
 // Only regions of PUBLIC tables may have leaders. Missing replicas of a CREATING table are ignored,
 // because the frontend creates them.
@@ -28,8 +28,8 @@ func Agree(
 	current := tableState(v, table)
 	public := current == metasrvpb.TableState_TABLE_STATE_PUBLIC
 	var retired []Record
-	// Decode records only where needed. Skipping CREATING tables matters, because many are created
-	// at once, and each is compared for several nodes.
+	// Decode the records only for table states that need them. Decoding CREATING tables would be
+	// expensive, because many are created at once, and each is compared for several nodes.
 	switch {
 	case isRetired(current):
 		record, err := tableOrEmpty(v, table)
@@ -76,7 +76,8 @@ func tableOrEmpty(v state.View, id metasrv.TableID) (Record, error) {
 	return withRoute(v, table)
 }
 
-// tableComparison holds the inputs and the accumulated result of one Agree call.
+// tableComparison holds the inputs and the result of comparing one node's report of a table with
+// the replicated state.
 type tableComparison struct {
 	view     state.View
 	reporter heartbeat.Reporter
@@ -109,8 +110,8 @@ func (c *tableComparison) dropObsolete(v state.View, retired []Record) error {
 	return nil
 }
 
-// refuseAllLeaders marks every reported leader as Refused. compareLeader later overrides this for
-// legitimate leaders.
+// refuseAllLeaders denies a lease to every replica that claims leadership. This is the default,
+// which compareLeader overrides for elected leaders.
 func (c *tableComparison) refuseAllLeaders() {
 	for i, r := range c.report {
 		if r.Leads() {
@@ -198,9 +199,9 @@ func (c *tableComparison) demote(region *storagepb.RegionRecord, r heartbeat.Reg
 	}})
 }
 
-// compareLeader checks the report of the region's elected leader, and sends PromoteRegion on a
-// mismatch. A reported configuration can be newer than the stored one only if metasrv has lost
-// writes.
+// compareLeader checks the report of the region's elected leader, and adds a PromoteRegion
+// instruction on a mismatch. A leader whose configuration is newer than the stored one gets no
+// lease. That happens only if metasrv has lost writes.
 func (c *tableComparison) compareLeader(region *storagepb.RegionRecord, at int) {
 	r := c.report[at]
 	if r.Leads() && r.LeaderEpoch == region.LeaderEpoch {
@@ -250,8 +251,10 @@ func (c *tableComparison) regionConfig(region *storagepb.RegionRecord) *metasrvp
 }
 
 // EachChangedTable calls f for each table whose record or route is in changes, with the nodes that
-// have or had its replicas. f must not retain nodes. current returns a view that includes the
-// changes. It is called lazily, because each view makes later writes copy pages.
+// have or had its replicas. f must not retain nodes.
+//
+// current returns a view that includes the changes. It is called only if needed, because views are
+// copy-on-write and slow down later writes.
 func EachChangedTable(current func() state.View, changes []state.Change, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
 	routed := make(map[metasrv.TableID]struct{})
 	for i := range changes {

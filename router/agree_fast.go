@@ -10,9 +10,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// matchesState is the fast path of Agree, for PUBLIC tables on nodes that use leases. If report
-// matches the route exactly, it returns each replica's lease status and true. It avoids decoding
-// records, because a new metasrv leader must compare all tables within a second.
+// matchesState is the fast path of CompareReport, for PUBLIC tables on nodes that use leases. If
+// report matches the route exactly, it returns each replica's lease status and true. It avoids
+// decoding records, because a new metasrv leader must compare all tables within a second.
 func matchesState(v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport) ([]heartbeat.Standing, bool) {
 	if !reporter.KeepsLeases || tableState(v, table) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 		return nil, false

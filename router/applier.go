@@ -46,11 +46,12 @@ const maxCachedNodes = 64
 // applier executes the router's commands.
 type applier struct {
 	registered Registered
-	// scratch is a scratch record that is reused across commands to avoid allocations.
+	// scratch is reused across commands to avoid allocations.
 	scratch *storagepb.RouteRecord
 }
 
-// maxReusedRegions is the region count above which the scratch route is discarded, not reused.
+// maxReusedRegions limits the memory held by applier.scratch. A scratch route with more regions is
+// discarded.
 const maxReusedRegions = 1024
 
 // scratchRoute returns a reused route that is valid only during the current command. It may have

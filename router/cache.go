@@ -46,11 +46,12 @@ const (
 	nameOverhead  = 200
 )
 
-// maxPeers limits the number of cached nodes. No cluster has that many.
+// maxPeers bounds the cache of encoded nodes. It is a safety limit, far above any real cluster
+// size.
 const maxPeers = 100_000
 
-// validRevision is the last revision at which a cached entry was validated, plus 1. Reads at that
-// revision skip the validation.
+// validRevision records the state revision at which a cache entry was last validated, so that reads
+// at the same revision skip the validation. It stores revision+1, so the zero value means never.
 type validRevision struct{ revision atomic.Uint64 }
 
 func (c *validRevision) isValidAt(v state.View) bool { return c.revision.Load() == v.Revision()+1 }
@@ -135,8 +136,8 @@ func (c *cache) putName(v state.View, name metasrv.TableName, id metasrv.TableID
 	g.names[name] = n
 }
 
-// writableGeneration returns the young generation. If it is full, it is first replaced by a new
-// one.
+// writableGeneration returns the young generation of the cache, after rotating the generations if
+// it is full.
 func (c *cache) writableGeneration() *cacheGeneration {
 	if c.young.bytes >= c.limit/2 {
 		c.old = c.young

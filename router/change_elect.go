@@ -7,8 +7,8 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// keepLostInSyncSince is the first cluster version in which a clean election keeps replicas on
-// detached storage in the in-sync set.
+// keepLostInSyncSince is the cluster version from which a replica on a detached disk stays in the
+// in-sync set after a clean election.
 const keepLostInSyncSince = 4
 
 // elect makes a replica the region leader in the next epoch, and removes failed replicas from the
@@ -28,9 +28,9 @@ func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	if err := r.checkHandover(elected); err != nil {
 		return err
 	}
-	// Keep lost replicas in the in-sync set, because their disks may return before the new leader
-	// starts. An unclean election must remove them, because their rows would differ from the new
-	// leader's.
+	// A replica is lost while its node runs on another disk. Keep it in the in-sync set, because
+	// the old disk may return before the new leader starts. An unclean election must remove it,
+	// because its rows would differ from the new leader's.
 	lostLeave := r.tx.ClusterVersion() < keepLostInSyncSince || !elected.InSync
 	for _, replica := range r.region.Replicas {
 		if slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId) || lostLeave && r.isLost(replica) {
@@ -89,8 +89,9 @@ func (r regionChange) isOnGroupWriter(replica *storagepb.ReplicaRecord) bool {
 	return ok && current.GroupWriter
 }
 
-// checkHandover checks that the old and the new leader's nodes can both be fenced by leases. An old
-// leader on an unregistered node counts as stopped.
+// checkHandover checks that leadership can move safely to elected. The nodes of the old and the new
+// leader must both use leases, so that they can be fenced. An old leader on an unregistered node
+// counts as stopped.
 func (r regionChange) checkHandover(elected *storagepb.ReplicaRecord) error {
 	if elected.ReplicaId == r.region.LeaderReplicaId {
 		return nil
@@ -107,9 +108,9 @@ func (r regionChange) checkHandover(elected *storagepb.ReplicaRecord) error {
 	return r.checkLeaderUsesLeases()
 }
 
-// checkGroupWriter checks the election of a replica on a group member. The node must be the writer
-// of the old leader's group. This is safe, because the writer election has already fenced the other
-// members.
+// checkGroupWriter validates the election of a replica whose node is in a datanode group. That node
+// must be the group's writer, and the old leader must be in the same group. No region lease is
+// needed, because the writer election has already fenced the other members.
 func (r regionChange) checkGroupWriter(elected *storagepb.ReplicaRecord, next metasrv.Registration) error {
 	if !next.GroupWriter {
 		return metasrv.ErrNotGroupWriter.With("node %d is not the writer of group %q, and only the writer leads the regions of a group. Region %s keeps its leader",

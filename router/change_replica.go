@@ -43,8 +43,8 @@ func (r regionChange) addReplica(cmd *storagepb.AddReplica) error {
 	return nil
 }
 
-// removeReplica removes a replica from the route, which makes the heartbeat tell its node to drop
-// it. It refuses to remove the leader, or the last replica that has all acknowledged rows.
+// removeReplica removes a replica from the route. Its node then receives a DropRegion instruction.
+// Removing the leader, or the last replica with all acknowledged rows, is refused.
 func (r regionChange) removeReplica(cmd *storagepb.RemoveReplica) error {
 	replica, err := r.replica(cmd.ReplicaId)
 	if err != nil {
@@ -68,8 +68,9 @@ func (r regionChange) hasAllRows(replica *storagepb.ReplicaRecord) bool {
 	return replica.InSync && ok && !isLost(replica, current, ok)
 }
 
-// pinReplicaCount sets the route's replication factor to the region's current replica count, if it
-// is unset. Call it before adding or removing a replica.
+// pinReplicaCount stores the region's replica count as the route's replication factor, unless one
+// is set. An unset factor is derived from the replica counts, so call this before adding or
+// removing a replica.
 func (r regionChange) pinReplicaCount() {
 	if r.route.Replicas == 0 {
 		r.route.Replicas = uint32(len(r.region.Replicas))

@@ -8,8 +8,8 @@ import (
 )
 
 // setInSync replaces the region's in-sync set. Only the region leader may add replicas, because
-// only it knows when they have caught up. While its request is pending, the leader already waits
-// for the new replicas to acknowledge each write.
+// only the leader knows when they have caught up. They can't fall behind while the request is
+// pending, because the leader already waits for them on each write.
 func (r regionChange) setInSync(cmd *storagepb.SetInSync) (changed bool, err error) {
 	leader, err := r.replica(r.region.LeaderReplicaId)
 	if err != nil {

@@ -94,8 +94,8 @@ func (c *createdReplicas) buildIndex() {
 	}
 }
 
-// consume consumes and returns the entry with the given replica id, or nil. It tries the next entry
-// first, because routes and commits usually list replicas in the same order.
+// consume returns the entry with the given replica id and marks it as used, or returns nil. It
+// tries the next entry first, because routes and commits usually list replicas in the same order.
 func (c *createdReplicas) consume(id uint64) *storagepb.CommittedReplica {
 	if c.byID == nil {
 		if c.next < len(c.list) && c.list[c.next].ReplicaId == id {

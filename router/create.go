@@ -92,7 +92,7 @@ func partitionCount(rule *metasrvpb.PartitionRule) int {
 const rejectDrainingSince = 3
 
 // checkPlannedNodes checks that the nodes in cmd can still accept replicas. storageReplaced is true
-// if any of them has a non-zero storage generation.
+// if any of these nodes is not on its first data folder.
 func checkPlannedNodes(
 	registered func(metasrv.NodeID) (metasrv.Registration, bool), version uint32, cmd *storagepb.CreateTable,
 ) (storageReplaced bool, err error) {

@@ -21,7 +21,7 @@ type decodedTable struct {
 	record       Record
 }
 
-// Get is a cached version of [Outline]. The record is shared and must not be modified.
+// Get is a cached version of [GetWithoutColumns]. The record is shared and must not be modified.
 func (d *Decoded) Get(v state.View, id metasrv.TableID) (Record, error) {
 	table, route := catalog.TableValue(v, id), routeValue(v, id)
 	if kept, ok := d.tables[id]; ok && sameSlice(kept.table, table) && sameSlice(kept.route, route) {

@@ -20,8 +20,8 @@ func (a *applier) dropTable(tx state.Tx, cmd *storagepb.DropTable) (*storagepb.T
 	return newTableResult(record), a.markDroppedOnRemovedNodes(tx, metasrv.TableID(record.Table.Id))
 }
 
-// markDroppedOnRemovedNodes marks an aborted or dropped table's replicas on unregistered nodes as
-// dropped.
+// markDroppedOnRemovedNodes marks the table's replicas on unregistered nodes as dropped, because
+// these nodes will never confirm the drop. The table must be ABORTING or DROPPING.
 func (a *applier) markDroppedOnRemovedNodes(tx state.Tx, id metasrv.TableID) error {
 	registered := a.registered.cached(tx)
 	return markDroppedOnNodes(tx, id, func(node uint64) bool {
@@ -70,8 +70,8 @@ func replicaKeyOf(region *storagepb.RegionRecord, replica *storagepb.ReplicaReco
 	return replicaKey{metasrv.RegionID(region.RegionId), metasrv.ReplicaID(replica.ReplicaId)}
 }
 
-// markDropped marks node's replicas in gone as dropped, if their table is ABORTING or DROPPING. It
-// removes the table once all replicas are dropped.
+// markDropped records that node has deleted the given replicas of an ABORTING or DROPPING table. It
+// ignores other tables. Once all replicas are dropped, it removes the table.
 func markDropped(tx state.Tx, id metasrv.TableID, node uint64, gone map[replicaKey]bool) error {
 	table, err := catalog.GetTable(tx, id)
 	if isNotFound(err) {

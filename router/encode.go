@@ -102,8 +102,9 @@ func (b *Builder) regionRoute(r *storagepb.RegionRecord, rule *partition.Partiti
 	return route
 }
 
-// isVisibleToClients reports whether replica appears in the routes sent to clients. Learners never
-// do. Followers must be in sync, unless the table is not PUBLIC and so has no in-sync set yet.
+// isVisibleToClients reports whether replica appears in the routes sent to clients. Learners are
+// always hidden. Out-of-sync followers are hidden only if the table is PUBLIC, because a table
+// being created has no in-sync set.
 func isVisibleToClients(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, public bool) bool {
 	return !replica.Learner && (!public || replica.InSync || replica.ReplicaId == region.LeaderReplicaId)
 }

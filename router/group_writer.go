@@ -7,8 +7,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// WriterChanges returns the elections that move the leadership of table's regions to their group's
-// current writer. It skips regions without a replica on the writer.
+// WriterChanges returns the elections needed for the table's regions on datanode groups. Each
+// election moves a region's leadership to the group's current writer. Regions without a replica on
+// the writer are skipped.
 func WriterChanges(v state.View, registered Registered, table metasrv.TableID) ([]*storagepb.RegionChange, error) {
 	if tableState(v, table) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 		return nil, nil
@@ -32,8 +33,8 @@ func WriterChanges(v state.View, registered Registered, table metasrv.TableID) (
 	return changes, nil
 }
 
-// writerReplica returns the replica hosted by the writer of the region leader's group. It returns
-// nil if the leader's node is in no group, or the writer has no replica.
+// writerReplica finds the datanode group that hosts the region's leader, and returns the replica on
+// that group's writer. It returns nil if there is no such group or replica.
 func writerReplica(region *storagepb.RegionRecord, node func(metasrv.NodeID) (metasrv.Registration, bool)) *storagepb.ReplicaRecord {
 	group := ""
 	for _, r := range region.Replicas {

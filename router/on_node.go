@@ -11,8 +11,8 @@ import (
 )
 
 // OnNode calls f for each region of a PUBLIC table with a replica on node, until f returns false.
-// creating is true if it also came across a CREATING table with a replica on node. It decodes only
-// the matching routes.
+// The result creating reports whether the scan also found a CREATING table with a replica on node.
+// Only the matching routes are decoded.
 func OnNode(v state.View, node metasrv.NodeID, f func(*storagepb.RouteRecord, *storagepb.RegionRecord) bool) (creating bool, err error) {
 	var tables []metasrv.TableID
 	if err := Placed(v, func(table metasrv.TableID, nodes []metasrv.NodeID) {
@@ -45,8 +45,8 @@ func OnNode(v state.View, node metasrv.NodeID, f func(*storagepb.RouteRecord, *s
 	return creating, nil
 }
 
-// ConfirmDropsOnNode marks node's replicas of aborted and dropped tables as dropped. The command
-// that removes the node calls it, because the node will never confirm these drops itself.
+// ConfirmDropsOnNode marks node's replicas of ABORTING and DROPPING tables as dropped. It is called
+// when the node is removed, because the node will never confirm these drops itself.
 func ConfirmDropsOnNode(tx state.Tx, node metasrv.NodeID) error {
 	var tables []metasrv.TableID
 	for table, err := range catalog.Pending(tx) {
@@ -65,8 +65,8 @@ func ConfirmDropsOnNode(tx state.Tx, node metasrv.NodeID) error {
 	return nil
 }
 
-// markDroppedOnNodes marks an aborted or dropped table's replicas as dropped on all nodes that
-// match the predicate.
+// markDroppedOnNodes marks the table's replicas as dropped if their node satisfies matches. The
+// table must be ABORTING or DROPPING.
 func markDroppedOnNodes(tx state.Tx, id metasrv.TableID, matches func(node uint64) bool) error {
 	route, err := Route(tx, id)
 	if err != nil {

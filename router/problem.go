@@ -49,13 +49,13 @@ func Standstill(region *storagepb.RegionRecord, condition func(*storagepb.Replic
 	return why
 }
 
-// Health describes region problems for operators. Its callbacks supply the replica status known
-// from heartbeats.
+// Health generates the region problem messages that operators see. Its callbacks supply the replica
+// status known from heartbeats.
 type Health struct {
 	// Condition returns a replica's current availability.
 	Condition func(*storagepb.ReplicaRecord) Condition
-	// Succession returns the candidates for a region's next leader. If it is nil, they are computed
-	// from Condition by Successors.
+	// Succession returns the candidates for a region's next leader. If the field is nil, the
+	// function Successors is used.
 	Succession func(*storagepb.RouteRecord, *storagepb.RegionRecord) Succession
 	// Storage returns the UUID of the data folder that holds a lost replica, or "" if it is not
 	// recorded.
@@ -215,7 +215,8 @@ func (p *problemList) checkLeader(r *storagepb.ReplicaRecord) {
 	}
 }
 
-// describeNextWriter describes how the region's group gets a new writer.
+// describeNextWriter returns a message about the pending writer election of the region's group, or
+// about why it is paused.
 func (p *problemList) describeNextWriter() string {
 	if p.Paused != "" {
 		return "the group gets no other writer, because " + p.Paused

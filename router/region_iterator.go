@@ -131,9 +131,9 @@ func (it *regionIterator) decode(record []byte) bool {
 // varintFields has the varint fields of a message, by field number.
 type varintFields [regionDemotingField + 1]uint64
 
-// scan parses the protobuf fields in b until it finds a nested message with field number stop, or
-// to the end if stop is 0. It stores each varint field in varints. It returns the nested message
-// and the remaining bytes. ok is false at the end of b, and on error.
+// scan parses the protobuf fields in b, and stores the varint fields in varints. It stops at the
+// first nested message whose field number equals stop, and returns that message and the remaining
+// bytes. If stop is 0, it parses all of b. ok is false at the end of b, and on error.
 func (it *regionIterator) scan(b []byte, stop byte, varints *varintFields) (nested, rest []byte, ok bool) {
 	for len(b) > 0 {
 		var size int
@@ -162,7 +162,8 @@ func (it *regionIterator) scan(b []byte, stop byte, varints *varintFields) (nest
 	return nil, nil, false
 }
 
-// regionIDIn returns the id in an encoded RegionRecord. state.Encode writes it as the first field.
+// regionIDIn returns the region id in an encoded RegionRecord. It reads only the first field,
+// because state.Encode always writes the id first.
 func regionIDIn(record []byte) metasrv.RegionID {
 	if len(record) == 0 || record[0] != storedRegionIDField<<3 {
 		return 0

@@ -18,10 +18,9 @@ import (
 // report arrived.
 //
 // A replica is obsolete if its table is ABORTING, DROPPING or gone, or if the route doesn't list
-// it. It is kept if this cluster never assigned its replica id or table id, because it may belong
-// to another cluster. It is also kept if the route has it on another node, because the disk may
-// have been moved. After a restore, replicas of unreconciled regions and of lost tables are kept:
-// see Orphans.
+// it. There are three exceptions. A replica with ids that this cluster never assigned may belong to
+// another cluster. A replica that the route lists on another node may be on a moved disk. After a
+// restore, replicas of unreconciled regions and of lost tables are kept too: see OrphanPredicate.
 //
 // The function reads each non-PUBLIC table and each reported table once.
 func ReplicasToDrop(v state.View, node metasrv.NodeID, report []heartbeat.RegionReport) (drop []*metasrvpb.DropRegion, confirmed []*storagepb.DroppedReplica, err error) {
@@ -96,8 +95,9 @@ func retiredTables(v state.View) ([]Record, error) {
 	return retired, nil
 }
 
-// confirmedDrops returns the node's replicas of the retired tables that are missing from report,
-// but not yet marked as dropped.
+// confirmedDrops returns the replicas that node has deleted, but that are not yet marked as
+// dropped. It checks the given ABORTING and DROPPING tables, and counts a replica as deleted if
+// report omits it.
 func confirmedDrops(retired []Record, node metasrv.NodeID, report []heartbeat.RegionReport) []*storagepb.DroppedReplica {
 	if len(retired) == 0 {
 		return nil
@@ -131,7 +131,7 @@ type dropChecker struct {
 	// replicaIDs caches the sorted replica ids of each table's route. The entry is nil if the table
 	// doesn't exist.
 	replicaIDs map[metasrv.TableID][]uint64
-	// orphans caches the predicate returned by Orphans for each table.
+	// orphans caches the result of OrphanPredicate for each table.
 	orphans map[metasrv.TableID]func(metasrv.ReplicaID) bool
 }
 

@@ -23,8 +23,8 @@ type routeResponse struct {
 }
 
 const (
-	// maxPreallocatedTables caps the capacity that is preallocated for a request's tables, because
-	// they may not exist.
+	// maxPreallocatedTables caps the preallocation for a response, because a request may list many
+	// tables that don't exist.
 	maxPreallocatedTables = 1024
 	// ctxCheckInterval is the number of tables between two checks of the context.
 	ctxCheckInterval = 256
@@ -40,8 +40,8 @@ func (resp *routeResponse) beginList(tables int) {
 	}
 }
 
-// addOnce adds r to the response, unless the current request list has already added the same table.
-// i is the index in that list.
+// addOnce adds r to the response, unless the same table was added since the last beginList call. i
+// is the table's index in the request, and paces the checks of ctx.
 func (resp *routeResponse) addOnce(ctx context.Context, i int, r *encodedRoute) error {
 	if i%ctxCheckInterval == ctxCheckInterval-1 && ctx.Err() != nil {
 		return context.Cause(ctx)

@@ -47,7 +47,7 @@ type tableRestore struct {
 	id  metasrv.TableID
 	cmd *storagepb.RestoreTable
 	// Record is the table and its route, or empty if the table doesn't exist. waiting holds the
-	// backup's version of the regions that are not yet reconciled.
+	// regions that are not yet reconciled, as they were in the backup.
 	Record
 	waiting *storagepb.RouteRecord
 	outcome *storagepb.RestoredTable
@@ -197,8 +197,9 @@ func (r *tableRestore) adopt() (changed bool, err error) {
 	return true, nil
 }
 
-// storeUnreconciledRoute stores the route of a table that becomes PUBLIC, and marks it for
-// reconciliation with datanode reports. backup must list all its regions.
+// storeUnreconciledRoute stores the route of a table that becomes PUBLIC after a restore, and marks
+// it for reconciliation with datanode reports. backup is the route as of the backup, and must list
+// all regions.
 func (r *tableRestore) storeUnreconciledRoute(route, backup *storagepb.RouteRecord) {
 	for _, region := range slices.Concat(route.Regions, backup.Regions) {
 		if leader := replicaOf(region, region.LeaderReplicaId); !leader.GetInSync() { // initialize the in-sync set, like commitTable
@@ -211,8 +212,8 @@ func (r *tableRestore) storeUnreconciledRoute(route, backup *storagepb.RouteReco
 	putRoute(r.tx, route)
 }
 
-// suspend clears the region leaders of a table listed by UnverifiedRoute, until its replicas are
-// reconciled with datanode reports.
+// suspend clears the region leaders of a table that still uses its route from the backup (see
+// UnverifiedRoute). The regions stay leaderless until they are reconciled with datanode reports.
 func (r *tableRestore) suspend() (changed bool, err error) {
 	backup, err := UnverifiedRoute(r.tx, r.id)
 	if backup == nil {
@@ -260,8 +261,8 @@ func CountRegions(definition *metasrvpb.Table) (int, error) {
 	return len(regions), err
 }
 
-// setAside removes the table and frees its name. It saves a copy of the records, in case a datanode
-// reports the table later.
+// setAside soft-deletes a restored table: it removes the table and frees its name. It saves a copy
+// of the records, in case a datanode reports the table later.
 func (r *tableRestore) setAside() {
 	r.Route.Regions = r.waiting.Regions
 	r.outcome.DroppedTable, r.outcome.DroppedRoute = proto.CloneOf(r.Table), r.Route

@@ -77,9 +77,9 @@ func suspendRoute(tx state.Tx, route *storagepb.RouteRecord, current metasrvpb.T
 // registrationLookup looks up a node's registration, and returns false if there is none.
 type registrationLookup = func(metasrv.NodeID) (metasrv.Registration, bool)
 
-// markForReconciliation clears a PUBLIC table's region leaders until datanodes report, if they may
-// have moved since the backup. Otherwise it only marks the table as unverified. backup must list
-// all regions. The caller stores route.
+// markForReconciliation flags a restored PUBLIC table for comparison with datanode reports. If its
+// region leaders may have changed since the backup, they are cleared. Otherwise the route stays in
+// use, marked as unverified. backup must list all regions. The caller stores route.
 func markForReconciliation(tx state.Tx, route, backup *storagepb.RouteRecord, registered registrationLookup) {
 	backup.Regions = slices.DeleteFunc(backup.Regions, func(region *storagepb.RegionRecord) bool {
 		leader := replicaOf(region, region.LeaderReplicaId)
@@ -101,8 +101,8 @@ func markForReconciliation(tx state.Tx, route, backup *storagepb.RouteRecord, re
 	}
 }
 
-// clearLeaders clears the leader in route of each region listed in backup, and saves backup for
-// reconciliation. The caller stores route.
+// clearLeaders makes the regions listed in backup leaderless in route. It saves backup for later
+// reconciliation with datanode reports. The caller stores route.
 func clearLeaders(tx state.Tx, route, backup *storagepb.RouteRecord) {
 	for _, region := range backup.Regions {
 		clearLeader(FindRegion(route, metasrv.RegionID(region.RegionId)))

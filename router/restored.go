@@ -74,10 +74,12 @@ func WaitingRoute(v state.View, id metasrv.TableID) (*storagepb.RouteRecord, err
 	return routeAt(v, waitingKey(id))
 }
 
-// UnverifiedRoute returns the backup's route of an unverified table, or nil for other tables. A
-// restored table is unverified if its datanodes used no leases at backup time. Its route stays in
-// effect unless they have started using leases since. Datanodes that use leases get no instructions
-// for it.
+// UnverifiedRoute returns the table's route from the backup if it is in use but not yet confirmed
+// by datanodes, and nil otherwise.
+//
+// Regions never move off datanodes that use no leases. So a restore keeps the routes on such
+// datanodes in effect, unless the datanodes turn out to have enabled leases since. Until the route
+// is confirmed, datanodes that use leases get no instructions for the table.
 func UnverifiedRoute(v state.View, id metasrv.TableID) (*storagepb.RouteRecord, error) {
 	return routeAt(v, unverifiedKey(id))
 }
@@ -153,12 +155,13 @@ func readRestoreGaps(v state.View) (*storagepb.RestoreGaps, error) {
 	return gaps, err
 }
 
-// Orphans returns a predicate for the table's replicas that a restore has orphaned, because the
-// table is newer than the backup or was set aside. An orphan may hold the last copy of its rows, so
-// it is kept until the table is adopted or an operator discards it.
+// Orphans returns a predicate that reports whether a replica of the table was orphaned by a
+// restore. That happens if the table was created after the backup, or was soft-deleted during
+// reconciliation. An orphan may hold the last copy of its rows, so it is kept until the table is
+// re-added or an operator discards it.
 //
-// The predicate also checks the replica id, because table ids may have advanced beyond the range
-// that the restore skipped.
+// A restore skips a range of table ids, to cover the tables created after the backup. There may
+// have been more such tables, so the predicate also checks the replica id.
 func Orphans(v state.View, id metasrv.TableID) (func(metasrv.ReplicaID) bool, error) {
 	gaps, err := readRestoreGaps(v)
 	if err != nil {

@@ -20,7 +20,8 @@ type storedResult struct {
 	route []byte
 }
 
-// TableOnly is a TableResult for callers that don't need the route. The route may be missing.
+// TableOnly is a decoding target for callers that need only the table of a TableResult. Decoding
+// may skip the route.
 type TableOnly struct{ storagepb.TableResult }
 
 // ShareWith copies the result into other, reusing the memory of other's route. It is the fast path
@@ -41,8 +42,8 @@ func (r *storedResult) ShareWith(other proto.Message) bool {
 	return true
 }
 
-// decodeRoute decodes the stored route into route and reuses its memory. A failure is a bug,
-// because this build has encoded the route.
+// decodeRoute decodes r.route into route, reusing its memory. It panics on failure, because this
+// process encoded the bytes itself.
 func (r *storedResult) decodeRoute(route *storagepb.RouteRecord) {
 	if err := state.DecodeAgain(r.route, route); err != nil {
 		panic(err)

@@ -38,7 +38,7 @@ type routeWriter struct {
 	// greptimeRule is the table's partition rule if the GreptimeDB protocol can express it, and nil
 	// otherwise.
 	greptimeRule *partition.Partitioner
-	// record is reused by encode.
+	// record is a scratch buffer for decoding the stored route.
 	record storagepb.RouteRecord
 }
 

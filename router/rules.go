@@ -28,9 +28,10 @@ func (Rules) Concerns(current func() state.View, changes []state.Change, f func(
 	return EachChangedTable(current, changes, f)
 }
 
-// Agree implements heartbeat.Rules. During a quarantine it suppresses DropRegion, because the node
-// may have data that the restored state lacks. It then requests a recheck on every heartbeat,
-// because the end of a quarantine doesn't appear in the change feed.
+// Agree implements heartbeat.Rules. While a restored cluster is in quarantine, it suppresses
+// DropRegion, because the node may have data that the restored state lacks. The change feed doesn't
+// report the end of the quarantine, so tables with suppressed drops are rechecked on every
+// heartbeat.
 func (Rules) Agree(
 	v state.View, reporter heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport,
 ) (heartbeat.Agreement, error) {

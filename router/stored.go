@@ -60,8 +60,8 @@ func (r StoredRoute) Regions() int {
 	return count
 }
 
-// ReplicasIn calls f with the node id and leader flag of each replica in an encoded route. It skips
-// dropped replicas, and doesn't decode the route.
+// ReplicasIn calls f for each replica in an encoded route, with its node id and whether it is the
+// region leader. It skips dropped replicas, and doesn't decode the route.
 func ReplicasIn(route []byte, f func(node uint64, leads bool)) error {
 	it := regionIterator{rest: route}
 	for it.next() {

@@ -63,7 +63,8 @@ func Changes(v state.View, revision state.Revision) ([]Change, error) {
 	return out, nil
 }
 
-// tableChange has the changes of one table in one revision. A nil field is unchanged.
+// tableChange holds one revision's changes to a table's record and to its route. A field is nil if
+// that record didn't change.
 type tableChange struct {
 	table, route *state.Change
 }

@@ -24,8 +24,9 @@ type fileLog struct {
 	writer *timberjack.Logger
 	// lastStat is the result of Stat after the last write.
 	lastStat os.FileInfo
-	// needsReopen is set if writer has created the file, and so has it open without O_APPEND. Write
-	// then reopens the file, because an external truncation would leave writer at a wrong offset.
+	// needsReopen is set after writer has created a new file, which it opens without O_APPEND. In
+	// that mode, an external truncation would leave writer at a wrong offset. So the next Write
+	// reopens the file for appending.
 	needsReopen bool
 	// hasPartialLine is set if the file may end with an incomplete line.
 	hasPartialLine bool

@@ -34,8 +34,8 @@ type repeatAggregator struct {
 	// seen maps each key to the aggregate of its repeated calls, or to nil if there was only one
 	// call.
 	seen map[repeatKey]*metasrvpb.AuditedCall
-	// objectCounts counts the distinct Object values per caller, method and outcome. Its keys leave
-	// the object field empty.
+	// objectCounts counts the distinct AuditedCall.Object values per caller, method and outcome. In
+	// its map keys, repeatKey.object is empty.
 	objectCounts map[repeatKey]int
 }
 
@@ -43,8 +43,8 @@ func newRepeatAggregator() *repeatAggregator {
 	return &repeatAggregator{seen: map[repeatKey]*metasrvpb.AuditedCall{}, objectCounts: map[repeatKey]int{}}
 }
 
-// isFirst reports whether a call is the first with its key in this window. If not, it adds the call
-// to the aggregate.
+// isFirst reports whether c is the first call with its repeatKey in the current aggregation window.
+// If not, it merges c into the aggregate for that key.
 func (r *repeatAggregator) isFirst(c *metasrvpb.AuditedCall) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

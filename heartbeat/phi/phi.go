@@ -25,7 +25,8 @@ type History struct {
 	last        time.Time
 }
 
-// Arrive records an arrival. An arrival that isn't later than the previous one is ignored.
+// Arrive records that a heartbeat arrived at the given time. It ignores a time that isn't after the
+// previous arrival.
 func (h *History) Arrive(at time.Time) {
 	if !h.last.IsZero() {
 		if !at.After(h.last) {

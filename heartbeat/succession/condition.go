@@ -18,8 +18,8 @@ const (
 	// Opening replicas are on a live node that has not opened them yet. They can't serve, and
 	// failover waits for them.
 	Opening
-	// Unable replicas are elected leaders with all rows, whose live node has not completed the
-	// promotion in time.
+	// Unable replicas were elected leader, but didn't start leading in time. Their node is live,
+	// and they have all rows.
 	Unable
 	// Absent replicas have been missing from their live node for so long that failover does not
 	// wait for them.

@@ -5,8 +5,8 @@ import "cmp"
 // Log is a log position: the epoch and sequence number of a replica's last write. It is zero if the
 // log is empty or not reported.
 //
-// A leader has all acknowledged writes before it appends. So a replica at or beyond the position of
-// an up-to-date replica is also up to date.
+// As in raft, a new leader holds all acknowledged writes before it appends any. So if one replica
+// is up to date, every replica with an equal or higher position is too.
 type Log struct{ Epoch, Sequence uint64 }
 
 // Compare returns -1, 0 or 1 if l is before, equal to or after o.
@@ -20,8 +20,8 @@ type Progress struct {
 	Epoch uint64
 	Leads bool
 	Log   Log
-	// HasRows is true if the replica has data. If Log is zero, it distinguishes an unreported log
-	// from an empty one.
+	// HasRows is true if the replica has data. A zero Log means "not reported" if HasRows is true,
+	// and "empty" otherwise.
 	HasRows bool
 }
 
@@ -32,8 +32,8 @@ type Watermark struct {
 	rolledBack bool
 }
 
-// Raise advances the watermark to last, the replica's final report before a restart, if last is
-// ahead.
+// Raise advances the watermark to the replica's last report before a restart, unless the watermark
+// is already ahead.
 func (w *Watermark) Raise(last Progress) {
 	if last.Log.Compare(w.reached.Log) >= 0 || last.Epoch > w.reached.Epoch && !w.rolledBack {
 		*w = Watermark{reached: last}

@@ -19,9 +19,10 @@ type Result[T any] struct {
 	// Candidates has the replicas that can lead now. They have every acknowledged row, unless
 	// Unclean is set. It is empty if no replica can lead.
 	Candidates []T
-	// Failed lists the replicas that the election removes from the in-sync set. Unreachable
-	// replicas that may have all rows stay in the set, in case the new leader never starts. They
-	// are removed once it leads, because they would block its writes.
+	// Failed lists the replicas that the election removes from the in-sync set. It omits
+	// unreachable replicas that may have all rows, so that they stay electable if the new leader
+	// never starts. Those replicas would block writes, so they are removed once the new leader is
+	// active.
 	Failed []T
 	// Unclean is true if acknowledged rows may be lost.
 	Unclean bool

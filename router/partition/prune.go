@@ -27,8 +27,8 @@ const (
 	OpIsNotNull
 )
 
-// Condition is a query predicate on one column. Don't pass predicates with other comparison
-// semantics than Compare, such as case-insensitive ones.
+// Condition is a query predicate on one column. It must use the ordering of Compare, so a
+// case-insensitive predicate, for example, must not be passed as a Condition.
 type Condition struct {
 	Column string
 	Op     Op

@@ -105,8 +105,8 @@ func (p *Partitioner) addBound(field string, bound *metasrvpb.RangeBound) error 
 		if err != nil {
 			return metasrv.InvalidArgument(fmt.Sprintf("%s.values[%d]", field, k), "%s", err)
 		}
-		// Allow only MAXVALUE after MAXVALUE, because a partition from (MAXVALUE, 1) to (MAXVALUE,
-		// 2) would always be empty.
+		// Once a column of a bound is MAXVALUE, all later columns must be too. Otherwise a
+		// partition such as (MAXVALUE, 1) to (MAXVALUE, 2) could never hold a row.
 		if k > 0 && values[k-1].IsMaxValue() && !v.IsMaxValue() {
 			return metasrv.InvalidArgument(fmt.Sprintf("%s.values[%d]", field, k),
 				"is %s after MAXVALUE, but only MAXVALUE may follow", v)

@@ -64,8 +64,8 @@ func operandCount(op Op) int {
 	return 0
 }
 
-// intersect intersects the set with values. It does nothing if a value can't be compared with the
-// column.
+// intersect removes everything from s that is not in values. It does nothing if a value can't be
+// compared with the column.
 func (s *columnSet) intersect(values []Value) {
 	var list []Value
 	for _, v := range values {
