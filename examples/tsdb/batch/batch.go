@@ -253,7 +253,7 @@ func valueCount(c *tsdbpb.ColumnValues) (n int, known bool) {
 	return 0, false
 }
 
-// Literal returns the Go value of a literal. It returns INVALID_ARGUMENT if the literal doesn't
+// Literal returns the Go value of the filter operand v. It returns INVALID_ARGUMENT if v doesn't
 // have the type t.
 func Literal(v *metasrvpb.Value, t metasrvpb.DataType) (any, error) {
 	var got any

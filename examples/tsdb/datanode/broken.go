@@ -3,6 +3,6 @@
 package datanode
 
 // isFenceDisabled reports whether the named safety check is disabled, which is never true in a
-// normal build. "make chaos" disables checks with the build tag "broken", to verify that it detects
-// the resulting bugs.
+// normal build. The chaos test disables checks with the build tag "broken", to prove that the test
+// detects the resulting bugs.
 func isFenceDisabled(string) bool { return false }

@@ -20,8 +20,8 @@ import (
 const confirmTimeout = time.Second
 
 // confirmUpToDate is the read barrier. It returns nil if the replica had every acknowledged row at
-// some point during the call. Local state alone can't show that: during a pause or partition, the
-// replica may have lost its leadership or left the in-sync set.
+// some point during the call. The replica's own state is no proof, because a paused or partitioned
+// replica may unknowingly have lost its leadership or in-sync status.
 func (g *region) confirmUpToDate(ctx context.Context) error {
 	return g.readBarrier.awaitNextRun(ctx, g.service, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
@@ -33,11 +33,11 @@ func (g *region) confirmUpToDate(ctx context.Context) error {
 	})
 }
 
-// confirmLeadership returns nil if no other leader could acknowledge writes at some point during
-// the call. A valid lease guarantees that.
+// confirmLeadership returns nil if this replica was the region's only leader at some point during
+// the call. A valid lease proves that.
 //
-// Without a lease, for example while metasrv is down, confirm checks that no other in-sync replica
-// has a newer epoch. That suffices because only in-sync replicas are elected. It fails if the
+// Without a lease, for example while metasrv is down, it checks that no other in-sync replica has a
+// newer epoch. This check suffices, because only in-sync replicas are elected. It fails if the
 // in-sync set is not known yet.
 func (l *leadership) confirmLeadership(ctx context.Context) error {
 	r := l.region.replica
@@ -101,9 +101,8 @@ func (g *region) confirmWithLeader(ctx context.Context) error {
 		r.Region(), state.LeaderEpoch), "LEADER_UNKNOWN")
 }
 
-// checkStoredUpTo returns an error if the replica's log ends before the sequence number committed.
-// This happens if its disk was restored from an older copy, or if a new region leader has not
-// replicated a write yet.
+// checkStoredUpTo returns an error if the local log lacks committed writes. This happens if the
+// disk was restored from an older copy, or if a new region leader has not replicated a write yet.
 func (g *region) checkStoredUpTo(committed uint64) error {
 	if stored := g.replica.State().StoredSeq; stored < committed {
 		return withReason(status.Newf(codes.Unavailable, "region %s: the replica on this datanode ends at write %d, and write %d may be "+

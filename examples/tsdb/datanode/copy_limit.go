@@ -13,8 +13,8 @@ import (
 // cap, one large write could wait so long that metasrv abandons the learner as stalled.
 const maxThrottleDelay = 30 * time.Second
 
-// isRateLimited reports whether metasrv's copy rate limit applies to the follower's backlog. It
-// applies only to a learner that writes don't wait for.
+// isRateLimited reports whether metasrv's copy rate limit applies to this follower. Only learners
+// are limited, and only until they start joining the in-sync set.
 func (f *follower) isRateLimited() bool {
 	f.l.mu.Lock()
 	defer f.l.mu.Unlock()
@@ -23,8 +23,9 @@ func (f *follower) isRateLimited() bool {
 	})
 }
 
-// isRateLimitedSeq reports whether the follower is a rate-limited learner and write seq predates
-// it. Only those writes are throttled, so that the learner can catch up at any write rate.
+// isRateLimitedSeq reports whether sending write seq to this follower is throttled. Only writes
+// from before a learner was added are throttled. Otherwise the learner could never catch up with a
+// write rate above the limit.
 func (f *follower) isRateLimitedSeq(seq uint64) bool {
 	return seq <= f.backlogEndSeq && f.isRateLimited()
 }

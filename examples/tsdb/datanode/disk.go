@@ -2,8 +2,8 @@ package datanode
 
 import "time"
 
-// watchDisk sends a heartbeat as soon as the disk stops accepting writes, and as soon as it accepts
-// them again.
+// watchDisk polls the disk's health, and triggers an immediate heartbeat whenever the disk fails or
+// recovers.
 func (s *Service) watchDisk() {
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()

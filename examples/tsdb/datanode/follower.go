@@ -18,9 +18,8 @@ import (
 )
 
 const (
-	// sendTimeout is the timeout of one Replicate RPC, whose size adapts to the follower's
-	// throughput. A long timeout is safe, because keepalive detects a hung process, and a slow
-	// follower is removed from the in-sync set.
+	// sendTimeout is the timeout of one Replicate RPC. It can be long, because keepalive detects a
+	// hung follower, and a slow follower is removed from the in-sync set.
 	sendTimeout = 2 * time.Minute
 	// minBackoff and maxBackoff are the limits for the retry backoff.
 	minBackoff = 50 * time.Millisecond
@@ -52,8 +51,8 @@ type follower struct {
 	// hasReportedLogEnd is true once the follower has reported its last log position to this
 	// leader.
 	hasReportedLogEnd bool
-	// matchKnown is true if the next two fields are valid. They hold the sequence number and the
-	// position of the last record that the follower is known to share with the leader.
+	// matchSeq and matchPosition identify the last log record that the follower is known to share
+	// with the leader. They are valid only if matchKnown is true.
 	matchKnown    bool
 	matchSeq      uint64
 	matchPosition store.Position
@@ -175,10 +174,10 @@ func (f *follower) replicateOnce() error {
 	return f.applyResponse(f.send(peer, previous, records))
 }
 
-// isInPersistedConfig reports whether the follower is in the region configuration on the leader's
-// disk. Replication must not start earlier, because a metasrv restored from backup finds replicas
-// through these configurations. It would overlook an unlisted follower that has since become
-// leader.
+// isInPersistedConfig reports whether the region configuration on the leader's disk lists this
+// follower. Replication must not start before that. After a restore from backup, metasrv discovers
+// replicas through these stored configurations. It would overlook an unlisted follower, even if
+// that follower had become leader.
 func (f *follower) isInPersistedConfig() bool {
 	return slices.ContainsFunc(f.l.region.replica.State().Config.GetReplicas(), func(r *metasrvpb.ReplicaConfig) bool { return r.GetReplicaId() == f.id })
 }
@@ -224,8 +223,8 @@ type sendResult struct {
 	hint store.Position
 }
 
-// send replicates records, which follow the position previous, and waits until the follower has
-// stored them.
+// send sends records in one Replicate RPC, and waits until the follower has stored them. previous
+// is the log position just before the first record.
 func (f *follower) send(peer *metasrvpb.Peer, previous store.Position, records []*tsdbpb.LogRecord) (sendResult, error) {
 	c, err := f.l.region.service.peerClient(peer)
 	if err != nil {

@@ -61,9 +61,9 @@ func (l *leadership) hasStalled(f *follower) bool {
 	return f.inSync && f.stalledFor > followerStallTimeout+followerGracePeriod(l.recentStoreTime)
 }
 
-// planInSyncChange returns the in-sync set change to request from metasrv, or nil. Writes
-// immediately start waiting for each joining follower, so that it still has every acknowledged
-// write when metasrv adds it.
+// planInSyncChange returns the in-sync set change to request from metasrv, or nil. It marks the
+// followers to add as joining, so that new writes wait for them. This ensures that they have every
+// acknowledged write when metasrv commits the change.
 func (l *leadership) planInSyncChange(mayShrink bool) *metasrvpb.InSyncChange {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,9 +98,9 @@ func (l *leadership) planInSyncChange(mayShrink bool) *metasrvpb.InSyncChange {
 // applyInSyncResult handles metasrv's response to the pending in-sync change. It returns the new
 // configuration, or nil if the change was not made.
 //
-// metasrv may refuse the retry of a change that already succeeded, so only the in-sync set in
-// result counts. If it matches neither the old nor the requested set, the change stays pending
-// until metasrv's next instruction.
+// A refusal doesn't prove failure, because metasrv may refuse the retry of a successful change. So
+// the outcome is derived from the conf version and in-sync set in result. If they are inconclusive,
+// the change stays pending until metasrv's next instruction.
 func (l *leadership) applyInSyncResult(result *metasrvpb.InSyncResult) *metasrvpb.RegionConfig {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -160,8 +160,8 @@ func (s *Service) handleInSyncResult(result *metasrvpb.InSyncResult) {
 	})
 }
 
-// persistConfig writes config to disk, provided that r is the leader in config's epoch and config
-// is newer than the stored one.
+// persistConfig writes config to disk. It does nothing unless r leads in config's epoch and config
+// is newer than the stored configuration.
 func (s *Service) persistConfig(ctx context.Context, r *store.Replica, config *metasrvpb.RegionConfig) error {
 	return r.Change(ctx, func(state *store.State) error {
 		if state.Leads() && state.LeaderEpoch == config.GetLeaderEpoch() && config.GetConfVersion() > state.ConfVersion {

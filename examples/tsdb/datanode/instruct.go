@@ -89,8 +89,8 @@ func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error
 		return err
 	}
 	if l := g.leadership(); l != nil && l.epoch == config.GetLeaderEpoch() {
-		// Apply the configuration before a heartbeat can report it, because metasrv assumes that
-		// all later writes obey a reported configuration.
+		// Apply the configuration before persisting it. Heartbeats report the persisted
+		// configuration, and metasrv assumes that a reported configuration is already in effect.
 		l.applyConfig(config)
 	}
 	g.stopLeading(config.GetLeaderEpoch(), errLeadershipLost(g))
@@ -167,8 +167,8 @@ func setFollowerConfig(state *store.State, config *metasrvpb.RegionConfig, repli
 	setConfig(state, config)
 }
 
-// catchUp makes the local replica follow the leader given in the instruction, which will send it
-// the missing writes.
+// catchUp makes the local replica a follower of the leader given in the instruction. That leader
+// then sends the missing writes.
 func (s *Service) catchUp(ctx context.Context, i *metasrvpb.CatchUpRegion) error {
 	config := i.GetConfig()
 	r, err := s.replicaByID(config.GetRegionId(), i.GetReplicaId())
@@ -195,9 +195,8 @@ func (s *Service) catchUp(ctx context.Context, i *metasrvpb.CatchUpRegion) error
 
 // openRegion resumes serving and reporting an existing replica. It never creates one.
 //
-// A region leader also applies the instruction's configuration, because OpenRegion is the only
-// instruction it receives while its disk is failing. It needs a current configuration to bring a
-// follower in sync as its successor.
+// A region leader also applies the instruction's configuration. A leader with a failing disk needs
+// the current configuration to bring a successor in sync, and receives no other instruction.
 func (s *Service) openRegion(i *metasrvpb.OpenRegion) error {
 	config := i.GetConfig()
 	r, err := s.replicaByID(config.GetRegionId(), i.GetReplicaId())

@@ -32,8 +32,9 @@ type leadership struct {
 	config  *metasrvpb.RegionConfig
 	// followers maps replica ids to the region's other replicas.
 	followers map[uint64]*follower
-	// last is the sequence number of the last write stored locally. committed is the last one that
-	// all required followers have stored too. Only committed writes are acknowledged.
+	// last is the sequence number of the last write stored locally. committed is the highest
+	// sequence number that all in-sync and joining followers have stored too. Only committed writes
+	// are acknowledged.
 	last, committed uint64
 	// inheritedSeq is the sequence number at which the local log ended when this leadership began.
 	inheritedSeq uint64
@@ -63,9 +64,9 @@ func newLeadership(g *region, s store.State) *leadership {
 	return l
 }
 
-// stepDown steps down: it fails in-flight writes with err and releases the log retained for
-// followers. The caller must hold region.mu, so that end can't release what the next leadership has
-// retained.
+// stepDown ends the leadership. It fails in-flight writes with err, and unpins the log records kept
+// for followers. The caller must hold region.mu, so that stepDown can't remove a pin set by the
+// next leadership.
 func (l *leadership) stepDown(err error) {
 	l.stop()
 	l.mu.Lock()
@@ -167,8 +168,9 @@ func (l *leadership) committedSeq() uint64 {
 	return l.committed
 }
 
-// acknowledgedSeq returns the sequence number of the last write that may have been acknowledged.
-// Writes that predate this leadership all count, because their outcome is unknown.
+// acknowledgedSeq returns the sequence number of the last write that may have been acknowledged. It
+// includes all writes from before this leadership, because an earlier leader may have acknowledged
+// them.
 func (l *leadership) acknowledgedSeq() uint64 { return max(l.committedSeq(), l.inheritedSeq) }
 
 // recordStored publishes locally stored writes for replication, and records how long storing took.

@@ -57,11 +57,11 @@ func (s *Service) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 }
 
 // checkLeftoverDeletable returns nil if r may be deleted to make room for a new learner with
-// another replica id. r must be unreadable and already removed from the region. metasrv never drops
-// such a replica, because heartbeats omit it.
+// another replica id. r must be unreadable and already removed from the region. Heartbeats omit
+// unreadable replicas, so metasrv would never drop r by itself.
 //
-// Replica ids only increase, so a lower id that is missing from the configuration is never used
-// again.
+// r counts as removed if the configuration omits it and the learner has a higher id, because
+// replica ids only increase.
 func checkLeftoverDeletable(r *store.Replica, i *metasrvpb.AddLearner) error {
 	isNamed := slices.ContainsFunc(i.GetConfig().GetReplicas(), func(c *metasrvpb.ReplicaConfig) bool { return c.GetReplicaId() == uint64(r.ID()) })
 	if r.Damage() != nil && uint64(r.ID()) < i.GetReplicaId() && !isNamed {
@@ -72,11 +72,11 @@ func checkLeftoverDeletable(r *store.Replica, i *metasrvpb.AddLearner) error {
 }
 
 // checkLearnerRecreatable returns nil if the damaged replica r may be recreated as an empty
-// learner. It fails if r had already become a follower or leader, because the instruction must be
-// outdated.
+// learner. It fails if r is already a follower or leader, which means that the AddLearner
+// instruction is outdated.
 //
-// If r's file was never readable, its role is unknown. Recreating it is still safe, because metasrv
-// can't have promoted a replica that heartbeats omit.
+// If r's file was never readable, its role is unknown. Recreating r is still safe: heartbeats omit
+// unreadable replicas, and metasrv promotes only reported replicas.
 func checkLearnerRecreatable(r *store.Replica, config *metasrvpb.RegionConfig) error {
 	state := r.State()
 	if state.LeaderEpoch == 0 || state.Role == learnerRole {

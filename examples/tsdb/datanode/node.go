@@ -80,7 +80,8 @@ type Network interface {
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// Validate returns ErrInvalidArgument that names the invalid field.
+// Validate checks the configuration. It returns an ErrInvalidArgument that identifies the first
+// invalid field.
 func (c Config) Validate() error {
 	switch {
 	case c.NodeID == 0:

@@ -75,15 +75,16 @@ func (p *batchSizer) observe(bytes int, took time.Duration) {
 	p.sampleCount++
 	p.estimateCosts(part)
 
-	// If the fixed cost uses up most of targetBatchTime, allow the payload as much time again, up
-	// to targetBatchTime. Smaller batches would lower throughput and barely improve latency.
+	// Compute the time budget for the payload: targetBatchTime minus the fixed cost. If the fixed
+	// cost dominates, small batches would lower throughput and barely improve latency. So the
+	// budget is at least the fixed cost, capped at targetBatchTime.
 	target := targetBatchTime.Seconds()
 	forBytes := max(target-p.fixedCost, min(p.fixedCost, target))
 	p.batchBytes = int(min(max(forBytes/p.perByteCost, minBatchBytes), 2*float64(p.batchBytes), maxBatchBytes))
 }
 
-// estimateCosts refits the fixed and per-byte costs to the recent samples, of which last is the
-// newest. If all samples have similar sizes, it reuses the previous per-byte cost.
+// estimateCosts refits the fixed and per-byte costs to the recent samples. last is the newest
+// sample. If all samples have similar sizes, the previous per-byte cost is reused.
 func (p *batchSizer) estimateCosts(last batchSample) {
 	latest := p.samples[:min(p.sampleCount, sampleWindow)]
 	var slopes, intercepts []float64
@@ -107,7 +108,7 @@ func (p *batchSizer) estimateCosts(last batchSample) {
 	p.fixedCost = max(0, median(intercepts))
 }
 
-// median returns the lower median of the values, which it sorts.
+// median sorts values in place and returns the lower median.
 func median(values []float64) float64 {
 	slices.Sort(values)
 	return values[(len(values)-1)/2]

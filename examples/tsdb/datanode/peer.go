@@ -32,8 +32,8 @@ func (s *Service) newPeerPool(c ServiceConfig) *conns.Pool {
 			grpc.WithNoProxy(),              // ignore HTTPS_PROXY inside the cluster
 			grpc.WithDisableServiceConfig(), // skip DNS service config lookups
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.MaxCallSendMsgSize(maxMessageBytes)),
-			// Detect hung datanodes with keepalive. Otherwise a copy to one would hold one of the
-			// maxConcurrentCopies slots forever.
+			// Use keepalive, so that a replica copy to a hung datanode fails and frees its
+			// concurrency slot.
 			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTime / 2}),
 			// Reconnect quickly, because writes fail while an in-sync follower is unreachable.
 			grpc.WithConnectParams(grpc.ConnectParams{
@@ -57,9 +57,9 @@ func (s *Service) peerClient(p *metasrvpb.Peer) (tsdbpb.DatanodeClient, error) {
 	return tsdbpb.NewDatanodeClient(c), nil
 }
 
-// watchConnection makes the local region leaders probe their followers on the remote node whenever
-// c reconnects. That node may have restarted from an older copy of its disk, which would go
-// unnoticed in an idle region.
+// watchConnection re-probes the logs of all followers on the remote node whenever c reconnects. The
+// node may have restarted from an older copy of its disk. Without a probe, the leader of an idle
+// region would not notice the lost writes.
 func (s *Service) watchConnection(to conns.Node, c *grpc.ClientConn) {
 	for state := c.GetState(); state != connectivity.Shutdown && c.WaitForStateChange(s.ctx, state); {
 		state = c.GetState()
@@ -77,8 +77,8 @@ func (s *Service) watchConnection(to conns.Node, c *grpc.ClientConn) {
 	}
 }
 
-// forEachFollowerOn calls fn for each follower on the given node whose region is led locally. It
-// reports whether there was any.
+// forEachFollowerOn visits the regions that this node leads, and calls fn for each follower on the
+// given remote node. It reports whether it found any.
 func (s *Service) forEachFollowerOn(to conns.Node, fn func(*follower)) (found bool) {
 	for _, g := range s.allRegions() {
 		l := g.leadership()

@@ -33,9 +33,9 @@ const (
 // its disk hangs.
 var errCopyStalled = errors.New("the follower takes nothing more of it")
 
-// rebuild replaces the follower's data with a full copy of the leader's replica. cause explains why
-// log replication is not enough. An in-sync or joining follower is never overwritten, because it
-// holds acknowledged writes; rebuild returns cause for it.
+// rebuild replaces the follower's data with a full copy of the leader's replica. cause is the error
+// that prevents log replication. An in-sync or joining follower holds acknowledged writes and must
+// not be overwritten, so in that case rebuild just returns cause.
 func (f *follower) rebuild(peer *metasrvpb.Peer, cause error) error {
 	l := f.l
 	l.mu.Lock()
@@ -133,8 +133,8 @@ func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
 			return stream.Send(&tsdbpb.InstallRequest{Data: part})
 		})
 	}
-	// Close the stream normally only after success or io.EOF. Any other error cancels it, so that
-	// the follower discards the partial copy.
+	// Close the stream normally only after success or io.EOF. On other errors the deferred cancel
+	// aborts the stream, so that the follower discards the partial copy.
 	if err == nil || errors.Is(err, io.EOF) {
 		stalls.Reset(timeout + time.Duration(sent/minCopyVerifyRate)*time.Second)
 		_, err = stream.CloseAndRecv() // also returns the reason if the follower stopped receiving

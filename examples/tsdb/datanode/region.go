@@ -38,8 +38,8 @@ type region struct {
 	sizer batchSizer
 	// closed means that the replica is neither served nor reported until it is opened again.
 	closed bool
-	// resignedEpoch is the highest epoch in which this replica resigned as leader. It refuses to
-	// lead up to that epoch, with resignReason.
+	// resignedEpoch is the highest epoch in which this replica resigned as leader. A promotion in
+	// this or an earlier epoch fails with resignReason.
 	resignedEpoch uint64
 	resignReason  error
 }
@@ -95,8 +95,8 @@ func errLeadershipLost(g *region) error {
 	return invalidRoute(g.replica.Region(), g.replica, "the replica on this datanode leads the region no longer")
 }
 
-// watchFollowers periodically checks the followers of all locally led regions. It has stalled
-// followers removed from the in-sync set, and caught-up followers added.
+// watchFollowers periodically checks the followers of all regions that this node leads. It asks
+// metasrv to remove stalled followers from the in-sync set, and to add caught-up followers.
 func (s *Service) watchFollowers() {
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()

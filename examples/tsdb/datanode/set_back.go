@@ -12,9 +12,9 @@ import (
 // leader would silently reuse sequence numbers that its followers already store. So a restarted
 // leader compares its log with its followers' logs before serving.
 
-// checkNotRolledBack resigns and returns an error if a follower is ahead of the leader within the
-// current epoch. A leader stores each write before sending it, so this proves that its data folder
-// was rolled back.
+// checkNotRolledBack detects that the leader's data folder was rolled back to an older copy. If so,
+// it resigns the leadership and returns an error. A leader stores each write before sending it, so
+// a follower that is ahead in the current epoch proves a rollback.
 func (l *leadership) checkNotRolledBack(follower uint64, followerEnd store.Position) error {
 	own := l.region.replica.State().StoredSeq
 	if followerEnd.Epoch != l.epoch || followerEnd.Seq <= own {

@@ -58,8 +58,9 @@ func (s *Service) countRows() {
 // heartbeatReport builds the replica statistics for a heartbeat. Load is counted separately, by the
 // store.
 //
-// It omits damaged and closed replicas, which the node can't serve. While the disk rejects writes
-// it omits all replicas, because none could acknowledge a write or persist a new epoch.
+// The report omits damaged and closed replicas, which the node can't serve. While the disk rejects
+// writes, the report omits all replicas, because none could acknowledge a write or persist a new
+// epoch.
 func (s *Service) heartbeatReport() client.HeartbeatReport {
 	tables := map[metasrv.TableID]bool{}
 	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}}
@@ -188,8 +189,8 @@ func (m *hostMetrics) fill(ctx context.Context, stat *metasrvpb.NodeStat) {
 
 const (
 	// readsPerCore and writesPerCore are the capacity units per second of one core, measured with
-	// store.BenchmarkUnits. They need not fit every machine, because only the ratios between
-	// datanodes matter.
+	// store.BenchmarkUnits. Rough values suffice, because only the ratios between datanodes'
+	// capacities matter.
 	readsPerCore  = 5600
 	writesPerCore = 1400
 )

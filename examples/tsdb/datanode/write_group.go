@@ -20,15 +20,15 @@ import (
 )
 
 const (
-	// replicationTimeout is the base time that a write group waits for the followers;
-	// followerGracePeriod extends it. It is shorter than the frontend's timeout, so that the
-	// frontend receives the error that identifies the slow follower.
+	// replicationTimeout is how long a write group waits for the followers, not counting
+	// followerGracePeriod. It is shorter than the frontend's timeout, so that the frontend still
+	// receives the error identifying the slow follower.
 	replicationTimeout = 4 * time.Second
 	// followerSlowdownFactor is how many times slower than the leader a follower may be at storing
 	// a write group.
 	followerSlowdownFactor = 3
-	// maxFollowerGracePeriod caps the result of followerGracePeriod. A slower follower is removed
-	// from the in-sync set until it catches up.
+	// maxFollowerGracePeriod caps the extra time that a follower gets for a slow write group. A
+	// follower that needs longer is removed from the in-sync set until it catches up.
 	maxFollowerGracePeriod = 10 * time.Second
 	// maxQueueTime is the maximum estimated delay in a region's write queue. Excess writes are
 	// rejected immediately, because their callers would only time out and retry.
@@ -204,12 +204,12 @@ func (g *region) beginWrite() (*leadership, client.Write, error) {
 	return l, w, nil
 }
 
-// commitGroup stores and replicates a group of writes. A nil error means that they may be
+// commitGroup stores and replicates a group of writes. A nil error means that the writes may be
 // acknowledged: all in-sync replicas have stored them, and the lease is still valid.
 //
-// It first waits for earlier writes to replicate, so that at most one group exists only on the
-// leader. The leader stores the group before sending it. Otherwise, after a crash, it might reuse
-// sequence numbers that followers already store.
+// It first waits for earlier writes to replicate, so that at most one group is ever unreplicated.
+// The group is stored locally before it is sent. Otherwise a leader that crashed in between could
+// reuse sequence numbers that followers already store.
 func (g *region) commitGroup(ctx context.Context, group []*pendingWrite) (_ *store.Appended, reached stageTimes, _ error) {
 	l, lease, err := g.beginWrite()
 	if err != nil {

@@ -52,8 +52,8 @@ type Config struct {
 	// AllowPlaintext permits plaintext connections from clients and to datanodes alongside TLS. It
 	// is only valid if certificates are configured.
 	AllowPlaintext bool
-	// AutoPartitions is the region count for tables that line protocol writes create automatically.
-	// The default is 1.
+	// AutoPartitions is the number of regions of each table that is created automatically by a line
+	// protocol write. The default is 1.
 	AutoPartitions uint32
 	// Timeout is how long a write may wait for its acknowledgement. The default is
 	// cluster.DefaultTimeout.
@@ -63,7 +63,8 @@ type Config struct {
 	OnListen func(mysqlAddr, httpAddr string)
 }
 
-// Validate returns ErrInvalidArgument that names the invalid field.
+// Validate checks the configuration. It returns an ErrInvalidArgument that identifies the first
+// invalid field.
 func (c Config) Validate() error {
 	switch {
 	case c.NodeID == 0:

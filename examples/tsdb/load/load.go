@@ -26,8 +26,8 @@ const (
 	// rowUnits is the size of a row in write capacity units (1 KB each). Rows are large, so that
 	// the target rate needs few disk writes.
 	rowUnits = 32
-	// maxInFlight limits concurrent writes. An overloaded machine falls short of the target rate
-	// rather than building up a backlog.
+	// maxInFlight limits concurrent writes. At the limit, the generator slows down and builds no
+	// backlog.
 	maxInFlight = 16
 	// rampUp is the time over which the load increases to the target rate.
 	rampUp = time.Minute

@@ -41,8 +41,8 @@ func (f *fleet) startAll(ctx context.Context, count uint64, log *slog.Logger) er
 }
 
 // startExisting starts a datanode for each existing data folder, and reports whether it started
-// any. It doesn't wait for them, because supervise handles failures. Datanodes that were removed
-// from metasrv are skipped, but their folders are kept.
+// any. It doesn't wait for them to become live, because the supervise loop restarts any that fail.
+// Datanodes that were removed from metasrv are skipped, but their folders are kept.
 func (f *fleet) startExisting(ctx context.Context) (found bool, err error) {
 	folders, err := filepath.Glob(filepath.Join(f.cluster.Dir, "datanode-*[0-9]"))
 	if err != nil {
@@ -183,8 +183,8 @@ func (f *fleet) startupError(id uint64) error {
 	return f.cluster.Datanodes[i].Process.CheckRunning()
 }
 
-// remove drains a datanode, stops it, removes it from metasrv and deletes its data. It can resume a
-// removal that a platform restart interrupted.
+// remove drains datanode id, stops it, removes it from metasrv and deletes its data. It is safe to
+// call again after an interruption, such as a platform restart.
 func (f *fleet) remove(ctx context.Context, id uint64, reason string) error {
 	if !f.hasDatanode(id) {
 		known, err := f.isRegistered(ctx, id)
@@ -244,8 +244,9 @@ func (f *fleet) retire(id uint64) error {
 	return os.Rename(d.Dir, f.retiredDir(id))
 }
 
-// runProcedure starts a drain or removal procedure for node and waits for it to finish. If one of
-// that kind is already running, it just waits. It returns nil if the node has already been removed.
+// runProcedure starts a drain or removal procedure for node, and waits for the procedure to finish.
+// If a procedure of the same kind is already running, it waits for that procedure. It returns nil
+// if the node has already been removed.
 func (f *fleet) runProcedure(ctx context.Context, node uint64, kind metasrvpb.ProcedureKind, req *metasrvpb.StartProcedureRequest) error {
 	started, err := f.metasrv.StartProcedure(ctx, req)
 	id := started.GetProcedure().GetProcedureId()

@@ -123,8 +123,8 @@ func (r *adviceReceiver) startDecision(kind string, a advice) {
 }
 
 func (r *adviceReceiver) execute(kind string, a advice) error {
-	// Accept the decision before acting on it, because metasrv rejects this if the decision has
-	// expired or is still only advisory.
+	// Report the decision as accepted before acting on it. metasrv rejects the report if the
+	// decision must not be executed, because it has expired or is only advisory.
 	if err := r.reportOutcome(a, metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED, ""); err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ const (
 )
 
 // reportOutcome sends a decision's outcome to metasrv. It retries transient errors indefinitely,
-// because an unreported decision blocks further decisions for two days.
+// because metasrv waits up to two days for the outcome before making further decisions.
 func (r *adviceReceiver) reportOutcome(a advice, outcome metasrvpb.DecisionOutcome, reason string) error {
 	reason = strings.ToValidUTF8(reason, "?")
 	req := &metasrvpb.ReportDecisionRequest{

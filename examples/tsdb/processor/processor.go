@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Processor simulates a single CPU core running at reduced speed. Concurrent work queues up. A nil
-// *Processor doesn't throttle. Its methods are safe for concurrent use.
+// Processor simulates a single CPU core running at reduced speed. Concurrent callers queue for that
+// core. A nil *Processor doesn't throttle. All methods are safe for concurrent use.
 type Processor struct {
 	speed float64
 

@@ -19,8 +19,8 @@ const Domain = "tsdb"
 
 const invalidRouteReason = "INVALID_ROUTE"
 
-// Invalid is the error INVALID_ROUTE. The route of the request doesn't match the datanode's
-// replica. In gRPC, the error is a FAILED_PRECONDITION with ErrorInfo.
+// Invalid is the INVALID_ROUTE error: the request's route doesn't match the datanode's replica. In
+// gRPC, it is a FAILED_PRECONDITION with ErrorInfo.
 type Invalid struct {
 	// Message describes how the request's route differs from the replica's state.
 	Message string

@@ -26,8 +26,9 @@ const (
 	diskCheckFile     = "disk-check" + tempSuffix
 )
 
-// diskMonitor tracks whether the data folder is writable. SQLite's errors don't reveal the cause,
-// so the disk is probed after a failed write, and repeatedly until it recovers.
+// diskMonitor tracks whether the data folder is writable. SQLite's errors don't show whether the
+// whole disk has failed, so the monitor writes a test file after each I/O error. It repeats this
+// probe until the disk recovers.
 type diskMonitor struct {
 	folder string
 	logger *slog.Logger

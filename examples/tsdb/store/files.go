@@ -25,9 +25,9 @@ const (
 	fdsPerReplica = 8
 )
 
-// defaultMaxOpen derives the default of Config.MaxOpen from the file descriptor limit. Keeping
-// files open matters, because closing and reopening checkpoints and recreates the WAL, which costs
-// as much as several writes.
+// defaultMaxOpen derives the default of Config.MaxOpen from the file descriptor limit. The default
+// is generous, because reopening a file costs as much as several writes: SQLite must checkpoint and
+// recreate the WAL.
 func defaultMaxOpen() int {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
@@ -50,7 +50,8 @@ type sqliteFile struct {
 const maxInMemorySavepointRows = 2_500
 
 // setTempStore selects memory or disk for the next transaction's savepoint data, depending on the
-// row count. It prefers memory, because on disk savepoints account for a third of the write time.
+// row count. It prefers memory, because disk-backed savepoints take a third of the total write
+// time.
 func (f *sqliteFile) setTempStore(ctx context.Context, rows int) error {
 	spills, place := rows > maxInMemorySavepointRows, "MEMORY"
 	if spills == f.tempStoreOnDisk {
@@ -89,8 +90,8 @@ func openFile(path string, create bool) (*sqliteFile, error) {
 	if err != nil {
 		return nil, errors.Join(err, writer.Close())
 	}
-	// Limit only idle connections, not open ones, so that replication and heartbeats never wait
-	// behind queries.
+	// Don't limit the number of open reader connections, so that replication and heartbeats never
+	// wait behind queries.
 	reader.SetMaxIdleConns(1)
 	return &sqliteFile{writer: writer, reader: reader}, nil
 }

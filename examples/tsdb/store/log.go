@@ -13,11 +13,11 @@ import (
 
 const (
 	// maxRetainedWrites and maxRetainedBytes limit the log retained for lagging replicas. The log
-	// may exceed them while Hold is in effect.
+	// may exceed them while it is pinned; see PinLogFrom.
 	maxRetainedWrites = 20_000
 	maxRetainedBytes  = 64 << 20
-	// During a replica copy, the log may grow to heldLogBytes or to 1/heldLogDiskDivisor of the
-	// free disk space, whichever is larger.
+	// While the log is pinned for a replica copy, it may grow to heldLogBytes or to
+	// 1/heldLogDiskDivisor of the free disk space, whichever is larger.
 	heldLogBytes       = 512 << 20
 	heldLogDiskDivisor = 4
 )
@@ -29,8 +29,9 @@ const (
 // sequence numbers in each epoch.
 type Position struct{ Epoch, Seq uint64 }
 
-// addRecord records a write whose rows are already stored, and advances s. The full record is saved
-// for replication only if keepInLog is set.
+// addRecord does the bookkeeping for a write whose rows are already stored. It saves the write id
+// and epoch, and advances the log position in s. If keepInLog is set, it also saves the full record
+// for replication.
 func addRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, keepInLog bool) error {
 	seq := int64(record.GetSeq())
 	// Use OR REPLACE, because the write id may already exist on a follower. The leader expires ids
@@ -75,8 +76,8 @@ func (r *Replica) compactLog(ctx context.Context, tx *sql.Tx, before State, s *S
 		}
 	}
 	if s.LogFirst > before.LogFirst {
-		// New writes were not saved in the log, so delete the records before the gap: no follower
-		// can catch up from them.
+		// The latest writes were not saved in the log, which leaves a gap. No follower can catch up
+		// across a gap, so delete all older records.
 		_, err := tx.ExecContext(ctx, "DELETE FROM log WHERE seq < ?", int64(s.LogFirst))
 		return err
 	}
@@ -115,11 +116,11 @@ func (r *Replica) trimLog(ctx context.Context, tx *sql.Tx, s *State) error {
 	return err
 }
 
-// Hold protects the log records from seq onward against trimming, within a disk space limit.
-// Hold(0) releases them.
+// Hold protects the log records from seq onward against trimming, within a disk space limit. A seq
+// of 0 removes the pin.
 func (r *Replica) Hold(seq uint64) { r.heldFromSeq.Store(seq) }
 
-// Held returns the sequence number last passed to Hold, or 0.
+// Held returns the first sequence number that PinLogFrom protects from trimming, or 0.
 func (r *Replica) Held() uint64 { return r.heldFromSeq.Load() }
 
 // epochAt returns the epoch of log record seq, or 0 if seq is 0.
@@ -150,8 +151,8 @@ func lastPositionAtMost(ctx context.Context, q querier, p Position) (Position, e
 	return found, nil
 }
 
-// Common returns the last local log position with Seq <= p.Seq and Epoch <= p.Epoch. It is the last
-// point at which this log can match a log that contains p.
+// Common returns the last position at which the local log may match another log that contains p.
+// That is the last local position with Seq <= p.Seq and Epoch <= p.Epoch.
 func (r *Replica) Common(ctx context.Context, p Position) (found Position, err error) {
 	err = r.withFile(func(f *sqliteFile) error {
 		found, err = lastPositionAtMost(ctx, f.reader, p)
@@ -163,8 +164,9 @@ func (r *Replica) Common(ctx context.Context, p Position) (found Position, err e
 	return Position{Epoch: found.Epoch, Seq: min(found.Seq, r.State().StoredSeq)}, nil
 }
 
-// MaxLogRecords limits how many records Log returns. A follower acknowledges only whole messages,
-// so too many small records would make it look stalled.
+// MaxLogRecords limits how many records ReadLog returns for one replication message. A follower
+// reports progress only after storing the whole message, so a very long message would make it look
+// stalled.
 const MaxLogRecords = 512
 
 // Log returns the records starting at sequence number first, and the position preceding them. Their

@@ -57,8 +57,8 @@ func (r *Replica) Query(ctx context.Context, q *tsdbpb.QueryRequest, yield func(
 	}
 }
 
-// queryIntoBuffer waits for a query slot, and then runs q into the result buffer. It takes the slot
-// first, because a running query pins an OS thread.
+// queryIntoBuffer waits for a query slot, and then runs q into the result buffer. CPU accounting
+// starts only after the wait, because it locks the goroutine to an OS thread.
 func (r *Replica) queryIntoBuffer(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuffer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -91,8 +91,8 @@ func (r *Replica) executeQuery(ctx context.Context, q *tsdbpb.QueryRequest, a *r
 			if added, err := a.add(b); added || err != nil {
 				return err
 			}
-			// Release the slot while the buffer is full. Otherwise a client that waits for another
-			// query before reading this one could deadlock.
+			// Release the slot while the buffer is full. The client may be waiting for another
+			// query that needs the slot, which would be a deadlock.
 			t.release()
 			if err := r.awaitSpace(ctx, a, b); err != nil {
 				return err
@@ -126,8 +126,8 @@ func (t *querySlot) release() {
 }
 
 const (
-	// A query whose client has read nothing for pausedReaderTimeout fails if the write-ahead log
-	// exceeds maxPausedWALBytes, because the query blocks checkpoints.
+	// An open query blocks checkpoints, so the write-ahead log grows. The query is aborted once the
+	// log exceeds maxPausedWALBytes and the client has read nothing for pausedReaderTimeout.
 	maxPausedWALBytes   = 256 << 20
 	pausedReaderTimeout = 10 * time.Second
 	// maxPausedQueries limits how many queries per store may be blocked on slow clients, because
@@ -209,9 +209,9 @@ func streamBatches(rows *sql.Rows, columns []*metasrvpb.Column, yield func(*tsdb
 	return yield(b.Take())
 }
 
-// Rows returns the approximate row count. The running total overcounts overwritten rows, so Rows
-// recounts if the table is small or has had many writes. It returns ErrNotFound if the replica is
-// dropped or replaced meanwhile.
+// Rows returns the approximate row count. The cached count drifts upward, because overwritten rows
+// count twice. So the rows are counted again if the table is small or has had many writes. It
+// returns ErrNotFound if the replica is dropped or replaced meanwhile.
 func (r *Replica) Rows(ctx context.Context) (uint64, error) {
 	const cheap = 10_000
 	r.mu.Lock()

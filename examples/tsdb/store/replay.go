@@ -25,14 +25,14 @@ type Tail struct {
 // lastSeq returns the sequence number of t's last record, or t.Previous.Seq if there is none.
 func (t Tail) lastSeq() uint64 { return t.Previous.Seq + uint64(len(t.Records)) }
 
-// Replay applies the leader's records in t to a follower. It rolls back conflicting writes,
-// including older-epoch writes after t.EpochStart. If matched is true, the replica durably has the
-// leader's log through the end of t. Otherwise no records were stored, and hint is the last
-// position that the logs may share.
+// Replay stores the leader's records from t on a follower, and persists the leader's epoch. It
+// first rolls back conflicting writes, including older-epoch writes after t.EpochStart.
 //
-// Replay also persists the leader's epoch. It returns ErrStaleEpoch if the replica has a newer
-// epoch or itself leads in t.Epoch. It returns ErrDiverged if a conflicting write can't be rolled
-// back.
+// If matched is true, the replica durably has the leader's log through the end of t. Otherwise no
+// records were stored, and hint is the last position that the logs may share.
+//
+// Replay returns ErrStaleEpoch if the replica has a newer epoch or itself leads in t.Epoch. It
+// returns ErrDiverged if a conflicting write can't be rolled back.
 func (r *Replica) Replay(ctx context.Context, t Tail) (matched bool, hint Position, err error) {
 	if s := r.State(); len(t.Records) == 0 && s.LeaderEpoch == t.Epoch && !s.Leads() && t.Previous == s.End() && s.Committed >= min(t.Committed, t.lastSeq()) {
 		return true, hint, r.Damage()
@@ -91,8 +91,9 @@ func acceptLeaderEpoch(s *State, epoch uint64) error {
 	return nil
 }
 
-// truncateStaleTail rolls back the writes after t.EpochStart if they come from an earlier epoch.
-// Writes of t's own epoch are kept, so a delayed request is harmless.
+// truncateStaleTail rolls back an earlier leader's writes after t.EpochStart, which the current
+// leader doesn't have. It keeps the current leader's writes, so that a delayed request can't delete
+// them.
 func (r *Replica) truncateStaleTail(ctx context.Context, tx *sql.Tx, s *State, t Tail) error {
 	if s.StoredSeq <= t.EpochStart {
 		return nil

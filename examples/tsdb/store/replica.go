@@ -34,7 +34,7 @@ type Replica struct {
 	// querySlots is a semaphore with a token for each running query.
 	querySlots chan struct{}
 	units      *client.ReplicaCounter
-	// heldFromSeq is the first sequence number that Hold protects from log trimming, or 0.
+	// heldFromSeq is the first sequence number that PinLogFrom protects from log trimming, or 0.
 	heldFromSeq atomic.Uint64
 
 	mu             sync.Mutex
@@ -182,7 +182,7 @@ func (r *Replica) retire(ctx context.Context) error {
 	}
 }
 
-// returnToService returns the replica to service after retire failed to close its file.
+// returnToService undoes a failed retire, so that the replica accepts operations again.
 func (r *Replica) returnToService() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -15,9 +15,9 @@ import (
 // tempFileCounter makes temporary file names unique within this process.
 var tempFileCounter atomic.Uint64
 
-// Snapshot writes a consistent copy of the replica to the store's folder and returns its path. The
-// copy has the rows and the log. Writes continue meanwhile. The caller must delete the file. After
-// a crash, the next start deletes it.
+// Snapshot writes a consistent copy of the replica's rows and log to the store's folder, and
+// returns the file's path. It doesn't block writes. The caller must delete the file; Open deletes
+// any that a crash left behind.
 func (r *Replica) Snapshot(ctx context.Context) (path string, err error) {
 	path = fmt.Sprintf("%s.copy-%d%s", r.path(), tempFileCounter.Add(1), tempSuffix)
 	err = r.withFile(func(*sqliteFile) error {
@@ -51,8 +51,7 @@ func (r *Replica) Flush(ctx context.Context) error {
 	})
 }
 
-// Receiving is an incoming copy of the region leader's replica, which will replace a replica of
-// this store.
+// Receiving is a snapshot being received from the region leader, to replace a local replica.
 type Receiving struct {
 	replica *Replica
 	path    string
@@ -251,9 +250,9 @@ func (c *Receiving) swapReplica(ctx context.Context) (*Replica, error) {
 	return fresh, err
 }
 
-// replaceFile moves the received file over the replica's file. It first checks that both are fully
-// checkpointed, and syncs the copy. On a full disk, deleting a write-ahead log could otherwise lose
-// rows.
+// replaceFile syncs the received file and moves it over the replica's file. The write-ahead logs of
+// both files are discarded, so it first checks that they are empty. On a full disk, they may still
+// contain rows.
 func (c *Receiving) replaceFile() error {
 	path := c.replica.path()
 	if err := errors.Join(checkWALCheckpointed(path), checkWALCheckpointed(c.path)); err != nil {
@@ -284,9 +283,9 @@ func (c *Receiving) replaceFile() error {
 // writes that its replacement lacks.
 const supersededSuffix = ".superseded"
 
-// preserveSupersededFile preserves the old file if it contains committed writes that the incoming
-// copy lacks, because it may be their only copy. This happens if a replica restored from an old
-// disk image was elected leader.
+// preserveSupersededFile keeps a backup of the old file if the incoming snapshot lacks some of its
+// committed writes. Those writes may exist nowhere else. This happens if a replica restored from an
+// old disk image was elected leader.
 func (c *Receiving) preserveSupersededFile() error {
 	path := c.replica.path()
 	kept := path + supersededSuffix

@@ -104,8 +104,8 @@ func (r *Replica) Change(ctx context.Context, fn func(s *State) error) error {
 // update runs fn in a write transaction with the state read from the file, and persists fn's
 // changes. rows is the row count of the transaction's largest write.
 //
-// On error nothing changes, unless the commit's outcome is unknown. That is safe, because the next
-// update rereads the state from the file.
+// On error the in-memory state is unchanged. A failed commit may still have reached the file, which
+// is safe because each update rereads the state from the file.
 func (r *Replica) update(ctx context.Context, rows int, fn func(tx *sql.Tx, s *State) error) error {
 	if err := r.writeLock.Acquire(ctx, 1); err != nil {
 		return err

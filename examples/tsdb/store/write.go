@@ -23,8 +23,8 @@ type Write struct {
 
 // Appended is the result of Append.
 type Appended struct {
-	// Seqs holds the sequence number of each input write. A retry of an earlier Append keeps its
-	// original number, which is at most Previous.Seq.
+	// Seqs holds the sequence number of each input write. A duplicate of a write stored earlier has
+	// its original number, which is at most Previous.Seq.
 	Seqs []uint64
 	// Previous is the position before the new writes.
 	Previous Position

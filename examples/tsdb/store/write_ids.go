@@ -19,8 +19,8 @@ const (
 	ageSampleInterval = 15 * time.Second
 )
 
-// writeAges estimates the age of writes from periodic (time, sequence number) samples. Writes that
-// existed when the replica was loaded are dated to that time.
+// writeAges estimates the age of writes from periodic (time, sequence number) samples. Writes from
+// before the replica was loaded are treated as written at load time.
 type writeAges struct{ samples []ageSample }
 
 // ageSample records the last sequence number that had been stored at a given time.

@@ -82,7 +82,7 @@ func isTerminal(in io.Reader) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// runScript executes all statements from a reader until one fails.
+// runScript reads statements from in and executes them until one fails.
 func (c *sqlCommand) runScript(ctx context.Context, conn *sql.Conn, in io.Reader) error {
 	text, err := io.ReadAll(in)
 	if err != nil {

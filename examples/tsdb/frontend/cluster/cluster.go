@@ -66,8 +66,8 @@ type Cluster struct {
 	exactNames  exactNameCache
 	refreshes   routeRefreshes
 	unreachable unreachableCache
-	// metasrvSuspectUntil is set when metasrv fails to respond. Until this time (in Unix
-	// nanoseconds), scans use a short timeout for metasrv.
+	// metasrvSuspectUntil is the time, in Unix nanoseconds, until which scans use a short timeout
+	// for route requests. It is set when metasrv fails to respond.
 	metasrvSuspectUntil atomic.Int64
 	// backgroundCtx is the context for background work. Close cancels it.
 	backgroundCtx    context.Context
@@ -119,7 +119,7 @@ func (c *Cluster) Close() error {
 	return c.nodes.Close()
 }
 
-// Name returns the full name of a table in a schema.
+// Name returns the fully qualified name of the given table in the default catalog.
 func (c *Cluster) Name(schema, table string) metasrv.TableName {
 	return metasrv.TableName{Catalog: metasrv.DefaultCatalog, Schema: schema, Table: table}
 }

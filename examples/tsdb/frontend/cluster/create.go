@@ -51,8 +51,8 @@ func (c *Cluster) CreateTable(ctx context.Context, t *NewTable) error {
 		known := len(excluded)
 		maps.Copy(excluded, found)
 		err = c.abortCreation(ctx, t, plan, errors.New(excluded.String()))
-		// Give up if no new unreachable datanode was found. An older metasrv ignores the
-		// exclusions, so the loop could repeat forever.
+		// Give up if this plan contained no newly unreachable datanode. An older metasrv ignores
+		// the excluded nodes and may choose them again, so the loop could repeat forever.
 		if err == nil || len(excluded) == known || ctx.Err() != nil {
 			return err
 		}

@@ -124,7 +124,8 @@ func (c *Cluster) checkNameFree(ctx context.Context, name metasrv.TableName) err
 }
 
 // checkConcurrentNameClash returns an error if a table with a lower id has the same name in a
-// different letter case. It breaks the tie when two concurrent creations both pass checkNameFree.
+// different letter case. Two concurrent creations can both pass checkNameFree; this check lets the
+// lower id win.
 func (c *Cluster) checkConcurrentNameClash(ctx context.Context, id uint64, name metasrv.TableName) error {
 	resp, err := c.cfg.Client.ListTables(ctx, &metasrvpb.ListTablesRequest{
 		CatalogName: name.Catalog, SchemaName: name.Schema, AllStates: true, View: metasrvpb.TableView_TABLE_VIEW_NAME, Limit: tableNamesPageSize,

@@ -46,8 +46,8 @@ func (l *overloadLog) warn(text string, args ...any) {
 	}
 }
 
-// Busy reports whether the queue of any region would reject a write of the given size. It is a
-// cheap pre-check for Overloaded.
+// Busy reports whether the queue of any region would reject a write of the given size. If it
+// returns false, the caller can skip the more expensive Overloaded check.
 func (c *Cluster) Busy(bytes int) bool { return c.admission.isAnyQueueFull(bytes) }
 
 // Overloaded returns OverloadedError if a full region queue would reject a write. bytes is the

@@ -8,20 +8,21 @@ import (
 )
 
 const (
-	// maxInFlightTime limits a region's in-flight requests to the bytes that it can store in this
-	// time. It matches the queueing delay above which datanodes reject writes.
+	// maxInFlightTime determines a region's in-flight byte limit: the measured throughput times
+	// this duration. It matches the queueing delay above which datanodes reject writes.
 	maxInFlightTime = 2 * time.Second
-	// minInFlightBytes is the floor of the in-flight limit, divided among all active regions. A
-	// lower limit would shrink the datanodes' group commits. That would reduce the measured
-	// throughput, and so lower the limit even further.
+	// minInFlightBytes is the floor of the in-flight limit, divided among all active regions. The
+	// floor prevents a downward spiral: a low limit shrinks the datanodes' group commits, which
+	// lowers the measured throughput and so the limit.
 	minInFlightBytes = 3 << 20
 	// minWindowBytes is the floor of the congestion window, which limits in-flight bytes after a
 	// datanode reports overload.
 	minWindowBytes = 512 << 10
-	// maxQueueTime limits a region's waiting requests to the bytes that it can store in this time.
+	// maxQueueTime determines how many bytes may wait in a region's queue: the estimated throughput
+	// times this duration.
 	maxQueueTime = 3 * time.Second
-	// maxQueuedRowBytes is the amount of row data queued for one region above which large writes
-	// are rejected. It keeps one region from using the whole memory budget.
+	// maxQueuedRowBytes limits the row data queued for one region, so that one region can't use the
+	// whole memory budget. Small writes are exempt.
 	maxQueuedRowBytes = writeMemoryLimit / 2
 	// rateSampleInterval is the minimum interval over which a region's throughput is measured.
 	rateSampleInterval = time.Second
@@ -37,19 +38,19 @@ const (
 	maxRetryAfter = 30 * time.Second
 )
 
-// regionQueue throttles the writes to one region. A write submits one request at a time, and
-// requests are sent in FIFO order. So a large write is interleaved with other writes.
+// regionQueue throttles the writes to one region. A large write is split into requests, which enter
+// the FIFO queue one at a time. So it is interleaved with other writes.
 //
 // A few small writes may bypass the queue, so that large writes don't starve them. admission.mu
 // guards all fields.
 type regionQueue struct {
 	admission *admissionController
 	region    metasrv.RegionID
-	// writes counts the admitted writes, and avgRowBytes is the total size of their rows.
-	// backlogBytes is the sum of each write's largest request.
+	// writes counts the admitted writes, and rowBytes is the total size of their rows. A write
+	// submits one request at a time, so backlogBytes counts only the largest request of each write.
 	writes, rowBytes, backlogBytes int
-	// inFlightBytes is the size of the requests being sent, excluding the small requests that
-	// bypassed the queue. bypassBytes counts those.
+	// inFlightBytes is the size of the regular requests being sent. bypassBytes is the size of the
+	// small requests that bypassed the queue.
 	inFlightBytes, bypassBytes int
 	// waiting holds the blocked requests in FIFO order.
 	waiting []*waiter
@@ -186,9 +187,10 @@ func (q *regionQueue) excludeDowntime(now time.Time) {
 	q.sampleStart, q.sampleEnd = q.sampleStart.Add(now.Sub(q.sampleEnd)), now
 }
 
-// retryAfter returns the retry delay for the rejected write p, staggering retries at the region's
-// throughput. A large write postpones later retries only as much as a small one, because its
-// requests are interleaved with theirs.
+// retryAfter returns the retry delay for the rejected write p. Each rejected write gets a later
+// retry time than the previous one, spaced by the region's throughput. The spacing counts at most
+// smallRequestBytes per write, because a large write is interleaved with other writes and doesn't
+// block them.
 func (q *regionQueue) retryAfter(p *admissionTicket, now time.Time) time.Duration {
 	timeFor := func(bytes int) time.Duration {
 		return time.Duration(float64(bytes) / q.estimatedRate() * float64(time.Second))

@@ -22,9 +22,9 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/routing"
 )
 
-// Scan concurrently reads the regions of t that can match q. It reads from each region's leader,
-// falling back to a follower that was in sync after the scan began. So it returns every row
-// acknowledged before the scan; see Config.RoutePatience for an exception.
+// Scan concurrently reads the regions of t that can match q. It reads from each region's leader, or
+// else from a follower that is still in sync. The result includes every row acknowledged before the
+// scan; see Config.RoutePatience for an exception.
 //
 // Rows are unordered. If a region fails mid-stream, the whole scan fails, so a result is never
 // silently partial.

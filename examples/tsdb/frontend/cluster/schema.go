@@ -74,8 +74,8 @@ func (c *Cluster) Schemas(ctx context.Context) ([]string, error) {
 	return c.schemas.list, nil
 }
 
-// cachedSchemas returns the cached schema list. If that is expired or missing, it also returns an
-// in-flight refresh, starting one if needed.
+// cachedSchemas returns the cached schema list. If the list is expired or missing, it also returns
+// the pending ListSchemas call, which it starts if needed.
 func (c *Cluster) cachedSchemas() (list []string, known bool, q *listSchemasCall) {
 	s := &c.schemas
 	s.mu.Lock()
@@ -114,7 +114,8 @@ func (c *Cluster) fetchSchemas(q *listSchemasCall, generation int) {
 }
 
 // recordChange expires the cache after an attempt to create (exists is true) or drop a schema. If
-// the attempt succeeded (err is nil), it also patches the cached list, which remains the fallback.
+// err is nil, it also updates the expired list, because that list is still used while metasrv is
+// unavailable.
 func (s *schemaCache) recordChange(schema string, exists bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,8 +13,8 @@ const requestOverheadBytes = 128
 // admissionTicket represents an admitted write in one region's queue.
 type admissionTicket struct {
 	queue *regionQueue
-	// avgRowBytes is the size of the write's rows for this region, capped at maxReservationBytes.
-	// requestOverheadBytes is the size of its largest request.
+	// rowBytes is the size of the write's rows for this region, capped at maxReservationBytes.
+	// requestBytes is the size of the write's largest request.
 	rowBytes, requestBytes int
 	// bypassesQueue is true for a small write that is sent without waiting in the queue.
 	bypassesQueue bool

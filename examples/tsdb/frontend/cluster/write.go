@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// writeConcurrency is how many regions one write sends to concurrently. It is high so that,
-	// when a node fails, the waits for its regions overlap rather than add up.
+	// writeConcurrency is the maximum number of regions that one write contacts in parallel. It is
+	// high, so that a write waits for all regions of a failed node at once.
 	writeConcurrency = 512
 	// chunkBytes and chunkRows limit the size of one request to a datanode.
 	chunkBytes = 2 << 20

@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// leaderlessQueueRegion is a pseudo region number. It identifies the per-table queue for writes
-// that wait for a region leader.
+// leaderlessQueueRegion is the dummy region number of each table's extra admission queue. Writes
+// wait in that queue while a region has no leader.
 const leaderlessQueueRegion = math.MaxUint32
 
 // splitWithAdmission groups rows by region. If it has to wait for a region leader, it applies

@@ -16,8 +16,8 @@ import (
 // comparison.
 const Collation = sql.Collation_utf8mb4_0900_bin
 
-// FromSQL returns the metasrv column for a column of CREATE TABLE. If the column is not supported,
-// the error names the column and the reason.
+// FromSQL converts a column definition of CREATE TABLE to a metasrv column. For an unsupported
+// column, it returns an error with the column's name and the reason.
 func FromSQL(c *sql.Column) (*metasrvpb.Column, error) {
 	t, err := dataType(c.Type)
 	if err != nil {
@@ -100,8 +100,8 @@ func IsBool(t sql.Type) bool {
 	return ok && t.Type() == sqltypes.Int8 && n.DisplayWidth() == 1
 }
 
-// ToSQL returns the MySQL type of c. A table created by another program may lack a valid MySQL
-// native type. In that case it returns the widest MySQL type for c's metasrv type.
+// ToSQL returns the MySQL type recorded in c.NativeType. If that field is missing or invalid, as in
+// tables created by other programs, ToSQL returns the widest matching MySQL type.
 func ToSQL(c *metasrvpb.Column) sql.Type {
 	t, err := planbuilder.ParseColumnTypeString(c.GetNativeType())
 	if err == nil && c.GetNativeType() != "" {

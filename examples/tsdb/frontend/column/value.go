@@ -230,7 +230,8 @@ func (ts Timestamp) Floor(unit time.Duration) Timestamp {
 // Time returns ts as a time.Time in UTC.
 func (ts Timestamp) Time() time.Time { return time.Unix(0, int64(ts)).UTC() }
 
-// Partition converts a stored value to a value for package router/partition.
+// Partition converts the stored value v to a partition.Value, which is used to route rows to
+// regions.
 func Partition(v any) partition.Value {
 	switch s := v.(type) {
 	case bool:

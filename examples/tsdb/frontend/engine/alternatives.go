@@ -7,7 +7,7 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// longOrThreshold is the number of OR terms from which rewriteLongOrs rewrites an expression.
+// longOrThreshold is the minimum number of terms at which an OR chain is rewritten.
 const longOrThreshold = 16
 
 // rewriteLongOrs turns long OR chains in n into IN lists and balanced trees. Generated queries can

@@ -9,9 +9,9 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// choiceExpr implements the functions that return one of their arguments, such as IF and COALESCE.
-// It converts the result to the arguments' common type. go-mysql-server uses one argument's type,
-// so its IF(v IS NULL, 0, v) truncates v.
+// choiceExpr implements the SQL functions that return one of their arguments, such as IF and
+// COALESCE. It converts the result to the arguments' common type. The go-mysql-server built-ins use
+// a single argument's type, so IF(v IS NULL, 0, v) would truncate a float v to an integer.
 type choiceExpr struct {
 	rule *choiceFuncSpec
 	args []sql.Expression
@@ -39,7 +39,7 @@ var (
 	_ sql.CollationCoercible = (*choiceExpr)(nil)
 )
 
-// maxVariadicArgs is the maxArgs of variadic functions.
+// maxVariadicArgs is the argument limit of variadic SQL functions such as COALESCE.
 const maxVariadicArgs = 1 << 16
 
 func (r *choiceFuncSpec) function() sql.Function {
@@ -217,8 +217,8 @@ func commonNumericType(a, b sql.Type) sql.Type {
 	}
 	switch {
 	case types.IsDecimal(a), types.IsDecimal(b), (a == types.Uint64 || b == types.Uint64) && types.IsSigned(a) != types.IsSigned(b):
-		// Use the maximum precision, because go-mysql-server declares too few digits for some
-		// multiplications.
+		// Use the maximum precision. The operands' declared precision is unreliable, because
+		// go-mysql-server underestimates it for some products.
 		return types.MustCreateDecimalType(types.DecimalTypeMaxPrecision, max(scaleOf(a), scaleOf(b)))
 	case types.IsUnsigned(a) && types.IsUnsigned(b):
 		return types.Uint64

@@ -55,8 +55,8 @@ func (d *database) CreateTable(
 	return toMySQLError(err)
 }
 
-// These are the timeout and the poll interval for waiting until a table that another statement is
-// creating becomes usable.
+// When another statement is creating the same table, CREATE TABLE polls for that table every
+// creationPollInterval, for up to creationTimeout.
 const (
 	creationTimeout      = 10 * time.Second
 	creationPollInterval = 20 * time.Millisecond

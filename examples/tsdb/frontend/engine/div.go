@@ -52,8 +52,8 @@ func (d *intDiv) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 		}
 	}
 	if !okA || !okB || b.IsZero() {
-		// Leave non-numeric operands and division by zero, which adds a warning, to
-		// go-mysql-server.
+		// Let go-mysql-server handle non-numeric operands and division by zero, so that it emits
+		// its usual warning.
 		return d.IntDiv.Eval(ctx, row)
 	}
 	quotient, _ := a.QuoRem(b, 0)

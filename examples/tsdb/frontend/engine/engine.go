@@ -114,8 +114,9 @@ func configureProcess(logger *slog.Logger) {
 	})
 }
 
-// bridgeLogs redirects go-mysql-server's log to logger. It lowers warnings to debug level, because
-// one is logged for each failed statement, whose error the client receives anyway.
+// bridgeLogs redirects go-mysql-server's log to logger. Warnings are lowered to debug level,
+// because go-mysql-server warns about every failed statement, and the client already receives that
+// error.
 func bridgeLogs(logger *slog.Logger) {
 	logrus.SetOutput(discard{})
 	logrus.SetLevel(logrus.WarnLevel)

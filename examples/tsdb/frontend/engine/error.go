@@ -56,8 +56,8 @@ func toMySQLError(err error) error {
 		return sqlError(erQueryInterrupted, "70100", "the statement was killed, or its client has gone")
 	}
 	if _, refused := errors.AsType[*cluster.OverloadedError](err); refused {
-		// Report a lock wait timeout, because that code, unlike MySQL's overload codes, tells
-		// clients that nothing was stored and a retry is safe.
+		// Report overload as a lock wait timeout, because MySQL clients take that code to mean
+		// "nothing was stored, retry". MySQL's overload codes make no such promise.
 		return sqlError(mysql.ERLockWaitTimeout, "HY000", "%s", err)
 	}
 	e, ok := errors.AsType[*metasrv.Error](err)

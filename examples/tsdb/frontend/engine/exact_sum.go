@@ -12,8 +12,8 @@ import (
 // integerSumType is the DECIMAL result type of a SUM of integers.
 var integerSumType = types.MustCreateDecimalType(41, 0)
 
-// retypeIntegerSums changes the result type of integer sums to DECIMAL, as in MySQL. With DOUBLE,
-// clients could not parse sums above a million as integers.
+// retypeIntegerSums changes the result type of integer sums to DECIMAL, as in MySQL. A DOUBLE above
+// a million is sent in exponent notation, which clients can't parse as an integer.
 func retypeIntegerSums(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	switch n := n.(type) {
 	case *plan.Limit, *plan.Offset, *plan.Distinct:
@@ -37,8 +37,9 @@ func retypeIntegerSums(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	return n, transform.SameTree, nil
 }
 
-// retypeUnionSums applies retypeIntegerSums to both sides of a UNION. It leaves n unchanged if only
-// the left side of a column would become DECIMAL, because the left side determines the result type.
+// retypeUnionSums applies retypeIntegerSums to both sides of a UNION. A UNION takes its column
+// types from the left side, so retyping only that side would misdeclare the right side's values. In
+// that case, n is left unchanged.
 func retypeUnionSums(n *plan.SetOp) (sql.Node, transform.TreeIdentity, error) {
 	left, unchanged, err := retypeIntegerSums(n.Left())
 	if err != nil || unchanged {

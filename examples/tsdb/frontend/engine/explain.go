@@ -7,9 +7,10 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/transform"
 )
 
-// clearMax1Row is an analyzer rule that disables go-mysql-server's single-row optimization. The
-// optimization breaks EXPLAIN SELECT count(*), which returns several rows. It is disabled for all
-// queries, because a rule can't detect EXPLAIN and the gain is negligible.
+// clearMax1Row is an analyzer rule that disables go-mysql-server's optimization for single-row
+// results. That optimization breaks EXPLAIN SELECT count(*), because the printed plan has several
+// rows. An analyzer rule can't detect EXPLAIN, so this rule applies to all queries, at negligible
+// cost.
 func clearMax1Row(
 	_ *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, flags *sql.QueryFlags,
 ) (sql.Node, transform.TreeIdentity, error) {

@@ -6,8 +6,8 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/rowexec"
 )
 
-// groupByBuilder wraps go-mysql-server's GROUP BY iterator, which panics if it is closed before the
-// first Next. That happens when a statement is killed immediately.
+// groupByBuilder works around a go-mysql-server bug: the GROUP BY iterator panics if it is closed
+// before the first Next. That happens when a statement is killed immediately.
 type groupByBuilder struct {
 	// delegated is the node being passed on to the default builder. Build skips it to avoid
 	// infinite recursion.

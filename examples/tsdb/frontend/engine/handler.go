@@ -17,8 +17,8 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/spans"
 )
 
-// tracer creates a span for each statement if tracing is enabled. Unlike go-mysql-server's spans,
-// these omit the statement text, because it contains user data.
+// tracer creates a span for each statement if tracing is enabled. The spans omit the statement
+// text, which contains user data; go-mysql-server's own spans would include it.
 var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/frontend/engine")
 
 const statementSpan = "SQL statement"
@@ -59,8 +59,8 @@ func wrapHandler(h mysql.Handler, requireTLS bool) (mysql.Handler, error) {
 // secureTransportRequired is MySQL's error code ER_SECURE_TRANSPORT_REQUIRED.
 const secureTransportRequired = 3159
 
-// checkTLS returns an error if TLS is required but c is plaintext. It is needed because
-// go-mysql-server reports this at login but leaves the connection open.
+// checkTLS returns an error if TLS is required but c is plaintext. Each command must be checked,
+// because go-mysql-server rejects a plaintext login but leaves the connection open.
 func (h *handler) checkTLS(c *mysql.Conn) error {
 	if h.requireTLS && !c.TLSEnabled() {
 		return mysql.NewSQLError(secureTransportRequired, mysql.SSUnknownSQLState, "the client must use TLS")

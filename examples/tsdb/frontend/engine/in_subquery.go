@@ -51,12 +51,12 @@ func comparesCorrectly(a, b sql.Type) bool {
 // compares them through a hash set.
 type inSubquery struct {
 	*plan.InSubquery
-	// left and value evaluate the left operand and a subquery row, each with its implicit
-	// conversion applied.
+	// left is the left operand, and value reads the value from a subquery row. Both include MySQL's
+	// implicit type conversion.
 	left, value sql.Expression
 	common      sql.Type
-	// keys is a hash set of the subquery result in indexedValues. It is reused as long as the
-	// subquery returns the same cached slice.
+	// keys is a hash set of indexedValues, the latest subquery result. The set is rebuilt only when
+	// the subquery returns a different slice.
 	keys          map[any]bool
 	hasNull       bool
 	indexedValues []any

@@ -129,8 +129,8 @@ func sizeOf(v any) int {
 	return word
 }
 
-// Delete implements sql.RowDeleter. It is never called, because REPLACE deletes only after a
-// duplicate-key error, and Insert overwrites stored rows without one.
+// Delete implements sql.RowDeleter, which REPLACE requires. It is never called, because REPLACE
+// deletes a row only after a duplicate-key error, and this inserter overwrites duplicates.
 func (in *inserter) Delete(*sql.Context, sql.Row) error {
 	return notSupported("DELETE is not supported")
 }

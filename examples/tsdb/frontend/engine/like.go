@@ -7,8 +7,8 @@ import (
 )
 
 // disableLikeOptimization gives LIKE an explicit escape character, which disables a faulty
-// go-mysql-server optimization. It turns s LIKE 'a%' into s >= 'a' AND s <= 'aÿ', and so misses
-// strings whose second character is above ÿ.
+// go-mysql-server optimization. That optimization turns s LIKE 'a%' into s >= 'a' AND s <= 'aÿ',
+// and so misses strings whose second character is above ÿ.
 func disableLikeOptimization(e sql.Expression) (sql.Expression, error) {
 	like, ok := e.(*expression.Like)
 	if !ok || like.Escape != nil {

@@ -11,8 +11,9 @@ import (
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
 )
 
-// parser wraps go-mysql-server's parser, to preserve the PARTITION BY and IF NOT EXISTS of CREATE
-// TABLE. It encodes them as JSON in the table comment, which is passed on to database.CreateTable.
+// parser wraps go-mysql-server's parser. go-mysql-server passes the table comment to
+// database.CreateTable, but not PARTITION BY or IF NOT EXISTS. So the wrapper encodes those clauses
+// as JSON in the comment.
 type parser struct{ sql.Parser }
 
 // ParseSimple implements sql.Parser.
@@ -46,9 +47,9 @@ func (p parser) ParseOneWithOptions(
 	return stmt, next, err
 }
 
-// finishParse validates and rewrites the parser's result. On error it must return a nil statement,
-// because in multi-statement mode go-mysql-server ignores the error and runs any non-nil statement.
-// Given nil, go-mysql-server parses again and reports the error.
+// finishParse validates and rewrites the parser's result. On error it must return a nil statement.
+// In multi-statement mode, go-mysql-server ignores the error and runs any non-nil statement. A nil
+// statement makes it parse again and report the error.
 func finishParse(query string, stmt ast.Statement, err error) (ast.Statement, error) {
 	switch {
 	case err == nil:

@@ -84,7 +84,8 @@ type conditionBuilder struct {
 	name string
 }
 
-// impliedConditions returns the pushable conditions that e implies.
+// impliedConditions returns the conditions to push down for the filter e. Every row that matches e
+// satisfies all of them.
 func (p conditionBuilder) impliedConditions(e sql.Expression) []cluster.Condition {
 	switch e := e.(type) {
 	case *expression.And:
@@ -359,8 +360,9 @@ func timeConditions(
 	return conditions
 }
 
-// timestampRange returns a range [low, high) that contains every timestamp which, truncated to
-// unit, satisfies the comparison c against at.
+// timestampRange converts the SQL condition "column <c> at" to a range [low, high) of stored
+// timestamps. SQL compares timestamps truncated to unit, so the bounds are multiples of unit. The
+// range covers all matches.
 func timestampRange(at column.Timestamp, unit time.Duration, c tsdbpb.Comparison) (low, high column.Timestamp) {
 	floor := at.Floor(unit)
 	next := column.Timestamp(math.MaxInt64)

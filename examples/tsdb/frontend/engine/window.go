@@ -13,8 +13,8 @@ import (
 )
 
 // setDefaultFrame applies MySQL's default frame to an aggregate over an ordered window. That frame
-// extends through all rows that tie with the current row. go-mysql-server stops at the current row,
-// or for MAX uses the whole partition.
+// includes all rows with the same sort key as the current row. go-mysql-server's default is wrong:
+// it ends at the current row, or covers the whole partition for MAX.
 func setDefaultFrame(e sql.Expression) (sql.Expression, error) {
 	var a sql.WindowAdaptableExpression
 	switch e := e.(type) {
@@ -118,8 +118,8 @@ func (runningFrame) NewFramer(w *sql.WindowDefinition) (sql.WindowFramer, error)
 	return &runningFramer{orderBy: w.OrderBy.ToExpressions()}, nil
 }
 
-// runningFramer yields each row's window frame: from the start of the partition through the rows
-// that tie with it.
+// runningFramer computes each row's window frame. The frame runs from the start of the partition
+// through the last row with the same sort key.
 type runningFramer struct {
 	orderBy []sql.Expression
 	// rows is the partition's index range. next is the index of the next row, and end is the

@@ -55,7 +55,8 @@ func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, reservation *
 		return nil, tooLarge
 	}
 	conn := http.NewResponseController(w)
-	// Clear the read deadline afterwards, so that net/http can still detect a client disconnect.
+	// Clear the read deadline afterwards. An expired deadline would break the background read with
+	// which net/http detects a client disconnect.
 	defer func() { _ = conn.SetReadDeadline(time.Time{}) }()
 	sent := &idleTimeoutReader{src: http.MaxBytesReader(w, r.Body, h.cfg.MaxBody), conn: conn, timeout: h.cfg.BodyTimeout}
 	body, err := h.readAll(sent, encoding == "gzip", reservation)

@@ -30,8 +30,8 @@ type Store interface {
 	CreateTable(ctx context.Context, t *cluster.NewTable) error
 	// Reserve returns an empty memory reservation, which the caller grows as it buffers a write.
 	Reserve() *cluster.Reservation
-	// Busy reports whether the queue of any region would reject a write of the given size. It is a
-	// cheap pre-check for Overloaded.
+	// Busy reports whether the queue of any region would reject a write of the given size. If it
+	// returns false, the caller can skip the more expensive Overloaded check.
 	Busy(bytes int) bool
 	// Overloaded returns cluster.OverloadedError if a write would be rejected. bytes is the write's
 	// total size, and sample is a subset of its rows.
@@ -48,8 +48,8 @@ type Config struct {
 	MaxBody int64
 	// BodyTimeout is how long a client may pause while it sends a body. The default is 30 s.
 	BodyTimeout time.Duration
-	// DefaultSchema is the schema for requests that name no database. If it is empty, such requests
-	// are refused.
+	// DefaultSchema is the schema for requests that don't specify a database. If it is empty, such
+	// requests are refused.
 	DefaultSchema string
 	// Partitions is the partition count for automatically created tables. Rows are distributed by
 	// the hash of their tags. The default is 1.

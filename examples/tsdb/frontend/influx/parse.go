@@ -48,8 +48,9 @@ func parse(body []byte, unit precision, now time.Time) ([]point, *droppedLines) 
 	return points, dropped
 }
 
-// parseSample parses only the lines at the given number of evenly spaced byte offsets in body. A
-// long line may be returned more than once. Invalid lines are skipped.
+// parseSample returns a sample of the points in body. It divides body into equal parts, and parses
+// the line in the middle of each. A long line may be returned more than once. Invalid lines are
+// skipped.
 func parseSample(body []byte, unit precision, now time.Time, parts int) []point {
 	var points []point
 	end, part := 0, 0

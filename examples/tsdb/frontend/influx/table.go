@@ -26,8 +26,8 @@ const (
 	createdByLineProtocol = "line protocol"
 )
 
-// These are the timeout and the poll interval for waiting until a table that another frontend is
-// creating becomes usable.
+// When another frontend is creating the same table, a write polls for that table every
+// creationPollInterval, for up to creationTimeout.
 const (
 	creationTimeout      = 10 * time.Second
 	creationPollInterval = 20 * time.Millisecond
@@ -39,9 +39,9 @@ type measurementError struct{ error }
 // Unwrap returns the reason.
 func (e *measurementError) Unwrap() error { return e.error }
 
-// getOrCreateTable returns the named table. If it doesn't exist, it is created with columns derived
-// from points. No timeout applies to the creation, because one request may create hundreds of
-// tables that compete for the same disks.
+// getOrCreateTable returns the named table, creating it from the tags and fields of points if
+// needed. Creation has no timeout, because it can be slow when one request creates hundreds of
+// tables on the same disks.
 func (h *Handler) getOrCreateTable(ctx context.Context, name metasrv.TableName, points []point) (*cluster.Table, error) {
 	var waitExpired <-chan time.Time // timeout for another frontend's creation of the table
 	for {

@@ -221,9 +221,9 @@ func insertsOf(tables []*rowBuilder) []cluster.Insert {
 	return inserts
 }
 
-// buildRows converts the points of one case-insensitive measurement name to rows, and returns one
-// builder per table. There are several tables only if existing table names differ just in letter
-// case.
+// buildRows converts points to rows, and returns one builder per target table. All points have the
+// same measurement name, ignoring case. So there is normally one table, unless existing table names
+// differ only in case.
 func (h *Handler) buildRows(ctx context.Context, schema string, points []point, dropped *droppedLines) ([]*rowBuilder, error) {
 	type target struct {
 		rows *rowBuilder

@@ -112,8 +112,8 @@ func (p *Pool) Get(to Node) (*grpc.ClientConn, error) {
 // name again, in case its IP address has changed. The caller must hold p.mu.
 func (p *Pool) open(to Node, old *conn) (c *conn, err error) {
 	c = &conn{opened: time.Now()}
-	// Pass the host name to the dialer unresolved, because the dialer verifies the node's
-	// certificate against it.
+	// Use the passthrough scheme, so that the dialer receives the host name unresolved. The dialer
+	// needs the name to verify the node's certificate.
 	c.ClientConn, err = grpc.NewClient("passthrough:///"+to.Addr, append(slices.Clip(p.config.Options),
 		client.Addressee{Cluster: p.config.Cluster, Node: to.ID}.DialOption(),
 		grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {

@@ -16,8 +16,8 @@ import (
 
 // Member describes one metasrv process of the local cluster.
 type Member struct {
-	// ID is the member id used at bootstrap, such as "m1". A replacement member keeps the ID but
-	// has a new Name.
+	// ID is the member id used at bootstrap, such as "m1". It never changes, even when the member
+	// is replaced.
 	ID string
 	// Name is the current member id. If it differs from ID, the member is a replacement that starts
 	// empty and waits to be added to the cluster.

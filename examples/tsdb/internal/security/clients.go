@@ -16,15 +16,16 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// MySQLTLSConfig returns the TLS configuration of a frontend's MySQLTLSConfig server, or nil if TLS
-// is off. required reports whether plaintext clients must be rejected.
+// MySQLTLSConfig returns the TLS configuration of a frontend's MySQL server, or nil if TLS is off.
+// required reports whether plaintext clients must be rejected.
 func (n *Node) MySQLTLSConfig() (config *tls.Config, required bool) {
 	if !n.servesTLS() {
 		return nil, false
 	}
 	if n.config.AllowPlaintext {
-		// Make client certificates optional, because many MySQLTLSConfig clients without one
-		// upgrade to TLS whenever it is offered and never fall back.
+		// Make client certificates optional. Many MySQL clients upgrade to TLS whenever it is
+		// offered, and never fall back to plaintext. Requiring a certificate would lock out those
+		// that have none.
 		return certs.PerConnection(n.clientFacingCerts.ServerIfGiven), false
 	}
 	return certs.PerConnection(n.clientFacingCerts.Server), true
@@ -63,8 +64,8 @@ func NewMySQLConnector(addr, database string, files client.TLSFiles) (driver.Con
 	return encryptedConnector{connector, config}, nil
 }
 
-// encryptedConnector adds the cause of a TLS handshake failure to the returned error. The
-// MySQLTLSConfig driver only logs the cause, and returns "invalid connection".
+// encryptedConnector adds the cause of a TLS handshake failure to the returned error. The MySQL
+// driver only logs the cause, and returns "invalid connection".
 type encryptedConnector struct {
 	driver.Connector
 	config *mysql.Config

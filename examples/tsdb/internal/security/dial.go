@@ -15,8 +15,9 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// DialOptions returns the options for connections to datanodes. The target must have the scheme
-// passthrough, so that the certificate of a datanode is compared with the name that was dialled.
+// DialOptions returns the options for connections to datanodes. The gRPC target must use the
+// passthrough scheme, so that the datanode's certificate is verified against the unresolved host
+// name.
 func (n *Node) DialOptions() []grpc.DialOption { return n.DialOptionsWithDialer(nil) }
 
 // DialOptionsWithDialer is like DialOptions, but connects with the given dial function. A nil dial

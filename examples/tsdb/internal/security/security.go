@@ -44,8 +44,8 @@ type Config struct {
 // Node holds the TLS state of a datanode or frontend. A nil *Node means plaintext.
 type Node struct {
 	config Config
-	// nodeCerts is used for connections between nodes, and clientFacingCerts for a frontend's
-	// MySQLTLSConfig and HTTP ports.
+	// nodeCerts is used for connections between nodes, and clientFacingCerts for a frontend's MySQL
+	// and HTTP ports.
 	nodeCerts, clientFacingCerts *certs.Store
 	// serverCertErr is the reason why the node can't serve TLS, or nil. For example, a certificate
 	// created without --host is client-only.
@@ -72,8 +72,8 @@ func Open(c Config) (*Node, error) {
 	case c.Files.TrustedCA == "":
 		n.serverCertErr = errors.New("there is no --cacert, which has the CA of the callers")
 	default:
-		// Validate the certificate on every reload, so that a renewal that is unfit for a server
-		// doesn't replace the working certificate.
+		// Validate the certificate on every reload, so that an unsuitable new certificate doesn't
+		// replace the working one.
 		n.nodeCerts, err = certs.OpenChecked(c.Files, c.checkServerCert, c.Logger)
 		if _, is := errors.AsType[clientOnlyError](err); is {
 			n.serverCertErr = err
