@@ -16,8 +16,8 @@ type batchDelay struct {
 	// targetReached receives a value when targetCommands is reached.
 	targetReached chan struct{}
 
-	// backoff makes delays rarer while they fail to enlarge batches. Only the goroutine of
-	// proposer.run uses it.
+	// backoff skips delays after earlier delays have failed to enlarge the batch. Only the
+	// goroutine of proposer.run uses it.
 	backoff skipBackoff
 }
 
@@ -35,20 +35,21 @@ const (
 )
 
 // delayBatch waits until almost all clients of the previous log entry have sent their next
-// commands. last is the number of commands in that entry, and took is its commit latency.
-func (p *proposer) delayBatch(ctx context.Context, last int, took time.Duration) {
+// commands. lastCommands is the number of commands in that entry, and lastLatency is its commit
+// latency.
+func (p *proposer) delayBatch(ctx context.Context, lastCommands int, lastLatency time.Duration) {
 	g := &p.delay
 	p.mu.Lock()
 	before := p.queuedCommands
-	wanted := min(before+last-(before+last)/16, maxBatchCommands)
-	if before+last < minCommandsForDelay || before >= wanted || p.queuedBytes >= targetBatchBytes || !g.backoff.shouldAttempt() {
+	wanted := min(before+lastCommands-(before+lastCommands)/16, maxBatchCommands)
+	if before+lastCommands < minCommandsForDelay || before >= wanted || p.queuedBytes >= targetBatchBytes || !g.backoff.shouldAttempt() {
 		p.mu.Unlock()
 		return
 	}
 	g.targetCommands = wanted
 	p.mu.Unlock()
-	g.wait(ctx, min(took, maxBatchDelay))
-	g.backoff.recordAttempt(p.endDelay()-before >= last/2)
+	g.wait(ctx, min(lastLatency, maxBatchDelay))
+	g.backoff.recordAttempt(p.endDelay()-before >= lastCommands/2)
 }
 
 func (g *batchDelay) wait(ctx context.Context, limit time.Duration) {

@@ -45,7 +45,8 @@ type bootstrap struct {
 	mu               sync.Mutex
 	inboundPeerAddrs []string
 	wake             chan struct{}
-	// singleMemberWaitStart is when this member began to bootstrap a single-member cluster.
+	// singleMemberWaitStart is when this member began to wait for former peers, before
+	// bootstrapping a single-member cluster.
 	singleMemberWaitStart time.Time
 }
 
@@ -128,8 +129,8 @@ func (bs *bootstrap) isAdmitted() bool { return bs.admitted.Load() }
 // waitingFor returns what a member without data waits for, or "".
 func (bs *bootstrap) waitingFor() string { return derefOrZero(bs.waitReason.Load()) }
 
-// fillHistoryResponse fills in the bootstrap fields of response: this member's nonce, and whether
-// the requester was an initial member.
+// fillHistoryResponse fills in the bootstrap fields of response: the random id (nonce) of this
+// member's data folder, and whether the requester was an initial member.
 func (bs *bootstrap) fillHistoryResponse(r *peerpb.HistoryRequest, response *peerpb.HistoryResponse) {
 	bs.file.view(func(f *memberFile) {
 		switch {

@@ -45,8 +45,8 @@ func (bs *bootstrap) seedAddrs() []string {
 	return addrs
 }
 
-// tryJoin asks the seed addresses whether the cluster has added this member, and joins if so.
-// Otherwise waiting describes what is missing.
+// tryJoin asks the members at seedAddrs whether the cluster has added this member, and joins if so.
+// Otherwise it returns a description of what this member is waiting for.
 func (bs *bootstrap) tryJoin(ctx context.Context) (waiting string, err error) {
 	ask := bs.seedAddrs()
 	waiting = fmt.Sprintf("a cluster to add it as member %s. Run: metactl member add %s --raft-addr %s",

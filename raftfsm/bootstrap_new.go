@@ -24,8 +24,8 @@ import (
 // Each data folder has a random id (nonce), and the initial members store each other's nonces. So
 // they detect and reject a member whose folder is replaced later.
 
-// tryCreateCluster bootstraps the cluster if every other initial member is ready. Otherwise waiting
-// describes what is missing.
+// tryCreateCluster bootstraps the cluster if every other initial member is ready. Otherwise it
+// returns a description of what this member is waiting for.
 func (bs *bootstrap) tryCreateCluster(ctx context.Context) (waiting string, err error) {
 	var others []Server
 	for _, s := range bs.cfg.InitialCluster {
@@ -67,8 +67,8 @@ func (bs *bootstrap) tryCreateCluster(ctx context.Context) (waiting string, err 
 	return "", bs.createCluster(ctx, cluster, nonces)
 }
 
-// clusterIDFromNonces derives the cluster id from the nonces of the initial members, so that they
-// all agree on it before the first log entry.
+// clusterIDFromNonces derives the cluster id from the random ids (nonces) of the initial members'
+// data folders. So all members compute the same id without needing the log.
 func clusterIDFromNonces(nonces map[string]uint64) uint64 {
 	id := xxhash.New()
 	for _, member := range slices.Sorted(maps.Keys(nonces)) {
@@ -109,7 +109,8 @@ func (bs *bootstrap) checkInitialMember(s Server, resp *peerpb.HistoryResponse) 
 	return "", nil
 }
 
-// createCluster stores the nonces of the initial members, and then makes raft create the cluster.
+// createCluster persists the data folder ids (nonces) of the initial members, and then bootstraps
+// raft.
 func (bs *bootstrap) createCluster(ctx context.Context, cluster uint64, nonces map[string]uint64) error {
 	if err := bs.file.edit(func(f *memberFile) { f.InitialNonces, f.ClusterID = nonces, cluster }); err != nil {
 		return err

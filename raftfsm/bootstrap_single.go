@@ -10,9 +10,9 @@ import (
 // Its data folder may be empty only because a volume is lost or not mounted. In that case its
 // former peers still dial it, so it waits briefly for them before it bootstraps.
 
-// checkSingleMemberBootstrap guards the bootstrap of a single-member cluster. It returns an error
-// if this member already belongs to a cluster. waiting is non-empty until Config.AloneAfter has
-// elapsed.
+// checkSingleMemberBootstrap returns an error if this member is about to bootstrap a single-member
+// cluster, but a peer reports that it already belongs to a cluster. To give peers time to connect,
+// it returns a reason to wait until Config.AloneAfter has elapsed.
 func (bs *bootstrap) checkSingleMemberBootstrap(ctx context.Context) (waiting string, err error) {
 	if bs.cfg.AloneAfter == 0 {
 		return "", nil

@@ -22,11 +22,12 @@ type catchUpTracker struct {
 	done atomic.Bool
 }
 
-// isDone reports whether the member has caught up once since its start.
+// isDone reports whether this member has caught up with the metasrv leader at least once since it
+// started.
 func (cu *catchUpTracker) isDone() bool { return cu.done.Load() }
 
-// run sets done once this member leads, or has reached the applied index that the metasrv leader
-// first reported to it.
+// run fetches the metasrv leader's applied index once, and sets cu.done when this member reaches
+// that index or becomes the leader.
 func (cu *catchUpTracker) run(ctx context.Context) {
 	ticker := time.NewTicker(catchUpInterval)
 	defer ticker.Stop()

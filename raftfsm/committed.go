@@ -17,8 +17,9 @@ import (
 
 // Raft keeps the commit index only in memory, and the checkpoint may be 40 seconds old. So a
 // restarted member would not know that its latest entries are committed. The file "committed"
-// therefore records the index and term of committed entries, for the checks in conflict.go. It is
-// never synced: entries stay committed forever, so a stale or missing file only weakens the checks.
+// therefore records the index and term of committed entries, for the checks in commit_guard.go. The
+// file is never synced: entries stay committed forever, so a stale or missing file only weakens the
+// checks.
 
 const (
 	// maxCommittedPositions is the maximum length of a committedList, which holds up to two entries
@@ -71,8 +72,8 @@ func (l committedList) encode(nonce uint64) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 }
 
-// decodeCommitted parses b, the content of the file "committed". It returns nil if b is damaged or
-// has the nonce of another data folder.
+// decodeCommitted parses b, the content of the file "committed". It returns nil if b is damaged, or
+// was not written for the data folder that nonce identifies.
 func decodeCommitted(b []byte, nonce uint64) (l committedList) {
 	if len(b) != committedFileBytes || binary.BigEndian.Uint64(b) != nonce ||
 		crc32.ChecksumIEEE(b[:committedFileBytes-4]) != binary.BigEndian.Uint32(b[committedFileBytes-4:]) {
@@ -121,8 +122,9 @@ func (cg *commitGuard) run(ctx context.Context) {
 	}
 }
 
-// withTermStart returns l extended by the last entry before p's term and the first entry of p's
-// term, as far as the log still contains them.
+// withTermStart appends the boundary at which p's term begins to a copy of l: the last entry of the
+// previous term, and the first entry of p's term. It only considers entries that are still in the
+// log.
 func (cg *commitGuard) withTermStart(l committedList, p logPosition) committedList {
 	termAt := func(index uint64) uint64 {
 		var entry raft.Log

@@ -58,8 +58,9 @@ type Config struct {
 	// InitialClusterState must be set if the member has no data. Otherwise Open returns
 	// ErrClusterStateNeeded.
 	InitialClusterState ClusterState
-	// AloneAfter delays the bootstrap of a single-member cluster, so that former peers can reveal
-	// that this member already belongs to a cluster. 0 means no delay.
+	// AloneAfter is how long to wait before bootstrapping a single-member cluster. If this member
+	// has merely lost its data, its former peers can connect meanwhile and prevent the bootstrap. 0
+	// means no wait.
 	AloneAfter time.Duration
 	// Appliers execute the commands. They must not be shared between members, because an applier
 	// may reuse its buffers across commands.
@@ -131,8 +132,9 @@ type Timing struct {
 	LeaderLease time.Duration
 	// PeerTimeout is the timeout of one request to another member.
 	PeerTimeout time.Duration
-	// Fresh is how often a member measures its staleness while it serves no linearizable reads.
-	// Stale reads report that staleness. 0 means never.
+	// Fresh is the interval of the background read barriers that measure a member's staleness,
+	// which stale reads report. They are skipped while linearizable reads keep the measurement
+	// current. 0 disables them.
 	Fresh time.Duration
 	// Flush is the maximum delay before a change is written to the checkpoint. Meanwhile the log
 	// keeps the change durable.

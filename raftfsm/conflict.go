@@ -47,13 +47,15 @@ type commitGuard struct {
 	// committed entries.
 	positions atomic.Pointer[committedList]
 	// snapshotIndex is the index of the last loaded snapshot or checkpoint. Log entries up to this
-	// index are not trusted, because they may never have been committed.
+	// index are ignored, because they may be uncommitted leftovers that the snapshot has
+	// superseded.
 	snapshotIndex atomic.Uint64
 	// conflict is set after a metasrv leader has contradicted a committed entry.
 	conflict atomic.Pointer[logConflict]
 }
 
-// conflictError implements Node.Conflict.
+// conflictError returns an error while the metasrv leader lacks entries that this member knows to
+// be committed.
 func (cg *commitGuard) conflictError() error {
 	c := cg.conflict.Load()
 	if c == nil || cg.applied.Index() > c.commitIndex { // resolved: a later leader had the committed entries
@@ -82,8 +84,8 @@ func (cg *commitGuard) checkLeaderLog(rpc raft.RPC) error {
 	return nil
 }
 
-// checkPositions returns an error if positions, taken from the leader's log, contradict committed
-// entries. Once rejected, a leader stays rejected for the whole term.
+// checkPositions returns an error if any of the given (index, term) pairs from the leader's log
+// contradicts a committed entry. Once rejected, a leader stays rejected for the whole term.
 func (cg *commitGuard) checkPositions(leader string, term uint64, positions []logPosition) error {
 	if c := cg.conflict.Load(); c != nil && c.term == term {
 		return c.err
@@ -99,8 +101,8 @@ func (cg *commitGuard) checkPositions(leader string, term uint64, positions []lo
 }
 
 // checkCommands returns an error if an entry in req has the index and term of a committed entry,
-// but different data. Raft would treat the two as equal. This can happen because a rolled-back
-// member forgets its vote, so that one term gets two leaders.
+// but different data. Raft compares only index and term, so it would miss the difference. Such
+// entries arise if one term has two leaders, because a member with a rolled-back disk voted twice.
 func (cg *commitGuard) checkCommands(req *raft.AppendEntriesRequest) error {
 	committed := cg.lastCommitted()
 	for _, sent := range req.Entries {
@@ -108,8 +110,8 @@ func (cg *commitGuard) checkCommands(req *raft.AppendEntriesRequest) error {
 			break
 		}
 		var own raft.Log
-		// Only commands are compared, because each initial member writes its first configuration
-		// itself.
+		// Compare only commands. The first configuration entry may differ between members, because
+		// each initial member writes that entry itself.
 		if sent.Type == raft.LogCommand && cg.store.GetLog(sent.Index, &own) == nil && own.Term == sent.Term && !bytes.Equal(own.Data, sent.Data) {
 			return cg.refuseLeader(string(req.ID), req.Term, logPosition{sent.Index, sent.Term})
 		}
@@ -123,8 +125,9 @@ func (cg *commitGuard) lastCommitted() uint64 {
 	return max(list.last().index, applied.index)
 }
 
-// refuseLeader records that the given entry of leader conflicts with committed entries. It returns
-// the error to send to the leader, or nil if raft rejects the term as stale anyway.
+// refuseLeader records that the given entry in the leader's log conflicts with committed entries,
+// and returns the error to send to the leader. For a stale term it just returns nil, because raft
+// rejects the request anyway.
 func (cg *commitGuard) refuseLeader(leader string, term uint64, entry logPosition) error {
 	select {
 	case <-cg.life.started:
@@ -170,7 +173,7 @@ func (cg *commitGuard) checkSnapshotSender(index uint64) error {
 	return cg.checkPositions(string(id), term, positions)
 }
 
-// committedPositions returns the committed entries for a HistoryResponse.
+// committedPositions returns the indexes and terms of recent committed entries, in protobuf form.
 func (cg *commitGuard) committedPositions() (positions []*peerpb.LogPosition) {
 	for _, p := range *cg.positions.Load() {
 		positions = append(positions, &peerpb.LogPosition{Index: p.index, Term: p.term})

@@ -15,8 +15,8 @@ import (
 )
 
 // A metasrv leader with a full disk refuses writes, so it hands over to a member with free space.
-// It may be unable to persist its own vote, so the other voters with free space must form a quorum.
-// If they don't, an election would not help, and it stays the leader to serve reads.
+// Voting needs a disk write, so the successor must be able to win with only the voters that have
+// free space. If these voters are not a quorum, the leader stays in office to serve reads.
 
 // fullChecksBeforeTransfer is the number of consecutive checks that must find the disk full before
 // the leader hands over. The delay lets the other members detect whether their disks are full too.
@@ -40,7 +40,8 @@ type fullDiskHandler struct {
 	peers              *peerClient
 	leader             *leaderState
 
-	// entryRejected signals the proposer to stop waiting for the in-flight log entry.
+	// entryRejected is signalled when a full disk has rejected the in-flight log entry, so that the
+	// proposer stops waiting for it.
 	entryRejected chan struct{}
 }
 
@@ -124,9 +125,9 @@ func (dw *fullDiskHandler) stepDown(ctx context.Context) {
 	}
 }
 
-// compactUntilEntryWritten tries to free disk space by dropping checkpointed log entries, until the
-// entry that the full disk rejected is written. Raft's own compaction can't do this, because it
-// waits for that entry to be applied.
+// compactUntilEntryWritten compacts the log to free disk space, until the pending write of a log
+// entry succeeds. Raft's own compaction can't help, because it would wait for the pending entry to
+// be applied.
 func (dw *fullDiskHandler) compactUntilEntryWritten(ctx context.Context) {
 	for dw.store.IsWriting() && ctx.Err() == nil && dw.life.err() == nil {
 		_ = dw.checkpoints.FlushTo(dw.applied.Index())

@@ -58,12 +58,12 @@ func (dc *duplicateDetector) checkNoDuplicateAt(addr string) error {
 		dc.id, dc.self.identity().Cluster, addr, dc.dataDir, dc.self.raftAddr())
 }
 
-// probe reports whether a process with this member's identity responds at addr. If own is not nil,
-// it is sent along, so that the other process detects the duplicate too.
-func (dc *duplicateDetector) probe(ctx context.Context, addr string, own *peerpb.Process) bool {
+// probe reports whether a process with this member's identity responds at addr. The request
+// includes self, unless that is nil, so that the other process detects the duplicate too.
+func (dc *duplicateDetector) probe(ctx context.Context, addr string, self *peerpb.Process) bool {
 	defer dc.peers.client.Forget(addr)
 	response, _ := dc.peers.client.Ask(ctx, addr, &peerpb.Request{Request: &peerpb.Request_History{
-		History: &peerpb.HistoryRequest{MemberId: dc.id, Nonce: dc.file.Nonce, Process: own},
+		History: &peerpb.HistoryRequest{MemberId: dc.id, Nonce: dc.file.Nonce, Process: self},
 	}})
 	h := response.GetHistory() // nil without a response
 	return h != nil && dc.isDuplicate(h.GetMemberId(), &peerpb.Process{Id: h.GetProcess(), ClusterId: h.GetClusterId(), Incarnation: h.GetIncarnation()})

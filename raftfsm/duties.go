@@ -70,8 +70,8 @@ func (ld *leaderDuties) expireSessions(ctx context.Context, l Leadership) {
 // retries, since a cause such as a full disk may last for hours.
 const dutyRetryDelay = time.Second
 
-// proposeInTerm proposes command, valid only in l's term, and reports whether it succeeded. On
-// failure it logs the error and waits dutyRetryDelay.
+// proposeInTerm proposes command and reports whether it succeeded. The command only takes effect in
+// the term l.Term. On failure, proposeInTerm logs the error and waits dutyRetryDelay.
 func (ld *leaderDuties) proposeInTerm(ctx context.Context, l Leadership, kind storagepb.CommandKind, command proto.Message) bool {
 	_, err := ld.propose(ctx, state.Proposal{Kind: kind, Payload: command, PlannedTerm: l.Term})
 	if err != nil && ctx.Err() == nil {
@@ -84,8 +84,8 @@ func (ld *leaderDuties) proposeInTerm(ctx context.Context, l Leadership, kind st
 // versionCheckInterval is how often the metasrv leader checks whether the cluster version can rise.
 const versionCheckInterval = 100 * time.Millisecond
 
-// raiseVersion raises the cluster version to the highest version that all members support. It runs
-// at most until the leadership term ends.
+// raiseVersion keeps raising the cluster version to the highest version that all members support.
+// It returns when the cluster has reached this build's version, or when ctx is done.
 func (ld *leaderDuties) raiseVersion(ctx context.Context, l Leadership) {
 	ticker := time.NewTicker(versionCheckInterval)
 	defer ticker.Stop()

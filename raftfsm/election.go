@@ -32,7 +32,7 @@ type electionManager struct {
 	steering *leaderSteering
 }
 
-// observeVote adapts the election timeout to took, the latency of another member's vote.
+// observeVote adapts the election timeout to the measured latency of a vote request.
 func (el *electionManager) observeVote(took time.Duration) {
 	usual := el.timing.Election
 	if took > usual {

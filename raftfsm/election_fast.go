@@ -59,8 +59,8 @@ func (el *electionManager) isLeaderGone(ctx context.Context, addr raft.ServerAdd
 		return false
 	case <-time.After(quiet + time.Duration(rank)*el.timing.Heartbeat/2):
 	}
-	// Campaign also if the leader id is empty: an earlier candidate has lost, for example because
-	// its log was behind.
+	// An empty leader id means that another follower has campaigned without winning, for example
+	// because its log was behind. This member must campaign in that case too.
 	_, now := el.group.raft.LeaderWithID()
 	return (now == id || now == "") && el.group.raft.State() == raft.Follower && time.Since(el.group.raft.LastContact()) >= quiet &&
 		el.disk.CheckWritable() == nil && el.refusesConnections(ctx, addr)

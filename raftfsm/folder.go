@@ -38,9 +38,9 @@ func HasMember(dir string) bool {
 	})
 }
 
-// checkFileTypes returns an error if something in the data folder has the wrong type, such as a
-// folder in place of a file. Container runtimes create a folder when they are told to mount a file
-// that doesn't exist. The error of the operating system would not explain that.
+// checkFileTypes returns an error if an entry of the data folder has the wrong type, such as a
+// folder in place of a file. That happens when a container runtime is told to mount a file that
+// doesn't exist. Opening such an entry would fail with a confusing error.
 func checkFileTypes(dir string) error {
 	for _, name := range fileNames {
 		path := filepath.Join(dir, name)

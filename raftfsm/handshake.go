@@ -45,8 +45,8 @@ func (hs *handshaker) headerFor(id string) peernet.Handshake {
 }
 
 // mayLackRecipientSupport reports whether member id may be a joining non-voter whose release
-// doesn't understand Handshake.To. Such a release joins by dialling the address in the handshake,
-// so it must be able to parse it.
+// doesn't understand Handshake.To. Such a release misreads To as part of the sender's address. It
+// could not join, because it dials that address.
 func (hs *handshaker) mayLackRecipientSupport(id string) bool {
 	select {
 	case <-hs.life.started:
@@ -103,8 +103,8 @@ func (hs *handshaker) recordForeignHandshake(g peernet.Handshake) {
 	}
 }
 
-// foreignClusterWarning returns a message for the operator if a different cluster also treats this
-// member as its own. Otherwise it returns "".
+// foreignClusterWarning returns a message for the operator if a different cluster also lists this
+// member in its raft configuration. Otherwise it returns "".
 func (hs *handshaker) foreignClusterWarning() string {
 	c := hs.lastForeignHandshake.Load()
 	if c == nil || time.Since(c.at) >= foreignHandshakeTTL {

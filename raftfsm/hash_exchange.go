@@ -43,8 +43,8 @@ func (hx *hashExchange) compareOnce(ctx context.Context) {
 		hx.checker.Reset()
 		return
 	}
-	// Fetch the remote hashes before reading the local ones, so that this member has more time to
-	// reach the same log indexes.
+	// Fetch the remote hashes first. Hashes are only comparable at equal log indexes, and this
+	// order gives this member more time to reach the peers' indexes.
 	others := hx.fetchPeerHashes(ctx, servers)
 	self := statecheck.Report{Member: hx.cfg.MemberID, Build: hx.buildID(), Hashes: hx.fsm.Hashes()}
 	voters := 0
@@ -73,7 +73,8 @@ type Hashes struct {
 	Build string
 }
 
-// localHashes implements Node.Hashes.
+// localHashes returns this member's state hashes at the applied index and at some earlier log
+// indexes.
 func (hx *hashExchange) localHashes() Hashes {
 	latest := hx.fsm.Hashes()
 	h := Hashes{Earlier: make(map[uint64]uint64, len(latest)), Build: hx.buildID()}

@@ -31,7 +31,8 @@ type leaderState struct {
 	changed chan struct{}
 }
 
-// current implements Node.Leadership.
+// current returns this member's term as the metasrv leader, or false if it is not the leader or has
+// not finished taking over.
 func (ls *leaderState) current() (Leadership, bool) {
 	if l := ls.term.Load(); l != nil {
 		return *l, true
@@ -39,8 +40,8 @@ func (ls *leaderState) current() (Leadership, bool) {
 	return Leadership{}, false
 }
 
-// awaitLeadership returns nil if this member is the metasrv leader. It waits while the member takes
-// over.
+// awaitLeadership returns nil if this member is the metasrv leader, and an error otherwise. If the
+// member was just elected, it first waits until the first entry of the term is applied.
 func (ls *leaderState) awaitLeadership(ctx context.Context) error {
 	if ls.term.Load() != nil {
 		return nil

@@ -29,7 +29,8 @@ const takeOverRetryDelay = 100 * time.Millisecond
 // doesn't cover the commit.
 const firstEntryEnqueueTimeout = 5 * time.Second
 
-// runLeadership starts and ends terms as metasrv leader when raft reports a change.
+// runLeadership starts and stops the leader-only loops as this member gains and loses the raft
+// leadership.
 func (n *Node) runLeadership(ctx context.Context, notify <-chan bool) {
 	var end func()
 	for {

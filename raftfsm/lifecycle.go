@@ -131,7 +131,7 @@ func (lc *lifecycle) fail(err error) {
 	})
 }
 
-// err implements Node.Err.
+// err returns the fatal error of this member, or nil.
 func (lc *lifecycle) err() error {
 	select {
 	case <-lc.failed:

@@ -24,8 +24,8 @@ type localMember struct {
 	listenAddr string
 	// cachedIdentity is nil until the member belongs to a cluster.
 	cachedIdentity atomic.Pointer[peernet.Identity]
-	// recordOverride, if not nil, overrides Config.Member. It contains the raft address that
-	// adoptAddressIfOwn has adopted.
+	// recordOverride, if not nil, replaces Config.Member. It is set when this member advertises the
+	// raft address that the cluster has stored for it, and not the configured one.
 	recordOverride atomic.Pointer[storagepb.MemberRecord]
 }
 
@@ -37,8 +37,8 @@ func (lm *localMember) record() *storagepb.MemberRecord {
 // raftAddr returns the address at which the other members dial this one.
 func (lm *localMember) raftAddr() string { return lm.record().GetRaftAddr() }
 
-// adoptAddressIfOwn reports whether addr, the address that the cluster has stored for this member,
-// refers to this member. If so, the member starts advertising it. It can differ from the configured
+// adoptAddressIfOwn starts advertising addr if addr refers to this member, and reports whether it
+// does. addr is this member's address as stored by the cluster. That can differ from the configured
 // address, because earlier releases stored the resolved IP address in place of a host name.
 func (lm *localMember) adoptAddressIfOwn(addr string) bool {
 	if addr == lm.raftAddr() {

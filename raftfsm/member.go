@@ -50,9 +50,9 @@ type Member struct {
 func (ms *membership) publishOwnRecord(ctx context.Context) {
 	ticker := time.NewTicker(publishInterval)
 	defer ticker.Stop()
-	// Remember the stored record and the term of the last accepted request, to avoid resending
-	// forever. A leader of an earlier release drops unknown fields, so the stored record may never
-	// match.
+	// The loop publishes the record whenever the stored copy differs. But a leader of an earlier
+	// release drops unknown fields, so the copy may never match. So after a successful request,
+	// don't resend until the term or the stored copy changes.
 	var before *storagepb.MemberRecord
 	accepted := uint64(0)
 	for {

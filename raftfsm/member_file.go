@@ -23,8 +23,8 @@ type memberFile struct {
 	// Nonce is a random id of this data folder, used to detect that a folder was replaced. It
 	// doesn't change once the member is open.
 	Nonce uint64 `json:"nonce,string"`
-	// InitialNonces maps the id of each initial member to its Nonce. It is set when this member
-	// bootstraps the cluster.
+	// InitialNonces maps the id of each initial member to the random id (Nonce) of its data folder.
+	// It is set when this member bootstraps the cluster.
 	InitialNonces map[string]uint64 `json:"founders,omitempty"`
 	// ClusterID and Incarnation identify the cluster that the member has bootstrapped or joined.
 	ClusterID   uint64 `json:"cluster_id,string,omitempty"`

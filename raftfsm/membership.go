@@ -154,7 +154,8 @@ func (ms *membership) handOver(ctx context.Context, c *membershipTx, change Chan
 	return metasrv.ErrNotLeader.With("member %s has handed over the metasrv leadership, and the next metasrv leader %s", ms.id, action)
 }
 
-// recordUnexpectedJoin remembers a refused join request, for a hint in the error of AddMember.
+// recordUnexpectedJoin stores a refused join request, so that AddMember can suggest the requester's
+// address if the operator gives a wrong one.
 func (ms *membership) recordUnexpectedJoin(r *peerpb.JoinRequest) { ms.unexpectedJoin.Store(r) }
 
 // transferLeadership implements Node.TransferLeadership.

@@ -13,11 +13,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// planCheckInterval is the time between two checks of the MemberPlan.
+// planCheckInterval is how often the metasrv leader checks for non-voters that are due for
+// automatic promotion.
 const planCheckInterval = 500 * time.Millisecond
 
-// editPlan applies edit to a copy of the MemberPlan (pending promotions and lost voters), and
-// proposes the result if it differs.
+// editPlan calls edit on a copy of the MemberPlan, and proposes the result if it differs. The plan
+// lists pending promotions, and the voters to replace after a restore or recovery.
 func (c *membershipTx) editPlan(ctx context.Context, edit func(*storagepb.MemberPlan)) error {
 	before := machine.Plan(c.members.applied)
 	plan := proto.CloneOf(before)
@@ -45,8 +46,8 @@ func (ms *membership) runPlannedPromotions(ctx context.Context) {
 	for sleep(ctx, planCheckInterval); ctx.Err() == nil; sleep(ctx, planCheckInterval) {
 		plan := machine.Plan(ms.applied)
 		for _, id := range plan.GetPromote() {
-			// Only try members that are ready, because a promotion blocks other membership changes
-			// while it waits.
+			// Skip members that are not ready, because a promotion holds the membership lock while
+			// it waits for the member to catch up.
 			if r := ms.monitor.reportOf(raft.ServerID(id)); r.isReady() && !r.voter {
 				ms.promotePlanned(ctx, id)
 			}
@@ -94,8 +95,8 @@ func remainingPlan(plan *storagepb.MemberPlan, c raft.Configuration) *storagepb.
 	return plan
 }
 
-// missingVoters returns how many voters c still needs to reach the cluster's size before the last
-// restore or recovery. Both operations leave a single voter.
+// missingVoters returns how many voters must be added to c to regain the cluster's former size. A
+// restore or recovery shrinks the cluster to one voter, and lists the other voters in plan.
 func missingVoters(plan *storagepb.MemberPlan, c raft.Configuration) int {
 	missing := 1 + len(plan.GetLost())
 	for _, s := range c.Servers {

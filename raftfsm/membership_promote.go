@@ -43,8 +43,8 @@ func (ms *membership) promote(ctx context.Context, id string, change Change) (ui
 }
 
 // awaitCaughtUp waits until the non-voter s has applied all entries committed before the call, and
-// has published its member record. The record is required so that the cluster can later detect if s
-// loses its data.
+// has published its member record. The record proves that s once had data, so the cluster can
+// reject s if it returns with an empty disk.
 func (ms *membership) awaitCaughtUp(ctx context.Context, s raft.Server) error {
 	timeout := promoteTimeout
 	if deadline, ok := ctx.Deadline(); ok { // leave time to respond before the caller's deadline
@@ -83,17 +83,17 @@ func (ms *membership) awaitCaughtUp(ctx context.Context, s raft.Server) error {
 	}
 }
 
-// errNotCaughtUp returns an error that reports how far s is behind the log index goal. last is its
-// last response, or nil.
-func errNotCaughtUp(s raft.Server, last *peerpb.HistoryResponse, goal uint64) error {
+// errNotCaughtUp returns an error that reports how far member s is behind targetIndex. last is the
+// member's latest response, or nil.
+func errNotCaughtUp(s raft.Server, last *peerpb.HistoryResponse, targetIndex uint64) error {
 	if last == nil {
 		return metasrv.ErrMemberNotCaughtUp.With("member %s does not answer at its raft address %s. Start it, or correct the address "+
 			"with: metactl member update %s --raft-addr HOST:PORT. Then try again", s.ID, s.Address, s.ID)
 	}
 	applied := last.GetAppliedIndex()
-	if applied >= goal {
+	if applied >= targetIndex {
 		return metasrv.ErrMemberNotCaughtUp.With("member %s has caught up, but has not published its addresses yet. Try again", s.ID)
 	}
 	return metasrv.ErrMemberNotCaughtUp.With("member %s has applied %d of %d entries, so %d are missing. Try again when it has caught up",
-		s.ID, applied, goal, goal-applied)
+		s.ID, applied, targetIndex, targetIndex-applied)
 }

@@ -71,8 +71,11 @@ func (ms *membership) remove(ctx context.Context, id string, allowed Removal, ch
 }
 
 // remove removes s from the raft configuration. The caller must then call recordRemoval, so that
-// the id is never reused. If the leader crashes in between, the next leader detects the removal by
-// the leftover member record. So remove first stores a member record for a voter that has none.
+// the id is never reused.
+//
+// If the leader crashes between the two steps, the next leader finds a member record without a
+// member, and records the removal. For that to work, remove first stores a member record if s is a
+// voter without one.
 func (c *membershipTx) remove(ctx context.Context, s raft.Server, change Change) (uint64, error) {
 	if err := c.checkIndex(change); err != nil {
 		return 0, err
@@ -91,8 +94,9 @@ func (c *membershipTx) remove(ctx context.Context, s raft.Server, change Change)
 // recordPendingRemovals completes removals that a metasrv leader made in the raft configuration but
 // failed to record in the state.
 func (ms *membership) recordPendingRemovals(ctx context.Context, l Leadership) {
-	// Read the records before the configuration. A member publishes its record after it was added.
-	// So if the configuration lacks a member that has a record, the member was removed.
+	// A member that has a record but is not in the configuration counts as removed. So read the
+	// records first. In the opposite order, a member added between the two reads would look
+	// removed.
 	var records []*storagepb.MemberRecord
 	ms.applied.Peek(func(v state.View) { records = machine.Members(v) })
 	configuration := ms.group.configuration()

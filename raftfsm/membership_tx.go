@@ -22,8 +22,8 @@ const (
 	diskFullPollInterval = 50 * time.Millisecond
 )
 
-// membershipTx is a membership change in progress, with the applied configuration that it is based
-// on. It holds the membership lock from beginChange until the unlock function is called.
+// membershipTx is a membership change in progress. It holds the raft configuration on which the
+// change is based. It is only valid until the unlock function from beginChange is called.
 type membershipTx struct {
 	members *membership
 	servers raft.Configuration
@@ -46,8 +46,9 @@ func (ms *membership) beginChange(ctx context.Context) (*membershipTx, func(), e
 		unlock()
 		return nil, nil, err
 	}
-	// Use the applied configuration, because raft doesn't expose the index of its latest one. That
-	// is safe: raft rejects a change that is based on an outdated index.
+	// A change needs the log index of the configuration, which raft doesn't expose for its latest
+	// one. So use the last applied configuration. If that is outdated, raft safely rejects the
+	// change.
 	servers, index := ms.applied.Configuration()
 	return &membershipTx{members: ms, servers: ms.overrides.current().applyTo(servers), index: index}, unlock, nil
 }

@@ -30,8 +30,8 @@ type memberReport struct {
 	notices []string
 	// hasSpareSpace is true if the member's free disk space exceeds the minimum by a safety margin.
 	hasSpareSpace bool
-	// responded is true once the member has responded to this member as leader. report is nil for
-	// members of an earlier release.
+	// responded is true once the member has responded to a poll during this member's leadership.
+	// report is nil for members of an earlier release.
 	responded bool
 	report    *peerpb.MemberReport
 }
@@ -109,8 +109,8 @@ func (mm *memberMonitor) poll(ctx context.Context, known map[raft.ServerID]*memb
 	if leads {
 		asked = mm.group.configuration().Servers
 	}
-	// Request readiness only while leading. During an election no member is ready, and that stale
-	// result would mislead this member once it is elected.
+	// Request readiness only while leading. During an election all members report "not ready", and
+	// the winner would start its term with those outdated results.
 	responses := mm.peers.fetchStatuses(ctx, asked, leads)
 	var reports []memberReport
 	for _, s := range asked {
@@ -165,7 +165,7 @@ func (mm *memberMonitor) silentFor(id raft.ServerID) time.Duration {
 func (mm *memberMonitor) observeRaft() { mm.heartbeats.watch(mm.group.raft) }
 
 // checkEntrySpace returns ErrDiskFull if disk space is low on this member or on too many voters.
-// Check it before proposing, because a leader that fails to write an entry loses its leadership.
+// Call it before proposing, because a leader that fails to write an entry loses its leadership.
 func (mm *memberMonitor) checkEntrySpace() error {
 	if err := mm.disk.CheckLevel(disk.Low); err != nil {
 		return err

@@ -78,8 +78,8 @@ func diskLevelOf(resp *peerpb.TermResponse) disk.Level {
 }
 
 // requireSpace returns ErrDiskFull unless this member and a quorum have disk space for proposal.
-// Client commands are refused at disk.Low. The leader's internal commands and member records are
-// accepted until disk.Out.
+// Client commands are refused as soon as space is low. The leader's internal commands and member
+// records may use the reserved space.
 func (mm *memberMonitor) requireSpace(proposal state.Proposal) error {
 	from := disk.Low
 	if proposal.PlannedTerm != 0 || proposal.Kind == storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER {

@@ -28,8 +28,8 @@ type movedMember struct {
 // movedMembers maps member ids to their address overrides. It is immutable.
 type movedMembers map[string]movedMember
 
-// addressOf returns the address at which to dial a member. configured is the member's address in
-// the configuration.
+// addressOf returns the address at which to dial member id, given its address in the raft
+// configuration.
 func (m movedMembers) addressOf(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
 	if moved, ok := m[string(id)]; ok && slices.Contains(moved.From, string(configured)) {
 		return raft.ServerAddress(moved.To)
@@ -77,8 +77,8 @@ func (ao *addressOverrides) current() movedMembers {
 	return nil
 }
 
-// setOwnOverride persists the address override and the previous address of the sole member of a
-// cluster.
+// setOwnOverride persists an address override for this member, along with its previous address. It
+// is only used in a single-member cluster.
 func (ao *addressOverrides) setOwnOverride(moved movedMembers, from string) error {
 	if err := ao.file.edit(func(f *memberFile) { f.Moved, f.PreviousAddr = moved, from }); err != nil {
 		return err
@@ -87,8 +87,9 @@ func (ao *addressOverrides) setOwnOverride(moved movedMembers, from string) erro
 	return nil
 }
 
-// removeRevertedOverride removes the override for s if s has returned to one of its old addresses.
-// That needs an explicit call, because the raft configuration doesn't change in this case.
+// removeRevertedOverride removes the address override of member s if s has moved back to an old
+// address. An override is normally removed once the old address leaves the raft configuration,
+// which never happens in this case.
 func (ao *addressOverrides) removeRevertedOverride(s Server) error {
 	return ao.retain(func(m movedMembers) movedMembers {
 		left := maps.Clone(m)

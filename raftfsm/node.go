@@ -51,7 +51,7 @@ type Node struct {
 	versions    *versionGate
 	retention   *logRetention
 
-	// Leadership.
+	// Components for elections, leadership transfers and leader-only work.
 	duties        *leaderDuties
 	steering      *leaderSteering
 	elections     *electionManager
@@ -59,7 +59,7 @@ type Node struct {
 	fullDisk      *fullDiskHandler
 	transferGuard *transferGuard
 
-	// Membership.
+	// Components for bootstrapping and membership changes.
 	members         *membership
 	bootstrap       *bootstrap
 	handshake       *handshaker

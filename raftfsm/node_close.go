@@ -35,8 +35,8 @@ func (n *Node) disconnectOnFailure() {
 // calls to a hung disk never return.
 const failedCloseTimeout = 2 * time.Second
 
-// closeWithWatchdog closes everything that open has opened. If the member has failed, it gives up
-// after failedCloseTimeout and leaves the cleanup to the process exit.
+// closeWithWatchdog closes all components and files. If the member has failed, it gives up after
+// failedCloseTimeout and leaves the cleanup to the process exit.
 func (n *Node) closeWithWatchdog() error {
 	// Restart the disk watchdog, because closing files can hang too. It needs a new context, since
 	// n.life.ctx is cancelled.
@@ -61,7 +61,7 @@ func (n *Node) closeWithWatchdog() error {
 	}
 }
 
-// closeComponents closes everything in the reverse order of open.
+// closeComponents closes the components in the reverse order of their opening.
 func (n *Node) closeComponents() error {
 	var errs []error
 	if n.group != nil && n.group.raft != nil {

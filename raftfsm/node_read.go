@@ -44,8 +44,8 @@ func (n *Node) Snapshot() snapshot.Snapshot { return checkpoint.SnapshotOf(n.fsm
 // ReadBarrier.
 //
 // Barrier reads the commit index, confirms the leadership with a quorum, and waits until that index
-// is applied. Raft's no-op entries are never applied, but they can't stall the wait. They only
-// occur before the term's LeaderEstablished entry, which is applied before Barrier reads the index.
+// is applied. The index never refers to a raft no-op, which would not be applied. A no-op only
+// begins a term, and Barrier first waits for the LeaderEstablished entry that follows it.
 func (n *Node) Barrier(ctx context.Context) (state.View, error) {
 	if err := n.readIndex.leaderBarrier(ctx); err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func (n *Node) ReadBarrier(ctx context.Context) (state.View, error) {
 	return n.View(), nil
 }
 
-// Age returns an upper bound for the staleness of this member's state: a later View contains all
-// commands acknowledged more than that long ago. Age returns false if this member has not reached a
-// metasrv leader since it started.
+// Age returns an upper bound for the staleness of this member's state. Commands that were
+// acknowledged longer ago than this bound are visible in View. Age returns false if this member has
+// not reached a metasrv leader since it started.
 func (n *Node) Age() (time.Duration, bool) { return n.readIndex.staleness() }

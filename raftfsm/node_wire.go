@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// These callback types let components call two Node methods without a pointer to the Node.
-// Otherwise, each component only references components that are created before it.
+// A component normally references only components that are created before it, and never the Node.
+// These callbacks are the two exceptions.
 type (
 	// proposeFunc is the signature of Node.Propose.
 	proposeFunc func(context.Context, state.Proposal) (state.Result, error)

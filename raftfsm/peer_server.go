@@ -96,9 +96,9 @@ func (n *Node) AskMember(ctx context.Context, id string, request *peerpb.Request
 	return nil, fmt.Errorf("this member knows no other member %q", id)
 }
 
-// handleJoin decides whether a member without data may join. Only the metasrv leader approves, and
-// only after a read barrier. A stale state could miss that the requester was already promoted, and
-// so may have voted before losing its data.
+// handleJoin decides whether a member without data may join. A former voter that has lost its data
+// must be refused, because it could vote twice. A stale state might not show that the requester was
+// a voter, so only the metasrv leader approves, after a read barrier.
 func (n *Node) handleJoin(ctx context.Context, r *peerpb.JoinRequest) *peerpb.JoinResponse {
 	own := n.self.identity()
 	response := &peerpb.JoinResponse{

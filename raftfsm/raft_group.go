@@ -26,8 +26,8 @@ type raftGroup struct {
 	store     *logstore.Store
 	overrides *addressOverrides
 
-	// Node.open sets the fields from raft to logger. Peer request handlers must not use raft until
-	// lifecycle.started is closed.
+	// Node.open sets raft, mux, trans, logCache and logger. Peer request handlers must not use raft
+	// until lifecycle.started is closed.
 	raft  *raft.Raft
 	mux   *peernet.Mux
 	trans *transport.Transport
@@ -73,8 +73,9 @@ func (rg *raftGroup) isNonvoter(id raft.ServerID) bool {
 	return slices.ContainsFunc(rg.configuration().Servers, func(s raft.Server) bool { return s.ID == id && !isVoter(s) })
 }
 
-// commitIndex returns raft's commit index, capped at the last entry on the local disk. Later
-// entries have not been reported as committed to any client or member.
+// commitIndex returns raft's commit index, capped at the last entry on the local disk. The cap is
+// safe for reads, because later entries have not been reported as committed to any client or
+// member.
 func (rg *raftGroup) commitIndex() uint64 { return rg.store.CapToDurable(rg.raft.CommitIndex()) }
 
 // configuration returns raft's latest configuration, with the address overrides applied.

@@ -138,9 +138,9 @@ func (rs *readRounds) run(exchange func(*readRound)) {
 	}
 }
 
-// runLeaderRound runs a round on the metasrv leader. It reads the commit index before the
-// leadership check. Entries that are committed later were not acknowledged before the round, so the
-// round doesn't need them.
+// runLeaderRound determines the read index for r on the metasrv leader: it reads the commit index,
+// and then confirms the leadership. Entries committed in between may be left out, because they were
+// not acknowledged when the reads began.
 func (ri *readIndex) runLeaderRound(r *readRound) {
 	l, ok := ri.leader.current()
 	if !ok {
@@ -182,17 +182,17 @@ func (ri *readIndex) runFollowerRound(r *readRound) {
 }
 
 // markFresh records that the state was up to date when r began, if r's read index is already
-// applied. This covers rounds that no local reader waits for, because they serve followers or their
-// readers gave up.
+// applied. Normally a local reader records this in awaitRound. But a round may have no local
+// reader, because it serves followers or its readers gave up.
 func (ri *readIndex) markFresh(r *readRound) {
 	if ri.applied.Index() >= r.index {
 		ri.freshness.record(&r.began)
 	}
 }
 
-// serveFollower handles a follower's read index request. It waits for a takeover in progress,
-// because a new leader's commit index may be stale. It times out before the follower does, so that
-// the follower receives the reason for a failure.
+// serveFollower handles a follower's read index request. A newly elected leader first waits for the
+// first entry of its term, because its commit index may be stale until then. The timeout is shorter
+// than the follower's, so that the follower receives the reason for a failure.
 func (ri *readIndex) serveFollower(ctx context.Context) *peerpb.Response {
 	ctx, cancel := context.WithTimeout(ctx, ri.timing.PeerTimeout*3/4)
 	defer cancel()

@@ -24,8 +24,8 @@ type voterLinks struct {
 	fastestVoters []raft.ServerID
 }
 
-// confirmLeadership returns nil if a quorum of voters reports no term higher than term. That proves
-// that no newer leader existed at the time of the call. raft.VerifyLeader is not sufficient,
+// confirmLeadership returns nil if a quorum of voters has not advanced beyond the given term. That
+// proves that no newer leader existed at the time of the call. raft.VerifyLeader is not sufficient,
 // because it also counts responses to earlier messages. Only the goroutine of
 // readIndex.leaderRounds may call confirmLeadership.
 func (ri *readIndex) confirmLeadership(ctx context.Context, term uint64) error {
@@ -40,8 +40,7 @@ func (ri *readIndex) confirmLeadership(ctx context.Context, term uint64) error {
 }
 
 // otherVotersForQuorum returns the voters except self, and how many of them are needed for a
-// quorum. self counts towards the quorum only if it is in voters, which may not hold during its
-// removal.
+// quorum. A member that is being removed may be missing from voters, and then doesn't count itself.
 func otherVotersForQuorum(voters []raft.Server, self string) (others []raft.Server, need int) {
 	need = len(voters)/2 + 1
 	for _, s := range voters {
@@ -78,7 +77,8 @@ func (ri *readIndex) confirmWithFastest(ctx context.Context, voters []raft.Serve
 	return agreed == need
 }
 
-// fastestFirst sorts voters by voterLinks.fastestVoters, and returns them.
+// fastestFirst sorts voters in place by their response order in the last full quorum check, and
+// returns them.
 func (ri *readIndex) fastestFirst(voters []raft.Server) []raft.Server {
 	rank := func(s raft.Server) int {
 		if i := slices.Index(ri.voterLinks.fastestVoters, s.ID); i >= 0 {

@@ -32,7 +32,8 @@ func (f *freshness) age(now clock.Instant) (time.Duration, bool) {
 	return now.Since(*complete), true
 }
 
-// staleness implements Node.Age.
+// staleness returns an upper bound for the staleness of this member's state, or false if none is
+// known.
 func (ri *readIndex) staleness() (time.Duration, bool) { return ri.freshness.age(clock.Now()) }
 
 // runPeriodicBarriers periodically runs a read barrier, so that the staleness reported by Node.Age

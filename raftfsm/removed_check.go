@@ -122,7 +122,8 @@ func (rc *removalDetector) checkResponse(resp *peerpb.HistoryResponse) error {
 	return nil
 }
 
-// lastPeerResults returns PeerStatus.Strangers and PeerStatus.ReportedAddrs.
+// lastPeerResults returns the findings of the last check: unexpected processes at members'
+// addresses, and the member addresses that peers reported.
 func (rc *removalDetector) lastPeerResults() ([]UnexpectedPeer, []string) {
 	return derefOrZero(rc.unexpectedPeers.Load()), derefOrZero(rc.reportedAddrs.Load())
 }

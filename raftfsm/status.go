@@ -45,8 +45,8 @@ type Status struct {
 	// Waiting describes what a new member is waiting for to bootstrap or join. Otherwise it is
 	// empty.
 	Waiting string
-	// ClaimedBy is a message for the operator if a different cluster also treats this member as its
-	// own. Otherwise it is empty.
+	// ClaimedBy is a message for the operator if a different cluster also lists this member in its
+	// raft configuration. Otherwise it is empty.
 	ClaimedBy string
 	// Conflict is not nil if the metasrv leader lacks committed entries. See Node.Conflict.
 	Conflict error
@@ -118,8 +118,8 @@ type PeerStatus struct {
 	// Peers are the other members, with their addresses from the raft configuration, which may be
 	// newer than their published records. The ids are empty until this member has joined a cluster.
 	Peers []Server
-	// ReportedAddrs are the raft addresses of all members, as reported by peers that are ahead of
-	// this member. The slice must not be modified.
+	// ReportedAddrs are the raft addresses of all members, as reported by peers with a higher
+	// applied index than this member. The slice must not be modified.
 	ReportedAddrs []string
 	// TLSFailures are the members that this member can't talk to because of TLS.
 	TLSFailures []TLSFailure

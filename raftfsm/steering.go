@@ -18,8 +18,9 @@ import (
 // members every second, and hands over to a clearly better one.
 //
 // Three rules prevent flapping. A disk only counts as slow relative to much faster disks. A
-// successor must have been eligible for some time. A member that has yielded the leadership has a
-// cooldown, which matters if leading itself slows a disk, for example through backups.
+// successor must have been eligible for some time. A member that has handed over for being slow is
+// avoided during a cooldown, because its disk may only be slow under a leader's work, such as
+// backups.
 
 // DefaultLeaderPriority is the default of Config.LeaderPriority. It also applies to members of
 // releases without priorities.
@@ -29,9 +30,9 @@ const (
 	leaderSteeringInterval = time.Second
 	// minSlowDuration is how long high write latency must persist before a disk counts as slow.
 	minSlowDuration = 3 * time.Second
-	// minEligibleDuration is how long a member with a higher priority must stay eligible in this
-	// term before it is made leader. minEligibleDurationZeroPriority applies if the current leader
-	// has priority 0.
+	// minEligibleDuration is how long a member with a higher priority must stay healthy in this
+	// term before the leader hands over to it. A leader with priority 0 waits only
+	// minEligibleDurationZeroPriority.
 	minEligibleDuration, minEligibleDurationZeroPriority = 10 * time.Second, time.Second
 	// transferRetryDelay is the pause after a failed attempt to hand over, because an attempt may
 	// stall writes.
@@ -43,7 +44,8 @@ const (
 	// again.
 	slowDiskProbeInterval = 10 * time.Second
 	// zeroPriorityDelayFactor is how long a member with priority 0 waits before it campaigns, in
-	// multiples of Timing.Heartbeat. Other followers campaign within three, so they go first.
+	// multiples of Timing.Heartbeat. Other followers wait at most three times Timing.Heartbeat, so
+	// they campaign first.
 	zeroPriorityDelayFactor = 6
 )
 
@@ -53,8 +55,8 @@ type candidate struct {
 	voter          bool
 	priority       uint32
 	writeLatencies writeLatencies
-	// eligible is true if the member is a responsive, ready voter with spare disk space that
-	// datanodes and frontends can reach.
+	// eligible is true if the member can take over: it is a responsive and ready voter, has spare
+	// disk space, and is reachable by datanodes and frontends.
 	eligible bool
 	// yielded is true if the member recently gave up the leadership for being slow or unreachable.
 	yielded bool
@@ -72,8 +74,9 @@ func (c *candidate) isSlow(now time.Time) bool { return hasLasted(c.slowSince, n
 // candidates lists all members as possible leaders. Element 0 is the current metasrv leader.
 type candidates []candidate
 
-// evaluate sets eligibleSince and slowSince of each candidate, carrying over the times in previous.
-// suspect is true if a disk's latest write was slow but the disk doesn't count as slow yet.
+// evaluate sets eligibleSince and slowSince of each candidate, continuing from the previous
+// evaluation. It returns true if more latency samples are needed: some member's latest write was
+// slow, but its disk doesn't count as slow yet.
 func (all candidates) evaluate(previous candidates, now time.Time) (suspect bool) {
 	since := func(holds bool, was time.Time) time.Time {
 		switch {

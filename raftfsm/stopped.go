@@ -58,8 +58,8 @@ type Found struct {
 	Members []Member
 	// LogStore is the member's log format. The member must be restarted with the same format.
 	LogStore logstore.Kind
-	// Warnings are messages for the operator of the restore or recovery. Callers that interpret the
-	// state add them.
+	// Warnings are messages for the operator of the restore or recovery. This package leaves the
+	// field empty for its callers to fill.
 	Warnings []string
 }
 
@@ -127,8 +127,8 @@ func (o Stopped) CheckEmpty() error {
 // returns the subfolder's path.
 func (o Stopped) Replace(from *Saved, opts machine.RestoreOptions) (backupDir string, err error) {
 	o.LogStore = from.LogStore
-	// Remove the temporary files of an interrupted Replace. That is safe, because they only exist
-	// before any original is moved.
+	// Remove the temporary folder that an interrupted Replace may have left. That is safe, because
+	// the original files are untouched as long as this folder exists.
 	tempDir := filepath.Join(o.DataDir, recoveryTempFolder)
 	if err := os.RemoveAll(tempDir); err != nil {
 		return "", err
@@ -170,9 +170,9 @@ func (o Stopped) withStorage(fn func(*storage) error) (err error) {
 	return fn(st)
 }
 
-// Read returns the member's state after replaying its whole log. It raises the state's index and
-// term to the member's last log index and current term, so that the recovered cluster starts after
-// both. Saved.Found reports the original values.
+// Read returns the member's state after replaying its whole log. The state's index and term are
+// raised to the member's last log index and current term, so that the recovered cluster reuses
+// neither. Saved.Found reports the original values.
 func (o Stopped) Read() (saved *Saved, err error) {
 	if o.LogStore, err = o.logKind(); err != nil {
 		return nil, err
@@ -256,8 +256,9 @@ func (o Stopped) writeRestoredDataDir(dir string, from *checkpoint.State, opts m
 			opts.Voters = append(opts.Voters, string(s.ID))
 		}
 	}
-	// A restore derives its new id counters from the wall clock. Wait for the next tick before
-	// returning, so that an immediate second restore doesn't reuse the same ids.
+	// The restored cluster's id counters are derived from the wall clock, one id per tick. Wait for
+	// the next tick before returning, so that an immediate second restore doesn't reuse the same
+	// ids.
 	const tick = time.Second / time.Duration(state.TableIDRate)
 	now := time.Now()
 	defer time.Sleep(time.Until(now.Truncate(tick).Add(tick)))

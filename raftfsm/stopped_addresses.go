@@ -14,7 +14,7 @@ type AddressChange struct {
 
 // SetAddresses stores new raft addresses for the cluster's members, effective at this member's next
 // start. The callback receives the current members and returns their new addresses. Neither the log
-// nor the state is modified: see moved.go.
+// nor the state is modified: see address_overrides.go.
 func (o Stopped) SetAddresses(change func(known []Server) ([]AddressChange, error)) (err error) {
 	if o.LogStore, err = o.logKind(); err != nil {
 		return err

@@ -151,9 +151,9 @@ func exists(path string) (bool, error) {
 	return err == nil, err
 }
 
-// checkLogOwner returns an error if the log's nonce differs from the nonce in member.json. Such a
-// log comes from another data folder and holds the wrong votes. If member.json was lost and
-// recreated, it adopts the log's nonce.
+// checkLogOwner returns an error if the log belongs to another data folder, and so holds the wrong
+// votes. It compares the folder ids (nonces) in the log and in member.json. If member.json was lost
+// and recreated, the log's nonce is copied into it.
 func (st *storage) checkLogOwner() error {
 	owner, err := st.store.Claim(st.file.Nonce)
 	switch {

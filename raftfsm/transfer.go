@@ -41,7 +41,8 @@ func (lt *leaderTransfer) handOver(ctx context.Context, c *membershipTx, id stri
 	if err := lt.toMember(ctx, c, id); err != nil {
 		return err
 	}
-	// Wait for leaderState too, because it is updated shortly after raft steps down.
+	// Wait until lt.leader reports the end of the term, which happens shortly after raft steps
+	// down.
 	for l, leads := lt.leader.current(); leads && l.Term <= term && ctx.Err() == nil; l, leads = lt.leader.current() {
 		sleep(ctx, transferPollInterval)
 	}

@@ -25,7 +25,8 @@ const (
 // after a rejected write the guard probes with empty entries.
 type transferGuard struct {
 	limit time.Duration
-	// propose proposes an entry without commands. The returned channel receives the result.
+	// propose proposes an empty entry, to test whether raft accepts writes. The returned channel
+	// receives the result.
 	propose func() <-chan error
 	fail    func(error)
 	// wake is signalled when raft rejects a write because of a leadership transfer.

@@ -58,9 +58,9 @@ func (lt *leaderTransfer) toBestVoter(ctx context.Context) error {
 	return lt.errNotTransferred(errors.New(strings.Join(failures, "; ")))
 }
 
-// successors returns the voters that can take over, best first: by lowest penalty, then highest
-// priority, then highest applied index. Voters whose disk is nearly full are only included if there
-// is no alternative.
+// successors returns the voters that can take over, best first: by fewest problems (see penalty),
+// then highest priority, then highest applied index. Voters whose disk is nearly full are only
+// included if there is no alternative.
 func (lt *leaderTransfer) successors(voters []raft.Server, responses map[raft.ServerID]*peerpb.TermResponse) []raft.Server {
 	able := func(has func(*peerpb.TermResponse) bool) (able []raft.Server) {
 		for _, s := range voters {

@@ -55,8 +55,8 @@ func (vg *versionGate) checkProposal(p *state.Proposal) error {
 		"that knows it. Upgrade %s", kind, since, current, strings.Join(below, ", "))
 }
 
-// membersBelowVersion describes the members that don't support version. unpublishedSuffix is a
-// suffix for an error message, and lists the members that have not published their version yet.
+// membersBelowVersion returns a description of each member that doesn't support version. The second
+// result is a phrase for an error message that lists the members whose version is still unknown.
 func (vg *versionGate) membersBelowVersion(version uint32) (below []string, unpublishedSuffix string) {
 	var names []string
 	for _, server := range vg.group.configuration().Servers {

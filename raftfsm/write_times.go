@@ -15,8 +15,9 @@ const (
 	// slowWriteFactor times as long as on the other voters.
 	minSlowWriteLatency = 100 * time.Millisecond
 	slowWriteFactor     = 4
-	// writeSampleBytes is the size to which the latency of larger writes is normalized. Otherwise a
-	// member that catches up with large writes would appear slow.
+	// writeSampleBytes is the reference size for write latencies: the latency of a larger write is
+	// scaled down to this size. Otherwise a member that catches up with large writes would appear
+	// slow.
 	writeSampleBytes = 1 << 20
 )
 
@@ -53,10 +54,10 @@ func (times writeLatencies) median() time.Duration {
 	return slices.Sorted(slices.Values(times))[len(times)/2]
 }
 
-// isSlow reports whether the write latency took is much higher than on the other voters. The
-// baseline is the latency at which those voters could commit: the slowest median in their fastest
+// isSlow reports whether the given write latency is much higher than the latency at which the other
+// voters could commit. That baseline is the median latency of the slowest member in their fastest
 // quorum.
-func isSlow(took time.Duration, others []writeLatencies, majority int) bool {
+func isSlow(latency time.Duration, others []writeLatencies, majority int) bool {
 	var medians []time.Duration
 	for _, times := range others {
 		if len(times) > 0 {
@@ -64,5 +65,5 @@ func isSlow(took time.Duration, others []writeLatencies, majority int) bool {
 		}
 	}
 	slices.Sort(medians)
-	return took >= minSlowWriteLatency && len(medians) >= majority && took >= slowWriteFactor*medians[majority-1]
+	return latency >= minSlowWriteLatency && len(medians) >= majority && latency >= slowWriteFactor*medians[majority-1]
 }

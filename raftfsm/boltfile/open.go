@@ -20,16 +20,16 @@ const openTimeout = time.Second
 // 32-bit platforms.
 const initialMmapSize = 1 << (20 + 14*(strconv.IntSize/64))
 
-// Options returns the options for a file that may become large.
+// Options returns the bbolt options for a file that may become large.
 func Options() *bbolt.Options {
 	return &bbolt.Options{
 		Timeout: openTimeout,
 		// bbolt rebuilds the free list when it opens the file, so commits need not write it.
 		NoFreelistSync: true,
 		FreelistType:   bbolt.FreelistMapType,
-		// Reserve a large mapping (address space, not memory), because growing it can take half of
-		// a flush. bbolt would wait for all open transactions and copy the current transaction's
-		// pages to the heap.
+		// Map a large address range up front, because remapping a growing file can double the time
+		// of a flush. To remap, bbolt waits for all open transactions and copies the current
+		// transaction's pages to the heap. The mapping itself uses no memory.
 		InitialMmapSize: initialMmapSize,
 	}
 }
@@ -44,8 +44,8 @@ func Open(path string, buckets ...string) (*bbolt.DB, error) {
 	return db, OpenError(path, err)
 }
 
-// OpenError converts err, which opening path returned, into an error that explains the cause to an
-// operator.
+// OpenError converts err, the error from opening the file at path, into an error that explains the
+// cause to an operator.
 func OpenError(path string, err error) error {
 	switch {
 	case err == nil, errors.Is(err, disk.ErrDamaged):

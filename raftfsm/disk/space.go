@@ -18,23 +18,24 @@ import (
 type Level int32
 
 const (
-	// Enough allows all writes.
+	// Enough means that all writes are allowed.
 	Enough Level = iota
-	// Low refuses client writes. The metasrv leader's internal writes may still use the reserved
-	// space.
+	// Low means that client writes are refused. The metasrv leader's internal writes may still use
+	// the reserved space.
 	Low
-	// Out refuses all proposals. A metasrv leader keeps its leadership and serves reads.
+	// Out means that all proposals are refused. A metasrv leader keeps its leadership and serves
+	// reads.
 	Out
 )
 
 const (
 	// MeasureInterval is the time between two measurements of the free space.
 	MeasureInterval = time.Second
-	// reserveDivisor sets the boundary between Low and Out: the level is Out below
-	// Space.minFreeBytes / reserveDivisor free bytes.
+	// reserveDivisor sets the threshold at which even internal writes are refused: less than
+	// Space.minFreeBytes / reserveDivisor bytes are free.
 	reserveDivisor = 8
-	// minRecoveryBytes is the free space needed to accept writes again after the file system has
-	// rejected one. It applies even if no minimum is configured.
+	// minRecoveryBytes is the free space that is needed to accept writes again after a write has
+	// failed for lack of space. It applies even if no minimum is configured.
 	minRecoveryBytes = 1 << 20
 )
 
@@ -45,7 +46,7 @@ type Space struct {
 	// minFreeBytes is the free space in bytes below which client writes are refused. 0 means no
 	// limit.
 	minFreeBytes atomic.Uint64
-	// Free returns the free space of a folder in bytes. Default FreeSpace.
+	// Free returns the free disk space for dir, in bytes. The default is FreeSpace.
 	Free func(dir string) (uint64, error)
 	log  *slog.Logger
 	// Gone is called if the folder no longer exists. It may be nil.
@@ -64,16 +65,16 @@ type Space struct {
 	changed chan struct{}
 }
 
-// NewSpace returns the Space for the data folder dir of a member.
-func NewSpace(member, dir string, floor uint64, log *slog.Logger) *Space {
+// NewSpace returns a monitor of the free disk space in dir, the data folder of the given member.
+func NewSpace(member, dir string, minFreeBytes uint64, log *slog.Logger) *Space {
 	d := &Space{member: member, dir: dir, Free: FreeSpace, log: log, changed: make(chan struct{})}
-	d.minFreeBytes.Store(floor)
+	d.minFreeBytes.Store(minFreeBytes)
 	return d
 }
 
 // SetFloor sets the free space in bytes below which client writes are refused. It takes effect at
 // the next measurement.
-func (d *Space) SetFloor(floor uint64) { d.minFreeBytes.Store(floor) }
+func (d *Space) SetFloor(bytes uint64) { d.minFreeBytes.Store(bytes) }
 
 // FreeSpace returns the bytes available to unprivileged users on the file system of dir.
 func FreeSpace(dir string) (uint64, error) {
@@ -107,7 +108,7 @@ func (d *Space) Run(ctx context.Context) {
 	}
 }
 
-// Measure measures the free space and sets the level.
+// Measure reads the free disk space and updates the shortage level.
 func (d *Space) Measure(now time.Time) {
 	free, err := d.Free(d.dir)
 	if errors.Is(err, fs.ErrNotExist) && d.Gone != nil {
@@ -168,7 +169,7 @@ func (d *Space) setLevel(to Level) {
 	}
 }
 
-// Level returns the current level.
+// Level returns the current severity of the disk space shortage.
 func (d *Space) Level() Level {
 	if d == nil {
 		return Enough
@@ -179,26 +180,27 @@ func (d *Space) Level() Level {
 // FreeBytes returns the free space at the last measurement.
 func (d *Space) FreeBytes() uint64 { return d.freeBytes.Load() }
 
-// Ample reports whether the free space exceeds the configured minimum by a safety margin. A metasrv
-// leader with that margin won't soon have to hand over for a full disk.
+// Ample reports whether the free space exceeds the configured minimum by a safety margin.
+// Leadership transfers prefer such members, because a leader whose disk fills up must hand over
+// again.
 func (d *Space) Ample() bool {
 	floor := d.minFreeBytes.Load()
 	return d.Level() == Enough && d.freeBytes.Load() >= floor+floor/reserveDivisor
 }
 
-// Has reports whether the level is Enough and at least the given number of bytes was free at the
+// Has reports whether all writes are allowed and at least the given number of bytes was free at the
 // last measurement.
 func (d *Space) Has(free uint64) bool {
 	return d == nil || d.Level() == Enough && d.freeBytes.Load() >= free
 }
 
-// Fits reports whether a file of the given size can be written, even if that uses the reserved
-// space. A nil Space accepts any size.
+// Fits reports whether a file of the given size can be written, even if less than the configured
+// minimum would stay free. A nil Space accepts any size.
 func (d *Space) Fits(bytes int64) bool {
 	return d == nil || d.Level() != Out && d.FreeBytes() > uint64(max(0, bytes))
 }
 
-// Out reports whether the level is Out, at which all proposals are refused.
+// Out reports whether the disk is so full that all proposals are refused.
 func (d *Space) Out() bool { return d.Level() == Out }
 
 // CheckWritable returns ErrDiskFull while the file system itself refuses writes.
@@ -214,7 +216,7 @@ func (d *Space) CheckWritable() error {
 	return d.FullError()
 }
 
-// CheckLevel returns ErrDiskFull if the current level is at least the given level.
+// CheckLevel returns ErrDiskFull if the disk space shortage is at least as severe as threshold.
 func (d *Space) CheckLevel(threshold Level) error {
 	if d.Level() >= threshold {
 		return d.FullError()
@@ -236,7 +238,7 @@ func (d *Space) FullError() *metasrv.Error {
 		"Free some space. Writes then work again without a restart", d.member, d.dir, d.freeBytes.Load()>>20, d.minFreeBytes.Load()>>20)
 }
 
-// Await waits until the level is lower than Out. It returns false if stop is closed first.
+// Await blocks while the disk is too full for any write. It returns false if stop is closed first.
 func (d *Space) Await(stop <-chan struct{}) bool {
 	for {
 		d.mu.Lock()

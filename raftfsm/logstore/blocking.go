@@ -11,8 +11,8 @@ func (s *Store) markBlocking() (end func()) {
 	return func() { s.blocking.Store(false) }
 }
 
-// IsBlocking reports whether raft's main goroutine waits for the disk to write received entries.
-// Meanwhile the member changes neither its term nor its vote.
+// IsBlocking reports whether raft's main goroutine is blocked writing received entries to disk. The
+// member's term and vote can't change during that time.
 func (s *Store) IsBlocking() bool { return s.blocking.Load() }
 
 // Blocked returns a channel that receives a value when IsBlocking becomes true.

@@ -73,8 +73,8 @@ func (c *Cache) StoreLogs(logs []*raft.Log) error {
 		if n := len(c.recent); n > 0 && c.recent[n-1].Index+1 != log.Index {
 			c.clearLocked()
 		}
-		// Store a copy, because raft's entry is part of a future, and a pointer would keep the
-		// future's results in memory.
+		// Store a copy. The pointer refers into a raft future, so keeping it would prevent the
+		// future and its results from being garbage collected.
 		c.recent = append(c.recent, *log)
 		c.bytes += entryMemoryBytes(log)
 	}

@@ -21,8 +21,8 @@ type Call struct {
 // CallKind is the kind of a Call.
 type CallKind int
 
-// The values of CallKind. A write with mixed entry types has the first kind in this list that
-// applies.
+// The values of CallKind. If one write contains several types of entries, the kind listed first
+// takes precedence.
 const (
 	WriteConfiguration CallKind = iota
 	WriteNoop

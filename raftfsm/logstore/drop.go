@@ -40,8 +40,9 @@ func (s *Store) DeleteRange(first, last uint64) error {
 	}
 	if !s.resetExpected.Load() {
 		if first <= applied {
-			// This may be a compaction whose range raft computed before a concurrent truncation, so
-			// that it covers the whole log. In that case, refuse without stopping the member.
+			// Deleting applied entries from the end of the log is normally fatal. But a concurrent
+			// truncation can make the range of an ordinary compaction reach the end of the log. So
+			// after a truncation, refuse the call without stopping the member.
 			if wasTruncated || s.truncated.Load() || s.truncations.Load() != truncations {
 				return fmt.Errorf("%w to drop the entries %d to %d: the entries of the metasrv leader are not stored after them yet", errDeleteRefused, first, last)
 			}
@@ -95,8 +96,8 @@ func (s *Store) failOnTruncatingApplied(first, applied uint64) error {
 	return err
 }
 
-// ExpectReset allows raft to empty the log once, after a snapshot install. With entries left in the
-// log, raft may request the same snapshot forever (hashicorp/raft#697).
+// ExpectReset allows raft to empty the log once. Call it after a snapshot install, because if old
+// entries stay in the log, raft may request the same snapshot forever (hashicorp/raft#697).
 func (s *Store) ExpectReset() { s.resetExpected.Store(true) }
 
 // failLogBeyondSnapshot stops the member when its log extends beyond an installed snapshot. Raft
@@ -109,6 +110,7 @@ func (s *Store) failLogBeyondSnapshot(end, applied uint64) error {
 	return err
 }
 
-// IsMonotonic makes raft empty the log when it installs a snapshot. Otherwise old entries could
-// stay before a gap, and installs could repeat forever (hashicorp/raft#697).
+// IsMonotonic returns true, which makes raft empty the log when it installs a snapshot. Otherwise
+// the log could have a gap between old and new entries, and installs could repeat forever
+// (hashicorp/raft#697).
 func (s *Store) IsMonotonic() bool { return true }

@@ -34,12 +34,12 @@ func (e *KindError) Error() string {
 }
 
 // checkKind returns a KindError if dir contains a log that is not of the given kind.
-func checkKind(dir string, asked Kind) error {
+func checkKind(dir string, want Kind) error {
 	for _, have := range []Kind{Bolt, WAL} {
 		_, err := os.Stat(LockPath(dir, have))
 		switch {
-		case err == nil && have != asked:
-			return &KindError{Dir: dir, Have: have, Asked: asked}
+		case err == nil && have != want:
+			return &KindError{Dir: dir, Have: have, Asked: want}
 		case err != nil && !errors.Is(err, fs.ErrNotExist):
 			return err
 		}

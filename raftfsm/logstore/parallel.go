@@ -36,9 +36,9 @@ import (
 // a failed write of such an entry (appendConfigurationEntry), and would later act on a change that
 // is in no log.
 
-// parallelMinFreeBytes is the free disk space below which the leader stops writing entries in
-// parallel with replication. It exceeds what a member can write between two measurements of the
-// free space.
+// parallelMinFreeBytes is the free disk space that the leader needs to write entries in parallel
+// with replicating them. Such a write should never find the disk full, so the value exceeds what
+// can be written between two measurements.
 const parallelMinFreeBytes = 256 << 20
 
 // parallelWrite is a background write of the leader's entries, which runs in parallel with their
@@ -62,8 +62,9 @@ func (s *Store) mayStoreInParallel(logs []*raft.Log) bool {
 		!slices.ContainsFunc(logs, func(log *raft.Log) bool { return log.Type != raft.LogCommand })
 }
 
-// isLeaderConfigChange reports whether this member leads and logs is a membership change. Checking
-// logs[0] is enough, because raft never batches such entries.
+// isLeaderConfigChange reports whether this member is the leader and the given entries are a
+// membership change. Checking the first entry is enough, because raft never batches membership
+// changes.
 func (s *Store) isLeaderConfigChange(logs []*raft.Log) bool {
 	return s.IsLeading() && logs[0].Type == raft.LogConfiguration && !broken.Has("configuration")
 }
@@ -137,8 +138,8 @@ func (s *Store) IsRefused() bool {
 }
 
 // getPendingEntry copies the entry at index from the pending background write into log, and reports
-// whether it was found. Replication must not block on the disk for such an entry, or a deposed
-// leader would keep sending heartbeats.
+// whether it was found. This keeps raft's replication goroutine from blocking on the disk. That
+// matters because a deposed leader sends heartbeats until the goroutine exits.
 func (s *Store) getPendingEntry(index uint64, log *raft.Log) bool {
 	w := s.pendingWrite.Load()
 	if w == nil || index < w.first || index > w.lastIndex() {
@@ -188,9 +189,9 @@ func (s *Store) awaitPendingWrite() error {
 	}
 }
 
-// awaitBeforeDrop waits for the pending background write before entries up to last are deleted,
-// unless they are already durable. After a snapshot install it even waits for disk space, because
-// raft would ignore an error and continue with the old log.
+// awaitBeforeDrop waits until the entries up to index last are on disk, so that they can be
+// deleted. On a full disk it normally returns ErrDiskFull. After a snapshot install it waits for
+// space, because raft would ignore the error and keep the old log.
 func (s *Store) awaitBeforeDrop(last uint64) error {
 	switch {
 	case s.CapToDurable(last+1) == last+1: // the entries are on the disk

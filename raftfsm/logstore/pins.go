@@ -34,8 +34,8 @@ type Pins struct {
 	byMember map[raft.ServerID]*Pin
 }
 
-// Pin protects the entries from index on from compaction, for one member. The entry at index is
-// included because raft needs its term to send the next entry.
+// Pin prevents compaction of the log entries that one member still needs, starting at index. The
+// member already has the entry at index, but raft needs that entry's term to send the next one.
 type Pin struct {
 	index uint64
 	// bytesWrittenAtStart is the value of Pins.Written when the pin was created.
@@ -47,9 +47,9 @@ type Pin struct {
 }
 
 // NewPins returns an empty set of pins. A pin is released once the log has grown by maxBytes.
-// written, which may be nil, returns the cumulative size of all entries.
-func NewPins(maxBytes uint64, written func() uint64, disk *disk.Space) *Pins {
-	return &Pins{maxBytes: cmp.Or(maxBytes, DefaultRetention().Bytes), bytesWritten: written, disk: disk, byMember: make(map[raft.ServerID]*Pin)}
+// bytesWritten returns the cumulative size of all entries, and may be nil.
+func NewPins(maxBytes uint64, bytesWritten func() uint64, disk *disk.Space) *Pins {
+	return &Pins{maxBytes: cmp.Or(maxBytes, DefaultRetention().Bytes), bytesWritten: bytesWritten, disk: disk, byMember: make(map[raft.ServerID]*Pin)}
 }
 
 // BeginTransfer pins the log from index on, before a snapshot at that index is sent to member id.
@@ -71,9 +71,9 @@ func (p *Pins) Written() uint64 {
 	return p.bytesWritten()
 }
 
-// IsUrgent reports whether the snapshot transfer to id must speed up, because the log has grown by
-// a quarter of the pin's limit. That leaves a quarter for the rest of the transfer, and half for
-// catching up.
+// IsUrgent reports whether the snapshot transfer to member id must speed up. The member's pin
+// expires when the log has grown by maxBytes, and a transfer is urgent after a quarter of that
+// growth. This leaves a quarter for the rest of the transfer, and half for catching up.
 func (p *Pins) IsUrgent(id raft.ServerID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,9 +95,9 @@ func (p *Pins) EndTransfer(id raft.ServerID, pin *Pin, installed bool) {
 	}
 }
 
-// Acknowledged advances the pin of member id to index, and releases the pin once index reaches
-// committed.
-func (p *Pins) Acknowledged(id raft.ServerID, index, committed uint64) {
+// Acknowledged records that member id has stored the log up to index, and advances its pin. The pin
+// is released once the member has reached commitIndex.
+func (p *Pins) Acknowledged(id raft.ServerID, index, commitIndex uint64) {
 	if !p.hasPins.Load() {
 		return
 	}
@@ -106,7 +106,7 @@ func (p *Pins) Acknowledged(id raft.ServerID, index, committed uint64) {
 	held := p.byMember[id]
 	switch {
 	case held == nil || held.transferring:
-	case index >= committed:
+	case index >= commitIndex:
 		p.drop(id)
 	case index > held.index:
 		held.index, held.lastProgress = index, time.Now()

@@ -9,9 +9,10 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// RaftLog wraps a Store for use by raft. On a fatal I/O error raft would panic or violate its
-// guarantees, so RaftLog calls runtime.Goexit and never returns the error. The Store has already
-// reported the failure, and raft's deferred calls give up the leadership.
+// RaftLog wraps a Store to hide fatal I/O errors from raft, which would panic or violate its
+// guarantees. On such an error, RaftLog exits the calling goroutine with runtime.Goexit. That is
+// safe: the Store has already reported the failure, and raft's deferred calls give up the
+// leadership.
 type RaftLog struct{ *Store }
 
 // ForRaft wraps s for use by raft.

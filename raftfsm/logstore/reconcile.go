@@ -34,8 +34,8 @@ func (s *Store) Reconcile(index, term uint64) error {
 		return fmt.Errorf("the log begins at entry %d, but the checkpoint ends at entry %d. Entries are missing, perhaps because state.db was removed or replaced, so "+
 			disk.ReplaceMember, first, index)
 	case last < index:
-		// Empty the stale log. The member stopped after a snapshot install, before raft could do
-		// so.
+		// The log ends before the checkpoint, so empty it. This happens if the member stopped
+		// between installing a snapshot and clearing its log.
 		return s.db.DeleteRange(first, last)
 	}
 	diverges, err := s.conflictsWithCheckpoint(first, index, term)
@@ -49,8 +49,9 @@ func (s *Store) Reconcile(index, term uint64) error {
 }
 
 // conflictsWithCheckpoint reports whether the log entry at the checkpoint's index has a different
-// term than the checkpoint. That happens if the member stopped right after a snapshot install. The
-// checkpoint is committed, so the conflicting entry and all later ones were not.
+// term than the checkpoint. That happens if the member stopped between installing a snapshot and
+// clearing its log. Such a log may be discarded, because entries that conflict with a checkpoint
+// were never committed.
 func (s *Store) conflictsWithCheckpoint(first, index, term uint64) (bool, error) {
 	if index < first {
 		return false, nil

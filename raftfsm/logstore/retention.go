@@ -2,7 +2,7 @@ package logstore
 
 import "time"
 
-// Retention configures how much of the log is kept after the checkpoint covers it.
+// Retention configures how many log entries are kept after they have been checkpointed.
 type Retention struct {
 	// Trailing is the number of entries that log compaction keeps for lagging members. A member
 	// that lags further needs a snapshot. Trailing must exceed the number of entries written during
@@ -31,11 +31,11 @@ func RetainEntries(n uint64) Retention {
 	return Retention{Trailing: n, Bytes: 1 << 30, Threshold: n / 2, Interval: interval}
 }
 
-// ForSize returns Trailing and Threshold, reduced so that entries of entryBytes each fit into
-// Bytes.
+// ForSize returns r.Trailing and r.Threshold for an average entry size of entryBytes. It lowers
+// both as needed to keep the retained entries within r.Bytes.
 func (r Retention) ForSize(entryBytes uint64) (trailing, threshold uint64) {
-	maxBytes := max(r.Bytes/max(entryBytes, 1), minTrailing)
-	return min(r.Trailing, maxBytes), min(r.Threshold, max(maxBytes/2, minTrailing/2))
+	maxEntries := max(r.Bytes/max(entryBytes, 1), minTrailing)
+	return min(r.Trailing, maxEntries), min(r.Threshold, max(maxEntries/2, minTrailing/2))
 }
 
 const (

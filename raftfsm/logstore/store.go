@@ -36,7 +36,7 @@ type Store struct {
 	fail         func(error)
 	watchdog     *disk.Watchdog
 	disk         *disk.Space
-	// wrapWrite is Config.Write, and onSync is Config.Synced.
+	// wrapWrite wraps each disk write. onSync, if set, is called after each write of entries.
 	wrapWrite func(write func() error) error
 	onSync    func(Write)
 	// pins protects entries from compaction for members that receive a snapshot. It may be nil.
@@ -48,15 +48,17 @@ type Store struct {
 	// resetExpected is set after a snapshot install. It allows raft to empty the log before storing
 	// the next entry.
 	resetExpected atomic.Bool
-	// truncated is set between a truncation of the log's end and the next append. That append must
-	// wait for disk space and not fail, because raft still counts the deleted entries as present.
+	// truncated is set between a truncation of the log's end and the next append. On a full disk,
+	// that append waits for space. It must not fail, because raft only updates its cached last
+	// index after a successful append.
 	truncated atomic.Bool
-	// truncations counts how often truncated was set.
+	// truncations counts the truncations of the log's end.
 	truncations atomic.Int64
 	// isLeader reports whether this member is the raft leader. It is nil while raft starts.
 	isLeader atomic.Pointer[func() bool]
-	// bootstrapping is set while raft bootstraps the cluster. RaftLog returns all errors during
-	// that time, because raft passes them on safely.
+	// bootstrapping is set while raft bootstraps the cluster. RaftLog normally hides fatal errors
+	// from raft, which can't handle them. During the bootstrap it returns them, because raft just
+	// passes them to its caller.
 	bootstrapping atomic.Bool
 	// pendingWrite is the pending background write of the leader's entries, or nil. See
 	// parallel.go.
@@ -71,7 +73,8 @@ type Store struct {
 	// blocked receives a value when such a write begins.
 	blocking atomic.Bool
 	blocked  chan struct{}
-	// dropLock is held while entries are dropped, and while retryGet reads an entry.
+	// dropLock is held while entries are deleted. retryGet acquires it to read without concurrent
+	// deletions.
 	dropLock disk.Lock
 	// persistLastIndex persists the last log index, so that lost entries are detected at startup.
 	// It is nil for a DB that detects such a loss itself.
@@ -81,7 +84,8 @@ type Store struct {
 // ErrStopping is returned for an operation that was abandoned because the member is shutting down.
 var ErrStopping = errors.New("this member is stopping")
 
-// extraWriteTimeout returns the extra time that the disk watchdog allows for writing logs.
+// extraWriteTimeout returns the extra time that the disk watchdog allows for writing the given
+// entries.
 func extraWriteTimeout(logs []*raft.Log) time.Duration {
 	return disk.WriteTime(int64(dataBytes(logs)))
 }
@@ -179,7 +183,7 @@ func (s *Store) Path() string { return s.path }
 
 // SetStateIndexesFunc sets the callback that returns the checkpoint index and the applied index.
 // Call it before raft starts.
-func (s *Store) SetStateIndexesFunc(kept func() (flushed, applied uint64)) { s.stateIndexes = kept }
+func (s *Store) SetStateIndexesFunc(indexes func() (flushed, applied uint64)) { s.stateIndexes = indexes }
 
 // SetPins sets the Pins that protect entries from compaction. Call it before raft starts.
 func (s *Store) SetPins(p *Pins) { s.pins = p }
@@ -190,8 +194,9 @@ func (s *Store) Pins() *Pins { return s.pins }
 // SetLeads sets the callback that reports whether this member is the raft leader.
 func (s *Store) SetLeads(leads func() bool) { s.isLeader.Store(&leads) }
 
-// SetBootstrapping marks whether raft is bootstrapping the cluster. RaftLog returns all errors
-// during that time, because raft passes them on safely.
+// SetBootstrapping marks whether raft is bootstrapping the cluster. RaftLog normally hides fatal
+// errors from raft, which can't handle them. During the bootstrap it returns them, because raft
+// just passes them to its caller.
 func (s *Store) SetBootstrapping(bootstrapping bool) { s.bootstrapping.Store(bootstrapping) }
 
 // CheckWritable returns ErrDiskFull while the file system refuses writes.
@@ -209,7 +214,7 @@ func (s *Store) Close() error {
 	return s.db.Close()
 }
 
-// read runs the read-only operation call under the disk watchdog. An unexpected error stops the
+// read runs call, a read-only operation, under the disk watchdog. An unexpected error stops the
 // member.
 func (s *Store) read(call func() error) error {
 	c := s.watchdog.Begin("a read of "+s.path, 0)
@@ -225,7 +230,7 @@ func (s *Store) read(call func() error) error {
 	return err
 }
 
-// write runs the write operation call under the disk watchdog. After ErrDiskFull, nothing has
+// write runs call, a write operation, under the disk watchdog. After ErrDiskFull, nothing has
 // changed and call may be retried. Any other failure stops the member, because the content of the
 // disk is unknown.
 func (s *Store) write(operation string, call func() error) error {

@@ -119,9 +119,9 @@ func (s *Store) Set(key, value []byte) error {
 	return s.write("a write", func() error { return s.db.Set(key, valueWithChecksum(key, value)) })
 }
 
-// SetUint64 stores an integer in raft's stable store. It waits for disk space, because raft panics
-// if it can't store its term. It skips an unchanged term, which raft rewrites at startup and
-// bootstrap, so that this write can't fail.
+// SetUint64 stores an integer in raft's stable store. On a full disk it waits for space, because
+// raft panics if it can't store its term. Raft rewrites its unchanged term at startup and
+// bootstrap. SetUint64 skips that write, so that it can't block or fail.
 func (s *Store) SetUint64(key []byte, value uint64) error {
 	if err := s.awaitBeforeSet(); err != nil {
 		return err
@@ -139,10 +139,10 @@ func (s *Store) SetUint64(key []byte, value uint64) error {
 	return s.writeRetryingIfFull("a write", func() error { return s.db.Set(key, valueWithChecksum(key, uint64Bytes(value))) })
 }
 
-// clearVoteCandidate clears the stored candidate before the term of a new vote is written. Raft
-// writes the term first, so a crash could pair the new term with the old candidate. Raft would
-// grant that candidate its vote without comparing logs. With no stored candidate, raft votes for
-// nobody in that term.
+// clearVoteCandidate erases the candidate of the previous vote, before a new vote is stored. Raft
+// stores a vote in two writes, first the term and then the candidate. A crash in between would pair
+// the new term with the old candidate, who would get the vote without a log comparison. With the
+// candidate erased, raft votes for nobody in that term.
 func (s *Store) clearVoteCandidate() error {
 	candidate, err := s.Get(keyLastVoteCand)
 	switch {

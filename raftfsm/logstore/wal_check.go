@@ -105,8 +105,9 @@ func containsCompleteBatch(data []byte) bool {
 		if kind != segment.FrameCommit {
 			continue
 		}
-		// Use the linearity of the CRC to test each start s in constant time. data[8*s:8*p] has the
-		// checksum sum if rewinding want over 8*(p-s) zero bytes gives ^state[s].
+		// Test each possible start s of the batch in constant time, using the linearity of the CRC.
+		// The checksum of data[8*s:8*p] matches the commit frame exactly if the register "want",
+		// rewound over 8*(p-s) zero bytes, equals ^state[s].
 		want := ^sum ^ state[p]
 		for s := p - 1; s >= 0 && budget > 0; s, budget = s-1, budget-1 {
 			want = crcRewind(want)

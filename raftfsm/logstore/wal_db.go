@@ -48,8 +48,8 @@ func openWAL(dir string, o WALOptions, fail func(error)) (*Store, error) {
 }
 
 // walDB is a DB backed by raft-wal. It reopens the log after a failed write, because raft-wal's
-// in-memory state then disagrees with its files. raft-wal could append after a torn write, treat a
-// segment without an index as sealed, or append to a sealed segment.
+// in-memory state then disagrees with its files. Without reopening, raft-wal could append after a
+// torn write, treat a segment without an index as sealed, or append to a sealed segment.
 type walDB struct {
 	dir     string
 	options WALOptions
@@ -171,7 +171,7 @@ func (w *walDB) reopenInBackground() {
 	})
 }
 
-// write runs the write operation call, after reopening the log if necessary.
+// write runs call, a write operation, after reopening the log if necessary.
 func (w *walDB) write(call func(*wal.WAL) error) error {
 	w.writeLock.Lock()
 	defer w.writeLock.Unlock()
@@ -206,8 +206,8 @@ func (w *walDB) StoreLogs(logs []*raft.Log) error {
 	if err := w.write(func(log *wal.WAL) error { return log.StoreLogs(logs) }); err != nil || len(logs) == 0 {
 		return err
 	}
-	// Persist the last index after the first write to a segment, so that a segment that loses its
-	// content is not mistaken for a new one.
+	// Persist the last index after the first write to each segment. Otherwise the startup check
+	// could not distinguish a segment that has lost its content from a new, empty one.
 	list, persistedLastIndex := w.meta.current()
 	if n := len(list.Segments); n > 0 && persistedLastIndex < list.Segments[n-1].BaseIndex {
 		if err := w.persistLastIndex(); err != nil && !disk.IsFull(err) { // on a full disk, a later write retries

@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// walFiles creates and opens the segment files.
+// walFiles is the file system through which raft-wal creates and opens its segment files.
 type walFiles struct {
 	types.VFS
 	// onError is called if a segment can't be created. It is needed because raft-wal only logs such

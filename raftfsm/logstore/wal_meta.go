@@ -43,7 +43,8 @@ type walMeta struct {
 	// shorter log is damaged.
 	list               types.PersistentState
 	persistedLastIndex uint64
-	// lastIndexCap caps the last index that CommitState persists while the log is being truncated.
+	// lastIndexCap is an upper bound for the last log index that CommitState persists. It is
+	// lowered during a truncation, so that the shorter log is not mistaken for a damaged one.
 	lastIndexCap uint64
 }
 

@@ -186,8 +186,8 @@ func loadTail(path string) (tail walTail, size int64, err error) {
 	if err != nil || info.Size() == 0 {
 		return walTail{}, 0, err
 	}
-	// Read into anonymous memory and don't map the file, because on some full file systems,
-	// accessing a mapped hole faults.
+	// Copy the file into anonymous memory. Mapping the file itself is unsafe: on some file systems,
+	// reading a hole of a mapped sparse file faults if the disk is full.
 	data, err := syscall.Mmap(-1, 0, int(info.Size()), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 	if err != nil {
 		return walTail{}, 0, fmt.Errorf("read %s: %w", path, err)
@@ -200,8 +200,9 @@ func loadTail(path string) (tail walTail, size int64, err error) {
 	return readTail(data[:written]), info.Size(), nil
 }
 
-// readSparseFile reads file into the zeroed buffer data. It skips holes and all-zero chunks, so
-// that their pages are never allocated. It returns the end offset of the last non-zero chunk.
+// readSparseFile reads file into data, which must be zeroed. It skips holes and all-zero chunks, so
+// that no memory pages are allocated for them. It returns the end offset of the last non-zero
+// chunk.
 func readSparseFile(file *os.File, data []byte) (written int, err error) {
 	chunk := make([]byte, readAheadBytes)
 	for at, end := int64(0), int64(0); at < int64(len(data)); {

@@ -40,8 +40,8 @@ func hostOf(addr string) string {
 	return host
 }
 
-// Host returns the network interface of the host in addr. After Crash, call it again for the
-// restarted host.
+// Host returns the network interface of the host that addr belongs to. After Crash, call Host again
+// to simulate a restart.
 func (n *Net) Host(addr string) *Host { return &Host{net: n, name: hostOf(addr)} }
 
 // Cut isolates the host in addr: it resets the host's connections and blocks new ones until Heal.

@@ -46,8 +46,9 @@ func (t *TLS) SetAllowlist(names CertAllowlist) {
 	t.allowlist.Store(&names)
 }
 
-// IdentifiesMembers reports whether t can distinguish members from other holders of certificates
-// from the same CA. That requires an allowlist, or the member role in t's own certificate.
+// IdentifiesMembers reports whether t can distinguish member certificates from other certificates
+// of the same CA. It can if an allowlist is set, or if this member's own certificate has the member
+// role.
 func (t *TLS) IdentifiesMembers() bool {
 	own := t.Certs.Certificate()
 	return t.allowlist.Load() != nil || own != nil && certs.RoleOf(own) == certs.RoleMember

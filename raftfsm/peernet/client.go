@@ -127,8 +127,8 @@ func (c *Client) exchange(ctx context.Context, addr string, conn net.Conn, reque
 		return nil, errors.Join(err, context.Cause(ctx))
 	}
 	if response.GetError() != "" {
-		// Don't reuse the connection: a stale DNS record may have led to the wrong member, and only
-		// a new dial resolves the name again.
+		// Don't reuse the connection after an error response. A stale DNS record may have led to
+		// the wrong member, and only a new dial resolves the name again.
 		_ = conn.Close()
 		return response, nil
 	}

@@ -21,9 +21,9 @@ type Handshake struct {
 	To string
 }
 
-// Encode returns the wire format of g. To is appended to Addr after a NUL byte. Earlier releases
-// treat it as part of the address, which is harmless because established members only log the
-// address.
+// Encode returns the wire format of g. The field To follows Addr, separated by a NUL byte. Earlier
+// releases misread To as part of the address. That is harmless once they have joined, because then
+// they only log the address.
 func (g Handshake) Encode() []byte {
 	b := binary.BigEndian.AppendUint64([]byte{protocolRaft}, g.Cluster)
 	b = binary.BigEndian.AppendUint64(b, g.Incarnation)

@@ -60,9 +60,9 @@ type Gate struct {
 	Admit func(Handshake) error
 }
 
-// NewMux starts accepting connections on listener. It passes peer protocol connections to
-// servePeer, and the raft connections that g admits to Accept. advertise is the address that other
-// members dial.
+// NewMux starts accepting connections on listener. Peer protocol connections are passed to
+// servePeer. Raft connections are returned by Accept, if g admits their handshake. advertise is the
+// address that other members dial.
 func NewMux(network Network, listener net.Listener, advertise string, servePeer func(net.Conn), g Gate) *Mux {
 	m := &Mux{
 		network: network, listener: listener, advertise: raft.ServerAddress(advertise), servePeer: servePeer, gate: g,
@@ -105,7 +105,8 @@ func (m *Mux) dispatch(conn net.Conn) {
 		m.servePeer(conn)
 		m.closeConn(conn)
 	case protocol == protocolRaft:
-		// Raft does not close accepted connections when it stops. So the Mux keeps track of them.
+		// Track the connection so that the Mux can close it, because raft leaves accepted
+		// connections open when it stops.
 		select {
 		case m.raftConns <- &serverConn{Conn: &trackedConn{Conn: conn, mux: m}}:
 		case <-m.closed.Done():
@@ -212,8 +213,8 @@ func (m *Mux) Accept() (net.Conn, error) {
 // Addr returns the address that other members dial.
 func (m *Mux) Addr() net.Addr { return memberAddr(m.advertise) }
 
-// Target combines id and addr into an address for Mux.Dial. The id lets a different member at addr
-// reject the connection.
+// Target combines a member's id and address into an argument for Mux.Dial. Dial sends the id in the
+// handshake, so that the receiver can reject a connection meant for another member.
 func Target(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(string(id) + "=" + string(addr))
 }

@@ -7,10 +7,12 @@ import (
 	"time"
 )
 
-// Stall timeouts for both ends of a raft connection. Raft only has a deadline for a whole RPC, by
-// default one second per 26 KB of a snapshot, which can be hours. Its receiver has no deadline at
-// all, and can't vote while it receives a snapshot. So these timeouts limit the time without
-// progress within a message. The timeout for the response to a snapshot still depends on its size.
+// These timeouts limit how long a raft connection may make no progress within a message.
+//
+// Raft's own timeouts are not enough. The sender has one deadline for the whole RPC, which can be
+// hours for a snapshot (by default one second per 26 KB). The receiver has no deadline, and can't
+// vote while it receives a snapshot. Raft's size-dependent timeout is kept only for the response to
+// a snapshot.
 
 const (
 	// ReceiveStall is the receiver's timeout for each read within a raft request, and for each

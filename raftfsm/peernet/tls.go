@@ -63,8 +63,8 @@ func (t *TLS) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return conn, err
 }
 
-// errNoMemberAtAddr marks a failed TLS handshake where a plaintext probe failed too. The member may
-// simply be down behind a proxy that closes the connection.
+// errNoMemberAtAddr means that both a TLS handshake and a plaintext probe have failed. So the cause
+// need not be TLS: the member may be down behind a proxy that closes connections.
 var errNoMemberAtAddr = errors.New("no member answers there without TLS either")
 
 // probeTimeout is the timeout for checking whether a member responds at an address.

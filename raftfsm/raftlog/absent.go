@@ -39,9 +39,9 @@ func (m *absentMembers) recentlyLogged(now time.Time) bool {
 	return !m.sawLeader && !m.loggedAt.IsZero() && now.Sub(m.loggedAt) < 2*absentLogInterval
 }
 
-// recordFailedVote records a failed vote request, given the arguments of raft's log line. text
-// lists the absent members if a summary line is due. waiting is true if no leader has been seen
-// yet.
+// recordFailedVote records a failed vote request, given the arguments of raft's log line. It
+// returns the list of absent members if that list is due to be logged, and whether this member is
+// still waiting for its first leader.
 func (m *absentMembers) recordFailedVote(args []any, now time.Time) (text string, waiting bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -55,8 +55,8 @@ func (m *absentMembers) recordFailedVote(args []any, now time.Time) (text string
 		}
 		_, again := m.names[server.ID]
 		m.names[server.ID] = fmt.Sprintf("%s at %s", server.ID, server.Address)
-		// Wait for a member's second failure before logging, because by then a full round of vote
-		// requests has been sent.
+		// Log only at a member's second failure. By then every member has been asked once, so the
+		// list of absent members is complete.
 		if again && now.Sub(m.loggedAt) >= absentLogInterval {
 			text = strings.Join(slices.Sorted(maps.Values(m.names)), ", ")
 			m.loggedAt = now

@@ -8,8 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// repeatLogInterval is the period in which repeats of a log message about the same member are
-// demoted. Raft retries an unreachable member several times a second.
+// repeatLogInterval is how long repeats of a log message about the same member are logged only at
+// debug level. Raft would otherwise flood the log, because it retries an unreachable member several
+// times a second.
 const repeatLogInterval = 10 * time.Second
 
 // repeatFilter detects log lines that repeat within repeatLogInterval.
@@ -21,18 +22,18 @@ type repeatFilter struct {
 // isRepeat reports whether msg was recently logged for the member in args. If not, it records the
 // line.
 func (r *repeatFilter) isRepeat(msg string, args []any, now time.Time) bool {
-	about := msg
+	lineKey := msg
 	for _, arg := range args {
 		switch v := arg.(type) {
 		case raft.Server:
-			about += " " + string(v.ID)
+			lineKey += " " + string(v.ID)
 		case raft.ServerID, raft.ServerAddress:
-			about += fmt.Sprint(" ", v)
+			lineKey += fmt.Sprint(" ", v)
 		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if last, loggedAt := r.loggedAt[about]; loggedAt && now.Sub(last) < repeatLogInterval {
+	if last, ok := r.loggedAt[lineKey]; ok && now.Sub(last) < repeatLogInterval {
 		return true
 	}
 	for key, last := range r.loggedAt {
@@ -40,6 +41,6 @@ func (r *repeatFilter) isRepeat(msg string, args []any, now time.Time) bool {
 			delete(r.loggedAt, key)
 		}
 	}
-	r.loggedAt[about] = now
+	r.loggedAt[lineKey] = now
 	return false
 }

@@ -14,21 +14,20 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// inbox validates incoming RPCs and queues them for raft's main goroutine. It rejects an RPC once
-// the sender has timed out.
+// inbox validates incoming RPCs and queues them for raft's main goroutine.
 //
-// Raft v1.7.3 would queue such RPCs forever. While it waits for disk space, each retry would hold
-// one more connection and its buffers, until no more connections are accepted.
+// It rejects a queued RPC once the sender has timed out, whereas raft v1.7.3 would keep the RPC
+// forever. While raft waits for disk space, the sender's retries would pile up with their buffers,
+// and exhaust the connection limit.
 //
 // The inbox also responds to heartbeats while raft's main goroutine is writing entries. Otherwise a
-// write slower than the election timeout could make the leader step down. This is safe, because the
-// term and vote can't change during the write.
+// write slower than the election timeout could make the leader step down. Responding is safe,
+// because the term and vote can't change during the write.
 type inbox struct {
 	// incoming delivers RPCs from the network. toRaft passes them on to raft.
 	incoming <-chan raft.RPC
 	toRaft   chan raft.RPC
-	// timeout is how long the sender of a request waits for the response, unless it sends a
-	// snapshot.
+	// timeout is the sender's timeout for all RPCs except InstallSnapshot.
 	timeout time.Duration
 	closed  <-chan struct{}
 	// log is this member's raft log. isPastTerm reports whether term is older than the current
@@ -108,8 +107,8 @@ func (in *inbox) timeoutFor(rpc raft.RPC) time.Duration {
 	return in.timeout
 }
 
-// maxTimeoutNowAge is how long a TimeoutNow request may stay queued. After that, the leader has
-// abandoned the transfer, and an election would only disrupt it.
+// maxTimeoutNowAge is how long a TimeoutNow request may stay queued. An older request belongs to an
+// abandoned leadership transfer, and would only cause a needless election.
 const maxTimeoutNowAge = time.Second
 
 // intercept validates and corrects rpc. If rpc is invalid or redundant, intercept responds in place
@@ -153,9 +152,9 @@ func (in *inbox) respond(rpc raft.RPC, response any, err error) {
 		rpc.Respond(response, err)
 		return
 	}
-	// Drain the snapshot, because the next request on this connection follows it. When rejecting,
-	// first stall so that the sender times out, or each retry would transfer a large snapshot for
-	// nothing.
+	// Drain the snapshot data, because the next request on this connection comes after it. If the
+	// snapshot is rejected, wait first, so that the sender may time out before it transfers a large
+	// snapshot for nothing.
 	in.responders.Go(func() {
 		if err != nil {
 			select {

@@ -11,7 +11,7 @@ import (
 
 // A new member that catches up at full speed saturates its CPU and disk, which slows down members
 // on the same machine. A non-voter is not needed for commits, so replication to it is rate-limited.
-// The limit always exceeds the current write rate, so it still catches up.
+// The limit always exceeds the current write rate, so the non-voter still catches up.
 
 const (
 	// nonvoterRate is the base rate limit for replicating entries to a non-voter, in bytes per
@@ -20,8 +20,8 @@ const (
 	// snapshotRate is the rate limit for sending a snapshot to a non-voter, in bytes per second. It
 	// exceeds nonvoterRate, because a snapshot is only stored, not executed.
 	snapshotRate = 16 << 20
-	// maxPaceDelay caps the rate limiter's delay after one message. The excess is not carried over,
-	// because the following messages may be small.
+	// maxPaceDelay caps the rate limiter's delay after one message. Any delay beyond the cap is
+	// dropped, so that one huge message doesn't hold up the small messages after it.
 	maxPaceDelay = time.Second
 	// snapshotChunkBytes is the number of bytes of a snapshot that are sent at a time.
 	snapshotChunkBytes = 256 << 10
@@ -68,10 +68,10 @@ type pacedMember struct {
 	bytesWritten uint64
 }
 
-// throttleAfterSend blocks until the rate limit allows the next message to member id. It is called
-// after a maximum-length batch of entries, which suggests that the member is catching up. began is
-// when the batch was sent.
-func (p *pacer) throttleAfterSend(id raft.ServerID, entries []*raft.Log, began time.Time) {
+// throttleAfterSend blocks until the rate limit allows the next message to member id. It is only
+// called after a full batch of entries, because that indicates a member that is catching up. sentAt
+// is when the batch was sent.
+func (p *pacer) throttleAfterSend(id raft.ServerID, entries []*raft.Log, sentAt time.Time) {
 	if !p.isNonvoter(id) {
 		return
 	}
@@ -79,12 +79,12 @@ func (p *pacer) throttleAfterSend(id raft.ServerID, entries []*raft.Log, began t
 	for _, e := range entries {
 		bytes += len(e.Data)
 	}
-	p.wait(p.nextDelay(id, bytes, began, time.Now()))
+	p.wait(p.nextDelay(id, bytes, sentAt, time.Now()))
 }
 
 // nextDelay charges bytes against the rate limit of member id, and returns the delay before the
 // next message.
-func (p *pacer) nextDelay(id raft.ServerID, bytes int, began, now time.Time) time.Duration {
+func (p *pacer) nextDelay(id raft.ServerID, bytes int, sentAt, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	bytesWritten := uint64(0)
@@ -92,8 +92,8 @@ func (p *pacer) nextDelay(id raft.ServerID, bytes int, began, now time.Time) tim
 		bytesWritten = p.bytesWritten()
 	}
 	s := p.peers[id]
-	if s == nil || began.Sub(s.respondedAt) > 2*maxPaceDelay { // reset the limiter after an idle period
-		s = &pacedMember{respondedAt: began, bytesWritten: bytesWritten}
+	if s == nil || sentAt.Sub(s.respondedAt) > 2*maxPaceDelay { // reset the limiter after an idle period
+		s = &pacedMember{respondedAt: sentAt, bytesWritten: bytesWritten}
 		if p.peers == nil {
 			p.peers = make(map[raft.ServerID]*pacedMember)
 		}
@@ -104,8 +104,8 @@ func (p *pacer) nextDelay(id raft.ServerID, bytes int, began, now time.Time) tim
 		rate = max(rate, 2*float64(bytesWritten-s.bytesWritten)/elapsed)
 	}
 	s.respondedAt, s.bytesWritten = now, bytesWritten
-	if s.nextSendAt.Before(began) {
-		s.nextSendAt = began // unused time doesn't accumulate into a burst
+	if s.nextSendAt.Before(sentAt) {
+		s.nextSendAt = sentAt // unused time doesn't accumulate into a burst
 	}
 	s.nextSendAt = s.nextSendAt.Add(time.Duration(float64(bytes) / rate * float64(time.Second)))
 	if latest := now.Add(maxPaceDelay); s.nextSendAt.After(latest) {
@@ -134,8 +134,9 @@ func (p *pacer) throttleSnapshot(id raft.ServerID, term uint64, r io.Reader) io.
 	return &pacedReader{pacer: p, id: id, term: term, r: r, nextReadAt: time.Now()}
 }
 
-// errTransferObsolete aborts a snapshot transfer that has become useless. Raft would finish it, and
-// the receiver can't handle other RPCs meanwhile.
+// errTransferObsolete aborts a snapshot transfer after the sender's term has ended or the receiver
+// was removed. Raft itself would complete the transfer, during which the receiver can't handle
+// other RPCs.
 var errTransferObsolete = errors.New("the snapshot was not sent completely, because this member no longer leads in the same term, or the receiver has left the cluster")
 
 // pacedReader limits reads of a snapshot to snapshotRate, unless pacer.isUrgent lifts the limit.

@@ -11,8 +11,8 @@ import (
 // don't reset the backoff. So after one failure, the transport blocks the next call until a
 // heartbeat succeeds. The backoff stays short, and a returning member receives entries immediately.
 
-// unreachablePollInterval is how often a request that waits for an unreachable member checks
-// whether it is still needed.
+// unreachablePollInterval is how often a request that is held back for an unreachable member checks
+// whether the term has ended or the member was removed.
 const unreachablePollInterval = 500 * time.Millisecond
 
 // reachability tracks unreachable members, and lets senders wait for their return.

@@ -23,7 +23,7 @@ const (
 	// MaxAppend is the maximum number of entries per request.
 	MaxAppend = 32
 	// MaxAppendBytes is the maximum total size of the entries in a request, unless there is only
-	// one entry. It keeps the receiver's write short enough not to count as a hung disk.
+	// one entry. Writing a larger request could exceed the receiver's disk timeout.
 	MaxAppendBytes = 8 << 20
 )
 
@@ -99,9 +99,9 @@ func (t *Transport) dialTarget(id raft.ServerID, addr raft.ServerAddress) raft.S
 	return peernet.Target(id, addr)
 }
 
-// EncodePeer encodes the sender address for raft's requests. It substitutes this member's current
-// address, because followers use it to contact the leader and it may have changed since raft
-// started.
+// EncodePeer encodes the sender address for raft's requests. Raft passes the address from its
+// startup, which may be outdated. EncodePeer substitutes the current address, because followers use
+// it to contact the leader.
 func (t *Transport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
 	if t.Own != nil {
 		addr = raft.ServerAddress(t.Own())
@@ -145,8 +145,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 			return ErrTermOver
 		}
 	}
-	// Cap the commit index at the last entry on the local disk, because raft treats background
-	// writes as durable (see logstore/parallel.go).
+	// The leader writes entries in the background, but raft counts them as stored immediately (see
+	// logstore/parallel.go). So cap the commit index at the last entry that is really on disk.
 	committed := t.log.CapToDurable(req.LeaderCommitIndex)
 	req.LeaderCommitIndex = committed
 	capCommitIndex(req)

@@ -37,8 +37,8 @@ var (
 	metaChecksumKey = []byte("image.crc32c")
 )
 
-// File is an open checkpoint: a bbolt file that holds the state as of one log index, and that
-// index.
+// File is an open checkpoint: a bbolt file that holds a copy of the state and the log index at
+// which the copy was taken.
 type File struct {
 	db *bbolt.DB
 }
@@ -137,22 +137,22 @@ func metaChecksum(encoded []byte) []byte {
 	return binary.BigEndian.AppendUint32(nil, crc32.Checksum(encoded, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// Write updates the checkpoint to the given state. It writes only keys, which must list all keys
-// changed since the last Write. On success the checkpoint is durable. After an error it is
-// unchanged, unless the sync failed.
-func (f *File) Write(a *State, keys []string) error {
-	slices.Sort(keys)
+// Write updates the checkpoint to the given state. changedKeys must list all keys changed since the
+// last Write, because no other keys are written. On success the checkpoint is durable. After an
+// error it is unchanged, unless the sync failed.
+func (f *File) Write(s *State, changedKeys []string) error {
+	slices.Sort(changedKeys)
 	return disk.Guarded(f.db.Path(), func() error {
 		tx, err := f.db.Begin(true)
 		if err != nil {
 			return err
 		}
-		// Roll back by hand, because after a panic db.Update would rescan the whole file in another
-		// goroutine.
+		// Don't use db.Update. After a panic on damaged data, its rollback rescans the file in
+		// another goroutine, where a second panic can't be recovered.
 		defer func() { _ = tx.Rollback() }()
 		b := tx.Bucket(stateBucket)
-		for _, key := range keys {
-			value, exists := a.View.Get(key)
+		for _, key := range changedKeys {
+			value, exists := s.View.Get(key)
 			var err error
 			if exists {
 				err = b.Put([]byte(key), value)
@@ -163,7 +163,7 @@ func (f *File) Write(a *State, keys []string) error {
 				return fmt.Errorf("key %q: %w", key, err)
 			}
 		}
-		if err := putMeta(tx, a.meta()); err != nil {
+		if err := putMeta(tx, s.meta()); err != nil {
 			return err
 		}
 		return tx.Commit()
@@ -197,14 +197,14 @@ func (f *File) Meta() (meta *storagepb.ImageMeta, err error) {
 	return meta, err
 }
 
-// Replace closes old, renames the file at next over it, and opens the result. After an error it is
-// unknown which of the two files is in place.
-func Replace(old *File, next string) (*File, error) {
+// Replace closes the checkpoint old, replaces its file with the file at newPath, and opens the
+// result. After an error it is unknown which of the two files is in place.
+func Replace(old *File, newPath string) (*File, error) {
 	path := old.db.Path()
 	if err := old.Close(); err != nil {
 		return nil, err
 	}
-	if err := os.Rename(next, path); err != nil {
+	if err := os.Rename(newPath, path); err != nil {
 		return nil, err
 	}
 	if err := disk.SyncDir(filepath.Dir(path)); err != nil {

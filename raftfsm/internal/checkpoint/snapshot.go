@@ -48,7 +48,7 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 	return a, nil
 }
 
-// Create writes the given state to a new checkpoint at path. Its commits run through diskCall.
+// Create writes the given state to a new checkpoint at path. diskCall wraps each bbolt commit.
 func Create(path string, a *State, diskCall DiskCall) error {
 	file, err := Open(path)
 	if err != nil {
@@ -80,7 +80,8 @@ const installBatchBytes = 16 << 20
 // ImportSnapshot writes the snapshot in r to f, which must be empty. It writes the meta record
 // last, after verifying the checksum, so a partial checkpoint is never mistaken for a complete one.
 //
-// Commits run through diskCall. Reads from r don't, because their duration depends on the sender.
+// diskCall wraps each bbolt commit, to enforce the disk timeout. Reads from r have no such timeout,
+// because their duration depends on the sender.
 func (f *File) ImportSnapshot(r io.Reader, checkMeta func(*storagepb.ImageMeta) error, diskCall DiskCall) error {
 	var meta *storagepb.ImageMeta
 	tx, err := f.db.Begin(true)

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// MeasureCPU measures the CPU time of the calling goroutine until it calls end. Unlike elapsed
-// time, the result doesn't grow when the machine is busy.
+// MeasureCPU starts measuring the CPU time of the calling goroutine. The returned function stops
+// the measurement and returns the result. Unlike elapsed time, CPU time doesn't grow when the
+// machine is busy.
 func MeasureCPU() (end func() time.Duration) {
 	runtime.LockOSThread() // threadClock counts the time of one thread
 	began := threadClock()

@@ -33,8 +33,8 @@ func RoundCount(n int) int {
 	return n
 }
 
-// MemoryDir returns a temporary folder in /dev/shm, where syncs are free. It falls back to a folder
-// on disk if /dev/shm is missing or small, as in containers.
+// MemoryDir returns a temporary folder in /dev/shm, where fsync takes no time. It falls back to a
+// folder on disk if /dev/shm is missing or small, as in containers.
 func MemoryDir(t *testing.T) string {
 	t.Helper()
 	const memory, needed = "/dev/shm", 2 << 30
@@ -60,8 +60,8 @@ func CopyFolder(t *testing.T, from string) string {
 	return to
 }
 
-// File is an in-memory copy of a file: Data, padded with zeros up to Size. bbolt files end in many
-// zeros.
+// File is an in-memory copy of a file of Size bytes. Data omits the trailing zeros, of which bbolt
+// files have many.
 type File struct {
 	Data []byte
 	Size int64
@@ -132,8 +132,8 @@ const (
 	sectorBytes = 512
 )
 
-// PowerCut returns a random content that a bbolt file could have after a power cut during a
-// transaction. from and to are the contents before and after the transaction.
+// PowerCut simulates a power cut during a bbolt transaction, and returns one possible file content
+// at random. from and to are the contents before and after the transaction.
 //
 // bbolt writes the data pages, syncs, writes the meta page, and syncs again. So the meta page can
 // only be new if all data pages are complete.

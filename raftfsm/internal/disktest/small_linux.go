@@ -28,9 +28,9 @@ func SmallDisk(t *testing.T, size int) string {
 	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), root.Fd())
 }
 
-// FillDisk fills the file system of dir until only leave bytes are free. The returned function
-// frees the space.
-func FillDisk(t *testing.T, dir string, leave int) (empty func()) {
+// FillDisk fills the file system of dir until only freeBytes are left. The returned function frees
+// the space again.
+func FillDisk(t *testing.T, dir string, freeBytes int) (release func()) {
 	t.Helper()
 	path := filepath.Join(dir, "ballast")
 	file, err := os.Create(path)
@@ -43,14 +43,14 @@ func FillDisk(t *testing.T, dir string, leave int) (empty func()) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if free <= uint64(leave) {
+		if free <= uint64(freeBytes) {
 			return func() {
 				if err := os.Remove(path); err != nil {
 					t.Error(err)
 				}
 			}
 		}
-		if _, err := file.Write(make([]byte, min(64<<10, int(free)-leave))); err != nil {
+		if _, err := file.Write(make([]byte, min(64<<10, int(free)-freeBytes))); err != nil {
 			t.Fatal(err)
 		}
 	}

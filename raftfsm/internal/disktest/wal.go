@@ -19,8 +19,8 @@ import (
 type WALDisk struct {
 	t   *testing.T
 	dir string
-	// onCall is called for each disk operation, with the state that a power cut during the
-	// operation would act on.
+	// onCall is called for each disk operation. It receives the synced and unsynced data at that
+	// moment, from which a test can simulate a power cut.
 	onCall func(WALCrashState)
 
 	types.VFS
@@ -78,8 +78,8 @@ func (d *WALDisk) CaptureCrashState(call string) WALCrashState {
 	return WALCrashState{call, maps.Clone(d.files), list, list}
 }
 
-// recordCall runs call, which modifies the segment file name, and reports it to onCall. during and
-// after are the states of the segment during and after the call.
+// recordCall runs call, an operation on the named segment file, and reports it to onCall. The two
+// segmentState arguments describe the segment during and after the operation.
 func (d *WALDisk) recordCall(operation, name string, during, after segmentState, call func() error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -159,8 +159,8 @@ func (f *watchedFile) Sync() error {
 	return f.disk.recordCall("sync", f.name, file, after, f.WritableFile.Sync)
 }
 
-// content returns the segment's content after a power cut. written selects the unsynced sectors
-// that reached the disk.
+// content returns the segment's content after a power cut. The callback reports whether an unsynced
+// sector has reached the disk.
 func (f segmentState) content(written func(sector int64) bool) []byte {
 	content := bytes.Clone(f.synced)
 	for _, w := range f.writes {

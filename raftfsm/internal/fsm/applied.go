@@ -33,8 +33,9 @@ type Applied struct {
 	changed chan struct{}
 }
 
-// minReadsToPublishView is the number of reads since the previous entry at which applying an entry
-// eagerly creates a view.
+// minReadsToPublishView is the number of reads between two entries at which reads count as
+// frequent. With frequent reads, the FSM creates a copy-on-write view after each entry, so that
+// readers need not wait.
 const minReadsToPublishView = 2
 
 // Load returns a state that includes all entries applied before the call. The caller must not hold
@@ -76,8 +77,8 @@ func (p *Applied) Position() *machine.Position { return p.pos.Load() }
 // Index returns the index of the last entry that was executed.
 func (p *Applied) Index() uint64 { return p.pos.Load().Index }
 
-// advance publishes pos after an entry was applied, and a new view too if reads are frequent. The
-// caller must hold FSM.mu.
+// advance publishes pos as the position of the last applied entry. If reads are frequent, it also
+// publishes a new view of the state. The caller must hold FSM.mu.
 func (p *Applied) advance(pos machine.Position) {
 	if p.reads.Swap(0) >= minReadsToPublishView {
 		was := p.lastView.Load()

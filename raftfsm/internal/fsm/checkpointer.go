@@ -28,7 +28,7 @@ type Checkpointer struct {
 	log      *slog.Logger
 	watchdog *disk.Watchdog
 	disk     *disk.Space
-	// wrapWrite is Config.WrapWrite.
+	// wrapWrite wraps each disk write, so that tests can simulate slow disks.
 	wrapWrite func(write func() error) error
 	// afterCheckpoint, if not nil, is called after each checkpoint that was written.
 	afterCheckpoint func()
@@ -41,9 +41,9 @@ type Checkpointer struct {
 	// peakStateBytes is the largest measured size of the state since the last compaction, in bytes.
 	peakStateBytes int64
 	gauge          sizeGauge
-	// err is set by a failed write that leaves the file's content unknown; a full disk doesn't set
-	// it. It stops all further checkpoints, because they are incremental and would not rewrite the
-	// lost keys.
+	// err is the error of a write that has left the file's content unknown. A full disk is not such
+	// an error. Once err is set, no more checkpoints are written: they only write newly changed
+	// keys, so they could not repair the file.
 	err error
 	// failed is closed when err is set.
 	failed chan struct{}
@@ -117,12 +117,13 @@ func (cp *Checkpointer) run() {
 	}
 }
 
-// OverloadBytes returns the size of unflushed entries at which the metasrv leader refuses client
-// writes with a retryable error. It exceeds FlushBytes, to leave room for entries that arrive while
-// a checkpoint is written.
+// OverloadBytes returns the backlog limit for client writes. When this many bytes of entries await
+// a checkpoint, the metasrv leader refuses client writes with a retryable error. The limit exceeds
+// FlushBytes, to leave room for entries that arrive while a checkpoint is written.
 func (cp *Checkpointer) OverloadBytes() int { return cp.limits.FlushBytes + cp.limits.FlushBytes/2 }
 
-// applyPauseBytes returns the size of unflushed entries at which a member pauses applying entries.
+// applyPauseBytes returns the backlog limit for applying entries. When this many bytes of entries
+// await a checkpoint, the member pauses until the next checkpoint starts.
 func (cp *Checkpointer) applyPauseBytes() int { return 2 * cp.limits.FlushBytes }
 
 // setUnflushed records the backlog since the last checkpoint. If the backlog exceeds the limits, it
@@ -142,9 +143,9 @@ func (cp *Checkpointer) setUnflushed(u flushBacklog) {
 	}
 }
 
-// throttle blocks while applyPaused is set. Apply calls it before each entry, to bound the memory
-// of unflushed changes. Between OverloadBytes and applyPauseBytes, only the leader's internal
-// commands are accepted.
+// throttle blocks while too many applied entries await a checkpoint (see applyPauseBytes). Apply
+// calls it before each entry, to bound the memory of unflushed changes. This is a last resort:
+// client writes are already refused at the lower limit OverloadBytes.
 func (cp *Checkpointer) throttle() {
 	for cp.applyPaused.Load() {
 		cp.resumeMu.Lock()
@@ -198,8 +199,8 @@ func (cp *Checkpointer) writeCheckpoint() (bool, error) {
 	return true, cp.err
 }
 
-// checkpointToWrite returns s, except in test builds with the injected bug "cut". There it returns
-// the current values labelled with the older index of s.
+// checkpointToWrite returns s unchanged in normal builds. In test builds with the injected bug
+// "cut", it returns an inconsistent state: the current values with the older log index of s.
 func (cp *Checkpointer) checkpointToWrite(s *checkpoint.State) *checkpoint.State {
 	if !broken.Has("cut") {
 		return s
@@ -267,8 +268,8 @@ func (cp *Checkpointer) FlushTo(index uint64) error {
 	return nil
 }
 
-// replaceFile calls swap, which exchanges the checkpoint file and returns the new checkpoint with
-// its index. No checkpoint is written meanwhile.
+// replaceFile replaces the checkpoint file, while no checkpoint is being written. swap does the
+// replacement, and returns the new file and its log index.
 func (cp *Checkpointer) replaceFile(swap func(old *checkpoint.File) (*checkpoint.File, uint64, error)) error {
 	cp.mu.Lock()
 	defer cp.mu.Unlock()

@@ -13,9 +13,10 @@ import (
 )
 
 // bbolt reuses free pages but never shrinks its file, so the file is rewritten when the state falls
-// below half of its peak size. The file size alone would trigger repeated compactions. Under steady
-// writes the file can be four times as large as the state, because pages are half full and a
-// checkpoint may copy them all.
+// below half of its peak size.
+//
+// The ratio of file size to state size would be a bad trigger, because steady writes alone can
+// raise it to four. Pages are half full, and a checkpoint may copy them all.
 
 const (
 	// minCompactionBytes is the minimum space that a compaction must reclaim to be worthwhile.
@@ -36,8 +37,8 @@ type sizeGauge struct {
 	dueAt    time.Time
 }
 
-// shouldMeasure records that a checkpoint has written keys, and reports whether a measurement is
-// due.
+// shouldMeasure records that a checkpoint has written the given number of keys, and reports whether
+// the state's size should be measured again.
 func (g *sizeGauge) shouldMeasure(keys int, now time.Time) bool {
 	g.keysLeft -= keys
 	return g.keysLeft <= 0 || !now.Before(g.dueAt)
@@ -54,13 +55,13 @@ func (g *sizeGauge) measure(v state.View, now time.Time) (used int64) {
 	return used
 }
 
-// compactIfShrunk rewrites the file if the state has shrunk enough. written is the number of keys
-// in the last checkpoint. It returns an error only if the file can't be used any more. cp.mu is
-// held.
-func (cp *Checkpointer) compactIfShrunk(a *checkpoint.State, written int) error {
+// compactIfShrunk rewrites the file if the state has shrunk enough. writtenKeys is the number of
+// keys that the last checkpoint wrote. An error means that the file can't be used any more. The
+// caller must hold cp.mu.
+func (cp *Checkpointer) compactIfShrunk(a *checkpoint.State, writtenKeys int) error {
 	size := cp.file.Size()
 	spare := size - cp.file.GrowthStep() // even a compacted file may have this much slack
-	if spare <= minCompactionBytes || !cp.gauge.shouldMeasure(written, time.Now()) {
+	if spare <= minCompactionBytes || !cp.gauge.shouldMeasure(writtenKeys, time.Now()) {
 		return nil
 	}
 	used := cp.gauge.measure(a.View, time.Now())

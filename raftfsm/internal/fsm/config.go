@@ -43,8 +43,8 @@ type Limits struct {
 	FlushReplay time.Duration
 }
 
-// New returns an FSM that continues from the state that was loaded from file. The FSM owns the file
-// until Checkpoints.Close. Checkpoints are written after Checkpoints.Start.
+// New returns an FSM that starts from the given state, which must have been loaded from file. The
+// FSM owns file until Checkpoints.Close. Call Checkpoints.Start to begin writing checkpoints.
 func New(c Config, file *checkpoint.File, from *checkpoint.State) *FSM {
 	f := newFSM(from, c.Appliers, c.Log, c.Fail)
 	f.machine.Know(c.CommandVersion)

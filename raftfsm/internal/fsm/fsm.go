@@ -153,9 +153,9 @@ func (f *FSM) halt(err error) {
 	f.fail(err)
 }
 
-// takeDirty returns the current state, and returns and resets the dirty keys and the backlog since
-// the last checkpoint. It reads all three atomically, so a checkpoint written from them matches
-// exactly one log index.
+// takeDirty returns the current state, the keys changed since the last checkpoint, and the size of
+// that backlog. It resets the keys and the backlog. All three are read atomically, so a checkpoint
+// written from them matches exactly one log index.
 func (f *FSM) takeDirty() (*checkpoint.State, []string, flushBacklog) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -223,13 +223,13 @@ func (f *FSM) Restore(source io.ReadCloser) error {
 	return err
 }
 
-// localSnapshot is a raft.FSMSnapshot without data. It stands for the checkpoint on disk, once that
-// has reached index.
+// localSnapshot is a raft.FSMSnapshot that holds only a log index. It needs no data, because the
+// checkpoint on disk serves as the snapshot.
 type localSnapshot struct {
 	index uint64
 	fsm   *FSM
-	// installCount is the value of FSM.installCount just before index was read. Persist uses it to
-	// detect a concurrent snapshot install.
+	// installCount is the value of FSM.installCount when this snapshot was created. Persist uses it
+	// to detect a concurrent snapshot install.
 	installCount uint64
 }
 
@@ -237,9 +237,10 @@ var errStateReplaced = errors.New("a snapshot has replaced the state")
 
 // Persist waits until the checkpoint on disk has reached s.index.
 //
-// It fails if a snapshot was installed after FSM.Snapshot, which is likely because raft waits for a
-// running install between the two calls. Otherwise raft would record the stale s.index as its
-// latest snapshot, reject the leader's next entries, and be sent snapshots forever.
+// It fails if a snapshot from the leader was installed after s was created. Raft would otherwise
+// record the stale s.index as its latest snapshot, reject the leader's next entries, and be sent
+// snapshots forever. This race is common, because raft waits for a running install before it calls
+// Persist.
 func (s *localSnapshot) Persist(raft.SnapshotSink) error {
 	if err := s.fsm.Checkpoints.FlushTo(s.index); err != nil {
 		return err

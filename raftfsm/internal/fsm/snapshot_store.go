@@ -13,13 +13,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
 )
 
-// snapshotStore gives raft access to snapshots. The member's own snapshot is its checkpoint. List
-// returns the index of the checkpoint, so raft keeps the log after that index, and replays only
-// that part at a start.
+// snapshotStore implements raft.SnapshotStore. The checkpoint serves as this member's only stored
+// snapshot, so raft keeps the log after the checkpoint's index and replays it at startup.
 //
-// Open streams the state in memory, at one index, to a member that lags behind the log. A received
-// snapshot is written to a file beside the checkpoint. FSM.Restore then replaces the checkpoint by
-// that file.
+// Snapshots for lagging members are streamed from the in-memory state. A received snapshot is
+// written to a separate file, which replaces the checkpoint in FSM.Restore.
 type snapshotStore struct {
 	fsm          *FSM
 	checkpointer *Checkpointer
@@ -42,7 +40,8 @@ const (
 func (s *snapshotStore) checkpointPath() string { return checkpoint.Path(s.dir) }
 func (s *snapshotStore) installPath() string    { return filepath.Join(s.dir, checkpoint.InstallName) }
 
-// List returns the checkpoint, unless the checkpoint is empty.
+// List returns the metadata of the checkpoint as the only snapshot, or nothing if the checkpoint is
+// empty.
 func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	if s.checkpointer.flushedIndex.Load() == 0 {
 		return nil, nil
@@ -107,7 +106,8 @@ type snapshotSink struct {
 	done  chan error
 }
 
-// ID returns the id of the snapshot. If nothing was written, it returns the id of the checkpoint.
+// ID returns the id of the snapshot. A sink that received no data belongs to a local snapshot,
+// which has the id of the checkpoint.
 func (s *snapshotSink) ID() string {
 	if s.pipe == nil {
 		return ownSnapshotID

@@ -24,8 +24,8 @@ const (
 	// bursts wait for the periodic checkpoint.
 	minBurstBytes = 4 << 20
 	// burstEndRatio defines the end of a write burst: less than 1/burstEndRatio of the unflushed
-	// bytes arrived since the last check. A steady load would need 50 checks to meet this
-	// condition, which is longer than the default flush interval.
+	// bytes arrived since the last check. A steady load doesn't meet this condition, because by
+	// default a periodic checkpoint resets the count in fewer than 50 checks.
 	burstEndRatio = 50
 )
 
@@ -35,9 +35,9 @@ func (u flushBacklog) exceeds(t Limits) bool {
 	return u.bytes >= t.FlushBytes || t.FlushReplay > 0 && u.cpuTime >= t.FlushReplay
 }
 
-// flushSchedule triggers a checkpoint periodically and at the end of a write burst. During a burst,
-// frequent checkpoints would keep rewriting the same hot keys. A checkpoint right after the burst
-// keeps the replay after a crash short.
+// flushSchedule triggers a checkpoint periodically and at the end of a write burst. It waits for
+// the end, because checkpoints during a burst would keep rewriting the same hot keys. It doesn't
+// wait longer, to keep the replay after a crash short.
 type flushSchedule struct {
 	interval time.Duration
 	// lastDue is when a checkpoint was last due.
@@ -46,13 +46,13 @@ type flushSchedule struct {
 	lastBytes int
 }
 
-// shouldFlush reports whether to write a checkpoint. It is called on every tick, with the number of
-// unflushed bytes in pending.
-func (p *flushSchedule) shouldFlush(pending int, now time.Time) bool {
-	came := pending - p.lastBytes
-	p.lastBytes = pending
-	over := pending >= minBurstBytes && came >= 0 && came < pending/burstEndRatio
-	if !over && now.Sub(p.lastDue) < p.interval {
+// shouldFlush reports whether to write a checkpoint. It is called on every tick, with the current
+// number of unflushed bytes.
+func (p *flushSchedule) shouldFlush(unflushedBytes int, now time.Time) bool {
+	addedBytes := unflushedBytes - p.lastBytes
+	p.lastBytes = unflushedBytes
+	burstEnded := unflushedBytes >= minBurstBytes && addedBytes >= 0 && addedBytes < unflushedBytes/burstEndRatio
+	if !burstEnded && now.Sub(p.lastDue) < p.interval {
 		return false
 	}
 	p.lastDue = now

@@ -30,8 +30,9 @@ type Checker struct {
 // when they agree again.
 func NewChecker(log *slog.Logger) *Checker { return &Checker{log: log} }
 
-// Compare compares this member with the others. voters is the number of all voters, including
-// voters without a report. Compare returns an error if a majority contradicts this member.
+// Compare compares this member's state hashes with the other members' hashes. voters is the total
+// number of voters, including those without a report. Compare returns an error if a majority agrees
+// on a different hash.
 func (c *Checker) Compare(self Report, others []Report, voters int) error {
 	result := compare(self, others, voters)
 	if result.matchedIndex > 0 {

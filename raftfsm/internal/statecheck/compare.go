@@ -39,9 +39,9 @@ type divergence struct {
 	index uint64
 }
 
-// remainingDivergence returns the divergence that remains after c, given the previous divergence. A
-// divergence is only resolved when a majority agrees at the same or a later log index. So it
-// persists while too few members respond.
+// remainingDivergence combines c with the previously known divergence, and returns the divergence
+// that is still unresolved, or nil. A divergence is only resolved when a majority agrees at the
+// same or a later log index. So it persists while too few members respond.
 func (c comparison) remainingDivergence(previous *divergence, voters int) *divergence {
 	switch {
 	case voters < 2:

@@ -11,9 +11,9 @@ const (
 	ringCapacity = 128
 )
 
-// Ring is a ring buffer of recent state hashes, one for every HashInterval log entries. If the
-// entry at such an index is internal to raft, the hash is taken after the next applied entry. That
-// entry is the same on every member.
+// Ring is a ring buffer of recent state hashes, taken at each log index that is a multiple of
+// HashInterval. Raft's no-op entries are never applied, so for a no-op the hash is taken at the
+// next applied entry. All members therefore record hashes at the same indexes.
 type Ring struct {
 	// next is the index of the oldest element, which is overwritten once hashes is full.
 	hashes []Hash
@@ -23,8 +23,8 @@ type Ring struct {
 // Hash is the hash of the state at one log index.
 type Hash struct{ Index, Sum uint64 }
 
-// Record stores the result of hash if the log indexes (from, to] include a multiple of
-// HashInterval. It is called after each applied entry.
+// Record calls hash and stores the result if the applied index has just reached or passed a
+// multiple of HashInterval. from and to are the applied index before and after the latest entry.
 func (r *Ring) Record(from, to uint64, hash func() uint64) {
 	if from/HashInterval == to/HashInterval {
 		return
